@@ -12,6 +12,7 @@
 //! the queued operations. There are three backends: `io_uring`, plain system calls and the
 //! simulator. Read `queues` first.
 
+mod agent_io;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod backend;
 #[cfg_attr(not(clippy), doc(hidden))]

@@ -333,12 +333,9 @@ fn seek(file: &impl AsRawFd, from: u64, what: libc::c_int) -> io::Result<Option<
     let from = libc::off_t::try_from(from).map_err(|_| io::ErrorKind::FileTooLarge)?;
     // SAFETY: a system call on an open descriptor, without pointers.
     let at = unsafe { libc::lseek(file.as_raw_fd(), from, what) };
-    match u64::try_from(at) {
-        Ok(at) => Ok(Some(at)),
-        Err(_) => match io::Error::last_os_error() {
-            error if error.raw_os_error() == Some(libc::ENXIO) => Ok(None),
-            error => Err(error),
-        },
+    match u64::try_from(at).map_err(|_| io::Error::last_os_error()) {
+        Err(error) if error.raw_os_error() == Some(libc::ENXIO) => Ok(None),
+        found => found.map(Some),
     }
 }
 

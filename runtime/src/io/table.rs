@@ -55,6 +55,15 @@ impl Slots {
     }
 }
 
+/// Stores `value` in a backend's table that is indexed by slot, which grows as needed.
+pub(super) fn put<T>(table: &mut Vec<Option<T>>, slot: u16, value: T) {
+    let at = usize::from(slot);
+    if table.len() <= at {
+        table.resize_with(at + 1, || None);
+    }
+    table[at] = Some(value);
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -11,7 +11,11 @@ use super::{
 };
 use crate::{
     clock::Now,
-    io::{completions::Outcome, ticket::Ticket},
+    io::{
+        agent_io::{AgentIo, post},
+        completions::Outcome,
+        ticket::Ticket,
+    },
     wakers::Waker,
 };
 
@@ -26,6 +30,8 @@ pub(crate) struct BlockingOpLink {
     resolvers: Weak<Receiver<Request>>,
     /// The number of DNS workers when they were last counted.
     resolver_count: usize,
+    /// The number of submitted operations that have no outcome yet.
+    outstanding: usize,
 }
 
 /// The link to one worker.
@@ -60,6 +66,7 @@ impl BlockingOpLink {
             queue: LookupQueue::default(),
             resolvers: resolvers.unwrap_or_default(),
             resolver_count: 0,
+            outstanding: 0,
         }
     }
 
@@ -69,7 +76,21 @@ impl BlockingOpLink {
         self.lookups.waker = Some(Rc::clone(waker));
     }
 
-    pub(crate) fn take(&mut self, staged: &mut Vec<(Ticket, BlockingOp)>) {
+    pub(crate) fn is_idle(&self) -> bool {
+        self.outstanding == 0
+    }
+
+    /// Takes the operations that an agent has queued, and sends them to their worker now, because
+    /// this may be the thread's last duty cycle.
+    pub(crate) fn submit<S, F>(
+        &mut self,
+        staged: &mut Vec<(Ticket, BlockingOp)>,
+        agents: &mut [AgentIo<S, F>],
+    ) {
+        if staged.is_empty() {
+            return;
+        }
+        self.outstanding += staged.len();
         for (ticket, blocking_op) in staged.drain(..) {
             if let BlockingOp::Resolve { host } = blocking_op {
                 self.count_resolvers();
@@ -78,10 +99,22 @@ impl BlockingOpLink {
                 self.blocking_ops.take(ticket, blocking_op);
             }
         }
+        self.turn(agents);
     }
 
-    /// Sends the queued requests, and passes each available result to `deliver`.
-    pub(crate) fn turn(&mut self, mut deliver: impl FnMut(Ticket, Outcome)) {
+    /// Sends the queued requests, and posts each available result to its agent.
+    pub(crate) fn turn<S, F>(&mut self, agents: &mut [AgentIo<S, F>]) {
+        let mut ended = 0;
+        self.exchange(|ticket, outcome| {
+            ended += 1;
+            if let Some(io) = post(agents, ticket, outcome) {
+                io.blocking_ops_ended += 1;
+            }
+        });
+        self.outstanding -= ended;
+    }
+
+    fn exchange(&mut self, mut deliver: impl FnMut(Ticket, Outcome)) {
         self.blocking_ops.turn(&mut deliver);
         if self.queue.is_empty() {
             return;
@@ -115,10 +148,7 @@ impl BlockingOpLink {
 
 impl WorkerLink {
     fn new(address: Option<Address>) -> Self {
-        let (own, address) = match address {
-            Some(address) => (None, address),
-            None => inline_worker(),
-        };
+        let (own, address) = address.map_or_else(inline_worker, |address| (None, address));
         let (reply, replies) = unbounded();
         Self {
             address,

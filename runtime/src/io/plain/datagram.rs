@@ -32,8 +32,8 @@ pub(crate) struct Message {
 #[repr(C, align(8))]
 struct Control([u8; 56]);
 
-impl Message {
-    pub(crate) fn new() -> Self {
+impl Default for Message {
+    fn default() -> Self {
         Self {
             // SAFETY: all zeros are a valid msghdr.
             header: unsafe { std::mem::zeroed() },
@@ -45,7 +45,9 @@ impl Message {
             name: SockAddrStorage::zeroed(),
         }
     }
+}
 
+impl Message {
     /// Prepares a send of `len` bytes at `bytes`, split into datagrams of length `segment` if that
     /// is set (`UDP_SEGMENT`). Only the kernel reads the bytes, so the code that submits the header
     /// must ensure that they are valid.
@@ -296,7 +298,7 @@ mod tests {
     fn an_address_round_trips_through_a_message_header() {
         for text in ["127.0.0.1:40123", "[fe80::1%3]:40456", "[::1]:1"] {
             let to: SocketAddr = text.parse().unwrap();
-            let mut message = Message::new();
+            let mut message = Message::default();
             message.outgoing(ptr::null(), 0, None, Some(to));
             assert_eq!(message.arrived().unwrap(), (to, None));
         }

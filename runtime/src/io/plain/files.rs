@@ -7,8 +7,9 @@ use crate::io::{
     backend::IoWork,
     completions::CompletionQueue,
     file_call::{FileAction, FileCall, OpenFile},
-    files::{File, FileOp, FileOps, FileToken},
+    files::{File, FileOp, FileOps},
     flushes::FlushLink,
+    table::put,
 };
 
 #[derive(Default)]
@@ -29,7 +30,7 @@ impl AgentFiles {
         for op in files.staged.drain(..) {
             let (ticket, file, act) = match op {
                 FileOp::Adopt { file, token } => {
-                    self.adopt(file, token);
+                    put(&mut self.open, file.slot, (file, OpenFile::of(token)));
                     continue;
                 }
                 FileOp::Read {
@@ -67,14 +68,6 @@ impl AgentFiles {
             }
         }
         files.taken();
-    }
-
-    fn adopt(&mut self, handle: File, token: FileToken) {
-        let slot = usize::from(handle.slot);
-        if self.open.len() <= slot {
-            self.open.resize_with(slot + 1, || None);
-        }
-        self.open[slot] = Some((handle, OpenFile::of(token)));
     }
 
     fn get(&self, file: File) -> Arc<OpenFile> {

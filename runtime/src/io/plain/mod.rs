@@ -17,13 +17,13 @@ use self::{
     watch::{Poller, Readiness},
 };
 use super::{
+    agent_io::{self, index_of, post},
     backend::{Asking, Backend, IoWork, park_ns},
     blocking::{BlockingOpCounter, BlockingOpLink},
     busy_poll::BusyPoll,
-    completions::{CompletionQueue, Outcome, RECEIVE_BUFFER_BYTES, ReceiveBuffer},
+    completions::{RECEIVE_BUFFER_BYTES, ReceiveBuffer},
     flushes::FlushLink,
     queues::IoQueues,
-    ticket::{AgentId, Ticket},
 };
 use crate::{
     clock::{Clocks, Now},
@@ -40,7 +40,6 @@ pub(crate) const RECEIVE_BUFFERS: usize = 256;
 pub struct PlainBackend {
     names: RegionMapper,
     blocking_ops: BlockingOpLink,
-    blocking_ops_under_way: usize,
     flushes: FlushLink,
     agents: Vec<AgentIo>,
     pool: Vec<ReceiveBuffer>,
@@ -55,14 +54,7 @@ pub struct PlainBackend {
     busy_poll: BusyPoll,
 }
 
-/// The backend's state for one agent.
-pub(crate) struct AgentIo {
-    agent: AgentId,
-    inbox: CompletionQueue,
-    blocking_ops_ended: usize,
-    sockets: AgentSockets,
-    files: AgentFiles,
-}
+type AgentIo = agent_io::AgentIo<AgentSockets, AgentFiles>;
 
 impl PlainBackend {
     /// Creates a backend for the calling thread. If `blocking_ops` is `None`, blocking operations are
@@ -75,7 +67,6 @@ impl PlainBackend {
             names,
             flushes: FlushLink::new(blocking_ops.as_ref()),
             blocking_ops: BlockingOpLink::new(blocking_ops),
-            blocking_ops_under_way: 0,
             agents: Vec::new(),
             pool,
             watch: Poller::new(),
@@ -97,29 +88,6 @@ impl PlainBackend {
     /// Makes receives poll the network card's queues.
     pub(super) fn busy_polling(self, busy_poll: BusyPoll) -> Self {
         Self { busy_poll, ..self }
-    }
-
-    fn agent(&mut self, agent: AgentId) -> usize {
-        if let Some(at) = self.agents.iter().position(|io| io.agent == agent) {
-            return at;
-        }
-        self.agents.push(AgentIo {
-            agent,
-            inbox: CompletionQueue::default(),
-            blocking_ops_ended: 0,
-            sockets: AgentSockets::default(),
-            files: AgentFiles::default(),
-        });
-        self.agents.len() - 1
-    }
-
-    fn blocking_ops_turn(&mut self) {
-        self.blocking_ops.turn(|ticket, outcome| {
-            self.blocking_ops_under_way -= 1;
-            if let Some(io) = post(&mut self.agents, ticket, outcome) {
-                io.blocking_ops_ended += 1;
-            }
-        });
     }
 
     fn flushes_turn(&mut self) {
@@ -166,29 +134,20 @@ impl Backend for PlainBackend {
     }
 
     fn submit(&mut self, queues: &mut IoQueues) {
-        let at = self.agent(queues.agent);
+        let at = index_of(&mut self.agents, queues.agent);
         let io = &mut self.agents[at];
         self.busy_poll.apply_to_adopted(&queues.net);
         let net = (queues.agent.slot, &mut queues.net);
         let (watch, work) = (&mut self.watch, &mut self.work);
         io.sockets.perform(net, &mut io.inbox, watch, work);
-        io.files.perform(
-            &mut queues.files,
-            &mut self.flushes,
-            &mut io.inbox,
-            &mut self.work,
-        );
-        if !queues.blocking_ops.is_empty() {
-            self.blocking_ops_under_way += queues.blocking_ops.staged.len();
-            self.blocking_ops.take(&mut queues.blocking_ops.staged);
-            // Send the blocking operations to their worker now, because this may be the thread's
-            // last duty cycle.
-            self.blocking_ops_turn();
-        }
+        io.files
+            .perform(&mut queues.files, &mut self.flushes, &mut io.inbox, work);
+        self.blocking_ops
+            .submit(&mut queues.blocking_ops.staged, &mut self.agents);
     }
 
     fn collect(&mut self) {
-        self.blocking_ops_turn();
+        self.blocking_ops.turn(&mut self.agents);
         self.flushes_turn();
         match self.watch.look(&mut self.work) {
             Readiness::Unknown => self.receive(),
@@ -201,7 +160,7 @@ impl Backend for PlainBackend {
         if !self.watch.sees_all() {
             return self.collect();
         }
-        self.blocking_ops_turn();
+        self.blocking_ops.turn(&mut self.agents);
         self.flushes_turn();
         // Receive on the sockets that the last park found ready, unless they were already read.
         (0..self.watch.take_fresh()).for_each(|at| self.receive_on(at));
@@ -210,12 +169,8 @@ impl Backend for PlainBackend {
 
     fn deliver(&mut self, queues: &mut IoQueues) {
         queues.mail.recycle(&mut self.pool);
-        let at = self.agent(queues.agent);
-        let io = &mut self.agents[at];
-        std::mem::swap(&mut queues.mail, &mut io.inbox);
-        queues
-            .blocking_ops
-            .ended(std::mem::take(&mut io.blocking_ops_ended));
+        let at = index_of(&mut self.agents, queues.agent);
+        self.agents[at].deliver(queues);
     }
 
     fn has_deliveries(&self) -> bool {
@@ -242,7 +197,7 @@ impl Backend for PlainBackend {
             return;
         }
         let all_end_it = self.watch.is_empty() || self.has_waker && self.watch.sees_all();
-        let is_quiet = all_end_it && self.blocking_ops_under_way == 0 && self.flushes.is_idle();
+        let is_quiet = all_end_it && self.blocking_ops.is_idle() && self.flushes.is_idle();
         self.watch.wait(park_ns(max_ns, is_quiet), &mut self.work);
         self.work.parks += 1;
     }
@@ -262,11 +217,4 @@ impl Backend for PlainBackend {
     fn work(&self) -> IoWork {
         self.work
     }
-}
-
-/// Adds an outcome to its agent's pending completions, or drops it if the agent has finished.
-fn post(agents: &mut [AgentIo], ticket: Ticket, outcome: Outcome) -> Option<&mut AgentIo> {
-    let io = agents.iter_mut().find(|io| io.agent == ticket.agent())?;
-    io.inbox.push_completion(ticket, outcome);
-    Some(io)
 }

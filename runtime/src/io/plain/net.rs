@@ -16,11 +16,13 @@ use crate::io::{
     completions::{CompletionQueue, Outcome, ReceiveBuffer, Received},
     net::{NetOp, NetOut, Payload, Send},
     socket::{Interest, IoFailure, Socket, SocketToken},
+    table::put,
 };
 
 /// The maximum number of receives in an agent's completion queue.
 pub(crate) const RECEIVES_PER_AGENT: usize = 64;
 
+#[derive(Default)]
 pub(super) struct AgentSockets {
     open: Vec<Option<OpenSocket>>,
     first: usize,
@@ -37,16 +39,6 @@ struct OpenSocket {
     /// Whether the send buffer was full in this duty cycle. Later sends then fail too, because they
     /// could otherwise overtake the failed one if space became free.
     full: bool,
-}
-
-impl Default for AgentSockets {
-    fn default() -> Self {
-        Self {
-            open: Vec::new(),
-            first: 0,
-            message: Box::new(Message::new()),
-        }
-    }
 }
 
 impl AgentSockets {
@@ -143,18 +135,15 @@ impl AgentSockets {
         if interest == Interest::Receive {
             datagram::prepare_arrivals(raw, token.is_offloaded, token.times_arrivals);
         }
-        let slot = usize::from(handle.slot);
-        if self.open.len() <= slot {
-            self.open.resize_with(slot + 1, || None);
-        }
-        self.open[slot] = Some(OpenSocket {
+        let socket = OpenSocket {
             handle,
             fd,
             interest,
             burst: Burst::default(),
             segments: token.is_offloaded,
             full: false,
-        });
+        };
+        put(&mut self.open, handle.slot, socket);
         raw
     }
 

@@ -25,6 +25,7 @@ use crate::{
         files::{Durability, File, FileAccess, FileOp, FileOps, FileToken},
         flushes::FlushLink,
         socket::IoFailure,
+        table::put,
         ticket::Ticket,
     },
     mem::Span,
@@ -235,11 +236,7 @@ impl Files {
             self.open.len() - 1
         });
         self.open[at] = Some(file);
-        let slot = usize::from(handle.slot);
-        if held.0.len() <= slot {
-            held.0.resize(slot + 1, None);
-        }
-        held.0[slot] = Some(at);
+        put(&mut held.0, handle.slot, at);
     }
 
     fn accept(

@@ -39,14 +39,14 @@ use self::{
     send::Sends,
 };
 use super::{
+    agent_io::{self, index_of, post},
     backend::{Asking, Backend, IoWork, LONGEST_PARK_NS, park_ns},
     blocking::{BlockingOpCounter, BlockingOpLink},
     busy_poll::BusyPoll,
-    completions::{CompletionQueue, Outcome, Received},
+    completions::Received,
     flushes::FlushLink,
     plain::net::RECEIVES_PER_AGENT,
     queues::IoQueues,
-    ticket::{AgentId, Ticket},
 };
 use crate::{
     clock::{Clocks, Now},
@@ -74,7 +74,6 @@ use crate::{
 pub struct RingBackend {
     names: RegionMapper,
     blocking_ops: BlockingOpLink,
-    blocking_ops_under_way: usize,
     agents: Vec<AgentIo>,
     shared: ManuallyDrop<SharedWithKernel>,
     work: IoWork,
@@ -96,17 +95,7 @@ struct SharedWithKernel {
     files: Files,
 }
 
-/// The backend's state for one agent.
-struct AgentIo {
-    agent: AgentId,
-    inbox: CompletionQueue,
-    blocking_ops_ended: usize,
-    sockets: AgentSockets,
-    files: AgentFiles,
-    /// The number of this agent's receives in the round (the batch of ring operations) that is
-    /// being prepared.
-    pending_receives: usize,
-}
+type AgentIo = agent_io::AgentIo<AgentSockets, AgentFiles>;
 
 impl RingBackend {
     /// Creates the backend and binds `ring` to the calling thread. If `blocking_ops` is `None`, blocking
@@ -125,7 +114,6 @@ impl RingBackend {
         Ok(Self {
             names,
             blocking_ops: BlockingOpLink::new(blocking_ops),
-            blocking_ops_under_way: 0,
             agents: Vec::new(),
             shared: ManuallyDrop::new(SharedWithKernel {
                 ring,
@@ -158,43 +146,14 @@ impl RingBackend {
         self
     }
 
-    #[inline]
-    fn agent(&mut self, agent: AgentId) -> usize {
-        if let Some(at) = self.agents.iter().position(|io| io.agent == agent) {
-            return at;
-        }
-        self.agents.push(AgentIo {
-            agent,
-            inbox: CompletionQueue::default(),
-            blocking_ops_ended: 0,
-            sockets: AgentSockets::default(),
-            files: AgentFiles::default(),
-            pending_receives: 0,
-        });
-        self.agents.len() - 1
-    }
-
-    fn blocking_ops_turn(&mut self) {
-        self.blocking_ops.turn(|ticket, outcome| {
-            self.blocking_ops_under_way -= 1;
-            if let Some(io) = post(&mut self.agents, ticket, outcome) {
-                io.blocking_ops_ended += 1;
-            }
-        });
-    }
-
     /// Reaps the ring's completions, and passes datagrams and file transfers to their agents.
     fn settle(&mut self) {
         let (agents, work) = (&mut self.agents, &mut self.work);
-        let SharedWithKernel {
-            ring,
-            files,
-            receives,
-            ..
-        } = &mut *self.shared;
+        let shared = &mut *self.shared;
+        let ring = &mut shared.ring;
         ring.reap();
         if !ring.arrivals.is_empty() {
-            post_arrivals(ring, agents, receives, work);
+            post_arrivals(ring, agents, &mut shared.receives, work);
         }
         // This follows the arrivals, so that no later receive overtakes them.
         for (agent, socket) in ring.ended_polls.drain(..) {
@@ -202,7 +161,7 @@ impl RingBackend {
                 io.sockets.on_poll_ended(socket);
             }
         }
-        files.settle(ring, work, &mut |ticket, outcome| {
+        shared.files.settle(ring, work, &mut |ticket, outcome| {
             post(agents, ticket, outcome);
         });
     }
@@ -210,15 +169,11 @@ impl RingBackend {
     /// Closes an agent's sockets and files. Its last queued writes still happen.
     fn close_agent(&mut self, at: usize) {
         let mut gone = self.agents.remove(at);
-        let SharedWithKernel {
-            ring,
-            receives,
-            files,
-            ..
-        } = &mut *self.shared;
-        gone.inbox.recycle(receives.pool());
+        let shared = &mut *self.shared;
+        gone.inbox.recycle(shared.receives.pool());
+        let ring = &mut shared.ring;
         gone.sockets.close_all(ring);
-        files.orphan(gone.files, ring, &mut self.work);
+        shared.files.orphan(gone.files, ring, &mut self.work);
     }
 
     /// Closes everything, and returns when nothing is in flight.
@@ -285,20 +240,16 @@ impl RingBackend {
                     return false;
                 }
             }
-            self.agents[at].pending_receives += 1;
+            self.agents[at].sockets.pending_receives += 1;
             let SharedWithKernel { ring, receives, .. } = &mut *self.shared;
             receives.ask(at, slot, target, ring);
         }
         true
     }
 
-    fn receiving(&self) -> usize {
-        self.agents.iter().map(|io| io.sockets.receiving()).sum()
-    }
-
     fn may_ask(&self, at: usize) -> bool {
         let io = &self.agents[at];
-        io.inbox.receives() + io.pending_receives < RECEIVES_PER_AGENT
+        io.inbox.receives() + io.sockets.pending_receives < RECEIVES_PER_AGENT
             && self.shared.receives.has_room()
     }
 
@@ -332,7 +283,7 @@ impl RingBackend {
             None
         });
         for io in agents {
-            io.pending_receives = 0;
+            io.sockets.pending_receives = 0;
         }
     }
 }
@@ -351,38 +302,27 @@ impl Backend for RingBackend {
     }
 
     fn submit(&mut self, queues: &mut IoQueues) {
-        let at = self.agent(queues.agent);
-        let (agents, work) = (&mut self.agents, &mut self.work);
+        let at = index_of(&mut self.agents, queues.agent);
+        let (io, work) = (&mut self.agents[at], &mut self.work);
         let SharedWithKernel {
             ring, sends, files, ..
         } = &mut *self.shared;
-        let AgentIo {
-            inbox,
-            sockets,
-            files: held,
-            ..
-        } = &mut agents[at];
         if !queues.files.is_empty() {
-            let mut post = |ticket, outcome| inbox.push_completion(ticket, outcome);
-            files.perform(&mut queues.files, held, ring, work, &mut post);
+            let mut post = |ticket, outcome| io.inbox.push_completion(ticket, outcome);
+            files.perform(&mut queues.files, &mut io.files, ring, work, &mut post);
         }
         if !queues.net.is_empty() {
             self.busy_poll.apply_to_adopted(&queues.net);
-            sockets.perform(queues, sends, ring, inbox, work);
+            io.sockets.perform(queues, sends, ring, &mut io.inbox, work);
         }
         ring.flush();
         self.settle();
-        if !queues.blocking_ops.is_empty() {
-            self.blocking_ops_under_way += queues.blocking_ops.staged.len();
-            self.blocking_ops.take(&mut queues.blocking_ops.staged);
-            // Send the blocking operations to their worker now, because this may be the thread's
-            // last duty cycle.
-            self.blocking_ops_turn();
-        }
+        self.blocking_ops
+            .submit(&mut queues.blocking_ops.staged, &mut self.agents);
     }
 
     fn collect(&mut self) {
-        self.blocking_ops_turn();
+        self.blocking_ops.turn(&mut self.agents);
         self.provide_buffers();
         // The kernel defers multishot receives until the thread enters the ring.
         self.shared.ring.flush();
@@ -391,16 +331,13 @@ impl Backend for RingBackend {
     }
 
     fn deliver(&mut self, queues: &mut IoQueues) {
-        let at = self.agent(queues.agent);
+        let at = index_of(&mut self.agents, queues.agent);
         let io = &mut self.agents[at];
         if queues.mail.is_empty() && io.inbox.is_empty() {
             return;
         }
         queues.mail.recycle(self.shared.receives.pool());
-        mem::swap(&mut queues.mail, &mut io.inbox);
-        queues
-            .blocking_ops
-            .ended(mem::take(&mut io.blocking_ops_ended));
+        io.deliver(queues);
     }
 
     fn has_deliveries(&self) -> bool {
@@ -429,9 +366,9 @@ impl Backend for RingBackend {
         for io in &mut self.agents {
             all_end_it &= io.sockets.arm(&mut self.shared.ring);
         }
-        let is_quiet = self.blocking_ops_under_way == 0
+        let is_quiet = self.blocking_ops.is_idle()
             && self.shared.files.is_quiet()
-            && (all_end_it || self.receiving() == 0);
+            && (all_end_it || self.agents.iter().all(|io| !io.sockets.has_receivers()));
         let ring = &mut self.shared.ring;
         ring.arm_wakers();
         ring.wait(park_ns(max_ns, is_quiet));
@@ -455,8 +392,8 @@ impl Backend for RingBackend {
     fn work(&self) -> IoWork {
         let ring = &self.shared.ring;
         IoWork {
-            system_calls: self.work.system_calls + ring.calls(),
-            ring_entries: ring.entries(),
+            system_calls: self.work.system_calls + ring.calls,
+            ring_entries: ring.entries,
             ..self.work
         }
     }
@@ -510,11 +447,4 @@ fn post_arrivals(
             (Ok(Received { buffer, .. }) | Err(buffer), _) => receives.pool().push(buffer),
         }
     }
-}
-
-/// Adds an outcome to its agent's pending completions, or drops it if the agent has finished.
-fn post(agents: &mut [AgentIo], ticket: Ticket, outcome: Outcome) -> Option<&mut AgentIo> {
-    let io = agents.iter_mut().find(|io| io.agent == ticket.agent())?;
-    io.inbox.push_completion(ticket, outcome);
-    Some(io)
 }

@@ -17,6 +17,7 @@ use crate::io::{
     net::NetOp,
     plain::datagram::prepare_arrivals,
     socket::{Interest, Socket, SocketToken},
+    table::put,
     ticket::AgentId,
 };
 
@@ -31,6 +32,9 @@ pub(super) struct AgentSockets {
     receiving: usize,
     /// The slots of the sockets whose send mode has changed in this duty cycle.
     with_failures: Vec<u16>,
+    /// The number of this agent's receives in the round (the batch of ring operations) that is
+    /// being prepared.
+    pub(super) pending_receives: usize,
 }
 
 pub(super) struct OpenSocket {
@@ -128,9 +132,8 @@ impl AgentSockets {
         Some(socket.handle)
     }
 
-    /// Returns the number of sockets that receive.
-    pub(super) fn receiving(&self) -> usize {
-        self.receiving
+    pub(super) fn has_receivers(&self) -> bool {
+        self.receiving > 0
     }
 
     /// Returns whether `socket` is still open.
@@ -201,12 +204,8 @@ impl AgentSockets {
             }
             Interest::SendOnly => None,
         };
-        let slot = usize::from(handle.slot);
-        self.with_failures.reserve(slot + 1);
-        if self.open.len() <= slot {
-            self.open.resize_with(slot + 1, || None);
-        }
-        self.open[slot] = Some(OpenSocket {
+        self.with_failures.reserve(usize::from(handle.slot) + 1);
+        let socket = OpenSocket {
             handle,
             target: ring.register_socket(fd.as_raw_fd()),
             segments: token.is_offloaded,
@@ -215,7 +214,8 @@ impl AgentSockets {
             poll,
             burst: Burst::default(),
             fd,
-        });
+        };
+        put(&mut self.open, handle.slot, socket);
     }
 
     /// Closes a socket. When this returns, none of its operations is in flight and its port is

@@ -71,7 +71,7 @@ impl ProvidedBuffers {
             held: Default::default(),
             held_count: 0,
             layout: Box::new(layout),
-            message: Message::new(),
+            message: Message::default(),
         })
     }
 

@@ -42,7 +42,7 @@ impl Receives {
             .collect();
         Self {
             pool,
-            messages: (0..round_capacity).map(|_| Message::new()).collect(),
+            messages: (0..round_capacity).map(|_| Message::default()).collect(),
             pending: Vec::with_capacity(round_capacity),
         }
     }

@@ -11,7 +11,7 @@ use std::{
 
 use io_uring::{
     IoUring, cqueue, opcode,
-    squeue::{Entry, Flags},
+    squeue::Entry,
     types::{self, CancelBuilder, SubmitArgs},
 };
 
@@ -63,8 +63,10 @@ pub(super) struct Ring {
     transfers: usize,
     /// The reaped completions of file transfers, for [`Self::take_transfer`].
     ended: VecDeque<(u32, i32)>,
-    calls: u64,
-    entries: u64,
+    /// The number of `io_uring_enter` and `io_uring_register` calls.
+    pub(super) calls: u64,
+    /// The number of entries pushed to the ring.
+    pub(super) entries: u64,
     /// Only the owning thread may enter the ring.
     not_send: PhantomData<*mut ()>,
 }
@@ -93,11 +95,6 @@ macro_rules! entry {
     };
 }
 pub(super) use entry;
-
-/// Links an entry to the next one, which then starts only if this one succeeds.
-pub(super) fn linked(entry: Entry) -> Entry {
-    entry.flags(Flags::IO_LINK)
-}
 
 /// The index of a socket's poll in the ring's poll table.
 #[derive(Debug)]
@@ -285,26 +282,20 @@ impl Ring {
 
     /// Allocates a slot for a socket's poll, or returns `None` if all are in use.
     pub(super) fn take_poll(&mut self, owner: (AgentId, Socket)) -> Option<PollSlot> {
-        let Polls {
-            armed,
-            owners,
-            free,
-            ..
-        } = &mut self.polls;
-        if free.is_empty() && armed.len() < self.sizes.polls {
-            free.push(armed.len() as u32);
-            armed.push(false);
-            owners.push(owner);
-            self.ended_polls.reserve(owners.len());
+        let polls = &mut self.polls;
+        if polls.free.is_empty() && polls.armed.len() < self.sizes.polls {
+            polls.free.push(polls.armed.len() as u32);
+            polls.armed.push(false);
+            polls.owners.push(owner);
+            self.ended_polls.reserve(polls.owners.len());
         }
-        let slot = free.pop()?;
-        owners[slot as usize] = owner;
+        let slot = polls.free.pop()?;
+        polls.owners[slot as usize] = owner;
         Some(PollSlot(slot))
     }
 
     /// Cancels a poll, waits until it has released its socket, and frees its slot.
-    pub(super) fn give_back_poll(&mut self, poll: PollSlot) {
-        let PollSlot(slot) = poll;
+    pub(super) fn give_back_poll(&mut self, PollSlot(slot): PollSlot) {
         if self.polls.armed[slot as usize] {
             self.cancel(CancelBuilder::user_data(POLL | u64::from(slot)));
         }
@@ -446,16 +437,6 @@ impl Ring {
     #[cfg(test)]
     pub(super) fn armed(&self) -> usize {
         self.polls.armed_count
-    }
-
-    /// Returns the number of `io_uring_enter` and `io_uring_register` calls.
-    pub(super) fn calls(&self) -> u64 {
-        self.calls
-    }
-
-    /// Returns the number of entries pushed to the ring.
-    pub(super) fn entries(&self) -> u64 {
-        self.entries
     }
 
     fn cancel(&mut self, which: CancelBuilder) {

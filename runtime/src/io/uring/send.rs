@@ -15,11 +15,11 @@
 
 use std::{mem, os::fd::AsRawFd};
 
-use io_uring::opcode;
+use io_uring::{opcode, squeue::Flags};
 
 use super::{
     net::{AgentSockets, SendMode},
-    ring::{Ring, entry, linked},
+    ring::{Ring, entry},
 };
 use crate::io::{
     backend::IoWork,
@@ -37,6 +37,7 @@ const FEW_SENDS: usize = 4;
 /// # Soundness
 /// During a round, the kernel reads the headers, copied frames and spans of the queued sends. This
 /// value owns all of them, and touches none until the round has finished.
+#[derive(Default)]
 pub(super) struct Sends {
     messages: Box<[Message]>,
     /// The agent's copied frames, held here while its sends are performed.
@@ -70,12 +71,8 @@ struct Piece {
 impl Sends {
     pub(super) fn new(round_capacity: usize) -> Self {
         Self {
-            messages: (0..round_capacity).map(|_| Message::new()).collect(),
-            small: Vec::new(),
-            staged: Vec::new(),
-            pieces: Vec::new(),
-            left: Vec::new(),
-            are_few: false,
+            messages: (0..round_capacity).map(|_| Message::default()).collect(),
+            ..Self::default()
         }
     }
 
@@ -136,22 +133,15 @@ impl Sends {
     fn round(&mut self, sockets: &mut AgentSockets, ring: &mut Ring, work: &mut IoWork) {
         let count = self.pieces.len().min(ring.round_capacity());
         ring.begin_round(count);
-        let Self {
-            messages,
-            small,
-            staged,
-            pieces,
-            ..
-        } = self;
-        for (at, message) in messages[..count].iter_mut().enumerate() {
-            let piece = pieces[at];
-            let send = &staged[piece.send].send;
-            let bytes = piece.bytes(send, small);
+        for (at, message) in self.messages[..count].iter_mut().enumerate() {
+            let piece = self.pieces[at];
+            let send = &self.staged[piece.send].send;
+            let bytes = piece.bytes(send, &self.small);
             let header = message.outgoing(bytes, piece.len, piece.segment, send.to);
             let target = sockets.get(piece.socket).target;
             let mut entry = entry!(target, fd => opcode::SendMsg::new(fd, header).flags(SEND_FLAGS as u32).build());
-            if at + 1 < count && pieces[at + 1].socket == piece.socket {
-                entry = linked(entry);
+            if at + 1 < count && self.pieces[at + 1].socket == piece.socket {
+                entry = entry.flags(Flags::IO_LINK);
             }
             // SAFETY: `MSG_DONTWAIT` makes the kernel send inline. `self` owns the header, address,
             // control bytes and payload, and does not touch them until the round has finished. If
