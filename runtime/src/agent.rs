@@ -204,8 +204,7 @@ impl Fault {
     pub fn stop(cause: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
         Self {
             class: FaultClass::Stop,
-            halt_cause: Cause::Other,
-            cause: cause.into(),
+            ..Self::count(cause)
         }
     }
 

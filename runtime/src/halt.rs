@@ -33,9 +33,8 @@ impl Halt {
     /// share the same `wakers`, the threads of all of them wake each other.
     pub fn with_wakers(wakers: &Wakers) -> Self {
         Self {
-            reason: Arc::default(),
             wakers: wakers.clone(),
-            heartbeats: Heartbeats::default(),
+            ..Self::default()
         }
     }
 

@@ -180,9 +180,8 @@ impl AgentGroup {
 
     /// Registers this thread with the heartbeat agent, which writes its heartbeats during a stall.
     pub(crate) fn take_heartbeats(&mut self, heartbeats: &Heartbeats) {
-        let slots = self.slots.iter_mut();
-        let mut names = Vec::with_capacity(slots.len());
-        for slot in slots {
+        let mut names = Vec::with_capacity(self.slots.len());
+        for slot in &mut self.slots {
             names.extend(slot.agent.as_ref().map(|agent| agent.name().to_owned()));
             if let Some(queues) = &mut slot.queues {
                 queues.heartbeats = heartbeats.clone();
@@ -263,11 +262,8 @@ impl AgentGroup {
     /// Starts to close the last agent that is still working, once all agents after it have
     /// finished.
     fn close_next(&mut self) {
-        if self.slots[self.closing_from..]
-            .iter()
-            .any(|slot| slot.life != Lifecycle::Gone)
-            || self.closing_from == 0
-        {
+        let closing = &self.slots[self.closing_from..];
+        if closing.iter().any(|slot| slot.life != Lifecycle::Gone) || self.closing_from == 0 {
             return;
         }
         self.closing_from -= 1;

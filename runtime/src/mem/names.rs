@@ -20,6 +20,7 @@ use super::{
     region::Region,
     space::{allocate, copies_on_write, free_bytes, huge_page_size, keep_in_place},
 };
+use crate::io::blocking::unlink;
 
 /// A provider of shared-memory files: the real file system, or a simulated one.
 ///
@@ -232,10 +233,7 @@ fn replace(path: &Path, create: impl FnOnce(&Path) -> io::Result<Region>) -> io:
     reason = "blocking operations and start-up code open real files"
 )]
 fn create_new(path: &Path) -> io::Result<fs::File> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
+    unlink(path)?;
     OpenOptions::new()
         .read(true)
         .write(true)
