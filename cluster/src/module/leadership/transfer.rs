@@ -210,9 +210,8 @@ impl Transfers {
                 leadership_term_id: leading.term,
                 leader_member_id: needs.own.id,
             };
-            if let Err(error) = needs.peers.send_message(To::Member(id), &word) {
-                needs.faults.report(error);
-            }
+            let sent = needs.peers.send_message(To::Member(id), &word);
+            needs.faults.check(sent);
         }
         needs.sessions.announce_transfer();
         // Stop appending at once if there are no clients, or if the member is being closed and so
@@ -235,7 +234,6 @@ impl Transfers {
         needs.faults.report(ModuleError::NotHandedOver { to, why });
     }
 
-    /// Does one duty cycle's work on the transfer.
     fn advance(&mut self, needs: &mut TransfersNeeds<'_>) {
         let Some(transfer) = &mut self.0 else {
             return;
@@ -249,10 +247,7 @@ impl Transfers {
         let Some(log_position) = needs.leader_log.position().filter(|_| waited_ns >= 0) else {
             return;
         };
-        let slowest = needs
-            .services
-            .slowest(needs.log)
-            .map(|(_, position)| position);
+        let slowest = needs.services.slowest_position(needs.log);
         let behind = slowest.filter(|position| *position < log_position);
         if behind.is_some_and(|at| transfer.awaits_services(at, now_ns, timeout_ns)) {
             return;

@@ -36,13 +36,6 @@ enum State {
 }
 
 impl Destinations {
-    /// Creates the destinations from member ids and channels, without adding any of them yet.
-    pub(crate) fn of(channels: Vec<(i32, String)>) -> Self {
-        let mut destinations = Self::default();
-        destinations.update(channels);
-        destinations
-    }
-
     /// Makes `channels` the wanted destinations. The next poll removes all others.
     pub(crate) fn update(&mut self, channels: Vec<(i32, String)>) {
         let channels = channels

@@ -119,11 +119,9 @@ impl Component for LagWatch {
         if election.state().follows_live_log() {
             // Finding the slowest service scans all counters, so do it only if this follower lags.
             let slowest = (lag.bytes > 0)
-                .then(|| needs.services.slowest(needs.log))
+                .then(|| needs.services.slowest_position(needs.log))
                 .flatten();
-            if let Some(at) =
-                positions(needs, election.common().notified, slowest.map(|(_, at)| at))
-            {
+            if let Some(at) = positions(needs, election.common().notified, slowest) {
                 let interval_ns = election.settings().leader_heartbeat_interval_ns;
                 lag.update(at, needs.now.mono_ns, interval_ns);
             }

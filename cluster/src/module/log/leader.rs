@@ -26,7 +26,8 @@ impl LeaderLog {
         tags: Tags,
         followers: Vec<(i32, String)>,
     ) {
-        self.followers = Destinations::of(followers);
+        self.followers = Destinations::default();
+        self.followers.update(followers);
         self.opened = Some((publication, tags));
     }
 

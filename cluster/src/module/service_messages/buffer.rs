@@ -32,7 +32,6 @@ const fn size_of(length: usize) -> usize {
 }
 
 impl Buffer {
-    /// Returns the number of messages.
     pub(super) fn len(&self) -> usize {
         self.messages.len()
     }

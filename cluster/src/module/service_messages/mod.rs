@@ -232,16 +232,12 @@ impl ServiceMessages {
     /// Returns [`ModuleError::PendingMessages`] if the id does not follow the previous one, and
     /// [`ModuleError::PendingMessagesFull`] if the buffer is full.
     pub fn load_message(&mut self, message: &SessionMessage<'_>) -> Result<(), ModuleError> {
-        let SessionMessageHeader {
-            leadership_term_id,
-            cluster_session_id: id,
-            ..
-        } = message.header;
+        let id = message.header.cluster_session_id;
         let expected = self.id_of(self.buffer.len());
         if id != expected {
             return Err(self.wrong("id", id, expected));
         }
-        self.push(leadership_term_id, message.payload)
+        self.push(message.header.leadership_term_id, message.payload)
     }
 
     /// Checks that all pending messages of a snapshot have been loaded.

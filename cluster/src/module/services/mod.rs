@@ -139,33 +139,32 @@ impl Connecting {
         aeron: &Aeron,
         context: &ModuleContext,
     ) -> Result<Result<Services, Self>, ModuleError> {
-        Ok(
-            match (self.publication.poll()?, self.subscription.poll()?) {
-                (Adding::Added(publication), Adding::Added(subscription)) => Ok(Services {
-                    aeron: aeron.clone(),
-                    log_streams: [context.log_stream_id, context.replay_stream_id],
-                    publication,
-                    subscription,
-                    acks: Acks::of(context.service_count),
-                    unjoined: Unjoined::default(),
-                    awaited: ServiceWait::default(),
+        let polled = (self.publication.poll()?, self.subscription.poll()?);
+        Ok(match polled {
+            (Adding::Added(publication), Adding::Added(subscription)) => Ok(Services {
+                aeron: aeron.clone(),
+                log_streams: [context.log_stream_id, context.replay_stream_id],
+                publication,
+                subscription,
+                acks: Acks::of(context.service_count),
+                unjoined: Unjoined::default(),
+                awaited: ServiceWait::default(),
 
-                    kept: None,
-                    read: None,
-                    next_look_ns: 0,
-                    closings: VecDeque::new(),
-                    queries: VecDeque::new(),
-                    change_request: None,
-                    digests: VecDeque::new(),
-                    failures: BTreeMap::new(),
-                    buffer: vec![0; MESSAGE_MAX],
-                }),
-                (publication, subscription) => Err(Self {
-                    publication,
-                    subscription,
-                }),
-            },
-        )
+                kept: None,
+                read: None,
+                next_look_ns: 0,
+                closings: VecDeque::new(),
+                queries: VecDeque::new(),
+                change_request: None,
+                digests: VecDeque::new(),
+                failures: BTreeMap::new(),
+                buffer: vec![0; MESSAGE_MAX],
+            }),
+            (publication, subscription) => Err(Self {
+                publication,
+                subscription,
+            }),
+        })
     }
 }
 
@@ -394,6 +393,10 @@ impl Services {
         let services = (0..).zip(self.acks.clients());
         let read = services.filter_map(|(id, client_id)| Some((id, position_of(client_id?)?)));
         read.min_by_key(|(_, position)| *position)
+    }
+
+    pub(super) fn slowest_position(&self, log: &Log) -> Option<i64> {
+        self.slowest(log).map(|(_, position)| position)
     }
 
     /// Whether all services have reached a snapshot's position and either captured their state

@@ -117,18 +117,13 @@ impl ServiceRequests {
     /// Handles a message from a service to its cluster. The low 32 bits of the session id hold the
     /// service id (08 §1.7).
     pub(crate) fn on_message(&mut self, message: &SessionMessage<'_>) -> Result<(), ModuleError> {
-        let SessionMessageHeader {
-            leadership_term_id,
-            cluster_session_id,
-            ..
-        } = message.header;
-        let service_id = cluster_session_id as i32;
+        let service_id = message.header.cluster_session_id as i32;
         let last = self.messages.len().saturating_sub(1);
         let messages = usize::try_from(service_id)
             .ok()
             .and_then(|id| self.messages.get_mut(id))
             .ok_or(ModuleError::UnknownService { service_id, last })?;
-        messages.on_message(leadership_term_id, message.payload)
+        messages.on_message(message.header.leadership_term_id, message.payload)
     }
 
     /// Handles a session message read from the log. Messages from clients are ignored.

@@ -15,7 +15,10 @@ use super::{
 };
 use crate::{
     client::PROTOCOL_VERSION,
-    consensus::codecs::{EventCode, egress::SessionEvent, ingress::SessionConnectRequest},
+    consensus::{
+        codecs::{EventCode, egress::SessionEvent, ingress::SessionConnectRequest},
+        members::Members,
+    },
 };
 
 /// The maximum number of errors queued for reporting. Further errors are dropped.
@@ -49,8 +52,9 @@ impl Messenger {
         &self.settings
     }
 
-    pub(super) fn set_ingress_endpoints(&mut self, endpoints: String) {
-        self.settings.ingress_endpoints = endpoints;
+    pub(super) fn set_members(&mut self, members: &Members) {
+        self.settings.ingress_endpoints = members.ingress_endpoints();
+        self.member_streams.set_members(members);
     }
 
     /// Returns the channel for the responses to a connect request that has arrived on `image`.

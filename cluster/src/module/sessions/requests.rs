@@ -11,7 +11,6 @@ use super::{
     fault::SessionFault,
     ingress::Ingress,
     log_publisher::{LogPublisher, NotAppended},
-    open::check::Close,
     pending::ConnectRequest,
     session::IngressPosition,
     table::{SessionRole, Sessions, Time},
@@ -110,13 +109,11 @@ impl Sessions {
             {
                 let id = request.cluster_session_id;
                 if let Some(session) = self.open.of_sender(id, image, &mut self.messenger) {
-                    let reason = CloseReason::ClientAction;
-                    self.upkeep.close(session, reason);
+                    self.upkeep.close(session, CloseReason::ClientAction);
                     session.egress.disconnect();
                     self.callers.on_client_close(id);
                     let (open, messenger) = (&mut self.open, &mut self.messenger);
-                    self.upkeep
-                        .append_close(Close { id, reason }, open, messenger, log, time);
+                    self.upkeep.append_close(id, open, messenger, log, time);
                 }
             }
             (FromClient::AdminRequest(request), SessionRole::Leader(log))

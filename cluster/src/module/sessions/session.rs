@@ -1,6 +1,9 @@
 //! The state of one client session.
 
-use taranis_transport::{client::Aeron, client::ImageInfo, log::Header};
+use taranis_transport::{
+    client::{Aeron, ImageInfo},
+    log::Header,
+};
 
 use super::egress::{Egress, Response};
 use crate::consensus::codecs::{CloseReason, log::SessionOpenEvent};

@@ -11,10 +11,7 @@ use super::{
     fault::SessionFault,
     log_publisher::LogPublisher,
     messenger::Messenger,
-    open::{
-        OpenSessions,
-        check::{Close, Upkeep},
-    },
+    open::{OpenSessions, check::Upkeep},
     pending::{
         ConnectRequests, admission::Authentication, ids::SessionIds, member_streams::MemberStreams,
     },
@@ -152,11 +149,6 @@ impl Sessions {
         self.upkeep.timed_out()
     }
 
-    /// Sets the members' endpoints that later redirects and `NewLeaderEvent`s list.
-    pub(in crate::module) fn set_ingress_endpoints(&mut self, endpoints: String) {
-        self.messenger.set_ingress_endpoints(endpoints);
-    }
-
     /// Keeps clients from directing their responses to the members' streams.
     pub(in crate::module) fn protect_streams(
         &mut self,
@@ -167,9 +159,10 @@ impl Sessions {
         self.messenger.member_streams = MemberStreams::new(context, archive, members);
     }
 
-    /// Replaces the members whose streams are protected.
-    pub(in crate::module) fn protect_streams_of(&mut self, members: &Members) {
-        self.messenger.member_streams.set_members(members);
+    /// Replaces the members whose streams are protected, and whose endpoints later redirects and
+    /// `NewLeaderEvent`s list.
+    pub(in crate::module) fn set_members(&mut self, members: &Members) {
+        self.messenger.set_members(members);
     }
 
     /// Drains the queued errors. The caller must check each with [`SessionFault::ends_leadership`].
@@ -273,15 +266,11 @@ impl Sessions {
         let Some(session) = self.open.get_mut(cluster_session_id) else {
             return;
         };
-        let reason = CloseReason::ServiceAction;
-        self.upkeep.close(session, reason);
+        self.upkeep.close(session, CloseReason::ServiceAction);
         if let SessionRole::Leader(log) = role {
-            let close = Close {
-                id: cluster_session_id,
-                reason,
-            };
             let (open, messenger) = (&mut self.open, &mut self.messenger);
-            self.upkeep.append_close(close, open, messenger, log, time);
+            self.upkeep
+                .append_close(cluster_session_id, open, messenger, log, time);
         }
     }
 

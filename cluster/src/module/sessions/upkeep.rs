@@ -85,27 +85,18 @@ impl Component for Clients {
 
     fn on_event(&mut self, event: &Event, needs: &mut ClientsNeeds<'_>) -> Result<(), ModuleError> {
         match *event {
-            Event::MembersChanged => {
-                let members = needs.members.all();
-                needs
-                    .sessions
-                    .set_ingress_endpoints(members.ingress_endpoints());
-                needs.sessions.protect_streams_of(members);
-            }
-            Event::Elected {
-                leader,
-                leadership_term_id,
-            } if leader == needs.own.id => {
-                needs
-                    .sessions
-                    .lead(leadership_term_id, needs.log.time(*needs.now));
-            }
+            Event::MembersChanged => needs.sessions.set_members(needs.members.all()),
             Event::Elected {
                 leader,
                 leadership_term_id,
             } => {
-                needs.sessions.follow(leadership_term_id, leader);
-                needs.sessions.stand_down();
+                if leader == needs.own.id {
+                    let time = needs.log.time(*needs.now);
+                    needs.sessions.lead(leadership_term_id, time);
+                } else {
+                    needs.sessions.follow(leadership_term_id, leader);
+                    needs.sessions.stand_down();
+                }
             }
             _ => {}
         }

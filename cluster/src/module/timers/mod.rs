@@ -142,12 +142,10 @@ impl Timers {
     /// Rolls back to `log_position` when an election begins. Later events may be lost, so their
     /// timers become pending again.
     pub fn take_back(&mut self, log_position: i64) {
-        while self
-            .events
-            .back()
-            .is_some_and(|event| event.position > log_position)
-            && let Some(event) = self.events.pop_back()
+        while let Some(&event) = self.events.back()
+            && event.position > log_position
         {
+            self.events.pop_back();
             let id = event.correlation_id;
             let lost = match event.before {
                 Some(before) => self.fired.insert(id, before),
@@ -162,12 +160,10 @@ impl Timers {
     /// Drops the events up to `log_position`. Call it once all requests that services made up to
     /// that position have been received, so that none can match those events any more.
     pub fn forget(&mut self, log_position: i64) {
-        while self
-            .events
-            .front()
-            .is_some_and(|event| event.position <= log_position)
-            && let Some(event) = self.events.pop_front()
+        while let Some(&event) = self.events.front()
+            && event.position <= log_position
         {
+            self.events.pop_front();
             let last = self.fired.get(event.correlation_id);
             if last.is_some_and(|fired| fired.position == event.position) {
                 self.fired.remove(event.correlation_id);

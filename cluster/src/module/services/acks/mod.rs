@@ -332,9 +332,7 @@ impl Service {
             if !is_other {
                 break;
             }
-            self.settle(ack.log_position);
-            self.acks.pop_front();
-            self.next_ack_id = self.next_ack_id.saturating_add(1);
+            self.take(false);
         }
     }
 

@@ -167,33 +167,29 @@ impl NodeRequests {
         time: Time,
         answer: impl Fn(i64, i64) -> Vec<u8>,
     ) -> usize {
-        if self.backups.is_empty() {
-            return 0;
-        }
-        let mut backups = std::mem::take(&mut self.backups);
-        let before = backups.len();
-        backups.retain_mut(|backup| {
-            let stays = self.check_backup(backup, authentication, messenger, time, &answer);
+        let (before, notifications) = (self.backups.len(), &mut self.notifications);
+        self.backups.retain_mut(|backup| {
+            let stays = backup.poll(notifications, authentication, messenger, time, &answer);
             if !stays {
                 authentication.settle(backup.request.id);
             }
             stays
         });
-        let work = before - backups.len();
-        self.backups = backups;
-        work
+        before - self.backups.len()
     }
+}
 
-    /// Advances one request, and returns whether it is still pending.
-    fn check_backup(
+impl BackupSession {
+    /// Advances the request, and returns whether it is still pending.
+    fn poll(
         &mut self,
-        backup: &mut BackupSession,
+        notifications: &mut Option<Vec<Notification>>,
         authentication: &mut Authentication,
         messenger: &mut Messenger,
         time: Time,
         answer: &impl Fn(i64, i64) -> Vec<u8>,
     ) -> bool {
-        let request = &mut backup.request;
+        let request = &mut self.request;
         let timeout_ns = messenger.settings().session_timeout_ns;
         if is_over(request.since_ns, time.mono_ns, timeout_ns) {
             return false;
@@ -210,7 +206,7 @@ impl NodeRequests {
         }
         authentication.poll(request, messenger, time);
         let rejected = |why| (EventCode::AuthenticationRejected, why);
-        let (template, name) = backup.request_kind.action();
+        let (template, name) = self.request_kind.action();
         let served = match &request.auth_state {
             AuthState::CredentialsReceived | AuthState::ToChallenge(_) | AuthState::Challenged => {
                 return true;
@@ -219,42 +215,42 @@ impl NodeRequests {
             AuthState::Authenticated(principal)
                 if authentication.is_authorised(template, None, principal) != Some(false) =>
             {
-                self.serve(request, &backup.request_kind, answer)
+                serve(request, &self.request_kind, notifications, answer)
                     .map_err(|why| (EventCode::Error, why))
             }
             AuthState::Authenticated(_) => Err(rejected(format!("Not authorised for {name}"))),
             AuthState::Rejected => {
-                let refusal = backup.refusal.clone();
+                let refusal = self.refusal.clone();
                 Err(refusal.unwrap_or_else(|| rejected("session failed authentication".to_owned())))
             }
         };
         let ids = (request.id, request.correlation_id);
         !served.unwrap_or_else(|(code, why)| messenger.send_event(&request.egress, ids, code, &why))
     }
+}
 
-    /// Serves an authorised request. Returns whether it is complete, or the reason to reject it.
-    fn serve(
-        &mut self,
-        request: &ConnectRequest,
-        request_kind: &RequestKind,
-        answer: &impl Fn(i64, i64) -> Vec<u8>,
-    ) -> Result<bool, String> {
-        let (egress, correlation_id) = (&request.egress, request.correlation_id);
-        match request_kind {
-            RequestKind::Backup { up_to } => Ok(egress.send_bytes(&answer(correlation_id, *up_to))),
-            RequestKind::Heartbeat => Ok(egress.send(&HeartbeatResponse { correlation_id })),
-            RequestKind::StandbySnapshot(parts) => {
-                let waiting = self.notifications.as_mut();
-                let waiting = waiting.ok_or("Not configured to accept StandbySnapshot")?;
-                waiting.push(Notification {
-                    parts: parts.clone()?,
-                    committed_ns: None,
-                });
-                if waiting.len() > NOTIFICATIONS_MAX {
-                    waiting.remove(0);
-                }
-                Ok(true)
+/// Serves an authorised request. Returns whether it is complete, or the reason to reject it.
+fn serve(
+    request: &ConnectRequest,
+    request_kind: &RequestKind,
+    notifications: &mut Option<Vec<Notification>>,
+    answer: &impl Fn(i64, i64) -> Vec<u8>,
+) -> Result<bool, String> {
+    let (egress, correlation_id) = (&request.egress, request.correlation_id);
+    match request_kind {
+        RequestKind::Backup { up_to } => Ok(egress.send_bytes(&answer(correlation_id, *up_to))),
+        RequestKind::Heartbeat => Ok(egress.send(&HeartbeatResponse { correlation_id })),
+        RequestKind::StandbySnapshot(parts) => {
+            let waiting = notifications.as_mut();
+            let waiting = waiting.ok_or("Not configured to accept StandbySnapshot")?;
+            waiting.push(Notification {
+                parts: parts.clone()?,
+                committed_ns: None,
+            });
+            if waiting.len() > NOTIFICATIONS_MAX {
+                waiting.remove(0);
             }
+            Ok(true)
         }
     }
 }

@@ -16,10 +16,7 @@ use crate::{
         component::{Component, Due, needs},
         error::ModuleError,
         events::Event,
-        sessions::{
-            LogPublisher, SessionState, Sessions, Time,
-            open::check::{Close, SLICE},
-        },
+        sessions::{LogPublisher, SessionState, Sessions, Time, open::check::SLICE},
     },
 };
 
@@ -69,12 +66,7 @@ impl Component for CallerBinding {
         {
             work += self.append(needs.sessions, log, time, rules);
         }
-        let services_position = || {
-            needs
-                .services
-                .slowest(needs.log)
-                .map(|(_, position)| position)
-        };
+        let services_position = || needs.services.slowest_position(needs.log);
         Ok(work + self.replies.send(&needs.sessions.open, services_position))
     }
 
@@ -246,7 +238,5 @@ fn close(id: i64, sessions: &mut Sessions, log: &mut LogPublisher, time: Time) -
     };
     sessions.upkeep.close(session, reason);
     let (open, messenger) = (&mut sessions.open, &mut sessions.messenger);
-    sessions
-        .upkeep
-        .append_close(Close { id, reason }, open, messenger, log, time)
+    sessions.upkeep.append_close(id, open, messenger, log, time)
 }

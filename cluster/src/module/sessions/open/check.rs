@@ -26,13 +26,6 @@ use crate::{
 /// The maximum number of entries of one list that a duty cycle visits.
 pub(crate) const SLICE: usize = 128;
 
-/// A session to close, and why.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Close {
-    pub(crate) id: i64,
-    pub(crate) reason: CloseReason,
-}
-
 /// The sessions that need the leader's attention. The lists are empty on a follower, and may name
 /// sessions that are gone.
 #[derive(Debug, Default)]
@@ -142,8 +135,8 @@ impl Upkeep {
             let Some(&id) = self.closing.front() else {
                 return closed;
             };
-            if let Some(SessionState::Closing(reason)) = open.get(id).map(ClusterSession::state) {
-                if !self.append_close(Close { id, reason }, open, messenger, log, time) {
+            if open.get(id).is_some_and(|session| !session.is_open()) {
+                if !self.append_close(id, open, messenger, log, time) {
                     return closed;
                 }
                 closed += 1;
@@ -175,17 +168,20 @@ impl Upkeep {
         true
     }
 
-    /// Appends a session's close event and removes the session. If the append fails, returns
-    /// `false`; the session stays closing and the next check retries.
+    /// Appends a closing session's close event and removes the session. If the append fails,
+    /// returns `false`; the session stays closing and the next check retries.
     pub(crate) fn append_close(
         &mut self,
-        Close { id, reason }: Close,
+        id: i64,
         open: &mut OpenSessions,
         messenger: &mut Messenger,
         log: &mut LogPublisher,
         time: Time,
     ) -> bool {
         let Some(session) = open.get(id) else {
+            return false;
+        };
+        let SessionState::Closing(reason) = session.state else {
             return false;
         };
         let position = match log.append_session_close(id, time.timestamp, reason) {

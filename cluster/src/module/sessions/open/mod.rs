@@ -51,7 +51,6 @@ impl OpenSessions {
         self.by_id.for_each_mut(|_, session| visit(session));
     }
 
-    /// Returns the commit position of the log.
     pub(super) const fn committed(&self) -> i64 {
         self.committed
     }
@@ -64,12 +63,7 @@ impl OpenSessions {
         self.by_image.reserve(self.by_id.len());
     }
 
-    /// Removes a session whose close event is committed.
-    pub(super) fn remove(&mut self, id: i64) {
-        self.take(id);
-    }
-
-    fn take(&mut self, id: i64) -> Option<ClusterSession> {
+    pub(super) fn remove(&mut self, id: i64) -> Option<ClusterSession> {
         let session = self.by_id.remove(id)?;
         self.by_image.remove(session.ingress_image, id);
         Some(session)
@@ -115,7 +109,7 @@ impl OpenSessions {
 
     /// Removes a session whose close event this leader has appended up to `position`.
     pub(super) fn on_close_appended(&mut self, id: i64, position: i64) {
-        if let Some(session) = self.take(id) {
+        if let Some(session) = self.remove(id) {
             self.uncommitted.closed(position, session);
         }
     }

@@ -84,11 +84,8 @@ impl Authentication {
         match &mut self.access_control.authenticator {
             None => AuthState::Authenticated(Box::default()),
             Some(authenticator) => {
-                authenticator.on_connect_request(
-                    id,
-                    encoded_credentials,
-                    self.time_unit.to_millis(time.timestamp),
-                );
+                let now_ms = self.time_unit.to_millis(time.timestamp);
+                authenticator.on_connect_request(id, encoded_credentials, now_ms);
                 AuthState::CredentialsReceived
             }
         }
@@ -114,12 +111,8 @@ impl Authentication {
         {
             request.correlation_id = response.correlation_id;
             request.since_ns = Some(time.mono_ns);
-            let credentials = response.encoded_credentials;
-            authenticator.on_challenge_response(
-                id,
-                credentials,
-                self.time_unit.to_millis(time.timestamp),
-            );
+            let now_ms = self.time_unit.to_millis(time.timestamp);
+            authenticator.on_challenge_response(id, response.encoded_credentials, now_ms);
         }
     }
 
