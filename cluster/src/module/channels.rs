@@ -150,11 +150,6 @@ pub(super) fn catchup_replay(
     Ok(channel.to_string())
 }
 
-/// Builds the channel on which this member receives consensus messages.
-pub(super) fn consensus_subscription(channel: &str, own: &Member) -> Result<String, UriError> {
-    with_endpoint_if_none(channel, &own.consensus)
-}
-
 /// Builds the channel on which this member sends consensus messages to `other`.
 pub(super) fn consensus_publication(
     context: &ModuleContext,

@@ -215,36 +215,26 @@ impl ModuleFiles {
 
     /// Handles this agent's I/O completions, and advances the pending writes.
     pub(crate) fn work(&mut self, cycle: &mut Cycle<'_>) -> Result<(), ModuleError> {
-        let Self {
-            log,
-            state,
-            snapshot_install,
-            garbage,
-            identity,
-            roster,
-            ..
-        } = self;
+        let (files, chores) = (&mut *cycle.files, &mut *cycle.chores);
+        let note = &mut self.snapshot_install.writer;
         for completion in cycle.mail.take_completions() {
-            if let Some(completion) = log.take(completion, cycle.files, cycle.chores)
-                && let Some(completion) = state.take(completion, cycle.files, cycle.chores)
-                && let Some(completion) = identity.take(completion, cycle.files, cycle.chores)
-                && let Some(completion) = garbage.take(completion, cycle.files, cycle.chores)
-                && let Some(completion) =
-                    snapshot_install
-                        .writer
-                        .take(completion, cycle.files, cycle.chores)
-                && let Some(roster) = roster
+            if let Some(completion) = self.log.take(completion, files, chores)
+                && let Some(completion) = self.state.take(completion, files, chores)
+                && let Some(completion) = self.identity.take(completion, files, chores)
+                && let Some(completion) = self.garbage.take(completion, files, chores)
+                && let Some(completion) = note.take(completion, files, chores)
+                && let Some(roster) = &mut self.roster
             {
-                roster.take(completion, cycle.files, cycle.chores);
+                roster.take(completion, files, chores);
             }
         }
-        log.work(cycle.files, cycle.chores)?;
-        state.work(cycle.files, cycle.chores)?;
-        identity.work(cycle.files, cycle.chores)?;
-        snapshot_install.writer.work(cycle.files, cycle.chores)?;
-        garbage.work(cycle.files, cycle.chores);
-        if let Some(roster) = roster {
-            roster.work(cycle.files, cycle.chores)?;
+        self.log.work(files, chores)?;
+        self.state.work(files, chores)?;
+        self.identity.work(files, chores)?;
+        note.work(files, chores)?;
+        self.garbage.work(files, chores);
+        if let Some(roster) = &mut self.roster {
+            roster.work(files, chores)?;
         }
         Ok(())
     }

@@ -296,9 +296,8 @@ impl RunningMember {
         }
         self.work += effects.len();
         for effect in effects.drain(..) {
-            if let Err(error) = self.perform(effect) {
-                self.all.faults.report(error);
-            }
+            let performed = self.perform(effect);
+            self.all.faults.check(performed);
             self.deliver_events();
         }
         self.effects = effects;

@@ -82,7 +82,6 @@ pub(crate) use context::SERVICES_MAX;
 pub use error::ModuleError;
 
 pub use files::ModuleFiles;
-pub(crate) use leadership::departure::Departure;
-pub(crate) use leadership::transfer::toggle_of as transfer_toggle;
+pub(crate) use leadership::{departure::Departure, transfer::toggle_of as transfer_toggle};
 pub(crate) use membership::member_role::MemberRole;
 pub(crate) use tasks::first_of_term;

@@ -2,10 +2,7 @@
 
 use crate::{
     consensus::{
-        codecs::service::{
-            ClusterMembersExtendedResponse, ClusterMembersQuery, ClusterMembersResponse,
-            MemberEntry,
-        },
+        codecs::service::{ClusterMembersExtendedResponse, ClusterMembersResponse, MemberEntry},
         members,
         recorded::Recorded,
     },
@@ -47,7 +44,14 @@ impl Component for ToolQueries {
                 let votes = |entry: &MemberEntry<'_>| needs.members.is_voter(entry.member_id);
                 let (voters, learners): (Vec<_>, Vec<_>) =
                     members.iter().map(entry).partition(votes);
-                let answer = needs.extended(&query, &voters, &learners);
+                let answer = ClusterMembersExtendedResponse {
+                    correlation_id: query.correlation_id,
+                    current_time_ns: needs.now.epoch_ns,
+                    leader_member_id: needs.election.leader(),
+                    member_id: needs.own.id,
+                    active_members: voters.as_slice().into(),
+                    passive_members: learners.as_slice().into(),
+                };
                 needs.services.send_message(&answer)
             } else {
                 let answer = ClusterMembersResponse {
@@ -69,22 +73,6 @@ impl Component for ToolQueries {
 }
 
 impl ToolQueriesNeeds<'_> {
-    fn extended<'a>(
-        &self,
-        query: &ClusterMembersQuery,
-        voters: &'a [MemberEntry<'a>],
-        learners: &'a [MemberEntry<'a>],
-    ) -> ClusterMembersExtendedResponse<'a> {
-        ClusterMembersExtendedResponse {
-            correlation_id: query.correlation_id,
-            current_time_ns: self.now.epoch_ns,
-            leader_member_id: self.election.leader(),
-            member_id: self.own.id,
-            active_members: voters.into(),
-            passive_members: learners.into(),
-        }
-    }
-
     fn entry<'a>(&self, member: &'a members::Member, recorded: Recorded) -> MemberEntry<'a> {
         let now = *self.now;
         let (leadership_term_id, log_position, heard_ns) = if member.id == self.own.id {

@@ -35,22 +35,6 @@ pub(crate) enum RosterEvent {
     },
 }
 
-impl RosterEvent {
-    pub(crate) fn hello(
-        member: Member,
-        (sender, identity): (Sender, Option<Identity>),
-        hello: &Hello<'_>,
-    ) -> Self {
-        let committed = hello.committed_term.zip(hello.committed_position);
-        Self::Hello(
-            member,
-            sender,
-            identity,
-            committed.map(|(term, position)| Rank { term, position }),
-        )
-    }
-}
-
 needs! {
     struct RosterKeeperNeeds;
     mut: membership, members, leader_log, peers, roster_file, control, faults, outbox;
@@ -169,9 +153,8 @@ impl RosterKeeper {
             // `Peers` counts the messages that leave.
             let is_message = matches!(action, Action::SendHello { .. } | Action::SendRoster { .. });
             work += usize::from(!is_message);
-            if let Err(error) = self.perform(action, needs) {
-                needs.faults.report(error);
-            }
+            let performed = self.perform(action, needs);
+            needs.faults.check(performed);
         }
         work
     }

@@ -8,6 +8,7 @@ use crate::{
     consensus::{
         codecs::{consensus, roster::RosterMessage, streams::PeerMessage},
         election::{self, Packet},
+        evidence::Rank,
         identity::Trailer,
         read_index::ReadMessage,
         roster::{self, Stamp},
@@ -107,7 +108,9 @@ pub(super) fn roster_event(
     match message {
         PeerMessage::Hello(hello) => {
             let (sender, identity) = (trailer?.sender?, trailer?.identity);
-            let event = |it| RosterEvent::hello(it, (sender, identity), hello);
+            let committed = hello.committed_term.zip(hello.committed_position);
+            let committed = committed.map(|(term, position)| Rank { term, position });
+            let event = |it| RosterEvent::Hello(it, sender, identity, committed);
             Some(roster::member_of(hello.member).map(event))
         }
         &PeerMessage::RosterMessage(RosterMessage { is_settled, roster }) => Some(

@@ -105,7 +105,7 @@ impl Connecting {
                 value: context.member_id.to_string(),
                 allowed: "the id of one of the members",
             })?;
-        let channel = channels::consensus_subscription(&context.consensus_channel, own)?;
+        let channel = channels::with_endpoint_if_none(&context.consensus_channel, &own.consensus)?;
         let stream_id = context.consensus_stream_id;
         let mut peers = Vec::with_capacity(members.len());
         for other in members.others(context.member_id) {
@@ -361,12 +361,7 @@ impl Peers {
     /// Like `send_message`, for a message that is already encoded.
     pub(super) fn send_bytes(&mut self, to: To, message: &[u8]) -> Result<(), ModuleError> {
         let bytes = self.identity.trailer().behind(message, &mut self.framed);
-        for peer in &mut self.peers {
-            if peer.is_meant(to) {
-                peer.offer(bytes)?;
-            }
-        }
-        Ok(())
+        offer_to(&mut self.peers, to, bytes).map(drop)
     }
 
     /// Sends an election message. `endpoint` is used only for a `CatchupPosition`. If the offer
@@ -409,14 +404,16 @@ impl Peers {
         };
         let bytes = self.buffer.get(..length).unwrap_or_default();
         let bytes = self.identity.trailer().behind(bytes, &mut self.framed);
-        let mut is_taken = true;
-        for peer in &mut self.peers {
-            if peer.is_meant(to) {
-                is_taken &= peer.offer(bytes)?;
-            }
-        }
-        Ok(is_taken)
+        offer_to(&mut self.peers, to, bytes)
     }
+}
+
+fn offer_to(peers: &mut [Peer], to: To, bytes: &[u8]) -> Result<bool, ModuleError> {
+    let mut is_taken = true;
+    for peer in peers.iter_mut().filter(|peer| peer.is_meant(to)) {
+        is_taken &= peer.offer(bytes)?;
+    }
+    Ok(is_taken)
 }
 
 impl Peer {

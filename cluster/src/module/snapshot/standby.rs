@@ -27,7 +27,7 @@ needs! {
 pub(crate) struct StandbySnapshots(Option<Box<StandbyFetch>>);
 
 /// A standby snapshot that is being copied to the local archive.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct StandbyFetch {
     /// The candidate snapshots, each with its archive's endpoint. The first is being copied, and
     /// the next is tried if that fails.
@@ -165,9 +165,7 @@ impl StandbySnapshotsNeeds<'_> {
         sources.retain(|(_, set)| self.has_applied(set.at));
         StandbyFetch {
             sources: sources.into(),
-            parts: Vec::new(),
-            copy: None,
-            is_named: false,
+            ..StandbyFetch::default()
         }
     }
 

@@ -66,7 +66,6 @@ impl PendingSnapshot {
         }
     }
 
-    /// Returns the snapshot's log position.
     pub(crate) const fn log_position(&self) -> i64 {
         self.at.log_position
     }
@@ -87,7 +86,7 @@ impl PendingSnapshot {
         ModuleError::SnapshotGivenUp {
             services: needs.services.missing_from_snapshot(log_position),
             log_position,
-            waited_ms: needs.now.mono_ns.saturating_sub(self.began_ns) / 1_000_000,
+            waited_ms: self.waited_ns(needs) / 1_000_000,
         }
     }
 
@@ -100,7 +99,6 @@ impl PendingSnapshot {
     pub(crate) fn poll(
         &mut self,
         needs: &mut SnapshotsNeeds<'_>,
-
         is_replay: bool,
     ) -> Result<SnapshotProgress, ModuleError> {
         if self.awaits_acks() && self.is_over(needs, is_replay) {
@@ -146,43 +144,37 @@ impl PendingSnapshot {
             self.step = Step::Entries;
         }
         if needs.recording_log.has_written_snapshots() {
-            let took_ns = needs.now.mono_ns.saturating_sub(self.began_ns);
+            let took_ns = self.waited_ns(needs);
             return Ok(SnapshotProgress::Done { took_ns });
         }
         Ok(SnapshotProgress::InProgress { holds: false })
     }
 
+    const fn waited_ns(&self, needs: &SnapshotsNeeds<'_>) -> i64 {
+        needs.now.mono_ns.saturating_sub(self.began_ns)
+    }
+
     /// Whether the wait for services has timed out.
     fn is_over(&self, needs: &SnapshotsNeeds<'_>, is_replay: bool) -> bool {
-        let waited_ns = needs.now.mono_ns.saturating_sub(self.began_ns);
+        let waited_ns = self.waited_ns(needs);
         let is_standing = is_replay && matches!(self.step, Step::Reach);
-        let timeout_ns = needs.context.snapshot_timeout.0;
-        waited_ns
-            > if is_standing {
-                timeout_ns.min(REPLAY_NS)
-            } else {
-                timeout_ns
-            }
+        waited_ns > needs.context.snapshot_timeout.0 || is_standing && waited_ns > REPLAY_NS
     }
 
     /// Captures the module's state so that the log can continue without a late service. Returns
     /// whether it did.
     fn leave_late(&mut self, needs: &mut SnapshotsNeeds<'_>) -> bool {
         let log_position = self.at.log_position;
-        let waited_ns = needs.now.mono_ns.saturating_sub(self.began_ns);
         // Wait until the snapshot's position has been applied, because on a leader it may not be
         // committed yet.
-        if waited_ns < LATE_NS
+        if self.waited_ns(needs) < LATE_NS
             || needs.log.applied() < log_position
             || !needs.services.keep(log_position, needs.requests)
         {
             return false;
         }
-        self.step = Step::Late(Content::of(
-            self.at,
-            needs.context.convention(),
-            needs.sessions,
-        ));
+        let content = Content::of(self.at, needs.context.convention(), needs.sessions);
+        self.step = Step::Late(content);
         true
     }
 

@@ -30,10 +30,9 @@ use crate::{
     consensus::{
         election::{CommitPacing, NodeStateEntry, Recovered, StartOptions},
         exactly_once::CallerSettings,
-        members::{self, Members},
+        members::Members,
         proposed::TermProposed,
         quorum::Committed,
-        recorded::Recorded,
         roster::{Membership, Options},
     },
     module::{
@@ -131,18 +130,6 @@ enum Step {
     /// Loads the newest snapshot that is not beyond the end of the log.
     Restore(Box<SnapshotLoader>),
     Services,
-}
-
-impl Step {
-    fn restore(
-        files: &ModuleFiles,
-        context: &ModuleContext,
-        archive: &ArchiveLogin,
-        log: Option<RecordingInfo>,
-        faults: &mut Faults,
-    ) -> Self {
-        Self::Restore(first_snapshot::load(files, context, archive, log, faults))
-    }
 }
 
 impl Starting {
@@ -305,14 +292,7 @@ impl Starting {
             self.faults.push_back(fault.to_string());
         }
         found?;
-        match recovering.step {
-            Step::Services => self.await_services(recovering),
-            Step::Stop(_)
-            | Step::Describe(_)
-            | Step::LogReset(_)
-            | Step::Find(_)
-            | Step::Restore(_) => Ok(false),
-        }
+        Ok(matches!(recovering.step, Step::Services) && self.await_services(recovering)?)
     }
 
     /// Takes one step towards finding the end of the log, or finding that there is no log.
@@ -328,6 +308,10 @@ impl Starting {
         };
         let recording_id = files.log.recording_id();
         let snapshots = snapshots?;
+        let restore = |files: &ModuleFiles, log: Option<RecordingInfo>, faults: &mut Faults| {
+            let loader = first_snapshot::load(files, &self.context, &snapshots, log, faults);
+            Step::Restore(loader)
+        };
         let archive = &mut recovering.archive;
         match (&mut recovering.step, recording_id) {
             (Step::Stop(_) | Step::Describe(_), None) => {
@@ -363,8 +347,7 @@ impl Starting {
                     }
                     Some(Some(log)) => {
                         recovering.log = Some(log);
-                        recovering.step =
-                            Step::restore(files, &self.context, &snapshots, Some(log), faults);
+                        recovering.step = restore(files, Some(log), faults);
                     }
                     None => {}
                 }
@@ -372,7 +355,7 @@ impl Starting {
             (Step::LogReset(forget), _) => {
                 if let Some(written) = forget.poll(files) {
                     recovering.node_state = Some(written);
-                    recovering.step = Step::restore(files, &self.context, &snapshots, None, faults);
+                    recovering.step = restore(files, None, faults);
                 }
             }
             (Step::Find(request), _) => {
@@ -388,7 +371,7 @@ impl Starting {
                             recording_id: log.recording_id,
                         });
                     }
-                    recovering.step = Step::restore(files, &self.context, &snapshots, None, faults);
+                    recovering.step = restore(files, None, faults);
                 }
             }
             (Step::Restore(restoring), _) => {
@@ -462,8 +445,7 @@ impl Starting {
         now: Now,
         rng: Rng,
     ) -> Result<Box<RunningMember>, ModuleError> {
-        let own: &members::Member =
-            (self.members.get(self.context.member_id)).ok_or(ModuleError::AeronClosed)?;
+        let own = (self.members.get(self.context.member_id)).ok_or(ModuleError::AeronClosed)?;
         let mut files = self.files.take().ok_or(ModuleError::AeronClosed)?;
         let recording_id = recovering.log.and_then(|_| files.log.recording_id());
         let (log_start, append) = recovering
@@ -471,7 +453,7 @@ impl Starting {
             .map_or((0, 0), |log| (log.start_position, log.stop_position));
         let archive_id = recovering.archive.archive_id();
         let mut recording = LogRecording::stopped(archive_id, recording_id, append);
-        let append: Recorded = recording.recorded();
+        let append = recording.recorded();
         // Use the newest snapshot even if it is beyond the end of the log, because that shows the
         // election that this node has lost log data.
         let snapshot = files.log.snapshot();
