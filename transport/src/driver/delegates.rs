@@ -20,7 +20,7 @@ use super::{
     stream_state::SenderState,
     timestamps::ReceiveStamps,
 };
-use crate::{log::Origin, uri::TimestampOffset};
+use crate::{frame::Setup, log::Origin, uri::TimestampOffset};
 
 /// The number of messages that each queue holds.
 pub(crate) const QUEUE_CAPACITY: usize = 1024;
@@ -369,17 +369,7 @@ pub(crate) enum ReceiveControl {
 pub(crate) struct ImageRequest {
     pub(crate) endpoint: ReceiveEndpointId,
     pub(crate) destination: i64,
-    pub(crate) session_id: i32,
-    pub(crate) stream_id: i32,
-    pub(crate) initial_term_id: i32,
-    pub(crate) active_term_id: i32,
-    pub(crate) term_offset: i32,
-    pub(crate) term_length: i32,
-    pub(crate) mtu: i32,
-    /// Whether the sender has a group of receivers.
-    pub(crate) group: bool,
-    /// Whether the sender requests a response channel.
-    pub(crate) wants_response: bool,
+    pub(crate) setup: Setup,
     /// The address to which status messages are sent.
     pub(crate) control: SocketAddr,
     pub(crate) source: SocketAddr,

@@ -3,7 +3,7 @@
 
 use taranis_runtime::mem::counters::AtomicCounter;
 
-use super::{conductor::counters::DriverCounters, stall::StallTracker};
+use super::conductor::counters::DriverCounters;
 use crate::counters::SystemCounter;
 
 macro_rules! counters {
@@ -72,22 +72,4 @@ counters! {
         images_revoked: PublicationImagesRevoked,
         short_sends: ShortSends,
     }
-}
-
-/// Creates the tracker of the sender's duty cycle times.
-pub(crate) fn sender_stall(counters: &DriverCounters, threshold_ns: i64) -> StallTracker {
-    StallTracker::new(
-        counters.system_word(SystemCounter::SenderMaxCycleTime),
-        counters.system_word(SystemCounter::SenderCycleTimeThresholdExceeded),
-        threshold_ns,
-    )
-}
-
-/// Creates the tracker of the receiver's duty cycle times.
-pub(crate) fn receiver_stall(counters: &DriverCounters, threshold_ns: i64) -> StallTracker {
-    StallTracker::new(
-        counters.system_word(SystemCounter::ReceiverMaxCycleTime),
-        counters.system_word(SystemCounter::ReceiverCycleTimeThresholdExceeded),
-        threshold_ns,
-    )
 }

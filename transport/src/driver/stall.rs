@@ -3,6 +3,40 @@
 
 use taranis_runtime::{__private::CycleTime, mem::Word64};
 
+use super::{conductor::counters::DriverCounters, name_settings::Threshold};
+use crate::counters::SystemCounter;
+
+/// The system counters in which a [`StallTracker`] publishes its measurements.
+#[derive(Clone, Copy)]
+pub(crate) struct StallCounters {
+    pub(crate) longest: SystemCounter,
+    pub(crate) exceeded: SystemCounter,
+}
+
+pub(crate) const CONDUCTOR: StallCounters = StallCounters {
+    longest: SystemCounter::ConductorMaxCycleTime,
+    exceeded: SystemCounter::ConductorCycleTimeThresholdExceeded,
+};
+pub(crate) const SENDER: StallCounters = StallCounters {
+    longest: SystemCounter::SenderMaxCycleTime,
+    exceeded: SystemCounter::SenderCycleTimeThresholdExceeded,
+};
+pub(crate) const RECEIVER: StallCounters = StallCounters {
+    longest: SystemCounter::ReceiverMaxCycleTime,
+    exceeded: SystemCounter::ReceiverCycleTimeThresholdExceeded,
+};
+pub(crate) const NAME_RESOLVER: StallCounters = StallCounters {
+    longest: SystemCounter::NameResolverMaxTime,
+    exceeded: SystemCounter::NameResolverTimeThresholdExceeded,
+};
+
+impl StallCounters {
+    pub(crate) fn tracker(self, counters: &DriverCounters, threshold: Threshold) -> StallTracker {
+        let word = |counter| counters.system_word(counter);
+        StallTracker::new(word(self.longest), word(self.exceeded), threshold.0.0)
+    }
+}
+
 /// A tracker of the time between an agent's duty cycles. One counter holds the maximum, and another
 /// the number of cycles above the threshold.
 #[derive(Debug)]

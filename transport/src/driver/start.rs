@@ -35,11 +35,11 @@ use super::{
     delegates::{FromReceiver, FromSender, Queues, ToReceiver, ToSender, queues},
     encryption::{Encryption, EncryptionMode, KeyWorker, Links},
     event_log::EventLog,
-    network_counters::{ReceiverSystem, SenderSystem, receiver_stall, sender_stall},
+    network_counters::{ReceiverSystem, SenderSystem},
     receiver::Receiver,
     sender::Sender,
     silence::IntervalTimer,
-    stall::StallTracker,
+    stall,
     tap::Tap,
 };
 use crate::{
@@ -225,18 +225,14 @@ impl MediaDriver {
             sender.share_notifications(extension.sender_notifications.clone());
             receiver.arrivals = Some(extension.arrivals.clone());
         }
-        let stall = StallTracker::new(
-            counters.system_word(SystemCounter::ConductorMaxCycleTime),
-            counters.system_word(SystemCounter::ConductorCycleTimeThresholdExceeded),
-            settings.conductor_cycle_threshold.0.0,
-        );
+        let stall = stall::CONDUCTOR.tracker(&counters, settings.conductor_cycle_threshold);
         cnc.ready(now.epoch_ms());
         let names = Names::new(look_ups, gossip);
         let components = Components::new(cnc.cnc().clone(), loss_report, names, &mut rng);
         let context = Context {
             logs: LogStore::new(directory.clone(), &settings, &counters),
             ports: Ports::new(&settings),
-            prefaults: Prefaults::new(),
+            prefaults: Prefaults::default(),
             visits: Visits::new(&sender, &receiver),
             settings,
             policy: Policy::default(),
@@ -299,14 +295,14 @@ fn create_network(
     let mut receiver = Receiver::new(
         receiver_queues,
         ReceiverSystem::of(counters),
-        receiver_stall(counters, settings.receiver_cycle_threshold.0.0),
+        stall::RECEIVER.tracker(counters, settings.receiver_cycle_threshold),
         settings.stream_session_limit as usize,
         rounds,
     );
     let mut sender = Sender::new(
         sender_queues,
         SenderSystem::of(counters),
-        sender_stall(counters, settings.sender_cycle_threshold.0.0),
+        stall::SENDER.tracker(counters, settings.sender_cycle_threshold),
         rounds,
     );
     let tap = || Tap::new(settings, events).map_err(|error| StartError::Settings(vec![error]));
@@ -361,25 +357,13 @@ fn create_counters(
     let name = settings.resolver_name.as_deref().unwrap_or_default();
     let driver_name = format!(": driverName={name}");
     counters.append_label(SystemCounter::ResolutionChanges, &driver_name);
-    for (exceeded, threshold) in [
-        (
-            SystemCounter::ConductorCycleTimeThresholdExceeded,
-            settings.conductor_cycle_threshold,
-        ),
-        (
-            SystemCounter::SenderCycleTimeThresholdExceeded,
-            settings.sender_cycle_threshold,
-        ),
-        (
-            SystemCounter::ReceiverCycleTimeThresholdExceeded,
-            settings.receiver_cycle_threshold,
-        ),
-        (
-            SystemCounter::NameResolverTimeThresholdExceeded,
-            settings.name_resolver_threshold,
-        ),
+    for (times, threshold) in [
+        (stall::CONDUCTOR, settings.conductor_cycle_threshold),
+        (stall::SENDER, settings.sender_cycle_threshold),
+        (stall::RECEIVER, settings.receiver_cycle_threshold),
+        (stall::NAME_RESOLVER, settings.name_resolver_threshold),
     ] {
-        counters.append_label(exceeded, &format!(": threshold={}", threshold.0));
+        counters.append_label(times.exceeded, &format!(": threshold={}", threshold.0));
     }
     counters
         .system(SystemCounter::AeronVersion)
@@ -404,11 +388,7 @@ fn create_look_ups(
     let table = rows.map(|rows| NameTable::new(rows, counters));
     let table = table.transpose();
     let table = table.map_err(|refusal| StartError::Layout(refusal.text().to_owned()))?;
-    let time = StallTracker::new(
-        counters.system_word(SystemCounter::NameResolverMaxTime),
-        counters.system_word(SystemCounter::NameResolverTimeThresholdExceeded),
-        settings.name_resolver_threshold.0.0,
-    );
+    let time = stall::NAME_RESOLVER.tracker(counters, settings.name_resolver_threshold);
     Ok(LookUps::new(table, time))
 }
 

@@ -218,7 +218,7 @@ impl Clients {
                      (counterId={counter_id}) for typeId={type_id} and \
                      registrationId={registration_id}"
                 );
-                return Err(Refusal::new(ErrorCode::GenericError, text));
+                return Err(Refusal::generic(text));
             }
             None => counter.allocate(context, Ids::new(registration_id, NO_OWNER))?,
         };

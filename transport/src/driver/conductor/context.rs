@@ -17,7 +17,6 @@ use super::{
     streams::{prefaults::Prefaults, visits::Visits},
 };
 use crate::{
-    command::ErrorCode,
     counters::SystemCounter,
     driver::{
         context::DriverSettings,
@@ -85,7 +84,7 @@ impl Context {
     }
 
     pub(super) fn record_problem(&mut self, text: &str) {
-        self.record(&Refusal::new(ErrorCode::GenericError, text));
+        self.record(&Refusal::generic(text));
     }
 
     /// Records a warning in the error log.

@@ -11,7 +11,6 @@ use taranis_runtime::mem::{
 use super::commands::reply::Refusal;
 use crate::{
     cnc::Cnc,
-    command::ErrorCode,
     counters::{ChannelKey, LocalSocketAddressKey, StreamKey, SystemCounter, type_id},
 };
 
@@ -145,7 +144,7 @@ impl DriverCounters {
         let id = self
             .manager
             .allocate(self.now_ms - self.stepped_ms, type_id, key, label)
-            .map_err(|full| Refusal::new(ErrorCode::GenericError, full.to_string()))?;
+            .map_err(|full| Refusal::generic(full.to_string()))?;
         let word = self
             .cnc
             .counter_value(id)

@@ -46,7 +46,7 @@ use crate::{
         silence::Doubt,
     },
     loss_report::LossReport,
-    uri::{CanonicalSuffixes, Resolved, UdpNames},
+    uri::CanonicalSuffixes,
 };
 
 composite! {
@@ -124,12 +124,8 @@ impl Components {
         request: CommandIds,
         publication_id: i64,
     ) -> Result<DestinationCommand<'a>, Refusal> {
-        let Streams {
-            send_endpoints,
-            network,
-            ..
-        } = &mut self.streams;
-        DestinationCommand::new(request, context, send_endpoints, network, publication_id)
+        let (endpoints, network) = (&mut self.streams.send_endpoints, &self.streams.network);
+        DestinationCommand::new(request, context, endpoints, network, publication_id)
     }
 
     fn names(&mut self) -> (&mut Names, Peers<'_>) {
@@ -327,7 +323,7 @@ impl Components {
         progress
     }
 
-    fn resolution<'a>(
+    pub(super) fn resolution<'a>(
         &'a mut self,
         context: &'a mut Context,
         request: CommandIds,
@@ -337,18 +333,6 @@ impl Components {
             context,
             names: &mut self.names,
         }
-    }
-
-    /// Starts to resolve a command's channel.
-    pub(super) fn resolve(
-        &mut self,
-        context: &mut Context,
-        request: CommandIds,
-        purpose: Purpose,
-        names: UdpNames,
-    ) -> Result<Progress, Refusal> {
-        self.resolution(context, request)
-            .next_name(purpose, names, Resolved::default())
     }
 
     pub(super) fn fall_back(
@@ -549,17 +533,13 @@ impl Components {
 
     /// Visits the streams that have changed, and returns the work count.
     pub(super) fn visit(&mut self, context: &mut Context, probe: Probe) -> usize {
-        let Streams {
-            ipc,
-            network,
-            images,
-            ..
-        } = &mut self.streams;
+        let streams = &mut self.streams;
         context.visits.run(probe, |id, watches| {
-            let visited = images
+            let visited = streams
+                .images
                 .visit(id, watches, context.now, &mut context.rng)
-                .or_else(|| network.visit(id, watches))
-                .or_else(|| ipc.visit(id, watches))?;
+                .or_else(|| streams.network.visit(id, watches))
+                .or_else(|| streams.ipc.visit(id, watches))?;
             context.prefaults.on_position(id, visited.position);
             Some(visited)
         })

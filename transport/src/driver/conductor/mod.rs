@@ -44,7 +44,7 @@ use super::{
     delegates::{FromReceiver, FromSender},
     encryption::{Encryption, KeyWorker, Links},
     event_log::EventLogReader,
-    stall::StallTracker,
+    stall::{self, StallTracker},
 };
 use crate::{
     cnc::{DriverHeartbeat, NewCnc},
@@ -84,23 +84,6 @@ pub(crate) struct ConductorParts {
     pub(crate) stall: StallTracker,
 }
 
-/// For each agent, the counters of its maximum cycle time and of cycles that exceeded the
-/// threshold.
-const DUTY_CYCLES: [(SystemCounter, SystemCounter); 3] = [
-    (
-        SystemCounter::ConductorMaxCycleTime,
-        SystemCounter::ConductorCycleTimeThresholdExceeded,
-    ),
-    (
-        SystemCounter::SenderMaxCycleTime,
-        SystemCounter::SenderCycleTimeThresholdExceeded,
-    ),
-    (
-        SystemCounter::ReceiverMaxCycleTime,
-        SystemCounter::ReceiverCycleTimeThresholdExceeded,
-    ),
-];
-
 impl DriverConductor {
     pub(crate) fn new(
         context: Context,
@@ -122,9 +105,9 @@ impl DriverConductor {
 
     pub(crate) fn label_duty_cycles(&self, threading_mode: &str) {
         let counters = &self.context.counters;
-        for (longest, exceeded) in DUTY_CYCLES {
-            counters.append_label(longest, &format!(": {threading_mode}"));
-            counters.append_label(exceeded, &format!(" {threading_mode}"));
+        for agent in [stall::CONDUCTOR, stall::SENDER, stall::RECEIVER] {
+            counters.append_label(agent.longest, &format!(": {threading_mode}"));
+            counters.append_label(agent.exceeded, &format!(" {threading_mode}"));
         }
     }
 

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use taranis_runtime::io::Socket;
 
-use super::dispatcher::Dispatcher;
+use super::{dispatcher::Dispatcher, source::Source};
 use crate::{
     driver::{
         delegates::{ReceiveControl, ReceiveEndpointId},
@@ -101,10 +101,7 @@ impl Endpoint {
         &mut self,
         net: &mut Outlet<'_>,
         (stream_id, session_id): (i32, i32),
-        ReplyPath {
-            destination,
-            control,
-        }: ReplyPath,
+        source: Source,
         now_ns: i64,
     ) {
         if self.pending.len() >= PENDING_MAX {
@@ -114,7 +111,7 @@ impl Endpoint {
         let request = self.setup_request(stream_id, session_id);
         // If the send queue is full, the request is repeated after the pending SETUP times out.
         self.destinations
-            .send(net, destination, request.frame(), control);
+            .send(net, source.destination, request.frame(), source.reply);
         self.pending.push(PendingSetup {
             stream_id,
             session_id,

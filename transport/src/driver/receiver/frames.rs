@@ -132,11 +132,7 @@ impl Receiver {
         match endpoint.dispatcher.on_data(stream_id, session_id, is_end) {
             OnData::Drop => ReceiveOutcome::Taken,
             OnData::ElicitSetup => {
-                let reply = ReplyPath {
-                    destination: source.destination,
-                    control: source.reply,
-                };
-                endpoint.elicit_setup(net, (stream_id, session_id), reply, now_ns);
+                endpoint.elicit_setup(net, (stream_id, session_id), source, now_ns);
                 self.endpoint_agenda.wake(endpoint.id.0);
                 ReceiveOutcome::Taken
             }
@@ -211,15 +207,7 @@ impl Receiver {
                 let request = ImageRequest {
                     endpoint: endpoint.id,
                     destination: source.destination,
-                    session_id: setup.session_id,
-                    stream_id: setup.stream_id,
-                    initial_term_id: setup.initial_term_id,
-                    active_term_id: setup.active_term_id,
-                    term_offset: setup.term_offset,
-                    term_length: setup.term_length,
-                    mtu: setup.mtu_length,
-                    group: setup.is_group(),
-                    wants_response: setup.wants_response(),
+                    setup: *setup,
                     control: source.control,
                     source: datagram.from,
                     origin: net.origin(datagram.socket, peer),

@@ -15,12 +15,11 @@ use super::{
 };
 use crate::{
     command::ErrorCode,
-    driver::conductor::endpoints::send::SendRoute,
     driver::{
         conductor::{
             clients::Clients,
             context::Context,
-            endpoints::send::{SendEndpoints, find_source},
+            endpoints::send::{SendEndpoints, SendRoute, find_source},
             names::resolve::{Purpose, read_channel},
             streams::{
                 images::Images,
@@ -62,9 +61,7 @@ pub(crate) struct MapIpc {
 #[derive(Debug)]
 pub(crate) struct OpenSend {
     add: AddPublication,
-    channel: UdpChannel,
-    /// The source address of the route to a hostname, once it is known.
-    source: Option<IpAddr>,
+    route: SendRoute,
 }
 
 /// A new network publication whose log is being mapped.
@@ -136,7 +133,7 @@ impl PublicationCommand<'_> {
             return Ok(());
         }
         let text = format!("a publication already exists with correlation_id={id}");
-        Err(Refusal::new(ErrorCode::GenericError, text))
+        Err(Refusal::generic(text))
     }
 
     pub(crate) fn add_again(self, step: AddAgain) -> Result<Progress, Refusal> {
@@ -219,11 +216,8 @@ impl PublicationCommand<'_> {
                 .policy
                 .check_mtu(&channel, add.params.mtu_length.value)?;
             let (probe, source) = (find_source(&channel), None);
-            let step = OpenSend {
-                add,
-                channel,
-                source,
-            };
+            let route = SendRoute { channel, source };
+            let step = OpenSend { add, route };
             return match probe {
                 Some(probe) => Ok(Progress::Waits(CommandStep::FindSource(step.into()), probe)),
                 None => self.bind(step),
@@ -267,20 +261,19 @@ impl PublicationCommand<'_> {
         outcome: &Outcome,
     ) -> Result<Progress, Refusal> {
         if let Outcome::Socket(socket) = outcome {
-            step.source = Some(socket.local_address().ip());
+            step.route.source = Some(socket.local_address().ip());
         }
         self.bind(step)
     }
 
     fn bind(self, step: OpenSend) -> Result<Progress, Refusal> {
-        let bind = self.endpoints.bind(self.context, &step.channel)?;
+        let bind = self.endpoints.bind(self.context, &step.route.channel)?;
         Ok(Progress::Waits(CommandStep::OpenSend(step.into()), bind))
     }
 
     pub(crate) fn on_socket(self, step: OpenSend, outcome: Outcome) -> Result<Progress, Refusal> {
-        let (add, channel, source) = (step.add, step.channel, step.source);
+        let OpenSend { add, route } = step;
         self.check_unused()?;
-        let route = SendRoute { channel, source };
         let endpoint = self
             .endpoints
             .create(self.context, self.request, &add, route, outcome)?;

@@ -33,13 +33,9 @@ pub(crate) struct Commands {
     order: CommandScheduler,
     /// The consumer position of the ring, and the time since which it has been stuck there.
     blocked: (i64, i64),
-    termination: Termination,
-}
-
-struct Termination {
     validator: TerminationValidator,
     /// Whether a client has requested termination and the validator has accepted it.
-    is_requested: bool,
+    is_termination_requested: bool,
 }
 
 impl Commands {
@@ -48,10 +44,8 @@ impl Commands {
             ring,
             order: CommandScheduler::default(),
             blocked: (0, now_ns),
-            termination: Termination {
-                validator,
-                is_requested: false,
-            },
+            validator,
+            is_termination_requested: false,
         }
     }
 
@@ -65,7 +59,7 @@ impl Commands {
     }
 
     pub(super) fn is_termination_requested(&self) -> bool {
-        self.termination.is_requested
+        self.is_termination_requested
     }
 
     /// Unblocks the to-driver ring if a client died between claim and commit, which would otherwise
@@ -183,7 +177,7 @@ impl Commands {
         let mut begin = |context: &mut Context, command: &Command<'_>| {
             context.reply.events.command(command);
             if let CommandBody::TerminateDriver { token } = command.body {
-                self.termination.is_requested |= (self.termination.validator)(token);
+                self.is_termination_requested |= (self.validator)(token);
             }
             let request = CommandIds {
                 client_id: command.client_id,
@@ -196,7 +190,7 @@ impl Commands {
                 _ => References::default(),
             };
             closes = command.body == CommandBody::ClientClose;
-            taken = Some(((request, references), progress));
+            taken = Some((request, references, progress));
         };
         let work = if let Some(held) = self.order.release() {
             if let Ok(command) = Command::decode(held.type_id, &held.message) {
@@ -222,7 +216,7 @@ impl Commands {
                 1
             })
         };
-        if let Some(((request, references), progress)) = taken {
+        if let Some((request, references, progress)) = taken {
             if closes {
                 components.give_up(self.order.on_close(request.client_id));
             }
@@ -270,7 +264,7 @@ fn proceed(
             Ok(Progress::Waits(step, blocking_op)) => break Some((step, ask(blocking_op))),
             Ok(Progress::Follows(step, id)) => break Some((step, WaitReason::Promise(id))),
             Ok(Progress::Resolves(channel)) => {
-                components.resolve(context, request, channel.0, channel.1)
+                components.resolution(context, request).next_name(*channel)
             }
             Ok(Progress::Resolved(channel)) => components.on_channel(context, request, *channel),
             Ok(Progress::Maps(step, log)) => {

@@ -35,6 +35,10 @@ impl Refusal {
         }
     }
 
+    pub(crate) fn generic(text: impl Into<String>) -> Self {
+        Self::new(ErrorCode::GenericError, text)
+    }
+
     /// Creates an error with an `errno`, for an OS failure or for a validation error that Aeron
     /// reports as `EINVAL`.
     pub(crate) fn system(errno: i32, text: impl Into<String>) -> Self {
@@ -170,16 +174,6 @@ impl Reply {
         self.log(now_ms, 0, &format!("WARNING: {warning}\n"));
     }
 
-    /// Logs a warning if a socket got a smaller receive buffer than requested, which means that the
-    /// host's limits should be raised.
-    pub(crate) fn note_buffer(&mut self, now_ms: i64, requested: i32, granted: i32) {
-        if granted < requested {
-            let text =
-                format!("Could not get desired SO_RCVBUF: attempted={requested}, actual={granted}");
-            self.warn(now_ms, &text);
-        }
-    }
-
     /// Logs that a receiver has rejected a publication's stream, and notifies the clients.
     pub(crate) fn publication_error(&mut self, now_ms: i64, error: &ErrorFrame) {
         let text = format!(
@@ -194,7 +188,7 @@ impl Reply {
             error.error_code,
             error.message
         );
-        self.record(now_ms, &Refusal::new(ErrorCode::GenericError, text));
+        self.record(now_ms, &Refusal::generic(text));
         let event = PublicationError {
             registration_id: error.registration_id,
             destination_id: Some(error.destination_registration_id).filter(|id| *id != -1),

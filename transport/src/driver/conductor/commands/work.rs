@@ -16,10 +16,10 @@ use crate::{
     driver::conductor::{
         context::Context,
         endpoints::interfaces::{ChooseInterface, ResolvedChannel},
-        names::resolve::{Purpose, Resolve},
+        names::resolve::{PendingChannel, Purpose, Resolve},
         storage::NewLog,
     },
-    uri::{ChannelUri, UdpNames},
+    uri::{ChannelUri, Resolved, UdpNames},
 };
 
 /// The client id and correlation id of a command.
@@ -90,7 +90,7 @@ pub(crate) enum Progress {
     /// mapped, has been created or has failed.
     Follows(CommandStep, i64),
     /// The command continues at once with the resolution of a channel.
-    Resolves(Box<(Purpose, UdpNames)>),
+    Resolves(Box<PendingChannel>),
     /// The command continues at once with its resolved channel.
     Resolved(Box<ResolvedChannel>),
 }
@@ -98,7 +98,11 @@ pub(crate) enum Progress {
 impl Progress {
     /// Lets a command continue as `purpose` says, once its UDP channel is resolved.
     pub(crate) fn resolve(uri: &ChannelUri, purpose: Purpose) -> Result<Self, Refusal> {
-        Ok(Self::Resolves(Box::new((purpose, UdpNames::of(uri)?))))
+        Ok(Self::Resolves(Box::new(PendingChannel {
+            purpose,
+            names: UdpNames::of(uri)?,
+            resolved: Resolved::default(),
+        })))
     }
 }
 

@@ -9,41 +9,30 @@ use crate::{
             reply::Refusal,
             work::{CommandStep, Progress, unexpected},
         },
-        names::resolve::Purpose,
+        names::resolve::{PendingChannel, Purpose},
     },
-    uri::{CanonicalSuffixes, InterfaceQuery, LocalInterface, Resolved, UdpChannel, UdpNames},
+    uri::{CanonicalSuffixes, InterfaceQuery, LocalInterface, UdpChannel},
 };
 
 /// A resolved UDP channel that waits for the list of network interfaces.
 #[derive(Debug)]
 pub(crate) struct ChooseInterface {
-    purpose: Purpose,
-    names: UdpNames,
-    resolved: Resolved,
+    channel: PendingChannel,
     query: InterfaceQuery,
 }
 
 /// A UDP channel whose addresses and local interface are known.
 #[derive(Debug)]
 pub(crate) struct ResolvedChannel {
-    step: ChooseInterface,
+    channel: PendingChannel,
     interface: LocalInterface,
 }
 
 /// Selects the local interface for a resolved channel. If any interface will do, the command
 /// continues without listing the interfaces.
-pub(crate) fn choose_interface(
-    purpose: Purpose,
-    names: UdpNames,
-    resolved: Resolved,
-) -> Result<Progress, Refusal> {
-    let query = names.interface_query(&resolved)?;
-    let step = ChooseInterface {
-        purpose,
-        names,
-        resolved,
-        query,
-    };
+pub(crate) fn choose_interface(channel: PendingChannel) -> Result<Progress, Refusal> {
+    let query = channel.names.interface_query(&channel.resolved)?;
+    let step = ChooseInterface { channel, query };
     if let InterfaceQuery::Any(_) = step.query {
         return step.choose(&Outcome::Interfaces(Vec::new()));
     }
@@ -59,7 +48,7 @@ impl ChooseInterface {
         };
         let interface = self.query.choose(up)?;
         Ok(Progress::Resolved(Box::new(ResolvedChannel {
-            step: self,
+            channel: self.channel,
             interface,
         })))
     }
@@ -71,10 +60,9 @@ impl ResolvedChannel {
         self,
         suffixes: &mut CanonicalSuffixes,
     ) -> Result<(UdpChannel, Purpose), Refusal> {
-        let Self { step, interface } = self;
-        let channel =
-            step.names
-                .channel(&step.resolved, interface, step.purpose.role(), suffixes)?;
-        Ok((channel, step.purpose))
+        let (pending, interface) = (self.channel, self.interface);
+        let (names, role) = (pending.names, pending.purpose.role());
+        let channel = names.channel(&pending.resolved, interface, role, suffixes)?;
+        Ok((channel, pending.purpose))
     }
 }

@@ -74,7 +74,7 @@ pub(super) fn check_destinations(count: usize, channel: &UdpChannel) -> Result<(
     let text = format!(
         "the channel has {count} destinations, and the maximum is {DESTINATIONS_MAX}: channel={uri}"
     );
-    Err(Refusal::new(ErrorCode::GenericError, text))
+    Err(Refusal::generic(text))
 }
 
 pub(super) fn closing(what: &str) -> Refusal {

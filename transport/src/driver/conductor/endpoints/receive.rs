@@ -12,10 +12,12 @@ use taranis_runtime::{
 use super::{ChannelIndex, check_destinations, closing, ports::Side, sockets, traffic_class};
 use crate::{
     counters::{CHANNEL_CLOSING, type_id},
-    driver::conductor::commands::add_subscription::OpenDestination,
     driver::{
         conductor::{
-            commands::{add_subscription::AddSubscription, reply::Refusal},
+            commands::{
+                add_subscription::{AddSubscription, OpenDestination},
+                reply::Refusal,
+            },
             context::Context,
             counters::AllocatedCounter,
             names::{
@@ -37,7 +39,7 @@ use crate::{
 const NAME: &str = "receive_channel_endpoint";
 
 /// The driver's receive endpoints.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct ReceiveEndpoints {
     table: IdMap<ReceiveEndpoint>,
     index: ChannelIndex,
@@ -80,11 +82,8 @@ struct Destination {
 impl ReceiveEndpoints {
     pub(crate) fn new(first_receiver_id: i64) -> Self {
         Self {
-            table: IdMap::new(),
-            index: ChannelIndex::default(),
-            sockets: 0,
-            last_id: 0,
             next_receiver_id: first_receiver_id,
+            ..Self::default()
         }
     }
 
@@ -177,9 +176,7 @@ impl ReceiveEndpoints {
             sockets::requested_receive_buffer(&context.settings, &channel.uri)?.or(granted);
         check_window(add, buffer)?;
         if let (Some(request), Some(granted)) = (buffer, granted) {
-            context
-                .reply
-                .note_buffer(context.now.epoch_ms(), request, granted);
+            note_buffer(context, request, granted);
         }
         let (uri, registration_id) = (&add.channel, add.registration_id);
         let bound = socket
@@ -352,7 +349,7 @@ impl ReceiveEndpoints {
         };
         traffic_class::apply(&mut socket, &endpoint.channel.uri)?;
         let protection = context.policy.of_destination(&endpoint.channel, channel)?;
-        let (now_ms, bound) = (context.now_ms(), socket.local_address().to_string());
+        let bound = socket.local_address().to_string();
         let granted = buffer_of(&socket);
         let local_address = context.counters.local_address(
             "rcv-local-sockaddr",
@@ -363,7 +360,7 @@ impl ReceiveEndpoints {
             step.subscription_id,
         )?;
         let wanted = *endpoint.receive_buffer.get_or_insert(granted);
-        context.reply.note_buffer(now_ms, wanted, granted);
+        note_buffer(context, wanted, granted);
         let (own, seed) = new_destination(
             context,
             channel,
@@ -516,6 +513,16 @@ fn new_destination(
 
 fn buffer_of(socket: &SocketToken) -> i32 {
     i32::try_from(socket.granted().receive_buffer_bytes).unwrap_or(i32::MAX)
+}
+
+/// Logs a warning if a socket got a smaller receive buffer than requested, which means that the
+/// host's limits should be raised.
+fn note_buffer(context: &mut Context, requested: i32, granted: i32) {
+    if granted < requested {
+        let text =
+            format!("Could not get desired SO_RCVBUF: attempted={requested}, actual={granted}");
+        context.warn(&text);
+    }
 }
 
 /// Checks that the initial window fits in the requested receive buffer. The granted size is not

@@ -72,7 +72,9 @@ struct SendDestination {
     place: PeerAddress,
 }
 
-/// The channel of a new endpoint, and the source address of the route to its hostname.
+/// The channel of a new endpoint, and the source address of the route to its hostname, once
+/// that is known.
+#[derive(Debug)]
 pub(crate) struct SendRoute {
     pub(crate) channel: UdpChannel,
     pub(crate) source: Option<IpAddr>,

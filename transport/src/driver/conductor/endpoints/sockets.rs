@@ -9,7 +9,6 @@ use taranis_runtime::{
 };
 
 use crate::{
-    command::ErrorCode,
     driver::{
         conductor::commands::{reply::Refusal, work::unexpected},
         context::DriverSettings,
@@ -149,7 +148,7 @@ pub(super) fn check_sockets(
         "the {agent} has {count} sockets, and the maximum is {limit}: channel={}",
         channel.uri
     );
-    Err(Refusal::new(ErrorCode::GenericError, text))
+    Err(Refusal::generic(text))
 }
 
 /// Checks that a channel has the same timestamp offset as the endpoint that it would share

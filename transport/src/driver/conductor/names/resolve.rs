@@ -27,12 +27,18 @@ use crate::{
     },
 };
 
-/// A UDP channel whose names are being resolved.
+/// A UDP channel whose names are being resolved, with the addresses found so far.
+#[derive(Debug)]
+pub(crate) struct PendingChannel {
+    pub(crate) purpose: Purpose,
+    pub(crate) names: UdpNames,
+    pub(crate) resolved: Resolved,
+}
+
+/// The lookup of the name that a channel has under `key`.
 #[derive(Debug)]
 pub(crate) struct Resolve {
-    purpose: Purpose,
-    names: UdpNames,
-    resolved: Resolved,
+    channel: PendingChannel,
     key: Key,
     requested_ns: i64,
     /// The time at which the hostname's last known address is next looked for.
@@ -108,10 +114,10 @@ impl Resolve {
     /// Returns the host that is being resolved, its text in the channel, and its port.
     fn name(&self) -> Option<(&Host, &str, u16)> {
         let name = match self.key {
-            Key::Endpoint => self.names.endpoint.as_ref()?,
-            Key::Control => self.names.control.as_ref()?,
+            Key::Endpoint => self.channel.names.endpoint.as_ref()?,
+            Key::Control => self.channel.names.control.as_ref()?,
             Key::Interface => {
-                let spec = self.names.interface.as_ref()?;
+                let spec = self.channel.names.interface.as_ref()?;
                 let Wanted::Address { host, .. } = &spec.wanted else {
                     return None;
                 };
@@ -135,9 +141,9 @@ impl Resolve {
 
     fn found_at(&mut self, address: SocketAddr) {
         match self.key {
-            Key::Endpoint => self.resolved.endpoint = Some(address),
-            Key::Control => self.resolved.control = Some(address),
-            Key::Interface => self.resolved.interface = Some(address.ip()),
+            Key::Endpoint => self.channel.resolved.endpoint = Some(address),
+            Key::Control => self.channel.resolved.control = Some(address),
+            Key::Interface => self.channel.resolved.interface = Some(address.ip()),
         }
     }
 
@@ -160,7 +166,8 @@ impl Resolve {
             return None;
         };
         if self.key == Key::Interface {
-            let is_ipv6 = self.names.is_ipv6(&self.resolved).unwrap_or(false);
+            let channel = &self.channel;
+            let is_ipv6 = channel.names.is_ipv6(&channel.resolved).unwrap_or(false);
             let fitting = addresses.iter().find(|ip| ip.is_ipv6() == is_ipv6);
             if fitting.is_some() {
                 return fitting.copied();
@@ -178,7 +185,7 @@ impl Resolve {
     /// later.
     pub(crate) fn late_ns(&self) -> Option<i64> {
         let sends = matches!(
-            self.purpose,
+            self.channel.purpose,
             Purpose::AddPublication(_) | Purpose::AddDestination { .. }
         );
         (sends && self.key == Key::Endpoint).then_some(self.late_ns)
@@ -230,7 +237,7 @@ impl Resolution<'_> {
     ) -> Result<Progress, Refusal> {
         if let Outcome::Interfaces(interfaces) = outcome {
             step.find_scope(interfaces)?;
-            return self.next_name(step.purpose, step.names, step.resolved);
+            return self.next_name(step.channel);
         }
         let now_ns = self.context.now_ns();
         self.names.look_ups.took(step.requested_ns, now_ns);
@@ -240,12 +247,12 @@ impl Resolution<'_> {
         match (step.address_in(outcome), outcome) {
             (Some(ip), _) => {
                 if let (Purpose::AddPublication(add), Key::Endpoint, Outcome::Addresses(all)) =
-                    (&mut step.purpose, step.key, outcome)
+                    (&mut step.channel.purpose, step.key, outcome)
                 {
                     add.addresses.clone_from(all);
                 }
                 step.found(ip);
-                self.next_name(step.purpose, step.names, step.resolved)
+                self.next_name(step.channel)
             }
             (None, Outcome::Failed(_)) => self.on_unresolved(step, UNANSWERED),
             (None, other) => Err(unexpected("resolve", other)),
@@ -256,7 +263,7 @@ impl Resolution<'_> {
     /// is still added, and receives data once its name resolves (03 §2.11).
     fn on_unresolved(&mut self, mut step: Resolve, why: &str) -> Result<Progress, Refusal> {
         let refusal = step.refusal(why);
-        match step.purpose {
+        match step.channel.purpose {
             Purpose::AddDestination { publication_id }
                 if step.key == Key::Endpoint
                     && self.context.settings.reresolution_check_interval.0 > 0 =>
@@ -268,8 +275,8 @@ impl Resolution<'_> {
                 // Continue with the wildcard address as a placeholder. Only the destination's port
                 // is used until its name resolves.
                 step.found(Ipv4Addr::UNSPECIFIED.into());
-                let purpose = Purpose::AddLostDestination { publication_id };
-                self.next_name(purpose, step.names, step.resolved)
+                step.channel.purpose = Purpose::AddLostDestination { publication_id };
+                self.next_name(step.channel)
             }
             // No current destination has that name, so there is nothing to remove.
             Purpose::RemoveDestination { .. } => Ok(self.request.succeed(self.context)),
@@ -278,12 +285,8 @@ impl Resolution<'_> {
     }
 
     /// Resolves the next hostname of a channel. If none is left, the command continues immediately.
-    pub(crate) fn next_name(
-        &mut self,
-        purpose: Purpose,
-        names: UdpNames,
-        resolved: Resolved,
-    ) -> Result<Progress, Refusal> {
+    pub(crate) fn next_name(&mut self, channel: PendingChannel) -> Result<Progress, Refusal> {
+        let (names, resolved) = (&channel.names, &channel.resolved);
         let is_open = |name: &Option<HostPort>, given: Option<SocketAddr>| {
             let name = name.as_ref().filter(|name| name.literal().is_none());
             name.is_some() && given.is_none()
@@ -299,12 +302,10 @@ impl Resolution<'_> {
         } else if interface.is_some_and(is_host) && resolved.interface.is_none() {
             Key::Interface
         } else {
-            return choose_interface(purpose, names, resolved);
+            return choose_interface(channel);
         };
         let mut step = Resolve {
-            purpose,
-            names,
-            resolved,
+            channel,
             key,
             requested_ns: self.context.now_ns(),
             late_ns: self.context.now_ns() + LATE_NS,
@@ -325,7 +326,7 @@ impl Resolution<'_> {
         match way {
             ResolutionMethod::Known(ip) => {
                 step.found(ip);
-                self.next_name(step.purpose, step.names, step.resolved)
+                self.next_name(step.channel)
             }
             ResolutionMethod::Ask(blocking_op) => Ok(Progress::Waits(
                 CommandStep::Resolve(Box::new(step)),

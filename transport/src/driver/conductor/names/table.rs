@@ -72,13 +72,9 @@ impl Row {
     }
 
     fn label(&self) -> String {
-        let Self {
-            name,
-            initial,
-            again,
-        } = self;
         let label = format!(
-            "NameEntry{{name='{name}', initialResolutionHost='{initial}', reResolutionHost='{again}'}}"
+            "NameEntry{{name='{}', initialResolutionHost='{}', reResolutionHost='{}'}}",
+            self.name, self.initial, self.again
         );
         clipped(label, LABEL_MAX)
     }

@@ -46,14 +46,15 @@ impl NewImage<'_> {
         settings: &DriverSettings,
         receive_buffer: Option<i32>,
     ) -> Result<usize, Refusal> {
-        let (request, window) = (self.request, self.subscription.params.initial_window_length);
-        if let Some(fault) = mtu_error(request.mtu, (window, receive_buffer.unwrap_or(i32::MAX))) {
-            let (stream_id, session_id) = (request.stream_id, request.session_id);
+        let setup = &self.request.setup;
+        let window = self.subscription.params.initial_window_length;
+        if let Some(fault) = mtu_error(setup.mtu_length, window, receive_buffer) {
+            let (stream_id, session_id) = (setup.stream_id, setup.session_id);
             let text = format!("{fault} stream_id={stream_id} session_id={session_id}");
             return Err(Refusal::invalid(text));
         }
         Ok(log_length(
-            request.term_length,
+            setup.term_length,
             length(settings.file_page_size),
         ))
     }
@@ -69,12 +70,12 @@ impl NewImage<'_> {
         let is_group = match params.group {
             Inferable::ForceTrue => true,
             Inferable::ForceFalse => false,
-            Inferable::Infer => request.group || self.channel.is_multicast(),
+            Inferable::Infer => request.setup.is_group() || self.channel.is_multicast(),
         };
-        let shape = Shape::new(request.term_length, request.initial_term_id)
+        let shape = Shape::new(request.setup.term_length, request.setup.initial_term_id)
             .map_err(|error| Refusal::invalid(error.to_string()))?;
         let join = shape
-            .checked_position(request.active_term_id, request.term_offset)
+            .checked_position(request.setup.active_term_id, request.setup.term_offset)
             .ok_or_else(|| {
                 Refusal::invalid("SETUP position is before the start or past the end of the stream")
             })?;
@@ -86,7 +87,9 @@ impl NewImage<'_> {
         let (mut shared, mut state) =
             image_state(join, now_ns).map_err(|error| Refusal::invalid(error.to_string()))?;
         (shared.notifier, state.notifier) = context.visits.image_notifiers(correlation_id);
-        let window = params.initial_window_length.min(request.term_length / 2);
+        let window = params
+            .initial_window_length
+            .min(request.setup.term_length / 2);
         let congestion = self.congestion(&context.settings, window, now_ns)?;
         let is_adaptive = matches!(congestion, Congestion::Cubic(_));
         let settings = RebuildSettings {
@@ -108,8 +111,8 @@ impl NewImage<'_> {
         let seed = ReceiverSeed {
             endpoint: request.endpoint,
             correlation_id,
-            session_id: request.session_id,
-            stream_id: request.stream_id,
+            session_id: request.setup.session_id,
+            stream_id: request.setup.stream_id,
             log: region.clone(),
             state,
             high_water_mark: counters.high_water_mark.word.clone(),
@@ -145,16 +148,16 @@ impl NewImage<'_> {
     }
 
     fn constants(&self, settings: &DriverSettings, correlation_id: i64, group: bool) -> Constants {
-        let (request, params) = (self.request, &self.subscription.params);
+        let (setup, params) = (&self.request.setup, &self.subscription.params);
         let untethered = params.untethered;
         Constants {
             kind: Kind::Image,
             registration_id: correlation_id,
-            session_id: request.session_id,
-            stream_id: request.stream_id,
-            initial_term_id: request.initial_term_id,
-            mtu: request.mtu,
-            term_length: request.term_length,
+            session_id: setup.session_id,
+            stream_id: setup.stream_id,
+            initial_term_id: setup.initial_term_id,
+            mtu: setup.mtu_length,
+            term_length: setup.term_length,
             page_size: length(settings.file_page_size),
             receiver_window: params.initial_window_length,
             untethered_window_limit_timeout_ns: untethered.window_limit_ns,
@@ -194,7 +197,7 @@ impl NewImage<'_> {
             initial_rtt: settings.cubic_initial_rtt,
             tcp_mode: settings.cubic_tcp_mode,
         };
-        let cubic = Cubic::new(cubic, window, self.request.mtu, now_ns);
+        let cubic = Cubic::new(cubic, window, self.request.setup.mtu_length, now_ns);
         Ok(Congestion::Cubic(cubic))
     }
 
@@ -227,8 +230,8 @@ fn image_counters(
 ) -> Result<ImageCounters, Refusal> {
     let key = StreamKey {
         registration_id: correlation_id,
-        session_id: request.session_id,
-        stream_id: request.stream_id,
+        session_id: request.setup.session_id,
+        stream_id: request.setup.stream_id,
         channel: subscription.channel.as_bytes(),
     };
     let ids = Ids::new(correlation_id, subscription.client_id);
@@ -249,7 +252,8 @@ fn image_counters(
 
 /// Returns an error message if a SETUP's MTU is invalid, or if the MTU, the receiver window and the
 /// socket buffer do not fit each other.
-fn mtu_error(mtu: i32, (window, buffer): (i32, i32)) -> Option<String> {
+fn mtu_error(mtu: i32, window: i32, buffer: Option<i32>) -> Option<String> {
+    let buffer = buffer.unwrap_or(i32::MAX);
     if mtu < 32 {
         Some(format!("mtuLength={mtu} < DATA_HEADER_LENGTH=32"))
     } else if mtu > 65_504 {

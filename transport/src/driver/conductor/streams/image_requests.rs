@@ -69,7 +69,7 @@ impl ImageRequests {
         cycle: &mut Cycle<'_>,
         request: Box<ImageRequest>,
     ) {
-        let key = |it: &ImageRequest| (it.endpoint, it.stream_id, it.session_id);
+        let key = |it: &ImageRequest| (it.endpoint, it.setup.stream_id, it.setup.session_id);
         let is_same = |one: &Mapping| key(&one.request) == key(&request);
         if self.mapping.len() == IMAGES_AT_ONCE || self.mapping.iter().any(is_same) {
             self.waiting = Some(request);
@@ -138,7 +138,7 @@ impl ImageRequests {
 impl ImageTables<'_> {
     /// Returns `None` if no subscription wants the session any more.
     fn wanted<'a>(&'a self, request: &'a ImageRequest) -> Option<NewImage<'a>> {
-        let (stream_id, session_id) = (request.stream_id, request.session_id);
+        let (stream_id, session_id) = (request.setup.stream_id, request.setup.session_id);
         Some(NewImage {
             request,
             subscription: self.subscriptions.oldest_reader(
@@ -191,8 +191,8 @@ fn fail(context: &mut Context, request: &ImageRequest, refusal: &Refusal) {
 fn forget(context: &mut Context, request: &ImageRequest) {
     context.to_receiver.send(ToReceiver::Forget {
         endpoint: request.endpoint,
-        stream_id: request.stream_id,
-        session_id: request.session_id,
+        stream_id: request.setup.stream_id,
+        session_id: request.setup.session_id,
         what: SessionStateKind::InitInProgress,
     });
 }

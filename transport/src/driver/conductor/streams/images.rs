@@ -108,13 +108,13 @@ impl PublicationImage {
         Self {
             correlation_id: log.constants().registration_id,
             endpoint: request.endpoint,
-            session_id: request.session_id,
-            stream_id: request.stream_id,
+            session_id: request.setup.session_id,
+            stream_id: request.setup.stream_id,
             path_text: path.as_os_str().as_encoded_bytes().to_vec(),
             identity: request.source.to_string().into_bytes(),
             peer: request.peer,
             subscribers: Subscribers::default(),
-            responses: if request.wants_response {
+            responses: if request.setup.wants_response() {
                 Responses::Wanted
             } else {
                 Responses::Unwanted
@@ -128,8 +128,8 @@ impl PublicationImage {
             adapted: (join, now_ns),
             loss: parts.loss,
             reported: ImageLoss::new(
-                request.session_id,
-                request.stream_id,
+                request.setup.session_id,
+                request.setup.stream_id,
                 parts.channel,
                 request.source.to_string(),
             ),
@@ -420,9 +420,8 @@ impl Images {
     /// Returns whether the requested session already has an image that accepts subscribers.
     pub(super) fn serves(&self, request: &ImageRequest) -> bool {
         let place = Place::Endpoint(request.endpoint);
-        let mut all = self
-            .table
-            .find(place, request.stream_id, Some(request.session_id));
+        let (stream_id, session_id) = (request.setup.stream_id, request.setup.session_id);
+        let mut all = self.table.find(place, stream_id, Some(session_id));
         all.any(Source::accepts)
     }
 

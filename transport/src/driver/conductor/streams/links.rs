@@ -171,11 +171,8 @@ pub(super) fn drop_subscriber(
 
 /// Adds an entry about a source to the event log, if `code` is enabled.
 pub(crate) fn note(context: &Context, source: &dyn Source, code: Code, what: Arguments<'_>) {
-    let Stream {
-        session_id,
-        stream_id,
-        ..
-    } = source.stream();
+    let stream = source.stream();
+    let (session_id, stream_id) = (stream.session_id, stream.stream_id);
     context.note(
         code,
         &format_args!("session_id={session_id} stream_id={stream_id} {what}"),

@@ -182,27 +182,6 @@ impl NetworkPublication {
         self.state = State::Linger;
     }
 
-    /// Checks whether a draining publication has finished, and unblocks any abandoned claim.
-    fn is_drained(&mut self) -> DrainStatus {
-        let position = self.log.publish_position();
-        let sent = self.join_position();
-        if position > sent {
-            if self.log.unblock(sent) {
-                return DrainStatus::Unblocked;
-            }
-            if self.shared.has_receivers() {
-                return DrainStatus::No;
-            }
-        } else {
-            self.shared.set_end_of_stream();
-        }
-        if self.spies.are_drained(position) {
-            DrainStatus::Yes
-        } else {
-            DrainStatus::No
-        }
-    }
-
     /// Advances the lifecycle. Runs once per timer interval.
     fn check(&mut self, context: &mut Context) {
         let (now_ns, position) = (context.now_ns(), self.log.producer_position());
@@ -212,15 +191,7 @@ impl NetworkPublication {
                 links::on_revoked(context, self, position);
             }
             State::Active => self.check_active(context),
-            State::Draining => match self.is_drained() {
-                DrainStatus::No => links::check_draining(context, self, position),
-                DrainStatus::Unblocked => context.count(SystemCounter::UnblockedPublications),
-                DrainStatus::Yes => {
-                    self.last_activity_ns = now_ns;
-                    self.state = State::Linger;
-                    links::unlink_all(context, self);
-                }
-            },
+            State::Draining => self.check_draining(context, position),
             State::Linger => {
                 let waited = now_ns - self.last_activity_ns;
                 let is_over =
@@ -248,13 +219,26 @@ impl NetworkPublication {
         let window = window(&self.params);
         links::check_untethered(context, self, sent - window + window / 4);
     }
-}
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum DrainStatus {
-    No,
-    Unblocked,
-    Yes,
+    /// Unblocks any abandoned claim of a publication that ends at `end`, and lets the publication
+    /// linger once it has drained.
+    fn check_draining(&mut self, context: &mut Context, end: i64) {
+        let position = self.log.publish_position();
+        let sent = self.join_position();
+        let is_sent = position <= sent;
+        if is_sent {
+            self.shared.set_end_of_stream();
+        } else if self.log.unblock(sent) {
+            return context.count(SystemCounter::UnblockedPublications);
+        }
+        if (is_sent || !self.shared.has_receivers()) && self.spies.are_drained(position) {
+            self.last_activity_ns = context.now_ns();
+            self.state = State::Linger;
+            links::unlink_all(context, self);
+        } else {
+            links::check_draining(context, self, end);
+        }
+    }
 }
 
 /// The driver's network publications.

@@ -30,9 +30,9 @@ const LEAD_MAX: usize = 8 << 20;
 const PIECE: usize = 256 << 10;
 
 /// The pre-faulting of all of the driver's log buffers.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Prefaults {
-    is_enabled: bool,
+    is_disabled: bool,
     is_huge: bool,
     logs: IdMap<Log>,
     /// The logs whose extent is not faulted in completely.
@@ -54,20 +54,8 @@ struct Log {
 }
 
 impl Prefaults {
-    pub(crate) fn new() -> Self {
-        Self {
-            is_enabled: true,
-            is_huge: false,
-            logs: IdMap::new(),
-            queue: VecDeque::new(),
-            in_progress: None,
-            unsent: None,
-            head_starts: 0,
-        }
-    }
-
     pub(crate) fn disable(&mut self) {
-        self.is_enabled = false;
+        self.is_disabled = true;
     }
 
     pub(crate) fn use_huge_pages(&mut self) {
@@ -84,7 +72,7 @@ impl Prefaults {
             prefault.terms().advise_huge_pages();
         }
         let origin = position - position % PAGE as i64;
-        let is_whole = !log.constants().sparse && (self.is_enabled || self.is_huge);
+        let is_whole = !log.constants().sparse && (!self.is_disabled || self.is_huge);
         let extent = Extent {
             start: log.shape().file_offset(log.shape().place(origin)),
             len: if is_whole { prefault.terms().len() } else { 0 },
@@ -115,7 +103,7 @@ impl Prefaults {
 
     /// Extends a log's extent once the stream has used up half of its lead.
     pub(crate) fn on_position(&mut self, id: i64, position: i64) {
-        let Some(log) = self.logs.get_mut(id).filter(|_| self.is_enabled) else {
+        let Some(log) = self.logs.get_mut(id).filter(|_| !self.is_disabled) else {
             return;
         };
         let whole = log.prefault.terms().len();

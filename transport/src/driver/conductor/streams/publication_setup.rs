@@ -54,23 +54,17 @@ fn log_constants(
     initial_term_id: i32,
     group: bool,
 ) -> Constants {
-    let NewPublication {
-        request,
-        add,
-        session_id,
-        ..
-    } = new;
-    let params = &add.params;
+    let params = &new.add.params;
     let untethered = params.untethered;
     Constants {
-        kind: if add.is_exclusive {
+        kind: if new.add.is_exclusive {
             Kind::Exclusive
         } else {
             Kind::Concurrent
         },
-        registration_id: request.correlation_id,
-        session_id,
-        stream_id: add.stream_id,
+        registration_id: new.request.correlation_id,
+        session_id: new.session_id,
+        stream_id: new.add.stream_id,
         initial_term_id,
         mtu: params.mtu_length.value,
         term_length: params.term_length.value,

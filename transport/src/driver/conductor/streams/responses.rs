@@ -19,7 +19,6 @@ use super::{
     subscriptions::{Subscription, Subscriptions},
 };
 use crate::{
-    command::ErrorCode,
     driver::{
         conductor::commands::{add_publication::AddPublication, reply::Refusal, work::CommandIds},
         delegates::Role,
@@ -99,7 +98,7 @@ pub(crate) fn check_ipc_response(
          match `session-id={session_id}` of the response publication",
         request.correlation_id, add.channel, subscription.registration_id, subscription.channel
     );
-    Err(Refusal::new(ErrorCode::GenericError, text))
+    Err(Refusal::generic(text))
 }
 
 /// Returns the `response-correlation-id` as a log buffer's metadata stores it.

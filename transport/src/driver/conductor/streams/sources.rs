@@ -10,7 +10,6 @@ use super::{
     network::NetworkPublications,
 };
 use crate::{
-    command::ErrorCode,
     counters::SystemCounter,
     driver::conductor::{
         clients::PublicationRef, commands::reply::Refusal, context::Context,
@@ -77,7 +76,7 @@ impl Streams {
         } else {
             format!("Unable to resolve image for correlationId={id}")
         };
-        Err(Refusal::new(ErrorCode::GenericError, text))
+        Err(Refusal::generic(text))
     }
 
     pub(crate) fn has_session(&self, stream_id: i32, session_id: i32) -> bool {
