@@ -254,10 +254,7 @@ fn empty(directory: &Path) -> Result<(), DirectoryError> {
 
 fn unless_absent(removed: io::Result<()>, path: &Path) -> Result<(), DirectoryError> {
     match removed {
-        Err(cause) if cause.kind() != io::ErrorKind::NotFound => Err(DirectoryError::File {
-            path: path.to_owned(),
-            cause,
-        }),
+        Err(cause) if cause.kind() != io::ErrorKind::NotFound => Err(at(path)(cause)),
         _ => Ok(()),
     }
 }

@@ -99,7 +99,7 @@ struct Entry {
 }
 
 /// Selects the streams that need a visit.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Agenda {
     entries: Vec<Entry>,
     /// Each stream's index in `entries`.
@@ -134,21 +134,9 @@ impl Agenda {
     /// Creates an agenda whose sweep polls one idle stream every `sweep_ns_per_stream`.
     pub(crate) fn new(sweep_ns_per_stream: Option<i64>) -> Self {
         Self {
-            entries: Vec::new(),
-            indexes: IdMap::new(),
-            busy: VecDeque::new(),
-            backlog: VecDeque::new(),
-            deadlines: BinaryHeap::new(),
-            notifications: Notifications::default(),
-            by_bit: BTreeSet::new(),
-            recent: Vec::new(),
             sweep_ns_per_stream,
-            swept_ns: 0,
-            sweep_index: 0,
             deferred_until_ns: i64::MIN,
-            notified: 0,
-            now_ns: 0,
-            polled: None,
+            ..Self::default()
         }
     }
 

@@ -16,7 +16,7 @@ use crate::{
         agenda::Next,
         delegates::{ReceiveEndpointId, ReceiverSeed, ReceiverSettings},
         encryption::Peer,
-        image_state::ReceiverImageState,
+        image_state::{ReceiverImageState, WindowUpdate},
         network_counters::ReceiverSystem,
     },
     frame::{
@@ -367,12 +367,7 @@ impl Image {
         self.measure(control_sender, now_ns);
         let mut work = 0;
         if let Some(window_update) = window_update {
-            self.send_status(
-                control_sender,
-                window_update.position,
-                window_update.window,
-                now_ns,
-            );
+            self.send_status(control_sender, window_update, now_ns);
             work += 1;
         }
         if self.has_room(control_sender)
@@ -472,8 +467,7 @@ impl Image {
     fn send_status(
         &mut self,
         control_sender: &mut ControlSender<'_>,
-        position: i64,
-        window: i32,
+        WindowUpdate { position, window }: WindowUpdate,
         now_ns: i64,
     ) {
         let shape = *self.inserter.shape();

@@ -52,7 +52,7 @@ impl Sender {
         if self.tap.drops(datagram.bytes) {
             return;
         }
-        let Some(&SendEndpointId(id)) = self.by_socket.get(&datagram.socket) else {
+        let Some(&id) = self.by_socket.get(&datagram.socket) else {
             return;
         };
         let Ok(frame) = Frame::decode(datagram.bytes) else {
@@ -90,7 +90,7 @@ impl Sender {
     /// Returns whether the stream that a sealed frame names, if any, takes frames from `peer`.
     fn admits(
         &mut self,
-        endpoint_id: i64,
+        endpoint_id: SendEndpointId,
         frame: &Frame<'_>,
         from: SocketAddr,
         peer: Peer,
@@ -103,23 +103,21 @@ impl Sender {
             Frame::ResponseSetup(it) => (it.stream_id, it.session_id),
             _ => return true,
         };
-        let id = self
-            .index
-            .get(&(SendEndpointId(endpoint_id), stream_id, session_id));
+        let id = self.index.get(&(endpoint_id, stream_id, session_id));
         let stream = id.and_then(|id| self.streams.get_mut(*id));
-        let both = stream.zip(self.endpoints.get(endpoint_id));
+        let both = stream.zip(self.endpoints.get(endpoint_id.0));
         both.is_none_or(|(stream, endpoint)| stream.admits(endpoint, from, peer))
     }
 
     /// Handles a status message, and returns whether it is valid.
     fn on_status_message(
         &mut self,
-        endpoint_id: i64,
+        endpoint_id: SendEndpointId,
         message: &StatusMessage,
         from: SocketAddr,
         now_ns: i64,
     ) -> bool {
-        let Some(endpoint) = self.endpoints.get_mut(endpoint_id) else {
+        let Some(endpoint) = self.endpoints.get_mut(endpoint_id.0) else {
             return true;
         };
         let key = (endpoint.id, message.stream_id, message.session_id);
@@ -167,12 +165,8 @@ impl Sender {
 
     /// Forwards an RSP_SETUP frame to the conductor. If the conductor's queue is full, the frame is
     /// dropped, and the peer repeats it.
-    fn on_response_setup(&mut self, endpoint_id: i64, setup: &ResponseSetup) {
-        let key = (
-            SendEndpointId(endpoint_id),
-            setup.stream_id,
-            setup.session_id,
-        );
+    fn on_response_setup(&mut self, endpoint_id: SendEndpointId, setup: &ResponseSetup) {
+        let key = (endpoint_id, setup.stream_id, setup.session_id);
         let stream = self.index.get(&key).and_then(|id| self.streams.get(*id));
         if let Some(Role::Requests { subscription_id }) = stream.map(|one| one.settings.role)
             && self.queues.outbox.has_room_for_more()
@@ -185,8 +179,8 @@ impl Sender {
     }
 
     /// Handles a NAK, and returns whether it is valid. A NAK for an unknown stream counts as valid.
-    fn on_nak(&mut self, endpoint_id: i64, nak: &Nak, now_ns: i64) -> bool {
-        let key = (SendEndpointId(endpoint_id), nak.stream_id, nak.session_id);
+    fn on_nak(&mut self, endpoint_id: SendEndpointId, nak: &Nak, now_ns: i64) -> bool {
+        let key = (endpoint_id, nak.stream_id, nak.session_id);
         let id = self.index.get(&key);
         let Some(stream) = id.and_then(|id| self.streams.get_mut(*id)) else {
             return true;
@@ -200,17 +194,14 @@ impl Sender {
         true
     }
 
-    fn on_error(&mut self, endpoint_id: i64, error: &ErrorFrame<'_>, from: SocketAddr) {
+    fn on_error(&mut self, endpoint_id: SendEndpointId, error: &ErrorFrame<'_>, from: SocketAddr) {
         self.system.errors_received.increment();
-        let Some(endpoint) = self.endpoints.get(endpoint_id) else {
+        let Some(endpoint) = self.endpoints.get(endpoint_id.0) else {
             return;
         };
         let key = (endpoint.id, error.stream_id, error.session_id);
-        let Some(stream) = self
-            .index
-            .get(&key)
-            .and_then(|id| self.streams.get_mut(*id))
-        else {
+        let id = self.index.get(&key);
+        let Some(stream) = id.and_then(|id| self.streams.get_mut(*id)) else {
             return;
         };
         // If the conductor's queue is full, ignore the error and keep the receiver, which will
@@ -237,8 +228,14 @@ impl Sender {
 
     /// Answers a receiver's round-trip measurement. As in Aeron, the reply goes to the same
     /// addresses as the stream's data.
-    fn on_rttm(&mut self, endpoint_id: i64, rttm: &Rttm, net: &mut Outlet<'_>, now_ns: i64) {
-        let Some(endpoint) = self.endpoints.get_mut(endpoint_id) else {
+    fn on_rttm(
+        &mut self,
+        endpoint_id: SendEndpointId,
+        rttm: &Rttm,
+        net: &mut Outlet<'_>,
+        now_ns: i64,
+    ) {
+        let Some(endpoint) = self.endpoints.get_mut(endpoint_id.0) else {
             return;
         };
         let key = (endpoint.id, rttm.stream_id, rttm.session_id);
