@@ -120,10 +120,10 @@ impl ConductorState {
 
     /// Takes the recorder's completions, and returns their number. Any others remain in the queue.
     pub(super) fn take_recorder_completions(&mut self, cycle: &mut Cycle<'_>) -> usize {
-        let recorders = self.recordings.recorders_mut();
+        let link = self.recordings.recorders_mut().link_mut();
         cycle
             .mail
-            .offer_completions(|completion| recorders.ended(completion, cycle.files))
+            .offer_completions(|completion| link.ended(completion, cycle.files))
     }
 
     /// Runs one duty cycle, and returns the work count.
@@ -164,11 +164,9 @@ impl ConductorState {
     /// Sends the heartbeat and the pings that are due.
     fn turn_timers(&mut self, probe: Probe) -> usize {
         let beats = self.take_time(probe.now);
-        let Services {
-            sessions, aeron, ..
-        } = &mut self.services;
+        let sessions = &mut self.services.sessions;
         let count = sessions.len();
-        let work = sessions.turn(probe, aeron.counters());
+        let work = sessions.turn(probe, self.services.aeron.counters());
         let has_closed = sessions.len() != count;
         self.schedule = Schedule::of(self);
         // Any other component's timer needs a full duty cycle.
@@ -186,13 +184,8 @@ impl ConductorState {
         let (services, segments) = (&mut self.services, &mut self.segments);
         let mut work = self.recordings.turn_subscriptions(services, segments);
         work += self.turn_edits();
-        let Self {
-            services,
-            recordings,
-            replays,
-            segments,
-            ..
-        } = self;
+        let (services, segments) = (&mut self.services, &mut self.segments);
+        let (recordings, replays) = (&mut self.recordings, &mut self.replays);
         work += recordings.turn_recorders(services, cycle);
         work += self.replications.turn(services, recordings, segments);
         work += recordings.end_finished(services, segments);

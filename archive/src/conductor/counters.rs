@@ -55,12 +55,8 @@ struct Adder<'a> {
 impl Counters {
     /// Adds the conductor's counters, and also those of the recorder and the replayer.
     pub(super) fn add(aeron: &Aeron, archive_id: i64, setup: &mut ArchiveSetup) -> Self {
-        let ArchiveSetup {
-            settings,
-            recorder,
-            replayer,
-            ..
-        } = setup;
+        let (recorder, replayer) = (&mut setup.recorder, &mut setup.replayer);
+        let settings = &setup.settings;
         let mode = if recorder.is_dedicated() {
             ArchiveThreadingMode::Dedicated
         } else {

@@ -12,7 +12,6 @@ use super::{
     replays::{params::ReplayParams, tokens::replay_by_token},
     replications::{of_plain, of_tagged},
     segments::FileUsers,
-    services::Services,
     sessions::NewSession,
 };
 use crate::{
@@ -96,17 +95,12 @@ impl ConductorState {
     }
 
     fn connect(&mut self, request: &AuthConnectRequest<'_>, image: &ImageInfo) {
-        let Services {
-            sessions,
-            settings,
-            aeron,
-            archive_id,
-            now,
-            ..
-        } = &mut self.services;
+        let services = &mut self.services;
         let id = self.tokens.draw_id();
         let new = NewSession { id, request, image };
-        if let Err(why) = sessions.connect(new, settings, (aeron, *archive_id), *now) {
+        let (settings, archive) = (&services.settings, (&services.aeron, services.archive_id));
+        let sessions = &mut services.sessions;
+        if let Err(why) = sessions.connect(new, settings, archive, services.now) {
             self.warn(&format!("connect request refused: {why}"));
         }
     }
@@ -184,13 +178,8 @@ impl ConductorState {
         client_request: ClientRequest,
         request: &ControlRequest<'_>,
     ) -> Result<Reply, Refusal> {
-        let Self {
-            services,
-            recordings,
-            replays,
-            segments,
-            ..
-        } = self;
+        let (services, segments) = (&mut self.services, &self.segments);
+        let (recordings, replays) = (&mut self.recordings, &mut self.replays);
         match request {
             ControlRequest::StartRecordingRequest(one) => {
                 recordings.start(client_request, &stream_of!(one, false), services)?;

@@ -271,8 +271,8 @@ impl Sessions {
                 self.reschedule(id, due_ns);
                 work
             }
-            Err(end) => {
-                tracing::info!("control session {id} ended: {}", end.why);
+            Err(why) => {
+                tracing::info!("control session {id} ended: {why}");
                 self.schedule.remove(&(*due_ns, id));
                 self.sessions.remove(id);
                 self.find_next();

@@ -1,11 +1,11 @@
 //! The archive's non-blocking startup sequence, which connects to the media driver, opens the
 //! catalog file and adds the control subscriptions.
 
-use taranis_runtime::agent::Agent;
 use taranis_runtime::{
+    agent::Agent,
     cycle::Cycle,
     heartbeat::Heartbeats,
-    io::{BlockingOp, FileAccess, Opening, Outcome, Ticket},
+    io::{BlockingOp, FileAccess, FileToken, Opening, Outcome, Ticket},
 };
 use taranis_transport::client::{
     Aeron, ClientConductor, ClientError, Connect, Handlers, ImageHandlers, RetriedRequest,
@@ -49,15 +49,8 @@ enum Step {
     Connect(Box<Connect>),
     /// Waiting until the driver has timed out a previous archive with the same id, and freed its
     /// recording position counters.
-    Await {
-        client: Box<ClientConductor>,
-        aeron: Aeron,
-    },
-    Open {
-        client: Box<ClientConductor>,
-        aeron: Aeron,
-        ticket: Ticket,
-    },
+    Await(Connection),
+    Open(Connection, Ticket),
     Subscribe(Box<Subscribe>),
     Failed,
 }
@@ -65,9 +58,14 @@ enum Step {
 /// The Aeron client and the conductor state of an archive that has started.
 pub(crate) type StartupResult = (Box<ClientConductor>, Box<ConductorState>);
 
-struct Subscribe {
+/// The archive's connection to the media driver.
+struct Connection {
     client: Box<ClientConductor>,
     aeron: Aeron,
+}
+
+struct Subscribe {
+    connection: Connection,
     file: CatalogFile,
     pending: Vec<PendingControlStream>,
     done: Vec<Subscription>,
@@ -109,44 +107,36 @@ impl Starting {
                         );
                     }
                     let client = Box::new(client);
-                    Step::Await { client, aeron }
+                    Step::Await(Connection { client, aeron })
                 }
                 None => {
                     cycle.wake.at(connect.next_poll_ns());
                     Step::Connect(connect)
                 }
             },
-            Step::Await { mut client, aeron } => {
-                turn_of(&mut client, cycle)?;
-                if self.id_of_another(&aeron).is_some() {
+            Step::Await(mut connection) => {
+                connection.turn(cycle)?;
+                if self.id_of_another(&connection.aeron).is_some() {
                     cycle.wake.at(cycle.now.mono_ns + POLL_INTERVAL_NS);
-                    Step::Await { client, aeron }
+                    Step::Await(connection)
                 } else {
-                    self.open(aeron, client, cycle)?
+                    Step::Open(connection, self.open_catalog(cycle)?)
                 }
             }
-            Step::Open {
-                mut client,
-                aeron,
-                ticket,
-            } => {
-                turn_of(&mut client, cycle)?;
+            Step::Open(mut connection, ticket) => {
+                connection.turn(cycle)?;
                 let outcome = cycle
                     .mail
                     .take_completions()
                     .find(|one| one.ticket == ticket);
                 match outcome.map(|completion| completion.outcome) {
-                    Some(Outcome::File(token)) => self.subscribe(client, aeron, token, cycle)?,
+                    Some(Outcome::File(token)) => self.subscribe(connection, token, cycle)?,
                     Some(other) => return Err(StartFailed::step(FILE_NAME, format!("{other:?}"))),
-                    None => Step::Open {
-                        client,
-                        aeron,
-                        ticket,
-                    },
+                    None => Step::Open(connection, ticket),
                 }
             }
             Step::Subscribe(mut subscribe) => {
-                turn_of(&mut subscribe.client, cycle)?;
+                subscribe.connection.turn(cycle)?;
                 if subscribe.poll()? {
                     return Ok(Some(self.run(*subscribe, cycle)));
                 }
@@ -184,42 +174,25 @@ impl Starting {
         RecPos::is_any_of(aeron.counters(), id).then_some(id)
     }
 
-    fn open(
-        &self,
-        aeron: Aeron,
-        client: Box<ClientConductor>,
-        cycle: &mut Cycle<'_>,
-    ) -> Result<Step, StartFailed> {
+    fn open_catalog(&self, cycle: &mut Cycle<'_>) -> Result<Ticket, StartFailed> {
         let path = self.setup().context.dir.join(FILE_NAME);
         let blocking_op = BlockingOp::OpenFile {
             path,
             access: FileAccess::Buffered,
             opening: Opening::Existing,
         };
-        let ticket = cycle
-            .chores
-            .ask(blocking_op)
-            .map_err(|full| StartFailed::step(FILE_NAME, full))?;
-        Ok(Step::Open {
-            client,
-            aeron,
-            ticket,
-        })
+        let ticket = cycle.chores.ask(blocking_op);
+        ticket.map_err(|full| StartFailed::step(FILE_NAME, full))
     }
 
     fn subscribe(
         &self,
-        client: Box<ClientConductor>,
-        aeron: Aeron,
-        token: taranis_runtime::io::FileToken,
+        connection: Connection,
+        token: FileToken,
         cycle: &mut Cycle<'_>,
     ) -> Result<Step, StartFailed> {
-        let ArchiveSetup {
-            context,
-            settings,
-            catalog,
-            ..
-        } = self.setup();
+        let setup = self.setup();
+        let (context, settings, catalog) = (&setup.context, &setup.settings, &setup.catalog);
         let (durability, opened) = (context.catalog_durability(), (token, catalog.end()));
         let file = CatalogFile::adopt(context.dir.clone(), opened, durability, cycle.files)
             .map_err(|full| StartFailed::step(FILE_NAME, full))?;
@@ -239,11 +212,11 @@ impl Starting {
             .collect();
         let pending_events = settings.recording_events_enabled.then(|| {
             let channel = settings.recording_events_channel.clone();
-            PendingPublication::ask(&aeron, channel, settings.recording_events_stream_id)
+            let stream_id = settings.recording_events_stream_id;
+            PendingPublication::ask(&connection.aeron, channel, stream_id)
         });
         Ok(Step::Subscribe(Box::new(Subscribe {
-            client,
-            aeron,
+            connection,
             file,
             pending,
             done: Vec::new(),
@@ -259,13 +232,13 @@ impl Starting {
             .expect("the setup is there until the archive runs");
         let core = ConductorState::new(
             setup,
-            subscribe.aeron,
+            subscribe.connection.aeron,
             subscribe.file,
             subscribe.done,
             subscribe.events,
             cycle,
         );
-        (subscribe.client, Box::new(core))
+        (subscribe.connection.client, Box::new(core))
     }
 }
 
@@ -273,7 +246,7 @@ impl Subscribe {
     /// Returns whether all control subscriptions and the events publication have been added.
     fn poll(&mut self) -> Result<bool, StartFailed> {
         for ((channel, stream_id), request) in &mut self.pending {
-            let aeron = &self.aeron;
+            let aeron = &self.connection.aeron;
             let add =
                 || aeron.async_add_subscription(channel, *stream_id, ImageHandlers::default());
             if let Some(subscription) = request.poll(add)? {
@@ -293,9 +266,9 @@ impl Subscribe {
     }
 }
 
-fn turn_of(client: &mut ClientConductor, cycle: &mut Cycle<'_>) -> Result<(), StartFailed> {
-    client
-        .do_work(cycle)
-        .map(|_| ())
-        .map_err(|fault| StartFailed::step("Aeron client", fault))
+impl Connection {
+    fn turn(&mut self, cycle: &mut Cycle<'_>) -> Result<(), StartFailed> {
+        let turned = self.client.do_work(cycle).map(drop);
+        turned.map_err(|fault| StartFailed::step("Aeron client", fault))
+    }
 }

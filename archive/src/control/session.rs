@@ -87,12 +87,6 @@ pub(super) enum State {
     Done,
 }
 
-/// The reason why a session ended.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct SessionEnd {
-    pub(crate) why: String,
-}
-
 impl ControlSession {
     pub(crate) fn new(
         connecting: Connecting,
@@ -100,14 +94,7 @@ impl ControlSession {
         counter: Gauge,
         now_ns: i64,
     ) -> Self {
-        let Connecting {
-            id,
-            request_image_id,
-            correlation_id: connect_correlation_id,
-            version,
-            timeout_ns,
-            ping_interval_ns,
-        } = connecting;
+        let (version, timeout_ns) = (connecting.version, connecting.timeout_ns);
         let is_wrong = version >> 16 != PROTOCOL_VERSION >> 16;
         let reason = format!(
             "invalid client version {}, archive is {}",
@@ -115,17 +102,17 @@ impl ControlSession {
             SemanticVersion::from_wire(PROTOCOL_VERSION)
         );
         Self {
-            id,
-            request_image_id,
-            connect_correlation_id,
+            id: connecting.id,
+            request_image_id: connecting.request_image_id,
+            connect_correlation_id: connecting.correlation_id,
             principal: Vec::new(),
             is_introduced: false,
             state: State::Adding(publication),
             deadline_ns: Some(now_ns + timeout_ns),
             timeout_ns,
             resend_ns: now_ns,
-            ping_ns: next_period_ns(now_ns, ping_interval_ns),
-            ping_interval_ns,
+            ping_ns: next_period_ns(now_ns, connecting.ping_interval_ns),
+            ping_interval_ns: connecting.ping_interval_ns,
             queue: VecDeque::new(),
             version_is_wrong: is_wrong.then_some(reason),
             counter,
@@ -203,22 +190,22 @@ impl ControlSession {
         &mut self,
         now: Now,
         authenticator: Option<&mut (dyn Authenticator + 'static)>,
-    ) -> Result<usize, SessionEnd> {
+    ) -> Result<usize, String> {
         let now_ns = now.mono_ns;
         if self
             .deadline_ns
             .is_some_and(|deadline_ns| now_ns > deadline_ns)
         {
             if matches!(&self.state, State::Authenticating(_, AuthState::Rejected)) {
-                return Err(end("authentication rejected"));
+                return Err("authentication rejected".to_owned());
             }
             let timeout_ms = self.timeout_ns / 1_000_000;
-            return Err(end(format!(
+            return Err(format!(
                 "failed to send response for more than connectTimeoutMs={timeout_ms}"
-            )));
+            ));
         }
         if self.is_disconnected() {
-            return Err(end(NOT_CONNECTED));
+            return Err(NOT_CONNECTED.to_owned());
         }
         match std::mem::replace(&mut self.state, State::Done) {
             State::Adding(pending) => self.adding(pending),
@@ -241,7 +228,7 @@ impl ControlSession {
                 Some(authenticator) if publication.is_connected() => {
                     Ok(self.authenticate(publication, auth_state, (authenticator, now)))
                 }
-                _ => Err(end(NOT_CONNECTED)),
+                _ => Err(NOT_CONNECTED.to_owned()),
             },
             State::Authenticated(publication) => {
                 self.state = State::Authenticated(publication);
@@ -251,11 +238,11 @@ impl ControlSession {
                 self.state = State::Active(publication);
                 Ok(self.ping(now_ns) + self.drain(now_ns)?)
             }
-            State::Done => Err(end("session closed")),
+            State::Done => Err("session closed".to_owned()),
         }
     }
 
-    fn adding(&mut self, mut pending: PendingPublication) -> Result<usize, SessionEnd> {
+    fn adding(&mut self, mut pending: PendingPublication) -> Result<usize, String> {
         match pending.poll() {
             Ok(Some(publication)) => {
                 self.unreferred = Some(publication.registration_id());
@@ -266,7 +253,7 @@ impl ControlSession {
                 self.state = State::Adding(pending);
                 Ok(0)
             }
-            Err(error) => Err(end(format!("failed with exception: {error}"))),
+            Err(error) => Err(format!("failed with exception: {error}")),
         }
     }
 
@@ -369,7 +356,7 @@ impl ControlSession {
     }
 
     /// Sends queued messages in order, until the publication is back-pressured.
-    fn drain(&mut self, now_ns: i64) -> Result<usize, SessionEnd> {
+    fn drain(&mut self, now_ns: i64) -> Result<usize, String> {
         let State::Active(publication) = &mut self.state else {
             return Ok(0);
         };
@@ -386,14 +373,14 @@ impl ControlSession {
                     break;
                 }
                 Err(refused) => {
-                    return Err(end(format!("control response publication: {refused}")));
+                    return Err(format!("control response publication: {refused}"));
                 }
             }
         }
         if self.queue.len() > QUEUE_MAX {
-            return Err(end(format!(
+            return Err(format!(
                 "more than {QUEUE_MAX} responses are queued for the client"
-            )));
+            ));
         }
         // A client that accepts any message is alive, however many are still queued. If the queue
         // is empty, the ping checks liveness.
@@ -427,8 +414,4 @@ impl ControlSession {
         }
         1
     }
-}
-
-fn end(why: impl Into<String>) -> SessionEnd {
-    SessionEnd { why: why.into() }
 }

@@ -1,10 +1,7 @@
 //! The conductor's side of the active recordings. It passes each image to the recorder, and stores
 //! the stop position when the recording ends (07 §4).
 
-use taranis_runtime::{
-    cycle::Cycle,
-    io::{Completion, FileOps},
-};
+use taranis_runtime::cycle::Cycle;
 use taranis_transport::{
     client::{Counter, Image, ImageInfo, Pending},
     counters::type_id,
@@ -303,16 +300,6 @@ impl Recorders {
         let mut active = self.active.iter();
         self.events.as_ref().is_some_and(Events::is_connected)
             && active.any(|one| one.words.position() > one.published_position)
-    }
-
-    /// Handles the result of an I/O operation if the recorder submitted it, and otherwise returns
-    /// it to the caller.
-    pub(crate) fn ended(
-        &mut self,
-        completion: Completion,
-        files: &mut FileOps,
-    ) -> Option<Completion> {
-        self.link.ended(completion, files)
     }
 
     /// Runs only the recorder, if that is part of the conductor's duty cycle.

@@ -2,7 +2,7 @@
 
 use taranis_runtime::{
     cycle::Cycle,
-    io::{BlockingOp, Completion, File, FileAccess, FileOps, FileToken, Outcome, Ticket},
+    io::{BlockingOp, Completion, File, FileAccess, FileOps, Outcome, Ticket},
     mem::Region,
 };
 use taranis_transport::log::frame::FRAME_ALIGNMENT;
@@ -39,15 +39,17 @@ struct Attachment {
     offset: usize,
     attached: i64,
     state: State,
+    /// The submitted operation of the current state.
+    ticket: Option<Ticket>,
 }
 
 #[derive(Debug)]
 enum State {
-    List(Option<Ticket>),
+    List,
     /// The preceding segment is to be examined next.
     Next,
-    Open(Option<Ticket>),
-    Read(File, Option<Ticket>),
+    Open,
+    Read(File),
     /// A chunk has been read into the buffer.
     Piece(File),
     Failed(String),
@@ -62,7 +64,8 @@ impl Attachments {
             base: recording.start_position,
             offset: 0,
             attached: 0,
-            state: State::List(None),
+            state: State::List,
+            ticket: None,
             recording,
         });
     }
@@ -98,34 +101,28 @@ impl Attachment {
     /// Handles the result of an I/O operation if this request submitted it, and otherwise returns
     /// it to the caller.
     fn ended(&mut self, completion: Completion, files: &mut FileOps) -> Option<Completion> {
-        let ours = Some(completion.ticket);
+        if self.ticket != Some(completion.ticket) {
+            return Some(completion);
+        }
+        self.ticket = None;
         self.state = match (&self.state, completion.outcome) {
-            (State::List(ticket), Outcome::Entries(entries)) if *ticket == ours => {
-                match SegmentFiles::among(&entries) {
-                    Ok(files) => {
-                        self.files = files;
-                        State::Next
-                    }
-                    Err(error) => State::Failed(error.to_string()),
+            (State::List, Outcome::Entries(entries)) => match SegmentFiles::among(&entries) {
+                Ok(files) => {
+                    self.files = files;
+                    State::Next
                 }
-            }
-            (State::Open(ticket), Outcome::File(token)) if *ticket == ours => adopt(token, files),
-            (State::Read(file, ticket), Outcome::Moved(PIECE)) if *ticket == ours => {
-                State::Piece(*file)
-            }
-            (State::Read(file, ticket), other) if *ticket == ours => {
+                Err(error) => State::Failed(error.to_string()),
+            },
+            (State::Open, Outcome::File(token)) => match files.adopt(token) {
+                Ok(file) => State::Read(file),
+                Err(full) => State::Failed(full.to_string()),
+            },
+            (State::Read(file), Outcome::Moved(PIECE)) => State::Piece(*file),
+            (State::Read(file), other) => {
                 files.release(*file);
                 State::Failed(format!("read failed: {}", failure_of(&other)))
             }
-            (State::List(ticket) | State::Open(ticket), other) if *ticket == ours => {
-                State::Failed(failure_of(&other).to_string())
-            }
-            (_, outcome) => {
-                return Some(Completion {
-                    outcome,
-                    ..completion
-                });
-            }
+            (_, other) => State::Failed(failure_of(&other).to_string()),
         };
         None
     }
@@ -167,7 +164,7 @@ impl Attachment {
         self.state = if found == length.unsigned_abs() {
             self.base = below;
             self.offset = 0;
-            State::Open(None)
+            State::Open
         } else {
             State::Failed(format!(
                 "fileLength={found} not equal to segmentLength={length}"
@@ -178,10 +175,11 @@ impl Attachment {
 
     /// Advances the request, and returns whether it has finished.
     fn turn(&mut self, services: &mut Services, cycle: &mut Cycle<'_>) -> bool {
-        match &mut self.state {
-            State::List(ticket @ None) => {
+        match &self.state {
+            _ if self.ticket.is_some() => {}
+            State::List => {
                 let path = services.context.dir.clone();
-                *ticket = cycle.chores.ask(BlockingOp::ReadDirectory { path }).ok();
+                self.ticket = cycle.chores.ask(BlockingOp::ReadDirectory { path }).ok();
             }
             State::Next => {
                 if self.next_segment() {
@@ -189,29 +187,25 @@ impl Attachment {
                     return true;
                 }
             }
-            State::Open(ticket @ None) => {
+            State::Open => {
                 let name = SegmentName {
                     recording_id: self.recording.id,
                     base: self.base,
                 };
                 let blocking_op = name.open_in(&services.context.dir, FileAccess::Buffered);
-                *ticket = cycle.chores.ask(blocking_op).ok();
+                self.ticket = cycle.chores.ask(blocking_op).ok();
             }
-            State::Read(file, ticket @ None) => {
+            State::Read(file) => {
                 let span = self.buffer.span(0, PIECE);
                 let span = span.expect("the buffer has a piece's length");
-                *ticket = cycle.files.read(*file, span, self.offset as u64).ok();
+                self.ticket = cycle.files.read(*file, span, self.offset as u64).ok();
             }
-            State::Piece(file) => {
-                let file = *file;
-                return self.examine_chunk(services, file, cycle.files);
-            }
+            &State::Piece(file) => return self.examine_chunk(services, file, cycle.files),
             State::Failed(words) => {
                 let refusal = Refusal::generic(words);
                 services.sessions.refuse(self.client_request, &refusal);
                 return true;
             }
-            State::List(Some(_)) | State::Open(Some(_)) | State::Read(_, Some(_)) => {}
         }
         false
     }
@@ -222,7 +216,7 @@ impl Attachment {
         if let Ok(None) = seen {
             self.offset += PIECE;
             if self.offset < term_length.unsigned_abs() as usize {
-                self.state = State::Read(file, None);
+                self.state = State::Read(file);
                 return false;
             }
         }
@@ -259,12 +253,5 @@ impl Attachment {
         services
             .sessions
             .ok_once_written(mark, self.client_request, self.attached);
-    }
-}
-
-fn adopt(token: FileToken, files: &mut FileOps) -> State {
-    match files.adopt(token) {
-        Ok(file) => State::Read(file, None),
-        Err(full) => State::Failed(full.to_string()),
     }
 }

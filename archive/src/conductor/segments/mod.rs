@@ -341,12 +341,8 @@ impl Segments {
             }
             work += 1;
         }
-        let Self {
-            removals,
-            migrations,
-            sealer,
-            ..
-        } = self;
+        let (removals, migrations) = (&mut self.removals, &mut self.migrations);
+        let sealer = &mut self.sealer;
         work += removals.turn(services, sealer, cycle.chores);
         work += self.attachments.turn(services, cycle);
         work += migrations.turn(services, removals, sealer, replays, cycle);

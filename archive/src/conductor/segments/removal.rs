@@ -88,8 +88,9 @@ struct Removal {
     directory: PathBuf,
     /// The files that remain to be deleted.
     files: VecDeque<PathBuf>,
-    count: i64,
     state: State,
+    /// The submitted operation of the current state.
+    ticket: Option<Ticket>,
     failed: Option<String>,
 }
 
@@ -97,14 +98,14 @@ struct Removal {
 enum State {
     /// Waiting for the catalog file to be written, and for conflicting operations to finish.
     Waiting,
-    Zeroing(Option<Ticket>),
-    Listing(Option<Ticket>),
+    Zeroing,
+    Listing,
     /// The number of files to delete is known.
     Counted,
     /// Deleting the first file in `files`.
-    Deleting(Option<Ticket>),
+    Deleting,
     /// Renaming the last file, so that its name is no longer that of a segment.
-    Renaming(Ticket),
+    Renaming,
 }
 
 /// The result of one duty cycle of a removal.
@@ -149,12 +150,13 @@ impl Removal {
     /// Handles the result of an I/O operation if this removal submitted it, and otherwise returns
     /// it to the caller.
     fn ended(&mut self, completion: Completion) -> Option<Completion> {
-        let ours = Some(completion.ticket);
+        if self.ticket != Some(completion.ticket) {
+            return Some(completion);
+        }
+        self.ticket = None;
         match (&self.state, completion.outcome) {
-            (State::Zeroing(ticket), Outcome::Done) if *ticket == ours => {
-                self.state = State::Listing(None);
-            }
-            (State::Listing(ticket), Outcome::Entries(entries)) if *ticket == ours => {
+            (State::Zeroing, Outcome::Done) => self.state = State::Listing,
+            (State::Listing, Outcome::Entries(entries)) => {
                 let doomed = entries
                     .iter()
                     .filter(|entry| self.doomed.has(self.recording_id, entry));
@@ -163,41 +165,31 @@ impl Removal {
                     .collect();
                 files.sort_by_key(|path| is_segment(path));
                 self.files = files.into();
-                self.count = self.files.len() as i64;
                 self.state = State::Counted;
             }
-            (State::Zeroing(ticket) | State::Listing(ticket), other) if *ticket == ours => {
+            (State::Zeroing | State::Listing, other) => {
                 self.fail(format!(
                     "recording {}: removing bytes failed: {}",
                     self.recording_id,
                     failure_of(&other)
                 ));
             }
-            (State::Renaming(ticket), Outcome::Done) if Some(*ticket) == ours => {
+            (State::Renaming, Outcome::Done) => {
                 if let Some(last) = self.files.front_mut() {
                     *last = deleted_name(last);
                 }
-                self.state = State::Deleting(None);
+                self.state = State::Deleting;
             }
-            (State::Deleting(ticket), Outcome::Done) if *ticket == ours => {
+            (State::Deleting, Outcome::Done) => {
                 self.files.pop_front();
-                self.state = State::Deleting(None);
             }
-            (State::Renaming(ticket) | State::Deleting(Some(ticket)), other)
-                if Some(*ticket) == ours =>
-            {
+            (_, other) => {
                 let path = self.files.pop_front().unwrap_or_default();
                 let failure = failure_of(&other);
                 self.fail(format!(
                     "unable to delete segment file: {}: {failure}",
                     path.display()
                 ));
-            }
-            (_, outcome) => {
-                return Some(Completion {
-                    outcome,
-                    ..completion
-                });
             }
         }
         None
@@ -210,19 +202,20 @@ impl Removal {
             tracing::warn!("{words}");
             self.failed = Some(words);
         }
-        self.state = State::Deleting(None);
+        self.state = State::Deleting;
     }
 
     /// Returns whether the client is still waiting for the response.
     fn is_unanswered(&self) -> bool {
-        !matches!(self.state, State::Deleting(_) | State::Renaming(_))
+        !matches!(self.state, State::Deleting | State::Renaming)
     }
 
     /// Advances the removal. `may_begin` is whether it no longer has to wait for other operations.
     fn turn(&mut self, may_begin: bool, blocking_ops: &mut BlockingOps) -> RemovalStatus {
-        match &mut self.state {
-            State::Waiting if may_begin => self.state = State::Zeroing(None),
-            State::Zeroing(ticket @ None) => match self.doomed.tail {
+        match self.state {
+            _ if self.ticket.is_some() => return RemovalStatus::Worked(0),
+            State::Waiting if may_begin => self.state = State::Zeroing,
+            State::Zeroing => match self.doomed.tail {
                 Some((name, at)) => {
                     let path = name.path_in(&self.directory);
                     let durability = Durability::OnDisk;
@@ -231,24 +224,20 @@ impl Removal {
                         at,
                         durability,
                     };
-                    *ticket = blocking_ops.ask(blocking_op).ok();
+                    self.ticket = blocking_ops.ask(blocking_op).ok();
                 }
-                None => self.state = State::Listing(None),
+                None => self.state = State::Listing,
             },
-            State::Listing(ticket @ None) => {
+            State::Listing => {
                 let path = self.directory.clone();
-                *ticket = blocking_ops.ask(BlockingOp::ReadDirectory { path }).ok();
+                self.ticket = blocking_ops.ask(BlockingOp::ReadDirectory { path }).ok();
             }
             State::Counted => {
-                self.state = State::Deleting(None);
+                self.state = State::Deleting;
                 return RemovalStatus::Counted;
             }
-            State::Deleting(None) if self.files.is_empty() => return RemovalStatus::Over,
-            State::Waiting
-            | State::Zeroing(_)
-            | State::Listing(_)
-            | State::Deleting(_)
-            | State::Renaming(_) => return RemovalStatus::Worked(0),
+            State::Deleting if self.files.is_empty() => return RemovalStatus::Over,
+            State::Waiting | State::Deleting | State::Renaming => return RemovalStatus::Worked(0),
         }
         RemovalStatus::Worked(1)
     }
@@ -258,12 +247,12 @@ impl Removal {
             return;
         };
         if self.files.len() > 1 || !is_segment(&path) {
-            self.state = State::Deleting(blocking_ops.ask(BlockingOp::Unlink { path }).ok());
+            self.ticket = blocking_ops.ask(BlockingOp::Unlink { path }).ok();
             return;
         }
         let to = deleted_name(&path);
         if let Ok(ticket) = blocking_ops.ask(BlockingOp::Rename { from: path, to }) {
-            self.state = State::Renaming(ticket);
+            (self.state, self.ticket) = (State::Renaming, Some(ticket));
         }
     }
 }
@@ -304,8 +293,8 @@ impl Removals {
             then,
             directory: self.directory.clone(),
             files: VecDeque::new(),
-            count: 0,
             state: State::Waiting,
+            ticket: None,
             failed: None,
         });
     }
@@ -381,7 +370,8 @@ impl Removals {
                     if let RemovalWaiter::Cut(client_request)
                     | RemovalWaiter::Purged(client_request) = removal.then
                     {
-                        services.sessions.ok(client_request, removal.count);
+                        let count = removal.files.len() as i64;
+                        services.sessions.ok(client_request, count);
                     }
                     work += 1;
                 }
@@ -402,13 +392,13 @@ impl Removals {
     /// segment file waits in the same queue as the deletions. The removal with the fewest files
     /// left goes first, so that an extension does not wait for another recording's files.
     fn delete_next(&mut self, blocking_ops: &mut BlockingOps) {
-        let mut removals = self.removals.iter();
-        if removals.any(|one| matches!(one.state, State::Deleting(Some(_)) | State::Renaming(_))) {
+        let mut submitted = self.removals.iter().filter(|one| one.ticket.is_some());
+        if submitted.any(|one| matches!(one.state, State::Deleting | State::Renaming)) {
             return;
         }
         let removals = self.removals.iter_mut();
         let deleting =
-            removals.filter(|one| matches!(one.state, State::Deleting(_)) && !one.files.is_empty());
+            removals.filter(|one| matches!(one.state, State::Deleting) && !one.files.is_empty());
         if let Some(next) = deleting.min_by_key(|one| one.files.len()) {
             next.delete_next(blocking_ops);
         }
