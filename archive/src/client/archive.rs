@@ -12,7 +12,7 @@ use super::{
     error::ArchiveError,
     request::Replay,
     route::ResponseRoute,
-    session::{Incoming, Response, Session, Signal},
+    session::{Descriptor, Incoming, Response, Session, Signal},
     subscriptions::RecordingSubscription,
 };
 use crate::codecs::{ControlResponseCode, SourceLocation};
@@ -402,18 +402,15 @@ impl<'c> Archive<'c> {
             return Err(ArchiveError::Disconnected);
         }
         if Now::read().mono_ns > deadline_ns {
-            return Err(ArchiveError::Timeout {
-                waiting_for,
-                timeout_ms: self.timeout_ns / 1_000_000,
-            });
+            return Err(ArchiveError::timeout(waiting_for, self.timeout_ns));
         }
         self.client.idle(0);
         Ok(())
     }
 }
 
-impl From<&super::session::Descriptor<'_>> for Recording {
-    fn from(one: &super::session::Descriptor<'_>) -> Self {
+impl From<&Descriptor<'_>> for Recording {
+    fn from(one: &Descriptor<'_>) -> Self {
         Self {
             recording_id: one.recording_id,
             start_timestamp_ms: one.start_timestamp,
@@ -434,7 +431,7 @@ impl From<&super::session::Descriptor<'_>> for Recording {
 }
 
 /// Converts a recording back to a descriptor, whose control session id and correlation id are 0.
-impl<'a> From<&'a Recording> for super::session::Descriptor<'a> {
+impl<'a> From<&'a Recording> for Descriptor<'a> {
     fn from(one: &'a Recording) -> Self {
         Self {
             control_session_id: 0,

@@ -44,24 +44,22 @@ enum Step {
         subscription: Box<Subscription>,
         request: RetriedRequest<ExclusivePublication>,
     },
-    Request(Box<Session>),
-    Response {
-        session: Box<Session>,
-        correlation_id: i64,
-    },
-    /// The archive has sent an authentication challenge, and the response must be sent.
-    AnswerChallenge {
-        session: Box<Session>,
-        encoded_credentials: Vec<u8>,
-    },
-    AskArchiveId(Box<Session>),
-    ArchiveId {
-        session: Box<Session>,
-        correlation_id: i64,
-    },
+    Handshake(Box<Session>, Handshake),
     /// A placeholder while `poll` has moved the current step out. It stays in place once connecting
     /// has succeeded or failed.
     Taken,
+}
+
+/// The steps once both streams are added. A step that waits for a response holds the correlation id
+/// of its request.
+#[derive(Debug)]
+enum Handshake {
+    Request,
+    Response(i64),
+    /// The archive has sent an authentication challenge, and these credentials must be sent.
+    AnswerChallenge(Vec<u8>),
+    AskArchiveId,
+    ArchiveId(i64),
 }
 
 #[derive(Clone, Debug)]
@@ -173,40 +171,35 @@ impl Connect {
     /// archive rejects the connection.
     pub fn poll(&mut self, aeron: &Aeron, now: Now) -> Result<Option<Session>, ArchiveError> {
         let step = std::mem::replace(&mut self.step, Step::Taken);
-        let (waiting_for, next) = if self.is_ambiguous(&step, aeron) {
+        let (waiting_for, next) = if let Step::Handshake(session, handshake) = &step
+            && !matches!(
+                handshake,
+                Handshake::AnswerChallenge(_) | Handshake::AskArchiveId
+            )
+            && self.is_ambiguous(session, aeron)
+        {
             ("several archives read the control stream", step)
         } else {
             (step.waiting_for(), self.advance(step, aeron)?)
         };
         // Check again, because the response may have come from an archive that has just started.
-        if let Step::ArchiveId { session, .. } | Step::Response { session, .. } = &next
-            && session.is_ready()
-            && !self.is_ambiguous(&next, aeron)
-        {
-            let (Step::ArchiveId { session, .. } | Step::Response { session, .. }) = next else {
-                return Err(ArchiveError::Disconnected);
-            };
-            return Ok(Some(*session));
+        match next {
+            Step::Handshake(session, Handshake::Response(_) | Handshake::ArchiveId(_))
+                if session.is_ready() && !self.is_ambiguous(&session, aeron) =>
+            {
+                return Ok(Some(*session));
+            }
+            next => self.step = next,
         }
-        self.step = next;
         if now.mono_ns > self.deadline_ns {
-            let timeout_ms = self.context.message_timeout.0 / 1_000_000;
-            return Err(ArchiveError::Timeout {
-                waiting_for,
-                timeout_ms,
-            });
+            let timeout_ns = self.context.message_timeout.0;
+            return Err(ArchiveError::timeout(waiting_for, timeout_ns));
         }
         Ok(None)
     }
 
     /// Returns whether the connection must wait, because the wrong archive could answer.
-    fn is_ambiguous(&mut self, step: &Step, aeron: &Aeron) -> bool {
-        let (Step::Request(session)
-        | Step::Response { session, .. }
-        | Step::ArchiveId { session, .. }) = step
-        else {
-            return false;
-        };
+    fn is_ambiguous(&mut self, session: &Session, aeron: &Aeron) -> bool {
         let check = self.sole_archive.as_mut();
         check.is_some_and(|it| it.is_violated(aeron.counters(), &session.publication))
     }
@@ -247,7 +240,7 @@ impl Connect {
                 match request.poll(add)? {
                     Some(publication) => {
                         let session = Session::new(publication, *subscription, aeron.clone());
-                        Step::Request(Box::new(session))
+                        Step::Handshake(Box::new(session), Handshake::Request)
                     }
                     None => Step::Publication {
                         channels,
@@ -256,30 +249,26 @@ impl Connect {
                     },
                 }
             }
-            Step::Request(session) => self.request(session)?,
-            Step::Response {
-                session,
-                correlation_id,
-            } => self.await_response(session, correlation_id)?,
-            Step::AnswerChallenge {
-                session,
-                encoded_credentials,
-            } => answer_challenge(session, encoded_credentials)?,
-            Step::AskArchiveId(session) => ask_archive_id(session)?,
-            Step::ArchiveId {
-                session,
-                correlation_id,
-            } => await_archive_id(session, correlation_id)?,
+            Step::Handshake(mut session, handshake) => {
+                let next = match handshake {
+                    Handshake::Request => self.request(&mut session),
+                    Handshake::Response(id) => self.await_response(&mut session, id),
+                    Handshake::AnswerChallenge(answer) => answer_challenge(&mut session, answer),
+                    Handshake::AskArchiveId => ask_archive_id(&mut session),
+                    Handshake::ArchiveId(id) => await_archive_id(&mut session, id),
+                };
+                Step::Handshake(session, next?)
+            }
             Step::Taken => return Err(ArchiveError::Disconnected),
         })
     }
 
-    fn request(&mut self, mut session: Box<Session>) -> Result<Step, ArchiveError> {
+    fn request(&mut self, session: &mut Session) -> Result<Handshake, ArchiveError> {
         let Some(response_channel) = session.resolved_response_channel() else {
-            return Ok(Step::Request(session));
+            return Ok(Handshake::Request);
         };
         if !session.publication.is_connected() {
-            return Ok(Step::Request(session));
+            return Ok(Handshake::Request);
         }
         let correlation_id = session.next_correlation_id();
         let client_info = format!(
@@ -299,47 +288,37 @@ impl Connect {
             client_info: &client_info,
         };
         match session.offer("connect request", &request) {
-            Ok(()) => Ok(Step::Response {
-                session,
-                correlation_id,
-            }),
-            Err(ArchiveError::Send { .. }) => Ok(Step::Request(session)),
+            Ok(()) => Ok(Handshake::Response(correlation_id)),
+            Err(ArchiveError::Send { .. }) => Ok(Handshake::Request),
             Err(error) => Err(error),
         }
     }
 
     fn await_response(
         &mut self,
-        mut session: Box<Session>,
+        session: &mut Session,
         correlation_id: i64,
-    ) -> Result<Step, ArchiveError> {
-        let taken = take_response(&mut session, correlation_id);
+    ) -> Result<Handshake, ArchiveError> {
+        let taken = take_response(session, correlation_id);
         if let Err(ArchiveError::Challenged) = &taken
             && let Some(supplier) = &mut self.supplier
             && let Some((control_session_id, challenge)) = session.challenge.take()
         {
             session.control_session_id = control_session_id;
-            return Ok(Step::AnswerChallenge {
-                session,
-                encoded_credentials: supplier.on_challenge(&challenge),
-            });
+            return Ok(Handshake::AnswerChallenge(
+                supplier.on_challenge(&challenge),
+            ));
         }
         let Some((response, version)) = taken? else {
-            return Ok(Step::Response {
-                session,
-                correlation_id,
-            });
+            return Ok(Handshake::Response(correlation_id));
         };
         session.control_session_id = response.control_session_id;
         response.into_result()?;
         if version < ARCHIVE_ID_VERSION {
             session.set_ready(-1);
-            return Ok(Step::Response {
-                session,
-                correlation_id,
-            });
+            return Ok(Handshake::Response(correlation_id));
         }
-        Ok(Step::AskArchiveId(session))
+        Ok(Handshake::AskArchiveId)
     }
 }
 
@@ -348,11 +327,13 @@ impl Step {
         match self {
             Self::Subscription { .. } => "adding the response subscription",
             Self::Publication { .. } => "adding the request publication",
-            Self::Request(_) => "waiting for the archive to listen",
-            Self::Response { .. } | Self::AnswerChallenge { .. } => {
+            Self::Handshake(_, Handshake::Request) => "waiting for the archive to listen",
+            Self::Handshake(_, Handshake::Response(_) | Handshake::AnswerChallenge(_)) => {
                 "waiting for the connect response"
             }
-            Self::AskArchiveId(_) | Self::ArchiveId { .. } => "waiting for the archive id",
+            Self::Handshake(_, Handshake::AskArchiveId | Handshake::ArchiveId(_)) => {
+                "waiting for the archive id"
+            }
             Self::Taken => "failing",
         }
     }
@@ -369,9 +350,9 @@ fn draw_session_id(context: &ArchiveContext, aeron: &Aeron, now: Now) -> i32 {
 }
 
 fn answer_challenge(
-    mut session: Box<Session>,
+    session: &mut Session,
     encoded_credentials: Vec<u8>,
-) -> Result<Step, ArchiveError> {
+) -> Result<Handshake, ArchiveError> {
     let correlation_id = session.next_correlation_id();
     let response = ChallengeResponse {
         control_session_id: session.control_session_id,
@@ -379,43 +360,31 @@ fn answer_challenge(
         encoded_credentials: &encoded_credentials,
     };
     match session.offer("challenge response", &response) {
-        Ok(()) => Ok(Step::Response {
-            session,
-            correlation_id,
-        }),
-        Err(ArchiveError::Send { .. }) => Ok(Step::AnswerChallenge {
-            session,
-            encoded_credentials,
-        }),
+        Ok(()) => Ok(Handshake::Response(correlation_id)),
+        Err(ArchiveError::Send { .. }) => Ok(Handshake::AnswerChallenge(encoded_credentials)),
         Err(error) => Err(error),
     }
 }
 
-fn ask_archive_id(mut session: Box<Session>) -> Result<Step, ArchiveError> {
+fn ask_archive_id(session: &mut Session) -> Result<Handshake, ArchiveError> {
     let correlation_id = session.next_correlation_id();
     let request = ArchiveIdRequest {
         control_session_id: session.control_session_id,
         correlation_id,
     };
     match session.offer("archive id request", &request) {
-        Ok(()) => Ok(Step::ArchiveId {
-            session,
-            correlation_id,
-        }),
-        Err(ArchiveError::Send { .. }) => Ok(Step::AskArchiveId(session)),
+        Ok(()) => Ok(Handshake::ArchiveId(correlation_id)),
+        Err(ArchiveError::Send { .. }) => Ok(Handshake::AskArchiveId),
         Err(error) => Err(error),
     }
 }
 
-fn await_archive_id(mut session: Box<Session>, correlation_id: i64) -> Result<Step, ArchiveError> {
-    if let Some((response, _)) = take_response(&mut session, correlation_id)? {
+fn await_archive_id(session: &mut Session, correlation_id: i64) -> Result<Handshake, ArchiveError> {
+    if let Some((response, _)) = take_response(session, correlation_id)? {
         let archive_id = response.into_result()?;
         session.set_ready(archive_id);
     }
-    Ok(Step::ArchiveId {
-        session,
-        correlation_id,
-    })
+    Ok(Handshake::ArchiveId(correlation_id))
 }
 
 /// Polls for the response to one request, and returns it with the archive's protocol version. A

@@ -88,3 +88,12 @@ pub enum ArchiveError {
         limit: usize,
     },
 }
+
+impl ArchiveError {
+    pub(super) fn timeout(waiting_for: &'static str, timeout_ns: i64) -> Self {
+        Self::Timeout {
+            waiting_for,
+            timeout_ms: timeout_ns / 1_000_000,
+        }
+    }
+}

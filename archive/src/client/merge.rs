@@ -217,10 +217,7 @@ impl ReplayMerge {
         if before != (self.state, self.position) {
             self.progress_ns = now_ns;
         } else if now_ns - self.progress_ns > self.timeout_ns {
-            return Err(ArchiveError::Timeout {
-                waiting_for,
-                timeout_ms: self.timeout_ns / 1_000_000,
-            });
+            return Err(ArchiveError::timeout(waiting_for, self.timeout_ns));
         }
         Ok(())
     }

@@ -479,19 +479,13 @@ impl Session {
         replication: &Replication<'_>,
         options: &ReplicationOptions<'_>,
     ) -> Result<i64, ArchiveError> {
-        let Replication {
-            src_recording_id,
-            dst_recording_id,
-            stop_position,
-            ..
-        } = *replication;
         ask!(
             self,
             "replicate request",
             ReplicateRequest2 {
-                src_recording_id,
-                dst_recording_id,
-                stop_position,
+                src_recording_id: replication.src_recording_id,
+                dst_recording_id: replication.dst_recording_id,
+                stop_position: replication.stop_position,
                 channel_tag_id: options.channel_tag_id.unwrap_or(-1),
                 subscription_tag_id: options.subscription_tag_id.unwrap_or(-1),
                 src_control_stream_id: replication.src_control_stream_id,

@@ -67,30 +67,30 @@ impl Destinations {
 }
 
 impl Connected {
-    /// Queries the source's recorded position, before the replay of a live merge starts.
-    pub(super) fn position(
+    /// Queries the source's recorded position.
+    pub(super) fn ask_position(
         &mut self,
         order: &ReplicationOrder,
-        copying: CopyParams,
-        correlation_id: Option<i64>,
         is_late: bool,
     ) -> Result<Replicating, Failure> {
-        let Some(correlation_id) = correlation_id else {
-            let correlation_id = self.ask_position(order)?;
-            self.step = Step::Positioning {
-                copying,
-                correlation_id,
-            };
-            let words = "failed to send recording position request";
-            return late(correlation_id.is_some().into(), is_late, words);
-        };
+        let id = order.src_recording_id;
+        self.outstanding = self.source.ask(|session| session.recording_position(id))?;
+        let words = "failed to send recording position request";
+        late(self.outstanding.is_some().into(), is_late, words)
+    }
+
+    /// Waits for the source's recorded position, before the replay of a live merge starts.
+    pub(super) fn await_position(
+        &mut self,
+        copying: CopyParams,
+        correlation_id: i64,
+        is_late: bool,
+    ) -> Result<Replicating, Failure> {
         let Some(position) = self.source.answer(correlation_id)? else {
             return late(0, is_late, "failed to get recording position");
         };
-        self.step = Step::Extending {
-            copying,
-            live: Some(active(position)?),
-        };
+        let live = Some(active(position)?);
+        self.enter(Step::Extending { copying, live });
         Ok(Replicating::Worked(1))
     }
 
@@ -102,31 +102,17 @@ impl Connected {
     ) -> Result<Replicating, Failure> {
         let image = image.ok_or_else(closed)?;
         if image.position >= live {
-            self.step = Step::Joining {
+            self.enter(Step::Joining {
                 replay,
-                correlation_id: None,
                 is_added: false,
                 attempts_left: ATTEMPTS,
-            };
+            });
             return Ok(Replicating::Worked(1));
         }
         if image.is_closed {
             return Err(closed());
         }
         Ok(Replicating::Worked(0))
-    }
-
-    pub(super) fn query_source_position(
-        &mut self,
-        order: &ReplicationOrder,
-        is_late: bool,
-    ) -> Result<Replicating, Failure> {
-        let sent = self.ask_position(order)?;
-        if let Step::Joining { correlation_id, .. } = &mut self.step {
-            *correlation_id = sent;
-        }
-        let words = "failed to send recording position request";
-        late(sent.is_some().into(), is_late, words)
     }
 
     /// Handles the response to a position query. Adds the live destination once the copy is close
@@ -141,7 +127,6 @@ impl Connected {
         let answer = self.source.answer(correlation_id)?;
         let image = local.image.ok_or_else(closed)?;
         let Step::Joining {
-            correlation_id: pending_id,
             is_added,
             attempts_left,
             ..
@@ -157,11 +142,11 @@ impl Connected {
                 return Ok(Replicating::Worked(0));
             }
             *attempts_left = attempts_left.saturating_sub(1);
-            *pending_id = None;
+            self.outstanding = None;
             let is_last = *attempts_left == 0;
             return late((!is_last).into(), true, "failed to get recording position");
         };
-        (*pending_id, *attempts_left) = (None, ATTEMPTS);
+        (self.outstanding, *attempts_left) = (None, ATTEMPTS);
         let ahead = active(position)? - image.position;
         let window = i64::from(image.term_length / 4).min(LIVE_ADD_WINDOW_MAX);
         let (Some(subscription), Some(live)) = (local.subscription, &order.live_destination) else {
@@ -177,11 +162,6 @@ impl Connected {
             });
         }
         Ok(Replicating::Worked(1))
-    }
-
-    fn ask_position(&mut self, order: &ReplicationOrder) -> Result<Option<i64>, Failure> {
-        let id = order.src_recording_id;
-        self.source.ask(|session| session.recording_position(id))
     }
 }
 

@@ -182,20 +182,14 @@ impl ReplicationSession {
         self.enter(Step::DestinationPrepared { copying, known }, now);
     }
 
-    /// Notifies the replication that this subscription now records into the destination.
+    /// Notifies the replication that the subscription `to` now records into the destination.
     pub(crate) fn extended(
         &mut self,
         (copying, live): (CopyParams, Option<i64>),
-        subscription_id: i64,
+        to: i64,
         now: Now,
     ) {
-        let step = Step::Replaying {
-            copying,
-            live,
-            to: subscription_id,
-            correlation_id: None,
-        };
-        self.enter(step, now);
+        self.enter(Step::Replaying { copying, live, to }, now);
     }
 
     /// Runs one duty cycle.
@@ -263,7 +257,7 @@ impl ReplicationSession {
 
     fn enter(&mut self, step: Step, now: Now) {
         if let State::Connected(connected) = &mut self.state {
-            connected.step = step;
+            connected.enter(step);
             self.since_ns = now.mono_ns;
         }
     }

@@ -15,6 +15,8 @@ use crate::{catalog::Mark, client::Replay, error::ErrorCode};
 pub(super) struct Connected {
     pub(super) source: Source,
     pub(super) step: Step,
+    /// The correlation id of the step's request, while its response is outstanding.
+    pub(super) outstanding: Option<i64>,
     pub(super) destinations: Destinations,
 }
 
@@ -26,14 +28,11 @@ pub(super) struct SourceReplay {
     to: i64,
 }
 
-/// The current step of a replication. `to` is the id of the recording subscription, and
-/// `correlation_id` is that of the outstanding request.
+/// The current step of a replication. `to` is the id of the recording subscription.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Step {
     /// Requesting the recording's descriptor from the source.
-    Describing {
-        correlation_id: Option<i64>,
-    },
+    Describing,
     /// Waiting for the destination to be in the catalog file, before any client learns of it.
     DestinationPrepared {
         copying: CopyParams,
@@ -42,7 +41,6 @@ pub(super) enum Step {
     /// Requesting the source's recorded position, before a live merge.
     Positioning {
         copying: CopyParams,
-        correlation_id: Option<i64>,
     },
     /// Extending the destination. `live` is the source's recorded position, for a live merge.
     Extending {
@@ -54,7 +52,6 @@ pub(super) enum Step {
         copying: CopyParams,
         live: Option<i64>,
         to: i64,
-        correlation_id: Option<i64>,
     },
     AwaitingImage {
         replay: SourceReplay,
@@ -71,7 +68,6 @@ pub(super) enum Step {
     /// Joining the live stream, while repeatedly querying the source's recorded position.
     Joining {
         replay: SourceReplay,
-        correlation_id: Option<i64>,
         is_added: bool,
         attempts_left: u8,
     },
@@ -81,7 +77,7 @@ impl Step {
     pub(super) fn copying(self) -> Option<CopyParams> {
         match self {
             Self::DestinationPrepared { copying, .. }
-            | Self::Positioning { copying, .. }
+            | Self::Positioning { copying }
             | Self::Extending { copying, .. }
             | Self::Replaying { copying, .. } => Some(copying),
             _ => self.replay().map(|replay| replay.copying),
@@ -102,7 +98,7 @@ impl Step {
 
     fn replay(self) -> Option<SourceReplay> {
         match self {
-            Self::Describing { .. }
+            Self::Describing
             | Self::DestinationPrepared { .. }
             | Self::Positioning { .. }
             | Self::Extending { .. }
@@ -120,36 +116,20 @@ impl Step {
         }
         None
     }
-
-    /// Returns whether a response from the source is outstanding.
-    fn awaits_answer(self) -> bool {
-        matches!(
-            self,
-            Self::Describing {
-                correlation_id: Some(_)
-            } | Self::Positioning {
-                correlation_id: Some(_),
-                ..
-            } | Self::Replaying {
-                correlation_id: Some(_),
-                ..
-            } | Self::Joining {
-                correlation_id: Some(_),
-                ..
-            }
-        )
-    }
 }
 
 impl Connected {
     pub(super) fn new(source: Source) -> Self {
         Self {
             source,
-            step: Step::Describing {
-                correlation_id: None,
-            },
+            step: Step::Describing,
+            outstanding: None,
             destinations: Destinations::default(),
         }
+    }
+
+    pub(super) fn enter(&mut self, step: Step) {
+        (self.step, self.outstanding) = (step, None);
     }
 
     pub(super) fn turn(
@@ -159,27 +139,24 @@ impl Connected {
         is_late: bool,
     ) -> Result<Replicating, Failure> {
         self.destinations.poll()?;
-        match self.step {
-            Step::Describing { correlation_id } => self.describe(order, correlation_id, is_late),
-            Step::DestinationPrepared { copying, .. } if local.is_written => {
-                self.step = match order.live_destination {
-                    Some(_) => Step::Positioning {
-                        copying,
-                        correlation_id: None,
-                    },
+        match (self.step, self.outstanding) {
+            (Step::Describing, _) => self.describe(order, is_late),
+            (Step::DestinationPrepared { copying, .. }, _) if local.is_written => {
+                self.enter(match order.live_destination {
+                    Some(_) => Step::Positioning { copying },
                     None => Step::Extending {
                         copying,
                         live: None,
                     },
-                };
+                });
                 Ok(Replicating::DestinationPrepared(copying))
             }
-            Step::DestinationPrepared { .. } => Ok(Replicating::Worked(0)),
-            Step::Positioning {
-                copying,
-                correlation_id,
-            } => self.position(order, copying, correlation_id, is_late),
-            Step::Extending { copying, live } => {
+            (Step::DestinationPrepared { .. }, _) => Ok(Replicating::Worked(0)),
+            (Step::Positioning { .. } | Step::Joining { .. }, None) => {
+                self.ask_position(order, is_late)
+            }
+            (Step::Positioning { copying }, Some(id)) => self.await_position(copying, id, is_late),
+            (Step::Extending { copying, live }, _) => {
                 let channel = order.recording_channel(copying.session_id);
                 let channel = channel.map_err(Failure::error)?;
                 Ok(Replicating::Extend {
@@ -188,31 +165,22 @@ impl Connected {
                     channel,
                 })
             }
-            Step::Replaying {
-                correlation_id: None,
-                ..
-            } => self.ask_for_replay(order, local, is_late),
-            Step::Replaying {
-                correlation_id: Some(correlation_id),
-                ..
-            } => self.await_replay(order, correlation_id, is_late),
-            Step::AwaitingImage { replay, live } => self.await_image(replay, live, local, is_late),
-            Step::Replicating { replay } => Ok(replicate(order, replay.copying, local.image)),
-            Step::CatchingUp { replay, live } => self.catch_up(replay, live, local.image),
-            Step::Joining {
-                correlation_id: None,
-                ..
-            } => self.query_source_position(order, is_late),
-            Step::Joining {
-                correlation_id: Some(correlation_id),
-                ..
-            } => self.join(order, correlation_id, local, is_late),
+            (Step::Replaying { copying, to, .. }, None) => {
+                self.ask_for_replay(order, copying, to, local, is_late)
+            }
+            (Step::Replaying { .. }, Some(id)) => self.await_replay(order, id, is_late),
+            (Step::AwaitingImage { replay, live }, _) => {
+                self.await_image(replay, live, local, is_late)
+            }
+            (Step::Replicating { replay }, _) => Ok(replicate(order, replay.copying, local.image)),
+            (Step::CatchingUp { replay, live }, _) => self.catch_up(replay, live, local.image),
+            (Step::Joining { .. }, Some(id)) => self.join(order, id, local, is_late),
         }
     }
 
     /// Polls for errors from the source, unless a request is outstanding.
     pub(super) fn listen(&mut self, now_ns: i64) -> Result<(), Failure> {
-        if self.step.awaits_answer() {
+        if self.outstanding.is_some() {
             return Ok(());
         }
         self.source.listen(now_ns)
@@ -221,14 +189,12 @@ impl Connected {
     fn describe(
         &mut self,
         order: &ReplicationOrder,
-        correlation_id: Option<i64>,
         is_late: bool,
     ) -> Result<Replicating, Failure> {
         let id = order.src_recording_id;
-        let Some(correlation_id) = correlation_id else {
-            let correlation_id = self.source.ask(|session| session.list_recording(id))?;
-            self.step = Step::Describing { correlation_id };
-            let sent = usize::from(correlation_id.is_some());
+        let Some(correlation_id) = self.outstanding else {
+            self.outstanding = self.source.ask(|session| session.list_recording(id))?;
+            let sent = usize::from(self.outstanding.is_some());
             return late(sent, is_late, "failed to list remote recording descriptor");
         };
         match self.source.described(correlation_id)? {
@@ -247,15 +213,11 @@ impl Connected {
     fn ask_for_replay(
         &mut self,
         order: &ReplicationOrder,
+        copying: CopyParams,
+        to: i64,
         local: LocalRecording<'_>,
         is_late: bool,
     ) -> Result<Replicating, Failure> {
-        let Step::Replaying {
-            copying, live, to, ..
-        } = self.step
-        else {
-            return Ok(Replicating::Worked(0));
-        };
         let Some(bound) = self.bound(order, local.subscription)? else {
             let channel = channel_of(local.subscription);
             let words = format_args!("failed to resolve subscription endpoint: channel={channel}");
@@ -275,23 +237,14 @@ impl Connected {
             limit_counter_id: None,
         };
         let most = order.file_io_max_length;
-        let correlation_id = if order.channel.has_control_mode_response() {
+        self.outstanding = if order.channel.has_control_mode_response() {
             self.source.ask_for_response(to, &replay, most)?
         } else {
             self.source
                 .ask(|session| session.replay_with_io_limit(&replay, most))?
         };
-        self.step = Step::Replaying {
-            copying,
-            live,
-            to,
-            correlation_id,
-        };
-        late(
-            correlation_id.is_some().into(),
-            is_late,
-            "failed to send replay request",
-        )
+        let sent = usize::from(self.outstanding.is_some());
+        late(sent, is_late, "failed to send replay request")
     }
 
     /// Returns the local socket address that receives the replay, once it is bound. Adds the replay
@@ -321,12 +274,9 @@ impl Connected {
             let words = format_args!("failed get acknowledgement of replay request to: {channel}");
             return late(0, is_late, words);
         };
-        if let Step::Replaying {
-            copying, live, to, ..
-        } = self.step
-        {
+        if let Step::Replaying { copying, live, to } = self.step {
             let replay = SourceReplay { id, copying, to };
-            self.step = Step::AwaitingImage { replay, live };
+            self.enter(Step::AwaitingImage { replay, live });
         }
         Ok(Replicating::Worked(1))
     }
@@ -350,10 +300,10 @@ impl Connected {
             );
             return late(0, is_late, words);
         }
-        self.step = match live {
+        self.enter(match live {
             None => Step::Replicating { replay },
             Some(live) => Step::CatchingUp { replay, live },
-        };
+        });
         Ok(Replicating::Worked(1))
     }
 }

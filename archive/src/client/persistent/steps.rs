@@ -113,11 +113,8 @@ impl PersistentSubscription {
         if now.mono_ns <= self.deadline_ns {
             return Ok(());
         }
-        let timeout_ms = self.context.archive.message_timeout.0 / 1_000_000;
-        Err(ArchiveError::Timeout {
-            waiting_for,
-            timeout_ms,
-        })
+        let timeout_ns = self.context.archive.message_timeout.0;
+        Err(ArchiveError::timeout(waiting_for, timeout_ns))
     }
 
     fn describe(&mut self, now: Now) -> Result<(), ArchiveError> {
