@@ -355,12 +355,11 @@ impl Catalog {
         for (_, slot) in self.entries.range_mut(id + 1..) {
             slot.at += grows_by;
         }
-        let checksum = self.checksum;
         let slot = self.entries.get_mut(&id).ok_or(RefusedEdit::Unknown(id))?;
         slot.entry = EntryContent::Valid(recording);
         slot.frame_length = there.max(needed);
         let body = slot.body();
-        if let Some(checksum) = checksum {
+        if let Some(checksum) = self.checksum {
             slot.checksum = checksum.of(&body);
         }
         if grows_by > 0 {
@@ -375,7 +374,6 @@ impl Catalog {
         id: i64,
         edit: impl FnOnce(&mut Recording),
     ) -> Result<Changes, RefusedEdit> {
-        let checksum = self.checksum;
         let slot = self.entries.get_mut(&id);
         let slot = slot.ok_or(RefusedEdit::Unknown(id))?;
         let EntryContent::Valid(recording) = &mut slot.entry else {
@@ -384,7 +382,7 @@ impl Catalog {
         edit(recording);
         let mut changes = Changes::default();
         let body = slot.body();
-        match checksum {
+        match self.checksum {
             None => {
                 let block = body[..ENTRY_BLOCK_LENGTH].to_vec();
                 changes.write(slot.at + ENTRY_BLOCK_AT, block);

@@ -61,17 +61,12 @@ pub enum Verdict {
 ///   exists                   in another file                                       Walk
 /// ```
 pub fn judge(facts: &Facts) -> Verdict {
-    let Facts {
-        geometry,
-        start,
-        last_base,
-        recorded,
-    } = *facts;
+    let (geometry, start) = (facts.geometry, facts.start);
     let first_base = geometry.base(start, start);
-    let Some(last_base) = last_base.filter(|base| *base >= first_base) else {
+    let Some(last_base) = facts.last_base.filter(|base| *base >= first_base) else {
         return Verdict::Empty;
     };
-    match recorded {
+    match facts.recorded {
         Some(stop) if is_possible(facts, last_base, stop) => Verdict::Exactly { stop },
         Some(_) | None => Verdict::Walk {
             from: first_frame(&geometry, start, last_base),

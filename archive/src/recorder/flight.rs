@@ -27,14 +27,32 @@ pub(super) struct WriteQueue {
 /// A request to write a span of memory to a segment file.
 #[derive(Debug)]
 pub(super) struct Write {
-    pub(super) file: File,
-    pub(super) span: Span,
+    file: File,
+    span: Span,
     /// The file offset.
-    pub(super) at: u64,
+    at: u64,
     /// The recorded position once this write and all earlier ones have completed.
-    pub(super) recorded_to: i64,
+    recorded_to: i64,
     /// The buffer that the write holds until it completes.
-    pub(super) hold: WriteBuffer,
+    hold: WriteBuffer,
+}
+
+impl Write {
+    pub(super) fn new(
+        file: File,
+        span: Span,
+        at: u64,
+        recorded_to: i64,
+        hold: WriteBuffer,
+    ) -> Self {
+        Self {
+            file,
+            span,
+            at,
+            recorded_to,
+            hold,
+        }
+    }
 }
 
 /// An in-flight write and its progress.

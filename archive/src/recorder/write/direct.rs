@@ -34,33 +34,17 @@ impl Writer {
             if pages.filled() == PAGE {
                 let page_at = at + done as u64 - PAGE as u64;
                 let (page, full) = pages.write_full();
-                let recorded_to = recorded_to(done);
-                self.flight.add(
-                    Write {
-                        file: to.file,
-                        span: full,
-                        at: page_at,
-                        recorded_to,
-                        hold: WriteBuffer::Page(page),
-                    },
-                    files,
-                );
+                let hold = WriteBuffer::Page(page);
+                let write = Write::new(to.file, full, page_at, recorded_to(done), hold);
+                self.flight.add(write, files);
             }
         }
         let whole = (span.len() - done) / PAGE * PAGE;
         if whole > 0 {
             let (bytes, at) = (part(&span, done, whole), at + done as u64);
             done += whole;
-            self.flight.add(
-                Write {
-                    file: to.file,
-                    span: bytes,
-                    at,
-                    recorded_to: recorded_to(done),
-                    hold,
-                },
-                files,
-            );
+            let write = Write::new(to.file, bytes, at, recorded_to(done), hold);
+            self.flight.add(write, files);
         } else if let (WriteBuffer::Copy(slot), Some(copies)) = (hold, &mut self.copies) {
             copies.give_back(slot);
         }
@@ -84,16 +68,8 @@ impl Writer {
         let (page, full) = pages.write_full();
         let at = page_end - PAGE as u64;
         let hold = WriteBuffer::Page(page);
-        self.flight.add(
-            Write {
-                file: to.file,
-                span: full,
-                at,
-                recorded_to: piece.next_position,
-                hold,
-            },
-            files,
-        );
+        let write = Write::new(to.file, full, at, piece.next_position, hold);
+        self.flight.add(write, files);
         pages.begin((end % PAGE as u64) as usize);
     }
 
@@ -126,16 +102,8 @@ impl Writer {
         };
         let at = to.offset(self.taken) - pages.filled() as u64;
         let span = pages.write_open();
-        self.flight.add(
-            Write {
-                file: to.file,
-                span,
-                at,
-                recorded_to: self.taken,
-                hold: WriteBuffer::OpenPage,
-            },
-            files,
-        );
+        let write = Write::new(to.file, span, at, self.taken, WriteBuffer::OpenPage);
+        self.flight.add(write, files);
         1
     }
 }

@@ -427,16 +427,8 @@ impl Writer {
     fn take_buffered(&mut self, piece: &Piece, to: OpenSegment, files: &mut FileOps) {
         let at = to.offset(piece.position);
         let (span, hold) = self.source(piece, at);
-        self.flight.add(
-            Write {
-                file: to.file,
-                span,
-                at,
-                recorded_to: piece.next_position,
-                hold,
-            },
-            files,
-        );
+        let write = Write::new(to.file, span, at, piece.next_position, hold);
+        self.flight.add(write, files);
     }
 
     /// Returns the memory to write a piece from: the term buffer, or a copy with checksums.
