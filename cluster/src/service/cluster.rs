@@ -195,10 +195,6 @@ impl<'a> Cluster<'a> {
         self.peers.now()
     }
 
-    pub(super) fn mono_ns(&self) -> i64 {
-        self.now().mono_ns
-    }
-
     /// Sends a request to the consensus module, and idles until the publication accepts it. Back
     /// pressure depends on this member's timing alone, so a deterministic service must not see it.
     /// The consensus module polls this stream in every duty cycle, even during elections and

@@ -3,7 +3,6 @@
 use taranis_archive::client::ArchiveContext;
 use taranis_runtime::{
     agent::{Agent, AgentProfile, Fault, WorkStatus},
-    clock::Now,
     cycle::Cycle,
     halt::Halt,
     scheduler::Probe,
@@ -277,26 +276,24 @@ impl ServiceContainer {
             recovery,
         );
         let archive = self.archive_context();
-        let running = Running::new(state, recovering.control, commit, archive.clone());
+        let mut running = Running::new(state, recovering.control, commit, archive.clone());
         if !recovery.has_snapshot() {
-            return self.start(running, Ok(()), cycle);
+            let started = self.call_on_start(&mut running, cycle);
+            return self.finish_start(running, started, cycle);
         }
         let service_id = self.context.service_id;
-        let counters = self.aeron.counters();
         let Some(recording) = RecoveryState::snapshot_of(counters, cluster_id, service_id) else {
             let unnamed = ContainerError::SnapshotNeeded {
                 leadership_term_id: recovery.leadership_term_id,
                 log_position: recovery.log_position,
             };
-            return self.start(running, Err(CallbackFailure::Failed(unnamed)), cycle);
+            return self.finish_start(running, Err(CallbackFailure::Failed(unnamed)), cycle);
         };
-        let recording = (recording, None);
-        match SnapshotReplay::begin(&self.aeron, &archive, recording, cycle.now) {
-            Ok(replay) => {
-                let loading = Loading::new(running, replay);
-                Ok((Stage::Loading(Box::new(loading)), 1))
+        match SnapshotReplay::begin(&self.aeron, &archive, (recording, None), cycle.now) {
+            Ok(replay) => Ok((Stage::Loading(Box::new(Loading::new(running, replay))), 1)),
+            Err(error) => {
+                self.finish_start(running, Err(CallbackFailure::Failed(error.into())), cycle)
             }
-            Err(error) => self.start(running, Err(CallbackFailure::Failed(error.into())), cycle),
         }
     }
 
@@ -317,16 +314,6 @@ impl ServiceContainer {
         self.finish_start(loading.running, loaded, cycle)
     }
 
-    fn start(
-        &mut self,
-        mut running: Running,
-        before: Result<(), CallbackFailure>,
-        cycle: &mut Cycle<'_>,
-    ) -> Result<(Stage, usize), End> {
-        let started = before.and_then(|()| self.call_on_start(&mut running, cycle));
-        self.finish_start(running, started, cycle)
-    }
-
     fn call_on_start(
         &mut self,
         running: &mut Running,
@@ -345,13 +332,26 @@ impl ServiceContainer {
         started: Result<(), CallbackFailure>,
         cycle: &Cycle<'_>,
     ) -> Result<(Stage, usize), End> {
-        if let Err(broken) = started {
-            let failed = fail_start(running.state, broken, cycle.now, &mut self.mark)?;
-            return Ok((Stage::FailedStart(Box::new(failed)), 1));
+        let Err(broken) = started else {
+            running.state.ack(self.aeron.client_id());
+            return Ok((Stage::Running(Box::new(running)), 1));
+        };
+        let mut state = running.state;
+        self.mark = state.mark().take();
+        if let Some(mark) = &self.mark {
+            mark.signal_failed_start();
         }
-        let client_id = self.aeron.client_id();
-        running.state.ack(client_id);
-        Ok((Stage::Running(Box::new(running)), 1))
+        let CallbackFailure::Failed(error) = broken else {
+            return Err(End::Stopped);
+        };
+        state.module().explain_ack(&error.to_string());
+        state.ack(-1);
+        let failed = FailedStart {
+            module: state.into_module(),
+            error,
+            deadline_ns: cycle.now.mono_ns.saturating_add(FAILED_ACK_NS),
+        };
+        Ok((Stage::FailedStart(Box::new(failed)), 1))
     }
 
     fn work(&mut self, cycle: &mut Cycle<'_>) -> Result<usize, End> {
@@ -368,16 +368,13 @@ impl ServiceContainer {
 
     /// Records and returns the next non-fatal error that an event has queued, if there is one.
     fn next_fault(&mut self, cycle: &Cycle<'_>) -> Result<(), Fault> {
-        let Stage::Running(running) = &mut self.stage else {
-            return Ok(());
-        };
-        match running.state.take_fault() {
-            Some(error) => {
-                self.record(cycle, &error);
-                Err(Fault::count(error))
-            }
-            None => Ok(()),
+        if let Stage::Running(running) = &mut self.stage
+            && let Some(error) = running.state.take_fault()
+        {
+            self.record(cycle, &error);
+            return Err(Fault::count(error));
         }
+        Ok(())
     }
 
     fn count_snapshot(&mut self) {
@@ -397,25 +394,22 @@ impl ServiceContainer {
         }
     }
 
-    fn mark_mut(&mut self) -> Option<&mut ClusterMark> {
+    fn mark_mut(&mut self) -> &mut Option<ClusterMark> {
         match &mut self.stage {
-            Stage::Running(running) => running.state.mark().as_mut(),
-            Stage::Loading(loading) => loading.running.state.mark().as_mut(),
+            Stage::Running(running) => running.state.mark(),
+            Stage::Loading(loading) => loading.running.state.mark(),
             Stage::New
             | Stage::Connecting(_)
             | Stage::Recovering(_)
             | Stage::FailedStart(_)
-            | Stage::Ended => self.mark.as_mut(),
+            | Stage::Ended => &mut self.mark,
         }
     }
 
     /// Ends the container. It keeps the mark file so that the termination can be written there.
     fn end(&mut self) {
-        match std::mem::replace(&mut self.stage, Stage::Ended) {
-            Stage::Running(mut running) => self.mark = running.state.mark().take(),
-            Stage::Loading(mut loading) => self.mark = loading.running.state.mark().take(),
-            _ => {}
-        }
+        self.mark = self.mark_mut().take();
+        self.stage = Stage::Ended;
     }
 
     fn on_end(&mut self, end: End, cycle: &Cycle<'_>) -> Result<WorkStatus, Fault> {
@@ -515,27 +509,4 @@ impl Agent for ServiceContainer {
     fn profile(&self) -> AgentProfile {
         AgentProfile::MAY_IDLE
     }
-}
-
-/// Marks the start as failed, and queues the ack that reports the failure.
-fn fail_start(
-    mut state: ServiceState,
-    broken: CallbackFailure,
-    now: Now,
-    mark: &mut Option<ClusterMark>,
-) -> Result<FailedStart, End> {
-    *mark = state.mark().take();
-    if let Some(mark) = mark {
-        mark.signal_failed_start();
-    }
-    let CallbackFailure::Failed(error) = broken else {
-        return Err(End::Stopped);
-    };
-    state.module().explain_ack(&error.to_string());
-    state.ack(-1);
-    Ok(FailedStart {
-        module: state.into_module(),
-        error,
-        deadline_ns: now.mono_ns.saturating_add(FAILED_ACK_NS),
-    })
 }

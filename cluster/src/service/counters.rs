@@ -78,9 +78,7 @@ impl ServiceCounters {
             self.max_cycle.with(|counter| counter.set(longest_ns));
         }
         if cycled.exceeds {
-            self.exceeded.with(|counter| {
-                counter.increment();
-            });
+            self.exceeded.with(Counter::increment);
         }
     }
 
@@ -90,23 +88,19 @@ impl ServiceCounters {
             self.max_snapshot.with(|counter| counter.set(took_ns));
         }
         if took_ns > self.snapshot_threshold_ns {
-            self.snapshots_exceeded.with(|counter| {
-                counter.increment();
-            });
+            self.snapshots_exceeded.with(Counter::increment);
         }
     }
 
     pub(super) fn on_error(&mut self) {
-        self.errors.with(|counter| {
-            counter.increment();
-        });
+        self.errors.with(Counter::increment);
     }
 }
 
 impl Slot {
-    fn with(&mut self, act: impl FnOnce(&Counter)) {
+    fn with<T>(&mut self, act: impl FnOnce(&Counter) -> T) {
         match self.0.as_mut().map_or(Ok(None), Adding::poll_mut) {
-            Ok(Some(counter)) => act(counter),
+            Ok(Some(counter)) => _ = act(counter),
             Ok(None) => {}
             Err(_) => self.0 = None,
         }

@@ -1,7 +1,7 @@
 //! Dispatch of log events to a service (09 §14.4). Each event first updates the service's position
 //! in the log and then invokes the matching callback.
 
-use taranis_transport::log::Fragment;
+use taranis_transport::log::{Action, Fragment};
 
 use super::{
     cluster::PeerRunner,
@@ -34,25 +34,18 @@ pub(crate) struct Dispatch<'a> {
     pub(super) snapshots: &'a mut Snapshots,
 }
 
-/// Whether to keep polling the log after an event.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Flow {
-    Continue,
-    /// A snapshot request or an error must be handled before the next event.
-    Pause,
-}
-
 impl Dispatch<'_> {
     /// Applies one log event. A malformed event stops the node, because skipping it would let the
-    /// state diverge silently.
+    /// state diverge silently. Returns [`Action::Break`] if a snapshot request or an error must be
+    /// handled before the next event.
     #[inline]
-    pub(super) fn on_event(&mut self, event: &Fragment<'_>) -> Result<Flow, CallbackFailure> {
+    pub(super) fn on_event(&mut self, event: &Fragment<'_>) -> Result<Action, CallbackFailure> {
         let position = event.header.position;
         match LogEvent::decode(event.payload) {
             Ok(LogEvent::SessionMessage(message)) => self.on_message(&message, position),
             Ok(LogEvent::Unknown(_)) => {
                 repeats::on_entry(self.state, self.peers, event.payload, position)?;
-                Ok(self.flow())
+                Ok(self.next_action())
             }
             Ok(event) => self.on_other(&event, position),
             Err(malformed) => Err(CallbackFailure::Failed(ContainerError::Log {
@@ -67,7 +60,7 @@ impl Dispatch<'_> {
         &mut self,
         message: &SessionMessage<'_>,
         position: i64,
-    ) -> Result<Flow, CallbackFailure> {
+    ) -> Result<Action, CallbackFailure> {
         let state = &mut *self.state;
         let timestamp = message.header.timestamp;
         state.enter(position, timestamp, self.service);
@@ -78,11 +71,11 @@ impl Dispatch<'_> {
             self.service
                 .on_session_message(cluster, session, timestamp, message.payload)
         })?;
-        Ok(self.flow())
+        Ok(self.next_action())
     }
 
     #[cold]
-    fn on_other(&mut self, event: &LogEvent<'_>, position: i64) -> Result<Flow, CallbackFailure> {
+    fn on_other(&mut self, event: &LogEvent<'_>, position: i64) -> Result<Action, CallbackFailure> {
         match event {
             LogEvent::SessionOpenEvent(open) => self.on_open(open, position)?,
             LogEvent::SessionCloseEvent(close) => self.on_close(close, position)?,
@@ -93,7 +86,7 @@ impl Dispatch<'_> {
             | LogEvent::MembershipChangeEvent(_)
             | LogEvent::Unknown(_) => {}
         }
-        Ok(self.flow())
+        Ok(self.next_action())
     }
 
     fn on_open(
@@ -160,26 +153,26 @@ impl Dispatch<'_> {
         )
     }
 
-    fn on_action(&mut self, request: &ClusterActionRequest) -> Flow {
+    fn on_action(&mut self, request: &ClusterActionRequest) -> Action {
         let state = &mut *self.state;
         state.enter(request.log_position, request.timestamp, self.service);
         let is_for_us = request.flags & ACTION_ON_STANDBY == 0;
         if request.action != ClusterAction::Snapshot || !is_for_us {
-            return self.flow();
+            return self.next_action();
         }
         self.snapshots.request(At {
             leadership_term_id: request.leadership_term_id,
             log_position: request.log_position,
             timestamp: request.timestamp,
         });
-        Flow::Pause
+        Action::Break
     }
 
-    const fn flow(&self) -> Flow {
+    const fn next_action(&self) -> Action {
         if self.state.has_faults() {
-            Flow::Pause
+            Action::Break
         } else {
-            Flow::Continue
+            Action::Continue
         }
     }
 }

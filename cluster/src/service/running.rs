@@ -6,7 +6,7 @@ use taranis_transport::log::{Action, ImageAssembler};
 
 use super::{
     clustered_service::{ClusteredService, Role},
-    dispatch::{Dispatch, Flow},
+    dispatch::Dispatch,
     error::ContainerError,
     log::{JoinedLog, Joining, burst::Burst, commit::CommitPosition},
     module::{ControlAdapter, ControlCommand, Join, Termination},
@@ -297,20 +297,14 @@ impl Running {
                 }
                 Ok(1)
             }
-            Log::Joining(joining) => {
-                let state = &mut self.state;
-                match joining.poll(state, &self.archive, cycle.now) {
-                    Ok(Some(log)) => {
-                        self.on_log(log, service, cycle)?;
-                        Ok(1)
-                    }
-                    Ok(None) => Ok(0),
-                    Err(error) => {
-                        state.report(error);
-                        Ok(0)
-                    }
+            Log::Joining(joining) => match joining.poll(&self.state, &self.archive, cycle.now) {
+                Ok(Some(log)) => self.on_log(log, service, cycle).map(|()| 1),
+                Ok(None) => Ok(0),
+                Err(error) => {
+                    self.state.report(error);
+                    Ok(0)
                 }
-            }
+            },
             Log::Joined(_) => self.read_log(committed, service, cycle),
         }
     }
@@ -344,10 +338,7 @@ impl Running {
         } else {
             log
         }));
-        match join {
-            Some(join) => self.on_joined(&join, service, cycle),
-            None => Ok(()),
-        }
+        join.map_or(Ok(()), |join| self.on_joined(&join, service, cycle))
     }
 
     /// Acknowledges that the service has reached the join position, and applies the new role.
@@ -386,19 +377,12 @@ impl Running {
             peers: cycle,
             snapshots: &mut self.snapshots,
         };
-        let polled = log.poll(
-            committed,
-            share,
-            &mut self.assembler,
-            |event| match dispatch.on_event(&event) {
-                Ok(Flow::Continue) => Action::Continue,
-                Ok(Flow::Pause) => Action::Break,
-                Err(cause) => {
-                    broken = Some(cause);
-                    Action::Abort
-                }
-            },
-        );
+        let polled = log.poll(committed, share, &mut self.assembler, |event| {
+            dispatch.on_event(&event).unwrap_or_else(|cause| {
+                broken = Some(cause);
+                Action::Abort
+            })
+        });
         if let Some(cause) = broken {
             return Err(cause.into());
         }

@@ -82,11 +82,8 @@ impl ClientSession {
             Ok(()) => return Ok(true),
             Err(NotSent::Refused(Refused::MessageTooLong { length, max })) => {
                 let id = self.id;
-                self.report(
-                    cluster,
-                    timeout,
-                    ContainerError::AnswerTooLong { id, length, max },
-                )?;
+                let error = ContainerError::AnswerTooLong { id, length, max };
+                self.report(cluster, timeout, error)?;
             }
             Err(_) => {}
         }
@@ -107,21 +104,14 @@ impl ClientSession {
         timeout: Duration,
         message: &[u8],
     ) -> Result<Result<(), NotSent>, Stopping> {
-        Ok(
-            match self.within(cluster, timeout, |cluster| self.offer(cluster, message))? {
-                // The publication's limit includes the session header, so report the limit without
-                // it.
-                Err(NotSent::Refused(Refused::MessageTooLong { max, .. })) => {
-                    let max = max.saturating_sub(SessionMessageHeader::LENGTH);
-                    Err(Refused::MessageTooLong {
-                        length: message.len(),
-                        max,
-                    }
-                    .into())
-                }
-                sent => sent,
-            },
-        )
+        let sent = self.within(cluster, timeout, |cluster| self.offer(cluster, message))?;
+        let Err(NotSent::Refused(Refused::MessageTooLong { max, .. })) = sent else {
+            return Ok(sent);
+        };
+        // The publication's limit includes the session header, so report the limit without it.
+        let max = max.saturating_sub(SessionMessageHeader::LENGTH);
+        let length = message.len();
+        Ok(Err(Refused::MessageTooLong { length, max }.into()))
     }
 
     /// Sends `error` to the client, and records it in the error log once per session. An oversized
@@ -177,7 +167,7 @@ impl ClientSession {
                 Err(not_sent) if not_sent.is_retryable() && !self.is_closing(cluster) => not_sent,
                 done => return Ok(done.map(drop)),
             };
-            if until_ns.is_some_and(|until_ns| cluster.mono_ns() >= until_ns) {
+            if until_ns.is_some_and(|until_ns| cluster.now().mono_ns >= until_ns) {
                 // This fails only if the session is closed already or the node is stopping.
                 let _ = self.close(cluster);
                 return Ok(Err(not_sent));
@@ -185,8 +175,8 @@ impl ClientSession {
             cluster.idle()?;
             // Start the timeout only now. Before idling, the cached time is that of the duty
             // cycle's start, and the callback may have run for long since then.
-            until_ns
-                .get_or_insert_with(|| cluster.mono_ns().saturating_add(Nanos::from(timeout).0));
+            let now_ns = cluster.now().mono_ns;
+            until_ns.get_or_insert_with(|| now_ns.saturating_add(Nanos::from(timeout).0));
         }
     }
 
@@ -371,9 +361,7 @@ impl Session {
             match pending.poll() {
                 Ok(Some(publication)) => self.egress = Egress::Open(Box::new(publication)),
                 Ok(None) => return Err(Refused::BackPressured),
-                Err(source) => {
-                    return Err(self.on_refused(id, source, aeron, report));
-                }
+                Err(source) => return Err(self.on_refused(id, source, aeron, report)),
             }
         }
         match &self.egress {

@@ -32,8 +32,6 @@ pub(crate) struct MissedReplay {
 enum Step {
     Connect(Box<Connect>),
     Replaying(Box<Replaying>),
-    /// A placeholder during a state transition.
-    Vacant,
 }
 
 impl MissedReplay {
@@ -57,22 +55,20 @@ impl MissedReplay {
         aeron: &Aeron,
         now: Now,
     ) -> Result<Option<JoinedLog>, SnapshotError> {
-        self.step = match std::mem::replace(&mut self.step, Step::Vacant) {
-            Step::Connect(mut connect) => match connect.poll(aeron, now)? {
-                Some(session) => {
+        match &mut self.step {
+            Step::Connect(connect) => {
+                if let Some(session) = connect.poll(aeron, now)? {
                     let stretch = (self.recording_id, self.stretch.clone());
-                    Step::Replaying(Box::new(Replaying::new(Box::new(session), stretch)))
+                    let replaying = Replaying::new(Box::new(session), stretch);
+                    self.step = Step::Replaying(Box::new(replaying));
                 }
-                None => Step::Connect(connect),
-            },
-            Step::Replaying(mut replaying) => match replaying.poll(aeron)? {
-                Some(replayed) => {
+            }
+            Step::Replaying(replaying) => {
+                if let Some(replayed) = replaying.poll(aeron)? {
                     return Ok(Some(JoinedLog::missed(replayed, self.stretch.end)));
                 }
-                None => Step::Replaying(replaying),
-            },
-            Step::Vacant => Step::Vacant,
-        };
+            }
+        }
         wait(self.began_ns, now, "a replay of the log")?;
         Ok(None)
     }

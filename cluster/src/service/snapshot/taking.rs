@@ -1,7 +1,7 @@
 //! Taking a snapshot. The container writes its own section, then the service's state, and then
 //! acknowledges the snapshot with its recording id.
 
-use std::{collections::VecDeque, iter};
+use std::iter;
 
 use taranis_runtime::{cycle::Cycle, sbe::Message as _};
 
@@ -26,6 +26,8 @@ const PIECES_MAX: usize = 64;
 const PANICKED: &str = "the service panicked in this snapshot or a later one before its restart";
 const OVERTAKEN: &str = "the service was asked to join a new log before the snapshot was complete";
 
+type Pieces = Box<dyn Iterator<Item = Vec<u8>> + Send>;
+
 /// Takes the service's snapshots, one at a time.
 pub(crate) struct Snapshots {
     archive: ArchiveLogin,
@@ -41,7 +43,7 @@ struct ActiveSnapshot {
     recording: SnapshotRecording,
     /// The messages (pieces) still to write: the container's section with the open sessions, then
     /// the service's state.
-    pieces: iter::Peekable<Box<dyn Iterator<Item = Vec<u8>> + Send>>,
+    pieces: iter::Peekable<Pieces>,
     /// Whether `write_snapshot` has yet to be called to write the service's state.
     is_at_once: bool,
     began_ns: i64,
@@ -148,7 +150,7 @@ impl Snapshots {
             }
             Err(CallbackFailure::Stopped) => return Err(CallbackFailure::Stopped),
         }
-        let (pieces, is_at_once): (Box<dyn Iterator<Item = Vec<u8>> + Send>, _) = match given {
+        let (pieces, is_at_once): (Pieces, _) = match given {
             Snapshot::NotSupported => {
                 state.module().ack(at.log_position, at.timestamp, -1);
                 let log_position = at.log_position;
@@ -167,28 +169,23 @@ impl Snapshots {
             cluster_id: state.context().cluster_id,
             member_id,
         });
-        match SnapshotRecording::begin(aeron, &self.archive, stream, owner, now) {
-            Ok(recording) => {
-                let own = section(state, at).into_iter();
-                let pieces: Box<dyn Iterator<Item = Vec<u8>> + Send> = Box::new(own.chain(pieces));
-                self.taking = Some(Box::new(ActiveSnapshot {
-                    at,
-                    recording,
-                    pieces: pieces.peekable(),
-                    is_at_once,
-                    began_ns: now.mono_ns,
-                    pace: Pace::new(
-                        state.context().snapshot_rate.0,
-                        state.standing().log_position,
-                        now.mono_ns,
-                    ),
-                }));
-            }
+        let recording = match SnapshotRecording::begin(aeron, &self.archive, stream, owner, now) {
+            Ok(recording) => recording,
             Err(error) => {
                 fail(state, at, error.into());
                 return Ok(());
             }
-        }
+        };
+        let rate = context.snapshot_rate.0;
+        let pieces: Pieces = Box::new(section(state, at).into_iter().chain(pieces));
+        self.taking = Some(Box::new(ActiveSnapshot {
+            at,
+            recording,
+            pieces: pieces.peekable(),
+            is_at_once,
+            began_ns: now.mono_ns,
+            pace: Pace::new(rate, state.standing().log_position, now.mono_ns),
+        }));
         if !is_at_once {
             let marker = SnapshotMarker {
                 type_id: SERVICE_TYPE,
@@ -267,17 +264,13 @@ fn fail(state: &mut ServiceState, at: At, source: ServiceError) {
 }
 
 /// Encodes the container's section of a snapshot, which holds the open sessions.
-fn section(state: &mut ServiceState, at: At) -> VecDeque<Vec<u8>> {
+fn section(state: &mut ServiceState, at: At) -> Vec<Vec<u8>> {
     let convention = state.convention();
     let mark = |mark| at.mark(SERVICE_TYPE, mark, convention);
-    let mut pieces = VecDeque::from([mark(SnapshotMark::Begin)]);
+    let mut pieces = vec![mark(SnapshotMark::Begin)];
     pieces.extend(state.sessions().snapshot().map(|session| session.to_vec()));
-    pieces.extend(
-        state
-            .kept_answers()
-            .snapshot()
-            .map(|answers| answers.to_vec()),
-    );
-    pieces.push_back(mark(SnapshotMark::End));
+    let kept = state.kept_answers().snapshot();
+    pieces.extend(kept.map(|answers| answers.to_vec()));
+    pieces.push(mark(SnapshotMark::End));
     pieces
 }

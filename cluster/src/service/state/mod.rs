@@ -10,7 +10,13 @@ use taranis_runtime::{clock::Now, sbe::Message};
 use taranis_transport::client::{Aeron, Refused};
 
 use crate::{
-    consensus::codecs::log::SessionOpenEvent,
+    consensus::{
+        codecs::{
+            ClusterTimeUnit, SessionMessageHeader, callers::AnswerKind, log::SessionOpenEvent,
+        },
+        exactly_once::KeptAnswers,
+        time_unit::LogCompatibility,
+    },
     service::{
         answers::{Destination, OutputDigest},
         cluster::{Cluster, PeerRunner},
@@ -21,13 +27,6 @@ use crate::{
         panics::Panics,
         recovery::RecoveryState,
         session::{MOCKED_OFFER, Session, Sessions, encoded},
-    },
-};
-use crate::{
-    consensus::{
-        codecs::{ClusterTimeUnit, SessionMessageHeader, callers::AnswerKind},
-        exactly_once::KeptAnswers,
-        time_unit::LogCompatibility,
     },
     storage::mark::ClusterMark,
 };
@@ -219,10 +218,7 @@ impl ServiceState {
         callback: &'static str,
         run: impl FnOnce(&mut Cluster<'_>) -> Result<(), ServiceError>,
     ) -> Result<(), CallbackFailure> {
-        match run(&mut Cluster::new(self, peers)) {
-            Ok(()) => Ok(()),
-            Err(source) => Err(self.broken(callback, source)),
-        }
+        run(&mut Cluster::new(self, peers)).map_err(|source| self.broken(callback, source))
     }
 
     /// Runs a callback that may not send messages or schedule timers.
@@ -253,16 +249,10 @@ impl ServiceState {
 
     #[inline]
     pub(super) fn send_to(&mut self, session_id: i64, message: &[u8]) -> Result<i64, NotSent> {
-        let to = Destination::Session(session_id);
-        let name = self
-            .answers
-            .on_offer(self.standing.log_position, to, message);
-        self.kept.on_offer(
-            session_id,
-            self.standing.log_position,
-            AnswerKind::Message,
-            message,
-        );
+        let (position, to) = (self.standing.log_position, Destination::Session(session_id));
+        let name = self.answers.on_offer(position, to, message);
+        self.kept
+            .on_offer(session_id, position, AnswerKind::Message, message);
         if self.standing.role != Role::Leader {
             return Ok(MOCKED_OFFER);
         }
@@ -274,14 +264,9 @@ impl ServiceState {
             cluster_session_id: session_id,
             timestamp: self.standing.time,
         };
-        let faults = &mut self.faults;
-        let report = |error| faults.push(error);
-        let sent = session.send(
-            session_id,
-            &[&encoded(&header), message],
-            &self.aeron,
-            report,
-        );
+        let report = |error| self.faults.push(error);
+        let parts: &[&[u8]] = &[&encoded(&header), message];
+        let sent = session.send(session_id, parts, &self.aeron, report);
         if sent.is_err_and(Refused::is_temporary) {
             self.kept.on_refused();
         }
