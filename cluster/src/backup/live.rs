@@ -247,11 +247,7 @@ impl Live {
                     }
                 }
             }
-            Step::QueryLocalEnd(theirs, start, request, backoff)
-                if !backoff.is_due(ctx.now.mono_ns) =>
-            {
-                Step::QueryLocalEnd(theirs, start, request, backoff)
-            }
+            Step::QueryLocalEnd(.., ref backoff) if !backoff.is_due(ctx.now.mono_ns) => step,
             Step::QueryLocalEnd(theirs, start, mut request, mut backoff) => {
                 let recording_id = self.wanted.recording_id.unwrap_or(-1);
                 match ctx.archive.describe(&mut request, recording_id)? {
@@ -317,10 +313,8 @@ impl Live {
         let member_id = self.source.member.id;
         let heard = theirs.poll(drop);
         theirs.forget_signals();
-        match heard {
-            Ok(_) => Ok(()),
-            Err(_) => Err(BackupError::SourceGone { member_id }),
-        }
+        heard.map_err(|_| BackupError::SourceGone { member_id })?;
+        Ok(())
     }
 
     /// Chooses the start position of the copy and subscribes to the replay channel.

@@ -13,7 +13,7 @@ use super::{
     live::{Live, LiveContext, LocalState},
     response::{Source, read},
     sources::Sources,
-    start::Contexts,
+    start::{Contexts, Starting},
 };
 use crate::{
     archive_ops::{
@@ -63,18 +63,6 @@ pub(super) struct Backup {
     faults: Vec<BackupError>,
 }
 
-/// The resources that startup hands to a running backup.
-pub(super) struct Parts {
-    pub(super) aeron: Aeron,
-    pub(super) contexts: Contexts,
-    pub(super) archive: Box<ArchiveLink>,
-    pub(super) counters: Counters,
-    pub(super) sources: Sources,
-    pub(super) log: Box<RecordingLog>,
-    pub(super) identity: BackupIdentity,
-    pub(super) garbage: Garbage,
-}
-
 /// The activity of the backup, apart from following the log.
 enum Step {
     /// Querying members for their snapshot and log.
@@ -100,24 +88,29 @@ struct Retrieval {
 }
 
 impl Backup {
-    pub(super) fn new(mut parts: Parts, now: Now) -> Self {
-        parts.sources.seeks_seed =
-            parts.log.snapshot().is_none() && !parts.contexts.begins_at_snapshot();
-        let longest_ns = parts.contexts.backup.cool_down_interval.0;
+    pub(super) fn new(
+        starting: &mut Starting,
+        archive: Box<ArchiveLink>,
+        counters: Counters,
+        mut sources: Sources,
+        log: Box<RecordingLog>,
+        now: Now,
+    ) -> Self {
+        sources.seeks_seed = log.snapshot().is_none() && !starting.contexts.begins_at_snapshot();
+        let longest_ns = starting.contexts.backup.cool_down_interval.0;
         Self {
-            aeron: parts.aeron,
-            contexts: parts.contexts,
-            archive: parts.archive,
-
-            counters: parts.counters,
-            sources: parts.sources,
-            log: parts.log,
-            identity: parts.identity,
+            aeron: starting.aeron.clone(),
+            contexts: starting.contexts.clone(),
+            archive,
+            counters,
+            sources,
+            log,
+            identity: mem::take(&mut starting.identity),
             step: Step::Query,
             live: None,
             copied: None,
             is_other_log: false,
-            garbage: parts.garbage,
+            garbage: mem::take(&mut starting.garbage),
             retention: Retention::new(),
             backoff: RetryBackoff::forgiving(longest_ns / FIRST_PAUSE, longest_ns),
             now,
@@ -258,14 +251,9 @@ impl Backup {
             },
             Step::Retrieve(mut retrieval) => {
                 if self.retrieve(&mut retrieval)? {
-                    let Retrieval {
-                        source,
-                        offer,
-                        parts,
-                        ..
-                    } = *retrieval;
+                    let (offer, parts) = (retrieval.offer, retrieval.parts);
                     self.copied = Some(Offer { parts, ..offer });
-                    self.begin_log(source, cycle)?
+                    self.begin_log(retrieval.source, cycle)?
                 } else {
                     Step::Retrieve(retrieval)
                 }
@@ -401,12 +389,7 @@ impl Backup {
                 return Err(error.into());
             }
         };
-        let Retrieval {
-            source,
-            offer,
-            parts,
-            copy,
-        } = retrieval;
+        let (offer, parts) = (&retrieval.offer, &mut retrieval.parts);
         let service_id = offer.parts.get(parts.len()).map(|part| part.service_id);
         parts.push(Part {
             service_id: service_id.unwrap_or(-1),
@@ -414,7 +397,7 @@ impl Backup {
             end: Some(copied.end),
         });
         if parts.len() < offer.parts.len() {
-            *copy = self.copy(source, offer, parts.len())?;
+            retrieval.copy = self.copy(&retrieval.source, offer, parts.len())?;
             return Ok(false);
         }
         Ok(true)
@@ -425,13 +408,10 @@ impl Backup {
         if self.live.is_some() {
             return Ok(Step::Name(-1, self.now.mono_ns));
         }
+        let last = self.log.term_history().last();
         let wanted = LocalState {
             recording_id: self.log.recording_id(),
-            last_term: self
-                .log
-                .term_history()
-                .last()
-                .map(|last| (last.term, last.base)),
+            last_term: last.map(|last| (last.term, last.base)),
             snapshot: self.copied.as_ref().map(|copied| copied.at.log_position),
             session_id: cycle.rng.i32(..),
         };

@@ -14,9 +14,7 @@ use crate::{
     client::PROTOCOL_VERSION,
     consensus::{
         codecs::{
-            ConsensusMessage, EgressMessage, EventCode,
-            backup::BackupQuery,
-            egress::{Challenge, SessionEvent},
+            ConsensusMessage, EgressMessage, EventCode, backup::BackupQuery, egress::Challenge,
             ingress::ChallengeResponse,
         },
         identity::Trailer,
@@ -228,7 +226,8 @@ impl PendingQuery {
             }
             match EgressMessage::decode(message.payload) {
                 Ok(EgressMessage::SessionEvent(event)) if event.correlation_id == query_id => {
-                    refusal = refusal_of(&event);
+                    let reason = || format!("{:?} {}", event.code, event.detail);
+                    refusal = (event.code != EventCode::Ok).then(reason);
                 }
                 Ok(EgressMessage::Challenge(challenge)) if challenge.correlation_id == query_id => {
                     refusal = self.answer_challenge(&challenge, aeron).err();
@@ -251,12 +250,5 @@ impl PendingQuery {
         };
         self.unsent = Some(response.to_vec());
         Ok(())
-    }
-}
-
-fn refusal_of(event: &SessionEvent<'_>) -> Option<String> {
-    match event.code {
-        EventCode::Ok => None,
-        code => Some(format!("{code:?} {}", event.detail)),
     }
 }

@@ -14,7 +14,7 @@ use super::{
     error::BackupError,
     identity::BackupIdentity,
     known_members::KnownMembers,
-    running::{Backup, Parts},
+    running::Backup,
     sources::Sources,
 };
 use crate::{
@@ -86,7 +86,7 @@ impl Contexts {
 
 /// A backup that is starting.
 pub(super) struct Starting {
-    aeron: Aeron,
+    pub(super) aeron: Aeron,
     pub(super) contexts: Contexts,
     log: Option<Box<RecordingLog>>,
     pub(super) identity: BackupIdentity,
@@ -173,19 +173,8 @@ impl Starting {
         let endpoints = self.contexts.backup.endpoints();
         let known = std::mem::take(&mut self.known);
         let sources = Sources::new(answers, response_channel, (endpoints, known), cycle.rng);
-        Ok(Some(Box::new(Backup::new(
-            Parts {
-                aeron: self.aeron.clone(),
-                contexts: self.contexts.clone(),
-                archive,
-                counters,
-                sources,
-                log,
-                identity: std::mem::take(&mut self.identity),
-                garbage: std::mem::take(&mut self.garbage),
-            },
-            now,
-        ))))
+        let backup = Backup::new(self, archive, counters, sources, log, now);
+        Ok(Some(Box::new(backup)))
     }
 
     fn connect(&self, now: Now) -> Result<Connecting, BackupError> {
