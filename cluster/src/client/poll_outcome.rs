@@ -91,21 +91,17 @@ impl PollOutcome {
 /// sessions that share the egress stream are skipped. So are close and new leader events of an
 /// earlier term, because the images of different leaders are read in any order.
 fn dispatch(
-    egress: &ToClient<'_>,
+    decoded: &ToClient<'_>,
     (known, image_id): (&SessionInfo, i32),
     poll_outcome: &mut PollOutcome,
     handler: &mut impl FnMut(i64, Egress<'_>),
 ) {
     let (mine, term) = (known.cluster_session_id, known.leadership_term_id);
-    match egress {
+    match decoded {
         ToClient::SessionMessage(message) if message.header.cluster_session_id == mine => {
-            handler(
-                message.header.leadership_term_id,
-                Egress::Message {
-                    timestamp: message.header.timestamp,
-                    payload: message.payload,
-                },
-            );
+            let (timestamp, payload) = (message.header.timestamp, message.payload);
+            let egress = Egress::Message { timestamp, payload };
+            handler(message.header.leadership_term_id, egress);
         }
         ToClient::SessionEvent(event) if event.cluster_session_id == mine => {
             if event.code == EventCode::Closed {
@@ -114,34 +110,27 @@ fn dispatch(
                 }
                 poll_outcome.change = Some(Change::Closed);
             }
-            let (correlation_id, code, detail) = (event.correlation_id, event.code, event.detail);
-            handler(
-                event.leadership_term_id,
-                Egress::Session {
-                    correlation_id,
-                    code,
-                    detail,
-                },
-            );
+            let egress = Egress::Session {
+                correlation_id: event.correlation_id,
+                code: event.code,
+                detail: event.detail,
+            };
+            handler(event.leadership_term_id, egress);
         }
         ToClient::NewLeaderEvent(event)
             if event.cluster_session_id == mine && event.leadership_term_id >= term =>
         {
-            let (leadership_term_id, leader_member_id) =
-                (event.leadership_term_id, event.leader_member_id);
             poll_outcome.change = Some(Change::NewLeader(NewLeader {
-                leadership_term_id,
-                leader_member_id,
+                leadership_term_id: event.leadership_term_id,
+                leader_member_id: event.leader_member_id,
                 image_id,
                 ingress_endpoints: event.ingress_endpoints.to_owned(),
             }));
-            handler(
-                leadership_term_id,
-                Egress::NewLeader {
-                    leadership_term_id,
-                    leader_member_id,
-                },
-            );
+            let egress = Egress::NewLeader {
+                leadership_term_id: event.leadership_term_id,
+                leader_member_id: event.leader_member_id,
+            };
+            handler(event.leadership_term_id, egress);
         }
         ToClient::AdminResponse(response) if response.cluster_session_id == mine => {
             poll_outcome.change = Some(Change::Admin(AdminResponse::of(response)));

@@ -68,11 +68,8 @@ impl QueryState {
     /// Returns whether this is the response to a probe, which the application must not see.
     pub(super) fn on_admin_response(&mut self, response: &AdminResponse) -> bool {
         let term = response.correlation_id.wrapping_sub(FIRST_PROBE_ID);
-        let Some(active) = self
-            .active
-            .as_mut()
-            .filter(|_| (0..PROBE_IDS).contains(&term))
-        else {
+        let is_probe = (0..PROBE_IDS).contains(&term);
+        let Some(active) = self.active.as_mut().filter(|_| is_probe) else {
             return false;
         };
         active.unsupported_term = active.unsupported_term.max(term);

@@ -150,15 +150,12 @@ impl RecordingLog {
 
     /// Returns the newest valid snapshot of the consensus module.
     pub fn snapshot(&self) -> Option<SnapshotEntry> {
-        self.content
-            .entries
-            .iter()
-            .filter(|entry| entry.is_valid_snapshot() && entry.service_id == NO_SERVICE)
-            .map(|entry| SnapshotEntry {
-                leadership_term_id: entry.leadership_term_id,
-                log_position: entry.log_position,
-            })
-            .max_by_key(|snapshot| (snapshot.leadership_term_id, snapshot.log_position))
+        let (leadership_term_id, log_position) =
+            offline_edits::latest(&self.content.entries, Entry::is_valid_snapshot)?;
+        Some(SnapshotEntry {
+            leadership_term_id,
+            log_position,
+        })
     }
 
     /// Queues the writes for a change to the term history. `next_done` returns `ticket` when they

@@ -61,7 +61,7 @@ pub(crate) fn invalidate_lost(entries: &mut [Entry], is_lost: impl Fn(&Entry) ->
 }
 
 /// Returns the term and position of the newest consensus module entry for which `counts` is true.
-fn latest(entries: &[Entry], counts: impl Fn(&Entry) -> bool) -> Option<(i64, i64)> {
+pub(super) fn latest(entries: &[Entry], counts: impl Fn(&Entry) -> bool) -> Option<(i64, i64)> {
     let modules = entries
         .iter()
         .filter(|entry| entry.service_id == NO_SERVICE && counts(entry));

@@ -137,12 +137,7 @@ impl RecordingLog {
     }
 
     pub(super) fn steps_of_snapshot(&mut self, set: &SnapshotSet) -> Vec<Step> {
-        let At {
-            leadership_term_id,
-            log_position,
-            timestamp,
-        } = set.at;
-        let term = self.planned.entry(leadership_term_id);
+        let term = self.planned.entry(set.at.leadership_term_id);
         let term_base_log_position = term.map_or(0, |term| term.base);
         let is_module = |part: &&Part| part.service_id == NO_SERVICE;
         let services = set.parts.iter().rev().filter(|part| !is_module(part));
@@ -154,10 +149,10 @@ impl RecordingLog {
                 index,
                 at,
                 recording_id: part.recording_id,
-                leadership_term_id,
+                leadership_term_id: set.at.leadership_term_id,
                 term_base_log_position,
-                log_position,
-                timestamp,
+                log_position: set.at.log_position,
+                timestamp: set.at.timestamp,
                 service_id: part.service_id,
                 kind: Kind::Snapshot,
                 is_valid: true,
@@ -180,8 +175,7 @@ impl RecordingLog {
         let is_same = |entry: &Entry| {
             entry.kind == Kind::Snapshot
                 && entry.service_id == service_id
-                && entry.leadership_term_id == place.leadership_term_id
-                && entry.log_position == place.log_position
+                && entry.place() == (place.leadership_term_id, place.log_position)
         };
         let before = self.content.entries.iter().rposition(is_same);
         if let Some(index) = before
@@ -216,8 +210,7 @@ impl RecordingLog {
         let mut steps = Vec::new();
         for entry in &mut self.content.entries {
             let is_its = entry.is_valid_snapshot()
-                && entry.leadership_term_id == place.leadership_term_id
-                && entry.log_position == place.log_position;
+                && entry.place() == (place.leadership_term_id, place.log_position);
             if is_its {
                 steps.push((entry.service_id, invalidate(entry, self.durability)));
             }
@@ -235,8 +228,7 @@ impl RecordingLog {
     /// It writes a new file, because an entry with its endpoint may be longer than a sector.
     pub(crate) fn write_standby_snapshot(&mut self, parts: &[Entry]) {
         self.content = StandbyEntries(&self.content.entries).with(parts);
-        let steps = vec![self.whole_file()];
-        self.writer.stage(steps, None);
+        self.writer.stage([self.whole_file()], None);
     }
 
     /// Returns each standby archive's endpoint with its newest snapshot that covers all `services`,
@@ -279,8 +271,7 @@ impl RecordingLog {
     /// snapshots.
     pub(crate) fn forget_within(&mut self, stretch: &Range<i64>) {
         self.content = Expiry::of(&self.content, stretch).remainder();
-        let steps = vec![self.whole_file()];
-        self.writer.stage(steps, None);
+        self.writer.stage([self.whole_file()], None);
     }
 
     /// Replaces all entries with another member's snapshot and the terms of the log that continues
