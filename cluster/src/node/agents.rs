@@ -26,6 +26,7 @@ use super::{
     checks::{
         channels,
         listeners::{self, Listener},
+        mtu,
     },
     environment::{Environment, Network},
     error::NodeError,
@@ -39,7 +40,7 @@ use crate::{
     module::{ConsensusModule, Departure, ModuleError, ModuleFiles},
     service::{ClusteredService, ServiceContainer, ServiceContext},
     storage::{
-        identity_files::IdentityFiles,
+        identity_files::{self, IdentityFiles},
         mark::{ClusterMark, MarkSpec, NONE},
         recording_log::{RecordingLog, layout},
     },
@@ -112,7 +113,7 @@ pub(crate) fn driver(
     let encryption = super::encryption::load(settings, environment)?;
     let mut driver = MediaDriver::of_process(
         environment.me.pid,
-        super::checks::mtu::driver_settings(settings),
+        mtu::driver_settings(settings),
         (&settings.aeron_dir(), &*environment.names),
         (environment.time.now(), environment.rng.fork()),
         on_terminate,
@@ -182,9 +183,7 @@ pub(crate) fn archive(
         },
         (error, _) => error.into(),
     })?;
-    if let Some(identity) =
-        crate::storage::identity_files::stored_in(&*environment.disk, &section.storage.dir)
-    {
+    if let Some(identity) = identity_files::stored_in(&*environment.disk, &section.storage.dir) {
         setup = setup.owned_by(identity.as_archive_owner());
     }
     if settings.added.tuning.mapped_recording {
@@ -222,7 +221,7 @@ pub(crate) fn module(
         ("cluster", &settings.cluster),
         &listeners::of_module(settings),
     )?;
-    super::checks::mtu::check_at_start(settings, environment);
+    mtu::check_at_start(settings, environment);
     let context = settings.cluster.context.clone();
     let archive = archive_client(settings);
     let spec = context.mark(&settings.aeron_dir(), archive.control_stream_id);

@@ -1,7 +1,10 @@
 //! The node builder (`NodeBuilder`), which holds components that have been created from settings
 //! but are not running yet.
 
-use std::path::{Path, PathBuf};
+use std::{
+    mem,
+    path::{Path, PathBuf},
+};
 
 use taranis_runtime::{
     agent::Agent,
@@ -26,6 +29,7 @@ use taranis_transport::{
 
 use super::{
     agents::{self, Agents, Connected, MODULE_ROLE, client_context, service_roles},
+    checks::shared_driver::DriverClaims,
     directories::{LockedDirectory, Role, hold},
     encryption::check_driver,
     environment::Environment,
@@ -36,7 +40,7 @@ use super::{
 };
 use crate::{
     archive_ops::login::Credentials,
-    module::ModuleError,
+    module::{Departure, ModuleError},
     service::{ClusteredService, ServiceContext},
     storage::{identity_files::IdentityFiles, node_state::CleanStop},
 };
@@ -55,7 +59,7 @@ pub struct NodeBuilder {
     pub(super) halt: Halt,
     /// The stop flag of the node's supervisor, which outlives each start of the node.
     pub(super) supervisor: Halt,
-    pub(crate) departure: crate::module::Departure,
+    pub(crate) departure: Departure,
     pub(super) agents: Agents,
     pub(super) blocking_ops: BlockingOpCounter,
     /// The driver's directory, and whether to delete it after the driver has stopped.
@@ -73,7 +77,7 @@ pub struct NodeBuilder {
     pub(super) signals: Option<Signals>,
     /// The locks on the directories in use. They are held until the node has stopped.
     pub(super) locks: Vec<DirectoryLock>,
-    pub(super) claims: super::checks::shared_driver::DriverClaims,
+    pub(super) claims: DriverClaims,
     pub(super) clean_stop: Option<CleanStop>,
     pub(super) make_scheduler: Option<super::run::SchedulerFactory>,
     /// How long the kernel busy-polls the driver's sockets.
@@ -93,10 +97,7 @@ impl NodeBuilder {
     /// # Errors
     /// [`NodeError::System`] if the signal handlers cannot be installed.
     pub fn new() -> Result<Self, NodeError> {
-        let refused = |cause| NodeError::System {
-            what: "signal handlers".to_owned(),
-            cause,
-        };
+        let refused = |cause| NodeError::system("signal handlers", cause);
         bus_error::explain().map_err(refused)?;
         let mut builder = Self::without_signals();
         let signals = SignalAgent::new(builder.halt()).map_err(refused)?;
@@ -150,7 +151,7 @@ impl NodeBuilder {
         Self {
             halt,
             supervisor: Halt::new(),
-            departure: crate::module::Departure::default(),
+            departure: Departure::default(),
             agents: vec![
                 ("chores", Box::new(worker)),
                 ("resolver", Box::new(resolver)),
@@ -163,7 +164,7 @@ impl NodeBuilder {
             marks: Vec::new(),
             signals: None,
             locks: Vec::new(),
-            claims: super::checks::shared_driver::DriverClaims::default(),
+            claims: DriverClaims::default(),
             clean_stop: None,
             make_scheduler: None,
             busy_poll: std::time::Duration::ZERO,
@@ -222,13 +223,26 @@ impl NodeBuilder {
         self.archive_directory = Some(settings.archive.storage.dir.clone());
         self.components.push(Component::archive(settings));
         self.add_flushes();
-        let access_control =
-            self.security
-                .take_archive(settings, &mut self.environment, &mut self.agents)?;
-        let its = (before, access_control);
+        let given = mem::take(&mut self.security.archive);
+        let users = settings.archive.access.users.as_deref();
+        let its = (before, self.with_users(given, "archive", users)?);
         let made = agents::archive(&settings.filled(), &mut self.environment, its)?;
         self.add_marked(made);
         Ok(())
+    }
+
+    /// Applies a section's users file, unless the application has set an authenticator.
+    fn with_users(
+        &mut self,
+        mut given: AccessControl,
+        section: &str,
+        file: Option<&Path>,
+    ) -> Result<AccessControl, NodeError> {
+        if given.authenticator.is_none() {
+            let (environment, agents) = (&mut self.environment, &mut self.agents);
+            given.authenticator = self.security.users(section, file, environment, agents)?;
+        }
+        Ok(given)
     }
 
     /// Adds the fsync worker, if there is none yet. Components with durable files need it.
@@ -354,9 +368,9 @@ impl NodeBuilder {
         let name = settings.cluster.context.name();
         let connected = self.connect(settings, &name)?;
         let admin = super::admin::agent(self, settings, &connected.0)?;
-        let access_control =
-            self.security
-                .take_cluster(settings, &mut self.environment, &mut self.agents)?;
+        let given = mem::take(&mut self.security.cluster);
+        let users = settings.cluster.parts.users.as_deref();
+        let access_control = self.with_users(given, "cluster", users)?;
         let archive_directory = self.archive_directory.as_deref();
         self.clean_stop = CleanStop::of(&settings.cluster.context.dir, archive_directory);
         let files = agents::module_files(settings, &mut self.environment, archive_directory)?;
@@ -534,7 +548,7 @@ impl NodeBuilder {
 
     /// Adds the agent that writes heartbeats to mark files. Call it after adding all components.
     pub(super) fn add_marks(&mut self) {
-        let marks = std::mem::take(&mut self.marks);
+        let marks = mem::take(&mut self.marks);
         if !marks.is_empty() {
             self.add("marks", Box::new(MarkAgent::new(marks)));
         }

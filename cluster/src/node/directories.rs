@@ -9,7 +9,10 @@ use taranis_runtime::{
     mem::dir_lock::{DirectoryLock, LockError, Owner, Predecessors},
 };
 
-use super::{environment::Environment, error::NodeError};
+use super::{
+    environment::Environment,
+    error::{NodeError, advised},
+};
 use crate::storage::recording_log;
 
 const LOCK_RELEASE_TIMEOUT_NS: i64 = 1_000_000_000;
@@ -61,12 +64,9 @@ pub(super) fn hold(
     (directory, lock_name): (&Path, &str),
     environment: &mut Environment,
 ) -> Result<LockedDirectory, NodeError> {
-    let refused = |cause: io::Error| NodeError::System {
-        what: format!("{key}=`{}`", directory.display()),
-        cause: io::Error::new(
-            cause.kind(),
-            format!("{cause}; expected a directory that this user can write to"),
-        ),
+    let refused = |cause: io::Error| {
+        let cause = advised(&cause, "expected a directory that this user can write to");
+        NodeError::system(format!("{key}=`{}`", directory.display()), cause)
     };
     let made = environment.disk.create_directory(directory);
     made.map_err(refused)?;

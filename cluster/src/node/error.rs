@@ -96,7 +96,16 @@ pub enum NodeError {
 
 impl NodeError {
     pub(crate) fn contradiction(text: String) -> Self {
-        Self::Settings(vec![ConfigError::Contradiction(text)])
+        Self::invalid(ConfigError::Contradiction(text))
+    }
+
+    pub(super) fn invalid(fault: ConfigError) -> Self {
+        Self::Settings(vec![fault])
+    }
+
+    pub(super) fn system(what: impl Into<String>, cause: io::Error) -> Self {
+        let what = what.into();
+        Self::System { what, cause }
     }
 
     /// Fails with all `faults`, if there are any.
@@ -136,6 +145,10 @@ impl NodeError {
         };
         Self::Fault { by, why }
     }
+}
+
+pub(super) fn advised(cause: &io::Error, advice: &str) -> io::Error {
+    io::Error::new(cause.kind(), format!("{cause}; {advice}"))
 }
 
 fn lines<E: ToString>(errors: &[E]) -> String {

@@ -246,10 +246,7 @@ impl NodeBuilder {
                 idle: thread.idle,
             };
             let started = running.layers[layer].runners.start(plan, invoker);
-            started.map_err(|cause| NodeError::System {
-                what: format!("thread {}", thread.name),
-                cause,
-            })?;
+            started.map_err(|cause| NodeError::system(format!("thread {}", thread.name), cause))?;
         }
         Ok(running)
     }

@@ -1,6 +1,6 @@
 //! The access control and credentials of the components that a node builder adds.
 
-use std::{io::ErrorKind, mem, path::Path};
+use std::{io::ErrorKind, path::Path};
 
 use taranis_transport::security::{
     AccessControl, Authenticator, PasswordQueue, PasswordWorker, UserAuthenticator, Users,
@@ -10,7 +10,6 @@ use super::{
     agents::{Agents, CredentialOverrides},
     environment::Environment,
     error::NodeError,
-    settings::NodeSettings,
 };
 
 /// What the application has set, and the authenticators for the users files of the settings.
@@ -26,38 +25,6 @@ pub(crate) struct Security {
 }
 
 impl Security {
-    /// Removes and returns an archive's access control. `archive.users` applies unless the
-    /// application has set an authenticator.
-    pub(super) fn take_archive(
-        &mut self,
-        settings: &NodeSettings,
-        environment: &mut Environment,
-        agents: &mut Agents,
-    ) -> Result<AccessControl, NodeError> {
-        let mut access_control = mem::take(&mut self.archive);
-        if access_control.authenticator.is_none() {
-            let file = settings.archive.access.users.as_deref();
-            access_control.authenticator = self.users("archive", file, environment, agents)?;
-        }
-        Ok(access_control)
-    }
-
-    /// Removes and returns a consensus module's access control. `cluster.users` applies unless the
-    /// application has set an authenticator.
-    pub(super) fn take_cluster(
-        &mut self,
-        settings: &NodeSettings,
-        environment: &mut Environment,
-        agents: &mut Agents,
-    ) -> Result<AccessControl, NodeError> {
-        let mut access_control = mem::take(&mut self.cluster);
-        if access_control.authenticator.is_none() {
-            let file = settings.cluster.parts.users.as_deref();
-            access_control.authenticator = self.users("cluster", file, environment, agents)?;
-        }
-        Ok(access_control)
-    }
-
     /// Returns an authenticator for the users in `file`, if there is one. The first file adds the
     /// password verification worker to `agents`.
     pub(super) fn users(

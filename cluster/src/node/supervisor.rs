@@ -46,10 +46,8 @@ impl Supervisor {
     /// # Errors
     /// [`NodeError::System`] if the signal handlers cannot be installed.
     pub fn new() -> Result<Self, NodeError> {
-        let signals = Signals::take_over().map_err(|cause| NodeError::System {
-            what: "signal handlers".to_owned(),
-            cause,
-        })?;
+        let refused = |cause| NodeError::system("signal handlers", cause);
+        let signals = Signals::take_over().map_err(refused)?;
         Ok(Self {
             signals: Some(signals),
             ..Self::without_signals()

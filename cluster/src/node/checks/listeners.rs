@@ -16,7 +16,10 @@ use taranis_transport::{
 
 use crate::{
     consensus::members::Member,
-    node::{error::NodeError, settings::NodeSettings},
+    node::{
+        error::{NodeError, advised},
+        settings::NodeSettings,
+    },
 };
 
 /// How long a port may stay in use. The kernel closes a killed process's sockets with a delay.
@@ -115,7 +118,7 @@ pub(crate) fn of_backup(settings: &NodeSettings) -> Vec<Listener> {
     .collect()
 }
 
-pub(super) fn own_member(settings: &NodeSettings) -> Option<&Member> {
+pub(crate) fn own_member(settings: &NodeSettings) -> Option<&Member> {
     let context = &settings.cluster.context;
     context.members.as_ref()?.get(context.member_id)
 }
@@ -154,10 +157,7 @@ impl Listener {
             Some(address) if !address.ip().is_multicast() => check_address(address),
             _ => Ok(()),
         });
-        checked.map_err(|cause| NodeError::System {
-            what: self.setting.clone(),
-            cause,
-        })
+        checked.map_err(|cause| NodeError::system(&self.setting, cause))
     }
 }
 
@@ -216,8 +216,4 @@ fn conflict(address: SocketAddr) -> Option<io::Error> {
 )]
 fn bind(address: SocketAddr) -> io::Result<()> {
     std::net::UdpSocket::bind(address).map(drop)
-}
-
-fn advised(cause: &io::Error, advice: &str) -> io::Error {
-    io::Error::new(cause.kind(), format!("{cause}; {advice}"))
 }

@@ -92,10 +92,8 @@ pub(super) fn serve(
     let Some(endpoint) = &process.metrics_endpoint else {
         return Ok(None);
     };
-    let refused = |cause| NodeError::System {
-        what: format!("process.metrics_endpoint=`{endpoint}`"),
-        cause,
-    };
+    let setting = format!("process.metrics_endpoint=`{endpoint}`");
+    let refused = |cause| NodeError::system(&setting, cause);
     let names = RegionMapper::of_files_to_read();
     let endpoints = Endpoints {
         // Map the counters only once, because unmapping interrupts every core of the process.

@@ -32,7 +32,7 @@ use taranis_runtime::{
 };
 use taranis_transport::{client::Context, driver::DriverSettings};
 
-use super::error::NodeError;
+use super::{checks::listeners::own_member, error::NodeError};
 use crate::{
     backup::BackupContext, client::ClusterContext, consensus::exactly_once::CallerSettings,
     module::ModuleContext,
@@ -249,9 +249,7 @@ impl NodeSettings {
     /// channel and the replication channels. The builder does this automatically.
     pub fn fill_from_members(&mut self) {
         super::encryption::open_ingress(self);
-        let members = self.cluster.context.members.as_ref();
-        let me = members.and_then(|members| members.get(self.cluster.context.member_id));
-        let Some(endpoint) = me.map(|me| me.archive.clone()) else {
+        let Some(endpoint) = own_member(self).map(|me| me.archive.clone()) else {
             return;
         };
         let server = &mut self.archive.server;
@@ -329,21 +327,18 @@ impl NodeSettings {
 
     fn take_file(&mut self, path: &Path) -> Vec<ConfigError> {
         let name = path.display().to_string();
+        let refused = |problem: &str| {
+            let (file, problem) = (name.clone(), problem.to_owned());
+            vec![ConfigError::Syntax { file, problem }]
+        };
         let text = match fs::read_to_string(path) {
             Ok(text) => text,
-            Err(error) => {
-                let problem = match error.kind() {
-                    io::ErrorKind::InvalidData => {
-                        "is not valid UTF-8 (it may be UTF-16 or a code page); save it as UTF-8"
-                            .to_owned()
-                    }
-                    _ => format!("can't be read: {error}"),
-                };
-                return vec![ConfigError::Syntax {
-                    file: name,
-                    problem,
-                }];
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                return refused(
+                    "is not valid UTF-8 (it may be UTF-16 or a code page); save it as UTF-8",
+                );
             }
+            Err(error) => return refused(&format!("can't be read: {error}")),
         };
         let faults = self.take_toml(path, &name, &text);
         if faults.is_empty() || !is_properties_file(path, &text) {
@@ -351,10 +346,7 @@ impl NodeSettings {
         }
         let problem = "holds Aeron's properties, but --config takes TOML; \
                        give it as an argument without --config";
-        vec![ConfigError::Syntax {
-            file: name,
-            problem: problem.to_owned(),
-        }]
+        refused(problem)
     }
 
     fn take_toml(&mut self, path: &Path, name: &str, text: &str) -> Vec<ConfigError> {

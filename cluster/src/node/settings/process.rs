@@ -251,9 +251,7 @@ impl Process {
         agents: Agents,
         cores: &[Core],
     ) -> Result<Vec<AgentGroup>, NodeError> {
-        let mut layout = self
-            .layout_on(cores)
-            .map_err(|error| NodeError::Settings(vec![error]))?;
+        let mut layout = self.layout_on(cores).map_err(NodeError::invalid)?;
         let roles: Vec<_> = agents.iter().map(|(role, _)| *role).collect();
         if roles.contains(&event_log::ROLE) {
             layout.threads.push(own_thread(event_log::ROLE));
@@ -277,9 +275,7 @@ impl Process {
     /// any directory is touched.
     pub(super) fn check_cores(&self) -> Result<(), NodeError> {
         let cores = pin::allowed_cores();
-        let mut layout = self
-            .layout_on(cores)
-            .map_err(|error| NodeError::Settings(vec![error]))?;
+        let mut layout = self.layout_on(cores).map_err(NodeError::invalid)?;
         layout.threads.extend(self.archive_workers());
         let misfits = layout.check_cores(cores);
         if misfits.is_empty() {

@@ -34,11 +34,10 @@ impl Properties {
     /// # Errors
     /// [`NodeError::Settings`] if a definition has no `=`, or if a file cannot be read.
     pub fn load(definitions: &[String], files: &[PathBuf]) -> Result<Self, NodeError> {
-        let refused = |fault| NodeError::Settings(vec![fault]);
         let mut properties = Self::default();
         for definition in definitions {
             let Some((name, value)) = definition.split_once('=') else {
-                return Err(refused(ConfigError::BadValue {
+                return Err(NodeError::invalid(ConfigError::BadValue {
                     place: "-D".to_owned(),
                     value: format!("`{definition}`"),
                     allowed: "name=value".to_owned(),
@@ -47,7 +46,7 @@ impl Properties {
             properties.put("-D", name, value);
         }
         for file in files {
-            properties.take_file(file).map_err(refused)?;
+            properties.take_file(file).map_err(NodeError::invalid)?;
         }
         Ok(properties)
     }

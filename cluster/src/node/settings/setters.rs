@@ -45,8 +45,7 @@ impl NodeSettings {
     /// settings are then unchanged.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), NodeError> {
         let flag = Flag::named(name, name.split_once('.').unwrap_or((name, "")), value);
-        self.take_flag(&flag)
-            .map_err(|fault| NodeError::Settings(vec![fault]))
+        self.take_flag(&flag).map_err(NodeError::invalid)
     }
 
     /// Sets `cluster.members`.
