@@ -7,6 +7,7 @@ use taranis_transport::{counters::type_id, tools::stat::grouped};
 use super::{
     counters::View,
     error::OperatorError,
+    name_among,
     table::{Cell, Table},
     vitals::Streams,
 };
@@ -41,22 +42,16 @@ impl Backup {
     /// Describes what the backup is doing, or returns `None` if it is in the state `BACKING_UP`.
     pub fn progress(&self) -> Option<String> {
         let (view, streams) = (&self.view, Streams::default());
-        let state = view.state();
-        Some(
-            match (
-                view.snapshot_bytes(streams),
-                view.recorded_position(streams),
-            ) {
-                _ if state == BackupState::BackingUp as i64 => return None,
-                (Some(count), _) => {
-                    format!("copying a snapshot: {} so far", bytes(count.unsigned_abs()))
-                }
-                (None, Some(position)) => {
-                    format!("copying the log: at position {}", grouped(position))
-                }
-                (None, None) => "waiting for a member".to_owned(),
-            },
-        )
+        if view.state() == BackupState::BackingUp as i64 {
+            return None;
+        }
+        Some(if let Some(count) = view.snapshot_bytes(streams) {
+            format!("copying a snapshot: {} so far", bytes(count.unsigned_abs()))
+        } else if let Some(position) = view.recorded_position(streams) {
+            format!("copying the log: at position {}", grouped(position))
+        } else {
+            "waiting for a member".to_owned()
+        })
     }
 
     /// Returns the backup's current state and progress.
@@ -66,8 +61,7 @@ impl Backup {
     /// for newer snapshots, in milliseconds since the Unix epoch.
     pub fn describe(&self) -> Table {
         let mut table = Table::new(&HEADS);
-        let state = usize::try_from(self.view.state()).ok();
-        let state = state.and_then(|state| BackupState::NAMES.get(state));
+        let state = name_among(&BackupState::NAMES, self.view.state());
         let numbers = [
             type_id::BACKUP_LIVE_LOG_POSITION,
             type_id::BACKUP_SNAPSHOT_RETRIEVE_COUNT,
@@ -75,7 +69,7 @@ impl Backup {
             type_id::BACKUP_QUERY_DEADLINE,
         ];
         let numbers = numbers.map(|type_id| Cell::Number(self.view.value(type_id)));
-        let name = Cell::Text((*state.unwrap_or(&"unknown")).to_owned());
+        let name = Cell::Text(state.to_owned());
         table.add([name].into_iter().chain(numbers).collect());
         table
     }

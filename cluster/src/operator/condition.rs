@@ -12,7 +12,7 @@ use taranis_transport::{
 use super::{
     ACTIVE, SUSPENDED,
     counters::{LEARNER, cluster_of, own_role, role_name},
-    state_name,
+    election_of, name_among, state_name,
 };
 use crate::{
     backup::BackupState,
@@ -87,26 +87,21 @@ impl Condition {
     }
 
     fn of_member(state: i64, in_roster: Option<MemberRole>, value: &dyn Fn(i32) -> i64) -> Self {
-        let code = value(type_id::ELECTION_STATE);
-        let election = Code::ALL.iter().find(|it| **it as i64 == code);
-        let is_elected = election == Some(&Code::Closed);
+        let election = election_of(value(type_id::ELECTION_STATE));
+        let is_elected = election == Some(Code::Closed);
         let role = match in_roster {
             Some(role) if role.is_learner() => LEARNER,
             _ => role_name(value(type_id::CLUSTER_NODE_ROLE)),
         };
-        let lag = value(FOLLOWER_LAG);
+        let (name, lag) = (state_name(state), value(FOLLOWER_LAG));
         let does = if is_elected && lag > 0 {
-            format!(
-                "{role} {}, {} bytes behind",
-                state_name(state),
-                grouped(lag)
-            )
+            format!("{role} {name}, {} bytes behind", grouped(lag))
         } else if is_elected {
-            format!("{role} {}", state_name(state))
+            format!("{role} {name}")
         } else if in_roster == Some(MemberRole::Outside) {
             "not in the roster".to_owned()
         } else {
-            format!("electing ({})", election.map_or("unknown", |it| it.name()))
+            format!("electing ({})", election.map_or("unknown", Code::name))
         };
         let errors = value(type_id::CONSENSUS_MODULE_ERRORS)
             .saturating_add(value(type_id::CLUSTERED_SERVICE_ERRORS));
@@ -130,16 +125,13 @@ impl Condition {
     }
 
     fn of_backup(state: i64, value: &dyn Fn(i32) -> i64) -> Self {
-        let name = usize::try_from(state)
-            .ok()
-            .and_then(|at| BackupState::NAMES.get(at));
+        let name = name_among(&BackupState::NAMES, state);
         Self {
             part: "backup",
-            is_healthy: name == Some(&"BACKING_UP"),
+            is_healthy: name == "BACKING_UP",
             leads: false,
             state: format!(
-                "{}, log position {}, errors {}",
-                name.unwrap_or(&"unknown"),
+                "{name}, log position {}, errors {}",
                 grouped(value(type_id::BACKUP_LIVE_LOG_POSITION)),
                 value(type_id::BACKUP_ERRORS)
             ),

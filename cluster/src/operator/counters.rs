@@ -19,6 +19,7 @@ use super::{
     CLOSED,
     error::OperatorError,
     outcome::CounterReading,
+    table::{Cell, Table},
     vitals::{Streams, Vitals},
 };
 use crate::module::{
@@ -50,16 +51,6 @@ pub(crate) struct View {
     /// The counter with the outcome of the last admin command. Its last value stays readable after
     /// the module has freed it. Aeron's modules do not have it.
     outcome: Option<ReadableCounter>,
-}
-
-/// The counter values of a service container.
-#[derive(Debug)]
-pub(crate) struct Service {
-    pub(super) service_id: i32,
-    /// The position up to which the service has read the log.
-    pub(super) log_position: Option<i64>,
-    pub(super) errors: i64,
-    pub(super) max_cycle_ns: i64,
 }
 
 impl View {
@@ -230,29 +221,31 @@ impl View {
         self.value(type_id::SNAPSHOT_COUNT)
     }
 
-    /// Returns the running services, sorted by id.
-    pub(crate) fn services(&self) -> Vec<Service> {
+    /// Returns a row for each running service, sorted by id. Its log position is -1 while it is not
+    /// reading the log.
+    pub(super) fn services(&self) -> Table {
         let of = |type_id| {
             let all = self.counters.iter();
             all.filter(move |one| {
                 one.type_id() == type_id && cluster_of(&one.key()) == self.cluster_id
             })
         };
-        let mut services: Vec<Service> = of(type_id::CLUSTERED_SERVICE_ERRORS)
-            .map(|container| {
-                let service_id = service_of(&container.key());
-                let mut cycles = of(type_id::SERVICE_MAX_CYCLE_TIME);
-                let cycle = cycles.find(|one| service_of(&one.key()) == service_id);
-                Service {
-                    service_id,
-                    log_position: self.read_by(container.owner_id(), service_id),
-                    errors: container.value(),
-                    max_cycle_ns: cycle.map_or(0, |cycle| cycle.value()),
-                }
-            })
+        let mut containers: Vec<_> = of(type_id::CLUSTERED_SERVICE_ERRORS)
+            .map(|container| (service_of(&container.key()), container))
             .collect();
-        services.sort_by_key(|service| service.service_id);
-        services
+        containers.sort_by_key(|(service_id, _)| *service_id);
+        let mut table = Table::new(&["service_id", "log_position", "errors", "max_cycle_ns"]);
+        for (service_id, container) in containers {
+            let mut cycles = of(type_id::SERVICE_MAX_CYCLE_TIME);
+            let cycle = cycles.find(|one| service_of(&one.key()) == service_id);
+            table.add(vec![
+                Cell::Number(service_id.into()),
+                Cell::Number(self.read_by(container.owner_id(), service_id).unwrap_or(-1)),
+                Cell::Number(container.value()),
+                Cell::Number(cycle.map_or(0, |cycle| cycle.value())),
+            ]);
+        }
+        table
     }
 
     /// Returns the position up to which a service's client has read the log. Aeron's and Taranis's

@@ -180,35 +180,17 @@ impl Member {
             "services",
         ]);
         let text = |text: &str| Cell::Text(text.to_owned());
-        let code = usize::try_from(view.election()).unwrap_or(usize::MAX);
-        let election = Code::ALL.iter().find(|one| **one as usize == code);
+        let election = election_of(view.election());
         table.add(vec![
             text(view.role_name()),
             text(state_name(view.state())),
-            text(election.map_or("unknown", |code| code.name())),
+            text(election.map_or("unknown", Code::name)),
             Cell::Number(view.term()),
             Cell::Number(view.commit_position()),
             Cell::Number(view.snapshots()),
             Cell::Number(view.errors()),
-            Cell::Rows(self.services()),
+            Cell::Rows(view.services()),
         ]);
-        table
-    }
-
-    /// Returns a row for each running service. Its log position is -1 while it is not reading the
-    /// log.
-    fn services(&self) -> Table {
-        let mut table = Table::new(&["service_id", "log_position", "errors", "max_cycle_ns"]);
-        for service in self.view.services() {
-            let position = service.log_position.unwrap_or(-1);
-            let row = [
-                service.service_id.into(),
-                position,
-                service.errors,
-                service.max_cycle_ns,
-            ];
-            table.add(row.map(Cell::Number).to_vec());
-        }
         table
     }
 
@@ -299,6 +281,15 @@ pub(crate) fn state_name(state: i64) -> &'static str {
         "TERMINATING",
         "CLOSED",
     ];
-    let name = usize::try_from(state).ok().and_then(|at| NAMES.get(at));
+    name_among(&NAMES, state)
+}
+
+fn name_among(names: &[&'static str], code: i64) -> &'static str {
+    let name = usize::try_from(code).ok().and_then(|at| names.get(at));
     name.copied().unwrap_or("unknown")
+}
+
+/// Returns the state that a value of the election state counter stands for.
+pub(crate) fn election_of(code: i64) -> Option<Code> {
+    Code::ALL.into_iter().find(|it| *it as i64 == code)
 }

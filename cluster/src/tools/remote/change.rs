@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use taranis_runtime::{clock::Now, sbe::Message as _};
 
-use super::{OTHERS_NS, Remote, Wait};
+use super::{OTHERS_NS, Remote, Wait, status::is_elected};
 use crate::{
     admin::{MS, messages::ChangeCommand},
     command_line::Progress,
-    consensus::{codecs::roster::ChangeVerdict, election::Code},
+    consensus::codecs::roster::ChangeVerdict,
     node::NodeError,
     operator::{LEADER, MemberChanges, PendingChange},
 };
@@ -91,9 +91,8 @@ impl Remote {
             let index = self.links.index_of(id)?;
             let link = self.links.all().get(index).filter(|link| !link.is_late)?;
             let report = link.report()?;
-            let is_electing = report.election != Code::Closed as i64;
             Some((
-                is_electing,
+                !is_elected(&report),
                 changes.removes(id),
                 report.role != LEADER,
                 index,

@@ -73,16 +73,14 @@ impl Link {
 
     /// Returns why the member has refused the login, or why it cannot be addressed.
     pub(super) fn problem(&self) -> Option<String> {
-        let refusal = self.answer.as_ref().map(|(it, _)| Refusal::decode(it));
-        match refusal {
-            Some(Ok(refusal)) => Some(format!("login refused: {}", printable(refusal.text))),
-            _ => self.failure.clone(),
+        match self.refusal() {
+            Some(refusal) => Some(format!("login refused: {}", printable(refusal.text))),
+            None => self.failure.clone(),
         }
     }
 
-    pub(super) fn is_refused(&self) -> bool {
-        let answer = self.answer.as_ref();
-        answer.is_some_and(|(answer, _)| Refusal::decode(answer).is_ok())
+    pub(super) fn refusal(&self) -> Option<Refusal<'_>> {
+        Refusal::decode(&self.answer.as_ref()?.0).ok()
     }
 
     /// Drops the last report, because the member has contradicted it.

@@ -21,7 +21,7 @@ use taranis_transport::{
     uri::{HostPort, keys},
 };
 
-use link::{QUERY_INTERVAL_NS, printable};
+use link::{Link, QUERY_INTERVAL_NS, printable};
 use links::Links;
 pub use status::ClusterStatus;
 
@@ -341,14 +341,11 @@ impl Remote {
         while !self.links.knows_members() {
             let links = self.links.all();
             // A hostname that cannot be resolved yet is retried, but a refused login is final.
-            if wait.is_over() || links.iter().all(link::Link::is_refused) {
-                let describe = |link: &link::Link| {
+            if wait.is_over() || links.iter().all(|it| it.refusal().is_some()) {
+                let describe = |link: &Link| {
                     let silent = || format!("no answer within {} ms", wait.waited_ms());
-                    format!(
-                        "{}: {}",
-                        link.endpoint,
-                        link.problem().unwrap_or_else(silent)
-                    )
+                    let problem = link.problem().unwrap_or_else(silent);
+                    format!("{}: {problem}", link.endpoint)
                 };
                 let problems = self.links.problems();
                 return Err(OperatorError::NoAnswer {

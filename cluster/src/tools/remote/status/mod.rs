@@ -123,7 +123,7 @@ impl Health {
     }
 }
 
-fn is_elected(report: &Report<'_>) -> bool {
+pub(super) fn is_elected(report: &Report<'_>) -> bool {
     report.election == Code::Closed as i64
 }
 
@@ -375,8 +375,7 @@ fn position_reached(report: &Report<'_>) -> i64 {
 
 /// Judges a member that answers. `target` is the leader's commit position.
 fn health_of(report: &Report<'_>, leader: Option<i32>, target: Option<i64>) -> Health {
-    let mut codes = Code::ALL.into_iter();
-    let election = codes.find(|code| *code as i64 == report.election);
+    let election = operator::election_of(report.election);
     let so_far = report
         .snapshot_bytes
         .map(|it| format!("{} so far", size(it)));
