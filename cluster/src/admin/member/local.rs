@@ -60,16 +60,6 @@ impl Local {
         answer.as_ref().map(Members::of)
     }
 
-    #[inline]
-    pub(super) fn has_work(&mut self) -> bool {
-        self.membership.has_work()
-    }
-
-    /// Closes the streams to the consensus module.
-    pub(super) fn release(&mut self) {
-        self.membership.release();
-    }
-
     pub(super) fn poll(&mut self, cycle: &mut Cycle<'_>, demand: Option<Demand>) {
         self.snapshot.poll(cycle);
         if demand.is_some() {

@@ -92,6 +92,7 @@ impl Membership {
         Some((verdict, text))
     }
 
+    /// Closes the streams to the consensus module.
     pub(super) fn release(&mut self) {
         self.change_answers.clear();
         (self.streams, self.pending_query, self.answer) = (None, None, None);

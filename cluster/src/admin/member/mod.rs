@@ -72,7 +72,7 @@ impl AdminAgent {
             (true, _) => BUSY_NS,
             (false, false) => OPEN_NS,
             (false, true) => {
-                local.release();
+                local.membership.release();
                 UNUSED_NS
             }
         };
@@ -91,7 +91,7 @@ impl Agent for AdminAgent {
     }
 
     fn has_work(&mut self, _probe: Probe) -> bool {
-        self.listener.has_work() || self.local.has_work()
+        self.listener.has_work() || self.local.membership.has_work()
     }
 
     /// Delivers the result of a command that has stopped the node.
