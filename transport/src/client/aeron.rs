@@ -301,9 +301,8 @@ impl Aeron {
 }
 
 fn stream(channel: &str, stream_id: i32) -> Result<Stream, ClientError> {
-    checked_channel(channel)?;
     Ok(Stream {
-        channel: channel.into(),
+        channel: checked_channel(channel)?.into(),
         stream_id,
     })
 }

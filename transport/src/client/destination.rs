@@ -23,12 +23,9 @@ macro_rules! publication_destinations {
             /// conductor's queue is full.
             pub fn async_add_destination(&self, channel: &str) -> Result<Pending<()>, ClientError> {
                 self.ensure_open()?;
-                checked_channel(channel)?;
-                change(
-                    self.link(),
-                    self.$id(),
-                    DestinationChange::AddToPublication(channel.to_owned()),
-                )
+                let channel = checked_channel(channel)?.to_owned();
+                let change = DestinationChange::AddToPublication(channel);
+                submit(self.link(), self.$id(), change)
             }
 
             /// Removes a destination. Removing an unknown destination succeeds.
@@ -41,12 +38,9 @@ macro_rules! publication_destinations {
                 channel: &str,
             ) -> Result<Pending<()>, ClientError> {
                 self.ensure_open()?;
-                checked_channel(channel)?;
-                change(
-                    self.link(),
-                    self.$id(),
-                    DestinationChange::RemoveFromPublication(channel.to_owned()),
-                )
+                let channel = checked_channel(channel)?.to_owned();
+                let change = DestinationChange::RemoveFromPublication(channel);
+                submit(self.link(), self.$id(), change)
             }
 
             /// Removes a destination by its id. Removing an unknown destination succeeds.
@@ -58,11 +52,8 @@ macro_rules! publication_destinations {
                 destination_id: i64,
             ) -> Result<Pending<()>, ClientError> {
                 self.ensure_open()?;
-                change(
-                    self.link(),
-                    self.$id(),
-                    DestinationChange::RemoveFromPublicationById(destination_id),
-                )
+                let change = DestinationChange::RemoveFromPublicationById(destination_id);
+                submit(self.link(), self.$id(), change)
             }
         }
     };
@@ -80,12 +71,9 @@ impl Subscription {
     /// queue is full.
     pub fn async_add_destination(&self, channel: &str) -> Result<Pending<()>, ClientError> {
         self.ensure_open()?;
-        checked_channel(channel)?;
-        change(
-            &self.link,
-            self.registration_id,
-            DestinationChange::AddToSubscription(channel.to_owned()),
-        )
+        let channel = checked_channel(channel)?.to_owned();
+        let change = DestinationChange::AddToSubscription(channel);
+        submit(&self.link, self.registration_id, change)
     }
 
     /// Removes a destination.
@@ -95,16 +83,13 @@ impl Subscription {
     /// is full.
     pub fn async_remove_destination(&self, channel: &str) -> Result<Pending<()>, ClientError> {
         self.ensure_open()?;
-        checked_channel(channel)?;
-        change(
-            &self.link,
-            self.registration_id,
-            DestinationChange::RemoveFromSubscription(channel.to_owned()),
-        )
+        let channel = checked_channel(channel)?.to_owned();
+        let change = DestinationChange::RemoveFromSubscription(channel);
+        submit(&self.link, self.registration_id, change)
     }
 }
 
-fn change(
+fn submit(
     link: &Link,
     registration_id: i64,
     change: DestinationChange,

@@ -17,7 +17,8 @@ use super::{
     pending::Pending,
 };
 use crate::log::{
-    Action, Block, Fragment, Frames, ImageAssembler, Latch, Reader, Shape, Status, Tails,
+    Action, Block, Fragment, Frames, ImageAssembler, Latch, LogBuffer, Origin, Reader, Shape,
+    Status, Tails,
 };
 
 /// A callback for an image that becomes available or unavailable. It runs on the conductor's thread
@@ -117,11 +118,8 @@ impl Image {
     /// If the handler panics, its message counts as consumed.
     #[inline]
     pub fn poll(&mut self, fragment_limit: usize, mut handler: impl FnMut(Fragment<'_>)) -> usize {
-        let Self {
-            reader, assembler, ..
-        } = self;
-        reader.poll(fragment_limit, |fragment| {
-            assembler.on_fragment(fragment, &mut handler);
+        self.reader.poll(fragment_limit, |fragment| {
+            self.assembler.on_fragment(fragment, &mut handler);
         })
     }
 
@@ -242,7 +240,7 @@ enum StatusRef {
 
 struct Shared {
     facts: ImageFacts,
-    origin: crate::log::Origin,
+    origin: Origin,
     shape: Shape,
     mtu: i32,
     join_position: i64,
@@ -276,13 +274,13 @@ struct LastValues {
 impl ImageInfo {
     pub(super) fn new(
         facts: ImageFacts,
-        log: &crate::log::LogBuffer,
+        log: &LogBuffer,
         position: Word64,
         link: Arc<Link>,
     ) -> Self {
         let shared = Shared {
             facts,
-            origin: crate::log::Origin::read(log.region()),
+            origin: Origin::read(log.region()),
             shape: *log.shape(),
             mtu: log.constants().mtu,
             join_position: position.load_acquire(),
@@ -309,7 +307,7 @@ impl ImageInfo {
 
     /// Returns what the driver knows about the image's sender.
     #[doc(hidden)]
-    pub fn origin(&self) -> &crate::log::Origin {
+    pub fn origin(&self) -> &Origin {
         &self.0.origin
     }
 

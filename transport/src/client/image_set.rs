@@ -121,28 +121,24 @@ impl ImageSet {
     }
 
     fn read_arrivals(&mut self) {
-        let Self {
-            entries,
-            polled,
-            arrivals,
-        } = self;
         // The journal is not read while every image is polled. Its reader is lapped later, which is
         // harmless.
-        let Some(arrivals) = arrivals.as_mut().filter(|_| polled.len() < entries.len()) else {
+        let is_any_resting = self.polled.len() < self.entries.len();
+        let Some(arrivals) = self.arrivals.as_mut().filter(|_| is_any_resting) else {
             return;
         };
         let mut wake = |id, entry: &mut Entry| {
             if !std::mem::replace(&mut entry.is_polled, true) {
-                polled.push_back(id);
+                self.polled.push_back(id);
             }
         };
         let read = arrivals.read(|id| {
-            if let Some(entry) = entries.get_mut(id) {
+            if let Some(entry) = self.entries.get_mut(id) {
                 wake(id, entry);
             }
         });
         if read == Err(Lapped) {
-            entries.for_each_mut(wake);
+            self.entries.for_each_mut(wake);
         }
     }
 

@@ -339,10 +339,10 @@ impl DestinationChange {
     }
 }
 
-/// Checks that a channel is non-empty and ASCII, the encoding in which it is sent to the driver.
-pub(super) fn checked_channel(channel: &str) -> Result<(), ClientError> {
+/// Returns a channel if it is non-empty and ASCII, the encoding in which it is sent to the driver.
+pub(super) fn checked_channel(channel: &str) -> Result<&str, ClientError> {
     if channel.is_ascii() && !channel.is_empty() {
-        return Ok(());
+        return Ok(channel);
     }
     Err(ClientError::InvalidArgument {
         what: "channel",

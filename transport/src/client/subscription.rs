@@ -38,8 +38,7 @@ pub struct Subscription {
     pub(super) stream: Stream,
     pub(super) lifeline: HandleState,
     channel_status_id: i32,
-    arrivals: Receiver<Image>,
-    changes: Word64,
+    feed: ImageFeed,
     seen: i64,
     images: Vec<Image>,
     first: usize,
@@ -87,8 +86,7 @@ impl Subscription {
             stream,
             lifeline,
             channel_status_id,
-            arrivals: feed.arrivals,
-            changes: feed.changes,
+            feed,
             seen: 0,
             images: Vec::new(),
             first: 0,
@@ -169,7 +167,7 @@ impl Subscription {
     #[inline]
     pub fn has_image_changes(&self) -> bool {
         let mut tracker = self.tracker.iter();
-        self.changes.load_acquire() != self.seen || tracker.any(|it| !it.unreported.is_empty())
+        self.feed.changes.load_acquire() != self.seen || tracker.any(|it| !it.unreported.is_empty())
     }
 
     /// Returns the current images.
@@ -207,10 +205,9 @@ impl Subscription {
     /// must collect the changes regularly, or they accumulate.
     pub fn track_images(&mut self) {
         self.refresh();
-        let images = &self.images;
         self.tracker.get_or_insert_with(|| {
             let mut tracker = Tracker::default();
-            for image in images {
+            for image in &self.images {
                 tracker.add(image.info());
             }
             tracker
@@ -338,7 +335,7 @@ impl Subscription {
     #[inline]
     fn refresh(&mut self) {
         // SYNC images-changed: pairs with the release in the conductor's `Feed::changed`.
-        let changes = self.changes.load_acquire();
+        let changes = self.feed.changes.load_acquire();
         if changes != self.seen {
             self.seen = changes;
             self.take_changes();
@@ -350,7 +347,7 @@ impl Subscription {
         self.images.retain(|image| !image.is_closed());
         // A closed subscription must deliver nothing, so drop any images that are still queued.
         let is_polled = !self.lifeline.is_closed();
-        for image in self.arrivals.try_iter() {
+        for image in self.feed.arrivals.try_iter() {
             if let Some(tracker) = &mut self.tracker {
                 tracker.remove_closed(ImageInfo::is_closed);
                 tracker.add(image.info());

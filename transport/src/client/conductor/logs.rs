@@ -21,7 +21,7 @@ use crate::{client::error::ClientError, log::LogBuffer};
 ///
 /// A mapping lives as long as any handle to it, so removing an entry is always safe. Released
 /// mappings linger, so that the conductor normally does the unmapping rather than a polling thread.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Logs {
     /// Mappings that were requested but that no publication or image uses yet.
     arriving: BTreeMap<i64, Arrival>,
@@ -58,12 +58,9 @@ struct Shared {
 impl Logs {
     pub(super) fn new(linger_ns: i64, pre_touch: bool) -> Self {
         Self {
-            arriving: BTreeMap::new(),
-            in_use: BTreeMap::new(),
-            lingering: VecDeque::new(),
             linger_ns,
             pre_touch,
-            prefaults: Prefaults::default(),
+            ..Self::default()
         }
     }
 
