@@ -224,56 +224,37 @@ impl<'a> CommandBody<'a> {
             },
             CommandCode::ClientKeepalive => Self::ClientKeepalive,
             CommandCode::ClientClose => Self::ClientClose,
-            CommandCode::AddDestination => {
-                let (registration_id, channel) = destination(fields)?;
-                Self::AddDestination {
-                    registration_id,
-                    channel,
-                }
-            }
-            CommandCode::RemoveDestination => {
-                let (registration_id, channel) = destination(fields)?;
-                Self::RemoveDestination {
-                    registration_id,
-                    channel,
-                }
-            }
+            CommandCode::AddDestination => Self::AddDestination {
+                registration_id: registration_id(fields)?,
+                channel: fields.text("channel")?,
+            },
+            CommandCode::RemoveDestination => Self::RemoveDestination {
+                registration_id: registration_id(fields)?,
+                channel: fields.text("channel")?,
+            },
             CommandCode::RemoveDestinationById => Self::RemoveDestinationById {
                 registration_id: registration_id(fields)?,
                 destination_id: fields.i64("destination registration id")?,
             },
-            CommandCode::AddRcvDestination => {
-                let (registration_id, channel) = destination(fields)?;
-                Self::AddRcvDestination {
-                    registration_id,
-                    channel,
-                }
-            }
-            CommandCode::RemoveRcvDestination => {
-                let (registration_id, channel) = destination(fields)?;
-                Self::RemoveRcvDestination {
-                    registration_id,
-                    channel,
-                }
-            }
-            CommandCode::AddCounter => {
-                let (type_id, key, label) = counter(fields)?;
-                Self::AddCounter {
-                    type_id,
-                    key,
-                    label,
-                }
-            }
-            CommandCode::AddStaticCounter => {
-                let registration_id = registration_id(fields)?;
-                let (type_id, key, label) = counter(fields)?;
-                Self::AddStaticCounter {
-                    registration_id,
-                    type_id,
-                    key,
-                    label,
-                }
-            }
+            CommandCode::AddRcvDestination => Self::AddRcvDestination {
+                registration_id: registration_id(fields)?,
+                channel: fields.text("channel")?,
+            },
+            CommandCode::RemoveRcvDestination => Self::RemoveRcvDestination {
+                registration_id: registration_id(fields)?,
+                channel: fields.text("channel")?,
+            },
+            CommandCode::AddCounter => Self::AddCounter {
+                type_id: fields.i32("type id")?,
+                key: fields.padded_bytes("key")?,
+                label: fields.bytes("label")?,
+            },
+            CommandCode::AddStaticCounter => Self::AddStaticCounter {
+                registration_id: registration_id(fields)?,
+                type_id: fields.i32("type id")?,
+                key: fields.padded_bytes("key")?,
+                label: fields.bytes("label")?,
+            },
             CommandCode::RemoveCounter => Self::RemoveCounter {
                 registration_id: registration_id(fields)?,
             },
@@ -401,17 +382,6 @@ fn registration_id(fields: &mut Fields<'_>) -> Result<i64, Malformed> {
 
 fn stream<'a>(fields: &mut Fields<'a>) -> Result<(i32, &'a str), Malformed> {
     Ok((fields.i32("stream id")?, fields.text("channel")?))
-}
-
-fn destination<'a>(fields: &mut Fields<'a>) -> Result<(i64, &'a str), Malformed> {
-    Ok((registration_id(fields)?, fields.text("channel")?))
-}
-
-fn counter<'a>(fields: &mut Fields<'a>) -> Result<(i32, &'a [u8], &'a [u8]), Malformed> {
-    let type_id = fields.i32("type id")?;
-    let key = fields.bytes("key")?;
-    fields.align4();
-    Ok((type_id, key, fields.bytes("label")?))
 }
 
 /// Decodes `REMOVE_PUBLICATION`. The older 24-byte form has no flags field.

@@ -311,20 +311,13 @@ impl<'a> AvailableImage<'a> {
     }
 
     fn decode(fields: &mut Fields<'a>) -> Result<Self, Malformed> {
-        let correlation_id = fields.i64("image correlation id")?;
-        let session_id = fields.i32("session id")?;
-        let stream_id = fields.i32("stream id")?;
-        let subscription_id = fields.i64("subscription registration id")?;
-        let subscriber_position_id = fields.i32("subscriber position counter id")?;
-        let log_file = fields.bytes("log file name")?;
-        fields.align4();
         Ok(Self {
-            correlation_id,
-            session_id,
-            stream_id,
-            subscription_id,
-            subscriber_position_id,
-            log_file,
+            correlation_id: fields.i64("image correlation id")?,
+            session_id: fields.i32("session id")?,
+            stream_id: fields.i32("stream id")?,
+            subscription_id: fields.i64("subscription registration id")?,
+            subscriber_position_id: fields.i32("subscriber position counter id")?,
+            log_file: fields.padded_bytes("log file name")?,
             source_identity: fields.bytes("source identity")?,
         })
     }

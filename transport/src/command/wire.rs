@@ -83,9 +83,12 @@ impl<'a> Fields<'a> {
         std::str::from_utf8(self.bytes(field)?).map_err(|_| malformed)
     }
 
-    /// Advances to the next multiple of 4. Truncation is detected when the next field is read.
-    pub(super) fn align4(&mut self) {
-        self.at = self.at.next_multiple_of(4);
+    /// Like [`Self::bytes`], but then advances to the next multiple of 4. Truncated padding is
+    /// detected when the next field is read.
+    pub(super) fn padded_bytes(&mut self, field: &'static str) -> Result<&'a [u8], Malformed> {
+        let bytes = self.bytes(field)?;
+        self.at = aligned4(self.at);
+        Ok(bytes)
     }
 
     /// Whether every byte was read.

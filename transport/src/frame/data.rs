@@ -135,12 +135,7 @@ impl DataHeader {
         } else {
             FrameType::Data
         };
-        BaseHeader {
-            frame_length: self.frame_length,
-            flags: self.flags,
-            frame_type,
-        }
-        .put(header);
+        frame_type.put_header(self.frame_length, self.flags, header);
         put_i32::<TERM_OFFSET, _>(header, self.term_offset);
         put_i32::<SESSION_ID, _>(header, self.session_id);
         put_i32::<STREAM_ID, _>(header, self.stream_id);

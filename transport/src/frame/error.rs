@@ -121,12 +121,7 @@ impl<'a> ErrorFrame<'a> {
         } else {
             0
         };
-        BaseHeader {
-            frame_length,
-            flags,
-            frame_type: FrameType::Error,
-        }
-        .put(header);
+        FrameType::Error.put_header(frame_length, flags, header);
         put_i32::<SESSION_ID, _>(header, self.session_id);
         put_i32::<STREAM_ID, _>(header, self.stream_id);
         put_i64::<RECEIVER_ID, _>(header, self.receiver_id);

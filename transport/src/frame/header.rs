@@ -94,13 +94,17 @@ impl FrameType {
         out: &mut [u8],
     ) -> Result<&mut [u8; N], Invalid> {
         let frame = out.first_chunk_mut::<N>().ok_or(TOO_SMALL_TO_ENCODE)?;
-        let base = BaseHeader {
-            frame_length: N as i32,
-            flags,
-            frame_type: self,
-        };
-        base.put(frame);
+        self.put_header(N as i32, flags, frame);
         Ok(frame)
+    }
+
+    /// Writes the base header at the start of a frame that has room for it.
+    #[inline]
+    pub(super) fn put_header<const N: usize>(self, length: i32, flags: u8, frame: &mut [u8; N]) {
+        put_i32::<FRAME_LENGTH, N>(frame, length);
+        put_i8::<VERSION, N>(frame, FRAME_VERSION);
+        put_u8::<FLAGS, N>(frame, flags);
+        put_i16::<TYPE, N>(frame, self as i16);
     }
 }
 
@@ -157,13 +161,19 @@ impl BaseHeader {
         }
     }
 
-    /// Writes the header at the start of a frame that has room for it.
+    /// Returns the first `N` bytes of a control frame that lies within its packet. `rule` is the
+    /// error for a shorter packet.
     #[inline]
-    pub(super) fn put<const N: usize>(self, frame: &mut [u8; N]) {
-        put_i32::<FRAME_LENGTH, N>(frame, self.frame_length);
-        put_i8::<VERSION, N>(frame, FRAME_VERSION);
-        put_u8::<FLAGS, N>(frame, self.flags);
-        put_i16::<TYPE, N>(frame, self.frame_type as i16);
+    pub(super) fn fixed<'a, const N: usize>(
+        self,
+        packet: &'a [u8],
+        rule: &'static str,
+    ) -> Result<&'a [u8; N], Invalid> {
+        let Some(frame) = packet.first_chunk() else {
+            return Err(Invalid::because(rule));
+        };
+        self.within(packet)?;
+        Ok(frame)
     }
 
     /// Checks that the frame length of a control frame does not exceed the packet's length.

@@ -58,10 +58,8 @@ impl Nak {
     }
 
     pub(super) fn from_packet(base: BaseHeader, packet: &[u8]) -> Result<Self, Invalid> {
-        let Some(frame) = packet.first_chunk::<{ Self::LENGTH }>() else {
-            return Err(Invalid::because("a NAK must have at least 28 bytes"));
-        };
-        base.within(packet)?;
+        let rule = "a NAK must have at least 28 bytes";
+        let frame = base.fixed::<{ Self::LENGTH }>(packet, rule)?;
         Ok(Self {
             session_id: i32_at::<SESSION_ID, _>(frame),
             stream_id: i32_at::<STREAM_ID, _>(frame),

@@ -305,12 +305,7 @@ impl<'a> ResolutionWriter<'a> {
             .out
             .first_chunk_mut::<{ BaseHeader::LENGTH }>()
             .ok_or(TOO_SMALL_TO_ENCODE)?;
-        BaseHeader {
-            frame_length,
-            flags: 0,
-            frame_type: FrameType::Resolution,
-        }
-        .put(header);
+        FrameType::Resolution.put_header(frame_length, 0, header);
         Ok(self.length)
     }
 }

@@ -50,12 +50,8 @@ impl ResponseSetup {
     }
 
     pub(super) fn from_packet(base: BaseHeader, packet: &[u8]) -> Result<Self, Invalid> {
-        let Some(frame) = packet.first_chunk::<{ Self::LENGTH }>() else {
-            return Err(Invalid::because(
-                "a response setup must have at least 20 bytes",
-            ));
-        };
-        base.within(packet)?;
+        let rule = "a response setup must have at least 20 bytes";
+        let frame = base.fixed::<{ Self::LENGTH }>(packet, rule)?;
         Ok(Self {
             session_id: i32_at::<SESSION_ID, _>(frame),
             stream_id: i32_at::<STREAM_ID, _>(frame),

@@ -79,12 +79,8 @@ impl Rttm {
     }
 
     pub(super) fn from_packet(base: BaseHeader, packet: &[u8]) -> Result<Self, Invalid> {
-        let Some(frame) = packet.first_chunk::<{ Self::LENGTH }>() else {
-            return Err(Invalid::because(
-                "a round-trip measurement must have at least 40 bytes",
-            ));
-        };
-        base.within(packet)?;
+        let rule = "a round-trip measurement must have at least 40 bytes";
+        let frame = base.fixed::<{ Self::LENGTH }>(packet, rule)?;
         Ok(Self {
             flags: base.flags,
             session_id: i32_at::<SESSION_ID, _>(frame),

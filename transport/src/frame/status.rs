@@ -109,12 +109,8 @@ impl StatusMessage {
     }
 
     pub(super) fn from_packet(base: BaseHeader, packet: &[u8]) -> Result<Self, Invalid> {
-        let Some(frame) = packet.first_chunk::<{ Self::LENGTH }>() else {
-            return Err(Invalid::because(
-                "a status message must have at least 36 bytes",
-            ));
-        };
-        base.within(packet)?;
+        let rule = "a status message must have at least 36 bytes";
+        let frame = base.fixed::<{ Self::LENGTH }>(packet, rule)?;
         let group_tag = match (
             base.frame_length,
             packet.first_chunk::<{ Self::LENGTH_WITH_GROUP_TAG }>(),
