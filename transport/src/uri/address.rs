@@ -1,7 +1,6 @@
 //! The address syntax of channel URIs: `host:port` and `[IPv6%scope]:port` (04 §1.6).
 
-use super::error::UriError;
-use super::quantity::parse_integer;
+use super::{error::UriError, quantity::parse_integer};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6};
 
 const MAX_HOST_LENGTH: usize = 383;
@@ -47,10 +46,7 @@ impl Host {
         is_bracketed: bool,
         whole: &str,
     ) -> Result<Self, UriError> {
-        let refuse = || UriError::Host {
-            key,
-            value: whole.to_owned(),
-        };
+        let refuse = || UriError::host(key, whole);
         if host.is_empty() || host.len() > MAX_HOST_LENGTH {
             return Err(refuse());
         }
@@ -125,10 +121,7 @@ pub(super) fn split<'a>(
     key: &'static str,
     text: &'a str,
 ) -> Result<(&'a str, Option<&'a str>, bool), UriError> {
-    let refuse = || UriError::Host {
-        key,
-        value: text.to_owned(),
-    };
+    let refuse = || UriError::host(key, text);
     if let Some(inside) = text.strip_prefix('[') {
         let (host, after) = inside.split_once(']').ok_or_else(refuse)?;
         return match (after.is_empty(), after.strip_prefix(':')) {
@@ -189,30 +182,21 @@ pub(super) const fn wildcard(is_ipv6: bool) -> SocketAddr {
 /// Returns [`UriError::MulticastEven`] if the last byte is even. Data addresses must be odd so that
 /// they never collide with control addresses.
 pub fn multicast_control_address(data: SocketAddr) -> Result<SocketAddr, UriError> {
-    // A last byte of 255 wraps to 0, as in Aeron.
-    let next = |last: &mut u8| {
-        let is_odd = *last & 1 == 1;
-        *last = last.wrapping_add(1);
-        is_odd
+    let ip = match data.ip() {
+        IpAddr::V4(v4) => control_octets(v4.octets()).map(IpAddr::from),
+        IpAddr::V6(v6) => control_octets(v6.octets()).map(IpAddr::from),
+    };
+    let Some(ip) = ip else {
+        return Err(UriError::MulticastEven { address: data.ip() });
     };
     let mut control = data;
-    let is_odd = match &mut control {
-        SocketAddr::V4(address) => {
-            let mut octets = address.ip().octets();
-            let is_odd = octets.last_mut().is_some_and(next);
-            address.set_ip(octets.into());
-            is_odd
-        }
-        SocketAddr::V6(address) => {
-            let mut octets = address.ip().octets();
-            let is_odd = octets.last_mut().is_some_and(next);
-            address.set_ip(octets.into());
-            is_odd
-        }
-    };
-    if is_odd {
-        Ok(control)
-    } else {
-        Err(UriError::MulticastEven { address: data.ip() })
-    }
+    control.set_ip(ip);
+    Ok(control)
+}
+
+/// Increments the last byte, or returns `None` if it is even. 255 wraps to 0, as in Aeron.
+fn control_octets<const N: usize>(mut octets: [u8; N]) -> Option<[u8; N]> {
+    let last = octets.last_mut().filter(|last| **last & 1 == 1)?;
+    *last = last.wrapping_add(1);
+    Some(octets)
 }

@@ -112,12 +112,7 @@ impl UdpNames {
     /// Returns [`UriError::InvalidChannel`] if the channel is not UDP or lacks a required
     /// parameter, or the parse error of an invalid address.
     pub fn of(uri: &ChannelUri) -> Result<Self, UriError> {
-        let refuse = |rule| {
-            Err(UriError::InvalidChannel {
-                rule,
-                uri: uri.to_string(),
-            })
-        };
+        let refuse = |rule| Err(UriError::invalid_channel(rule, uri));
         if !uri.is_udp() {
             return refuse("UDP channels must use UDP URIs");
         }

@@ -1,9 +1,7 @@
 //! Helpers with which applications modify a channel URI, for example to set its initial position or
 //! session id (05 §5.2).
 
-use super::error::UriError;
-use super::grammar::ChannelUri;
-use super::keys;
+use super::{error::UriError, grammar::ChannelUri, keys};
 use crate::frame::limits::{FRAME_ALIGNMENT, is_term_length};
 
 /// Methods with which applications modify a channel.
@@ -57,14 +55,10 @@ impl ChannelUri {
     /// # Errors
     /// Returns [`UriError::Host`] if `resolved` has no port or port 0.
     pub fn replace_endpoint_wildcard_port(&mut self, resolved: &str) -> Result<(), UriError> {
-        let host = || UriError::Host {
-            key: keys::ENDPOINT,
-            value: resolved.to_owned(),
-        };
         let (_, port) = resolved
             .rsplit_once(':')
             .filter(|(_, port)| *port != "0")
-            .ok_or_else(host)?;
+            .ok_or_else(|| UriError::host(keys::ENDPOINT, resolved))?;
         let endpoint = match self.get(keys::ENDPOINT) {
             None => resolved.to_owned(),
             Some(endpoint) => match endpoint.strip_suffix(":0") {

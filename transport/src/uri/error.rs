@@ -1,6 +1,6 @@
 //! The error type for invalid channel URIs and parameters (`UriError`).
 
-use super::quantity::NumberFault;
+use super::{grammar::ChannelUri, quantity::NumberFault};
 
 /// The error for an invalid channel URI or parameter.
 ///
@@ -383,5 +383,15 @@ impl UriError {
             Self::Unresolved { .. } => 9,
             _ => 11,
         }
+    }
+
+    pub(super) fn invalid_channel(rule: &'static str, uri: &ChannelUri) -> Self {
+        let uri = uri.to_string();
+        Self::InvalidChannel { rule, uri }
+    }
+
+    pub(super) fn host(key: &'static str, value: &str) -> Self {
+        let value = value.to_owned();
+        Self::Host { key, value }
     }
 }

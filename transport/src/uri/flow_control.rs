@@ -6,9 +6,7 @@
 //! fc = tagged { ,g:<tag> | ,g:<tag>/<min size> | ,g:/<min size> | ,t:<duration> | ,rrwm:<n> }
 //! ```
 
-use super::error::UriError;
-use super::grammar::ChannelUri;
-use super::quantity::parse_duration_ns;
+use super::{error::UriError, grammar::ChannelUri, quantity::parse_duration_ns};
 
 const MAX_NUMBER_LENGTH: usize = 63;
 
@@ -163,13 +161,8 @@ impl Field<'_> {
                     .map_err(|_| self.refuse("Flow control options - invalid group"))?,
             ),
         };
-        let size = match size {
-            Some(size) => match size.parse().ok().filter(|&size: &i32| size >= 0) {
-                Some(size) => Some(size),
-                None => return Err(self.refuse("Group count invalid")),
-            },
-            None => None,
-        };
-        Ok((tag, size))
+        let count = |size: &str| size.parse::<i32>().ok().filter(|&size| size >= 0);
+        let size = size.map(|size| count(size).ok_or_else(|| self.refuse("Group count invalid")));
+        Ok((tag, size.transpose()?))
     }
 }

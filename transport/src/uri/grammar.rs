@@ -1,10 +1,7 @@
 //! The parsing and formatting of channel URIs (04 §1.1, 05 §5.1).
 
-use super::error::UriError;
-use super::keys;
-use super::params::ControlMode;
-use std::fmt;
-use std::str::FromStr;
+use super::{error::UriError, keys, params::ControlMode};
+use std::{fmt, str::FromStr};
 
 /// The maximum length of a channel URI in bytes, excluding any spy prefix.
 pub const MAX_URI_LENGTH: usize = 4095;

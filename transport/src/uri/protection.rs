@@ -24,10 +24,8 @@ pub fn without_protection(channel: &str) -> Cow<'_, str> {
 /// [`UriError::InvalidChannel`] unless `named` is a UDP channel.
 pub fn response_channel(named: &ChannelUri) -> Result<ChannelUri, UriError> {
     if !named.is_udp() || named.is_spy() {
-        return Err(UriError::InvalidChannel {
-            rule: "the response channel of a request that arrives over UDP must be aeron:udp",
-            uri: named.to_string(),
-        });
+        let rule = "the response channel of a request that arrives over UDP must be aeron:udp";
+        return Err(UriError::invalid_channel(rule, named));
     }
     let mut channel = ChannelUri::new(named.media());
     for (key, value) in named.params() {

@@ -4,7 +4,7 @@
 use super::error::UriError;
 use super::grammar::ChannelUri;
 use super::keys;
-use super::params::{ControlMode, ResponseCorrelation, SessionId};
+use super::params::{ResponseCorrelation, SessionId};
 use crate::frame::limits::{
     DEFAULT_IPC_MTU_LENGTH, DEFAULT_MTU_LENGTH, FRAME_ALIGNMENT, MAX_RESEND_MAX,
     MAX_UDP_PAYLOAD_LENGTH, TERM_MAX_LENGTH, TERM_MIN_LENGTH, max_message_length,
@@ -188,24 +188,27 @@ impl PublicationParams {
         defaults: &PublicationDefaults,
         tagged: impl FnOnce(i64) -> Option<TaggedPublication>,
     ) -> Result<Self, UriError> {
-        let session = session(uri, tagged)?;
+        let mut term_default = uri.by_media(defaults.term_length, defaults.ipc_term_length);
+        let mut mtu_default = default_mtu_length(uri, defaults);
+        let session_id = match uri.session_id()? {
+            None => None,
+            Some(SessionId::Id(id)) => Some(id),
+            Some(SessionId::Tag(tag)) => {
+                let publication = tagged(tag).ok_or_else(|| UriError::UnknownSessionTag {
+                    value: format!("tag:{tag}"),
+                })?;
+                term_default = publication.term_length;
+                mtu_default = publication.mtu_length;
+                Some(publication.session_id)
+            }
+        };
         let entity_tag = uri.entity_tag()?;
         let linger_timeout_ns = uri
             .duration_ns(keys::LINGER)?
             .unwrap_or(defaults.linger_timeout_ns);
 
-        let term_default = match session {
-            Session::Of(publication) => publication.term_length,
-            Session::Any | Session::Id(_) => {
-                uri.by_media(defaults.term_length, defaults.ipc_term_length)
-            }
-        };
         let term_length = Setting::of(term_length(uri)?, term_default);
         let max_resend = max_resend(uri)?;
-        let mtu_default = match session {
-            Session::Of(publication) => publication.mtu_length,
-            Session::Any | Session::Id(_) => default_mtu_length(uri, defaults),
-        };
         let mtu_length = Setting::of(mtu_length(uri)?, mtu_default);
         check_mtu_against_message(mtu_length.value, term_length.value)?;
         let window_default = uri.by_media(defaults.window_length, defaults.ipc_window_length);
@@ -213,11 +216,7 @@ impl PublicationParams {
             window_length(uri, window_default, mtu_length.value, term_length.value)?;
 
         Ok(Self {
-            session_id: match session {
-                Session::Any => None,
-                Session::Id(id) => Some(id),
-                Session::Of(publication) => Some(publication.session_id),
-            },
+            session_id,
             entity_tag,
             linger_timeout_ns,
             term_length,
@@ -230,33 +229,11 @@ impl PublicationParams {
             spies_simulate_connection: uri
                 .bool(keys::SSC)?
                 .unwrap_or(defaults.spies_simulate_connection),
-            is_response: uri.is_udp() && uri.control_mode() == Some(ControlMode::Response),
+            is_response: uri.is_udp() && uri.has_control_mode_response(),
             response_correlation: uri.response_correlation()?,
             untethered: defaults.untethered.with_overrides(uri)?,
         })
     }
-}
-
-/// The channel's `session-id` parameter, with a tag resolved to its publication.
-enum Session {
-    Any,
-    Id(i32),
-    Of(TaggedPublication),
-}
-
-fn session(
-    uri: &ChannelUri,
-    tagged: impl FnOnce(i64) -> Option<TaggedPublication>,
-) -> Result<Session, UriError> {
-    Ok(match uri.session_id()? {
-        None => Session::Any,
-        Some(SessionId::Id(id)) => Session::Id(id),
-        Some(SessionId::Tag(tag)) => {
-            Session::Of(tagged(tag).ok_or_else(|| UriError::UnknownSessionTag {
-                value: format!("tag:{tag}"),
-            })?)
-        }
-    })
 }
 
 fn term_length(uri: &ChannelUri) -> Result<Option<i32>, UriError> {

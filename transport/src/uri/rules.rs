@@ -1,10 +1,9 @@
 //! The checks that a channel is valid for a publication, a subscription or a destination (04 §1.8).
 
-use super::canonical::UdpChannel;
-use super::error::UriError;
-use super::grammar::ChannelUri;
-use super::keys;
-use super::params::ControlMode;
+use super::{
+    address::HostPort, canonical::UdpChannel, error::UriError, grammar::ChannelUri, keys,
+    params::ControlMode,
+};
 
 /// The keys that are allowed on a channel but not on its destinations.
 const NOT_FOR_DESTINATIONS: [&str; 6] = [
@@ -103,10 +102,8 @@ pub fn check_destination(uri: &ChannelUri) -> Result<(), UriError> {
         });
     }
     if uri.has_control_mode_response() {
-        return Err(UriError::InvalidChannel {
-            rule: "destinations may not specify control-mode=response",
-            uri: uri.to_string(),
-        });
+        let rule = "destinations may not specify control-mode=response";
+        return Err(UriError::invalid_channel(rule, uri));
     }
     Ok(())
 }
@@ -118,14 +115,12 @@ pub fn check_destination(uri: &ChannelUri) -> Result<(), UriError> {
 /// [`UriError::Refused`] if the endpoint is missing or has port 0.
 pub fn check_send_destination(uri: &ChannelUri) -> Result<(), UriError> {
     if uri.is_spy() {
-        return Err(UriError::InvalidChannel {
-            rule: "Aeron spies are invalid as send destinations",
-            uri: uri.to_string(),
-        });
+        let rule = "Aeron spies are invalid as send destinations";
+        return Err(UriError::invalid_channel(rule, uri));
     }
     check_destination(uri)?;
     let endpoint = match uri.get(keys::ENDPOINT).filter(|_| uri.is_udp()) {
-        Some(endpoint) => super::address::HostPort::parse(keys::ENDPOINT, endpoint)?,
+        Some(endpoint) => HostPort::parse(keys::ENDPOINT, endpoint)?,
         None => return refuse("incorrect URI format for destination", uri),
     };
     if endpoint.port == 0 {

@@ -1,11 +1,9 @@
 //! The parameters of an `ADD_SUBSCRIPTION` command (04 §1.4). They come from the channel URI, with
 //! the driver's settings as defaults.
 
-use super::error::UriError;
-use super::grammar::ChannelUri;
-use super::keys;
-use super::params::{ControlMode, Inferable};
-use super::publication::UntetheredTimeouts;
+use super::{
+    error::UriError, grammar::ChannelUri, keys, params::Inferable, publication::UntetheredTimeouts,
+};
 
 /// The driver's default subscription parameters. `Default` gives Aeron's values (04 §4.2).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -91,7 +89,7 @@ impl SubscriptionParams {
             initial_window_length: uri
                 .length(keys::RCV_WND)?
                 .unwrap_or(defaults.initial_window_length),
-            is_response: uri.control_mode() == Some(ControlMode::Response),
+            is_response: uri.has_control_mode_response(),
             untethered: defaults.untethered.with_overrides(uri)?,
         })
     }
