@@ -13,6 +13,7 @@ use taranis_runtime::mem::{OutOfRegion, Region, RegionMapper};
 
 use super::{
     Cnc,
+    create::DriverIdentity,
     layout::{self, Lengths, LengthsRefused},
     version::SemanticVersion,
 };
@@ -244,24 +245,11 @@ fn read(region: &Region, path: &Path) -> Result<CncProbe, AttachError> {
         refused,
     };
     let lengths = header.lengths().map_err(malformed)?;
-    let (sections, correlation, heartbeat) = Cnc::cut(region, lengths).map_err(|_| {
-        malformed(LengthsRefused {
-            field: "CnC file length",
-            value: i64::try_from(region.len()).unwrap_or(i64::MAX),
-            rule: "as long as its sections",
-        })
+    let cnc = Cnc::cut(region, file, lengths, header.identity).map_err(|_| {
+        let rule = "as long as its sections";
+        malformed(layout::refused("CnC file length", region.len(), rule))
     })?;
-    Ok(CncProbe::Found(Box::new(Cnc {
-        version: file,
-        lengths,
-        client_liveness_timeout_ns: header.client_liveness_timeout_ns,
-        start_epoch_ms: header.start_epoch_ms,
-        pid: header.pid,
-        sections,
-        correlation,
-        heartbeat,
-        extension: super::Extension::find(region, lengths),
-    })))
+    Ok(CncProbe::Found(Box::new(cnc)))
 }
 
 /// A copy of the header's fields, so that each is read only once.
@@ -273,9 +261,7 @@ struct Header {
     counters_values: i32,
     error_log: i32,
     page_size: i32,
-    client_liveness_timeout_ns: i64,
-    start_epoch_ms: i64,
-    pid: i64,
+    identity: DriverIdentity,
 }
 
 impl Header {
@@ -293,9 +279,11 @@ impl Header {
             counters_values: int(layout::COUNTERS_VALUES_LENGTH_OFFSET)?,
             error_log: int(layout::ERROR_LOG_LENGTH_OFFSET)?,
             page_size: int(layout::PAGE_SIZE_OFFSET)?,
-            client_liveness_timeout_ns: long(layout::CLIENT_LIVENESS_TIMEOUT_OFFSET)?,
-            start_epoch_ms: long(layout::START_TIMESTAMP_OFFSET)?,
-            pid: long(layout::PID_OFFSET)?,
+            identity: DriverIdentity {
+                client_liveness_timeout_ns: long(layout::CLIENT_LIVENESS_TIMEOUT_OFFSET)?,
+                start_epoch_ms: long(layout::START_TIMESTAMP_OFFSET)?,
+                pid: long(layout::PID_OFFSET)?,
+            },
         })
     }
 
@@ -342,10 +330,10 @@ impl Header {
                 rule: "four times the counters values buffer length",
             });
         }
-        if self.client_liveness_timeout_ns < 1 {
+        if self.identity.client_liveness_timeout_ns < 1 {
             return Err(LengthsRefused {
                 field: "client liveness timeout in ns",
-                value: self.client_liveness_timeout_ns,
+                value: self.identity.client_liveness_timeout_ns,
                 rule: "1 or more",
             });
         }
@@ -363,7 +351,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::cnc::{CNC_FILE, NewCnc, create::DriverIdentity};
+    use crate::cnc::{CNC_FILE, NewCnc};
 
     const MS: i64 = NS_PER_MS;
     const TIMEOUT_NS: i64 = 10_000 * MS;

@@ -5,7 +5,7 @@ use std::{io, path::Path};
 use taranis_runtime::{
     clock::Now,
     heartbeat::HeartbeatWriter,
-    mem::{Pages, Region, RegionSource, Word32, Word64},
+    mem::{Pages, RegionSource, Word32, Word64},
 };
 
 use super::{
@@ -52,15 +52,7 @@ impl NewCnc {
     ) -> io::Result<Self> {
         lengths.check().map_err(invalid)?;
         let region = names.create(path, lengths.file_len(), Pages::Populated)?;
-        Self::write_header(&region, lengths, identity)
-    }
-
-    fn write_header(
-        region: &Region,
-        lengths: Lengths,
-        identity: DriverIdentity,
-    ) -> io::Result<Self> {
-        let (sections, correlation, heartbeat) = Cnc::cut(region, lengths).map_err(invalid)?;
+        let mut cnc = Cnc::cut(&region, layout::CNC_VERSION, lengths, identity).map_err(invalid)?;
         for (offset, value) in [
             (layout::TO_DRIVER_LENGTH_OFFSET, lengths.to_driver),
             (layout::TO_CLIENTS_LENGTH_OFFSET, lengths.to_clients),
@@ -88,20 +80,9 @@ impl NewCnc {
         ] {
             region.word64(offset).map_err(invalid)?.store_relaxed(value);
         }
-        Ok(Self {
-            version: region.word32(layout::VERSION_OFFSET).map_err(invalid)?,
-            cnc: Cnc {
-                version: layout::CNC_VERSION,
-                lengths,
-                client_liveness_timeout_ns: identity.client_liveness_timeout_ns,
-                start_epoch_ms: identity.start_epoch_ms,
-                pid: identity.pid,
-                sections,
-                correlation,
-                heartbeat,
-                extension: super::Extension::create(region, lengths),
-            },
-        })
+        let version = region.word32(layout::VERSION_OFFSET).map_err(invalid)?;
+        cnc.extension = super::Extension::create(&region, lengths);
+        Ok(Self { cnc, version })
     }
 
     /// Returns the mapped file and its sections.

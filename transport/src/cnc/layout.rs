@@ -273,7 +273,7 @@ fn within(
     }
 }
 
-fn refused(field: &'static str, value: usize, rule: &'static str) -> LengthsRefused {
+pub(super) fn refused(field: &'static str, value: usize, rule: &'static str) -> LengthsRefused {
     LengthsRefused {
         field,
         value: i64::try_from(value).unwrap_or(i64::MAX),

@@ -22,7 +22,7 @@ pub use create::{DriverHeartbeat, NewCnc};
 pub use layout::{Lengths, LengthsRefused};
 pub use version::SemanticVersion;
 
-use self::{extension::Extension, layout::Section};
+use self::{create::DriverIdentity, extension::Extension, layout::Section};
 
 /// The name of the CnC file in the Aeron directory.
 pub const CNC_FILE: &str = "cnc.dat";
@@ -35,44 +35,45 @@ pub const CNC_FILE: &str = "cnc.dat";
 pub struct Cnc {
     version: SemanticVersion,
     lengths: Lengths,
-    client_liveness_timeout_ns: i64,
-    start_epoch_ms: i64,
-    pid: i64,
-    sections: Sections,
-    correlation: Word64,
-    heartbeat: Word64,
-    extension: Option<Extension>,
-}
-
-#[derive(Clone, Debug)]
-struct Sections {
+    identity: DriverIdentity,
     to_driver: Region,
     to_clients: Region,
     counters_metadata: Region,
     counters_values: Region,
     error_log: Region,
+    correlation: Word64,
+    heartbeat: Word64,
+    extension: Option<Extension>,
 }
 
 impl Cnc {
     /// Splits `region` into the sections, the correlation counter and the heartbeat. `lengths` must
     /// have been checked against the region's length.
-    fn cut(region: &Region, lengths: Lengths) -> Result<(Sections, Word64, Word64), OutOfRegion> {
+    fn cut(
+        region: &Region,
+        version: SemanticVersion,
+        lengths: Lengths,
+        identity: DriverIdentity,
+    ) -> Result<Self, OutOfRegion> {
         let part = |section: Section| {
             let span = lengths.section(section);
             region.part(span.start, span.len())
         };
         let to_driver = part(Section::ToDriver)?;
         let trailer = lengths.to_driver - layout::RING_TRAILER_LENGTH;
-        let correlation = to_driver.word64(trailer + layout::RING_CORRELATION_OFFSET)?;
-        let heartbeat = to_driver.word64(trailer + layout::RING_HEARTBEAT_OFFSET)?;
-        let sections = Sections {
+        Ok(Self {
+            version,
+            lengths,
+            identity,
+            correlation: to_driver.word64(trailer + layout::RING_CORRELATION_OFFSET)?,
+            heartbeat: to_driver.word64(trailer + layout::RING_HEARTBEAT_OFFSET)?,
             to_driver,
             to_clients: part(Section::ToClients)?,
             counters_metadata: part(Section::CountersMetadata)?,
             counters_values: part(Section::CountersValues)?,
             error_log: part(Section::ErrorLog)?,
-        };
-        Ok((sections, correlation, heartbeat))
+            extension: Extension::find(region, lengths),
+        })
     }
 
     pub(crate) fn extension(&self) -> Option<&Extension> {
@@ -92,48 +93,48 @@ impl Cnc {
     /// Returns how long a client may go without a heartbeat before the driver times it out, in
     /// nanoseconds. It is at least 1.
     pub fn client_liveness_timeout_ns(&self) -> i64 {
-        self.client_liveness_timeout_ns
+        self.identity.client_liveness_timeout_ns
     }
 
     /// Returns the start time that the driver recorded, in milliseconds since the epoch.
     pub fn start_epoch_ms(&self) -> i64 {
-        self.start_epoch_ms
+        self.identity.start_epoch_ms
     }
 
     /// Returns the process id that the driver recorded.
     pub fn pid(&self) -> i64 {
-        self.pid
+        self.identity.pid
     }
 
     /// Returns the command ring buffer, including its trailer.
     pub fn to_driver(&self) -> &Region {
-        &self.sections.to_driver
+        &self.to_driver
     }
 
     /// Returns the event broadcast buffer, including its trailer.
     pub fn to_clients(&self) -> &Region {
-        &self.sections.to_clients
+        &self.to_clients
     }
 
     /// Returns the section with the state, type, key and label of each counter.
     pub fn counters_metadata(&self) -> &Region {
-        &self.sections.counters_metadata
+        &self.counters_metadata
     }
 
     /// Returns the section with the counter values.
     pub fn counters_values(&self) -> &Region {
-        &self.sections.counters_values
+        &self.counters_values
     }
 
     /// Returns the word that holds a counter's value, or `None` if the id is out of range.
     pub fn counter_value(&self, counter_id: i32) -> Option<Word64> {
         let at = usize::try_from(counter_id).ok()? * layout::COUNTER_VALUE_LENGTH;
-        self.sections.counters_values.word64(at).ok()
+        self.counters_values.word64(at).ok()
     }
 
     /// Returns the driver's distinct error log.
     pub fn error_log(&self) -> &Region {
-        &self.sections.error_log
+        &self.error_log
     }
 
     /// Allocates the next id from the driver's shared counter, which numbers clients, commands and
