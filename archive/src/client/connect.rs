@@ -355,7 +355,7 @@ fn answer_challenge(
 ) -> Result<Handshake, ArchiveError> {
     let correlation_id = session.next_correlation_id();
     let response = ChallengeResponse {
-        control_session_id: session.control_session_id,
+        control_session_id: session.control_session_id(),
         correlation_id,
         encoded_credentials: &encoded_credentials,
     };
@@ -369,7 +369,7 @@ fn answer_challenge(
 fn ask_archive_id(session: &mut Session) -> Result<Handshake, ArchiveError> {
     let correlation_id = session.next_correlation_id();
     let request = ArchiveIdRequest {
-        control_session_id: session.control_session_id,
+        control_session_id: session.control_session_id(),
         correlation_id,
     };
     match session.offer("archive id request", &request) {

@@ -401,7 +401,8 @@ fn a_resource_has_no_field_that_is_open_beyond_its_own_folder() {
             };
             let is_nested = file.matches('/').count() > 3 && !file.ends_with("/mod.rs");
             let fields = rest.split("\n}").next().unwrap().lines();
-            let mut open = fields.filter(|it| it.starts_with("    pub"));
+            let mut open =
+                fields.filter(|it| it.starts_with("    pub ") || it.starts_with("    pub("));
             assert!(
                 open.all(|it| is_nested && it.contains("pub(super)")),
                 "{name} in {file}"
