@@ -1,19 +1,23 @@
 //! Builds the agent that serves a member's remote administration.
 
-use taranis_transport::client::Aeron;
+use std::path::Path;
 
-use super::{agents::Agents, builder::NodeBuilder, error::NodeError, settings::NodeSettings};
+use taranis_transport::{client::Aeron, security::Authenticator};
+
+use super::{agents::Agents, error::NodeError, settings::NodeSettings};
 use crate::admin::{Access, AdminAgent, AdminSettings};
 
 /// Returns the admin agent of a consensus module, or nothing if it is disabled. `aeron` is the
-/// module's client. Call this before the module takes its access control from the builder.
+/// module's client, and `has_authenticator` says whether the application gave the module one.
+/// `users` returns an authenticator for the users file of a section.
 pub(super) fn agent(
-    builder: &mut NodeBuilder,
     settings: &NodeSettings,
     aeron: &Aeron,
+    has_authenticator: bool,
+    mut users: impl FnMut(&str, Option<&Path>) -> Result<Option<Box<dyn Authenticator>>, NodeError>,
 ) -> Result<Agents, NodeError> {
     let (admin, cluster) = (&settings.added.admin, &settings.cluster);
-    if !builder.serves_admin || !admin.enabled {
+    if !admin.enabled {
         return Ok(Vec::new());
     }
     if admin.stream_id == cluster.context.ingress_stream_id {
@@ -30,17 +34,11 @@ pub(super) fn agent(
             admin.stream_id
         )));
     }
-    let has_authenticator = builder.security.cluster.authenticator.is_some();
     let readers = cluster
         .parts
         .users
         .as_deref()
         .filter(|_| !has_authenticator);
-    let mut users = |section, file| {
-        builder
-            .security
-            .users(section, file, &mut builder.environment, &mut builder.agents)
-    };
     let access = Access {
         admins: users("admin", admin.users.as_deref())?,
         readers: users("cluster", readers)?,

@@ -21,7 +21,7 @@ use taranis_runtime::{
     signals::{SignalAgent, Signals},
 };
 use taranis_transport::{
-    client::{Connect, Handlers},
+    client::{Aeron, Connect, Handlers},
     cnc::DriverHeartbeat,
     driver::{TerminationRule, TerminationValidator, directory::Takeover},
     security::AccessControl,
@@ -245,6 +245,23 @@ impl NodeBuilder {
         Ok(given)
     }
 
+    /// Returns a consensus module's admin agent, if it has one. Call this before the module takes
+    /// its access control.
+    pub(super) fn admin_agent(
+        &mut self,
+        settings: &NodeSettings,
+        aeron: &Aeron,
+    ) -> Result<Agents, NodeError> {
+        if !self.serves_admin {
+            return Ok(Vec::new());
+        }
+        let has_authenticator = self.security.cluster.authenticator.is_some();
+        let (environment, agents) = (&mut self.environment, &mut self.agents);
+        super::admin::agent(settings, aeron, has_authenticator, |section, file| {
+            self.security.users(section, file, environment, agents)
+        })
+    }
+
     /// Adds the fsync worker, if there is none yet. Components with durable files need it.
     fn add_flushes(&mut self) {
         const ROLE: &str = "flushes";
@@ -367,7 +384,7 @@ impl NodeBuilder {
         self.add_flushes();
         let name = settings.cluster.context.name();
         let connected = self.connect(settings, &name)?;
-        let admin = super::admin::agent(self, settings, &connected.0)?;
+        let admin = self.admin_agent(settings, &connected.0)?;
         let given = mem::take(&mut self.security.cluster);
         let users = settings.cluster.parts.users.as_deref();
         let access_control = self.with_users(given, "cluster", users)?;

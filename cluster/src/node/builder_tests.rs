@@ -5,7 +5,7 @@ use std::{cell::Cell, rc::Rc};
 use taranis_runtime::{clock::Now, halt::Halt, testing::FreshDir};
 use taranis_transport::security::{AccessControl, Authenticator, Verdict};
 
-use super::{NodeBuilder, NodeSettings, admin, environment::Environment};
+use super::{NodeBuilder, NodeSettings, environment::Environment};
 
 /// Opening an archive with many recordings can take longer than the driver timeout. A client
 /// that connects afterwards must still find the driver's heartbeat recent.
@@ -52,7 +52,7 @@ fn the_admin_agent_does_not_refuse_settings_that_work_without_it() {
     let (aeron, _conductor) = builder.connect(&settings, "admin").unwrap();
     let mut count_agents = |settings: &NodeSettings, access_control: AccessControl| {
         builder.set_cluster_access_control(access_control);
-        let agents = admin::agent(&mut builder, settings, &aeron);
+        let agents = builder.admin_agent(settings, &aeron);
         agents.ok().map(|agents| agents.len())
     };
     let none = AccessControl::default;
