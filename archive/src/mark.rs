@@ -251,15 +251,15 @@ fn take_over(
     activation: Activation,
     log_length: usize,
 ) -> Result<MarkFile, Cause> {
-    let anew = || create(names, path, activation.owner, log_length);
+    let create_new = || create(names, path, activation.owner, log_length);
     let region = match names.open_own(path) {
         Ok(region) => region,
-        Err(error) if is_absent(error.kind()) => return anew(),
+        Err(error) if is_absent(error.kind()) => return create_new(),
         Err(error) => return Err(error.into()),
     };
     let file = MarkFile::activate(region, Kind::Archive, activation)?;
     let Some(log) = file.error_log() else {
-        return anew();
+        return create_new();
     };
     let errors = ErrorLogReader::new(log.clone());
     if errors.has_errors() {
@@ -275,7 +275,7 @@ fn take_over(
         let _ = file.region().write_out();
     }
     if file.is_legacy() || log.len() < log_length {
-        return anew();
+        return create_new();
     }
     Ok(file)
 }

@@ -2,7 +2,7 @@
 
 use taranis_runtime::{__private::Schedule, clock::Now};
 
-use super::{commands::member_queries::NOBODY, component::Due, log::Log};
+use super::{commands::member_queries::NO_MEMBER, component::Due, log::Log};
 use crate::{
     archive_ops::recording::LogRecording,
     consensus::{
@@ -105,7 +105,7 @@ impl Election {
         }
     }
 
-    /// Returns the leader's id, or `NOBODY` during an election.
+    /// Returns the leader's id, or `NO_MEMBER` during an election.
     pub(crate) fn leader(&self) -> i32 {
         if self.leads() {
             return self.settings.member_id;
@@ -113,7 +113,7 @@ impl Election {
         let leader = self
             .following()
             .and_then(|it| self.common.members.get(it.leader));
-        leader.map_or(NOBODY, |member| member.id)
+        leader.map_or(NO_MEMBER, |member| member.id)
     }
 
     /// Returns the ids of the other voters.

@@ -12,8 +12,8 @@ use crate::{
     },
 };
 
-/// Aeron's `NULL_VALUE`, for no leader (`NOBODY`) or no message received (`NEVER`).
-pub(crate) const NOBODY: i32 = -1;
+/// Aeron's `NULL_VALUE`, for no leader (`NO_MEMBER`) or no message received (`NEVER`).
+pub(crate) const NO_MEMBER: i32 = -1;
 const NEVER: i64 = -1;
 
 needs! {

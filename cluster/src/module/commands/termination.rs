@@ -10,7 +10,7 @@
 //! If the leader fails before this completes, the cluster keeps running, because the next leader
 //! does not know about the termination.
 
-use super::{member_queries::NOBODY, outcome::OrderOutcome};
+use super::{member_queries::NO_MEMBER, outcome::OrderOutcome};
 use crate::{
     consensus::{
         codecs::{
@@ -152,7 +152,7 @@ impl Termination {
                     };
                     needs.peers.send_message(To::Member(leader), &ack)?;
                 }
-                return Ok(is_over || needs.log.is_ending() || leader == NOBODY);
+                return Ok(is_over || needs.log.is_ending() || leader == NO_MEMBER);
             }
         }
         Ok(false)

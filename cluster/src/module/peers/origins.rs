@@ -7,7 +7,7 @@ use crate::{
     archive_ops::{copying::Copy, link::ArchiveLink, login::ArchiveLogin, replication::Origin},
     consensus::members::Member,
     module::{
-        channels, commands::member_queries::NOBODY, context::ModuleContext, error::ModuleError,
+        channels, commands::member_queries::NO_MEMBER, context::ModuleContext, error::ModuleError,
     },
 };
 
@@ -41,7 +41,7 @@ impl Origin {
         context: &ModuleContext,
         login: &ArchiveLogin,
     ) -> Result<Self, ModuleError> {
-        Self::at(NOBODY, endpoint, context, login)
+        Self::at(NO_MEMBER, endpoint, context, login)
     }
 
     fn at(
