@@ -1,6 +1,26 @@
 //! Items for the other crates of Taranis. They are not part of the API, and may change at any time.
 
-use crate::{catalog::Catalog, client::Connect};
+use crate::{
+    catalog::Catalog,
+    client::{ArchiveError, Connect},
+    conductor::ArchiveSetup,
+    sums::IS_DAMAGED,
+};
+
+pub use crate::{
+    conductor::inspector::{
+        counters::IntegrityCounter,
+        link::{Damage, End, RepairLink, Report, Request},
+        scrub::ScrubSettings,
+    },
+    sums::{PAGE, SECTOR},
+};
+
+/// Makes an archive record sector checksums, and scrub its recordings. While the returned link
+/// exists, a replay that meets damage waits briefly for its repair.
+pub fn enable_checksums(setup: &mut ArchiveSetup, scrub: ScrubSettings) -> RepairLink {
+    setup.enable_checksums(scrub)
+}
 
 /// Returns whether the bytes of a catalog file say that a recording is completely on disk.
 pub fn is_sealed(catalog: &[u8], recording_id: i64) -> bool {
@@ -13,4 +33,9 @@ pub fn is_sealed(catalog: &[u8], recording_id: i64) -> bool {
 /// Makes a connection over IPC wait while several archives read its requests.
 pub fn with_sole_archive(connect: Connect) -> Connect {
     connect.with_sole_archive()
+}
+
+/// Returns whether an archive has ended a replay because of damage.
+pub fn is_damage(error: &ArchiveError) -> bool {
+    matches!(error, ArchiveError::Refused { message, .. } if message.contains(IS_DAMAGED))
 }

@@ -1,10 +1,11 @@
 //! An asynchronous check that a frame of a recording begins at a given position. It runs before a
 //! truncation or a replay at that position (07 §5.2, §7.3).
 
-use std::path::Path;
+use std::{path::Path, task::Poll};
 
 use taranis_runtime::{
-    io::{BlockingOp, BlockingOps, Completion, File, FileAccess, FileOps, Outcome, Ticket},
+    cycle::Cycle,
+    io::{BlockingOp, Completion, File, FileAccess, FileOps, Outcome, Ticket},
     mem::Region,
 };
 
@@ -12,6 +13,7 @@ use crate::{
     catalog::Recording,
     frame::{FrameHeader, HEADER},
     io_failure::failure_of,
+    sums::SectorReader,
 };
 
 /// An asynchronous read of one frame header from a segment file, which takes several duty cycles.
@@ -22,6 +24,8 @@ pub(crate) struct FrameCheck {
     open: BlockingOp,
     buffer: Region,
     state: State,
+    /// The reader that decides whether a wrong header is damage, if the recording has checksums.
+    sector: Option<Box<SectorReader>>,
 }
 
 #[derive(Debug)]
@@ -33,7 +37,12 @@ enum State {
 }
 
 impl FrameCheck {
-    pub(crate) fn new(directory: &Path, recording: &Recording, position: i64) -> Self {
+    pub(crate) fn new(
+        directory: &Path,
+        recording: &Recording,
+        position: i64,
+        has_sums: bool,
+    ) -> Self {
         let name = recording.segment_of(position);
         Self {
             open: name.open_in(directory, FileAccess::Buffered),
@@ -41,27 +50,45 @@ impl FrameCheck {
             position,
             buffer: Region::heap(HEADER),
             state: State::Open(None),
+            sector: has_sums.then(|| {
+                Box::new(SectorReader::before(
+                    directory,
+                    name,
+                    position + HEADER as i64,
+                ))
+            }),
         }
     }
 
     /// Advances the check. Once it has finished, returns whether a frame starts at the position, or
     /// an error message if the file could not be read.
-    pub(crate) fn turn(
-        &mut self,
-        files: &mut FileOps,
-        blocking_ops: &mut BlockingOps,
-    ) -> Option<Result<bool, String>> {
+    pub(crate) fn turn(&mut self, cycle: &mut Cycle<'_>) -> Option<Result<bool, String>> {
         match &mut self.state {
-            State::Open(ticket @ None) => *ticket = blocking_ops.ask(self.open.clone()).ok(),
+            State::Open(ticket @ None) => *ticket = cycle.chores.ask(self.open.clone()).ok(),
             State::Read(file, ticket @ None) => {
                 let span = self.buffer.span(0, HEADER);
                 let span = span.expect("the buffer has a header's length");
                 let base = self.recording.segment_base(self.position);
                 let at = (self.position - base).cast_unsigned();
-                *ticket = files.read(*file, span, at).ok();
+                *ticket = cycle.files.read(*file, span, at).ok();
             }
             State::Open(Some(_)) | State::Read(_, Some(_)) => {}
-            State::Over(verdict) => return Some(verdict.clone()),
+            State::Over(verdict) => {
+                if *verdict != Ok(true)
+                    && let Some(sector) = &mut self.sector
+                {
+                    let Poll::Ready(read) = sector.poll(cycle) else {
+                        return None;
+                    };
+                    // A damaged header cannot refute the client's position.
+                    if read.is_ok() && sector.first_damage().is_some() {
+                        *verdict = Ok(true);
+                    }
+                    sector.close(cycle.files);
+                    self.sector = None;
+                }
+                return Some(verdict.clone());
+            }
         }
         None
     }
@@ -84,13 +111,19 @@ impl FrameCheck {
                     other => Err(format!("reading a segment: {}", failure_of(&other))),
                 })
             }
-            State::Open(_) | State::Read(..) | State::Over(_) => return Some(completion),
+            State::Open(_) | State::Read(..) | State::Over(_) => {
+                return self
+                    .sector
+                    .iter_mut()
+                    .try_fold(completion, |left, it| it.ended(left));
+            }
         };
         None
     }
 
     /// Abandons the check and releases its file.
     pub(crate) fn close(&mut self, files: &mut FileOps) {
+        self.sector.iter_mut().for_each(|it| it.close(files));
         if let State::Read(file, _) = self.state {
             files.release(file);
         }

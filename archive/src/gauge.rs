@@ -50,6 +50,12 @@ impl Gauge {
         self.pending.is_some()
     }
 
+    /// Returns the value of a counter that another process sets.
+    #[inline]
+    pub(crate) fn get(&self) -> i64 {
+        self.counter.as_ref().map_or(0, Counter::get)
+    }
+
     pub(crate) fn id(&self) -> Option<i32> {
         self.counter.as_ref().map(Counter::id)
     }

@@ -46,3 +46,9 @@ pub(crate) fn is_absent(kind: ErrorKind) -> bool {
 pub(crate) fn is_full(kind: ErrorKind) -> bool {
     matches!(kind, ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
 }
+
+/// Returns whether a read failed because of what the disk holds: with `EIO`, or with `EBADMSG` or
+/// `EUCLEAN`, by which file systems report their own checksums.
+pub(crate) fn is_damage(error: &std::io::Error) -> bool {
+    matches!(error.raw_os_error(), Some(5 | 74 | 117))
+}

@@ -11,6 +11,7 @@
 //! The catalog and the segment files use Aeron's formats (06 §3). Read `catalog::layout` and
 //! `segment` first. `recorder::Writer` then shows how data reaches the disk, and
 //! `catalog::recover` how a recording is recovered after a crash.
+//! `sums` detects damage in segment files, and `conductor::inspector` has it repaired.
 #![forbid(unsafe_code)]
 
 // Internal modules are hidden from the documentation. They stay visible to Clippy, because the lint
@@ -43,6 +44,7 @@ mod replication;
 pub mod secret_rng;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod segment;
+mod sums;
 mod timers;
 pub mod tool;
 mod worker;

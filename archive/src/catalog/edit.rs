@@ -201,6 +201,7 @@ impl Catalog {
             frame_length,
             checksum: 0,
             seal: Seal::default(),
+            has_sums: self.records_sums,
             entry: EntryContent::Valid(recording),
         };
         let mut body = slot.body();
@@ -270,7 +271,7 @@ impl Catalog {
     /// # Errors
     /// [`RefusedEdit::Unknown`] if there is no valid recording with this id.
     pub fn extended(&mut self, id: i64, by: Extension) -> Result<Changes, RefusedEdit> {
-        self.edited(id, |recording| {
+        self.edited_as(id, self.records_sums, |recording| {
             recording.control_session_id = by.control_session_id;
             recording.correlation_id = by.correlation_id;
             recording.session_id = by.session_id;
@@ -374,6 +375,15 @@ impl Catalog {
         id: i64,
         edit: impl FnOnce(&mut Recording),
     ) -> Result<Changes, RefusedEdit> {
+        self.edited_as(id, self.has_sums(id), edit)
+    }
+
+    fn edited_as(
+        &mut self,
+        id: i64,
+        has_sums: bool,
+        edit: impl FnOnce(&mut Recording),
+    ) -> Result<Changes, RefusedEdit> {
         let slot = self.entries.get_mut(&id);
         let slot = slot.ok_or(RefusedEdit::Unknown(id))?;
         let EntryContent::Valid(recording) = &mut slot.entry else {
@@ -382,16 +392,16 @@ impl Catalog {
         edit(recording);
         let mut changes = Changes::default();
         let body = slot.body();
+        let had_sums = std::mem::replace(&mut slot.has_sums, has_sums);
         match self.checksum {
-            None => {
+            None if !had_sums && !has_sums => {
                 let block = body[..ENTRY_BLOCK_LENGTH].to_vec();
                 changes.write(slot.at + ENTRY_BLOCK_AT, block);
             }
-            Some(checksum) => {
+            checksum => {
                 // One write covers both the checksum and the descriptor's fixed-length block. The
-                // header bytes between them are zeros and the seal, which marks a recording as
-                // completely on disk.
-                slot.checksum = checksum.of(&body);
+                // header bytes between them are the stamp, the seal and zeros.
+                slot.checksum = checksum.map_or(slot.checksum, |it| it.of(&body));
                 let from = ENTRY_CHECKSUM_AT as usize;
                 let frame = [slot.header(), body].concat();
                 let to = ENTRY_HEADER_LENGTH + ENTRY_BLOCK_LENGTH;
@@ -482,7 +492,7 @@ impl Catalog {
 }
 
 /// Decodes the recording in an entry, regardless of the entry's state.
-fn recording_of(frame: &[u8]) -> Result<Recording, String> {
+pub(super) fn recording_of(frame: &[u8]) -> Result<Recording, String> {
     let raw = layout::RawEntry {
         state: RecordingState::Valid,
         checksum: 0,

@@ -12,6 +12,7 @@ use super::{
     },
     recording::Recording,
     seal::Seal,
+    stamp,
 };
 use crate::{
     checksum::Checksum,
@@ -35,6 +36,8 @@ pub struct Catalog {
     /// The entries by recording id, which is also their order in the file.
     pub(super) entries: BTreeMap<i64, Slot>,
     pub(super) valid: usize,
+    /// Whether new and extended recordings get sector checksums.
+    pub(super) records_sums: bool,
 }
 
 /// A catalog entry together with its position in the file.
@@ -44,6 +47,8 @@ pub(super) struct Slot {
     pub(super) frame_length: usize,
     pub(super) checksum: i32,
     pub(super) seal: Seal,
+    /// Whether the entry has a stamp, so that the checksum files of its recording count.
+    pub(super) has_sums: bool,
     pub(super) entry: EntryContent,
 }
 
@@ -66,6 +71,7 @@ impl Catalog {
             checksum,
             entries: BTreeMap::new(),
             valid: 0,
+            records_sums: false,
         }
     }
 
@@ -134,6 +140,7 @@ impl Catalog {
             frame_length: raw.frame.len(),
             checksum: raw.checksum,
             seal: Seal::of_entry(raw.frame),
+            has_sums: stamp::is_valid(raw.frame),
             entry,
         };
         self.end += raw.frame.len() as u64;
@@ -253,6 +260,20 @@ impl Catalog {
         slot.is_some_and(|slot| slot.is_sealed(recording))
     }
 
+    /// Makes the recordings that are added or extended from now on have sector checksums.
+    pub(crate) fn record_sums(&mut self) {
+        self.records_sums = true;
+    }
+
+    pub(crate) fn records_sums(&self) -> bool {
+        self.records_sums
+    }
+
+    /// Returns whether the checksum files of a recording count.
+    pub(crate) fn has_sums(&self, id: i64) -> bool {
+        self.entries.get(&id).is_some_and(|slot| slot.has_sums)
+    }
+
     /// Returns the recording if it may be sealed.
     pub(crate) fn sealable(&self, id: i64) -> Option<&Recording> {
         self.entries.get(&id)?.sealable()
@@ -317,6 +338,10 @@ impl Slot {
     pub(super) fn header(&self) -> Vec<u8> {
         let mut header = encode_entry_header(self.frame_length, self.state(), self.checksum);
         header[ENTRY_SEAL].copy_from_slice(&self.seal.0);
+        if self.has_sums {
+            let stamp = stamp::of(&[header.as_slice(), &self.body()].concat());
+            header[layout::ENTRY_STAMP].copy_from_slice(stamp.as_flattened());
+        }
         header
     }
 }

@@ -47,6 +47,8 @@ pub const ENTRY_HEADER_LENGTH: usize = 32;
 pub const ENTRY_STATE_AT: u64 = 4;
 /// The offset of the checksum within an entry.
 pub const ENTRY_CHECKSUM_AT: u64 = 8;
+/// The byte range of the stamp within an entry. Aeron neither sets nor reads it.
+pub(crate) const ENTRY_STAMP: std::ops::Range<usize> = 12..20;
 /// The byte range of the seal within an entry.
 pub(crate) const ENTRY_SEAL: std::ops::Range<usize> = 24..28;
 /// The offset of the fixed-length block within an entry. The block holds all descriptor fields

@@ -14,7 +14,7 @@ use std::{
 use taranis_runtime::io::{Disk, Entry};
 
 use super::{Catalog, Changes, Recording, RefusedEdit, layout::FILE_NAME, losses::path_of, setup};
-use crate::segment::SegmentName;
+use crate::{segment::SegmentName, sums};
 
 /// The name that an intent file gets before it is deleted. A file that was only unlinked may
 /// reappear after a power failure.
@@ -68,6 +68,12 @@ impl Move {
         )
     }
 
+    /// Like [`Self::paths`], for a checksum file.
+    pub(crate) fn sum_paths(self, directory: &Path, base: i64) -> (PathBuf, PathBuf) {
+        let path = |recording_id| sums::path_of(directory, SegmentName { recording_id, base });
+        (path(self.src), path(self.dst))
+    }
+
     /// Returns the files that the migration deletes: the source's empty segment file at its stop
     /// position, and any segment file of either recording that was already renamed for deletion.
     pub(crate) fn leftovers(self, directory: &Path, entries: &[Entry]) -> Vec<PathBuf> {
@@ -115,8 +121,13 @@ impl Move {
         let Some(src) = self.unfinished(catalog) else {
             return Ok(());
         };
-        for base in self.bases(src) {
-            let (from, to) = self.paths(directory, base);
+        let sums = self.bases(src).filter(|_| catalog.has_sums(self.src));
+        let sums = sums.map(|base| self.sum_paths(directory, base));
+        for (from, to) in self
+            .bases(src)
+            .map(|base| self.paths(directory, base))
+            .chain(sums)
+        {
             match disk.rename(&from, &to) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 renamed => renamed?,

@@ -18,6 +18,7 @@
 //! | [`setup`] | Opening or creating the file at startup |
 //! | [`recover`], [`walk`], [`repair`] | Recovery of stop positions after a crash: the decision rule, the frame scan and the repair |
 //! | `losses` | Detection of data lost in a power failure |
+//! | `stamp`, `checked_end` | The marks of recordings that have sector checksums, and their recovery |
 //! | `mapped_note` | The note that recordings may have been written through a mapping |
 //! | `remnants` | Saving the bytes that recovery cuts off |
 //! | `seal` | Marks for recordings that are completely on disk |
@@ -25,6 +26,7 @@
 //! | `migration` | Crash recovery for segments that move between recordings |
 //! | `upkeep` | Operations that only the archive tool uses |
 
+pub(crate) mod checked_end;
 mod compaction;
 pub mod edit;
 pub mod file;
@@ -39,6 +41,7 @@ mod remnants;
 pub mod repair;
 mod seal;
 pub mod setup;
+mod stamp;
 pub(crate) mod upkeep;
 pub mod walk;
 

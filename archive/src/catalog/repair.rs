@@ -6,9 +6,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use taranis_runtime::io::Disk;
+use taranis_runtime::io::{Disk, Durability};
 
 use super::{
+    checked_end::Findings,
     index::Catalog,
     layout::FILE_NAME,
     losses::{Loss, end_before, end_of_stopped, path_of, written_until_ms},
@@ -24,6 +25,7 @@ use crate::{
     io_failure::is_full,
     recorder::Evidence,
     segment::{BadSegmentName, SegmentFiles, SegmentName, SegmentPlace},
+    sums,
 };
 
 /// The reason why the archive's files could not be repaired at startup.
@@ -104,6 +106,27 @@ pub fn repair(
     evidence: &Evidence,
     rules: Rules,
 ) -> Result<Vec<Repair>, RepairError> {
+    repair_at(Durability::Taken, disk, directory, catalog, evidence, rules).map(|it| it.repairs)
+}
+
+/// What recovery has done and found.
+pub(crate) struct Recovered {
+    pub(crate) repairs: Vec<Repair>,
+    /// The recordings that a power failure may have torn, each with the position before which its
+    /// checksums rule that out.
+    pub(crate) certain_ends: Vec<(i64, i64)>,
+}
+
+/// Like [`repair`], for an archive whose completed writes have this durability.
+pub(crate) fn repair_at(
+    durability: Durability,
+    disk: &mut dyn Disk,
+    directory: &Path,
+    catalog: &mut Catalog,
+    evidence: &Evidence,
+    rules: Rules,
+) -> Result<Recovered, RepairError> {
+    sums::recovery::tidy(disk, directory, catalog).map_err(failed(directory))?;
     let entries = disk.list(directory).map_err(failed(directory))?;
     let files = SegmentFiles::among(&entries).map_err(|problem| RepairError::Name {
         directory: directory.to_owned(),
@@ -111,8 +134,23 @@ pub fn repair(
     })?;
     let mut repairs = Vec::new();
     let written_ms = written_until_ms(catalog);
+    let findings = Findings {
+        directory,
+        files: &files,
+        evidence,
+        checksum: rules.checksum,
+        durability,
+    };
+    let mut checked = Vec::new();
     for recording in catalog.from(i64::MIN) {
         match recording.stop {
+            stop if catalog.has_sums(recording.id) => {
+                let end = findings.end_of(disk, recording, catalog.is_sealed(recording));
+                let end = end.map_err(failed(directory))?;
+                let has_moved = stop.is_none_or(|it| it.position != end.repair.stop);
+                repairs.extend(has_moved.then_some(end.repair));
+                checked.push((recording, end));
+            }
             None => repairs.push(plan(disk, directory, recording, &files, evidence, rules)?),
             Some(_) if catalog.is_sealed(recording) => {}
             Some(stop) if evidence.is_of_this_boot() || stop.timestamp_ms < written_ms => {}
@@ -124,6 +162,12 @@ pub fn repair(
                 }
             }
         }
+    }
+    let mut certain_ends = Vec::new();
+    for (recording, end) in checked {
+        certain_ends.extend(end.certain_end.map(|it| (recording.id, it)));
+        end.complete(disk, directory, recording)
+            .map_err(failed(directory))?;
     }
     let path = directory.join(FILE_NAME);
     let highest = entries.iter().filter_map(|entry| id_of(&entry.name)).max();
@@ -167,7 +211,10 @@ pub fn repair(
             disk.remove(&path).map_err(failed(&path))?;
         }
     }
-    Ok(repairs)
+    Ok(Recovered {
+        repairs,
+        certain_ends,
+    })
 }
 
 fn failed(path: &Path) -> impl FnOnce(io::Error) -> RepairError {
@@ -183,9 +230,11 @@ fn is_of_purged(catalog: &Catalog, name: &str) -> bool {
     id_of(name).is_some_and(|id| catalog.state(id) == Some(RecordingState::Deleted))
 }
 
-/// Returns the recording id in the name of a segment file, even one renamed for deletion.
+/// Returns the recording id in the name of a checksum file or a segment file, even one renamed for
+/// deletion.
 pub(crate) fn id_of(name: &str) -> Option<i64> {
-    SegmentName::parse_any(name).map(|segment| segment.recording_id)
+    let segment = SegmentName::parse_any(name).or_else(|| sums::segment_of(name));
+    segment.map(|segment| segment.recording_id)
 }
 
 /// Logs that a power failure lost part of a recording, and returns the repair that ends it before

@@ -70,7 +70,7 @@ pub fn open(
 ) -> Result<Catalog, CatalogError> {
     let path = directory.join(FILE_NAME);
     disk.create_directory(directory).map_err(at(directory))?;
-    let bytes = match disk.read(&path) {
+    let mut bytes = match disk.read(&path) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
         Err(error) => return Err(at(&path)(error)),
@@ -88,6 +88,7 @@ pub fn open(
             .map_err(at(&path))?;
         return Ok(catalog);
     }
+    super::stamp::correct(disk, directory, &mut bytes).map_err(at(&path))?;
     let mut catalog = Catalog::decode(&bytes, checksum).map_err(|problem| CatalogError::Bad {
         path: path.clone(),
         problem,

@@ -52,6 +52,16 @@ impl Catalog {
         }
     }
 
+    /// Removes an entry's stamp, because the bytes of its recording are about to change.
+    pub(crate) fn sums_voided(&mut self, id: i64) -> Changes {
+        let mut changes = Changes::default();
+        if let Some(slot) = self.entries.get_mut(&id).filter(|slot| slot.has_sums) {
+            slot.has_sums = false;
+            changes.write(slot.at, slot.header());
+        }
+        changes
+    }
+
     /// Recomputes and stores the checksum of an entry.
     pub(crate) fn checksummed(&mut self, id: i64, checksum: Checksum) -> Changes {
         let mut changes = Changes::default();

@@ -78,6 +78,8 @@ pub(super) struct FrameExpectations {
     /// Whether a page that the file system reports as written may hold only the zeros that it had
     /// before its data arrived. That is so for a mapped recording after a power failure.
     pub(super) has_pages_written_ahead: bool,
+    /// A stream position that no intact frame passes.
+    pub(super) limit: Option<i64>,
 }
 
 impl FrameExpectations {
@@ -237,6 +239,12 @@ impl<'a> Window<'a> {
             let Some(frame) = self.frame(end, position, geometry)? else {
                 break;
             };
+            if marks
+                .limit
+                .is_some_and(|it| from.base.saturating_add_unsigned(frame.end()) > it)
+            {
+                break;
+            }
             if !frame.is_padding {
                 let is_right = match marks.checksum {
                     Some(checksum) => self.has_checksum(&frame, checksum)?,

@@ -17,6 +17,7 @@ use super::{
     control_streams::ControlStreams,
     counters::{Counters, Totals},
     health::Health,
+    inspector::{Files, Inspector},
     list::Listings,
     recordings::{Recordings, events::Events, recorders::Recorders},
     replays::{Replays, tokens::Tokens},
@@ -58,6 +59,7 @@ composite! {
         pub(super) replications: Replications,
         pub(super) segments: Segments,
         pub(super) listings: Listings,
+        inspector: Option<Inspector>,
         counters: Counters,
         pub(super) services: Services,
     }
@@ -80,6 +82,7 @@ impl ConductorState {
             context: setup.context,
             settings: setup.settings,
             archive_id,
+            has_repairer: setup.integrity.as_ref().is_some_and(|it| it.link.is_open()),
             aeron,
             now,
             store: CatalogStore::new(setup.catalog, file),
@@ -87,11 +90,12 @@ impl ConductorState {
             health: Health::new(setup.mark, archive_id, now),
         };
         let mut segments = Segments::new(&services.context.dir);
-        for id in setup.repaired {
-            segments.seal_later(id, &services);
+        for repair in setup.recovered.repairs {
+            segments.seal_later(repair.recording_id, &services);
         }
         let recorders = Recorders::new(setup.recorder, setup.progress, events, setup.is_mapped);
         Self {
+            inspector: setup.integrity.map(|it| Inspector::new(it, &services)),
             services,
             control: ControlStreams::new(control),
             recordings: Recordings::new(recorders, setup.names),
@@ -170,8 +174,11 @@ impl ConductorState {
         let has_closed = sessions.len() != count;
         self.schedule = Schedule::of(self);
         // Any other component's timer needs a full duty cycle.
-        self.schedule.is_busy |=
-            has_closed || probe.now.mono_ns >= Schedule::of(&self.segments).exact_ns;
+        self.schedule.is_busy |= has_closed
+            || probe.now.mono_ns
+                >= Schedule::of(&self.segments)
+                    .exact_ns
+                    .min(Schedule::of(&self.inspector).exact_ns);
         work + beats
     }
 
@@ -189,11 +196,26 @@ impl ConductorState {
         work += recordings.turn_recorders(services, cycle);
         work += self.replications.turn(services, recordings, segments);
         work += recordings.end_finished(services, segments);
+        for (id, position) in replays.damage().chain(segments.take_damage()) {
+            self.inspector
+                .iter_mut()
+                .for_each(|it| it.suspect(id, position));
+        }
         work += replays.turn(services, recordings.recorders(), cycle);
         work += self.listings.turn(&services.store, &mut services.sessions);
-        work += segments.turn(services, replays, cycle);
+        let inspected = self.inspector.as_ref().and_then(Inspector::recording_id);
+        work += segments.turn(services, replays, inspected, cycle);
         while let Some(prepared) = segments.take_prepared_extension() {
             recordings.continue_extension(prepared, services, segments);
+        }
+        if let Some(inspector) = &mut self.inspector {
+            let files = Files {
+                context: &services.context,
+                catalog: services.store.catalog(),
+                recorders: recordings.recorders(),
+                segments,
+            };
+            work += inspector.turn(&files, &mut services.health, cycle);
         }
         work += services.sessions.release_held(&services.store);
         // Update the counters first, so that they are already up to date when a client receives a
@@ -222,7 +244,12 @@ impl ConductorState {
             let left = store
                 .ended(completion, files, cycle.chores)
                 .and_then(|left| self.replays.ended(left, files))
-                .and_then(|left| self.segments.ended(left, files));
+                .and_then(|left| self.segments.ended(left, files))
+                .and_then(|left| {
+                    self.inspector
+                        .iter_mut()
+                        .try_fold(left, |left, it| it.ended(left))
+                });
             has_late_failure |= left.is_some_and(|it| may_be_lost_write(&it.outcome));
         }
         if has_late_failure {

@@ -152,7 +152,7 @@ pub(super) fn session_counter(
     Gauge::add(aeron, type_id, &key, &name, &suffix(archive_id))
 }
 
-fn suffix(archive_id: i64) -> String {
+pub(super) fn suffix(archive_id: i64) -> String {
     format!(" - archiveId={archive_id}")
 }
 

@@ -6,6 +6,7 @@
 //!   streams              ├─► Replays ─► replayer: segment files ─► publication
 //!                        ├─► Replications: another archive's replay ─► Recordings
 //!                        ├─► Segments: truncation, removal, attachment, migration, sealing
+//!                        ├─► Inspector: scrub, repair
 //!                        └─► Listings, Tokens
 //!                                │
 //!                            Services: CatalogStore, Sessions (responses), Health (error log)
@@ -25,6 +26,7 @@ mod core;
 mod counters;
 mod edits;
 mod health;
+pub(crate) mod inspector;
 mod list;
 mod owner;
 mod recordings;

@@ -14,6 +14,8 @@ composite! {
             pub(super) context: Context,
             pub(super) settings: ArchiveSettings,
             pub(super) archive_id: i64,
+            /// Whether another component of the process repairs damaged recordings.
+            pub(super) has_repairer: bool,
             pub(super) aeron: Aeron,
             /// The time at the start of this duty cycle.
             pub(super) now: Now,

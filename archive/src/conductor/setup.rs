@@ -20,11 +20,19 @@ use taranis_transport::{
     uri::{ChannelUri, UdpNames, keys},
 };
 
-use super::{ArchiveThreadingMode, replays::tokens};
+use super::{
+    ArchiveThreadingMode,
+    inspector::{
+        Integrity,
+        link::{RepairLink, Report},
+        scrub::ScrubSettings,
+    },
+    replays::tokens,
+};
 use crate::{
     catalog::{
         self, Catalog, CatalogError, mapped_note,
-        repair::{RepairError, Rules, repair},
+        repair::{Recovered, RepairError, Rules, repair_at},
         setup::at,
     },
     context::{Context, TornTail},
@@ -125,8 +133,7 @@ pub struct ArchiveSetup {
     pub(super) client: client::Context,
     pub(super) catalog: Catalog,
     pub(super) progress: Progress,
-    /// The ids of the recordings that recovery has stopped.
-    pub(super) repaired: Vec<i64>,
+    pub(super) recovered: Recovered,
     pub(super) mark: ArchiveMark,
     pub(super) access_control: AccessControl,
     pub(super) owner: Option<String>,
@@ -135,6 +142,7 @@ pub struct ArchiveSetup {
     pub(super) replayer: Link<ReplaySession>,
     /// Whether small writes go through mappings of the segment files.
     pub(super) is_mapped: bool,
+    pub(super) integrity: Option<Integrity>,
     pub(super) token_key: Option<tokens::Key>,
 }
 
@@ -203,13 +211,13 @@ impl ArchiveSetup {
             activation,
         )?;
         match recover(&context, disk, names.as_ref(), now) {
-            Ok((catalog, progress, repaired)) => Ok(Self {
+            Ok((catalog, progress, recovered)) => Ok(Self {
                 context,
                 settings,
                 client,
                 catalog,
                 progress,
-                repaired,
+                recovered,
                 mark,
                 access_control: AccessControl::default(),
                 owner: None,
@@ -217,6 +225,7 @@ impl ArchiveSetup {
                 recorder: Link::shared(),
                 replayer: Link::shared(),
                 is_mapped: false,
+                integrity: None,
                 token_key: tokens::system_key(disk),
             }),
             Err(error) => {
@@ -261,6 +270,14 @@ impl ArchiveSetup {
         Ok(self)
     }
 
+    pub(crate) fn enable_checksums(&mut self, scrub: ScrubSettings) -> RepairLink {
+        let (theirs, link) = RepairLink::pair();
+        self.catalog.record_sums();
+        link.send(Report::Recovered(self.recovered.certain_ends.clone()));
+        self.integrity = Some(Integrity { scrub, link });
+        theirs
+    }
+
     /// Gives the archive an owner's name, which tells it apart from other archives that use the
     /// same address. The archive then refuses a replication that [expects](super::expect_owner)
     /// another owner.
@@ -283,7 +300,7 @@ fn recover(
     disk: &mut dyn Disk,
     names: &dyn RegionSource,
     now: Now,
-) -> Result<(Catalog, Progress, Vec<i64>), SetupError> {
+) -> Result<(Catalog, Progress, Recovered), SetupError> {
     let (directory, checksum) = (&context.dir, context.record_checksum);
     let mut catalog = catalog::open(disk, directory, context.catalog_capacity.0, checksum)?;
     if context.catalog_durability() == Durability::OnDisk {
@@ -307,18 +324,24 @@ fn recover(
         checksum,
         now_ms: now.epoch_ms(),
     };
-    let mut repaired = Vec::new();
-    for repair in repair(disk, directory, &mut catalog, &evidence, rules)? {
+    let recovered = repair_at(
+        context.durability(),
+        disk,
+        directory,
+        &mut catalog,
+        &evidence,
+        rules,
+    )?;
+    for repair in &recovered.repairs {
         tracing::info!(
             "recovered interrupted recording {} with stop position {}",
             repair.recording_id,
             repair.stop
         );
-        repaired.push(repair.recording_id);
     }
     mapped_note::retire(disk, directory, &catalog)?;
     let progress = Progress::create(names, &path, cache_id).map_err(failed)?;
-    Ok((catalog, progress, repaired))
+    Ok((catalog, progress, recovered))
 }
 
 fn is_udp_with_endpoint(channel: &str) -> bool {

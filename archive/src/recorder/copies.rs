@@ -60,7 +60,7 @@ impl Copies {
 }
 
 /// Replaces the session id of each data frame with the frame's checksum.
-pub(super) fn put_checksums(frames: &mut [u8], checksum: Checksum) {
+pub(crate) fn put_checksums(frames: &mut [u8], checksum: Checksum) {
     let mut rest = frames;
     while let Some(header) = FrameHeader::read(rest) {
         // The lengths were checked when the frames were read, but another process can modify the

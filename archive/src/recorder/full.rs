@@ -6,7 +6,7 @@ use taranis_runtime::io::{File, FileOps, Ticket};
 
 /// The full segments that wait for their sync, oldest first.
 #[derive(Debug)]
-pub(super) struct FullSegments(VecDeque<FullSegment>);
+pub(crate) struct FullSegments(VecDeque<FullSegment>);
 
 #[derive(Clone, Copy, Debug)]
 struct FullSegment {
@@ -18,28 +18,28 @@ struct FullSegment {
 }
 
 impl FullSegments {
-    pub(super) fn with_capacity(capacity: usize) -> Self {
+    pub(crate) fn with_capacity(capacity: usize) -> Self {
         Self(VecDeque::with_capacity(capacity))
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.0.len()
     }
 
     /// Adds a segment that ends at the position `end`.
-    pub(super) fn add(&mut self, file: File, end: i64) {
+    pub(crate) fn add(&mut self, file: File, end: i64) {
         let sync = None;
         self.0.push_back(FullSegment { file, end, sync });
     }
 
     /// Returns whether a segment other than the newest `deferred` has no sync submitted.
-    pub(super) fn needs_sync(&self, deferred: usize) -> bool {
+    pub(crate) fn needs_sync(&self, deferred: usize) -> bool {
         let mut due = self.0.iter().rev().skip(deferred);
         due.any(|full| full.sync.is_none())
     }
 
     /// Submits the syncs of all segments but the newest `deferred`, and returns the work count.
-    pub(super) fn sync(&mut self, deferred: usize, files: &mut FileOps) -> usize {
+    pub(crate) fn sync(&mut self, deferred: usize, files: &mut FileOps) -> usize {
         let due = self.len().saturating_sub(deferred);
         let mut work = 0;
         for full in self.0.iter_mut().take(due).filter(|it| it.sync.is_none()) {
@@ -50,7 +50,7 @@ impl FullSegments {
     }
 
     /// Releases the segment whose sync has this ticket, if there is one, and returns its end.
-    pub(super) fn synced(&mut self, ticket: Ticket, files: &mut FileOps) -> Option<i64> {
+    pub(crate) fn synced(&mut self, ticket: Ticket, files: &mut FileOps) -> Option<i64> {
         let at = self.0.iter().position(|full| full.sync == Some(ticket))?;
         let full = self.0.remove(at)?;
         files.release(full.file);
@@ -60,7 +60,7 @@ impl FullSegments {
     /// Syncs and closes all segments, because a later extension does not know that they are
     /// unsynced. If the queue of file operations is full, a sync is skipped, and the kernel writes
     /// the file back in its own time.
-    pub(super) fn close(&mut self, files: &mut FileOps) {
+    pub(crate) fn close(&mut self, files: &mut FileOps) {
         self.sync(0, files);
         for full in self.0.drain(..) {
             files.release(full.file);

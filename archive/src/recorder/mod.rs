@@ -43,6 +43,8 @@ mod settings;
 pub mod write;
 
 pub use block::Piece;
+pub(crate) use copies::put_checksums;
+pub(crate) use full::FullSegments;
 pub use progress::{Evidence, Progress, ProgressSlot};
 pub use rec_pos::{RecPos, RecPosKey};
 pub use recorded::Recorded;

@@ -8,6 +8,7 @@
 //!   └─────────────────┴──────┴──────┴────────────────────────────┘
 //!   header   0 version   8 page cache id, low half   16 page cache id, high half
 //!   slot     0 recording id + 1, or 0 if the slot is free   8 run tag   16 position
+//!            24 summary of the checksums that are not stored yet   32 hash of it and the position
 //! ```
 //!
 //! The run tag identifies the start or the extension of the recording that the position belongs to.
@@ -34,7 +35,7 @@ use std::{collections::BTreeMap, io, path::Path};
 use taranis_runtime::mem::{OutOfRegion, Region, RegionSource, Word64};
 
 use super::Recorded;
-use crate::io_failure::is_absent;
+use crate::{io_failure::is_absent, sums::Unstored};
 
 /// The name of the progress file in the archive directory.
 pub const FILE_NAME: &str = "archive-recorded.dat";
@@ -49,6 +50,7 @@ const BOOT_ID_AT: usize = 8;
 const SLOT_LENGTH: usize = 64;
 const TAG_AT: usize = 8;
 const POSITION_AT: usize = 16;
+const UNSTORED_AT: usize = 24;
 const LENGTH: usize = HEADER_LENGTH + SLOTS * SLOT_LENGTH;
 
 /// The progress file, which has a slot for each active recording.
@@ -65,6 +67,7 @@ pub struct Progress {
 pub struct ProgressSlot {
     index: usize,
     position: Word64,
+    unstored: [Word64; 2],
 }
 
 #[derive(Debug)]
@@ -72,6 +75,7 @@ struct SlotFields {
     id: Word64,
     tag: Word64,
     position: Word64,
+    unstored: [Word64; 2],
     taken: bool,
 }
 
@@ -117,12 +121,14 @@ impl Progress {
         let index = self.slots.iter().position(|words| !words.taken)?;
         let words = &mut self.slots[index];
         words.taken = true;
+        words.unstored[1].store_relaxed(0);
         words.position.store_relaxed(position);
         words.tag.store_relaxed(tag);
         words.id.store_release(recording_id.wrapping_add(1));
         Some(ProgressSlot {
             index,
             position: words.position.clone(),
+            unstored: words.unstored.clone(),
         })
     }
 
@@ -150,6 +156,18 @@ impl ProgressSlot {
     pub fn advance(&self, recorded: Recorded) {
         self.position.store_release(recorded.position());
     }
+
+    /// Saves the summary of the checksums up to the recorded position that are only in memory.
+    #[inline]
+    pub(super) fn set_unstored(&self, unstored: Unstored, recorded: Recorded) {
+        for (word, value) in self
+            .unstored
+            .iter()
+            .zip(unstored.encode(recorded.position()))
+        {
+            word.store_release(value);
+        }
+    }
 }
 
 impl SlotFields {
@@ -159,6 +177,10 @@ impl SlotFields {
             id: region.word64(at)?,
             tag: region.word64(at + TAG_AT)?,
             position: region.word64(at + POSITION_AT)?,
+            unstored: [
+                region.word64(at + UNSTORED_AT)?,
+                region.word64(at + UNSTORED_AT + 8)?,
+            ],
             taken: false,
         })
     }
@@ -167,7 +189,7 @@ impl SlotFields {
 /// The recorded positions that a previous archive saved in the progress file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Evidence {
-    recorded: BTreeMap<(i64, i64), i64>,
+    recorded: BTreeMap<(i64, i64), (i64, Option<Unstored>)>,
     is_of_this_boot: bool,
 }
 
@@ -212,7 +234,9 @@ impl Evidence {
             let id = slot.id.load_acquire();
             if id != 0 {
                 let run = (id.wrapping_sub(1), slot.tag.load_acquire());
-                recorded.insert(run, slot.position.load_acquire());
+                let position = slot.position.load_acquire();
+                let words = slot.unstored.map(|word| word.load_acquire());
+                recorded.insert(run, (position, Unstored::decode(words, position)));
             }
         }
         Some(Self {
@@ -230,7 +254,13 @@ impl Evidence {
     /// Returns the position that was saved for the recording's start or extension that `tag`
     /// identifies.
     pub fn recorded(&self, recording_id: i64, tag: i64) -> Option<i64> {
-        self.recorded.get(&(recording_id, tag)).copied()
+        Some(self.recorded.get(&(recording_id, tag))?.0)
+    }
+
+    /// Like [`Self::recorded`], if an intact summary of the last checksums goes with the position.
+    pub(crate) fn unstored(&self, recording_id: i64, tag: i64) -> Option<(i64, Unstored)> {
+        let &(position, unstored) = self.recorded.get(&(recording_id, tag))?;
+        Some((position, unstored?))
     }
 }
 

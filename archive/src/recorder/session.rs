@@ -17,8 +17,11 @@ use taranis_runtime::{
 };
 use taranis_transport::client::{Counter, Image};
 
-use super::{Piece, ProgressSlot, Writer, mapped::SegmentMap};
-use crate::worker::{Session, Transfers};
+use super::{Piece, ProgressSlot, Writer, mapped::SegmentMap, write::OPENING};
+use crate::{
+    sums::{SumAtomics, SumWriter},
+    worker::{Session, Transfers},
+};
 
 /// The time without data that counts as a pause in the stream, in which all full segments are
 /// synced. It is long enough that a briefly descheduled publisher does not cause one.
@@ -29,6 +32,7 @@ const PAUSE_NS: i64 = 5_000_000;
 pub(crate) struct RecordingAtomics {
     recorded: Word64,
     stop: Word64,
+    sums: Option<SumAtomics>,
 }
 
 /// The recorder's state for one image that is being recorded.
@@ -44,6 +48,7 @@ pub(crate) struct RecordingSession {
     /// The time at which the current write started, for the write time counters.
     writing_since_ns: i64,
     map: Option<SegmentMap>,
+    sums: Option<Box<SumWriter>>,
     /// The time from which the stream counts as paused, if a sync waits for that.
     pause_ns: Option<i64>,
     /// Whether the next duty cycle has work even without new data.
@@ -65,6 +70,23 @@ impl RecordingAtomics {
         self.recorded.load_acquire()
     }
 
+    pub(crate) fn sums(&self) -> Option<&SumAtomics> {
+        self.sums.as_ref()
+    }
+
+    /// Returns the position up to which the recording can be verified. If recorded data before `wanted`
+    /// cannot, this asks the recorder to store its checksums, and says whether that request is new.
+    pub(crate) fn verifiable(&self, wanted: i64) -> (i64, bool) {
+        let Some(sums) = &self.sums else {
+            return (i64::MAX, false);
+        };
+        let stored = sums.stored();
+        (
+            stored,
+            stored < wanted.min(self.position()) && sums.request(),
+        )
+    }
+
     /// Asks the recorder to stop reading from the image. Data that was already read is still
     /// written.
     pub(crate) fn stop(&self) {
@@ -84,6 +106,7 @@ impl RecordingSession {
             words: RecordingAtomics {
                 recorded: Word64::alone(writer.recorded().position()),
                 stop: Word64::alone(0),
+                sums: None,
             },
             writer,
             image,
@@ -91,6 +114,7 @@ impl RecordingSession {
             counter: None,
             writing_since_ns: 0,
             map: None,
+            sums: None,
             pause_ns: None,
             is_pending: true,
             phase: Phase::Recording,
@@ -102,10 +126,51 @@ impl RecordingSession {
         self.map = Some(SegmentMap::new(directory, self.recording_id));
     }
 
+    /// Makes the recording have sector checksums.
+    pub(crate) fn set_sums(&mut self, sums: SumWriter) {
+        self.words.sums = Some(sums.atomics());
+        self.sums = Some(Box::new(sums));
+    }
+
+    fn sums_have_room(&self) -> bool {
+        self.sums.as_ref().is_none_or(|it| it.has_room())
+    }
+
+    fn sums_due_ns(&self) -> i64 {
+        self.sums.as_ref().map_or(i64::MAX, |it| it.due_ns())
+    }
+
+    /// Advances the writing of checksums. A failure ends the recording.
+    #[cold]
+    fn store_sums(&mut self, cycle: &mut Cycle<'_>) -> usize {
+        let worked = self.sums.as_mut().map_or(Ok(0), |it| it.work(cycle));
+        self.save_unstored();
+        worked.unwrap_or_else(|failure| {
+            let was_open = self.sums.take().is_some_and(|it| it.close(cycle.files));
+            let doing = if was_open {
+                "writing checksums"
+            } else {
+                OPENING
+            };
+            self.writer
+                .fail(doing, self.writer.recorded().position(), failure);
+            self.stop();
+            1
+        })
+    }
+
+    #[inline]
+    fn save_unstored(&self) {
+        if let (Some(slot), Some(sums)) = (&self.slot, &self.sums) {
+            slot.set_unstored(sums.unstored(), self.writer.recorded());
+        }
+    }
+
     /// Returns whether the image has frames that the writer can take.
     fn has_data(&self) -> bool {
         let next = self.writer.next_position();
         self.image.has_data()
+            && self.sums_have_room()
             && self.writer.limit_of_next_turn().is_some_and(|limit| {
                 next == self.writer.recorded().position() || self.image.block(next, limit).is_some()
             })
@@ -129,9 +194,13 @@ impl RecordingSession {
         let is_paused = self.pause_ns.is_some_and(|at| cycle.now.mono_ns >= at);
         self.writer.begin_turn_with(is_paused);
         while self.phase == Phase::Recording
+            && self.sums_have_room()
             && let Some(limit) = self.writer.limit()
             && let Some(block) = self.image.block(self.writer.next_position(), limit)
         {
+            if let Some(sums) = &mut self.sums {
+                sums.add(block.bytes(), block.next_position());
+            }
             let (piece, writer) = (Piece::of(&block), &mut self.writer);
             if !self.map.as_mut().is_some_and(|it| writer.store(&piece, it)) {
                 writer.take(&piece, cycle.files);
@@ -144,8 +213,12 @@ impl RecordingSession {
     /// Publishes the recorded position. The value shared with the conductor is updated before the
     /// `rec-pos` counter, so a client that reads the counter and then queries the conductor never
     /// gets a lower position.
-    fn acknowledge(&mut self) {
+    fn acknowledge(&mut self, now_ns: i64) {
         let recorded = self.writer.recorded();
+        if let Some(sums) = &mut self.sums {
+            sums.on_recorded(recorded.position(), now_ns);
+        }
+        self.save_unstored();
         if let Some(slot) = &self.slot {
             slot.advance(recorded);
         }
@@ -174,6 +247,9 @@ impl Session for RecordingSession {
         if let Some(map) = &mut self.map {
             left = left.and_then(|left| map.ended(left));
         }
+        if let Some(sums) = &mut self.sums {
+            left = left.and_then(|left| sums.ended(left, files));
+        }
         self.is_pending |= left.is_none();
         left
     }
@@ -181,6 +257,7 @@ impl Session for RecordingSession {
     fn has_work(&self, now_ns: i64) -> bool {
         self.is_pending
             || self.has_data()
+            || now_ns >= self.sums_due_ns()
             || self.pause_ns.is_some_and(|at| now_ns >= at)
             || self.is_stop_requested()
             || self.is_at_end()
@@ -190,6 +267,7 @@ impl Session for RecordingSession {
         if self.is_pending {
             wake.tick(now);
         }
+        wake.at(self.sums_due_ns().max(now.mono_ns));
         if let Some(pause_ns) = self.pause_ns {
             wake.at(pause_ns);
         }
@@ -205,17 +283,27 @@ impl Session for RecordingSession {
         if written > 0 {
             writes.add(written, now_ns - self.writing_since_ns);
             self.writing_since_ns = now_ns;
-            self.acknowledge();
+            self.acknowledge(now_ns);
             self.pause_ns = None;
             work += 1;
         }
         work += self.stop_if(self.is_at_end());
+        if now_ns >= self.sums_due_ns() || self.phase == Phase::Stopping {
+            work += self.store_sums(cycle);
+        }
         let is_stopping = self.phase == Phase::Stopping;
         if let Some(map) = &mut self.map {
             let open = self.writer.open_base().filter(|_| !is_stopping);
             work += map.work(open, cycle.chores);
         }
-        if is_stopping && self.writer.is_settled() && self.map.iter().all(SegmentMap::is_closed) {
+        if is_stopping
+            && self.writer.is_settled()
+            && self.map.iter().all(SegmentMap::is_closed)
+            && self.sums.iter().all(|it| it.is_settled())
+        {
+            if let Some(sums) = self.sums.take() {
+                sums.close(cycle.files);
+            }
             self.writer.close(cycle.files);
             self.phase = Phase::Over;
         }

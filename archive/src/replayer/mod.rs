@@ -3,6 +3,7 @@
 mod bound;
 mod checksums;
 mod session;
+mod verified;
 mod words;
 
 pub(crate) use bound::Bound;

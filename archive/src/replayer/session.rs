@@ -16,7 +16,7 @@ use taranis_transport::{
     },
 };
 
-use super::{Bound, ReplayAtomics, checksums::Checksums};
+use super::{Bound, ReplayAtomics, checksums::Checksums, verified::VerifiedReads};
 use crate::{
     catalog::Recording,
     checksum::Checksum,
@@ -50,6 +50,8 @@ pub(crate) struct ReplaySettings {
     /// recording without involving the conductor.
     pub(crate) live: Option<RecordingAtomics>,
     pub(crate) checksum: Option<Checksum>,
+    /// How long the replay waits for damage to be repaired, if the recording has sector checksums.
+    pub(crate) repair_timeout_ns: Option<i64>,
 }
 
 /// The replayer's state for one replay.
@@ -71,6 +73,8 @@ pub(crate) struct ReplaySession {
     segment: Segment,
     publication: Loader,
     checksums: Option<Checksums>,
+    /// The reads of a recording with sector checksums. `segment` then stays closed.
+    verified: Option<VerifiedReads>,
     /// The time at which the last read started. Once the read completes, `uncounted` holds its
     /// length until that is added to the read counters.
     read_since_ns: i64,
@@ -143,6 +147,9 @@ impl Session for ReplaySession {
     const ROLE: &'static str = "archive-replayer";
 
     fn ended(&mut self, completion: Completion, files: &mut FileOps) -> Option<Completion> {
+        if let Some(verified) = &mut self.verified {
+            return verified.ended(completion);
+        }
         self.end = match self.segment {
             Segment::Opening { base, ticket } if ticket == completion.ticket => {
                 self.opened(base, completion.outcome, files).err()
@@ -163,6 +170,9 @@ impl Session for ReplaySession {
             if let Segment::Open { file, .. } | Segment::Reading { file, .. } = self.segment {
                 cycle.files.release(file);
             }
+            self.verified
+                .iter_mut()
+                .for_each(|it| it.close(cycle.files));
             self.end = Some(end);
             0
         })
@@ -196,6 +206,9 @@ impl ReplaySession {
             segment: Segment::Closed,
             publication: Loader::new(publication),
             checksums: settings.checksum.map(checks),
+            verified: settings
+                .repair_timeout_ns
+                .map(|it| VerifiedReads::new(settings.directory.clone(), it)),
             read_since_ns: 0,
             uncounted: None,
             end: None,
@@ -230,9 +243,13 @@ impl ReplaySession {
         self.readable_to = readable_to;
         match self.segment {
             Segment::Opening { .. } | Segment::Reading { .. } => Ok(0),
+            _ if self.verified.iter().any(VerifiedReads::is_reading) => self.poll_verified(cycle),
             _ if self.position >= self.settings.end => Err(ReplayEnd::Complete),
             _ if self.next_end <= readable_to => {
                 self.read_since_ns = cycle.now.mono_ns;
+                if self.verified.is_some() {
+                    return self.read_verified(cycle);
+                }
                 self.read(cycle.files, cycle.chores)
             }
             _ if is_final => Err(self.at_end()),
@@ -315,6 +332,48 @@ impl ReplaySession {
             Segment::Opening { .. } | Segment::Reading { .. } => return Ok(0),
         }
         Ok(1)
+    }
+
+    fn read_verified(&mut self, cycle: &mut Cycle<'_>) -> Result<usize, ReplayEnd> {
+        let mut end = self.position + self.length_of_read() as i64;
+        let verifiable = self.words.verifiable();
+        if end == self.position || verifiable < self.next_end {
+            return Ok(0);
+        }
+        end = end.min(verifiable);
+        let segment = self.recording.segment_of(self.position);
+        if !self
+            .verified
+            .as_mut()
+            .is_some_and(|it| it.begin(segment, self.position..end, cycle))
+        {
+            return Ok(0);
+        }
+        Ok(1 + self.poll_verified(cycle)?)
+    }
+
+    /// Publishes the frames of a read once it has completed and has been verified.
+    fn poll_verified(&mut self, cycle: &mut Cycle<'_>) -> Result<usize, ReplayEnd> {
+        let Some(verified) = &mut self.verified else {
+            return Ok(0);
+        };
+        let Some(bytes) = verified.poll(self.next_end, &self.words, cycle)? else {
+            return Ok(0);
+        };
+        let length = bytes.len();
+        let rest = match self.publication.room(length) {
+            Ok(rest) => rest,
+            Err(refused) => return ignore_temporary(refused).map(|()| 0),
+        };
+        self.header
+            .write(0, &bytes[..HEADER])
+            .expect("the buffer holds a header");
+        rest.write(&bytes[HEADER..]);
+        if let Some(checksums) = &mut self.checksums {
+            checksums.expect_in(&rest);
+        }
+        self.uncounted = Some(length);
+        self.publish(length).map(|()| 1)
     }
 
     fn read_on(

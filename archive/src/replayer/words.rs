@@ -2,8 +2,8 @@
 //!
 //! | Value | Single writer | Ordering | Reader |
 //! |---|---|---|---|
-//! | position, connected | The replayer | Release | The conductor |
-//! | readable | The conductor | Release | The replayer |
+//! | position, connected, damage | The replayer | Release | The conductor |
+//! | readable, verifiable | The conductor | Release | The replayer |
 //! | aborted | The conductor, before it changes the recording's files | `SeqCst` | The replayer, after each read |
 
 use taranis_runtime::mem::Word64;
@@ -16,6 +16,9 @@ pub(crate) struct ReplayAtomics {
     /// The readable position, bitwise inverted if the recording has stopped there.
     readable: Word64,
     aborted: Word64,
+    /// The position of the damage that the last read has met, or -1.
+    damage: Word64,
+    verifiable: Word64,
 }
 
 impl ReplayAtomics {
@@ -25,6 +28,8 @@ impl ReplayAtomics {
             connected: Word64::alone(0),
             readable: Word64::alone(position),
             aborted: Word64::alone(0),
+            damage: Word64::alone(-1),
+            verifiable: Word64::alone(position),
         }
     }
 
@@ -61,6 +66,28 @@ impl ReplayAtomics {
         let has_changed = self.readable.load_relaxed() != word;
         if has_changed {
             self.readable.store_release(word);
+        }
+        has_changed
+    }
+
+    pub(crate) fn damage(&self) -> Option<i64> {
+        Some(self.damage.load_acquire()).filter(|it| *it >= 0)
+    }
+
+    pub(super) fn set_damage(&self, position: Option<i64>) {
+        self.damage.store_release(position.unwrap_or(-1));
+    }
+
+    /// Returns the position up to which the checksum files cover the recording.
+    pub(super) fn verifiable(&self) -> i64 {
+        self.verifiable.load_acquire()
+    }
+
+    /// Sets that position, and returns whether it has changed.
+    pub(crate) fn set_verifiable(&self, position: i64) -> bool {
+        let has_changed = self.verifiable.load_relaxed() != position;
+        if has_changed {
+            self.verifiable.store_release(position);
         }
         has_changed
     }

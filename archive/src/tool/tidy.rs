@@ -1,7 +1,7 @@
 //! Deletes the catalog entries and segment files that no valid recording needs (07 §10).
 
 use super::{ArchiveTool, ToolError, at, replace_catalog};
-use crate::{catalog::repair::id_of, codecs::RecordingState, segment::SegmentName};
+use crate::{catalog::repair::id_of, codecs::RecordingState, segment::SegmentName, sums};
 
 /// The temporary name of the compacted catalog, as in Aeron.
 const COMPACT_NAME: &str = "archive.catalog.compact";
@@ -73,7 +73,10 @@ impl ArchiveTool<'_> {
     ) -> Result<CleanupSummary, ToolError> {
         let ids = self.ids(only)?;
         self.delete(|tool, name| {
-            let segment = SegmentName::parse(name).ok().flatten();
+            let segment = SegmentName::parse(name)
+                .ok()
+                .flatten()
+                .or_else(|| sums::segment_of(name));
             id_of(name).is_some_and(|id| ids.binary_search(&id).is_ok())
                 && segment.is_none_or(|segment| tool.is_outside(segment))
         })

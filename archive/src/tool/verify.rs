@@ -1,13 +1,16 @@
 //! Verifies the frames of recordings against their catalog entries, and adds checksums to both
 //! (07 §10.1).
 
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
+
+use taranis_runtime::io::Durability;
 
 use super::{
     ArchiveTool, ToolError, at,
     segments::{damaged, segments},
 };
 use crate::{
+    catalog::checked_end::Findings,
     catalog::{
         Recording, Stop,
         repair::{Repair, RepairError, Rules, plan, repair_files},
@@ -18,10 +21,13 @@ use crate::{
     frame::{HEADER, put_session_id},
     recorder::Evidence,
     segment::{SegmentFiles, SegmentName},
+    sums,
 };
 
 /// The number of frames whose checksums are stored in one write.
 const FRAMES_PER_WRITE: usize = 1024;
+/// The most damaged ranges that a finding lists.
+const RANGES_SHOWN: usize = 10;
 
 /// The options for verifying recordings.
 #[derive(Clone, Copy, Debug, Default)]
@@ -48,7 +54,8 @@ pub enum Finding {
     Skipped(&'static str),
     /// The last frame may be torn. The text gives its location.
     Torn(String),
-    /// The recording is damaged, and is marked invalid. The text describes the damage.
+    /// The recording is damaged, as the text describes. It is marked invalid, unless its sector
+    /// checksums have located the damage: the rest is then still used, and a cluster repairs it.
     Damaged(String),
 }
 
@@ -113,6 +120,14 @@ impl ArchiveTool<'_> {
             let stop = recording
                 .stop
                 .ok_or_else(|| damaged(id, "has no stop position: verify it first"))?;
+            // The new bytes would not match the sector checksums, and must not hide damage.
+            if self.catalog.has_sums(id)
+                && let Some(damage) = self.damage(&recording, stop.position)?
+            {
+                return Err(damaged(id, damage));
+            }
+            let changes = self.catalog.sums_voided(id);
+            self.write(changes)?;
             for segment in segments(&recording, stop.position) {
                 let mut sums = Vec::new();
                 self.reader()
@@ -165,9 +180,17 @@ impl ArchiveTool<'_> {
             return Err(damaged(id, "its entry in the catalog has a wrong checksum"));
         }
         if let Some(stop) = recording.stop {
+            if self.catalog.has_sums(id)
+                && let Some(damage) = self.damage(&recording, stop.position)?
+            {
+                return Ok(Finding::Damaged(damage));
+            }
             self.check_files(&recording, stop.position, verify_context)?;
             self.mark_valid(id)?;
             return Ok(Finding::Sound);
+        }
+        if self.catalog.has_sums(id) {
+            return self.verify_unstopped(&recording, verify_context);
         }
         if verify_context.is_live {
             return Ok(Finding::Skipped("being recorded"));
@@ -196,6 +219,59 @@ impl ArchiveTool<'_> {
             ))),
             Err(RepairError::Io { path, error }) => Err(at(&path)(error).into()),
             Err(RepairError::Name { problem, .. }) => Err(problem.into()),
+        }
+    }
+
+    /// Describes where a recording differs from its sector checksums before the position `end`.
+    fn damage(&self, recording: &Recording, end: i64) -> Result<Option<String>, ToolError> {
+        let (directory, range) = (&self.directory, recording.start_position..end);
+        let found =
+            sums::scan::damage(self.disk, directory, recording, range).map_err(at(directory))?;
+        let describe =
+            |it: &Range<i64>| sums::describe(directory, recording.segment_of(it.start), it);
+        let mut texts: Vec<_> = found.iter().take(RANGES_SHOWN).map(describe).collect();
+        texts.extend(
+            (found.len() > RANGES_SHOWN)
+                .then(|| format!("{} ranges are damaged in all", found.len())),
+        );
+        Ok((!texts.is_empty()).then(|| texts.join("; ")))
+    }
+
+    /// Verifies a recording that has sector checksums but no stop position.
+    fn verify_unstopped(
+        &mut self,
+        recording: &Recording,
+        verify_context: &VerifyContext,
+    ) -> Result<Finding, ToolError> {
+        let directory = &self.directory;
+        let findings = Findings {
+            directory,
+            files: &verify_context.files,
+            evidence: &verify_context.evidence,
+            checksum: verify_context.verification.checksum,
+            durability: Durability::Taken,
+        };
+        let end = findings
+            .end_of(self.disk, recording, false)
+            .map_err(at(directory))?;
+        // Only the archive knows its sync level, by which it tells a lost write from damage.
+        if end.stored_to > end.repair.stop && !verify_context.verification.cut_torn_tail {
+            return Ok(Finding::Torn(format!(
+                "the data at position {} in {} is lost or damaged",
+                end.repair.stop,
+                recording.segment_of(end.repair.stop)
+            )));
+        }
+        let mut checked_to = end.stored_to.min(end.repair.stop);
+        if self.may_write {
+            end.complete(self.disk, directory, recording)
+                .map_err(at(directory))?;
+            checked_to = end.repair.stop;
+        }
+        match self.damage(recording, checked_to)? {
+            Some(damage) => Ok(Finding::Damaged(damage)),
+            None if verify_context.is_live => Ok(Finding::Skipped("being recorded")),
+            None => self.stop(recording, &end.repair, verify_context),
         }
     }
 

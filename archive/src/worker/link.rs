@@ -50,15 +50,16 @@ struct Queues<S> {
 
 /// One of a pair of tokens, which the conductor and an agent hold beside their queues. Unlike a
 /// queue, it shows that the other side has gone without taking an item.
-pub(super) struct Presence(Arc<()>);
+#[derive(Debug)]
+pub(crate) struct Presence(Arc<()>);
 
 impl Presence {
-    fn pair() -> (Self, Self) {
+    pub(crate) fn pair() -> (Self, Self) {
         let shared = Arc::new(());
         (Self(Arc::clone(&shared)), Self(shared))
     }
 
-    pub(super) fn is_alone(&self) -> bool {
+    pub(crate) fn is_alone(&self) -> bool {
         Arc::strong_count(&self.0) == 1
     }
 }

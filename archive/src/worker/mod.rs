@@ -16,7 +16,7 @@ mod meters;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use link::{Link, SessionsLost};
+pub(crate) use link::{Link, Presence, SessionsLost};
 pub(crate) use meters::{Cycles, Meters, Transfers};
 
 use std::collections::VecDeque;

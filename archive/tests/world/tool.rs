@@ -90,11 +90,18 @@ impl World {
         })
     }
 
-    fn tool<T>(&mut self, work: impl FnOnce(&mut ArchiveTool<'_>) -> Result<T, ToolError>) -> T {
+    pub(crate) fn tool<T>(
+        &mut self,
+        work: impl FnOnce(&mut ArchiveTool<'_>) -> Result<T, ToolError>,
+    ) -> T {
         self.tool_until(usize::MAX, work).unwrap()
     }
 
-    fn verified(&mut self, all_segments: bool, checksum: Option<Checksum>) -> Vec<String> {
+    pub(crate) fn verified(
+        &mut self,
+        all_segments: bool,
+        checksum: Option<Checksum>,
+    ) -> Vec<String> {
         let verification = Verification {
             all_segments,
             checksum,

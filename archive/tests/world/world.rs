@@ -4,34 +4,30 @@
 use std::path::{Path, PathBuf};
 
 use taranis_archive::{
-    client::{ArchiveContext, ArchiveError, Connect, Incoming, Replay, Session},
+    client::{ArchiveError, Incoming, Replay, Session},
     codecs::{RecordingSignal, SourceLocation},
-    conductor::{ArchiveSettings, ArchiveSetup, ArchiveThreadingMode},
+    conductor::{ArchiveSettings, ArchiveThreadingMode},
     context::Context as Storage,
     recorder::RecPos,
 };
 use taranis_runtime::{
-    agent::Agent,
     clock::Now,
-    config::{Bytes, Nanos, Settings as _, system_environment},
-    invoker::Invoker,
+    config::{Bytes, Settings as _, system_environment},
     io::Disk,
-    mem::{
-        RegionMapper, RegionSource,
-        dir_lock::{Owner, Predecessors},
-    },
+    mem::{RegionMapper, RegionSource, dir_lock::Owner},
     sim::{Act, DiskFaults, HostId, ProcessId, Settings, Simulation},
 };
 use taranis_transport::{
-    client::{self, Aeron, ClientConductor, ExclusivePublication, Handlers, Pending},
+    client::{self, Aeron, ClientConductor, ExclusivePublication, Pending},
     counters::{CHANNEL_CLOSING, type_id},
-    driver::{DriverSettings, MediaDriver},
     uri::ChannelUri,
 };
 
+use crate::processes::{connect_archive, connect_client, start_archive, start_driver};
+
 /// The timeout of every wait, in virtual time.
-const TIMEOUT_NS: u64 = 30_000_000_000;
-const AERON: &str = "/dev/shm/aeron";
+pub(crate) const TIMEOUT_NS: u64 = 30_000_000_000;
+pub(crate) const AERON: &str = "/dev/shm/aeron";
 const ARCHIVE: &str = "/archive";
 pub(crate) const CONTROL: &str = "aeron:ipc?term-length=64k";
 
@@ -51,6 +47,8 @@ pub(crate) struct World {
     pub(crate) descriptors: usize,
     /// The minimum interval between two polls of the control session.
     pub(crate) pause_ns: u64,
+    /// Whether the archive keeps sector checksums from its next start on.
+    pub(crate) has_checksums: bool,
     last_poll_ns: u64,
     answers: Vec<(i64, Result<i64, ArchiveError>)>,
     host: HostId,
@@ -109,7 +107,7 @@ impl World {
         let (aeron, mut conductor) = connect_client(&mut simulation, host);
         let mut previous_owners = Vec::new();
         let both = (&storage, &settings);
-        let archive = start_archive(&mut simulation, host, both, &mut previous_owners);
+        let archive = start_archive(&mut simulation, host, both, &mut previous_owners, false);
         let session = connect_archive(&mut simulation, host, (&aeron, &mut conductor), CONTROL);
         Self {
             simulation,
@@ -118,6 +116,7 @@ impl World {
             signals: Vec::new(),
             descriptors: 0,
             pause_ns: 0,
+            has_checksums: false,
             last_poll_ns: 0,
             answers: Vec::new(),
             host,
@@ -178,7 +177,13 @@ impl World {
             previous_owners,
             ..
         } = self;
-        self.archive = start_archive(simulation, self.host, (storage, settings), previous_owners);
+        self.archive = start_archive(
+            simulation,
+            self.host,
+            (storage, settings),
+            previous_owners,
+            self.has_checksums,
+        );
         self.session = self.connect(CONTROL);
         self.answers.clear();
         self.signals.clear();
@@ -260,13 +265,15 @@ impl World {
 
     /// Waits for the answer to the request with `correlation_id`.
     pub(crate) fn answer(&mut self, correlation_id: i64) -> Result<i64, ArchiveError> {
-        self.until("an answer", |world| {
-            let at = world
-                .answers
-                .iter()
-                .position(|(id, _)| *id == correlation_id)?;
-            Some(world.answers.remove(at).1)
-        })
+        self.until("an answer", |world| world.take_answer(correlation_id))
+    }
+
+    pub(crate) fn take_answer(&mut self, correlation_id: i64) -> Option<Result<i64, ArchiveError>> {
+        let at = self
+            .answers
+            .iter()
+            .position(|(id, _)| *id == correlation_id)?;
+        Some(self.answers.remove(at).1)
     }
 
     /// Waits for a recording signal of the given type and returns its position. Earlier signals are
@@ -494,98 +501,4 @@ pub(crate) fn whole(recording_id: i64, channel: &str) -> Replay<'_> {
         stream_id: 77,
         limit_counter_id: None,
     }
-}
-
-fn start_driver(simulation: &mut Simulation, host: HostId) {
-    let settings = DriverSettings {
-        conductor_buffer_length: Bytes(1 << 20),
-        counters_buffer_length: Bytes(1 << 20),
-        term_buffer_length: Bytes(1 << 16),
-        ..DriverSettings::default()
-    };
-    simulation.start("driver", host, |place| {
-        let seeds = (place.now(), place.rng());
-        let names = place.name_source();
-        let on_terminate = Box::new(|_: &[u8]| false);
-        let driver = MediaDriver::new(settings, Path::new(AERON), &*names, seeds, on_terminate);
-        let driver = driver.unwrap();
-        let agents: Vec<Box<dyn Agent>> = vec![
-            Box::new(driver.sender),
-            Box::new(driver.receiver),
-            Box::new(driver.conductor),
-        ];
-        vec![Invoker::new(
-            agents,
-            place.backend(),
-            place.rng(),
-            place.halt(),
-            place.fault_handler(),
-        )]
-    });
-}
-
-fn start_archive(
-    simulation: &mut Simulation,
-    host: HostId,
-    (storage, settings): (&Storage, &ArchiveSettings),
-    previous_owners: &mut Vec<Owner>,
-) -> ProcessId {
-    let previous: Predecessors = previous_owners.iter().copied().collect();
-    let me = Owner {
-        pid: previous_owners.len() as u32 + 1,
-        start_ms: simulation.now_of(host).epoch_ms(),
-    };
-    previous_owners.insert(0, me);
-    simulation.start("archive", host, |place| {
-        let both = (storage.clone(), settings.clone());
-        let context = client::Context::new(AERON);
-        let (names, now) = (place.name_source(), place.now());
-        let owners = (me, previous);
-        let setup = ArchiveSetup::open(both, context, &mut *place.disk(), &names, now, owners);
-        let thread = |(_, agent)| {
-            let (backend, rng, halt) = (place.backend(), place.rng(), place.halt());
-            let agent = Box::new(crate::idle::Counted(agent));
-            Invoker::new(vec![agent], backend, rng, halt, place.fault_handler())
-        };
-        let agents = setup.unwrap().into_agents();
-        agents.into_iter().map(thread).collect()
-    })
-}
-
-fn connect_client(simulation: &mut Simulation, host: HostId) -> (Aeron, ClientConductor) {
-    let context = client::Context::new(AERON);
-    let now = simulation.now_of(host);
-    let mut connect = client::Connect::new(context, Handlers::default(), now).unwrap();
-    let mut connected = None;
-    let reached = simulation.run_until(TIMEOUT_NS, |simulation| {
-        let (now, names) = (simulation.now_of(host), simulation.names(host));
-        connected = connect.poll(now, &names).unwrap();
-        connected.is_some()
-    });
-    reached.unwrap();
-    connected.unwrap()
-}
-
-fn connect_archive(
-    simulation: &mut Simulation,
-    host: HostId,
-    (aeron, conductor): (&Aeron, &mut ClientConductor),
-    response_channel: &str,
-) -> Session {
-    let context = ArchiveContext {
-        control_channel: CONTROL.to_owned(),
-        control_response_channel: response_channel.to_owned(),
-        message_timeout: Nanos(TIMEOUT_NS as i64),
-        ..ArchiveContext::default()
-    };
-    let mut connect = Connect::new(context, aeron, simulation.now_of(host)).unwrap();
-    let mut session = None;
-    let reached = simulation.run_until(TIMEOUT_NS, |simulation| {
-        let (now, names) = (simulation.now_of(host), simulation.names(host));
-        conductor.do_cycle(now, &names);
-        session = connect.poll(aeron, now).unwrap();
-        session.is_some()
-    });
-    reached.unwrap();
-    session.unwrap()
 }

@@ -96,6 +96,24 @@ pub trait Readiness {
     }
 }
 
+/// A component that is switched off is never ready.
+impl<T: Readiness> Readiness for Option<T> {
+    #[inline]
+    fn add_deadlines(&self, schedule: &mut Schedule) {
+        self.iter().for_each(|it| it.add_deadlines(schedule));
+    }
+
+    #[inline]
+    fn has_input(&mut self, probe: Probe) -> bool {
+        self.as_mut().is_some_and(|it| it.has_input(probe))
+    }
+
+    #[inline]
+    fn waits_for(&self, ticket: Ticket) -> bool {
+        self.as_ref().is_some_and(|it| it.waits_for(ticket))
+    }
+}
+
 /// Declares a struct whose [`Readiness`] is that of its fields, which are asked in order. Fields
 /// that are not components stand before them, in `data`.
 #[macro_export]

@@ -44,12 +44,16 @@ impl Disk for HostDisk {
         Ok(self.file(path)?.with(|inode| {
             let mut bytes = vec![0; usize::try_from(inode.len()).unwrap_or(usize::MAX)];
             inode.read(0, &mut bytes);
-            bytes
-        }))
+            inode.check_read(0, bytes.len()).map(|()| bytes)
+        })?)
     }
 
     fn read_at(&self, path: &Path, at: u64, into: &mut [u8]) -> io::Result<usize> {
-        Ok(self.file(path)?.with(|inode| inode.read(at, into)))
+        Ok(self.file(path)?.with(|inode| {
+            inode
+                .check_read(at, into.len())
+                .map(|()| inode.read(at, into))
+        })?)
     }
 
     fn list(&self, directory: &Path) -> io::Result<Vec<Entry>> {
@@ -69,8 +73,11 @@ impl Disk for HostDisk {
 
     fn write_at(&mut self, path: &Path, at: u64, bytes: &[u8]) -> io::Result<()> {
         let moment = self.moment();
-        self.file(path)?
-            .with(|inode| inode.write(at, bytes, moment));
+        self.file(path)?.with(|inode| {
+            inode
+                .prepare_write(at, bytes.len())
+                .map(|()| inode.write(at, bytes, moment))
+        })?;
         Ok(())
     }
 

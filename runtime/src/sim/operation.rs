@@ -95,6 +95,9 @@ impl WorldState {
         let outcome = match work {
             Work::Ready(outcome) => Ok(outcome),
             Work::Read { file, span, at } => {
+                if let Err(failure) = file.with(|inode| inode.check_read(at, span.len())) {
+                    return (Outcome::Failed(failure), Vec::new());
+                }
                 let mut bytes = vec![0; span.len()];
                 let count = file.with(|inode| inode.read(at, &mut bytes));
                 bytes.truncate(count);
@@ -225,6 +228,9 @@ impl WorldState {
         if growth > 0 && growth > self.room(host) {
             return Err(errno(libc::ENOSPC));
         }
+        write
+            .file
+            .with(|inode| inode.prepare_write(write.at, len))?;
         let mut bytes = vec![0; len];
         write.span.read(&mut bytes);
         let moment = self.host(host).tree.moment(self.now_ns);

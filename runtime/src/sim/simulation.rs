@@ -24,6 +24,7 @@ use super::{
     world::{Watch, World},
 };
 use crate::{
+    __private::FileDamage,
     clock::Now,
     invoker::Invoker,
     io::{Entry, IoFailure, Opening},
@@ -341,6 +342,26 @@ impl Simulation {
             Ok(())
         });
         written.map_err(io::Error::from)
+    }
+
+    pub(crate) fn damage(
+        &mut self,
+        host: HostId,
+        path: &Path,
+        at: u64,
+        damage: FileDamage<'_>,
+    ) -> io::Result<()> {
+        let file = self.world.with(|world| {
+            world
+                .host_mut(host)
+                .tree
+                .open_file(path, Opening::Existing, 0)
+        })?;
+        file.with(|inode| match damage {
+            FileDamage::Bytes(bytes) => inode.write_through(at, bytes),
+            FileDamage::Unreadable => inode.make_unreadable(at),
+        });
+        Ok(())
     }
 
     /// Removes a file from a host.

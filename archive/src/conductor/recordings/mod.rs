@@ -26,6 +26,7 @@ use crate::{
     control::ClientRequest,
     error::ErrorCode,
     segment::Geometry,
+    sums::Entry,
 };
 use recorders::{Recorders, RecordingStart};
 use subscriptions::{RecordedStream, RecordingOrder, Subscriptions};
@@ -36,6 +37,14 @@ pub(crate) struct Recordings {
     recorders: Recorders,
     /// The source of the free disk space.
     names: RegionMapper,
+}
+
+/// How a recording becomes active.
+#[derive(Clone, Copy)]
+enum Run {
+    New,
+    /// Holds the checksum of the last sector, if the segment has checksums.
+    Extension(Option<Entry>),
 }
 
 impl Recordings {
@@ -247,8 +256,7 @@ impl Recordings {
         };
         let added = new_recording(order, &image, services)
             .and_then(|new| services.store.add(|catalog| catalog.added(new)));
-        let signal = RecordingSignal::Start;
-        self.begin(subscription_id, image, added, signal, services);
+        self.begin(subscription_id, image, added, Run::New, services);
     }
 
     /// Extends a recording with an image, once stale data after the stop position has been removed.
@@ -275,8 +283,11 @@ impl Recordings {
         let extended = checked
             .map(drop)
             .and_then(|()| services.store.edit(|catalog| catalog.extended(id, by)));
-        let (entry, signal) = (extended.map(|mark| (id, mark)), RecordingSignal::Extend);
-        self.begin(subscription_id, image, entry, signal, services);
+        let (entry, run) = (
+            extended.map(|mark| (id, mark)),
+            Run::Extension(prepared.last_sum),
+        );
+        self.begin(subscription_id, image, entry, run, services);
     }
 
     /// Starts recording an image. `entry` holds the recording id and the catalog write that stores
@@ -286,7 +297,7 @@ impl Recordings {
         subscription_id: i64,
         image: Image,
         entry: Result<(i64, Mark), Refusal>,
-        signal: RecordingSignal,
+        run: Run,
         services: &mut Services,
     ) {
         let Some(order) = self.subscriptions.order(subscription_id) else {
@@ -294,10 +305,15 @@ impl Recordings {
         };
         match entry.and_then(|(id, known)| Ok((services.store.recording(id)?, known))) {
             Ok((recording, known)) => {
+                let (signal, last_sum) = match run {
+                    Run::New => (RecordingSignal::Start, None),
+                    Run::Extension(last_sum) => (RecordingSignal::Extend, last_sum),
+                };
                 let start = RecordingStart {
                     recording,
                     known,
                     signal,
+                    last_sum,
                     subscription_id,
                     client_request: order.client_request,
                 };

@@ -22,6 +22,7 @@ use crate::{
         WriterSettings, write::OPENING,
     },
     replication::ImageProgress,
+    sums::{Entry, SumWriter},
     worker::Link,
 };
 
@@ -45,6 +46,8 @@ pub(crate) struct RecordingStart<'a> {
     pub(crate) known: Mark,
     /// The signal that tells the client of the start.
     pub(crate) signal: RecordingSignal,
+    /// The checksum of the last sector, if an extension continues a segment that has checksums.
+    pub(crate) last_sum: Option<Entry>,
     pub(crate) subscription_id: i64,
     pub(crate) client_request: ClientRequest,
 }
@@ -259,6 +262,16 @@ impl Recorders {
             .progress
             .claim(recording.id, run_tag(recording), join_position);
         let mut session = RecordingSession::new(recording.id, writer, image, slot);
+        if services.store.catalog().has_sums(recording.id) {
+            let (directory, in_frames) = (context.dir.clone(), context.record_checksum);
+            session.set_sums(SumWriter::new(
+                directory,
+                recording,
+                join_position,
+                start.last_sum,
+                in_frames,
+            ));
+        }
         if self.is_mapped {
             session.map_segments(context.dir.clone());
         }

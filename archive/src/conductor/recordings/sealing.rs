@@ -14,7 +14,7 @@ use std::{
 
 use taranis_runtime::{
     cycle::Cycle,
-    io::{BlockingOp, Completion, File, FileAccess, FileOps, IoFailure, Outcome, Ticket},
+    io::{BlockingOp, Completion, File, FileAccess, FileOps, IoFailure, Opening, Outcome, Ticket},
 };
 
 use crate::{
@@ -24,6 +24,7 @@ use crate::{
     io_failure::failure_of,
     recorder::UNSYNCED_SEGMENTS,
     segment::SegmentName,
+    sums,
 };
 
 /// The delay before a stopped recording is synced and trimmed. A cluster election stops the log's
@@ -53,8 +54,8 @@ enum SealerStatus {
 struct Job {
     /// The recording as it was when the job began.
     recording: Recording,
-    /// The remaining segments, each with the bytes that belong to the recording.
-    segments: VecDeque<(SegmentName, Range<u64>)>,
+    /// The remaining files, each with the bytes that belong to the recording.
+    segments: VecDeque<(PathBuf, Range<u64>)>,
     step: Step,
     ticket: Option<Ticket>,
 }
@@ -215,13 +216,15 @@ impl Sealer {
             return 0;
         };
         self.queue.pop_front();
-        self.job = catalog.sealable(id).map(Job::new);
+        self.job = catalog
+            .sealable(id)
+            .map(|it| Job::new(it, &self.directory, catalog.has_sums(id)));
         1
     }
 }
 
 impl Job {
-    fn new(recording: &Recording) -> Self {
+    fn new(recording: &Recording, directory: &Path, has_sums: bool) -> Self {
         let (geometry, start) = (&recording.geometry, recording.start_position);
         let stop = recording.stop.map_or(start, |stop| stop.position);
         // Go up to `stop + 1` to include the empty segment that follows a full last segment.
@@ -229,10 +232,15 @@ impl Job {
         let segments = geometry.bases(start, start, stop + 1).enumerate();
         let segments = segments
             .filter(|&(index, base)| base < start || count - index <= UNSYNCED_SEGMENTS + 1)
-            .map(|(_, base)| {
+            .flat_map(|(_, base)| {
                 let recording_id = recording.id;
                 let [from, to] = [start, stop].map(|at| (at - base).max(0).unsigned_abs());
-                (SegmentName { recording_id, base }, from..to)
+                let segment = SegmentName { recording_id, base };
+                let entries = 0..sums::offset_of(segment, stop + sums::SECTOR);
+                let sums = has_sums.then(|| (sums::path_of(directory, segment), entries));
+                [(segment.path_in(directory), from..to)]
+                    .into_iter()
+                    .chain(sums)
             });
         Self {
             recording: recording.clone(),
@@ -244,14 +252,16 @@ impl Job {
 
     /// Submits the current step. Returns `None` if its queue is full.
     fn submit(&self, directory: &Path, cycle: &mut Cycle<'_>) -> Option<Ticket> {
-        let (name, keep) = self.segments.front()?;
+        let (path, keep) = self.segments.front()?;
         let submitted = match self.step {
             Step::SyncDirectory => cycle
                 .chores
                 .ask(BlockingOp::sync_name(directory.join(FILE_NAME))),
-            Step::Open => cycle
-                .chores
-                .ask(name.open_in(directory, FileAccess::Buffered)),
+            Step::Open => cycle.chores.ask(BlockingOp::OpenFile {
+                path: path.clone(),
+                access: FileAccess::Buffered,
+                opening: Opening::Existing,
+            }),
             Step::Sync(file) => cycle.files.sync_and_trim(file, keep.clone()),
             Step::Failed(_) | Step::GivenUp => return None,
         };

@@ -118,7 +118,7 @@ impl Replay {
             return Err(ReplayEnd::Abandoned);
         }
         if let Some(check) = &mut preparing.check {
-            let Some(verdict) = check.turn(cycle.files, cycle.chores) else {
+            let Some(verdict) = check.turn(cycle) else {
                 return Ok(None);
             };
             if !verdict.map_err(ReplayEnd::failed)? {
@@ -181,7 +181,14 @@ impl Replays {
         let is_certain =
             begin == recording.start_position || recorders.position(recording.id) == Some(begin);
         let preparing = Preparing {
-            check: (!is_certain).then(|| FrameCheck::new(&settings.directory, recording, begin)),
+            check: (!is_certain).then(|| {
+                FrameCheck::new(
+                    &settings.directory,
+                    recording,
+                    begin,
+                    settings.repair_timeout_ns.is_some(),
+                )
+            }),
             publication,
             settings,
         };
@@ -245,6 +252,13 @@ impl Replays {
         }
     }
 
+    /// Returns the recording ids and positions of the damage that replays have met.
+    pub(super) fn damage(&self) -> impl Iterator<Item = (i64, i64)> {
+        self.replays
+            .iter()
+            .filter_map(|one| Some((one.recording.id, one.words.damage()?)))
+    }
+
     pub(super) fn abort_of(&self, recording_id: i64) {
         self.of(recording_id).for_each(|one| one.words.abort());
     }
@@ -280,6 +294,16 @@ impl Replays {
                 (stop.map_or(0, |stop| stop.position), true)
             });
             work += usize::from(replay.words.set_readable(readable));
+            if services.store.catalog().has_sums(id) {
+                let wanted = replay.words.position()
+                    + i64::from(replay.recording.geometry.shape().term_length());
+                let (verifiable, is_requested) = recorders
+                    .atomics(id)
+                    .map_or((readable.0, false), |it| it.verifiable(wanted));
+                work += usize::from(replay.words.set_verifiable(verifiable) || is_requested);
+            } else {
+                replay.words.set_verifiable(i64::MAX);
+            }
             let prepared = replay.prepare(cycle).transpose();
             work += usize::from(prepared.is_some());
             match prepared {

@@ -6,6 +6,7 @@ use crate::{
     catalog::Recording,
     codecs::control::{BoundedReplayRequest, ReplayRequest},
     conductor::{recordings::recorders::Recorders, refusal::Refusal, services::Services},
+    context::is_snapshot,
     control::channel,
     error::ErrorCode,
     replayer::{Bound, ReplaySettings},
@@ -15,6 +16,8 @@ use crate::{
 const AND_FOLLOW: i64 = -1;
 /// The replay length that means "stop at the current end".
 const AND_STOP: i64 = -2;
+/// How long a replay waits at a damaged sector while another component tries to repair it.
+const REPAIR_TIMEOUT_NS: i64 = 5_000_000_000;
 /// The maximum length of one file read of a replay.
 const READ_MAX: usize = 256 * 1024;
 
@@ -99,6 +102,8 @@ impl<'a> ReplayParams<'a> {
                 Refusal::generic(format!("failed to process replayChannel - {error}"))
             })?;
         let now_ns = services.now.mono_ns;
+        // A damaged snapshot is replaced by another recording, so its replay does not wait.
+        let is_repaired = services.has_repairer && !is_snapshot(&recording.original_channel);
         Ok(ReplaySettings {
             directory: context.dir.clone(),
             channel: channel.to_string(),
@@ -110,6 +115,11 @@ impl<'a> ReplayParams<'a> {
             bound,
             live: recorders.atomics(id).cloned(),
             checksum: context.replay_checksum,
+            repair_timeout_ns: services
+                .store
+                .catalog()
+                .has_sums(id)
+                .then_some(if is_repaired { REPAIR_TIMEOUT_NS } else { 0 }),
         })
     }
 

@@ -4,7 +4,10 @@
 //! A migration first creates an empty intent file whose name describes it. After a crash, the next
 //! startup finds that file and completes the migration (see `catalog::migration`).
 
-use std::collections::{BTreeSet, VecDeque};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    path::PathBuf,
+};
 
 use taranis_runtime::{
     cycle::Cycle,
@@ -25,6 +28,7 @@ use crate::{
     io_failure::failure_of,
     recorder::UNSYNCED_SEGMENTS,
     segment::{SegmentFiles, SegmentName},
+    sums,
 };
 
 /// The segment migrations that are queued, in progress or stuck, oldest first.
@@ -62,8 +66,8 @@ enum MigrationPhase {
 #[derive(Debug)]
 enum Step {
     List,
-    /// Opens a segment file so that it can be synced.
-    Open(SegmentName),
+    /// Opens a file so that it can be synced.
+    Open(PathBuf),
     Sync(File),
     Note,
     Do(BlockingOp),
@@ -207,7 +211,11 @@ impl Migration {
             Step::List => cycle.chores.ask(BlockingOp::ReadDirectory {
                 path: directory.clone(),
             }),
-            Step::Open(name) => cycle.chores.ask(name.open_in(directory, access)),
+            Step::Open(path) => cycle.chores.ask(BlockingOp::OpenFile {
+                path: path.clone(),
+                access,
+                opening: Opening::Existing,
+            }),
             Step::Sync(file) => cycle.files.sync(*file),
             Step::Note => cycle.chores.ask(BlockingOp::OpenFile {
                 path: self.what.note_in(directory),
@@ -284,7 +292,20 @@ impl Migration {
             (what.src, &of_src)
         };
         let unsynced = before.iter().rev().take(UNSYNCED_SEGMENTS);
-        steps.extend(unsynced.map(|&base| Step::Open(SegmentName { recording_id, base })));
+        let checked = entries
+            .iter()
+            .filter_map(|entry| sums::segment_of(&entry.name));
+        let checked: BTreeSet<_> = checked
+            .filter(|it| services.store.catalog().has_sums(it.recording_id))
+            .collect();
+        for segment in unsynced.map(|&base| SegmentName { recording_id, base }) {
+            steps.push_back(Step::Open(segment.path_in(directory)));
+            steps.extend(
+                checked
+                    .get(&segment)
+                    .map(|it| Step::Open(sums::path_of(directory, *it))),
+            );
+        }
         steps.push_back(Step::Note);
         let leftovers = what.leftovers(directory, entries).into_iter();
         steps.extend(leftovers.map(|path| Step::Do(BlockingOp::Unlink { path })));
@@ -303,6 +324,13 @@ impl Migration {
                 )));
             }
             steps.push_back(Step::Do(BlockingOp::Rename { from, to }));
+            if checked.contains(&SegmentName {
+                recording_id: what.src,
+                base,
+            }) {
+                let (from, to) = what.sum_paths(directory, base);
+                steps.push_back(Step::Do(BlockingOp::Rename { from, to }));
+            }
             self.moved += 1;
         }
         let path = directory.join(SPENT_NOTE);

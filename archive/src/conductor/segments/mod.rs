@@ -76,6 +76,16 @@ impl Segments {
         waiting.any(|subscription_id| subscriptions.is_open(subscription_id))
     }
 
+    /// Returns whether an operation is changing the files of a recording, or is about to.
+    pub(super) fn is_changing(&self, id: i64) -> bool {
+        self.removals.involve(id) || self.migrations.involve(id)
+    }
+
+    /// Takes the recording id and position of damage that an operation has met.
+    pub(super) fn take_damage(&mut self) -> Option<(i64, i64)> {
+        self.removals.take_damage()
+    }
+
     pub(super) fn is_migrating(&self, id: i64) -> bool {
         self.migrations.involve(id)
     }
@@ -127,7 +137,9 @@ impl Segments {
         if is_frame_start {
             return self.cut(&truncation, &mut services.store, users.replays);
         }
-        self.truncations.add(truncation, &services.context.dir);
+        let has_sums = services.store.catalog().has_sums(id);
+        self.truncations
+            .add(truncation, &services.context.dir, has_sums);
         Ok(())
     }
 
@@ -327,10 +339,12 @@ impl Segments {
         self.sealer.ended(left, files)
     }
 
+    /// `inspected` is the recording whose files must not change yet.
     pub(super) fn turn(
         &mut self,
         services: &mut Services,
         replays: &Replays,
+        inspected: Option<i64>,
         cycle: &mut Cycle<'_>,
     ) -> usize {
         let mut work = 0;
@@ -343,9 +357,11 @@ impl Segments {
         }
         let (removals, migrations) = (&mut self.removals, &mut self.migrations);
         let sealer = &mut self.sealer;
-        work += removals.turn(services, sealer, cycle.chores);
+        work += removals.turn(services, sealer, inspected, cycle);
         work += self.attachments.turn(services, cycle);
-        work += migrations.turn(services, removals, sealer, replays, cycle);
+        if !inspected.is_some_and(|id| migrations.involve(id)) {
+            work += migrations.turn(services, removals, sealer, replays, cycle);
+        }
         let is_changing = |id| removals.involve(id) || migrations.involve(id);
         work + sealer.turn(
             &mut services.store,

@@ -14,14 +14,17 @@ use std::{
     collections::{BTreeSet, VecDeque},
     ops::Range,
     path::{Path, PathBuf},
+    task::Poll,
 };
 
-use taranis_runtime::io::{
-    BlockingOp, BlockingOps, Completion, Durability, Entry, Outcome, Ticket,
+use taranis_runtime::{
+    cycle::Cycle,
+    io::{BlockingOp, BlockingOps, Completion, Durability, Entry, Outcome, Ticket},
 };
 use taranis_transport::client::Image;
 
 use crate::{
+    catalog::Catalog,
     catalog::{Mark, Recording},
     client::Signal,
     codecs::RecordingSignal,
@@ -32,6 +35,7 @@ use crate::{
     control::ClientRequest,
     io_failure::failure_of,
     segment::SegmentName,
+    sums::{self, Trim},
 };
 
 /// The part of a recording's data that a removal deletes.
@@ -65,6 +69,7 @@ pub(crate) struct PreparedExtension {
     pub(crate) subscription_id: i64,
     pub(crate) image: Image,
     pub(crate) failure: Option<Refusal>,
+    pub(crate) last_sum: Option<sums::Entry>,
 }
 
 /// The removals that are queued or in progress, oldest first.
@@ -75,6 +80,8 @@ pub(crate) struct Removals {
     /// The ids of purged recordings that have a file which could not be deleted.
     undeleted: BTreeSet<i64>,
     prepared: VecDeque<PreparedExtension>,
+    /// The recording ids and positions of the damage that removals have met.
+    damage: Vec<(i64, i64)>,
 }
 
 /// A removal of recorded data that is in progress.
@@ -92,6 +99,9 @@ struct Removal {
     /// The submitted operation of the current state.
     ticket: Option<Ticket>,
     failed: Option<String>,
+    /// The change of the checksum file that must precede the zeroing, and its result.
+    trim: Option<Box<Trim>>,
+    last_sum: Option<sums::Entry>,
 }
 
 #[derive(Debug)]
@@ -140,7 +150,8 @@ impl RemovalScope {
     /// Returns whether a file is to be deleted. A file that was already renamed for deletion counts
     /// under its original name.
     fn has(&self, recording_id: i64, entry: &Entry) -> bool {
-        SegmentName::parse_any(&entry.name).is_some_and(|name| {
+        let name = SegmentName::parse_any(&entry.name).or_else(|| sums::segment_of(&entry.name));
+        name.is_some_and(|name| {
             name.recording_id == recording_id && self.bases.contains(&name.base)
         })
     }
@@ -150,6 +161,9 @@ impl Removal {
     /// Handles the result of an I/O operation if this removal submitted it, and otherwise returns
     /// it to the caller.
     fn ended(&mut self, completion: Completion) -> Option<Completion> {
+        if let Some(trim) = &mut self.trim {
+            return trim.ended(completion);
+        }
         if self.ticket != Some(completion.ticket) {
             return Some(completion);
         }
@@ -210,11 +224,49 @@ impl Removal {
         !matches!(self.state, State::Deleting | State::Renaming)
     }
 
+    /// Advances the change of the checksum file. Returns the position of any damage that it has met.
+    fn turn_trim(&mut self, cycle: &mut Cycle<'_>) -> Option<i64> {
+        let Poll::Ready(result) = self.trim.as_mut()?.poll(cycle) else {
+            return None;
+        };
+        match result {
+            Ok(entry) => self.last_sum = Some(entry),
+            Err(failure) => self.fail(format!(
+                "recording {}: removing checksums failed: {failure}",
+                self.recording_id
+            )),
+        }
+        self.trim.take()?.damage()
+    }
+
+    /// Plans the change of the checksum file, if the recording has one or is about to get one.
+    fn plan_trim(&self, catalog: &Catalog) -> Option<Box<Trim>> {
+        let ((segment, at), id) = (self.doomed.tail?, self.recording_id);
+        let creates = matches!(self.then, RemovalWaiter::Extend { .. }) && catalog.records_sums();
+        let recording = catalog
+            .get(id)
+            .filter(|_| creates || catalog.has_sums(id))?;
+        let position = segment.base.saturating_add_unsigned(at);
+        Some(Box::new(Trim::new(
+            &self.directory,
+            recording,
+            position,
+            creates,
+        )))
+    }
+
     /// Advances the removal. `may_begin` is whether it no longer has to wait for other operations.
-    fn turn(&mut self, may_begin: bool, blocking_ops: &mut BlockingOps) -> RemovalStatus {
+    fn turn(
+        &mut self,
+        may_begin: bool,
+        catalog: &Catalog,
+        blocking_ops: &mut BlockingOps,
+    ) -> RemovalStatus {
         match self.state {
-            _ if self.ticket.is_some() => return RemovalStatus::Worked(0),
-            State::Waiting if may_begin => self.state = State::Zeroing,
+            _ if self.ticket.is_some() || self.trim.is_some() => return RemovalStatus::Worked(0),
+            State::Waiting if may_begin => {
+                (self.state, self.trim) = (State::Zeroing, self.plan_trim(catalog))
+            }
             State::Zeroing => match self.doomed.tail {
                 Some((name, at)) => {
                     let path = name.path_in(&self.directory);
@@ -274,6 +326,7 @@ impl Removals {
             removals: Vec::new(),
             undeleted: BTreeSet::new(),
             prepared: VecDeque::new(),
+            damage: Vec::new(),
         }
     }
 
@@ -296,6 +349,8 @@ impl Removals {
             state: State::Waiting,
             ticket: None,
             failed: None,
+            trim: None,
+            last_sum: None,
         });
     }
 
@@ -335,6 +390,10 @@ impl Removals {
         self.involve(id) || self.undeleted.contains(&id)
     }
 
+    pub(super) fn take_damage(&mut self) -> Option<(i64, i64)> {
+        self.damage.pop()
+    }
+
     pub(super) fn are_busy(&self) -> bool {
         !self.removals.is_empty()
     }
@@ -354,7 +413,8 @@ impl Removals {
         &mut self,
         services: &mut Services,
         sealer: &mut Sealer,
-        blocking_ops: &mut BlockingOps,
+        inspected: Option<i64>,
+        cycle: &mut Cycle<'_>,
     ) -> usize {
         let mut work = 0;
         let mut at = 0;
@@ -363,14 +423,21 @@ impl Removals {
             let removal = &mut self.removals[at];
             let may_begin = services.store.is_written(removal.known)
                 && !is_behind_another
+                && inspected != Some(removal.recording_id)
                 && !sealer.is_trimming(removal.recording_id);
-            match removal.turn(may_begin, blocking_ops) {
+            let damage = removal.turn_trim(cycle);
+            self.damage
+                .extend(damage.map(|at| (removal.recording_id, at)));
+            match removal.turn(may_begin, services.store.catalog(), cycle.chores) {
                 RemovalStatus::Worked(done) => work += done,
                 RemovalStatus::Counted => {
                     if let RemovalWaiter::Cut(client_request)
                     | RemovalWaiter::Purged(client_request) = removal.then
                     {
-                        let count = removal.files.len() as i64;
+                        let files = removal.files.iter();
+                        let count = files
+                            .filter(|it| it.extension().is_none_or(|it| it != "sum"))
+                            .count() as i64;
                         services.sessions.ok(client_request, count);
                     }
                     work += 1;
@@ -384,7 +451,7 @@ impl Removals {
             }
             at += 1;
         }
-        self.delete_next(blocking_ops);
+        self.delete_next(cycle.chores);
         work
     }
 
@@ -439,6 +506,7 @@ impl Removals {
                 subscription_id,
                 image: *image,
                 failure,
+                last_sum: removal.last_sum,
             }),
             RemovalWaiter::Cut(client_request) | RemovalWaiter::Purged(client_request) => {
                 if let Some(refusal) = failure {

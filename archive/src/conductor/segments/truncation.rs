@@ -29,8 +29,13 @@ pub(crate) struct Truncations {
 }
 
 impl Truncations {
-    pub(crate) fn add(&mut self, truncation: Truncation, directory: &Path) {
-        let check = FrameCheck::new(directory, &truncation.recording, truncation.position);
+    pub(crate) fn add(&mut self, truncation: Truncation, directory: &Path, has_sums: bool) {
+        let check = FrameCheck::new(
+            directory,
+            &truncation.recording,
+            truncation.position,
+            has_sums,
+        );
         self.waiting.push((truncation, check));
     }
 
@@ -59,8 +64,7 @@ impl Truncations {
         cycle: &mut Cycle<'_>,
     ) -> Option<(Truncation, Result<(), Refusal>)> {
         let mut waiting = self.waiting.iter_mut().enumerate();
-        let (at, verdict) = waiting
-            .find_map(|(at, (_, check))| Some((at, check.turn(cycle.files, cycle.chores)?)))?;
+        let (at, verdict) = waiting.find_map(|(at, (_, check))| Some((at, check.turn(cycle)?)))?;
         let (truncation, _) = self.waiting.remove(at);
         let position = truncation.position;
         let verdict = match verdict {

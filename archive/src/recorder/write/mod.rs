@@ -481,7 +481,7 @@ impl Writer {
         }
     }
 
-    fn fail(&mut self, doing: &'static str, position: i64, failure: IoFailure) {
+    pub(super) fn fail(&mut self, doing: &'static str, position: i64, failure: IoFailure) {
         self.failed = self.failed.or(Some(WriteFailed {
             recording_id: self.recording_id,
             doing,

@@ -1,7 +1,12 @@
 //! A simulated durable file. It tracks both the contents that processes see and the contents that
 //! would survive a power failure.
 
-use std::{collections::BTreeMap, fmt, ops::Range, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    ops::Range,
+    sync::Arc,
+};
 
 use fastrand::Rng;
 
@@ -10,6 +15,7 @@ use super::{
     faults::Moment,
 };
 use crate::{
+    io::IoFailure,
     io::files::pages_outside,
     sim::{one_thread::OneThread, random::happens},
 };
@@ -53,6 +59,8 @@ pub(in crate::sim) struct Inode {
     dirty: BTreeMap<u64, u64>,
     /// When the file last became longer.
     grown_ns: u64,
+    /// The pages that the device cannot read until they are written whole.
+    unreadable: BTreeSet<u64>,
 }
 
 impl Inode {
@@ -71,6 +79,28 @@ impl Inode {
     /// Reads from offset `at` up to the end of the file, and returns the number of bytes read.
     pub(in crate::sim) fn read(&self, at: u64, into: &mut [u8]) -> usize {
         self.seen.read(at, into)
+    }
+
+    /// Makes the page that contains offset `at` unreadable.
+    pub(in crate::sim) fn make_unreadable(&mut self, at: u64) {
+        self.unreadable.insert(at / PAGE_BYTES as u64);
+    }
+
+    /// Fails like a read of these bytes if one of their pages is unreadable.
+    pub(in crate::sim) fn check_read(&self, at: u64, len: usize) -> Result<(), IoFailure> {
+        let is_readable = self.unreadable.is_empty()
+            || parts(at, len).all(|(page, ..)| !self.unreadable.contains(&page));
+        is_readable
+            .then_some(())
+            .ok_or(IoFailure { errno: libc::EIO })
+    }
+
+    /// Makes the pages readable that a write covers whole. It fails if it must read any other.
+    pub(in crate::sim) fn prepare_write(&mut self, at: u64, len: usize) -> Result<(), IoFailure> {
+        let (size, end) = (PAGE_BYTES as u64, self.seen.len);
+        self.unreadable
+            .retain(|page| page * size < at || end.min((page + 1) * size) > at + len as u64);
+        self.check_read(at, len)
     }
 
     /// The next bytes from `at` on that were never written.
@@ -100,6 +130,7 @@ impl Inode {
 
     /// Zeroes the file from offset `at` on, turning whole pages into holes.
     pub(in crate::sim) fn zero_from(&mut self, at: u64, moment: Moment) {
+        self.unreadable.split_off(&at.div_ceil(PAGE_BYTES as u64));
         let next = at.next_multiple_of(PAGE_BYTES as u64).min(self.seen.len);
         if at < next && self.seen.page(at / PAGE_BYTES as u64).is_some() {
             self.write(at, &vec![0; (next - at) as usize], moment);

@@ -1,0 +1,102 @@
+//! Which parts of the recordings the inspector may read and write now.
+
+use std::ops::Range;
+
+use super::link::Damage;
+use crate::{
+    catalog::{Catalog, Recording, recover::run_tag},
+    conductor::{recordings::recorders::Recorders, segments::Segments},
+    context::{Context, WriteMode},
+    sums::{CHUNK, PAGE, SECTOR, SumAtomics},
+};
+
+/// A view of the components that own the segment files.
+pub(crate) struct Files<'a> {
+    pub(crate) context: &'a Context,
+    pub(crate) catalog: &'a Catalog,
+    pub(crate) recorders: &'a Recorders,
+    pub(crate) segments: &'a Segments,
+}
+
+/// The part of a recording that its checksum files cover.
+pub(super) struct Extent<'a> {
+    pub(super) recording: &'a Recording,
+    pub(super) range: Range<i64>,
+    /// The values shared with the recorder, if the recording is active.
+    pub(super) live: Option<&'a SumAtomics>,
+}
+
+impl Files<'_> {
+    /// Returns the extent of a recording that has checksums.
+    pub(super) fn extent(&self, id: i64) -> Option<Extent<'_>> {
+        let recording = self.catalog.get(id).filter(|_| self.catalog.has_sums(id))?;
+        let live = self.recorders.atomics(id).and_then(|it| it.sums());
+        let stop = recording.stop.map(|stop| stop.position);
+        let range = recording.start_position..live.map(SumAtomics::stored).or(stop)?;
+        Some(Extent {
+            recording,
+            range,
+            live,
+        })
+    }
+
+    /// Returns whether a recording's data before `end` can be verified now. If the recorder has yet
+    /// to store its entries, this asks it to.
+    pub(super) fn is_readable(&self, id: i64, end: i64) -> bool {
+        let live = self.recorders.atomics(id);
+        let is_behind = live.is_some_and(|it| it.verifiable(end).0 < end.min(it.position()));
+        !is_behind && !self.segments.is_changing(id)
+    }
+
+    /// Returns whether a range that was reported as damaged may still be replaced.
+    pub(super) fn is_writable(&self, damage: &Damage) -> bool {
+        let (range, context) = (&damage.range, self.context);
+        self.extent(damage.recording_id).is_some_and(|it| {
+            // A direct writer holds its last page in memory, and would write it again.
+            let is_direct = context.write_mode == WriteMode::Direct
+                || context.prefers_direct(&it.recording.original_channel);
+            let is_held = is_direct && it.live.is_some() && range.end > it.range.end & -PAGE;
+            run_tag(it.recording) == damage.run
+                && it.first_chunk(range.clone()).as_ref() == Some(range)
+                && (range.start % SECTOR == 0 || range.start == it.range.start)
+                && range.end % 32 == 0
+                && !is_held
+        })
+    }
+
+    /// Describes what a recording has of a range.
+    pub(super) fn damage(&self, recording_id: i64, range: Range<i64>) -> Option<Damage> {
+        let extent = self.extent(recording_id)?;
+        let (recording, shape) = (extent.recording, extent.recording.geometry.shape());
+        let checksum = self.context.record_checksum.map_or(-1, |it| it as i32);
+        let format = [
+            shape.initial_term_id(),
+            shape.term_length(),
+            recording.stream_id,
+            checksum,
+        ];
+        Some(Damage {
+            recording_id,
+            range: extent.clip(range)?,
+            run: run_tag(recording),
+            format: crc32fast::hash(format.map(i32::to_le_bytes).as_flattened()).cast_signed(),
+        })
+    }
+}
+
+impl Extent<'_> {
+    fn clip(&self, range: Range<i64>) -> Option<Range<i64>> {
+        Some(range.start.max(self.range.start)..range.end.min(self.range.end))
+            .filter(|it| !it.is_empty())
+    }
+
+    /// Returns as much of the beginning of a range as one read can verify.
+    pub(super) fn first_chunk(&self, range: Range<i64>) -> Option<Range<i64>> {
+        let Range { start, end } = self.clip(range)?;
+        let segment_end = self
+            .recording
+            .geometry
+            .next_base(self.recording.segment_base(start));
+        Some(start..end.min(segment_end).min((start & -CHUNK) + CHUNK))
+    }
+}

@@ -1,0 +1,99 @@
+//! The queues between an archive and a component of the same process that repairs its recordings
+//! from other copies.
+
+use std::ops::Range;
+
+use crossbeam_channel::{Receiver, Sender, bounded};
+
+use crate::worker::Presence;
+
+const QUEUE_LENGTH: usize = 32;
+
+/// A damaged range of a recording.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Damage {
+    /// The recording id.
+    pub recording_id: i64,
+    /// The positions. They are whole sectors, except at the recording's start and end.
+    pub range: Range<i64>,
+    /// A value that changes when the recording is extended.
+    pub run: i64,
+    /// A hash of what two copies must have in common for one to take bytes from the other.
+    pub format: i32,
+}
+
+/// A request to the archive. Its range lies within one page.
+#[derive(Debug)]
+pub enum Request {
+    /// Reads a range for another copy. The archive answers with [`Report::Read`].
+    Read {
+        /// A value that the answer repeats.
+        token: i64,
+        /// The recording id.
+        recording_id: i64,
+        /// The positions.
+        range: Range<i64>,
+        /// The [format](Damage::format) of the other copy.
+        format: i32,
+    },
+    /// Replaces a damaged range with these bytes.
+    Write(Damage, Vec<u8>),
+}
+
+/// A message from the archive.
+#[derive(Debug)]
+pub enum Report {
+    /// The first report. It lists the recordings that a power failure may have torn, each with the
+    /// position before which its checksums rule that out.
+    Recovered(Vec<(i64, i64)>),
+    /// All damage that is known now, in order of recording id and position.
+    Damage(Vec<Damage>),
+    /// The first part of a requested range that matches its checksums. It may be empty.
+    Read {
+        /// The value from the request.
+        token: i64,
+        /// The position of the first byte.
+        position: i64,
+        /// The bytes.
+        bytes: Vec<u8>,
+    },
+}
+
+/// One end of the queues, which sends `S` and receives `R`.
+#[derive(Debug)]
+pub struct End<S, R>(Sender<S>, Receiver<R>, Presence);
+
+/// The repairing component's end.
+pub type RepairLink = End<Request, Report>;
+
+impl<S, R> End<S, R> {
+    pub(crate) fn pair() -> (Self, End<R, S>) {
+        let (there, back) = (bounded(QUEUE_LENGTH), bounded(QUEUE_LENGTH));
+        let presence = Presence::pair();
+        (
+            Self(there.0, back.1, presence.0),
+            End(back.0, there.1, presence.1),
+        )
+    }
+
+    /// Sends a message unless the queue is full or closed, and returns whether it did.
+    pub fn send(&self, message: S) -> bool {
+        self.0.try_send(message).is_ok()
+    }
+
+    /// Returns whether the other end exists and takes messages.
+    pub(crate) fn is_open(&self) -> bool {
+        !self.2.is_alone() && !self.0.is_full()
+    }
+
+    /// Returns whether a message has arrived.
+    #[inline]
+    pub fn has_input(&self) -> bool {
+        !self.1.is_empty()
+    }
+
+    /// Takes the oldest message.
+    pub fn receive(&self) -> Option<R> {
+        self.1.try_recv().ok()
+    }
+}

@@ -1,0 +1,459 @@
+//! Finds, reports and repairs damage in the recordings that have checksums (07 §9.1).
+//!
+//! ```text
+//!   scrub, a replay's suspicion ──► read and verify ──► DamageSet ──► log, counters, link
+//!   link: another copy's bytes ──► Patch ──┘ └──► link: sound bytes for another copy
+//! ```
+//!
+//! One job runs at a time, and never while another operation changes the recording's files.
+
+pub(crate) mod counters;
+mod damage;
+mod files;
+pub(crate) mod link;
+mod patch;
+pub(crate) mod scrub;
+
+use std::{
+    collections::VecDeque,
+    ops::Range,
+    task::{Poll, ready},
+};
+
+use taranis_runtime::{
+    __private::{Due, Readiness, Schedule},
+    cycle::Cycle,
+    io::{Completion, FileOps, IoFailure},
+    scheduler::Probe,
+};
+
+pub(super) use self::files::Files;
+use self::{
+    counters::{Counters, IntegrityCounter},
+    damage::DamageSet,
+    files::Extent,
+    link::{Damage, End, Report, Request},
+    patch::Patch,
+    scrub::{Next, Scrub, ScrubSettings},
+};
+use super::{health::Health, services::Services};
+use crate::sums::{self, CHUNK, SECTOR, SectorReader, Verdict};
+
+/// The interval at which a job that cannot start yet is tried again.
+const RETRY_NS: i64 = 1_000_000;
+/// The interval at which a known damaged range is read again. The disk may have recovered, or an
+/// operator may have restored the file.
+const RECHECK_NS: i64 = 2_000_000_000;
+
+/// How an archive with checksums is set up.
+pub(crate) struct Integrity {
+    pub(crate) scrub: ScrubSettings,
+    pub(crate) link: End<Report, Request>,
+}
+
+/// The component that keeps track of an archive's damage.
+pub(crate) struct Inspector {
+    link: End<Report, Request>,
+    scrub: Scrub,
+    counters: Counters,
+    damage: DamageSet,
+    /// The damage as last sent over the link.
+    reported: Vec<Damage>,
+    queue: VecDeque<Task>,
+    job: Option<Job>,
+    /// The scrub's reader between two of its reads.
+    spare: Option<SectorReader>,
+    retry_ns: i64,
+    recheck_ns: i64,
+    /// The recording id and position from which the next recheck looks for damage.
+    recheck_from: (i64, i64),
+}
+
+struct Task {
+    recording_id: i64,
+    range: Range<i64>,
+    purpose: Purpose,
+}
+
+enum Purpose {
+    /// Verifies what the disk holds.
+    Scrub,
+    /// Verifies what a replay would read, which may come from the page cache.
+    Confirm,
+    Serve {
+        token: i64,
+    },
+    Repair(Damage, Vec<u8>),
+    /// Verifies the result of a repair.
+    Repaired,
+}
+
+struct Job {
+    reader: SectorReader,
+    purpose: Purpose,
+    patch: Option<Patch>,
+}
+
+impl Inspector {
+    pub(super) fn new(integrity: Integrity, services: &Services) -> Self {
+        Self {
+            link: integrity.link,
+            scrub: Scrub::new(integrity.scrub, services.now),
+            counters: Counters::add(&services.aeron, services.archive_id),
+            damage: DamageSet::default(),
+            reported: Vec::new(),
+            queue: VecDeque::new(),
+            job: None,
+            spare: None,
+            retry_ns: 0,
+            recheck_ns: i64::MAX,
+            recheck_from: (0, 0),
+        }
+    }
+
+    /// Returns the id of the recording whose files are in use.
+    pub(super) fn recording_id(&self) -> Option<i64> {
+        self.job
+            .as_ref()
+            .map(|job| job.reader.segment().recording_id)
+    }
+
+    /// Has the data from a position on verified, because another component has met damage there.
+    pub(super) fn suspect(&mut self, recording_id: i64, position: i64) {
+        let range = position & -SECTOR..(position + CHUNK) & -SECTOR;
+        let is_queued = |it: &Task| it.recording_id == recording_id && it.range == range;
+        if self.damage.run_at(recording_id, position).is_none() && !self.queue.iter().any(is_queued)
+        {
+            let purpose = Purpose::Confirm;
+            self.queue.push_back(Task {
+                recording_id,
+                range,
+                purpose,
+            });
+        }
+    }
+
+    /// Takes the completion of the current job's operation, and returns any other.
+    pub(super) fn ended(&mut self, completion: Completion) -> Option<Completion> {
+        match &mut self.job {
+            Some(Job {
+                patch: Some(patch), ..
+            }) => patch.ended(completion),
+            Some(job) => job.reader.ended(completion),
+            None => Some(completion),
+        }
+    }
+
+    pub(super) fn turn(
+        &mut self,
+        files: &Files<'_>,
+        health: &mut Health,
+        cycle: &mut Cycle<'_>,
+    ) -> usize {
+        let mut work = 0;
+        if self
+            .spare
+            .as_ref()
+            .is_some_and(|it| files.segments.is_changing(it.segment().recording_id))
+        {
+            self.close_spare(cycle.files);
+        }
+        work += usize::from(
+            self.reported
+                .iter()
+                .any(|it| files.damage(it.recording_id, it.range.clone()).as_ref() != Some(it))
+                && self.link.is_open()
+                && self.queue.is_empty(),
+        );
+        if self.job.is_none() {
+            work += self.begin(files, cycle);
+        }
+        if let Some(Poll::Ready(result)) = self.job.as_mut().map(|job| job.poll(files, cycle))
+            && let Some(mut job) = self.job.take()
+        {
+            match result {
+                Ok(()) => self.conclude(&job, files, health),
+                Err(failure) => {
+                    let path = job.reader.segment().path_in(&files.context.dir);
+                    health.report_error(&format!(
+                        "{} could not be verified or repaired: {failure}",
+                        path.display()
+                    ));
+                }
+            }
+            match job.purpose {
+                Purpose::Scrub if self.damage.is_empty() && self.scrub.is_running() => {
+                    self.spare = Some(job.reader)
+                }
+                _ => job.reader.close(cycle.files),
+            }
+            work += 1;
+        }
+        if work > 0 {
+            self.publish(files, cycle.now.mono_ns);
+        }
+        self.counters.show();
+        work
+    }
+
+    fn close_spare(&mut self, files: &mut FileOps) {
+        if let Some(mut reader) = self.spare.take() {
+            reader.close(files);
+        }
+    }
+
+    /// Starts the next job if one is due, and returns the work count.
+    fn begin(&mut self, files: &Files<'_>, cycle: &mut Cycle<'_>) -> usize {
+        let now_ns = cycle.now.mono_ns;
+        let work = usize::from(self.queue.is_empty() && self.fill_queue(files, cycle));
+        let Some(task) = self.queue.pop_front() else {
+            return work;
+        };
+        let id = task.recording_id;
+        if now_ns < self.retry_ns
+            || !files.is_readable(id, task.range.end.min(task.range.start + sums::PAGE))
+        {
+            self.retry_ns = if now_ns < self.retry_ns {
+                self.retry_ns
+            } else {
+                now_ns + RETRY_NS
+            };
+            self.queue.push_front(task);
+            return work;
+        }
+        let Some(extent) = files.extent(id) else {
+            return 1;
+        };
+        let Some(range) = extent.first_chunk(task.range) else {
+            return 1;
+        };
+        let (directory, segment) = (&files.context.dir, extent.recording.segment_of(range.start));
+        let mut reader = if matches!(task.purpose, Purpose::Scrub) {
+            let spare = self.spare.take_if(|it| it.segment() == segment);
+            self.close_spare(cycle.files);
+            spare.unwrap_or_else(|| SectorReader::new(directory, segment, CHUNK).direct())
+        } else {
+            SectorReader::new(directory, segment, range.end - range.start)
+        };
+        reader.begin(range);
+        self.job = Some(Job {
+            reader,
+            purpose: task.purpose,
+            patch: None,
+        });
+        1
+    }
+
+    /// Takes a request, or else plans a recheck or the scrub's next read. Returns whether it did.
+    fn fill_queue(&mut self, files: &Files<'_>, cycle: &mut Cycle<'_>) -> bool {
+        let now_ns = cycle.now.mono_ns;
+        let (recording_id, range, purpose) = match self.link.receive() {
+            Some(Request::Read {
+                token,
+                recording_id,
+                range,
+                format,
+            }) => {
+                let own = files.damage(recording_id, range.clone());
+                if own.is_none_or(|own| own.format != format) {
+                    // The range may only lack its entries, which the next request will then find.
+                    files.is_readable(recording_id, range.end);
+                    self.link.send(Report::Read {
+                        token,
+                        position: range.start,
+                        bytes: Vec::new(),
+                    });
+                    return true;
+                }
+                (recording_id, range, Purpose::Serve { token })
+            }
+            Some(Request::Write(damage, bytes)) => {
+                let (id, range) = (damage.recording_id, damage.range.clone());
+                let run = self.damage.run_at(id, range.start);
+                if run.is_none_or(|run| run.end < range.end)
+                    || range.end - range.start != bytes.len() as i64
+                {
+                    return true;
+                }
+                (id, range, Purpose::Repair(damage, bytes))
+            }
+            None if now_ns >= self.recheck_ns => {
+                self.recheck_ns = now_ns + RECHECK_NS;
+                let (id, from) = self.recheck_from;
+                let mut later = self
+                    .damage
+                    .iter()
+                    .filter(|(other, run)| (*other, run.end) > (id, from));
+                let later = later.next().map(|(other, run)| {
+                    (
+                        other,
+                        if other == id {
+                            run.start.max(from)
+                        } else {
+                            run.start
+                        }..run.end,
+                    )
+                });
+                let Some((id, run)) = later.or_else(|| self.damage.iter().next()) else {
+                    return true;
+                };
+                self.recheck_from = (id, run.end.min((run.start & -CHUNK) + CHUNK));
+                (id, run, Purpose::Scrub)
+            }
+            None => match self
+                .scrub
+                .next(files, self.counters.scrub_requests(), now_ns)
+            {
+                Next::Wait => return false,
+                Next::Read(id, range) => (id, range, Purpose::Scrub),
+                Next::Finish(requests) => {
+                    self.close_spare(cycle.files);
+                    *self.counters.value(IntegrityCounter::LastScrub) = cycle.now.epoch_ms();
+                    *self.counters.value(IntegrityCounter::ScrubRequestsDone) = requests;
+                    tracing::info!(damaged_bytes = self.damage.length(), "a scrub has ended");
+                    return true;
+                }
+            },
+        };
+        self.queue.push_back(Task {
+            recording_id,
+            range,
+            purpose,
+        });
+        true
+    }
+
+    /// Takes the verdicts of a job.
+    fn conclude(&mut self, job: &Job, files: &Files<'_>, health: &mut Health) {
+        let (reader, directory) = (&job.reader, &files.context.dir);
+        let segment = reader.segment();
+        let recording_id = segment.recording_id;
+        // The page cache can hide damage that the scrub has found on the disk.
+        let clears = matches!(job.purpose, Purpose::Scrub | Purpose::Repaired);
+        let [mut found, mut repaired] = [DamageSet::default(), DamageSet::default()];
+        for (at, verdict) in reader.verdicts() {
+            let is_damaged = matches!(verdict, Verdict::Damaged | Verdict::EntryDamaged);
+            if (is_damaged || clears) && self.damage.set(recording_id, at, is_damaged) {
+                if is_damaged {
+                    &mut found
+                } else {
+                    &mut repaired
+                }
+                .set(recording_id, at, true);
+            }
+            if verdict == Verdict::EntryDamaged
+                && matches!(job.purpose, Purpose::Scrub | Purpose::Confirm)
+                && let Some(damage) =
+                    files.damage(recording_id, at..reader.range().end.min(at + SECTOR))
+            {
+                let range = damage.range.clone();
+                let purpose = Purpose::Repair(damage, reader.bytes(range.clone()).to_vec());
+                self.queue.push_back(Task {
+                    recording_id,
+                    range,
+                    purpose,
+                });
+            }
+        }
+        for (_, run) in found.iter() {
+            health.report_error(&sums::describe(directory, segment, &run));
+        }
+        // A long range is repaired page by page, and is logged at its end.
+        for (_, run) in repaired
+            .iter()
+            .filter(|(id, run)| self.damage.run_at(*id, run.end).is_none())
+        {
+            let path = segment.path_in(directory);
+            health.warn(&format!(
+                "the damage in {} before position {} is repaired",
+                path.display(),
+                run.end
+            ));
+        }
+        *self.counters.value(IntegrityCounter::FoundBytes) += found.length();
+        *self.counters.value(IntegrityCounter::RepairedBytes) += repaired.length();
+        if let Purpose::Serve { token } = job.purpose {
+            let sound = reader.first_run(|it| matches!(it, Verdict::Sound | Verdict::EntryDamaged));
+            let sound = sound.unwrap_or_else(|| reader.range().start..reader.range().start);
+            let (position, bytes) = (sound.start, reader.bytes(sound).to_vec());
+            self.link.send(Report::Read {
+                token,
+                position,
+                bytes,
+            });
+        }
+    }
+
+    /// Forgets the damage in deleted data, and publishes the rest.
+    fn publish(&mut self, files: &Files<'_>, now_ns: i64) {
+        let deleted = self
+            .damage
+            .retain(|id, run| Some(files.damage(id, run)?.range));
+        *self.counters.value(IntegrityCounter::RepairedBytes) += deleted;
+        *self.counters.value(IntegrityCounter::DamagedBytes) = self.damage.length();
+        let all: Vec<_> = self
+            .damage
+            .iter()
+            .filter_map(|(id, run)| files.damage(id, run))
+            .collect();
+        // Damage that is about to be repaired locally needs no other copy.
+        let is_final = !self
+            .queue
+            .iter()
+            .any(|it| matches!(it.purpose, Purpose::Repair(..)));
+        if is_final && all != self.reported && self.link.send(Report::Damage(all.clone())) {
+            self.reported = all;
+        }
+        let is_clear = self.damage.is_empty() && self.reported.is_empty();
+        self.recheck_ns = if is_clear {
+            i64::MAX
+        } else {
+            self.recheck_ns.min(now_ns + RECHECK_NS)
+        };
+    }
+}
+
+impl Job {
+    fn poll(&mut self, files: &Files<'_>, cycle: &mut Cycle<'_>) -> Poll<Result<(), IoFailure>> {
+        let directory = &files.context.dir;
+        ready!(self.reader.poll(cycle))?;
+        if let Purpose::Repair(damage, bytes) = &self.purpose
+            && let Some(extent) = files.extent(damage.recording_id)
+            && files.is_writable(damage)
+        {
+            self.patch = Some(Patch::new(directory, &extent, &self.reader, bytes));
+            self.purpose = Purpose::Repaired;
+        }
+        if let Some(patch) = &mut self.patch {
+            ready!(patch.poll(cycle))?;
+            // The patch may have created the files, so they are opened again.
+            let range = self.reader.range();
+            self.reader.close(cycle.files);
+            self.reader =
+                SectorReader::new(directory, self.reader.segment(), range.end - range.start);
+            self.reader.begin(range);
+            self.patch = None;
+        }
+        self.reader.poll(cycle)
+    }
+}
+
+impl Readiness for Inspector {
+    fn add_deadlines(&self, schedule: &mut Schedule) {
+        schedule.add(Due::busy_if(self.counters.is_pending()));
+        schedule.add(match &self.job {
+            Some(job) => {
+                Due::busy_if(!job.reader.is_waiting() && !job.patch.iter().any(Patch::is_waiting))
+            }
+            None if !self.queue.is_empty() => Due::At(self.retry_ns),
+            None => Due::At(self.scrub.due_ns().min(self.recheck_ns)),
+        });
+    }
+
+    #[inline]
+    fn has_input(&mut self, _: Probe) -> bool {
+        (self.link.has_input() || self.counters.scrub_requests() != self.scrub.requests())
+            && self.job.is_none()
+            && self.queue.is_empty()
+    }
+}

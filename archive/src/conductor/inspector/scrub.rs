@@ -1,0 +1,107 @@
+//! The schedule of the scrub, which rereads all recordings at a bounded rate.
+
+use std::{collections::VecDeque, ops::Range};
+
+use taranis_runtime::clock::Now;
+
+use super::Files;
+
+/// The time from the archive's start to its first pass.
+const FIRST_NS: i64 = 60_000_000_000;
+
+/// How often and how fast an archive rereads its recordings.
+#[derive(Clone, Copy, Debug)]
+pub struct ScrubSettings {
+    /// The time between the starts of two passes, or 0 for passes only on request.
+    pub interval_ns: i64,
+    /// The most bytes read per second.
+    pub rate: u64,
+}
+
+#[derive(Debug)]
+pub(super) struct Scrub {
+    settings: ScrubSettings,
+    next_pass_ns: i64,
+    next_read_ns: i64,
+    /// What remains of the current pass, which covers the data that existed at its start.
+    pass: Option<VecDeque<(i64, Range<i64>)>>,
+    /// The number of operators' requests at the start of the latest pass.
+    requests: i64,
+}
+
+/// What the scrub does next.
+pub(super) enum Next {
+    Wait,
+    Read(i64, Range<i64>),
+    /// A pass has ended, which began after this number of requests.
+    Finish(i64),
+}
+
+impl Scrub {
+    pub(super) fn new(settings: ScrubSettings, now: Now) -> Self {
+        let is_on = settings.interval_ns > 0;
+        Self {
+            settings,
+            next_pass_ns: if is_on {
+                now.mono_ns + settings.interval_ns.min(FIRST_NS)
+            } else {
+                i64::MAX
+            },
+            next_read_ns: 0,
+            pass: None,
+            requests: 0,
+        }
+    }
+
+    pub(super) const fn requests(&self) -> i64 {
+        self.requests
+    }
+
+    pub(super) const fn is_running(&self) -> bool {
+        self.pass.is_some()
+    }
+
+    pub(super) const fn due_ns(&self) -> i64 {
+        if self.pass.is_some() {
+            self.next_read_ns
+        } else {
+            self.next_pass_ns
+        }
+    }
+
+    /// Takes the next step. A new request restarts the pass.
+    pub(super) fn next(&mut self, files: &Files<'_>, requests: i64, now_ns: i64) -> Next {
+        if requests != self.requests || self.pass.is_none() && now_ns >= self.next_pass_ns {
+            let all = files.catalog.from(i64::MIN).filter_map(|it| {
+                files.extent(it.id)?;
+                Some((it.id, it.start_position..files.recorders.max_position(it)?))
+            });
+            (self.pass, self.requests, self.next_read_ns) = (Some(all.collect()), requests, now_ns);
+            if self.settings.interval_ns > 0 {
+                self.next_pass_ns = now_ns.saturating_add(self.settings.interval_ns);
+            }
+        }
+        let Some(pass) = self.pass.as_mut().filter(|_| now_ns >= self.next_read_ns) else {
+            return Next::Wait;
+        };
+        while let Some((id, rest)) = pass.front_mut() {
+            if !files.is_readable(*id, rest.end) {
+                self.next_read_ns = now_ns + super::RETRY_NS;
+                return Next::Wait;
+            }
+            if let Some(range) = files
+                .extent(*id)
+                .and_then(|it| it.first_chunk(rest.clone()))
+            {
+                rest.start = range.end;
+                let length = (range.end - range.start).cast_unsigned();
+                self.next_read_ns = now_ns
+                    .saturating_add_unsigned(length * 1_000_000_000 / self.settings.rate.max(1));
+                return Next::Read(*id, range);
+            }
+            pass.pop_front();
+        }
+        self.pass = None;
+        Next::Finish(self.requests)
+    }
+}

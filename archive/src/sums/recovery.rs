@@ -1,0 +1,255 @@
+//! What checksums show about the end of a recording after a crash, and the completion of the
+//! entries that the crash has left ahead of or behind their data.
+
+use std::{collections::BTreeMap, io, ops::Range, path::Path};
+
+use taranis_runtime::io::Disk;
+
+use super::{
+    Entry, SECTOR, Unstored, offset_of, path_of,
+    scan::{Sector, scan, words},
+    sectors, segment_of,
+};
+use crate::{
+    catalog::{Catalog, Recording},
+    frame::HEADER,
+    io_failure::is_full,
+    segment::{SegmentFiles, SegmentName},
+};
+
+/// Deletes the checksum files that are void or have outlived their segments. A segment file that
+/// has checksums but is missing or too short is filled with zeros, so that it can be repaired.
+pub(crate) fn tidy(disk: &mut dyn Disk, directory: &Path, catalog: &Catalog) -> io::Result<()> {
+    let entries = disk.list(directory)?;
+    let Ok(files) = SegmentFiles::among(&entries) else {
+        return Ok(());
+    };
+    let mut void = Vec::new();
+    for segment in entries.iter().filter_map(|entry| segment_of(&entry.name)) {
+        let (
+            SegmentName {
+                recording_id: id,
+                base,
+            },
+            path,
+        ) = (segment, segment.path_in(directory));
+        let recording = catalog.get(id).filter(|it| {
+            let stop = it.stop.map_or(i64::MAX, |stop| stop.position);
+            it.start_position < stop && (it.segment_base(it.start_position)..stop).contains(&base)
+        });
+        let length = recording.map(|it| u64::from(it.geometry.segment_length().unsigned_abs()));
+        match (files.file_length(id, base), length) {
+            _ if catalog.state(id).is_some() && !catalog.has_sums(id) => void.push(segment),
+            (None, None) => void.push(segment),
+            (None, Some(length)) => unless_full(disk.create(&path, &[], length))?,
+            (Some(found), Some(length)) if found < length => {
+                unless_full(disk.write_at(&path, length - 1, &[0]))?;
+            }
+            (Some(_), _) => {}
+        }
+    }
+    let Some(last) = void.pop() else {
+        return Ok(());
+    };
+    for segment in void {
+        disk.remove(&path_of(directory, segment))?;
+    }
+    // The rename syncs the directory, so that a power failure brings no file back.
+    let spent = directory.join("void.sum");
+    disk.rename(&path_of(directory, last), &spent)?;
+    disk.remove(&spent)
+}
+
+fn unless_full(result: io::Result<()>) -> io::Result<()> {
+    result.or_else(|error| {
+        if is_full(error.kind()) {
+            Ok(())
+        } else {
+            Err(error)
+        }
+    })
+}
+
+/// Returns the last position in a range at which an entry shows a frame to end, or else the range's
+/// start. The writes of all data before it had completed.
+pub(crate) fn written_end(
+    disk: &dyn Disk,
+    directory: &Path,
+    recording: &Recording,
+    range: &Range<i64>,
+) -> io::Result<i64> {
+    let mut end = range.end;
+    while end > range.start {
+        let segment = recording.segment_of(end - 1);
+        let part = segment.base.max(range.start)..end;
+        let words = words(disk, directory, segment, &part)?.unwrap_or_default();
+        end = part.start;
+        let ends = sectors(part)
+            .zip(words)
+            .filter_map(|((at, _), word)| frame_end(Entry::decode(word, at)?, at));
+        if let Some(last) = ends
+            .filter(|it| (range.start..=range.end).contains(it))
+            .last()
+        {
+            return Ok(last);
+        }
+    }
+    Ok(range.start)
+}
+
+fn frame_end(entry: Entry, position: i64) -> Option<i64> {
+    (entry.frame_end > 0).then(|| position + i64::from(entry.frame_end))
+}
+
+/// What a power failure has left of unsynced data.
+pub(crate) struct Survivors {
+    /// A frame boundary before which no write was lost. Any mismatch before it is damage.
+    pub(crate) certain_end: i64,
+    /// The first sector that has none of the data that was written to it.
+    pub(crate) first_lost: Option<i64>,
+}
+
+/// Compares a range that may be unsynced with its entries.
+pub(crate) fn survivors(
+    disk: &dyn Disk,
+    directory: &Path,
+    recording: &Recording,
+    range: Range<i64>,
+) -> io::Result<Survivors> {
+    let (mut certain_end, mut first_lost, mut is_certain) = (range.start, None, true);
+    scan(disk, directory, recording, range.clone(), |sector| {
+        let entry = sector
+            .entry()
+            .filter(|it| !it.is_adopted && !is_behind_entry(sector));
+        if entry.is_none() && is_behind_entry(sector) && sector.bytes.is_some_and(is_zero) {
+            first_lost.get_or_insert(sector.position);
+        }
+        let end = entry.and_then(|it| frame_end(it, sector.position));
+        certain_end = end
+            .filter(|it| is_certain && *it <= range.end)
+            .unwrap_or(certain_end);
+        is_certain &= entry.is_some_and(|it| i64::from(it.length) == SECTOR);
+    })?;
+    Ok(Survivors {
+        certain_end,
+        first_lost,
+    })
+}
+
+/// Returns whether a sector may be an earlier version of what its entry covers. Sectors are only
+/// appended to, so such a version ends in zeros.
+fn is_behind_entry(sector: &Sector<'_>) -> bool {
+    let both = sector.entry().zip(sector.bytes);
+    both.is_some_and(|(entry, bytes)| {
+        let length = usize::from(entry.length);
+        is_zero(&bytes[length.saturating_sub(HEADER)..length]) && !entry.matches(bytes)
+    })
+}
+
+fn is_zero(bytes: &[u8]) -> bool {
+    bytes.iter().all(|byte| *byte == 0)
+}
+
+/// Makes the entries of a range cover it exactly. The recording stops at the range's end.
+///
+/// The entries that a crash has lost are computed from the data. If `unstored` summarises them, and
+/// the data does not match that summary, they mark the data as damaged.
+/// `is_adopted` is whether the data may be torn.
+pub(crate) fn complete(
+    disk: &mut dyn Disk,
+    directory: &Path,
+    recording: &Recording,
+    range: Range<i64>,
+    unstored: Option<Unstored>,
+    is_adopted: bool,
+) -> io::Result<()> {
+    let (mut changes, mut crc_sum) = (BTreeMap::<_, Vec<_>>::new(), 0_u32);
+    scan(disk, directory, recording, range, |sector| {
+        let new = completed(sector);
+        crc_sum = crc_sum.wrapping_add(new.or_else(|| sector.entry()).map_or(0, |it| it.crc));
+        if let Some(new) = new {
+            changes
+                .entry(recording.segment_of(sector.position))
+                .or_default()
+                .push((sector.position, new));
+        }
+    })?;
+    let spoiler = u32::from(unstored.is_some_and(|it| it.crc_sum != crc_sum));
+    for (segment, entries) in changes {
+        let (path, whole) = (
+            path_of(directory, segment),
+            segment.base..recording.geometry.next_base(segment.base),
+        );
+        let stored = words(disk, directory, segment, &whole)?;
+        let is_new = stored.is_none();
+        let unchecked = |(at, _)| {
+            if at < entries[0].0 {
+                Entry::default().encode(at)
+            } else {
+                0
+            }
+        };
+        let mut words = stored.unwrap_or_else(|| sectors(whole).map(unchecked).collect());
+        for &(at, entry) in &entries {
+            let crc = entry.crc ^ spoiler;
+            words[((at - segment.base) / SECTOR) as usize] = Entry {
+                crc,
+                is_adopted,
+                ..entry
+            }
+            .encode(at);
+        }
+        let image: Vec<u8> = words.into_iter().flat_map(u64::to_le_bytes).collect();
+        unless_full(if is_new {
+            let new = path.with_extension("sum.new");
+            disk.remove(&new)?;
+            disk.create(&new, &image, image.len() as u64)
+                .and_then(|()| disk.rename(&new, &path))
+        } else {
+            // Whole pages can be written even where the disk cannot read.
+            let [first, last] =
+                [0, entries.len() - 1].map(|it| offset_of(segment, entries[it].0).cast_signed());
+            let pages = super::widen(&(first..last + 1), super::PAGE);
+            let bytes = &image[pages.start as usize..image.len().min(pages.end as usize)];
+            disk.write_at(&path, pages.start.cast_unsigned(), bytes)
+                .and_then(|()| disk.sync(&path))
+        })?;
+    }
+    Ok(())
+}
+
+/// Returns the entry that a sector needs instead of its present one, if any.
+fn completed(sector: &Sector<'_>) -> Option<Entry> {
+    let bytes = sector.bytes?;
+    let is_sound = match sector.entry() {
+        Some(entry) if [0, sector.length].contains(&entry.length.into()) => return None,
+        Some(entry) => {
+            entry.matches(bytes) || sector.length < entry.length.into() && is_behind_entry(sector)
+        }
+        None if sector.word.is_some_and(|word| word != 0) => return None,
+        None => true,
+    };
+    let entry = if is_sound {
+        Entry::of
+    } else {
+        Entry::of_damaged
+    };
+    Some(entry(&bytes[..sector.length]))
+}
+
+/// Returns whether the entry of a recording's last sector covers bytes after its stop position.
+pub(crate) fn is_entry_ahead(
+    disk: &dyn Disk,
+    directory: &Path,
+    recording: &Recording,
+    stop: i64,
+) -> io::Result<bool> {
+    let words = words(
+        disk,
+        directory,
+        recording.segment_of(stop),
+        &(stop..stop + 1),
+    )?;
+    let entry = words.and_then(|words| Entry::decode(words[0], stop & -SECTOR));
+    Ok(entry.is_some_and(|it| i64::from(it.length) > stop % SECTOR))
+}

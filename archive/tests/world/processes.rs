@@ -1,0 +1,131 @@
+//! Starts the processes of the simulated machine, and connects to them.
+
+use std::path::Path;
+
+use taranis_archive::{
+    __private::{ScrubSettings, enable_checksums},
+    client::{ArchiveContext, Connect, Session},
+    conductor::{ArchiveSettings, ArchiveSetup},
+    context::Context as Storage,
+};
+use taranis_runtime::{
+    agent::Agent,
+    config::{Bytes, Nanos},
+    invoker::Invoker,
+    mem::dir_lock::{Owner, Predecessors},
+    sim::{HostId, ProcessId, Simulation},
+};
+use taranis_transport::{
+    client::{self, Aeron, ClientConductor, Handlers},
+    driver::{DriverSettings, MediaDriver},
+};
+
+use crate::world::{AERON, CONTROL, TIMEOUT_NS};
+
+pub(crate) fn start_driver(simulation: &mut Simulation, host: HostId) {
+    let settings = DriverSettings {
+        conductor_buffer_length: Bytes(1 << 20),
+        counters_buffer_length: Bytes(1 << 20),
+        term_buffer_length: Bytes(1 << 16),
+        ..DriverSettings::default()
+    };
+    simulation.start("driver", host, |place| {
+        let seeds = (place.now(), place.rng());
+        let names = place.name_source();
+        let on_terminate = Box::new(|_: &[u8]| false);
+        let driver = MediaDriver::new(settings, Path::new(AERON), &*names, seeds, on_terminate);
+        let driver = driver.unwrap();
+        let agents: Vec<Box<dyn Agent>> = vec![
+            Box::new(driver.sender),
+            Box::new(driver.receiver),
+            Box::new(driver.conductor),
+        ];
+        vec![Invoker::new(
+            agents,
+            place.backend(),
+            place.rng(),
+            place.halt(),
+            place.fault_handler(),
+        )]
+    });
+}
+
+pub(crate) fn start_archive(
+    simulation: &mut Simulation,
+    host: HostId,
+    (storage, settings): (&Storage, &ArchiveSettings),
+    previous_owners: &mut Vec<Owner>,
+    has_checksums: bool,
+) -> ProcessId {
+    let previous: Predecessors = previous_owners.iter().copied().collect();
+    let me = Owner {
+        pid: previous_owners.len() as u32 + 1,
+        start_ms: simulation.now_of(host).epoch_ms(),
+    };
+    previous_owners.insert(0, me);
+    simulation.start("archive", host, |place| {
+        let both = (storage.clone(), settings.clone());
+        let context = client::Context::new(AERON);
+        let (names, now) = (place.name_source(), place.now());
+        let owners = (me, previous);
+        let setup = ArchiveSetup::open(both, context, &mut *place.disk(), &names, now, owners);
+        let thread = |(_, agent)| {
+            let (backend, rng, halt) = (place.backend(), place.rng(), place.halt());
+            let agent = Box::new(crate::idle::Counted(agent));
+            Invoker::new(vec![agent], backend, rng, halt, place.fault_handler())
+        };
+        let mut setup = setup.unwrap();
+        if has_checksums {
+            enable_checksums(
+                &mut setup,
+                ScrubSettings {
+                    interval_ns: 0,
+                    rate: 1 << 30,
+                },
+            );
+        }
+        let agents = setup.into_agents();
+        agents.into_iter().map(thread).collect()
+    })
+}
+
+pub(crate) fn connect_client(
+    simulation: &mut Simulation,
+    host: HostId,
+) -> (Aeron, ClientConductor) {
+    let context = client::Context::new(AERON);
+    let now = simulation.now_of(host);
+    let mut connect = client::Connect::new(context, Handlers::default(), now).unwrap();
+    let mut connected = None;
+    let reached = simulation.run_until(TIMEOUT_NS, |simulation| {
+        let (now, names) = (simulation.now_of(host), simulation.names(host));
+        connected = connect.poll(now, &names).unwrap();
+        connected.is_some()
+    });
+    reached.unwrap();
+    connected.unwrap()
+}
+
+pub(crate) fn connect_archive(
+    simulation: &mut Simulation,
+    host: HostId,
+    (aeron, conductor): (&Aeron, &mut ClientConductor),
+    response_channel: &str,
+) -> Session {
+    let context = ArchiveContext {
+        control_channel: CONTROL.to_owned(),
+        control_response_channel: response_channel.to_owned(),
+        message_timeout: Nanos(TIMEOUT_NS as i64),
+        ..ArchiveContext::default()
+    };
+    let mut connect = Connect::new(context, aeron, simulation.now_of(host)).unwrap();
+    let mut session = None;
+    let reached = simulation.run_until(TIMEOUT_NS, |simulation| {
+        let (now, names) = (simulation.now_of(host), simulation.names(host));
+        conductor.do_cycle(now, &names);
+        session = connect.poll(aeron, now).unwrap();
+        session.is_some()
+    });
+    reached.unwrap();
+    session.unwrap()
+}

@@ -1,0 +1,313 @@
+//! Tests of sector checksums: damage is found and never replayed, and nothing else counts as damage
+//! (07 §9.1).
+
+use std::path::Path;
+
+use taranis_archive::{
+    __private::IntegrityCounter, checksum::Checksum, codecs::RecordingSignal,
+    conductor::ArchiveThreadingMode, context::WriteMode,
+};
+use taranis_runtime::{
+    cycle::Rng,
+    sim::{DiskFaults, Settings},
+};
+use taranis_transport::client::ExclusivePublication;
+
+use crate::world::{MS, TERM, World, whole};
+
+const FILL: u8 = 0xA5;
+/// The offset in the catalog of the first entry's descriptor, and of its stop position.
+const DESCRIPTOR: u64 = 64;
+const STOP_POSITION: u64 = DESCRIPTOR + 48;
+
+impl World {
+    fn with_checksums(mut self, has_checksums: bool) -> Self {
+        self.stop_archive_after(0);
+        self.has_checksums = has_checksums;
+        self.start_archive();
+        self
+    }
+
+    /// Publishes messages of these lengths, and returns the position after each.
+    fn fill(&mut self, publication: &mut ExclusivePublication, lengths: &[usize]) -> Vec<i64> {
+        let offer = |length: &usize| {
+            self.until("a message is taken", |_| {
+                publication.offer(&vec![FILL; *length]).ok()
+            })
+        };
+        lengths.iter().map(offer).collect()
+    }
+
+    /// Starts recording 0, or extends it from `stop`, and stops it after these messages.
+    fn append(&mut self, stop: Option<i64>, lengths: &[usize]) -> i64 {
+        let mut publication = match stop {
+            None => self.record().0,
+            Some(stop) => self.extend(0, stop).0,
+        };
+        self.fill(&mut publication, lengths);
+        self.until_recorded(0, publication.position());
+        self.ask(|it| it.stop_recording_by_identity(0)).unwrap();
+        self.signal(RecordingSignal::Stop)
+    }
+
+    /// Runs a scrub, and returns the number of bytes that are damaged after it.
+    fn scrub(&mut self) -> i64 {
+        let counter = |world: &Self, which: IntegrityCounter| {
+            let (counters, key) = (
+                world.aeron.counters(),
+                world.session.archive_id().to_le_bytes(),
+            );
+            let found = counters
+                .iter()
+                .find(|it| it.type_id() == which as i32 && it.key().starts_with(&key));
+            counters.atomic(found?.id())
+        };
+        let done = self.until("the counters", |it| {
+            counter(it, IntegrityCounter::ScrubRequestsDone)
+        });
+        let wanted = done.get() + 1;
+        counter(self, IntegrityCounter::ScrubRequests)
+            .unwrap()
+            .set(wanted);
+        self.until("the scrub", |_| (done.get() == wanted).then_some(()));
+        counter(self, IntegrityCounter::DamagedBytes).unwrap().get()
+    }
+
+    /// Replays recording 0 up to `end`, and asserts that only intact messages arrive.
+    fn replay_to(&mut self, end: i64) -> Result<(), String> {
+        let correlation_id = self.session.replay(&whole(0, "aeron:ipc")).unwrap();
+        let session_id = self.answer(correlation_id).unwrap() as i32;
+        let mut subscription = self.subscribe(&format!("aeron:ipc?session-id={session_id}"), 77);
+        self.until("the replay's end", |world| {
+            subscription.poll(64, |it| {
+                assert!(it.payload.iter().all(|byte| *byte == FILL))
+            });
+            let image = subscription.image_by_session_id(session_id);
+            let failure = world
+                .take_answer(correlation_id)
+                .map(|it| Err(it.unwrap_err().to_string()));
+            failure.or_else(|| (image?.position() >= end).then_some(Ok(())))
+        })
+    }
+
+    fn flip(&mut self, name: &str, at: u64) {
+        let byte = self.read(&self.archive_file(name))[at as usize];
+        self.overwrite(name, at, &[byte ^ 1]);
+    }
+
+    fn stop(&mut self) -> i64 {
+        self.ask(|it| it.stop_position(0)).unwrap()
+    }
+}
+
+#[test]
+fn a_flipped_bit_in_any_byte_of_a_frame_ends_the_replay_with_the_file_and_the_positions() {
+    let mut world = World::new(1).with_checksums(true);
+    let end = world.append(None, &[480; 3]);
+    for at in 512..548 {
+        world.flip("0-0.rec", at);
+        let error = world.replay_to(end).unwrap_err();
+        assert!(
+            error.contains("/archive/0-0.rec is damaged from position 512 to 1024"),
+            "{error}"
+        );
+        assert_eq!(world.scrub(), 512);
+        world.flip("0-0.rec", at);
+    }
+    assert_eq!((world.replay_to(end), world.scrub()), (Ok(()), 0));
+}
+
+#[test]
+fn a_damaged_checksum_is_rewritten_without_another_copy() {
+    let mut world = World::new(1).with_checksums(true);
+    let end = world.append(None, &[400; 3]);
+    for at in [1, 14, 20] {
+        world.flip("0-0.sum", at);
+    }
+    assert_eq!((world.replay_to(end), world.scrub()), (Ok(()), 0));
+    world.stop_archive_after(0);
+    assert_eq!(world.verified(false, None), ["Sound"]);
+}
+
+#[test]
+fn damage_after_a_kill_is_not_taken_for_a_torn_tail() {
+    // The last message's length and payload. Its checksum is not in the file yet.
+    for at in [4_098, 4_200] {
+        let mut world = World::new(1).with_checksums(true);
+        let (mut publication, ..) = world.record();
+        world.fill(&mut publication, &[992; 4]);
+        world.run_for(20 * MS);
+        let end = world.fill(&mut publication, &[200])[0];
+        world.until_recorded(0, end);
+        world.kill_archive_after(0);
+        assert_eq!(world.read(&world.archive_file("0-0.sum"))[64..72], [0; 8]);
+        world.flip("0-0.rec", at);
+        world.start_archive();
+        assert_eq!(world.stop(), end);
+        assert!(world.replay_to(end).unwrap_err().contains("is damaged"));
+    }
+}
+
+#[test]
+fn a_truncation_and_an_extension_do_not_hide_damage_in_their_sector() {
+    let mut world = World::new(1).with_checksums(true);
+    world.append(None, &[96; 3]);
+    world.flip("0-0.rec", 100);
+    world.flip("0-0.rec", 256 + 8);
+    world.ask(|it| it.truncate_recording(0, 256)).unwrap();
+    world.append(Some(256), &[96; 9]);
+    assert_eq!(world.scrub(), 512);
+}
+
+#[test]
+fn a_recording_may_have_an_old_part_without_checksums() {
+    let mut world = World::new(1);
+    let old = world.append(None, &[1_000; 70]);
+    let mut world = world.with_checksums(true);
+    let end = world.append(Some(old), &[1_000; 70]);
+    assert_eq!((world.replay_to(end), world.scrub()), (Ok(()), 0));
+    world.flip("0-65536.rec", (old - TERM) as u64);
+    assert_eq!(world.scrub(), 512);
+}
+
+#[test]
+fn checksums_that_another_program_has_left_stale_are_not_damage() {
+    for extends in [false, true] {
+        let mut world = World::new(1).with_checksums(true);
+        world.append(None, &[32; 3]);
+        let mut world = world.with_checksums(false);
+        let [catalog, sums] =
+            ["archive.catalog", "0-0.sum"].map(|it| world.read(&world.archive_file(it)));
+        world.ask(|it| it.truncate_recording(0, 128)).unwrap();
+        let end = if extends {
+            world.append(Some(128), &[500])
+        } else {
+            128
+        };
+        world.stop_archive_after(0);
+        // That program leaves the stamp and the checksum file as they were.
+        world.overwrite("archive.catalog", 44, &catalog[44..52]);
+        world.put_file(Path::new("0-0.sum"), &sums);
+        world.has_checksums = true;
+        world.start_archive();
+        assert_eq!(world.stop(), end);
+        let end = world.append(Some(end), &[100]);
+        assert_eq!((world.replay_to(end), world.scrub()), (Ok(()), 0));
+    }
+}
+
+#[test]
+fn a_damaged_number_in_the_catalog_is_corrected() {
+    let mut world = World::new(1).with_checksums(true);
+    let end = world.append(None, &[736; 5]);
+    world.stop_archive_after(0);
+    let path = world.archive_file("archive.catalog");
+    let sound = world.read(&path);
+    for at in (DESCRIPTOR..DESCRIPTOR + 80)
+        .step_by(3)
+        .chain([STOP_POSITION + 1])
+    {
+        world.flip("archive.catalog", at);
+        world.start_archive();
+        assert_eq!(world.stop(), end);
+        world.stop_archive_after(0);
+        assert!(world.read(&path) == sound, "byte {at}");
+    }
+}
+
+#[test]
+fn the_tool_names_damage_and_leaves_the_recording_valid() {
+    let mut world = World::new(1).with_checksums(true);
+    let end = world.append(None, &[992; 70]);
+    world.stop_archive_after(0);
+    world.flip("0-0.rec", 2_000);
+    assert!(
+        world.verified(false, None)[0].contains("0-0.rec is damaged from position 1536 to 2048")
+    );
+    world.flip("0-0.rec", 2_000);
+    world.tool(|tool| tool.checksum(Checksum::Crc32, None));
+    world.start_archive();
+    assert_eq!((world.replay_to(end), world.scrub()), (Ok(()), 0));
+}
+
+#[test]
+fn checksums_move_and_go_with_their_segments() {
+    let mut world = World::new(1).with_checksums(true);
+    world.record_all([992; 128]);
+    world.record_all_on(
+        "aeron:ipc?term-length=64k|init-term-id=7|term-id=9|term-offset=0",
+        [992; 3],
+    );
+    assert_eq!(world.ask(|it| it.migrate_segments(0, 1)).unwrap(), 2);
+    assert_eq!(world.scrub(), 0);
+    world.flip("1-0.rec", 77);
+    assert_eq!(world.scrub(), 512);
+    assert_eq!(world.ask(|it| it.purge_segments(1, TERM)).unwrap(), 1);
+    assert_eq!(world.scrub(), 0);
+    let mut names = world.names();
+    names.retain(|it| it.ends_with(".sum"));
+    assert_eq!(names, ["1-131072.sum", "1-65536.sum"]);
+}
+
+#[test]
+fn kills_power_failures_and_truncations_leave_nothing_that_looks_like_damage() {
+    for seed in 0..24 {
+        let (mut rng, is_synced) = (Rng::with_seed(seed), seed % 2 == 1);
+        let mode = [
+            ArchiveThreadingMode::Shared,
+            ArchiveThreadingMode::Dedicated,
+        ][usize::from(seed % 5 == 0)];
+        let world = World::with_archive(
+            Settings::seeded(seed),
+            |storage| {
+                (storage.file_sync_level, storage.catalog_file_sync_level) =
+                    (is_synced.into(), is_synced.into());
+                storage.write_mode = if seed % 3 == 0 {
+                    WriteMode::Direct
+                } else {
+                    WriteMode::Buffered
+                };
+                storage.record_checksum = (seed % 4 > 1).then_some(Checksum::Crc32c);
+            },
+            |settings| settings.threading_mode = mode,
+        );
+        let mut world = world.with_checksums(true);
+        world.set_disk_faults(DiskFaults {
+            torn_ppm: 0,
+            ..DiskFaults::default()
+        });
+        let mut stop = world.append(None, &[100]);
+        for round in 0..5 {
+            let lengths: Vec<_> = (0..rng.usize(1..150)).map(|_| rng.usize(..1_300)).collect();
+            let (mut publication, _) = world.extend(0, stop);
+            let ends = world.fill(&mut publication, &lengths);
+            let acknowledged = *rng.choice(&ends).unwrap();
+            world.until_recorded(0, acknowledged);
+            assert_eq!(world.replay_to(acknowledged), Ok(()), "seed {seed}");
+            let ends = [
+                ends,
+                world.fill(&mut publication, &lengths[..lengths.len() / 4]),
+            ]
+            .concat();
+            drop(publication);
+            let keeps_power = rng.bool();
+            if keeps_power {
+                world.kill_archive_after(rng.u64(..40));
+                world.start_archive();
+            } else {
+                world.lose_power();
+            }
+            stop = world.stop();
+            assert!(
+                stop >= acknowledged || !keeps_power && !is_synced,
+                "seed {seed}"
+            );
+            if let Some(&cut) = rng.choice(&ends).filter(|it| **it < stop && round % 2 == 0) {
+                world.ask(|it| it.truncate_recording(0, cut)).unwrap();
+                stop = cut;
+            }
+            assert_eq!(world.scrub(), 0, "seed {seed}, round {round}");
+            assert!(stop == 0 || world.replay_to(stop).is_ok(), "seed {seed}");
+        }
+    }
+}
