@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use taranis_archive::client::ArchiveContext;
+use taranis_archive::{__private::RepairLink, client::ArchiveContext};
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
     cycle::Cycle,
@@ -22,6 +22,7 @@ use super::{
     files::ModuleFiles,
     leadership::departure::{Departure, DepartureRunner},
     member::RunningMember,
+    repair::RepairStart,
     startup::stages::Starting,
     wake::SOON_NS,
 };
@@ -132,6 +133,14 @@ impl ConsensusModule {
     pub(crate) fn with_callers(mut self, settings: CallerSettings) -> Self {
         if let Stage::Starting(starting) = &mut self.stage {
             starting.callers = settings;
+        }
+        self
+    }
+
+    /// Sets the link to an archive in this process whose damage the module repairs.
+    pub(crate) fn with_repair(mut self, link: Option<RepairLink>) -> Self {
+        if let Stage::Starting(starting) = &mut self.stage {
+            starting.repair = RepairStart::new(link);
         }
         self
     }

@@ -20,6 +20,7 @@ use super::{
     member_list::MemberList,
     monitoring::{counters::ModuleCounters, notices::Notices},
     peers::Peers,
+    repair::RepairStart,
     services::{Services, replays::Replays, requests::ServiceRequests},
     sessions::Sessions,
     snapshot::install::NoteFile,
@@ -94,6 +95,7 @@ resources! {
     notices: Notices,
     /// The position up to which the log may be consumed.
     bound: Committed,
+    repair_start: RepairStart,
     rng: Rng,
     outbox: Outbox,
 }

@@ -150,6 +150,7 @@ components! {
     backups: super::peers::backups::BackupQueries,
     validation: super::commands::node_control::Validation,
     standby: super::snapshot::standby::StandbySnapshots,
+    repair: super::repair::Repair,
     orphans: super::snapshot::orphans::OrphanSearch,
     retention: super::log::retention::LogRetention,
     garbage: super::snapshot::garbage_collector::Collector,

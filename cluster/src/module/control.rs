@@ -31,6 +31,10 @@ pub(crate) enum Activity {
     FilesReplaced,
     /// `SnapshotInstaller`: the install has finished, and the node must restart.
     Installed,
+    /// `Repair`: this member cannot replay its log, and so stays out of elections.
+    Abstaining,
+    /// `Repair`: this member has a snapshot from beyond its damage, and the node must restart.
+    Restored,
     /// `RosterKeeper`: the cluster has removed this member, so the node stops.
     Removed,
 }

@@ -5,6 +5,7 @@ use taranis_runtime::{__private::Schedule, clock::Now};
 use super::{commands::member_queries::NO_MEMBER, component::Due, log::Log};
 use crate::{
     archive_ops::recording::LogRecording,
+    consensus::election::Stage,
     consensus::{
         election::{
             Closed, Common, Deadlines, Effect, Effects, ExecutorInput, Following, Image, Input,
@@ -70,6 +71,16 @@ impl Election {
 
     pub(crate) const fn state(&self) -> &State {
         &self.state
+    }
+
+    /// Returns whether the log is being truncated, or is about to be.
+    pub(super) const fn is_truncating(&self) -> bool {
+        matches!(self.state(), State::Init(init) if init.cut.is_some()) && !self.is_checking()
+    }
+
+    /// Returns whether an election waits for the check of the term history, before its canvass.
+    pub(super) const fn is_checking(&self) -> bool {
+        matches!(self.state(), State::Init(init) if matches!(init.stage, Stage::Check))
     }
 
     pub(super) const fn append(&self) -> Recorded {

@@ -413,6 +413,18 @@ pub enum ModuleError {
         /// The position at which the log begins.
         position: i64,
     },
+    /// A part of the log is damaged, and no other member has supplied it so far.
+    #[error(
+        "the log is damaged from position {from} to {to}, and no other member supplies that range. \
+         It is not used. Start any member that is down, and keep all directories"
+    )]
+    #[non_exhaustive]
+    LogDamaged {
+        /// The first damaged position.
+        from: i64,
+        /// The position after the damage.
+        to: i64,
+    },
     /// The leader has purged log data that this member lacks, and provides no usable snapshot.
     #[error(
         "no snapshot is taken from member {leader}, which has purged what this node lacks: {what}"

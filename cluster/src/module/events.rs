@@ -1,15 +1,17 @@
 //! The events through which a member and its components inform each other.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, ops::Range};
 
 use super::{
     commands::{outcome::OrderOutcome, termination::TerminationMessage},
     membership::{change_requests::Request, roster::RosterEvent},
     peers::backups::Proof,
+    repair::Supplied,
     sessions::NodeRequest,
 };
 use crate::{
     archive_ops::offer::BackupInfo,
+    consensus::codecs::repair::LogQuery,
     consensus::{
         codecs::{
             digest::ServiceDigest, log::ClusterActionRequest, roster::ChangeVerdict,
@@ -81,6 +83,16 @@ pub(crate) enum Event {
     SnapshotLost,
     /// A member has asked for a snapshot to install. `newest` is this member's newest one.
     SnapshotRequested { member: i32, newest: Rank },
+    /// A member needs a snapshot at or after this position, which no member offers.
+    SnapshotWanted { log_position: i64 },
+    /// This member cannot use its log, and another has a snapshot that covers all of it.
+    InstallFrom { member: i32 },
+    /// Another member asks for a range of the log, because its own copy is damaged.
+    LogQuery(LogQuery),
+    /// Another member has answered this one's query for a range of the log.
+    LogBytes(Supplied),
+    /// These ranges of the log are damaged, and no member supplies them.
+    Unreadable(Vec<Range<i64>>),
     /// An operator has told this leader to stop the cluster.
     Terminate,
     /// A stalled service blocks this leader's log, and another member can take over.

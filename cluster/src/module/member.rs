@@ -388,7 +388,7 @@ impl RunningMember {
 
     /// Returns whether a snapshot install has finished and the node must restart.
     pub(super) const fn needs_restart(&self) -> bool {
-        self.all.control.has(Activity::Installed)
+        self.all.control.has(Activity::Installed) || self.all.control.has(Activity::Restored)
     }
 
     /// Marks this member as leaving while its services still run.

@@ -56,6 +56,7 @@ pub(crate) mod monitoring;
 mod peers;
 mod perform;
 mod reads;
+mod repair;
 mod running_clock;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod service_messages;

@@ -4,6 +4,7 @@
 use std::{io, path::Path};
 
 use taranis_archive::{
+    __private::{RepairLink, enable_checksums},
     client::ArchiveContext,
     conductor::{ArchiveSetup, SetupError},
     secret_rng::system_key,
@@ -157,7 +158,7 @@ pub(crate) fn archive(
     settings: &NodeSettings,
     environment: &mut Environment,
     (before, access_control): (Predecessors, AccessControl),
-) -> Result<(Agents, MarkRelay), NodeError> {
+) -> Result<((Agents, MarkRelay), Option<RepairLink>), NodeError> {
     let section = &settings.archive;
     check_network(
         settings,
@@ -190,10 +191,10 @@ pub(crate) fn archive(
         setup = setup.with_mapped_recording(&mut *environment.disk)?;
     }
     let relay = setup.relay_mark();
-    Ok((
-        setup.with_access_control(access_control).into_agents(),
-        relay,
-    ))
+    let scrub = settings.added.integrity.scrub(settings);
+    let link = scrub.map(|scrub| enable_checksums(&mut setup, scrub));
+    let agents = setup.with_access_control(access_control).into_agents();
+    Ok(((agents, relay), link))
 }
 
 /// What a consensus module, a backup and a service container start with.
@@ -206,13 +207,19 @@ pub(crate) struct ComponentStart<'a> {
     pub(crate) credentials: &'a CredentialOverrides,
 }
 
+/// What connects a consensus module to the rest of its process.
+pub(crate) struct ModuleLinks {
+    pub(crate) departure: Departure,
+    pub(crate) repair: Option<RepairLink>,
+}
+
 /// Builds a consensus module's agent, preceded by its client conductor.
 pub(crate) fn module(
     start: ComponentStart<'_>,
     (aeron, conductor): Connected,
     files: ModuleFiles,
     access_control: AccessControl,
-    departure: Departure,
+    links: ModuleLinks,
 ) -> Result<(Agents, MarkRelay), NodeError> {
     let (settings, environment) = (start.settings, start.environment);
     check_network(
@@ -234,7 +241,12 @@ pub(crate) fn module(
         .with_archive_in(settings.archive.storage.dir.clone())
         .with_archive_credentials(start.credentials.to_archives.clone())
         .with_halt(start.halt)
-        .departing(departure)
+        .departing(links.departure)
+        .with_repair(
+            links
+                .repair
+                .filter(|_| settings.cluster.context.rules.ours()),
+        )
         .with_callers(settings.callers.clone())
         .with_access_control(access_control);
     let agents: Agents = vec![

@@ -6,6 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use taranis_archive::__private::RepairLink;
 use taranis_runtime::{
     agent::Agent,
     bus_error,
@@ -66,6 +67,8 @@ pub struct NodeBuilder {
     pub(super) driver_directory: Option<(PathBuf, bool)>,
     /// The archive's directory, if this process runs an archive.
     archive_directory: Option<PathBuf>,
+    /// The link to that archive, until a consensus module takes it.
+    repair: Option<RepairLink>,
     /// The components that `/readyz` waits for.
     pub(super) components: Vec<Component>,
     /// A handle for updating the driver's heartbeat before the driver runs, and later while its
@@ -159,6 +162,7 @@ impl NodeBuilder {
             blocking_ops,
             driver_directory: None,
             archive_directory: None,
+            repair: None,
             components: Vec::new(),
             driver_heartbeat: None,
             marks: Vec::new(),
@@ -226,7 +230,8 @@ impl NodeBuilder {
         let given = mem::take(&mut self.security.archive);
         let users = settings.archive.access.users.as_deref();
         let its = (before, self.with_users(given, "archive", users)?);
-        let made = agents::archive(&settings.filled(), &mut self.environment, its)?;
+        let (made, repair) = agents::archive(&settings.filled(), &mut self.environment, its)?;
+        self.repair = repair;
         self.add_marked(made);
         Ok(())
     }
@@ -391,9 +396,12 @@ impl NodeBuilder {
         let archive_directory = self.archive_directory.as_deref();
         self.clean_stop = CleanStop::of(&settings.cluster.context.dir, archive_directory);
         let files = agents::module_files(settings, &mut self.environment, archive_directory)?;
-        let departure = self.departure.clone();
+        let links = agents::ModuleLinks {
+            departure: self.departure.clone(),
+            repair: self.repair.take(),
+        };
         let start = self.component_start(settings, before);
-        let made = agents::module(start, connected, files, access_control, departure)?;
+        let made = agents::module(start, connected, files, access_control, links)?;
         self.add_marked(made);
         self.agents.extend(admin);
         Ok(())

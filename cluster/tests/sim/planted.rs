@@ -170,6 +170,11 @@ fn disks_that_do_not_sync_are_found() {
 }
 
 #[test]
+fn damage_that_reaches_a_service_is_found() {
+    found_in_the_world(Bug::UnverifiedDisks, 1, "where another had");
+}
+
+#[test]
 fn a_leader_that_hides_a_stall_is_found() {
     found_in_the_world(Bug::HiddenStalls, 10, "and does not say so");
 }

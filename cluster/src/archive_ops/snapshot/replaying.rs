@@ -3,7 +3,10 @@
 
 use std::ops::Range;
 
-use taranis_archive::client::{Replay, Session};
+use taranis_archive::{
+    __private::is_damage,
+    client::{Replay, Session},
+};
 use taranis_transport::{
     client::{Aeron, Image, ImageHandlers, Pending, Subscription},
     uri::ChannelUri,
@@ -22,6 +25,8 @@ pub(crate) struct Replaying {
     recording_id: i64,
     stretch: Range<i64>,
     step: Step,
+    /// The correlation id of the request, once the archive has accepted it.
+    accepted: i64,
 }
 
 #[derive(Debug)]
@@ -59,6 +64,7 @@ impl Replaying {
             recording_id,
             stretch,
             step: Step::Request(SessionGuard::of(session)),
+            accepted: -1,
         }
     }
 
@@ -82,6 +88,7 @@ impl Replaying {
             Step::Requested(mut guard, correlation_id) => {
                 match poll_response(guard.session(), correlation_id)? {
                     Some(replay_id) => {
+                        self.accepted = correlation_id;
                         // The low 32 bits of a replay session id are the Aeron session id of its
                         // image.
                         let session_id = replay_id as i32;
@@ -99,7 +106,7 @@ impl Replaying {
                 Some(subscription) => Step::Image(guard, session_id, Box::new(subscription)),
                 None => Step::Subscribe(guard, session_id, pending),
             },
-            Step::Image(guard, session_id, mut subscription) => {
+            Step::Image(mut guard, session_id, mut subscription) => {
                 match subscription.take_image_by_session_id(session_id) {
                     Some(image) => {
                         let source = ReplaySource {
@@ -107,6 +114,15 @@ impl Replaying {
                             _guard: guard,
                         };
                         return Ok(Some(Replayed { image, source }));
+                    }
+                    // A replay that fails at once may be revoked before its image is seen.
+                    None if poll_response(guard.session(), self.accepted).is_err_and(
+                        |it| matches!(it, SnapshotError::Archive(it) if is_damage(&it)),
+                    ) =>
+                    {
+                        return Err(SnapshotError::Ended {
+                            recording_id: self.recording_id,
+                        });
                     }
                     None => Step::Image(guard, session_id, subscription),
                 }

@@ -53,6 +53,7 @@ pub mod node_state;
 pub(crate) mod pending_answers;
 pub(crate) mod query;
 pub(crate) mod read_index;
+pub(crate) mod repair;
 pub(crate) mod resumption;
 pub(crate) mod roster;
 #[cfg_attr(not(clippy), doc(hidden))]

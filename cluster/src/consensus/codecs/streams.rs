@@ -24,6 +24,7 @@ use super::{
     pending_answers::AnswersPending,
     query::Query,
     read_index::{Confirm, Echo, Grant, ReadIndex},
+    repair::{LogBytes, LogQuery, SnapshotWanted},
     resumption::ResumeToken,
     roster::{ChangeAnswer, ChangeRequest, Hello, RosterMessage},
     transfer::{GetReady, HandingOver, Invitation},
@@ -59,6 +60,9 @@ sbe::dispatch! {
         Confirm,
         Echo,
         Grant,
+        LogQuery,
+        LogBytes<'a>,
+        SnapshotWanted,
     }
 }
 

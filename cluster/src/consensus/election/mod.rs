@@ -77,6 +77,7 @@ pub use message::{
 };
 pub(crate) use packet::Packet;
 pub use reason::Reason;
+pub(crate) use state::Stage;
 pub use state::{
     CandidateBallot, Canvass, Closed, FollowerCatchup, FollowerLogInit, FollowerLogReplication,
     FollowerReplay, Following, Init, Joining, LeaderInit, LeaderLogReplication, LeaderReady,

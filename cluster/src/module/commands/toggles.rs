@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use taranis_runtime::clock::Now;
+use taranis_runtime::{clock::Now, retry_backoff::RetryBackoff};
 
 use super::outcome::{OrderOutcome, PendingCommand};
 use crate::{
@@ -56,7 +56,7 @@ impl Toggle {
 needs! {
     struct CommandsNeeds;
     mut: leader_log, control, outbox;
-    ref: context, own, log, now, counters, election;
+    ref: context, own, log, now, counters, election, recording_log;
 }
 
 /// The component that appends a leader's cluster actions, such as a snapshot, and performs them on
@@ -70,6 +70,9 @@ pub(crate) struct Commands {
     before: VecDeque<(i64, ModuleState)>,
     /// The log position and monotonic time of the last snapshot, or of the member's start.
     last_snapshot: (i64, i64),
+    /// Whether a damaged member needs a new snapshot, and the backoff between such snapshots.
+    is_wanted: bool,
+    wanted_backoff: RetryBackoff,
 }
 
 impl Create for Commands {
@@ -78,6 +81,8 @@ impl Create for Commands {
             ordered: None,
             before: VecDeque::new(),
             last_snapshot: (needs.log.applied(), needs.now.mono_ns),
+            is_wanted: false,
+            wanted_backoff: RetryBackoff::forgiving(2_000_000_000, 60_000_000_000),
         }
     }
 }
@@ -112,7 +117,7 @@ impl Component for Commands {
 
     /// Rolls back the actions that may be lost.
     fn on_election(&mut self, log_position: i64, needs: &mut CommandsNeeds<'_>) {
-        self.ordered = None;
+        (self.ordered, self.is_wanted) = (None, false);
         let kept = log_position.max(needs.log.applied());
         if let Some((_, state)) = self.before.drain(..).find(|(at, _)| *at > kept) {
             needs.control.enter(state, needs.counters);
@@ -133,7 +138,19 @@ impl Component for Commands {
                 }
             }
             Event::Action(action) => on_action(&action, needs),
-            Event::TakeSnapshot(at) => self.last_snapshot = (at.log_position, needs.now.mono_ns),
+            Event::TakeSnapshot(at) => {
+                self.last_snapshot = (at.log_position, needs.now.mono_ns);
+                if std::mem::take(&mut self.is_wanted) {
+                    self.wanted_backoff.failed(needs.now.mono_ns);
+                }
+            }
+            Event::SnapshotWanted { log_position } => {
+                let newest = needs.recording_log.snapshot().map(|it| it.log_position);
+                self.is_wanted |= needs.election.leads()
+                    && newest < Some(log_position)
+                    && !needs.control.has(Activity::Snapshot)
+                    && self.wanted_backoff.is_due(needs.now.mono_ns);
+            }
             // A snapshot that began before a command does not fulfil that command.
             Event::SnapshotEnded {
                 log_position,
@@ -170,7 +187,7 @@ impl Commands {
         let is_taking = needs.control.has(Activity::Snapshot);
         let is_possible = match (needs.control.state(), toggle) {
             (ModuleState::Active, Toggle::Neutral) => {
-                !is_taking && self.is_snapshot_due(needs, now_ns)
+                !is_taking && (self.is_wanted || self.is_snapshot_due(needs, now_ns))
             }
             (ModuleState::Active, Toggle::Snapshot | Toggle::Shutdown) => !is_taking,
             (ModuleState::Active, other) => other != Toggle::Inactive,

@@ -138,6 +138,11 @@ pub(super) fn event_of(message: PeerMessage<'_>) -> Option<Event> {
         M::Confirm(it) => Event::Read(ReadMessage::Confirm(it)),
         M::Echo(it) => Event::Read(ReadMessage::Echo(it)),
         M::Grant(it) => Event::Read(ReadMessage::Grant(it)),
+        M::LogQuery(query) => Event::LogQuery(query),
+        M::LogBytes(bytes) => Event::LogBytes(bytes.into()),
+        M::SnapshotWanted(it) => Event::SnapshotWanted {
+            log_position: it.log_position,
+        },
         M::GetReady(word) => Event::GetReady(word),
         M::ChangeRequest(request) => Event::ChangeRequest(Request::of(&request)),
         M::ChangeAnswer(answer) => Event::ChangeAnswer {

@@ -22,12 +22,16 @@ use super::{
     channels, context::ModuleContext, error::ModuleError, events::Event, faults::Faults,
     log::destinations::following_name, monitoring::notices::Notices,
 };
-use crate::consensus::{
-    codecs::streams::PeerMessage,
-    election::{self, To},
-    identity::{Identity, Trailer},
-    members::{Member, Members},
-    roster::{Contact, Membership, Sender},
+use crate::{
+    client::PROTOCOL_VERSION,
+    consensus::codecs::backup::BackupQuery,
+    consensus::{
+        codecs::streams::PeerMessage,
+        election::{self, To},
+        identity::{Identity, Trailer},
+        members::{Member, Members},
+        roster::{Contact, Membership, Sender},
+    },
 };
 use duplicates::Senders;
 use identity_filter::IdentityFilter;
@@ -356,6 +360,25 @@ impl Peers {
         message: &impl Message,
     ) -> Result<(), ModuleError> {
         self.send_bytes(to, &message.to_vec())
+    }
+
+    /// Asks a member for its newest snapshot at or before the position `up_to`.
+    pub(super) fn query_snapshots(
+        &mut self,
+        member: i32,
+        correlation_id: i64,
+        up_to: i64,
+        own: &Member,
+    ) -> Result<(), ModuleError> {
+        let query = BackupQuery {
+            correlation_id,
+            response_stream_id: self.stream_id,
+            version: PROTOCOL_VERSION,
+            log_position: Some(up_to),
+            response_channel: &format!("aeron:udp?endpoint={}", own.consensus),
+            encoded_credentials: &[],
+        };
+        self.send_message(To::Member(member), &query)
     }
 
     /// Like `send_message`, for a message that is already encoded.

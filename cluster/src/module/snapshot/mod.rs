@@ -14,6 +14,7 @@ pub(super) mod orphans;
 pub(super) mod requests;
 mod restoring;
 mod service_recordings;
+pub(super) mod set_copy;
 mod snapshots;
 pub(super) mod standby;
 mod taking;

@@ -1,19 +1,20 @@
 //! Snapshots taken by standby nodes. A member notes one in its recording log when a standby node
 //! announces it, and copies it on an operator's command (09 §17.4, §17.5).
 
-use std::{collections::VecDeque, mem};
+use std::collections::VecDeque;
 
 use taranis_runtime::clock::Now;
 
 use crate::{
-    archive_ops::{copying::Copy, replication::Origin},
+    archive_ops::{garbage::Garbage, replication::Origin},
     module::{
         commands::node_control::NodeToggle,
         component::{Component, Due, needs},
         error::ModuleError,
         events::Event,
+        snapshot::set_copy::SetCopy,
     },
-    storage::recording_log::{At, Part, SnapshotSet},
+    storage::recording_log::{At, SnapshotSet},
 };
 
 needs! {
@@ -32,21 +33,19 @@ struct StandbyFetch {
     /// The candidate snapshots, each with its archive's endpoint. The first is being copied, and
     /// the next is tried if that fails.
     sources: VecDeque<(String, SnapshotSet)>,
-    /// The local copies of the first candidate's parts.
-    parts: Vec<Part>,
-    copy: Option<Copy>,
+    copy: Option<SetCopy>,
     /// Whether a snapshot has been copied completely and its recording log entries are being
     /// written.
     is_named: bool,
 }
 
 impl StandbyFetch {
-    /// Moves on to the next source, and returns the recordings of the abandoned copy.
-    fn give_up(&mut self) -> Vec<i64> {
+    /// Abandons the copy, and moves on to the next source.
+    fn give_up(&mut self, garbage: &mut Garbage) {
         self.sources.pop_front();
-        let last = self.copy.take().and_then(|copy| copy.recording_id());
-        let whole = self.parts.drain(..).map(|part| part.recording_id);
-        whole.chain(last).collect()
+        if let Some(copy) = self.copy.take() {
+            copy.abandon(garbage);
+        }
     }
 
     /// Advances the copy, and returns the snapshot once all its parts are local.
@@ -57,34 +56,20 @@ impl StandbyFetch {
         let Some((endpoint, set)) = self.sources.front() else {
             return Ok(None);
         };
-        let Some(part) = set.parts.get(self.parts.len()) else {
-            return Ok(Some(SnapshotSet {
-                at: set.at,
-                parts: mem::take(&mut self.parts),
-            }));
+        let copy = match &mut self.copy {
+            Some(copy) => copy,
+            none => {
+                let origin = Origin::of_standby(endpoint, needs.context, needs.login)?;
+                none.insert(SetCopy::new(origin, set.clone()))
+            }
         };
-        let Some(copy) = &mut self.copy else {
-            let origin = Origin::of_standby(endpoint, needs.context, needs.login)?;
-            self.copy = Some(Copy::for_member(
-                needs.context,
-                needs.archive,
-                origin,
-                (part.recording_id, None),
-            ));
-            return Ok(None);
-        };
-
-        let polled = copy.poll(needs.archive, needs.aeron.counters(), needs.now.mono_ns);
-        needs.garbage.hold(copy.recording_id());
-        if let Some(copied) = polled? {
-            self.parts.push(Part {
-                recording_id: copied.id,
-                end: Some(copied.end),
-                ..*part
-            });
-            self.copy = None;
-        }
-        Ok(None)
+        copy.poll(
+            needs.aeron,
+            needs.context,
+            needs.archive,
+            needs.garbage,
+            needs.now.mono_ns,
+        )
     }
 }
 
@@ -127,7 +112,7 @@ impl Component for StandbySnapshots {
     /// command stays in the toggle and restarts afterwards.
     fn on_election(&mut self, _: i64, needs: &mut StandbySnapshotsNeeds<'_>) {
         if let Some(mut fetching) = self.0.take() {
-            needs.garbage.discard(fetching.give_up());
+            fetching.give_up(needs.garbage);
         }
     }
 }
@@ -215,7 +200,7 @@ impl StandbySnapshotsNeeds<'_> {
                 let endpoint = endpoint.clone();
                 self.faults
                     .report(ModuleError::StandbySnapshotNotCopied { endpoint, why });
-                self.garbage.discard(fetching.give_up());
+                fetching.give_up(self.garbage);
             }
         }
         false

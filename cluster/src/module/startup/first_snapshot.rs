@@ -58,15 +58,24 @@ pub(super) fn load(
 }
 
 /// Fails unless the log continues from the position at which the node starts. A node that cannot
-/// read any snapshot does not discard its log automatically, because the same cause may affect all
-/// members.
+/// read any snapshot keeps its log, because the same cause may affect all members. If it
+/// `may_copy` another member's snapshot, it starts only for that.
 pub(super) fn check_beginning(
     files: &ModuleFiles,
     log: Option<RecordingInfo>,
     restored: Option<&LoadedSnapshot>,
+    may_copy: impl FnOnce() -> bool,
 ) -> Result<(), ModuleError> {
     let position = log.map_or(0, |log| log.start_position);
     if files.log.is_enough(restored.map(|it| &it.set), position) {
+        return Ok(());
+    }
+    let is_unreadable = !files.log.recordings_before(i64::MAX).is_empty()
+        && files
+            .log
+            .snapshot()
+            .is_none_or(|it| it.log_position < position);
+    if is_unreadable && log.is_some() && may_copy() {
         return Ok(());
     }
     let term = files.log.term_history().last_term();

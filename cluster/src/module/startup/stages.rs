@@ -35,6 +35,7 @@ use crate::{
         quorum::Committed,
         roster::{Membership, Options},
     },
+    module::repair::RepairStart,
     module::{
         channels::archive_control,
         component::Resources,
@@ -84,6 +85,7 @@ pub(crate) struct Starting {
     /// The authentication and authorisation of client sessions.
     pub(crate) access_control: AccessControl,
     pub(crate) callers: CallerSettings,
+    pub(crate) repair: RepairStart,
 }
 
 enum Stage {
@@ -150,6 +152,7 @@ impl Starting {
             archive_dir: PathBuf::from("its own directory"),
             access_control: AccessControl::default(),
             callers: CallerSettings::default(),
+            repair: RepairStart::default(),
         }
     }
 
@@ -377,7 +380,14 @@ impl Starting {
             (Step::Restore(restoring), _) => {
                 let by = (&self.aeron, now);
                 if let Some(restored) = restoring.poll(by, files, faults)? {
-                    first_snapshot::check_beginning(files, recovering.log, restored.as_ref())?;
+                    let has_peers = self.members.len() > 1 || files.membership.is_some();
+                    let may_copy = || has_peers && self.repair.begin_without_state();
+                    first_snapshot::check_beginning(
+                        files,
+                        recovering.log,
+                        restored.as_ref(),
+                        may_copy,
+                    )?;
                     // Set the commit position counter now, because services appear ready as soon as
                     // they have loaded the snapshot.
                     if let (Some(restored), Some(log)) = (&restored, recovering.log) {
@@ -470,7 +480,12 @@ impl Starting {
             doubtful_from: recovering
                 .log
                 .filter(|_| files.may_have_lost_data())
-                .map(|log| log.forced()),
+                .map(|log| {
+                    self.repair
+                        .certain_end(log.recording_id)
+                        .unwrap_or(0)
+                        .max(log.forced())
+                }),
         };
         let mut sessions = Sessions::new(self.session_settings(), self.aeron.clone());
         sessions.protect_streams(&self.context, self.archive.context(), &self.members);
@@ -533,6 +548,7 @@ impl Starting {
             files,
             counters: recovering.counters,
             control: Control::new(),
+            repair_start: mem::take(&mut self.repair),
             membership,
             rng,
             outbox: Outbox::default(),

@@ -1,6 +1,8 @@
 //! Checks the term history (each leadership term's start and end position in `recording.log`)
 //! against the log itself, and has it repaired if they disagree (09 §19.4 R).
 
+use std::ops::Range;
+
 use crate::{
     consensus::{
         election::{Common, Effect, Input, Outcome, Ticket},
@@ -12,19 +14,24 @@ use crate::{
         events::Event,
         tasks::Scan,
     },
+    module::{control::Activity, tasks::EVENT_LENGTH},
     storage::recording_log::Stamp,
 };
 
 needs! {
     struct HistoryCheckNeeds;
     mut: archive, recording, recording_log, faults, outbox;
-    ref: aeron, context, log, now, election;
+    ref: aeron, context, log, now, election, control;
 }
 
 /// Looks up the first event of each term in the log when the election asks for that, and repairs
 /// the term history where it disagrees.
 #[derive(Debug, Default)]
-pub(crate) struct HistoryCheck(Option<Check>);
+pub(crate) struct HistoryCheck {
+    check: Option<Check>,
+    /// The damaged ranges of the log, in which the term history is trusted.
+    unreadable: Vec<Range<i64>>,
+}
 
 /// A comparison of the term history with the log that is in progress.
 #[derive(Debug)]
@@ -42,12 +49,17 @@ struct Check {
 impl Component for HistoryCheck {
     type Needs<'a> = HistoryCheckNeeds<'a>;
 
-    fn due(&self, _: &HistoryCheckNeeds<'_>) -> Due {
-        Due::busy_if(self.0.is_some())
+    /// An abstaining member's election waits here, because it has sent nothing yet.
+    fn due(&self, needs: &HistoryCheckNeeds<'_>) -> Due {
+        Due::busy_if(self.check.is_some() && !needs.control.has(Activity::Abstaining))
     }
 
     fn poll(&mut self, needs: &mut HistoryCheckNeeds<'_>) -> Result<usize, ModuleError> {
-        let Some(check) = &mut self.0 else {
+        let Some(check) = self
+            .check
+            .as_mut()
+            .filter(|_| !needs.control.has(Activity::Abstaining))
+        else {
             return Ok(0);
         };
         let common = needs.election.common();
@@ -58,7 +70,7 @@ impl Component for HistoryCheck {
             Ok(true) => std::mem::take(&mut check.found),
             Err(error) => {
                 needs.faults.report(error);
-                self.0 = None;
+                self.check = None;
                 needs.outbox.submit(Input::Done(ticket, Outcome::Failed));
                 return Ok(1);
             }
@@ -75,7 +87,7 @@ impl Component for HistoryCheck {
         } else {
             term_history.planned()
         };
-        self.0 = None;
+        self.check = None;
         let stamp = Stamp {
             recording_id: needs.recording.id().unwrap_or(-1),
             timestamp: needs.log.timestamp(*needs.now),
@@ -85,7 +97,7 @@ impl Component for HistoryCheck {
     }
 
     fn on_election(&mut self, _: i64, _: &mut HistoryCheckNeeds<'_>) {
-        self.0 = None;
+        self.check = None;
     }
 
     fn on_event(
@@ -95,7 +107,15 @@ impl Component for HistoryCheck {
     ) -> Result<(), ModuleError> {
         if let Event::Effect(Effect::CheckLadder { ticket }) = event {
             let append = needs.recording.recorded().position();
-            self.0 = Some(Check::new(*ticket, needs.election.common(), append));
+            self.check = Some(Check::new(
+                *ticket,
+                needs.election.common(),
+                append,
+                &self.unreadable,
+            ));
+        }
+        if let Event::Unreadable(ranges) = event {
+            self.unreadable.clone_from(ranges);
         }
         Ok(())
     }
@@ -105,11 +125,17 @@ impl Check {
     /// Starts checking that each `TERM` entry of the recording log has its term event in the log.
     /// Term events already found are not looked up again, because a member that copies many terms
     /// checks after each one.
-    fn new(ticket: Ticket, common: &Common, append: i64) -> Self {
+    fn new(ticket: Ticket, common: &Common, append: i64, unreadable: &[Range<i64>]) -> Self {
+        let is_unreadable = |base| {
+            unreadable
+                .iter()
+                .any(|it| it.start < base + EVENT_LENGTH && base < it.end)
+        };
         let entries = common.term_history().entries().iter();
         let (seen, unseen): (Vec<&TermEntry>, Vec<_>) = entries
             .filter(|entry| entry.base >= common.log_start && entry.base < append)
-            .partition(|entry| entry.event_in_log);
+            .filter(|entry| entry.end != Some(entry.base) || !is_unreadable(entry.base))
+            .partition(|entry| entry.event_in_log || is_unreadable(entry.base));
         let mut bases: Vec<i64> = unseen.iter().map(|entry| entry.base).collect();
         bases.dedup();
         bases.reverse();

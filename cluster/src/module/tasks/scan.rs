@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// The length of a `NewLeadershipTermEvent` frame in the log, in bytes.
-const EVENT_LENGTH: i64 = 96;
+pub(crate) const EVENT_LENGTH: i64 = 96;
 /// The maximum number of fragments read per duty cycle.
 const FRAGMENT_LIMIT: usize = 256;
 

@@ -64,5 +64,6 @@ added_sections! {
     admin: crate::admin::AdminSettings,
     membership: crate::module::membership::settings::MembershipSettings,
     encryption: crate::node::encryption::EncryptionSection,
+    integrity: super::integrity::IntegritySettings,
     tuning: super::tuning::TuningSettings,
 }

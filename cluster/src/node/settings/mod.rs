@@ -6,6 +6,7 @@ pub(super) mod archive;
 pub(super) mod cluster;
 pub(super) mod cluster_section;
 pub(super) mod flag;
+mod integrity;
 mod origins;
 pub(super) mod process;
 pub(super) mod properties;

@@ -27,6 +27,16 @@ pub(crate) struct At {
     pub(crate) timestamp: i64,
 }
 
+impl At {
+    const fn of(entry: &Entry) -> Self {
+        Self {
+            leadership_term_id: entry.leadership_term_id,
+            log_position: entry.log_position,
+            timestamp: entry.timestamp,
+        }
+    }
+}
+
 /// One of the recordings that make up a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Part {
@@ -108,11 +118,7 @@ impl RecordingLog {
         };
         let ids = (0..).take(services).chain([NO_SERVICE]);
         Some(SnapshotSet {
-            at: At {
-                leadership_term_id: module.leadership_term_id,
-                log_position: module.log_position,
-                timestamp: module.timestamp,
-            },
+            at: At::of(module),
             parts: ids.map(part).collect::<Option<_>>()?,
         })
     }
@@ -250,6 +256,14 @@ impl RecordingLog {
     /// Like `recordings_before`, but for the snapshots within a range of log positions.
     pub(crate) fn recordings_within(&self, stretch: &Range<i64>) -> Vec<i64> {
         Expiry::of(&self.content, stretch).recordings()
+    }
+
+    /// Returns the place of the snapshot, valid or not, to which a recording belongs.
+    pub(crate) fn snapshot_with(&self, recording_id: i64) -> Option<At> {
+        let mut entries = self.content.entries.iter();
+        entries
+            .find(|it| it.kind == Kind::Snapshot && it.recording_id == recording_id)
+            .map(At::of)
     }
 
     /// Whether any entry, valid or not, refers to this recording of the member's own archive.

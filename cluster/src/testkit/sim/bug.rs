@@ -103,11 +103,13 @@ pub enum Bug {
     PlainLog,
     /// The counter of commit problems stays at zero, so a leader that cannot commit looks healthy.
     HiddenStalls,
+    /// The members keep no checksums, while their disks damage their files.
+    UnverifiedDisks,
 }
 
 impl Bug {
     /// The command-line name of each bug, in declaration order.
-    const NAMES: [(Self, &str); 19] = [
+    const NAMES: [(Self, &str); 20] = [
         (Self::LyingDisks, "lying-disks"),
         (Self::FlippedBits, "flipped-bits"),
         (Self::FlippedBids, "flipped-bids"),
@@ -127,6 +129,7 @@ impl Bug {
         (Self::ClonedMachines, "cloned-machines"),
         (Self::PlainLog, "plain-log"),
         (Self::HiddenStalls, "hidden-stalls"),
+        (Self::UnverifiedDisks, "unverified-disks"),
     ];
 
     pub(super) fn plant(self, world: &mut Simulation, members: &[Machine]) {
@@ -154,8 +157,8 @@ impl Bug {
             Self::HiddenStalls => world.let_memory_fail(memory(Area::Commits.type_id(), |_| 0)),
             Self::StaleAnswers => world.set_wire(Some(repeat_first_answer())),
             Self::StaleReads => world.set_wire(Some(weaken_queries())),
-            // The scenario injects this bug each time it starts a member.
-            Self::StrayRecordings => {}
+            // The scenario injects these bugs each time it starts a member.
+            Self::StrayRecordings | Self::UnverifiedDisks => {}
             // The scenario injects this bug when it starts the client.
             Self::BlindResends => {}
             // These bugs are injected when the run's encryption is set up.

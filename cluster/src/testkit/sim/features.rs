@@ -27,12 +27,14 @@ pub(crate) enum Feature {
     ClockStep,
     OverlappingCommands,
     WrongDisk,
+    /// The disks of all members damage their files.
+    Damage,
 }
 
 impl Feature {
     /// The features, each with the percentage of the runs that draw it. New ones go last, so that a
     /// seed keeps its other features.
-    const ALL: [(Self, u8); 11] = [
+    const ALL: [(Self, u8); 12] = [
         (Self::Roster, 50),
         (Self::Encryption, 30),
         (Self::Learner, 40),
@@ -44,6 +46,7 @@ impl Feature {
         (Self::ClockStep, 30),
         (Self::OverlappingCommands, 50),
         (Self::WrongDisk, 50),
+        (Self::Damage, 70),
     ];
 
     const fn is_possible(self, members: usize, has_roster: bool) -> bool {
@@ -52,7 +55,7 @@ impl Feature {
             Self::Learner | Self::OverlappingCommands | Self::WrongDisk => {
                 members > 2 && has_roster
             }
-            Self::Hostnames => members > 2,
+            Self::Hostnames | Self::Damage => members > 2,
             Self::Roster
             | Self::Backup
             | Self::ExactlyOnce
@@ -75,6 +78,7 @@ impl Features {
             None => Self::draw(options.seed, options.members),
             Some(Bug::ClonedMachines | Bug::PlainLog) => Self(vec![Feature::Encryption]),
             Some(Bug::BlindResends) => Self(vec![Feature::ExactlyOnce]),
+            Some(Bug::UnverifiedDisks) => Self(vec![Feature::Damage]),
             Some(_) => Self::default(),
         }
     }

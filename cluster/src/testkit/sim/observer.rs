@@ -3,9 +3,10 @@
 
 use std::path::Path;
 
+use taranis_archive::__private::IntegrityCounter;
 use taranis_runtime::mem::{
     RegionMapper,
-    counters::{Counter, CountersReader, ReadableCounter},
+    counters::{AtomicCounter, Counter, CountersReader, ReadableCounter},
 };
 use taranis_transport::counters::{StreamKey, type_id};
 
@@ -186,6 +187,29 @@ impl Observer {
     /// Returns the current leader if the request was placed.
     pub(super) fn order_transfer(&mut self, to: Option<i32>) -> Option<usize> {
         self.order(transfer_toggle(to))
+    }
+
+    fn integrity_counter(&self, member: usize, which: IntegrityCounter) -> Option<AtomicCounter> {
+        let counters = &self.members[member].as_ref()?.counters;
+        let found = counters.iter().find(|it| it.type_id() == which as i32)?;
+        counters.atomic(found.id())
+    }
+
+    /// Returns the value of a counter of a member's archive.
+    pub(crate) fn integrity(&self, member: usize, which: IntegrityCounter) -> Option<i64> {
+        Some(self.integrity_counter(member, which)?.get())
+    }
+
+    pub(crate) fn request_scrub(&self, member: usize) {
+        if let Some(requests) = self.integrity_counter(member, IntegrityCounter::ScrubRequests) {
+            requests.set(requests.get() + 1);
+        }
+    }
+
+    /// Returns whether a member has finished the scrub that was requested last.
+    pub(crate) fn has_scrubbed(&self, member: usize) -> bool {
+        let done = self.integrity(member, IntegrityCounter::ScrubRequestsDone);
+        done.is_some() && done == self.integrity(member, IntegrityCounter::ScrubRequests)
     }
 
     fn order(&mut self, order: i64) -> Option<usize> {

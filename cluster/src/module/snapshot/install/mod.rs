@@ -27,11 +27,7 @@ use crate::{
         offer::{BackupInfo, Offer},
         replication::Origin,
     },
-    client::PROTOCOL_VERSION,
-    consensus::{
-        codecs::backup::BackupQuery,
-        election::{Effect, Input, Outcome, Ticket, To},
-    },
+    consensus::election::{Effect, Input, Outcome, Ticket},
     module::{
         component::{Component, Create, Due, needs},
         control::Activity,
@@ -66,7 +62,8 @@ pub(crate) struct SnapshotInstaller {
 /// One attempt to replace this member's log with the leader's snapshot.
 #[derive(Debug)]
 struct SnapshotInstall {
-    ticket: Ticket,
+    /// The request of the election, unless a repair has asked for the install.
+    ticket: Option<Ticket>,
     leader: i32,
     leadership_term_id: i64,
     /// The commit position that this member knows. An older snapshot is rejected.
@@ -136,6 +133,11 @@ impl Component for SnapshotInstaller {
 
     fn poll(&mut self, needs: &mut SnapshotInstallerNeeds<'_>) -> Result<usize, ModuleError> {
         self.begun.check(needs.archive, needs.install_note);
+        // A member that takes part in elections again may acknowledge more than the snapshot covers.
+        let is_needless = |it: &mut SnapshotInstall| {
+            it.ticket.is_none() && !it.has_named() && !needs.control.has(Activity::Abstaining)
+        };
+        self.under_way.take_if(is_needless);
         let Some(mut install) = self.under_way.take() else {
             let is_unneeded = self.is_unneeded(needs);
             if is_unneeded {
@@ -150,9 +152,9 @@ impl Component for SnapshotInstaller {
             Err(error) => {
                 self.begun.on_failure(&error);
                 needs.faults.report(error);
-                needs
-                    .outbox
-                    .submit(Input::Done(install.ticket, Outcome::Failed));
+                if let Some(ticket) = install.ticket {
+                    needs.outbox.submit(Input::Done(ticket, Outcome::Failed));
+                }
                 return Ok(1);
             }
         }
@@ -177,21 +179,27 @@ impl Component for SnapshotInstaller {
         event: &Event,
         needs: &mut SnapshotInstallerNeeds<'_>,
     ) -> Result<(), ModuleError> {
+        let install = |ticket, leader, committed| SnapshotInstall {
+            ticket,
+            leader,
+            leadership_term_id: needs.election.common().leadership_term_id,
+            committed,
+            step: Step::Ask(0, None),
+        };
         match *event {
             Event::Effect(Effect::TakeSnapshot {
                 ticket,
                 leader,
                 committed,
             }) => {
-                self.under_way = Some(SnapshotInstall {
-                    ticket,
-                    leader,
-                    leadership_term_id: needs.election.common().leadership_term_id,
-                    committed,
-                    step: Step::Ask(0, None),
-                });
+                self.under_way = Some(install(Some(ticket), leader, committed));
             }
-            Event::BackupInfo(ref response) => self.response = Some(response.clone()),
+            Event::InstallFrom { member } if self.under_way.is_none() => {
+                self.under_way = Some(install(None, member, needs.election.append().position()));
+            }
+            Event::BackupInfo(ref response) if self.awaits(response) => {
+                self.response = Some(response.clone())
+            }
             _ => {}
         }
         Ok(())
@@ -199,6 +207,11 @@ impl Component for SnapshotInstaller {
 }
 
 impl SnapshotInstaller {
+    fn awaits(&self, response: &BackupInfo) -> bool {
+        let step = self.under_way.as_ref().map(|it| &it.step);
+        matches!(step, Some(Step::Ask(_, Some(id))) if *id == response.correlation_id)
+    }
+
     /// Whether the member has joined its cluster without the partial copy that it has.
     fn is_unneeded(&self, needs: &SnapshotInstallerNeeds<'_>) -> bool {
         !self.begun.is_empty() && self.begun.is_checked() && needs.election.is_closed()
@@ -301,18 +314,10 @@ impl SnapshotInstaller {
             self.discard_partial_copy(needs);
         }
         let correlation_id = needs.aeron.next_correlation_id();
-        let channel = format!("aeron:udp?endpoint={}", needs.own.consensus);
-        let query = BackupQuery {
-            correlation_id,
-            response_stream_id: needs.context.consensus_stream_id,
-            version: PROTOCOL_VERSION,
-            log_position: Some(begun.map_or(i64::MAX, |begun| begun.log_position)),
-            response_channel: &channel,
-            encoded_credentials: &[],
-        };
+        let up_to = begun.map_or(i64::MAX, |begun| begun.log_position);
         needs
             .peers
-            .send_message(To::Member(install.leader), &query)?;
+            .query_snapshots(install.leader, correlation_id, up_to, needs.own)?;
         Ok(correlation_id)
     }
 

@@ -9,6 +9,7 @@ mod addresses;
 mod blackouts;
 mod clocks;
 mod cuts;
+mod damage;
 mod disks;
 mod installs;
 mod kills;
@@ -156,7 +157,8 @@ fn run_scenario(mut scenario: Scenario<'_>) -> Result<Outcome, SimError> {
         mistake.inject(&mut scenario, shares(7))?;
     }
     // The exchange comes last, because other faults take a member's address from its index.
-    let faults: [(Feature, Fault); 4] = [
+    let faults: [(Feature, Fault); 5] = [
+        (Feature::Damage, damage::inject),
         (Feature::ClockStep, clocks::step),
         (Feature::OverlappingCommands, member_changes::overlap),
         (Feature::WrongDisk, wrong_disks::inject),

@@ -59,6 +59,9 @@ pub(super) fn settings(scenario: &Scenario<'_>, members: &Members, at: usize) ->
     if scenario.features.has(Feature::Roster) {
         settings.added.membership.mode = Mode::Roster;
     }
+    if scenario.bug == Some(Bug::UnverifiedDisks) {
+        settings.added.integrity.checksums = Some(false);
+    }
     let storage = &mut settings.archive.storage;
     storage.file_sync_level = plan.sync_level();
     storage.catalog_file_sync_level = storage.file_sync_level;

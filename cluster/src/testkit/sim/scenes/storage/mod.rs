@@ -4,6 +4,7 @@
 pub(super) mod backups;
 mod breaks;
 mod clean_stops;
+mod damage;
 mod foreign_archives;
 mod garbage;
 mod released;

@@ -6,7 +6,7 @@ use std::{net::IpAddr, path::Path};
 use taranis_runtime::sim::{Act, DiskFaults, Fate};
 
 use crate::{
-    service::{ClientSession, Cluster, ClusteredService, ServiceError},
+    service::{ClientSession, Cluster, ClusteredService, ServiceError, Snapshot, SnapshotReader},
     testkit::sim::{
         configs::{CONSENSUS_PORT, DATA_DIR, ip, machine_of},
         scenes::fixtures::{
@@ -20,7 +20,7 @@ const MESSAGES: i64 = 5;
 const SECTOR: usize = 512;
 
 /// Panics when it is given a message that the client did not send.
-struct Checking(Counting);
+pub(super) struct Checking(pub(super) Counting);
 
 impl ClusteredService for Checking {
     fn on_session_message(
@@ -33,6 +33,18 @@ impl ClusteredService for Checking {
         assert!(message == [FILL; LENGTH], "a service got a torn message");
         self.0
             .on_session_message(cluster, session, timestamp, message)
+    }
+
+    fn on_take_snapshot(&mut self, cluster: &mut Cluster<'_>) -> Result<Snapshot, ServiceError> {
+        self.0.on_take_snapshot(cluster)
+    }
+
+    fn on_load_snapshot(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        snapshot: &mut SnapshotReader<'_>,
+    ) -> Result<(), ServiceError> {
+        self.0.on_load_snapshot(cluster, snapshot)
     }
 }
 
@@ -68,6 +80,7 @@ fn start_and_read_log_end(stage: &mut Stage, member: usize) -> i64 {
 /// keeps everything except one sector inside a message.
 fn tear_and_restart(after_leader: usize) {
     let mut stage = Stage::new(1);
+    stage.set = |settings| settings.added.integrity.checksums = Some(false);
     stage.service = |counting| Box::new(Checking(counting));
     let faults = DiskFaults {
         writeback_ns: 0,

@@ -1,0 +1,36 @@
+//! The codecs with which Taranis members repair damaged data. Aeron's members ignore these messages
+//! (08 §1.1, 09 §19.4 V).
+
+use taranis_runtime::sbe;
+
+use super::CLUSTER;
+
+sbe::messages! {
+    schema CLUSTER;
+
+    /// A request for a range of the log, which lies within one page.
+    LogQuery = 1050, block 20 {
+        position: i64,
+        length: i32,
+        /// A hash of what two recordings must have in common to exchange bytes.
+        format: i32,
+        member_id: i32,
+    }
+
+    /// The first part of a requested range that the sender has verified. It may be empty.
+    LogBytes<'a> = 1051, block 28 {
+        position: i64,
+        /// The leadership term of the last byte, and the position at which that term begins.
+        leadership_term_id: i64,
+        term_base_log_position: i64,
+        /// The leader that the sender is or follows, or -1 during an election.
+        leader_member_id: i32,
+        ;
+        bytes: &'a [u8],
+    }
+
+    /// Tells the leader that no member offers a snapshot at or after a position.
+    SnapshotWanted = 1052, block 8 {
+        log_position: i64,
+    }
+}

@@ -1,0 +1,222 @@
+//! Repairs the damage that a member's archive finds, with the help of the other members
+//! (09 §19.4 V). None of it needs a leader.
+//!
+//! | Damage | Remedy |
+//! |---|---|
+//! | In the log | [`log`]: the same range from any member that has it in the same term |
+//! | In a snapshot, or in a range that no member supplies | [`snapshot`]: a member's snapshot from that position on, or else a new one |
+//!
+//! A member that cannot replay its log stays out of elections, so that the others can elect one of
+//! themselves. It keeps its log, and goes on answering their queries.
+
+mod log;
+mod snapshot;
+
+use std::ops::Range;
+
+use taranis_archive::__private::{RepairLink, Report};
+use taranis_runtime::clock::Now;
+
+use self::{log::LogRepair, snapshot::SnapshotRepair};
+use super::{
+    component::{Component, Create, Due, needs},
+    control::Activity,
+    error::ModuleError,
+    events::Event,
+};
+use crate::consensus::codecs::repair::LogBytes;
+
+needs! {
+    struct RepairNeeds;
+    mut: archive, recording_log, garbage, peers, control, faults, outbox;
+    ref: aeron, context, own, members, login, recording, log, now, election, repair_start;
+}
+
+/// What a member's startup passes on to its repairs.
+#[derive(Debug, Default)]
+pub(crate) struct RepairStart {
+    link: Option<RepairLink>,
+    /// Whether no snapshot that the log continues could be loaded.
+    lacks_state: bool,
+}
+
+impl RepairStart {
+    /// `link` leads to an archive with checksums in this process.
+    pub(crate) const fn new(link: Option<RepairLink>) -> Self {
+        Self {
+            link,
+            lacks_state: false,
+        }
+    }
+
+    /// Notes that the member has no state to start from. Returns whether it can copy one.
+    pub(crate) const fn begin_without_state(&mut self) -> bool {
+        self.lacks_state = true;
+        self.link.is_some()
+    }
+
+    /// Returns the position before which the archive has found that a power failure tore nothing. The
+    /// log is kept up to there, because it may be the only sound copy. Call this once.
+    pub(crate) fn certain_end(&self, recording_id: i64) -> Option<i64> {
+        let Report::Recovered(ends) = self.link.as_ref()?.receive()? else {
+            return None;
+        };
+        ends.into_iter()
+            .find_map(|(id, end)| (id == recording_id).then_some(end))
+    }
+}
+
+/// An owned copy of a [`LogBytes`] message.
+#[derive(Debug)]
+pub(crate) struct Supplied {
+    position: i64,
+    term: Term,
+    has_leader: bool,
+    bytes: Vec<u8>,
+}
+
+impl From<LogBytes<'_>> for Supplied {
+    fn from(message: LogBytes<'_>) -> Self {
+        let (id, base) = (message.leadership_term_id, message.term_base_log_position);
+        Self {
+            position: message.position,
+            term: Term { id, base },
+            has_leader: message.leader_member_id >= 0,
+            bytes: message.bytes.to_vec(),
+        }
+    }
+}
+
+/// A leadership term. Two logs that have the same one at a position are equal up to there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Term {
+    id: i64,
+    base: i64,
+}
+
+/// The component that has damage repaired, and supplies sound data to other members.
+#[derive(Debug)]
+pub(crate) struct Repair {
+    log: LogRepair,
+    snapshot: SnapshotRepair,
+    /// The damaged ranges of the log that no member has supplied in time.
+    unreadable: Vec<Range<i64>>,
+}
+
+impl Create for Repair {
+    fn new(needs: &mut RepairNeeds<'_>) -> Self {
+        needs
+            .control
+            .set(Activity::Abstaining, needs.repair_start.lacks_state);
+        Self {
+            log: LogRepair::default(),
+            snapshot: SnapshotRepair::new(needs.now.mono_ns),
+            unreadable: Vec::new(),
+        }
+    }
+}
+
+impl Component for Repair {
+    type Needs<'a> = RepairNeeds<'a>;
+
+    fn due(&self, needs: &RepairNeeds<'_>) -> Due {
+        if self.snapshot.is_copying() {
+            Due::Busy
+        } else if self.log.has_damage()
+            || self.snapshot.has_losses()
+            || needs.repair_start.lacks_state
+        {
+            Due::Pending
+        } else {
+            Due::Idle
+        }
+    }
+
+    #[inline]
+    fn has_input(&mut self, needs: &mut RepairNeeds<'_>, _: Now) -> bool {
+        needs
+            .repair_start
+            .link
+            .as_ref()
+            .is_some_and(RepairLink::has_input)
+    }
+
+    fn poll(&mut self, needs: &mut RepairNeeds<'_>) -> Result<usize, ModuleError> {
+        let (now_ns, lacks_state) = (needs.now.mono_ns, needs.repair_start.lacks_state);
+        let report = needs
+            .repair_start
+            .link
+            .as_ref()
+            .and_then(RepairLink::receive);
+        let work = usize::from(report.is_some());
+        match report {
+            Some(Report::Read {
+                token,
+                position,
+                bytes,
+            }) => self.log.supply(token, position, &bytes, needs)?,
+            Some(Report::Damage(mut damage)) => {
+                for other in
+                    damage.extract_if(.., |it| Some(it.recording_id) != needs.recording.id())
+                {
+                    self.snapshot.on_damage(other.recording_id, needs);
+                }
+                self.log.set_damage(damage, now_ns);
+            }
+            Some(Report::Recovered(_)) | None => {}
+        }
+        self.log.query(needs)?;
+        let unreadable = self.log.unreadable(now_ns);
+        if unreadable != self.unreadable {
+            if let Some(range) = unreadable.first() {
+                let (from, to) = (range.start, range.end);
+                needs.faults.report(ModuleError::LogDamaged { from, to });
+            }
+            self.unreadable.clone_from(&unreadable);
+            needs.outbox.publish(Event::Unreadable(unreadable));
+        }
+        // A snapshot at or after this position would make the damage irrelevant.
+        let damage_end = self.unreadable.last().map(|it| it.end);
+        let is_blocked =
+            lacks_state || damage_end > Some(needs.log.applied()) && !needs.election.is_closed();
+        let needed = damage_end.max(lacks_state.then_some(needs.election.common().log_start));
+        let is_restored = self.snapshot.poll(needed, is_blocked, needs)?;
+        // Under a leader, the member may learn that the damaged range was never committed.
+        let follows =
+            self.log.hears_leader(now_ns) && !lacks_state && !self.snapshot.has_offer(now_ns);
+        needs
+            .control
+            .set(Activity::Abstaining, is_blocked && !follows);
+        needs.control.set(Activity::Restored, is_restored);
+        Ok(work)
+    }
+
+    fn on_election(&mut self, _: i64, needs: &mut RepairNeeds<'_>) {
+        self.log.on_election();
+        self.snapshot.abandon(needs);
+    }
+
+    fn on_event(&mut self, event: &Event, needs: &mut RepairNeeds<'_>) -> Result<(), ModuleError> {
+        match event {
+            Event::LogQuery(query) => self.log.on_query(query, needs)?,
+            Event::LogBytes(supplied) => self.log.on_bytes(supplied, needs),
+            Event::BackupInfo(response) => self.snapshot.on_response(response),
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+impl RepairNeeds<'_> {
+    /// Returns the term of the byte before `end`. It is unknown during a truncation, which changes
+    /// the log and its terms one after the other.
+    fn term_before(&self, end: i64) -> Option<Term> {
+        let mut entries = self.election.common().term_history().entries().iter();
+        let entry = entries.rfind(|it| it.base < end)?;
+        let is_known = entry.end.is_none_or(|it| end <= it) && !self.election.is_truncating();
+        is_known.then_some(Term {
+            id: entry.term,
+            base: entry.base,
+        })
+    }
+}

@@ -1,0 +1,276 @@
+//! Gets a sound snapshot in place of a damaged one, or of a part of the log that cannot be repaired.
+
+use super::RepairNeeds;
+use crate::{
+    archive_ops::{
+        offer::{BackupInfo, Offer},
+        replication::Origin,
+    },
+    consensus::{codecs::repair::SnapshotWanted, election::To},
+    module::{
+        control::Activity, error::ModuleError, events::Event, monitoring::alarm::STALL_NS,
+        snapshot::set_copy::SetCopy,
+    },
+    storage::recording_log::SnapshotSet,
+};
+
+/// The interval between queries for the members' snapshots.
+const INTERVAL_NS: i64 = 500_000_000;
+
+/// The search for a snapshot, and its copy.
+#[derive(Debug)]
+pub(super) struct SnapshotRepair {
+    /// The positions and recordings of the damaged snapshots. They are deleted once replaced.
+    losses: Vec<(i64, Vec<i64>)>,
+    /// The number of queries so far, which selects the member to ask.
+    queries: usize,
+    query_due_ns: i64,
+    /// The correlation id of the last query, and the member that it went to.
+    query: Option<(i64, i32)>,
+    response: Option<BackupInfo>,
+    /// Since when a snapshot has been needed.
+    needed_ns: Option<i64>,
+    offered_ns: Option<i64>,
+    started_ns: i64,
+    copy: Option<SetCopy>,
+}
+
+impl SnapshotRepair {
+    pub(super) const fn new(now_ns: i64) -> Self {
+        Self {
+            losses: Vec::new(),
+            queries: 0,
+            query_due_ns: now_ns,
+            query: None,
+            response: None,
+            needed_ns: None,
+            offered_ns: None,
+            started_ns: now_ns,
+            copy: None,
+        }
+    }
+
+    pub(super) const fn is_copying(&self) -> bool {
+        self.copy.is_some()
+    }
+
+    pub(super) const fn has_losses(&self) -> bool {
+        !self.losses.is_empty()
+    }
+
+    /// Returns whether a member has recently offered a snapshot that would help.
+    pub(super) fn has_offer(&self, now_ns: i64) -> bool {
+        self.offered_ns > Some(now_ns - 2 * STALL_NS)
+    }
+
+    /// Invalidates the snapshot to which a damaged recording belongs, if there is one.
+    pub(super) fn on_damage(&mut self, recording_id: i64, needs: &mut RepairNeeds<'_>) {
+        let is_known = self
+            .losses
+            .iter()
+            .any(|(_, ids)| ids.contains(&recording_id));
+        if let Some(at) = needs
+            .recording_log
+            .snapshot_with(recording_id)
+            .filter(|_| !is_known)
+        {
+            let position = at.log_position;
+            self.losses.push((
+                position,
+                needs
+                    .recording_log
+                    .recordings_within(&(position..position + 1)),
+            ));
+            needs.recording_log.invalidate_snapshot(at);
+            needs.outbox.publish(Event::SnapshotLost);
+        }
+    }
+
+    pub(super) fn on_response(&mut self, response: &BackupInfo) {
+        if self
+            .query
+            .is_some_and(|(id, _)| id == response.correlation_id)
+        {
+            self.response = Some(response.clone());
+        }
+    }
+
+    pub(super) fn abandon(&mut self, needs: &mut RepairNeeds<'_>) {
+        if let Some(copy) = self.copy.take() {
+            copy.abandon(needs.garbage);
+        }
+    }
+
+    /// Works towards a snapshot at or after the position `needed`, and one for each damaged one.
+    /// `is_blocked` is whether the member cannot go on without it. Returns whether such a member
+    /// has it now, and must restart.
+    pub(super) fn poll(
+        &mut self,
+        needed: Option<i64>,
+        is_blocked: bool,
+        needs: &mut RepairNeeds<'_>,
+    ) -> Result<bool, ModuleError> {
+        let now_ns = needs.now.mono_ns;
+        if self.is_copying() {
+            self.advance_copy(needs);
+            return Ok(false);
+        }
+        if needed.is_none() && !self.has_losses() {
+            self.needed_ns = None;
+            return Ok(false);
+        }
+        if !needs.recording_log.is_idle() {
+            return Ok(false);
+        }
+        let sets = needs.recording_log.snapshots(needs.context.service_count);
+        let mut positions = sets.iter().map(|it| it.at.log_position);
+        let newest = positions.find(|it| *it <= needs.election.append().position());
+        self.drop_replaced(&sets, needs);
+        let lost = self
+            .losses
+            .iter()
+            .map(|(position, _)| *position)
+            .max()
+            .filter(|_| !is_blocked);
+        let Some(position) = needed.filter(|_| needed > newest).max(lost) else {
+            self.needed_ns = None;
+            return Ok(is_blocked);
+        };
+        if let (Some(response), Some((_, member))) = (self.response.take(), self.query)
+            && let Ok(offer) = response.into_offer(needs.context.service_count, position)
+        {
+            self.on_offer(member, offer, is_blocked, needs)?;
+        }
+        let silent_ns = now_ns - self.offered_ns.unwrap_or(self.started_ns);
+        if needs.repair_start.lacks_state
+            && silent_ns > needs.context.startup_canvass_timeout.0.max(4 * STALL_NS)
+        {
+            let common = needs.election.common();
+            return Err(ModuleError::SnapshotNeeded {
+                term: common.term_history().last_term(),
+                position: common.log_start,
+            });
+        }
+        if now_ns >= self.query_due_ns {
+            self.ask(position, needs)?;
+        }
+        Ok(false)
+    }
+
+    /// Deletes the damaged snapshots that a sound one has replaced. Only a seed snapshot, from which
+    /// an operator has started a new log, is not replaced by a later one.
+    fn drop_replaced(&mut self, sets: &[SnapshotSet], needs: &mut RepairNeeds<'_>) {
+        let positions = || sets.iter().map(|it| it.at.log_position);
+        let is_replaced =
+            |(lost, _): &mut (i64, _)| positions().any(|it| it == *lost || it > *lost && *lost > 0);
+        for (lost, recordings) in self.losses.extract_if(.., is_replaced) {
+            if positions().all(|it| it != lost) {
+                needs.recording_log.forget_within(&(lost..lost + 1));
+            }
+            needs.garbage.discard(recordings);
+            let member = needs.own.id;
+            tracing::warn!(
+                member,
+                "the damaged snapshot at log position {lost} is replaced"
+            );
+        }
+    }
+
+    /// Asks the next member for its newest snapshot, and the leader for a new one if none has come.
+    fn ask(&mut self, log_position: i64, needs: &mut RepairNeeds<'_>) -> Result<(), ModuleError> {
+        let now_ns = needs.now.mono_ns;
+        (self.queries, self.query_due_ns) = (self.queries + 1, now_ns + INTERVAL_NS);
+        let place = self.queries % needs.members.others().count().max(1);
+        if let Some(member) = needs.members.others().nth(place) {
+            let correlation_id = needs.aeron.next_correlation_id();
+            needs
+                .peers
+                .query_snapshots(member.id, correlation_id, i64::MAX, needs.own)?;
+            self.query = Some((correlation_id, member.id));
+        }
+        if now_ns >= *self.needed_ns.get_or_insert(now_ns) + STALL_NS && !self.has_offer(now_ns) {
+            needs
+                .peers
+                .send_message(To::All, &SnapshotWanted { log_position })?;
+            needs.outbox.publish(Event::SnapshotWanted { log_position });
+        }
+        Ok(())
+    }
+
+    fn on_offer(
+        &mut self,
+        member: i32,
+        offer: Offer,
+        is_blocked: bool,
+        needs: &mut RepairNeeds<'_>,
+    ) -> Result<(), ModuleError> {
+        let (at, end) = (offer.at, needs.election.append().position());
+        let is_in_log = at.log_position <= if is_blocked { end } else { needs.log.applied() }
+            && if offer.is_seed() {
+                needs.recording_log.seed_term()
+            } else {
+                needs.term_before(at.log_position).map(|it| it.id)
+            } == Some(at.leadership_term_id);
+        let replaces_log = is_blocked && at.log_position >= end;
+        let is_own = needs
+            .recording_log
+            .snapshots(0)
+            .iter()
+            .any(|it| it.at.log_position == at.log_position);
+        if is_own || !is_in_log && !replaces_log {
+            return Ok(());
+        }
+        self.offered_ns = Some(needs.now.mono_ns);
+        // An election waits for the archive to stop copying, and the search for orphans would find the copy.
+        let is_held = needs.control.has(Activity::Abstaining) && needs.election.is_checking();
+        let may_copy = (is_held || needs.election.is_closed())
+            && !needs.control.has(Activity::OrphanSearch)
+            && needs.garbage.is_checked();
+        let Some(source) = needs.members.get(member).filter(|_| may_copy) else {
+            return Ok(());
+        };
+        needs.archive.routes().identity = needs.peers.identity().identity();
+        if is_in_log {
+            let origin = Origin::of(source, needs.context, needs.login, needs.archive)?;
+            self.copy = Some(SetCopy::new(
+                origin,
+                SnapshotSet {
+                    at,
+                    parts: offer.parts,
+                },
+            ));
+        } else {
+            needs.outbox.publish(Event::InstallFrom { member });
+        }
+        Ok(())
+    }
+
+    fn advance_copy(&mut self, needs: &mut RepairNeeds<'_>) {
+        let Some(copy) = &mut self.copy else { return };
+        self.offered_ns = Some(needs.now.mono_ns);
+        match copy.poll(
+            needs.aeron,
+            needs.context,
+            needs.archive,
+            needs.garbage,
+            needs.now.mono_ns,
+        ) {
+            Ok(None) => {}
+            Ok(Some(set)) => {
+                // The member may have taken the same snapshot meanwhile.
+                let position = set.at.log_position;
+                let replaced = needs
+                    .recording_log
+                    .recordings_within(&(position..position + 1));
+                needs.recording_log.write_snapshot(&set);
+                needs.garbage.discard(replaced);
+                needs.outbox.publish(Event::SnapshotStored);
+                self.copy = None;
+            }
+            Err(error) => {
+                needs.faults.report(error);
+                self.abandon(needs);
+            }
+        }
+    }
+}

@@ -1,0 +1,348 @@
+//! Tests in which members' disks damage the log and the snapshots (09 §19.4 V). The service panics
+//! if a damaged message reaches it.
+
+use std::path::{Path, PathBuf};
+
+use taranis_archive::__private::IntegrityCounter::{DamagedBytes, FoundBytes, RepairedBytes};
+use taranis_runtime::{
+    __private::FileDamage,
+    sim::{Act, DiskFaults},
+};
+
+use super::torn_log::Checking;
+use crate::{
+    storage::recording_log::layout::Kind,
+    testkit::sim::{
+        configs::DATA_DIR,
+        scenes::fixtures::{
+            actors::Shared,
+            stage::{ALL, Stage},
+        },
+    },
+};
+
+const SECOND_NS: u64 = 1_000_000_000;
+const SEGMENT: i64 = 64 << 10;
+const GARBAGE: FileDamage<'static> = FileDamage::Bytes(b"?");
+
+/// A cluster whose log has some messages.
+struct Scene {
+    stage: Stage,
+    unsent: Shared,
+    sent: i64,
+    leader: usize,
+    followers: [usize; 2],
+}
+
+impl Scene {
+    fn new(messages: i64) -> Self {
+        let mut stage = Stage::new(1);
+        stage.service = |counting| Box::new(Checking(counting));
+        let faults = DiskFaults {
+            writeback_ns: 0,
+            ..DiskFaults::default()
+        };
+        for host in ALL.map(|member| stage.cluster.host(member)) {
+            stage.cluster.simulation.set_disk_faults(host, faults);
+        }
+        let (leader, unsent) = (stage.start_all(), stage.start_streamer());
+        let followers = [1, 2].map(|it| (leader + it) % 3);
+        let mut scene = Self {
+            stage,
+            unsent,
+            sent: 0,
+            leader,
+            followers,
+        };
+        scene.send(messages);
+        scene.stage.settle();
+        // The archives store their checksums within a second.
+        scene.stage.cluster.run_for(SECOND_NS);
+        scene
+    }
+
+    fn send(&mut self, messages: i64) {
+        self.sent += messages;
+        self.unsent.add(messages);
+        let (sent, leader) = (self.sent, self.leader);
+        self.stage
+            .until("all is applied", |stage| stage.count_of(leader) == sent);
+    }
+
+    fn purge(&mut self, members: &[usize]) {
+        self.send(20);
+        (0..2).for_each(|_| self.stage.snapshot(members));
+        self.stage.cluster.run_for(SECOND_NS / 10);
+    }
+
+    fn log_end(&mut self, member: usize) -> i64 {
+        self.stage
+            .cluster
+            .observer
+            .shown(member)
+            .unwrap()
+            .commit_position
+    }
+
+    fn log_file(&self, member: usize, position: i64) -> PathBuf {
+        let mut entries = self.stage.entries(member).into_iter();
+        let id = entries
+            .find(|it| it.kind == Kind::Term)
+            .unwrap()
+            .recording_id;
+        segment(id, position / SEGMENT * SEGMENT)
+    }
+
+    fn damage(&mut self, member: usize, path: &Path, at: i64, damage: FileDamage<'_>) {
+        let (host, simulation) = (
+            self.stage.cluster.host(member),
+            &mut self.stage.cluster.simulation,
+        );
+        damage
+            .apply(simulation, host, path, at.unsigned_abs())
+            .unwrap();
+    }
+
+    fn damage_log(&mut self, member: usize, position: i64, damage: FileDamage<'_>) {
+        self.damage(
+            member,
+            &self.log_file(member, position),
+            position % SEGMENT,
+            damage,
+        );
+    }
+
+    fn damage_snapshots(&mut self, member: usize) {
+        for entry in self.stage.entries(member) {
+            if entry.is_valid_snapshot() && entry.service_id == 0 {
+                self.damage(member, &segment(entry.recording_id, 0), 40, GARBAGE);
+            }
+        }
+    }
+
+    fn scrub(&mut self, member: usize) {
+        self.stage.cluster.observer.request_scrub(member);
+        self.stage.until("it is scrubbed", |stage| {
+            stage.cluster.observer.has_scrubbed(member)
+        });
+    }
+
+    /// Runs for some seconds, and restarts the members that ask for it.
+    fn pass(&mut self, seconds: u64) {
+        for _ in 0..seconds {
+            let until_ns = self.stage.cluster.now_ns() + SECOND_NS;
+            self.stage
+                .until("time passes", |stage| stage.cluster.now_ns() >= until_ns);
+        }
+    }
+
+    #[track_caller]
+    fn assert_complete(&mut self) {
+        let sent = self.sent;
+        self.stage.until("all have everything", |stage| {
+            ALL.map(|it| stage.count_of(it)) == [sent; 3]
+        });
+        self.stage.settle();
+    }
+
+    /// Asserts that all members have every message, and that a further scrub finds nothing.
+    #[track_caller]
+    fn assert_healed(&mut self) {
+        self.assert_complete();
+        for member in ALL {
+            let value =
+                |stage: &Stage, counter| stage.cluster.observer.integrity(member, counter).unwrap();
+            self.scrub(member);
+            self.stage
+                .until("it is repaired", |stage| value(stage, DamagedBytes) == 0);
+            let repaired = value(&self.stage, RepairedBytes);
+            self.scrub(member);
+            assert_eq!(value(&self.stage, FoundBytes), repaired);
+        }
+    }
+}
+
+fn segment(recording_id: i64, base: i64) -> PathBuf {
+    Path::new(DATA_DIR).join(format!("archive/{recording_id}-{base}.rec"))
+}
+
+#[test]
+fn a_leader_repairs_from_a_follower_before_a_new_member_copies_its_log() {
+    let mut scene = Scene::new(5);
+    let (leader, end) = (scene.leader, scene.log_end(0));
+    for position in [9_000, end - 1] {
+        scene.damage_log(leader, position, GARBAGE);
+    }
+    scene.stage.replace_disk(scene.followers[0]);
+    scene.assert_complete();
+    assert_eq!(scene.stage.settle(), leader);
+    scene.assert_healed();
+    assert_eq!(
+        scene
+            .stage
+            .cluster
+            .observer
+            .integrity(leader, RepairedBytes),
+        Some(1024)
+    );
+}
+
+#[test]
+fn members_repair_different_damage_in_one_page_without_a_leader() {
+    let mut scene = Scene::new(20);
+    let end = scene.log_end(0);
+    ALL.into_iter().for_each(|member| scene.stage.kill(member));
+    // The first frame becomes padding, and each member lacks two of the first three sectors.
+    for (member, position) in [(0, 6), (1, 6), (1, 600), (2, 600), (2, 1_100), (0, 1_100)] {
+        scene.damage_log(member, position, FileDamage::Bytes(&[0]));
+    }
+    scene.damage_log(0, end - 1, FileDamage::Unreadable);
+    scene.damage_log(1, (end - 1) & -4096, FileDamage::Bytes(&[0; 4096]));
+    ALL.into_iter().for_each(|member| scene.stage.start(member));
+    scene.assert_healed();
+}
+
+#[test]
+fn a_missing_segment_and_unreadable_checksums_are_fetched_again() {
+    let mut scene = Scene::new(20);
+    let member = scene.followers[0];
+    scene.stage.terminate(member);
+    let (host, first) = (scene.stage.cluster.host(member), scene.log_file(member, 0));
+    scene
+        .stage
+        .cluster
+        .simulation
+        .remove_file(host, &first)
+        .unwrap();
+    let sums = scene.log_file(member, SEGMENT).with_extension("sum");
+    scene.damage(member, &sums, 0, FileDamage::Unreadable);
+    scene.stage.start(member);
+    scene.assert_healed();
+}
+
+#[test]
+fn after_a_power_failure_of_all_members_each_keeps_what_the_others_need() {
+    let mut scene = Scene::new(5);
+    for member in ALL {
+        let host = scene.stage.cluster.host(member);
+        scene.stage.cluster.simulation.act(Act::CutPower(host));
+        scene.stage.cluster.observer.on_kill(member);
+        scene.damage_log(member, 5_000 * (member as i64 + 1), GARBAGE);
+    }
+    ALL.into_iter().for_each(|member| scene.stage.start(member));
+    scene.assert_healed();
+}
+
+#[test]
+fn members_wait_for_the_only_good_copy() {
+    let mut scene = Scene::new(5);
+    ALL.into_iter().for_each(|member| scene.stage.kill(member));
+    for member in [0, 1] {
+        scene.damage_log(member, 9_000, GARBAGE);
+        scene.stage.start(member);
+    }
+    scene.pass(11);
+    assert!(scene.stage.count_of(0).max(scene.stage.count_of(1)) <= 2);
+    scene.stage.start(2);
+    scene.assert_healed();
+}
+
+#[test]
+fn damage_in_a_tail_that_no_other_member_has_is_truncated() {
+    let mut scene = Scene::new(2);
+    let (leader, end) = (scene.leader, scene.log_end(0));
+    scene
+        .followers
+        .into_iter()
+        .for_each(|member| scene.stage.kill(member));
+    scene.unsent.add(1);
+    scene.stage.cluster.run_for(SECOND_NS / 10);
+    scene.stage.kill(leader);
+    let host = scene.stage.cluster.host(leader);
+    let log = scene
+        .stage
+        .cluster
+        .simulation
+        .read_file(host, &scene.log_file(leader, 0));
+    assert_ne!(
+        log.unwrap()[end as usize + 1_000],
+        0,
+        "the leader has no tail"
+    );
+    scene.damage_log(leader, end + 1_000, GARBAGE);
+    ALL.into_iter().for_each(|member| scene.stage.start(member));
+    scene.pass(6);
+    scene.assert_healed();
+}
+
+#[test]
+fn a_snapshot_that_a_scrub_finds_damaged_is_copied_from_a_member() {
+    let mut scene = Scene::new(2);
+    scene.stage.snapshot(&ALL);
+    let before = scene.stage.snapshots(scene.leader);
+    scene.damage_snapshots(scene.leader);
+    scene.assert_healed();
+    assert_eq!(scene.stage.snapshots(scene.leader), before);
+    assert_eq!(
+        scene
+            .stage
+            .cluster
+            .observer
+            .integrity(scene.leader, FoundBytes),
+        Some(512)
+    );
+}
+
+#[test]
+fn a_snapshot_that_is_damaged_on_all_members_is_replaced_by_a_new_one() {
+    let mut scene = Scene::new(2);
+    scene.stage.snapshot(&ALL);
+    let before = scene.stage.snapshots(0);
+    ALL.into_iter()
+        .for_each(|member| scene.damage_snapshots(member));
+    ALL.into_iter().for_each(|member| scene.scrub(member));
+    scene.assert_healed();
+    assert!(scene.stage.snapshots(0) > before);
+}
+
+#[test]
+fn two_members_without_a_sound_snapshot_copy_one_while_there_is_no_leader() {
+    let mut scene = Scene::new(1);
+    scene.purge(&ALL);
+    scene.send(2);
+    scene.stage.settle();
+    ALL.into_iter().for_each(|member| scene.stage.kill(member));
+    [0, 1]
+        .into_iter()
+        .for_each(|member| scene.damage_snapshots(member));
+    ALL.into_iter().for_each(|member| scene.stage.start(member));
+    scene.assert_healed();
+}
+
+#[test]
+fn a_member_whose_damaged_range_the_others_have_purged_installs_a_snapshot() {
+    let mut scene = Scene::new(2);
+    let [member, other] = scene.followers;
+    scene.stage.kill(member);
+    scene.damage_log(member, 50, GARBAGE);
+    scene.purge(&[scene.leader, other]);
+    scene.stage.start(member);
+    scene.pass(3);
+    scene.assert_healed();
+}
+
+#[test]
+fn a_new_snapshot_covers_a_range_that_is_damaged_on_all_members() {
+    let mut scene = Scene::new(5);
+    for member in ALL {
+        scene.damage_log(member, 50, GARBAGE);
+        scene.scrub(member);
+    }
+    scene.stage.until("there is a snapshot", |stage| {
+        ALL.iter().all(|it| !stage.snapshots(*it).is_empty())
+    });
+    ALL.into_iter().for_each(|member| scene.stage.kill(member));
+    ALL.into_iter().for_each(|member| scene.stage.start(member));
+    scene.pass(3);
+    scene.assert_complete();
+}
