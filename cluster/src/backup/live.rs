@@ -36,6 +36,8 @@ pub(super) struct Live {
     pub(super) source: Source,
     wanted: LocalState,
     step: Step,
+    /// The local recording. It outlives the step, which an error consumes.
+    recording_id: Option<i64>,
     /// When the current step began.
     since_ns: i64,
 }
@@ -120,6 +122,7 @@ impl Live {
             source,
             wanted,
             step: Step::Connect(Box::new(connect)),
+            recording_id: None,
             since_ns: ctx.now.mono_ns,
         })
     }
@@ -138,9 +141,8 @@ impl Live {
     }
 
     /// Returns the id of the local recording, once it is known.
-    pub(super) fn recording_id(&self) -> Option<i64> {
-        let stream = self.stream()?;
-        stream.recording.id().or(stream.begin.recording_id)
+    pub(super) const fn recording_id(&self) -> Option<i64> {
+        self.recording_id
     }
 
     /// Returns the recorded position, or `None` until recording has started.
@@ -188,6 +190,7 @@ impl Live {
             self.since_ns = now_ns;
         }
         if let Step::Follow(_, stream) | Step::Record(_, stream) = &mut self.step {
+            self.recording_id = stream.recording.id().or(stream.begin.recording_id);
             let terms = &mut stream.terms;
             let read = stream
                 .subscription

@@ -150,6 +150,42 @@ fn a_backup_that_is_killed_deletes_its_unfinished_copies() {
 }
 
 #[test]
+fn a_backup_whose_new_log_breaks_off_before_the_snapshot_deletes_it() {
+    let mut stage = Stage::new(1);
+    stage.start_all();
+    // The log before the newest snapshot takes several round trips to copy.
+    for messages in [20, 40] {
+        stage.call(messages);
+        stage.snapshot(&ALL);
+    }
+    stage.cluster.run_for(SECOND_NS / 10);
+    // The recording must end before the backup's own timeout.
+    stage.set = |settings| {
+        settings.driver.image_liveness_timeout = Nanos(150_000_000);
+        settings.driver.timer_interval = Nanos(20_000_000);
+        settings.driver.rcv_status_message_timeout = Nanos(10_000_000);
+    };
+    stage.start_backup();
+    let backup = stage.cluster.host(BACKUP);
+    let on_links = |stage: &mut Stage, act: fn(_, _) -> Act| {
+        for member in ALL.map(|it| stage.cluster.host(it)) {
+            stage.cluster.simulation.act(act(member, backup));
+        }
+    };
+    step_until(&mut stage, "the log has a recording", |stage| {
+        listed(stage, BACKUP) >= 2 && leaks(stage, BACKUP).len() == 3
+    });
+    on_links(&mut stage, Act::Cut);
+    stage.cluster.run_for(SECOND_NS / 10);
+    assert_eq!(stage.entries(BACKUP), []);
+    stage.until("the log is deleted", |stage| {
+        leaks(stage, BACKUP).len() == 2
+    });
+    on_links(&mut stage, Act::Heal);
+    await_no_leaks(&mut stage, BACKUP);
+}
+
+#[test]
 fn a_backup_that_is_killed_as_it_replaces_its_log_deletes_the_old_one() {
     let mut stage = Stage::new(1);
     stage.start_all();
