@@ -58,11 +58,16 @@ impl Acks {
         let service = usize::try_from(ack.service_id)
             .ok()
             .and_then(|id| self.services.get_mut(id))
-            .filter(|service| service.acks.len() < ACKS_MAX)
             .ok_or(ModuleError::UnknownService {
                 service_id: ack.service_id,
                 last,
             })?;
+        if service.acks.len() >= ACKS_MAX {
+            return Err(ModuleError::Contradiction(format!(
+                "ack {} of serviceId={} is dropped: the service already has {ACKS_MAX} acks queued",
+                ack.ack_id, ack.service_id
+            )));
+        }
         if ack.ack_id == 0 {
             let service_id = ack.service_id;
             if service.client_id.is_some() {

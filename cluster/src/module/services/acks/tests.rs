@@ -21,6 +21,13 @@ fn acks(list: &[ServiceAck]) -> Acks {
 }
 
 #[test]
+fn a_full_queue_is_not_reported_as_an_unknown_service() {
+    let mut acks = acks(&[ack(0, 1, 0, 0); ACKS_MAX]);
+    let error = acks.queue(ack(0, 2, 0, 0)).unwrap_err().to_string();
+    assert!(error.contains("already has 64 acks queued"), "{error}");
+}
+
+#[test]
 fn only_the_snapshot_acks_of_aerons_services_name_recordings() {
     for (joined, expected) in [(NO_RELEVANT_ID, &[5][..]), (joined_log("log"), &[])] {
         let mut acks = acks(&[ack(0, 0, 0, 71), ack(0, 1, 0, joined)]);
