@@ -39,7 +39,7 @@ pub enum BackupError {
     /// The recording log names a recording that the archive does not have.
     #[error(
         "{} names recording {recording_id}, which this node's archive does not have: restore the \
-         archive directory, or empty both directories to start a new backup",
+         archive directory, or move both directories aside to start a new backup",
         recording_log.display()
     )]
     LogLost {
@@ -78,8 +78,8 @@ pub enum BackupError {
     /// A member reports an earlier leadership term than this node has already copied.
     #[error(
         "member {member_id} is in leadershipTermId={term}, and this node has copied {copied}: the \
-         member is behind. If the cluster was restarted from older data, empty this node's \
-         cluster and archive directories"
+         member is behind. If the cluster was restarted from older data, move this node's \
+         cluster and archive directories aside. They may hold the only copy of the newer data"
     )]
     Behind {
         /// The id of the member.

@@ -132,7 +132,7 @@ pub enum ModuleError {
     #[error(
         "service {service_id} of member {member_id} differs from a majority between log positions {from} and {to}: its {what} have digest {digest:016x}, theirs \
          {agreed:016x}{}",
-        if *stops { ". This member stops: its state and newest snapshots cannot be trusted, so restart it on empty directories" } else { "" }
+        if *stops { ". This member stops: its state and newest snapshots cannot be trusted. Keep its directories, because the majority may be wrong. Check the other members, then move the directories aside and restart it" } else { "" }
     )]
     ServiceDiffers {
         /// The id of the diverged member.
@@ -330,7 +330,7 @@ pub enum ModuleError {
     /// The two directories of a node belong to different clusters or members.
     #[error(
         "cluster.dir {cluster_dir}, but archive.dir {archive_dir}. Give this node two directories \
-         that were written together, or empty both"
+         that were written together, or check the other members and then move both aside"
     )]
     #[non_exhaustive]
     ForeignArchive {
@@ -404,8 +404,8 @@ pub enum ModuleError {
     },
     /// The start of the log is missing, and there is no valid snapshot to start from instead.
     #[error(
-        "the log begins at position {position} in leadershipTermId={term}, and no valid snapshot is there to start from: restore one, or empty the directories of \
-         only this node, so that it copies the state of the other members"
+        "the log begins at position {position} in leadershipTermId={term}, and no valid snapshot is there to start from: restore one, or check that the other members \
+         are healthy and then move the directories of only this node aside, so that it copies their state"
     )]
     SnapshotNeeded {
         /// The last term of the log.

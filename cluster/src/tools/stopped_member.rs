@@ -209,8 +209,8 @@ impl<'a> StoppedMember<'a> {
             }
             None | Some((Standing::Blank, _)) => {
                 return Err(refused(format!(
-                    "member {id} has no roster, so it is not known to be a voter. Empty its \
-                     directories instead"
+                    "member {id} has no roster, so it is not known to be a voter. Check the \
+                     other members, and then move its directories aside instead"
                 )));
             }
         }
@@ -327,6 +327,7 @@ fn keep_owner(directory: &Path) -> Result<(), OperatorError> {
         LOCK_FILE_NAME,
         roster_file::FILE_NAME,
         identity_files::FILE_NAME,
+        node_state::FILE_NAME,
     ] {
         let path = directory.join(name);
         if owner.uid() != 0 && fs::symlink_metadata(&path).is_ok_and(|it| it.uid() == 0) {

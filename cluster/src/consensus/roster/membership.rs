@@ -301,7 +301,7 @@ impl Membership {
             "no leader is elected, because the voters have lost committed data: their best log ends \
              at {best}, and member {id} has committed data up to {theirs}. To keep that data, stop \
              the voters first, and then run `taranis cluster force` on member {id}. To drop it, \
-             start member {id} on empty directories"
+             move the directories of member {id} aside and start it again"
         ))
     }
 
