@@ -1,6 +1,6 @@
 //! The consensus endpoints that a backup node has learned from a cluster with a roster. They are
 //! kept in `backup-members.txt`, one on each line, so that the node finds the cluster after its
-//! configured members have been replaced.
+//! configured members have been replaced. The last line is a checksum.
 
 use std::{io, path::Path};
 
@@ -8,7 +8,10 @@ use taranis_runtime::io::{BlockingOps, Completion, Disk, FileOps};
 
 use crate::{
     consensus::members::is_endpoint,
-    storage::file_writer::{FileWriter, Step, WriteFailed},
+    storage::{
+        damage,
+        file_writer::{FileWriter, Step, WriteFailed},
+    },
 };
 
 const FILE_NAME: &str = "backup-members.txt";
@@ -29,7 +32,9 @@ impl KnownMembers {
         let endpoints = match disk.read(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
             Err(error) => Err(error.to_string()),
-            Ok(bytes) => decode(&bytes),
+            Ok(bytes) => damage::before_line(&bytes)
+                .ok_or_else(|| "its checksum does not match".to_owned())
+                .and_then(decode),
         };
         let endpoints = endpoints.inspect_err(|why| {
             tracing::warn!("{}: {why}; the file is ignored", path.display());
@@ -55,7 +60,7 @@ impl KnownMembers {
             return false;
         }
         if let Some(writer) = &mut self.writer {
-            let image = (endpoints.join("\n") + "\n").into_bytes();
+            let image = damage::with_line(&(endpoints.join("\n") + "\n")).into_bytes();
             writer.stage([Step::Replace { image }], None);
         }
         self.endpoints = endpoints;
@@ -103,6 +108,15 @@ fn decode(bytes: &[u8]) -> Result<Vec<String>, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::storage::damage_tests::{damaged, directory, disk_with};
+
+    #[test]
+    fn a_damaged_file_is_ignored() {
+        let read = |file: &[u8]| KnownMembers::open(&disk_with(FILE_NAME, file), directory());
+        let file = damage::with_line("a:1\nb:2\n").into_bytes();
+        assert_eq!(read(&file).endpoints, ["a:1", "b:2"]);
+        assert!(damaged(&file).all(|it| read(&it).endpoints.is_empty()));
+    }
 
     #[test]
     fn configured_members_come_first_and_former_ones_last() {

@@ -23,9 +23,10 @@ use crate::{
         roster::{Incarnation, Standing, Stored},
     },
     storage::{
+        damage,
         identity_files::IdentityFiles,
         node_state::{self, CleanStop, Format, NodeState, PageCache},
-        recording_log::{RecordingLog, layout},
+        recording_log::{RecordingLog, copy, layout},
         roster_file::{self, RosterFile},
     },
 };
@@ -135,7 +136,7 @@ impl ModuleFiles {
                 format!("{name} names cluster {ours}, but {other} names cluster {theirs}")
             }),
             None => (stored.standing == Standing::Blank && has_data).then(|| {
-                "the log belongs to no known cluster. Empty the directories, or set \
+                "the log belongs to no known cluster. Move the directories aside, or set \
                  membership.identity to the identity of the cluster that wrote it"
                     .to_owned()
             }),
@@ -162,7 +163,8 @@ impl ModuleFiles {
         };
         disk.create_directory(directory)
             .map_err(|error| failed("")(error.into()))?;
-        if format == Format::Static && disk.read(&directory.join(roster_file::FILE_NAME)).is_ok() {
+        let roster = damage::read(disk, &directory.join(roster_file::FILE_NAME));
+        if format == Format::Static && matches!(roster, Ok(Some(_))) {
             return Err(failed(roster_file::FILE_NAME)(
                 node_state::NEEDS_ROSTER.into(),
             ));
@@ -170,6 +172,13 @@ impl ModuleFiles {
         let identity = IdentityFiles::open(disk, directory, archive_directory)?;
         let directories: Vec<&Path> = [directory].into_iter().chain(archive_directory).collect();
         let cache = PageCache::of(disk, &directories, durability);
+        let has_other_writer = node_state::repair(disk, directory)
+            .map_err(|error| failed(node_state::FILE_NAME)(error.into()))?;
+        if has_other_writer {
+            copy::retire(disk, directory).map_err(|error| failed(copy::FILE_NAME)(error.into()))?;
+        }
+        roster_file::repair(disk, directory)
+            .map_err(|error| failed(roster_file::FILE_NAME)(error.into()))?;
         let last_stop = CleanStop::take(disk, directory, archive_directory)
             .map_err(|error| failed("")(error.into()))?;
         let state = NodeState::open_as(format, disk, directory, durability, (cache, last_stop))
@@ -265,5 +274,26 @@ impl ModuleFiles {
 
     pub(super) fn store_entry(&mut self, entry: NodeStateEntry) {
         self.state.store(entry);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::damage_tests::{directory, disk_with};
+
+    #[test]
+    fn the_copy_of_the_recording_log_is_not_used_after_an_older_release_has_run() {
+        let mut disk = disk_with(node_state::FILE_NAME, &node_state::sample(3));
+        // Term 0, which the older release has invalidated by changing one bit.
+        let mut term = [0; layout::ALIGNMENT];
+        term[40..44].fill(0xff);
+        disk.create(&directory().join(copy::FILE_NAME), &copy::encode(&term), 0)
+            .unwrap();
+        term[47] = 0x80;
+        disk.create(&directory().join(layout::FILE_NAME), &term, 0)
+            .unwrap();
+        let files = ModuleFiles::open(&mut disk, directory(), 1).unwrap();
+        assert_eq!(files.log.recording_id(), None);
     }
 }

@@ -3,16 +3,22 @@
 
 use std::{fs, io::ErrorKind, path::Path};
 
-use taranis_runtime::mem::{
-    RegionMapper,
-    mark_file::{self, MarkFileReader, link},
+use taranis_runtime::{
+    io::OsDisk,
+    mem::{
+        RegionMapper,
+        mark_file::{self, MarkFileReader, link},
+    },
 };
 
 use super::{
     error::{OperatorError, of_file},
     table::{Cell, Table},
 };
-use crate::storage::recording_log::layout::{self, Entry, Kind};
+use crate::storage::recording_log::{
+    copy,
+    layout::{self, Entry, Kind},
+};
 
 /// The name of a consensus module's mark file, without the extension.
 pub(super) const MODULE_MARK: &str = "cluster-mark";
@@ -42,8 +48,14 @@ pub fn recording_log(cluster_dir: &Path) -> Result<Table, OperatorError> {
 
 pub(super) fn entries_in(cluster_dir: &Path) -> Result<Vec<Entry>, OperatorError> {
     let path = cluster_dir.join(layout::FILE_NAME);
-    let file = fs::read(&path).map_err(of_file(&path))?;
-    layout::entries(&file).map_err(of_file(&path))
+    layout::entries(&verified_log(cluster_dir)?).map_err(of_file(&path))
+}
+
+/// Returns the bytes of the recording log that the node would start with.
+pub(super) fn verified_log(cluster_dir: &Path) -> Result<Vec<u8>, OperatorError> {
+    let path = cluster_dir.join(layout::FILE_NAME);
+    let (file, _) = copy::read_verified(&OsDisk, cluster_dir).map_err(of_file(&path))?;
+    Ok(file)
 }
 
 /// Opens the named mark file, if it exists. The file is in `dir`, unless an Aeron link file there

@@ -20,7 +20,7 @@ use taranis_runtime::io::{Disk as _, Durability, OsDisk};
 
 use super::{
     error::{OperatorError, of_file},
-    files::entries_in,
+    files::verified_log,
     table::{Cell, Table},
 };
 use crate::{
@@ -86,9 +86,8 @@ impl Plan {
         archive_dir: &Path,
         services: usize,
     ) -> Result<Self, OperatorError> {
-        // Check that the file exists, because opening the recording log would create it.
-        entries_in(cluster_dir)?;
-        let files = RecordingLog::open(&mut OsDisk, cluster_dir, Durability::Taken);
+        let files =
+            RecordingLog::decode(cluster_dir, &verified_log(cluster_dir)?, Durability::Taken);
         let files = files.map_err(of_file(cluster_dir))?;
         let archive = ArchiveCatalog::read(archive_dir)?;
         let log = files.recording_id().map(|id| archive.log(id)).transpose()?;

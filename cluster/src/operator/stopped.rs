@@ -24,6 +24,7 @@ use super::{
 use crate::storage::{
     mark::LIVENESS_MS,
     recording_log::{
+        copy,
         layout::{Entry, FILE_NAME, image},
         offline_edits,
     },
@@ -143,7 +144,9 @@ impl StoppedNode {
             return Ok(false);
         }
         let like = fs::metadata(&path).map_err(of_file(&path))?;
-        for (path, bytes) in [(path.with_extension("log.bak"), old), (path, new)] {
+        // If a crash separates the last two, the node starts with either the old or the new entries.
+        let copy = (self.dir.join(copy::FILE_NAME), copy::encode(&new));
+        for (path, bytes) in [(path.with_extension("log.bak"), old), (path, new), copy] {
             self.replace(&path, &bytes, &like).map_err(of_file(&path))?;
         }
         Ok(true)

@@ -4,6 +4,7 @@
 //! identity=5f1c09a27be3d846
 //! state=confirmed
 //! owner=1
+//! crc32=1c291ca3             of all preceding bytes; older releases omit and ignore it
 //! ```
 //!
 //! The state is `none`, `proposed` or `confirmed`. The owner is a member id, `backup`, or `any`
@@ -14,6 +15,7 @@ use std::{collections::VecDeque, path::Path};
 use taranis_runtime::io::{BlockingOps, Completion, Disk, FileOps};
 
 use super::{
+    damage,
     error::StorageError,
     file_writer::{FileWriter, Step, WriteFailed},
     whole_file,
@@ -38,7 +40,20 @@ struct Content {
 #[derive(Debug)]
 struct Stored {
     content: Content,
+    condition: Condition,
     writer: FileWriter<Content>,
+}
+
+/// The condition of a file. Any but an intact one is written again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Condition {
+    Intact,
+    /// The file is missing, or an older release has written it.
+    NoChecksum,
+    /// One bit had flipped.
+    Corrected,
+    /// The content is unknown, and counts as that of a missing file.
+    Lost,
 }
 
 /// The identity files of a member or a backup node.
@@ -59,8 +74,28 @@ impl IdentityFiles {
         archive_directory: Option<&Path>,
     ) -> Result<Self, StorageError> {
         let directories = [directory].into_iter().chain(archive_directory);
-        let copies = directories.map(|directory| Stored::read(disk, directory));
+        let copies = directories
+            .clone()
+            .map(|directory| Stored::read(disk, directory));
         let copies = copies.collect::<Result<Vec<_>, _>>()?;
+        let is_known = copies.iter().any(|it| it.content != Content::default());
+        for (copy, directory) in copies.iter().zip(directories) {
+            let path = directory.join(FILE_NAME);
+            match copy.condition {
+                Condition::Intact | Condition::NoChecksum => {}
+                Condition::Corrected => damage::report(&path, "one bit is corrected"),
+                Condition::Lost if is_known => damage::report(&path, "its other copy is used"),
+                Condition::Lost => {
+                    let cause = "the file is damaged, and has no intact copy. If the directories \
+                                 belong to this cluster, move the file aside, and the node learns \
+                                 the identity again";
+                    return Err(StorageError::File {
+                        path,
+                        cause: cause.into(),
+                    });
+                }
+            }
+        }
         let [cluster, archive] = [CLUSTER, ARCHIVE].map(|at| content_of(&copies, at));
         if let Some((ours, theirs)) = cluster.mismatch(archive) {
             let archive_directory = archive_directory.unwrap_or(directory);
@@ -103,7 +138,8 @@ impl IdentityFiles {
                 .push_back((ARCHIVE, Content { owner, ..archive }));
         }
         let stale = self.copies.iter().enumerate();
-        let stale = stale.filter(|(_, copy)| copy.content != content);
+        let stale = stale
+            .filter(|(_, copy)| copy.content != content || copy.condition != Condition::Intact);
         self.queue.extend(stale.map(|(at, _)| (at, content)));
     }
 
@@ -122,7 +158,7 @@ impl IdentityFiles {
         for (at, copy) in self.copies.iter_mut().enumerate() {
             work += copy.writer.work(files, blocking_ops)?;
             if let Some(content) = copy.writer.next_done() {
-                copy.content = content;
+                (copy.content, copy.condition) = (content, Condition::Intact);
                 if at == CLUSTER {
                     self.claim = content.claim;
                 }
@@ -180,15 +216,24 @@ fn content_of(copies: &[Stored], at: usize) -> Content {
 
 impl Stored {
     fn read(disk: &dyn Disk, directory: &Path) -> Result<Self, StorageError> {
-        let content = whole_file::read_with(disk, directory.join(FILE_NAME), |bytes| {
-            Content::decode(bytes).ok_or_else(|| {
-                "the file is damaged; expected the lines identity=, state= and owner=. Delete \
-                 it, and the node learns the identity again"
-                    .to_owned()
-            })
+        let path = directory.join(FILE_NAME);
+        let file = damage::read(disk, &path).map_err(|error| StorageError::File {
+            path,
+            cause: error.into(),
         })?;
+        let (content, condition) = match file {
+            None => (Some(Content::default()), Condition::NoChecksum),
+            Some(file) if damage::before_line(&file).is_some() => {
+                (Content::decode(&file), Condition::Intact)
+            }
+            Some(file) => match damage::corrected(&file) {
+                Some(file) => (Content::decode(&file), Condition::Corrected),
+                None => (Content::decode(&file), Condition::NoChecksum),
+            },
+        };
         Ok(Self {
             content: content.unwrap_or_default(),
+            condition: content.map_or(Condition::Lost, |_| condition),
             writer: FileWriter::new(directory.to_owned(), FILE_NAME),
         })
     }
@@ -221,11 +266,17 @@ impl Content {
             Some(BACKUP) => "backup".to_owned(),
             Some(member_id) => member_id.to_string(),
         };
-        format!("identity={identity:016x}\nstate={state}\nowner={owner}\n")
+        damage::with_line(&format!(
+            "identity={identity:016x}\nstate={state}\nowner={owner}\n"
+        ))
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {
-        let mut lines = str::from_utf8(bytes).ok()?.lines();
+        let verified = damage::before_line(bytes);
+        let mut lines = str::from_utf8(verified.unwrap_or(bytes)).ok()?.lines();
+        if verified.is_none() && (lines.clone().count() != 3 || !bytes.ends_with(b"\n")) {
+            return None;
+        }
         let mut value = |key: &str| lines.next()?.strip_prefix(key);
         let digits = value("identity=").filter(|digits| digits.len() == 16)?;
         let identity = Identity::new(u64::from_str_radix(digits, 16).ok()?);
@@ -325,8 +376,10 @@ mod tests {
         let whole = content(Claim::Confirmed(Identity::drawn(0xabc)), 1);
         let text = whole.encode();
         assert_eq!(Content::decode(text.as_bytes()), Some(whole));
-        for length in 0..text.trim_end().len() {
-            assert_eq!(Content::decode(&text.as_bytes()[..length]), None);
+        let released = text.find("crc32=").unwrap();
+        for length in 0..text.len() {
+            let expected = (length == released).then_some(whole);
+            assert_eq!(Content::decode(&text.as_bytes()[..length]), expected);
         }
     }
 }

@@ -1,5 +1,6 @@
 //! The files in a node's cluster directory. `file_writer` writes them without blocking.
 
+pub(crate) mod damage;
 pub(crate) mod error;
 pub(crate) mod file_writer;
 pub(crate) mod identity_files;
@@ -9,3 +10,6 @@ pub(crate) mod node_state;
 pub mod recording_log;
 pub(crate) mod roster_file;
 mod whole_file;
+
+#[cfg(test)]
+pub(crate) mod damage_tests;

@@ -10,11 +10,12 @@
 //!
 //! The file is always replaced whole and synced.
 
-use std::path::Path;
+use std::{io, path::Path};
 
 use taranis_runtime::io::{BlockingOps, Completion, Disk, FileOps};
 
 use super::{
+    damage,
     error::StorageError,
     file_writer::{FileWriter, Step, WriteFailed},
     node_state::Format,
@@ -55,7 +56,7 @@ impl Stored {
     pub(crate) fn read(disk: &dyn Disk, directory: &Path) -> Result<Option<Self>, StorageError> {
         whole_file::read_with(disk, directory.join(FILE_NAME), |bytes| {
             Self::decode(bytes).map_err(|fault| {
-                let cure = "Delete it, and the node joins its cluster again as a learner";
+                let cure = "Start the node once, which repairs it or moves it aside";
                 format!("the file is damaged: {}. {cure}", fault.escape_debug())
             })
         })
@@ -74,16 +75,12 @@ impl Stored {
         };
         let incarnation = self.incarnation;
         let body = format!("format=1\nincarnation={incarnation}\nstanding={standing}");
-        let checksum = crc32fast::hash(body.as_bytes());
-        format!("{body}crc32={checksum:08x}\n").into_bytes()
+        damage::with_line(&body).into_bytes()
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
-        let text = str::from_utf8(bytes).map_err(|error| error.to_string())?;
-        let (body, checksum) = text.rsplit_once("crc32=").ok_or("it has no checksum")?;
-        if checksum != format!("{:08x}\n", crc32fast::hash(body.as_bytes())) {
-            return Err("its checksum does not match".to_owned());
-        }
+        let body = damage::before_line(bytes).ok_or("its checksum does not match")?;
+        let body = str::from_utf8(body).map_err(|error| error.to_string())?;
         let parts = &mut body.splitn(4, '\n');
         field(parts, "format", |it| (it == "1").then_some(()))?;
         let incarnation = field(parts, "incarnation", |it| Incarnation::new(hex(it)?))?;
@@ -97,6 +94,18 @@ impl Stored {
             incarnation,
             standing,
         })
+    }
+}
+
+/// Corrects one flipped bit. After worse damage it moves the file aside, so that the node joins its
+/// cluster again as a learner (K 9). This function blocks.
+pub(crate) fn repair(disk: &mut dyn Disk, directory: &Path) -> io::Result<()> {
+    let path = directory.join(FILE_NAME);
+    match damage::read(disk, &path)? {
+        Some(file) if damage::before_line(&file).is_none() => {
+            damage::resolve(disk, &path, damage::corrected(&file).as_deref())
+        }
+        _ => Ok(()),
     }
 }
 

@@ -37,13 +37,23 @@ pub(super) fn replace(
     name: &str,
     bytes: &[u8],
 ) -> Result<(), StorageError> {
-    let (path, new) = (directory.join(name), directory.join(format!("{name}.new")));
+    let path = directory.join(name);
+    replace_at(disk, &path, bytes).map_err(|error| StorageError::File {
+        path,
+        cause: error.into(),
+    })
+}
+
+pub(super) fn replace_at(disk: &mut dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let new = suffixed(path, ".new");
     // An earlier attempt may have left the file. If it cannot be removed, `create` says why.
     let _ = disk.remove(&new);
-    (disk.create(&new, bytes, bytes.len() as u64))
-        .and_then(|()| disk.rename(&new, &path))
-        .map_err(|error| StorageError::File {
-            path,
-            cause: error.into(),
-        })
+    disk.create(&new, bytes, bytes.len() as u64)?;
+    disk.rename(&new, path)
+}
+
+pub(super) fn suffixed(path: &Path, suffix: &str) -> PathBuf {
+    let mut path = path.to_owned();
+    path.as_mut_os_string().push(suffix);
+    path
 }

@@ -7,9 +7,10 @@
 //!   Every field is a little-endian i64.
 //!   header:         version, two recording ids that identify the recording log (`Witnesses`)
 //!   per recording:  recording id, start timestamp, initial term id
+//!   Then follows a CRC-32 (u32), which older releases omit and ignore.
 //! ```
 
-use crate::storage::recording_log::RecordingLog;
+use crate::storage::{damage, recording_log::RecordingLog};
 
 pub(super) const FILE_NAME: &str = "garbage.dat";
 const VERSION: i64 = 1;
@@ -40,7 +41,7 @@ pub(super) fn encode(witnesses: Witnesses, recordings: &[(i64, Fingerprint)]) ->
     for &(id, [started, term_id]) in recordings {
         words.extend([id, started, term_id]);
     }
-    words.into_iter().flat_map(i64::to_le_bytes).collect()
+    damage::encode_words(&words)
 }
 
 /// Returns the listed recordings. Returns none if the file's format is unknown, or if the file was
@@ -93,7 +94,7 @@ mod tests {
             assert_eq!(decode(&file(Some(2), successor), &log), []);
         }
         let whole = file(Some(7), None);
-        for length in 0..whole.len() {
+        for length in 0..whole.len() - size_of::<u32>() {
             assert_eq!(decode(&whole[..length], &log), []);
         }
     }

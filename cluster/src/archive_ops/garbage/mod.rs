@@ -25,6 +25,7 @@ use super::{
     link::{ArchiveLink, RecordingInfo, Request},
 };
 use crate::storage::{
+    damage,
     file_writer::{self, FileWriter},
     recording_log::RecordingLog,
 };
@@ -84,7 +85,7 @@ impl Garbage {
         log: &RecordingLog,
         is_resumed: impl Fn(i64) -> bool,
     ) -> Self {
-        let image = disk.read(&directory.join(FILE_NAME)).unwrap_or_default();
+        let image = damage::read_words(disk, &directory.join(FILE_NAME));
         let found = file::decode(&image, log).into_iter();
         let found = found.filter(|(id, _)| !log.names(*id) && !is_resumed(*id));
         let entry = |(recording_id, fingerprint)| Entry {

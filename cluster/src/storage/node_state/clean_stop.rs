@@ -19,10 +19,18 @@ use std::{
 use taranis_archive::{__private::is_sealed, catalog};
 use taranis_runtime::io::{Disk, Durability};
 
-use super::{OURS_AT, PageCache, cache_of, decode, encode_ours};
+use super::{
+    OURS_AT, PageCache, cache_of,
+    checksum::{Finding, check},
+    decode, encode_ours, sector_with,
+};
 use crate::{
     consensus::election::NodeStateEntry,
-    storage::{recording_log::layout, whole_file::read},
+    storage::{
+        damage,
+        recording_log::layout,
+        whole_file::{read, replace_at},
+    },
 };
 
 const FILE_NAME: &str = "clean-stop.dat";
@@ -74,14 +82,23 @@ impl CleanStop {
         archive: Option<&Path>,
     ) -> io::Result<LastStop> {
         let path = cluster.join(FILE_NAME);
-        let Some(found) = read(disk, &path)? else {
+        let Some(found) = damage::read(disk, &path)? else {
             return Ok(LastStop::Unknown);
         };
         let expected = Self::of(cluster, archive).map(|this| this.encode(disk));
-        let is_valid = expected.transpose()?.as_ref() == Some(&found);
+        let is_valid = expected.and_then(Result::ok).as_ref() == Some(&found);
+        if !is_valid {
+            let path = path.display();
+            tracing::warn!("{path} is ignored: it is damaged, or the member's files have changed");
+        }
         // A removal alone is not durable.
-        disk.write_at(&path, 0, &vec![0; found.len()])?;
-        disk.sync(&path)?;
+        if found.is_empty() {
+            // An unreadable sector cannot be overwritten in part.
+            replace_at(disk, &path, &[])?;
+        } else {
+            disk.write_at(&path, 0, &vec![0; found.len()])?;
+            disk.sync(&path)?;
+        }
         disk.remove(&path)?;
         Ok(if is_valid {
             LastStop::Clean
@@ -106,6 +123,9 @@ impl CleanStop {
         let files = self.files();
         let [node_state, recording_log, catalog] = &files;
         let state = read(disk, node_state)?.ok_or(NotClean::Impaired)?;
+        if check(disk, &self.cluster, &state) != Finding::Intact {
+            return Err(io::Error::other("node-state.dat is damaged").into());
+        }
         let (_, entry) = decode(&state).map_err(|(_, what)| io::Error::other(what))?;
         let entry = entry.unwrap_or(NodeStateEntry::ABSENT);
         if entry.impaired {
@@ -127,7 +147,7 @@ impl CleanStop {
             {
                 // The kernel reports this error only once, so the next start would not find it.
                 let lost = encode_ours(Some(&entry), cache.into_lost());
-                disk.write_at(node_state, OURS_AT as u64, &lost)?;
+                disk.write_at(node_state, 0, &sector_with(&state, OURS_AT, &lost))?;
                 return Err(error.into());
             }
         }

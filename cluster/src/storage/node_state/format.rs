@@ -4,7 +4,7 @@ use std::{io, path::Path};
 
 use taranis_runtime::io::Disk;
 
-use super::FILE_NAME;
+use super::{FILE_NAME, repair, sector_with};
 
 /// Why a node with static members refuses the files of a node that has used a roster.
 pub(crate) const NEEDS_ROSTER: &str = "this node has used a roster; expected \
@@ -38,7 +38,13 @@ impl Format {
     /// Changes the format of the existing file in a cluster directory. This function blocks.
     pub(crate) fn store(self, disk: &mut dyn Disk, directory: &Path) -> io::Result<()> {
         let path = directory.join(FILE_NAME);
-        disk.write_at(&path, 0, &self.version().to_le_bytes())?;
+        let has_other_writer = repair(disk, directory)?;
+        let mut bytes = self.version().to_le_bytes().to_vec();
+        // A new checksum would hide the other writer from the next start.
+        if !has_other_writer {
+            bytes = sector_with(&disk.read(&path)?, 0, &bytes);
+        }
+        disk.write_at(&path, 0, &bytes)?;
         disk.sync(&path)
     }
 }

@@ -4,7 +4,11 @@ use std::{io, path::Path};
 
 use taranis_runtime::io::Disk;
 
-use super::{FILE_NAME, Format, NodeStateError, decode, i32_at};
+use super::{
+    FILE_NAME, Format, NodeStateError,
+    checksum::{Finding, check},
+    decode, i32_at,
+};
 use crate::consensus::election::NodeStateEntry;
 
 /// Returns the format and the Taranis entry of the file in a cluster directory, if there is one.
@@ -17,6 +21,14 @@ pub(crate) fn inspect(
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(NodeStateError::Io { path, error }),
+    };
+    let file = match check(disk, directory, &file) {
+        Finding::Intact | Finding::OtherWriter => file,
+        Finding::Repairable(sector) => sector,
+        Finding::Lost => {
+            let what = "the file is damaged. Start the node once, which moves it aside";
+            return Err(NodeStateError::Bad { path, at: 0, what });
+        }
     };
     let (_, entry) = decode(&file).map_err(|(at, what)| NodeStateError::Bad { path, at, what })?;
     let format = i32_at(&file, 0).and_then(Format::of);

@@ -4,6 +4,7 @@
 //! ```text
 //!   0 version   8 header   24 candidate term, timestamp, log position   48 footer
 //!   64 header   80 Taranis entry   120 header   136 boot id   152 header   168 page cache id
+//!   256 copy of all these   440 checksum
 //! ```
 //!
 //! The Taranis entry holds the `impaired` flag (the member may have lost votes or log data), the
@@ -14,6 +15,7 @@
 //! footer, so it never sees the entries that Taranis adds after it.
 
 mod cache;
+mod checksum;
 mod clean_stop;
 mod format;
 mod inspect;
@@ -25,8 +27,10 @@ use std::{
 
 use taranis_runtime::io::{BlockingOps, Completion, Disk, Durability, FileOps};
 
+use self::checksum::{SECTOR, sector_with};
 pub(crate) use self::{
     cache::PageCache,
+    checksum::repair,
     clean_stop::{CleanStop, LastStop},
     format::{Format, NEEDS_ROSTER},
     inspect::inspect,
@@ -106,8 +110,8 @@ pub(crate) struct NodeState {
     /// The page cache identity to write to the file in place of `cache` while the node recovers
     /// from a possible loss of unsynced data. No later start trusts it.
     lost: Option<PageCache>,
-    /// Whether the file exists or its creation has been queued.
-    exists: bool,
+    /// The file's first sector once all queued writes have completed, or `None` without a file.
+    sector: Option<Vec<u8>>,
     recovered: Option<(TermProposed, NodeStateEntry)>,
 }
 
@@ -122,7 +126,7 @@ enum PendingWrite {
 impl NodeState {
     /// Reads the file in a cluster directory. A missing file is not created until the first write,
     /// because its absence shows that the node is impaired, meaning that it may have lost its
-    /// state.
+    /// state. Call [`repair`] first, because this writes a new checksum.
     ///
     /// A node that does not sync its writes is also impaired unless `cache` is the page cache that
     /// it used before, or its last stop was clean. It may have lost votes and log data that other
@@ -155,6 +159,7 @@ impl NodeState {
             (Format::Roster, _) => Durability::OnDisk,
         };
         let mut lost = None;
+        let mut sector = file.as_deref().map(|file| sector_with(file, 0, &[]));
         // Update the file only if its footer is at the usual offset. Otherwise the bytes where
         // Taranis writes may belong to other entries.
         let file = file.filter(|file| matches!(entry_at(file, FOOTER_AT), Ok((FOOTER, _))));
@@ -168,10 +173,11 @@ impl NodeState {
             // Write the `impaired` flag and the page cache id together. A crash between two writes
             // would leave a node that wrongly trusts its data.
             let ours = encode_ours(entry.as_ref(), lost.unwrap_or(cache));
-            file.resize(file.len().max(OURS_AT + ours.len()), 0);
-            file[OURS_AT..OURS_AT + ours.len()].copy_from_slice(&ours);
+            let sector = sector.insert(sector_with(&file, OURS_AT, &ours));
+            file.resize(file.len().max(SECTOR), 0);
+            file[..SECTOR].copy_from_slice(sector);
             match durability {
-                Durability::Taken => disk.write_at(&path, OURS_AT as u64, &ours).map_err(io)?,
+                Durability::Taken => disk.write_at(&path, 0, sector).map_err(io)?,
                 // Rewrite and sync the whole file. A killed process may have left unsynced data in
                 // it, which this process is about to rely on.
                 Durability::OnDisk => write_again(disk, &path, &file).map_err(io)?,
@@ -191,7 +197,7 @@ impl NodeState {
             entry,
             cache,
             lost,
-            exists: read.is_some(),
+            sector,
             recovered,
         })
     }
@@ -298,18 +304,18 @@ impl NodeState {
     /// Returns a step that writes `bytes` in place, or that creates the whole file if it is
     /// missing.
     fn step(&mut self, at: usize, bytes: Vec<u8>, durability: Durability) -> Step {
-        if self.exists {
-            let at = at as u64;
+        if let Some(sector) = &mut self.sector {
+            *sector = sector_with(sector, at, &bytes);
             return Step::Write {
-                at,
-                bytes,
+                at: 0,
+                bytes: sector.clone(),
                 durability,
             };
         }
-        self.exists = true;
         let cache = self.lost.unwrap_or(self.cache);
         let mut image = encode(&self.candidate, self.entry.as_ref(), cache);
-        image[..4].copy_from_slice(&self.format.version().to_le_bytes());
+        let sector = sector_with(&image, 0, &self.format.version().to_le_bytes());
+        image[..SECTOR].copy_from_slice(self.sector.insert(sector));
         Step::Replace { image }
     }
 }
@@ -497,6 +503,8 @@ impl Candidate {
     }
 }
 
+#[cfg(test)]
+mod checksum_tests;
 #[cfg(test)]
 mod crash_tests;
 #[cfg(test)]

@@ -69,7 +69,7 @@ fn a_missing_file_means_no_candidate_term_and_the_first_write_creates_it() {
     let Step::Write { at, bytes, .. } = promise else {
         panic!("{promise:?}");
     };
-    assert_eq!((at, bytes.len()), (24, 24), "one write inside one sector");
+    assert_eq!((at, bytes.len()), (0, 512), "one write inside one sector");
 }
 
 /// Proposing a lower term changes nothing, so a member never goes back on a vote.

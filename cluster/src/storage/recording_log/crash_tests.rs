@@ -4,12 +4,29 @@
 use taranis_runtime::{io::MemoryDisk, testing::forgetful::ForgetfulDisk};
 
 use super::*;
-use crate::storage::file_writer::bench::{Bench, CrashPoint, DIRECTORY, for_each_crash_point};
+use crate::storage::file_writer::bench::{
+    AsyncFile, Bench, CrashPoint, DIRECTORY, for_each_crash_point,
+};
 
 const STAMP: Stamp = Stamp {
     recording_id: 7,
     timestamp: 1_000,
 };
+
+impl AsyncFile for LogCopy {
+    fn work(&mut self, files: &mut FileOps, ops: &mut BlockingOps) -> Result<usize, WriteFailed> {
+        self.work(files, ops)
+    }
+
+    fn take(
+        &mut self,
+        completion: Completion,
+        files: &mut FileOps,
+        ops: &mut BlockingOps,
+    ) -> Option<Completion> {
+        self.take(completion, files, ops)
+    }
+}
 
 type TermTuples = Vec<(i64, i64, Option<i64>)>;
 
@@ -71,6 +88,8 @@ fn crash_at_every_point(
         ask(&mut again);
         let mut bench = Bench::new(bench.disk, FILE_NAME);
         bench.run(&mut again.writer);
+        let mut bench = Bench::new(bench.disk, copy::FILE_NAME);
+        bench.run(again.copy.as_mut().unwrap());
         let whole = term_tuples(&open(&mut bench.disk).planned);
         assert_eq!(whole, new, "asked again after {crash_point:?}");
         seen.push(left);

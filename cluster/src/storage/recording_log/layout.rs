@@ -31,7 +31,7 @@ const TERM: i32 = 0;
 const SNAPSHOT: i32 = 1;
 const STANDBY_SNAPSHOT: i32 = 2;
 const INVALID: i32 = i32::MIN;
-const REMOVED: i32 = -1;
+pub(super) const REMOVED: i32 = -1;
 
 /// A recording log entry that has not been removed.
 #[derive(Clone, Debug, PartialEq, Eq)]

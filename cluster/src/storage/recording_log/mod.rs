@@ -6,6 +6,7 @@
 //! valid file. When the writes complete, the caller receives a value which proves that the change
 //! is on disk.
 
+pub(crate) mod copy;
 mod invariants;
 pub mod layout;
 pub(crate) mod offline_edits;
@@ -32,6 +33,7 @@ use crate::consensus::{
 };
 pub(crate) use snapshots::{At, Part, SnapshotSet};
 
+use copy::LogCopy;
 use layout::{BadRecordingLog, Content, Entry, FILE_NAME, Kind, NO_SERVICE};
 
 /// The error returned when a recording log cannot be opened.
@@ -79,6 +81,8 @@ pub(crate) struct Stamp {
 #[derive(Debug)]
 pub struct RecordingLog {
     writer: FileWriter<PendingWrite>,
+    /// `None` if the writes are not synced.
+    copy: Option<LogCopy>,
     durability: Durability,
     /// The file's contents as they will be once all queued writes have completed.
     content: Content,
@@ -103,6 +107,9 @@ impl RecordingLog {
     /// Reads the recording log in a cluster directory, creating it if it is missing. This function
     /// blocks, so call it only during startup.
     ///
+    /// With [`Durability::OnDisk`], it keeps a checksummed copy beside the file, and repairs a
+    /// damaged file from that.
+    ///
     /// # Errors
     /// Returns [`RecordingLogError`] if an I/O operation fails or the file is corrupt.
     pub fn open(
@@ -115,21 +122,39 @@ impl RecordingLog {
             path: path.clone(),
             error,
         };
-        let file = whole_file::read(disk, &path).map_err(io)?;
+        let file = match durability {
+            Durability::OnDisk => copy::read_repaired(disk, directory).map_err(io)?,
+            Durability::Taken => whole_file::read(disk, &path).map_err(io)?,
+        };
         if file.is_none() {
             disk.create(&path, &[], 0).map_err(io)?;
         }
         let file = file.unwrap_or_default();
+        let mut log = Self::decode(directory, &file, durability)?;
         // Write the file again and sync it: a killed process may have left unsynced data, which
         // this process is about to rely on.
         if durability == Durability::OnDisk {
             write_again(disk, &path, &file).map_err(io)?;
+            let path = directory.join(copy::FILE_NAME);
+            let copy = LogCopy::open(disk, directory, file);
+            log.copy = Some(copy.map_err(|error| RecordingLogError::Io { path, error })?);
         }
+        Ok(log)
+    }
+
+    /// Decodes the bytes of the file in a cluster directory.
+    pub(crate) fn decode(
+        directory: &Path,
+        file: &[u8],
+        durability: Durability,
+    ) -> Result<Self, RecordingLogError> {
+        let path = directory.join(FILE_NAME);
         let content =
-            layout::decode(&file).map_err(|problem| RecordingLogError::Bad { path, problem })?;
+            layout::decode(file).map_err(|problem| RecordingLogError::Bad { path, problem })?;
         let term_history = TermHistory::read(content.valid_terms().map(term_entry).collect());
         Ok(Self {
             writer: FileWriter::new(directory.to_path_buf(), FILE_NAME),
+            copy: None,
             durability,
             content,
             planned: term_history.planned(),
@@ -165,8 +190,7 @@ impl RecordingLog {
             self.invalidate_lost_snapshots(term, base);
         }
         let steps = self.steps_of(change, stamp);
-        self.writer
-            .stage(steps, Some(PendingWrite::Change(ticket, change)));
+        self.stage(steps, Some(PendingWrite::Change(ticket, change)));
     }
 
     /// Replaces the whole term history. It writes a new file, so a crash leaves either the old
@@ -179,8 +203,19 @@ impl RecordingLog {
             steps.push(self.whole_file());
         }
         self.planned = term_history.clone();
-        self.writer
-            .stage(steps, Some(PendingWrite::Whole(ticket, term_history)));
+        self.stage(steps, Some(PendingWrite::Whole(ticket, term_history)));
+    }
+
+    fn stage(&mut self, steps: impl Into<Vec<Step>>, done: Option<PendingWrite>) {
+        let steps = steps.into();
+        if let Some(copy) = &mut self.copy {
+            steps.iter().for_each(|step| copy.apply(step));
+        }
+        self.writer.stage(steps, done);
+    }
+
+    fn is_copying(&self) -> bool {
+        self.copy.as_ref().is_some_and(LogCopy::is_writing)
     }
 
     /// Returns a step that replaces the file with the contents in memory.
@@ -192,6 +227,9 @@ impl RecordingLog {
 
     /// Returns the ticket and outcome of the next completed write that the election requested.
     pub(crate) fn next_done(&mut self) -> Option<(Ticket, Outcome)> {
+        if self.is_copying() {
+            return None;
+        }
         loop {
             return Some(match self.writer.next_done()? {
                 PendingWrite::Change(ticket, change) => {
@@ -213,7 +251,7 @@ impl RecordingLog {
 
     /// Returns whether no writes are pending.
     pub(crate) fn is_idle(&self) -> bool {
-        self.writer.is_idle()
+        self.writer.is_idle() && !self.is_copying()
     }
 
     pub(crate) fn work(
@@ -224,7 +262,11 @@ impl RecordingLog {
         if cfg!(debug_assertions) && !self.is_idle() {
             invariants::check_invariants(&self.content, &self.planned);
         }
-        self.writer.work(files, blocking_ops)
+        let mut work = self.writer.work(files, blocking_ops)?;
+        if let Some(copy) = &mut self.copy {
+            work += copy.work(files, blocking_ops)?;
+        }
+        Ok(work)
     }
 
     pub(crate) fn take(
@@ -233,7 +275,11 @@ impl RecordingLog {
         files: &mut FileOps,
         blocking_ops: &mut BlockingOps,
     ) -> Option<Completion> {
-        self.writer.take(completion, files, blocking_ops)
+        let completion = self.writer.take(completion, files, blocking_ops)?;
+        match &mut self.copy {
+            Some(copy) => copy.take(completion, files, blocking_ops),
+            None => Some(completion),
+        }
     }
 
     /// Plans a change to the term history, and returns its writes. They first update the positions
@@ -380,6 +426,8 @@ fn content_from_entries(entries: impl Iterator<Item = Entry>) -> Content {
     content
 }
 
+#[cfg(test)]
+mod copy_tests;
 #[cfg(test)]
 mod crash_tests;
 #[cfg(test)]

@@ -134,7 +134,7 @@ impl RecordingLog {
     pub(crate) fn write_snapshot(&mut self, set: &SnapshotSet) {
         let steps = self.steps_of_snapshot(set);
         self.snapshots_under_way += 1;
-        self.writer.stage(steps, Some(PendingWrite::Snapshot));
+        self.stage(steps, Some(PendingWrite::Snapshot));
     }
 
     /// Returns whether all queued snapshot entries have been written.
@@ -223,7 +223,7 @@ impl RecordingLog {
         }
         steps.sort_by_key(|(service_id, _)| *service_id);
         let steps: Vec<Step> = steps.into_iter().map(|(_, step)| step).collect();
-        self.writer.stage(steps, None);
+        self.stage(steps, None);
     }
 }
 
@@ -234,7 +234,7 @@ impl RecordingLog {
     /// It writes a new file, because an entry with its endpoint may be longer than a sector.
     pub(crate) fn write_standby_snapshot(&mut self, parts: &[Entry]) {
         self.content = StandbyEntries(&self.content.entries).with(parts);
-        self.writer.stage([self.whole_file()], None);
+        self.stage([self.whole_file()], None);
     }
 
     /// Returns each standby archive's endpoint with its newest snapshot that covers all `services`,
@@ -285,7 +285,7 @@ impl RecordingLog {
     /// snapshots.
     pub(crate) fn forget_within(&mut self, stretch: &Range<i64>) {
         self.content = Expiry::of(&self.content, stretch).remainder();
-        self.writer.stage([self.whole_file()], None);
+        self.stage([self.whole_file()], None);
     }
 
     /// Replaces all entries with another member's snapshot and the terms of the log that continues
@@ -313,6 +313,6 @@ impl RecordingLog {
         drop(self.steps_of_snapshot(set));
         let steps = vec![self.whole_file()];
         self.snapshots_under_way += 1;
-        self.writer.stage(steps, Some(PendingWrite::Snapshot));
+        self.stage(steps, Some(PendingWrite::Snapshot));
     }
 }

@@ -9,6 +9,7 @@
 //!   header:    version, page cache id (2 fields), leader id, leader's term,
 //!              snapshot position, snapshot timestamp
 //!   per copy:  source recording id, local recording id, start timestamp, initial term id
+//!   Then follows a CRC-32 (u32), which older releases omit and ignore.
 //! ```
 
 use std::path::Path;
@@ -16,6 +17,7 @@ use std::path::Path;
 use taranis_runtime::io::Disk;
 
 use crate::storage::{
+    damage,
     file_writer::{FileWriter, Step},
     recording_log::RecordingLog,
 };
@@ -71,7 +73,7 @@ impl NoteFile {
         log: &RecordingLog,
         cache_id: Option<u128>,
     ) -> Self {
-        let file = disk.read(&directory.join(FILE_NAME)).unwrap_or_default();
+        let file = damage::read_words(disk, &directory.join(FILE_NAME));
         let mut found = decode(&file, cache_id).unwrap_or_default();
         let mut named = log.recordings_before(i64::MAX);
         named.extend(log.recording_id());
@@ -113,7 +115,7 @@ fn encode(note: &Note, cache_id: Option<u128>) -> Vec<u8> {
             words.extend([replica.theirs, replica.own, started, term_id]);
         }
     }
-    words.into_iter().flat_map(i64::to_le_bytes).collect()
+    damage::encode_words(&words)
 }
 
 fn decode(file: &[u8], cache_id: Option<u128>) -> Option<Note> {
@@ -166,7 +168,7 @@ mod tests {
             let read = decode(&file, other).unwrap();
             assert_eq!((read.source, &read.replicas), (None, &note.replicas));
         }
-        for length in 0..file.len() {
+        for length in 0..file.len() - size_of::<u32>() {
             let read = decode(&file[..length], None).unwrap_or_default();
             assert_eq!(read.replicas, []);
         }

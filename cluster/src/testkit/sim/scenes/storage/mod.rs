@@ -11,5 +11,6 @@ mod released;
 mod responses;
 mod retention;
 mod seeds;
+mod small_files;
 mod terms;
 mod torn_log;

@@ -1,0 +1,111 @@
+//! Checksums for a node's small files, and the handling of a damaged one at startup (08 §2.8).
+
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
+
+use taranis_runtime::io::Disk;
+
+use super::whole_file;
+
+const EIO: i32 = 5;
+const LINE_LENGTH: usize = "crc32=00000000\n".len();
+/// Up to this length, a CRC-32 tells one flipped bit from two.
+const CORRECTABLE_MAX: usize = 8 << 10;
+
+/// Returns whether the disk cannot return the data. Other errors, such as a missing permission, say
+/// nothing about the file.
+pub(crate) fn is_unreadable(error: &io::Error) -> bool {
+    error.raw_os_error() == Some(EIO)
+}
+
+/// Reads a file, or returns `None` if there is none. An unreadable file has no bytes.
+pub(crate) fn read(disk: &dyn Disk, path: &Path) -> io::Result<Option<Vec<u8>>> {
+    match whole_file::read(disk, path) {
+        Err(error) if is_unreadable(&error) => Ok(Some(Vec::new())),
+        read => read,
+    }
+}
+
+pub(crate) fn report(path: &Path, consequence: &str) {
+    tracing::warn!("{} is damaged: {consequence}", path.display());
+}
+
+/// Appends a line with the text's checksum.
+pub(crate) fn with_line(text: &str) -> String {
+    text.to_owned() + &line_of(text.as_bytes())
+}
+
+fn line_of(text: &[u8]) -> String {
+    format!("crc32={:08x}\n", crc32fast::hash(text))
+}
+
+/// Returns what precedes the checksum line, if the checksum matches.
+pub(crate) fn before_line(file: &[u8]) -> Option<&[u8]> {
+    let (text, line) = file.split_last_chunk::<LINE_LENGTH>()?;
+    (line == line_of(text).as_bytes()).then_some(text)
+}
+
+/// Returns the original of a file with a checksum line, if exactly one bit has flipped.
+pub(super) fn corrected(file: &[u8]) -> Option<Vec<u8>> {
+    if file.len() > CORRECTABLE_MAX {
+        return None;
+    }
+    (0..file.len() * 8).find_map(|bit| {
+        let mut file = file.to_vec();
+        file[bit / 8] ^= 1 << (bit % 8);
+        before_line(&file).is_some().then_some(file)
+    })
+}
+
+/// Encodes words and appends their checksum. Older releases ignore it as an incomplete record.
+pub(crate) fn encode_words(words: &[i64]) -> Vec<u8> {
+    let mut file: Vec<u8> = words.iter().flat_map(|it| it.to_le_bytes()).collect();
+    file.extend(crc32fast::hash(&file).to_le_bytes());
+    file
+}
+
+/// Reads a file of words whose loss is harmless, and returns no bytes if it is damaged. A file of
+/// only whole words was written by an older release.
+pub(crate) fn read_words(disk: &dyn Disk, path: &Path) -> Vec<u8> {
+    let is_intact = |file: &Vec<u8>| {
+        let (words, checksum) = file.as_chunks::<8>();
+        checksum.is_empty() || checksum == crc32fast::hash(words.as_flattened()).to_le_bytes()
+    };
+    let file = whole_file::read(disk, path).map(Option::unwrap_or_default);
+    file.ok().filter(is_intact).unwrap_or_else(|| {
+        report(path, "it is ignored, so unused recordings may remain");
+        Vec::new()
+    })
+}
+
+/// Returns an unused path under which a file can be kept.
+pub(super) fn aside(disk: &dyn Disk, path: &Path) -> io::Result<PathBuf> {
+    let mut number = 1;
+    loop {
+        let kept = whole_file::suffixed(path, &format!(".kept-{number}"));
+        if read(disk, &kept)?.is_none() {
+            return Ok(kept);
+        }
+        number += 1;
+    }
+}
+
+/// Replaces a damaged file with its `original`, or else moves it aside so that it counts as lost.
+/// The damaged bytes are kept. After a crash, the file is either still damaged or dealt with.
+pub(super) fn resolve(disk: &mut dyn Disk, path: &Path, original: Option<&[u8]>) -> io::Result<()> {
+    let kept = aside(disk, path)?;
+    let outcome = if let Some(original) = original {
+        let damaged = read(disk, path)?.unwrap_or_default();
+        disk.create(&kept, &damaged, damaged.len() as u64)?;
+        whole_file::replace_at(disk, path, original)?;
+        "it has been repaired"
+    } else {
+        disk.rename(path, &kept)?;
+        "the node continues as if it had lost the file"
+    };
+    let kept = kept.display();
+    report(path, &format!("{outcome}. The old file is kept as {kept}"));
+    Ok(())
+}

@@ -1,0 +1,214 @@
+//! Tests of damage to the files in our own formats, and fixtures for the other files' tests.
+
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
+
+use taranis_runtime::io::{Disk, Entry, MemoryDisk};
+
+use super::{
+    damage,
+    identity_files::{self, IdentityFiles},
+    node_state::{CleanStop, LastStop},
+    roster_file,
+};
+use crate::consensus::{
+    identity::{Claim, Identity},
+    roster::{Incarnation, Standing, Stored},
+};
+
+pub(crate) fn directory() -> &'static Path {
+    Path::new("/cluster")
+}
+
+pub(crate) fn disk_with(name: &str, file: &[u8]) -> MemoryDisk {
+    let mut disk = MemoryDisk::default();
+    disk.create_directory(directory()).unwrap();
+    put(&mut disk, name, file);
+    disk
+}
+
+pub(super) fn put(disk: &mut MemoryDisk, name: &str, file: &[u8]) {
+    disk.remove(&directory().join(name)).unwrap();
+    disk.create(&directory().join(name), file, 0).unwrap();
+}
+
+pub(super) fn get(disk: &MemoryDisk, name: &str) -> Vec<u8> {
+    disk.read(&directory().join(name)).unwrap()
+}
+
+/// Returns the file with each mask applied to each byte in turn.
+pub(super) fn flipped(file: &[u8], masks: &[u8]) -> impl Iterator<Item = Vec<u8>> {
+    (0..file.len() * masks.len()).map(move |case| {
+        let mut file = file.to_vec();
+        file[case / masks.len()] ^= masks[case % masks.len()];
+        file
+    })
+}
+
+/// Returns the file with each sector overwritten, and cut to each length.
+pub(super) fn destroyed(file: &[u8]) -> impl Iterator<Item = Vec<u8>> {
+    let filled = (0..file.len()).step_by(512).flat_map(move |at| {
+        [0, 0x55, 0xff].map(|byte| {
+            let mut filled = file.to_vec();
+            filled[at..file.len().min(at + 512)].fill(byte);
+            filled
+        })
+    });
+    filled.chain((0..file.len()).map(|length| file[..length].to_vec()))
+}
+
+pub(crate) fn damaged(file: &[u8]) -> impl Iterator<Item = Vec<u8>> {
+    flipped(file, &[1, 0x80, 0xff]).chain(destroyed(file))
+}
+
+/// A disk that fails to read one sector, or on which the process dies after some changes.
+pub(super) struct FailingDisk {
+    pub(super) disk: MemoryDisk,
+    unreadable: Option<(PathBuf, u64)>,
+    changes_left: usize,
+}
+
+impl FailingDisk {
+    pub(super) fn unreadable(disk: MemoryDisk, name: &str, at: u64) -> Self {
+        Self {
+            unreadable: Some((directory().join(name), at)),
+            ..Self::dying(disk, usize::MAX)
+        }
+    }
+
+    pub(super) const fn dying(disk: MemoryDisk, changes_left: usize) -> Self {
+        Self {
+            disk,
+            unreadable: None,
+            changes_left,
+        }
+    }
+
+    fn readable(&self, path: &Path, end: u64) -> io::Result<&MemoryDisk> {
+        match &self.unreadable {
+            Some((bad, at)) if bad == path && *at < end => Err(io::Error::from_raw_os_error(5)),
+            _ => Ok(&self.disk),
+        }
+    }
+
+    fn change(&mut self) -> io::Result<&mut MemoryDisk> {
+        self.changes_left = self
+            .changes_left
+            .checked_sub(1)
+            .ok_or(io::ErrorKind::Other)?;
+        Ok(&mut self.disk)
+    }
+}
+
+impl Disk for FailingDisk {
+    fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
+        self.readable(path, u64::MAX)?.read(path)
+    }
+
+    fn read_at(&self, path: &Path, at: u64, into: &mut [u8]) -> io::Result<usize> {
+        self.readable(path, at + into.len() as u64)?
+            .read_at(path, at, into)
+    }
+
+    fn list(&self, directory: &Path) -> io::Result<Vec<Entry>> {
+        self.disk.list(directory)
+    }
+
+    fn create_directory(&mut self, path: &Path) -> io::Result<()> {
+        self.change()?.create_directory(path)
+    }
+
+    fn create(&mut self, path: &Path, bytes: &[u8], len: u64) -> io::Result<()> {
+        self.change()?.create(path, bytes, len)
+    }
+
+    fn write_at(&mut self, path: &Path, at: u64, bytes: &[u8]) -> io::Result<()> {
+        self.readable(path, at + bytes.len() as u64)?;
+        self.change()?.write_at(path, at, bytes)
+    }
+
+    fn zero_from(&mut self, path: &Path, at: u64) -> io::Result<()> {
+        self.change()?.zero_from(path, at)
+    }
+
+    fn sync(&mut self, path: &Path) -> io::Result<()> {
+        self.change()?.sync(path)
+    }
+
+    fn rename(&mut self, from: &Path, to: &Path) -> io::Result<()> {
+        self.unreadable.take_if(|(bad, _)| bad == from || bad == to);
+        self.change()?.rename(from, to)
+    }
+
+    fn remove(&mut self, path: &Path) -> io::Result<()> {
+        self.unreadable.take_if(|(bad, _)| bad == path);
+        self.change()?.remove(path)
+    }
+
+    fn boot_id(&self) -> Option<u128> {
+        None
+    }
+}
+
+#[test]
+fn a_damaged_roster_is_corrected_or_lost_and_always_kept() {
+    let stored = Stored {
+        incarnation: Incarnation::drawn(7),
+        standing: Standing::Static,
+    };
+    let file = stored.encode();
+    let read = |file: Vec<u8>| {
+        let mut disk = disk_with(roster_file::FILE_NAME, &file);
+        roster_file::repair(&mut disk, directory()).unwrap();
+        assert_eq!(get(&disk, "roster.dat.kept-1"), file);
+        Stored::read(&disk, directory()).unwrap()
+    };
+    assert!(flipped(&file, &[1, 0x80]).all(|it| read(it).as_ref() == Some(&stored)));
+    assert!(
+        flipped(&file, &[3])
+            .chain(destroyed(&file))
+            .all(|it| read(it).is_none())
+    );
+}
+
+#[test]
+fn a_damaged_identity_is_written_again_or_refused_by_name() {
+    let (name, archive) = (identity_files::FILE_NAME, Path::new("/archive"));
+    let (mut disk, claim) = (MemoryDisk::default(), Claim::Confirmed(Identity::drawn(7)));
+    identity_files::write_in(&mut disk, archive, claim, Some(12)).unwrap();
+    let file = disk.read(&archive.join(name)).unwrap();
+    for file in damaged(&file) {
+        put(&mut disk, name, &file);
+        let mut files = IdentityFiles::open(&disk, directory(), Some(archive)).unwrap();
+        assert_eq!(files.claim(), claim);
+        files.store(claim, 12);
+        assert!(!files.is_idle());
+        match IdentityFiles::open(&disk, directory(), None) {
+            Ok(alone) => assert_eq!(alone.claim(), claim),
+            Err(error) => assert!(format!("{error:?}").contains(name)),
+        }
+    }
+    let disk = FailingDisk::unreadable(disk, name, 0);
+    let files = IdentityFiles::open(&disk, directory(), Some(archive));
+    assert_eq!(files.unwrap().claim(), claim);
+}
+
+#[test]
+fn a_list_of_recordings_never_yields_a_damaged_word() {
+    let read = |file: &[u8]| damage::read_words(&disk_with("a", file), &directory().join("a"));
+    let file = damage::encode_words(&[1, 2, 3, 4, 5, 6]);
+    assert_eq!(read(&file), file);
+    assert_eq!(read(&file[..48]), file[..48], "as older releases write it");
+    assert!(damaged(&file).all(|it| file.starts_with(&read(&it))));
+}
+
+#[test]
+fn an_unreadable_record_of_a_clean_stop_is_removed() {
+    let name = "clean-stop.dat";
+    let mut disk = FailingDisk::unreadable(disk_with(name, &[1; 36]), name, 0);
+    let last_stop = CleanStop::take(&mut disk, directory(), Some(directory()));
+    assert_eq!(last_stop.unwrap(), LastStop::Unknown);
+    assert!(disk.list(directory()).unwrap().is_empty());
+}
