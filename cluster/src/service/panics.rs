@@ -10,9 +10,11 @@ use taranis_runtime::mem::Region;
 
 /// The offset in the panic note of the cluster time of the last snapshot that panicked. A time of
 /// zero means none.
-const SNAPSHOT_AT: usize = 0;
+const SNAPSHOT_AT: usize = 8;
+/// The offset of that word's complement. A damaged time could otherwise suppress every snapshot.
+const CHECK_AT: usize = 0;
 /// The offset in the panic note of a word that is nonzero if the service's `digest` has panicked.
-const DIGEST_AT: usize = 8;
+const DIGEST_AT: usize = 16;
 
 /// The panics of earlier processes, and the place to note the next one.
 #[derive(Debug)]
@@ -40,7 +42,12 @@ impl Panics {
             read.and_then(Result::ok)
                 .map_or(0, |()| i64::from_le_bytes(bytes))
         };
-        let (snapshot_timestamp, has_digest_panicked) = (word(SNAPSHOT_AT), word(DIGEST_AT) != 0);
+        // Older releases leave the check word zero.
+        let is_intact = [0, !word(SNAPSHOT_AT)].contains(&word(CHECK_AT));
+        let snapshot_timestamp = if is_intact { word(SNAPSHOT_AT) } else { 0 };
+        write(note.as_ref(), SNAPSHOT_AT, snapshot_timestamp);
+        write(note.as_ref(), CHECK_AT, !snapshot_timestamp);
+        let has_digest_panicked = word(DIGEST_AT) != 0;
         if has_digest_panicked {
             write(note.as_ref(), DIGEST_AT, 0);
         }
@@ -82,6 +89,9 @@ impl Drop for Guard {
     fn drop(&mut self) {
         if thread::panicking() {
             write(self.note.as_ref(), self.at, self.value);
+            if self.at == SNAPSHOT_AT {
+                write(self.note.as_ref(), CHECK_AT, !self.value);
+            }
         }
     }
 }
@@ -90,5 +100,20 @@ fn write(note: Option<&Region>, at: usize, value: i64) {
     if let Some(note) = note {
         // The write cannot fail, because `SNAPSHOT_AT` and `DIGEST_AT` lie within every note.
         let _ = note.write(at, &value.to_le_bytes());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_damaged_time_suppresses_no_snapshot() {
+        let note = Some(Region::heap(24));
+        // An older release's note is believed, and gets its check word.
+        write(note.as_ref(), SNAPSHOT_AT, 5);
+        assert!(Panics::noted_in(note.clone()).should_skip_snapshot(5));
+        write(note.as_ref(), SNAPSHOT_AT, 5 + (1 << 60));
+        assert!(!Panics::noted_in(note).should_skip_snapshot(6));
     }
 }

@@ -14,24 +14,27 @@ use taranis_runtime::{
         dir_lock::{Owner, Predecessors},
         error_log::DistinctErrorLog,
         mark_file::{
-            Activation, Kind, MarkFile, MarkFileError, MarkRelay,
+            Activation, Kind, MarkFile, MarkFileError, MarkFileReader, MarkRelay, Readiness,
             layout::{self, cluster},
             link,
         },
     },
 };
 
+use super::damage;
 use crate::consensus::codecs::mark::ClusterComponentType;
 
 /// The interval between updates of the activity timestamp.
 const BEAT_NS: i64 = 1_000_000_000;
 /// The age at which an activity timestamp is considered stale.
 pub(crate) const LIVENESS_MS: i64 = 10_000;
+/// An activity timestamp that is further ahead than this is damaged.
+const AHEAD_MAX_MS: i64 = 24 * 60 * 60 * 1_000;
 /// The value of a header field that does not apply to the file's owner.
 pub(crate) const NONE: i32 = -1;
 /// The last bytes of the header are a note that each process passes on to the file's next owner.
 /// Aeron ignores it.
-const NOTE_LEN: usize = 16;
+const NOTE_LEN: usize = 24;
 const NOTE_AT: usize = layout::HEADER_LEN - NOTE_LEN;
 
 /// The path of a mark file and the header fields that describe its owner.
@@ -204,7 +207,7 @@ impl ClusterMark {
         let _ = self.file.set32(cluster::MEMBER_ID, member_id);
     }
 
-    /// Returns the last 16 bytes of the header, in which each owner of the file can leave a note
+    /// Returns the last 24 bytes of the header, in which each owner of the file can leave a note
     /// for the next. They initially hold the previous owner's note.
     pub(crate) fn note(&self) -> Option<Region> {
         self.file.region().part(NOTE_AT, NOTE_LEN).ok()
@@ -217,7 +220,7 @@ impl ClusterMark {
 }
 
 /// Checks that no live process owns an existing mark file, and returns the note that its last owner
-/// left at the end of the header.
+/// left at the end of the header. A damaged file has no note, and is replaced like any other.
 fn take_over(
     names: &dyn RegionSource,
     path: &Path,
@@ -225,6 +228,10 @@ fn take_over(
     activation: Activation,
 ) -> Result<[u8; NOTE_LEN], Cause> {
     let mut note = [0; NOTE_LEN];
+    let damaged = || {
+        damage::report(path, "it is replaced");
+        Ok([0; NOTE_LEN])
+    };
     let region = match names.open_own(path) {
         Ok(region) => region,
         Err(error)
@@ -235,26 +242,48 @@ fn take_over(
         {
             return Ok(note);
         }
+        Err(error) if damage::is_unreadable(&error) => return damaged(),
         Err(error) => return Err(error.into()),
     };
-    let file = MarkFile::activate(region, Kind::Cluster, activation)?;
-    let found = file.get32(cluster::COMPONENT_TYPE)?;
+    let reader = MarkFileReader::open(region.clone(), Kind::Cluster).ok();
+    let now_ms = activation.owner.start_ms;
+    // The maximum marks a takeover that is in progress.
+    let is_recent = |ms: i64| {
+        ms == i64::MAX || (-AHEAD_MAX_MS..LIVENESS_MS).contains(&now_ms.saturating_sub(ms))
+    };
+    let may_be_live = |error| match (error, reader.as_ref().map(MarkFileReader::readiness)) {
+        (MarkFileError::ConcurrentActivation, _) => true,
+        (MarkFileError::Active { age_ms, .. }, _) => is_recent(now_ms.wrapping_sub(age_ms)),
+        (_, Some(Readiness::Ready { activity_ms, .. })) => is_recent(activity_ms),
+        _ => false,
+    };
+    let file = match MarkFile::activate(region, Kind::Cluster, activation) {
+        Ok(file) => file,
+        Err(error) if may_be_live(error) => return Err(error.into()),
+        Err(_) => return damaged(),
+    };
+    if file.region().len() < layout::HEADER_LEN {
+        return damaged();
+    }
+    let (found, wanted) = (file.get32(cluster::COMPONENT_TYPE)?, spec.component as i32);
+    let is = |component: ClusterComponentType| found == component as i32;
     // A member may start in a backup's directory. The reverse would destroy the member's files.
-    let is_seeded = found == ClusterComponentType::Backup as i32
-        && spec.component == ClusterComponentType::ConsensusModule;
-    let is_ours = found == ClusterComponentType::Unknown as i32
-        || found == spec.component as i32
-        || is_seeded;
-    if is_ours {
+    let is_seeded =
+        is(ClusterComponentType::Backup) && spec.component == ClusterComponentType::ConsensusModule;
+    if is(ClusterComponentType::Unknown) || found == wanted || is_seeded {
         // In Aeron's legacy layout, these bytes belong to the error log.
         if !file.is_legacy() {
             file.region().read(NOTE_AT, &mut note)?;
         }
-        Ok(note)
-    } else {
-        let wanted = spec.component as i32;
-        Err(Cause::Component { found, wanted })
+        return Ok(note);
     }
+    // The types of a member and a backup differ in one bit, but only a member has an id.
+    let is_member =
+        is(ClusterComponentType::ConsensusModule) && file.get32(cluster::MEMBER_ID)? != NONE;
+    if is_member || is(ClusterComponentType::Standby) {
+        return Err(Cause::Component { found, wanted });
+    }
+    damaged()
 }
 
 /// Removes the link that Aeron leaves if it kept the mark file in another directory (08 §2.3).
@@ -301,14 +330,22 @@ mod tests {
     use super::*;
 
     fn create(path: &Path) -> Result<ClusterMark, ClusterMarkError> {
+        create_as(path, ClusterComponentType::Container, 0)
+    }
+
+    fn create_as(
+        path: &Path,
+        component: ClusterComponentType,
+        member_id: i32,
+    ) -> Result<ClusterMark, ClusterMarkError> {
         let spec = MarkSpec {
             path: path.to_owned(),
-            component: ClusterComponentType::Container,
+            component,
             archive_stream_id: 1,
             service_stream_id: 2,
             consensus_module_stream_id: 3,
             ingress_stream_id: 4,
-            member_id: 0,
+            member_id,
             service_id: 0,
             cluster_id: 0,
             error_buffer_length: 1 << 20,
@@ -337,6 +374,35 @@ mod tests {
         former.signal_terminated();
         create(&own.join("cluster-mark.dat")).unwrap();
         assert!(!link.exists());
+    }
+
+    #[test]
+    fn a_damaged_mark_file_is_replaced_but_a_backup_never_takes_a_members() {
+        use ClusterComponentType::{Backup, ConsensusModule};
+        let fresh = FreshDir::in_shm("cluster-mark-damage");
+        let path = fresh.join("cluster-mark.dat");
+        for (component, id) in [(Backup, NONE), (ConsensusModule, 0)] {
+            let stop = || {
+                let mark = create_as(&path, component, id).unwrap();
+                mark.signal_ready(Now::read());
+                mark.signal_terminated();
+            };
+            stop();
+            let file = std::fs::read(&path).unwrap()[..layout::HEADER_LEN].to_vec();
+            let flips = (0..96).map(|at| {
+                let mut file = file.clone();
+                file[at] ^= 2;
+                file
+            });
+            let cuts = [0, 1, 20, 100, 4_096].map(|length| file[..length].to_vec());
+            let fills = [0, 0x55, 0xff].map(|byte| [&[byte; 512], &file[512..]].concat());
+            for damaged in flips.chain(cuts).chain(fills) {
+                std::fs::write(&path, damaged).unwrap();
+                stop();
+            }
+        }
+        let refused = create_as(&path, Backup, NONE).unwrap_err().to_string();
+        assert!(refused.contains("componentType=1, expected 3"), "{refused}");
     }
 
     /// If the file were sparse, logging a new error on a full disk would kill the process.
