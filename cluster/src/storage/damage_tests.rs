@@ -5,12 +5,16 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use taranis_runtime::io::{Disk, Entry, MemoryDisk};
+use taranis_runtime::{
+    io::{Disk, Durability, Entry, MemoryDisk, OsDisk},
+    testing::{FreshDir, kept},
+};
 
 use super::{
     damage,
     identity_files::{self, IdentityFiles},
-    node_state::{CleanStop, LastStop},
+    node_state::{self, CleanStop, LastStop},
+    recording_log::RecordingLog,
     roster_file,
 };
 use crate::consensus::{
@@ -211,4 +215,25 @@ fn an_unreadable_record_of_a_clean_stop_is_removed() {
     let last_stop = CleanStop::take(&mut disk, directory(), Some(directory()));
     assert_eq!(last_stop.unwrap(), LastStop::Unknown);
     assert!(disk.list(directory()).unwrap().is_empty());
+}
+
+#[test]
+fn the_files_of_each_release_show_no_damage() {
+    let releases: [&[u8]; 3] = [
+        include_bytes!("../../tests/kept/0.1.0-first.cluster"),
+        include_bytes!("../../tests/kept/0.1.0-bb080b1.cluster"),
+        include_bytes!("../../tests/kept/0.1.0-7131d61c.cluster"),
+    ];
+    for release in releases {
+        let fresh = FreshDir::in_shm("released-small-files");
+        kept::unpack(release, fresh.path()).unwrap();
+        let (disk, directory) = (&mut OsDisk, &fresh.join("node0/cluster"));
+        assert!(node_state::repair(disk, directory).unwrap());
+        roster_file::repair(disk, directory).unwrap();
+        IdentityFiles::open(disk, directory, None).unwrap();
+        let log = RecordingLog::open(disk, directory, Durability::OnDisk).unwrap();
+        assert!(log.recording_id().is_some());
+        let files = disk.list(directory).unwrap();
+        assert!(files.iter().all(|it| !it.name.contains(".kept")));
+    }
 }

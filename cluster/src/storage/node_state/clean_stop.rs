@@ -185,3 +185,19 @@ impl CleanStop {
         Ok(record)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::damage_tests::{damaged, directory, disk_with};
+
+    #[test]
+    fn a_damaged_record_does_not_count() {
+        let (cluster, archive) = (directory(), Some(directory()));
+        let take = |file: &[u8]| CleanStop::take(&mut disk_with(FILE_NAME, file), cluster, archive);
+        let clean_stop = CleanStop::of(cluster, archive).unwrap();
+        let record = clean_stop.encode(&disk_with(FILE_NAME, &[])).unwrap();
+        assert_eq!(take(&record).unwrap(), LastStop::Clean);
+        assert!(damaged(&record).all(|it| take(&it).unwrap() == LastStop::Unknown));
+    }
+}
