@@ -22,7 +22,7 @@ use crate::{
     checksum::Checksum,
     codecs::RecordingState,
     context::TornTail,
-    io_failure::is_full,
+    io_failure::{is_damage, is_full},
     recorder::Evidence,
     segment::{BadSegmentName, SegmentFiles, SegmentName, SegmentPlace},
     sums,
@@ -182,7 +182,8 @@ pub(crate) fn repair_at(
         let Some(recording) = catalog.get(id).filter(|it| it.stop.is_some()) else {
             continue;
         };
-        repair_files(disk, directory, recording, &files, repair).map_err(failed(directory))?;
+        let cut = repair_files(disk, directory, recording, &files, repair);
+        unless_repairable(cut, catalog.has_sums(id)).map_err(failed(directory))?;
         if let Ok(changes) = catalog.stop_moved(id, repair.stop) {
             setup::write(disk, &path, changes).map_err(failed(&path))?;
             disk.sync(&path).map_err(failed(&path))?;
@@ -193,7 +194,8 @@ pub(crate) fn repair_at(
         let Some(recording) = catalog.get(id).filter(|it| it.stop.is_none()) else {
             continue;
         };
-        repair_files(disk, directory, recording, &files, repair).map_err(failed(directory))?;
+        let cut = repair_files(disk, directory, recording, &files, repair);
+        unless_repairable(cut, catalog.has_sums(id)).map_err(failed(directory))?;
         let stop = Stop {
             position: repair.stop,
             timestamp_ms: rules.now_ms,
@@ -214,6 +216,18 @@ pub(crate) fn repair_at(
     Ok(Recovered {
         repairs,
         certain_ends,
+    })
+}
+
+/// Ignores that the last page of a recording with checksums is unreadable. It is repaired like any
+/// other, and the next extension erases what follows the stop position.
+fn unless_repairable(cut: io::Result<()>, has_sums: bool) -> io::Result<()> {
+    cut.or_else(|error| {
+        if has_sums && is_damage(&error) {
+            Ok(())
+        } else {
+            Err(error)
+        }
     })
 }
 

@@ -29,7 +29,7 @@ pub enum CatalogError {
     /// The catalog is missing or blank, but segment files exist. A new catalog would lose those
     /// recordings.
     #[error(
-        "{path}: the catalog is missing or blank, but segment files such as {first} exist. Restore the catalog from a backup, or remove the segment files to start with an empty archive"
+        "{path}: the catalog is missing or blank, but segment files such as {first} exist. Restore the catalog from a backup, or move the segment files aside to start with an empty archive"
     )]
     Gone {
         /// The path of the catalog file.

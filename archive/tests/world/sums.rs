@@ -44,6 +44,7 @@ impl World {
             None => self.record().0,
             Some(stop) => self.extend(0, stop).0,
         };
+        self.until_recorded(0, publication.position());
         self.fill(&mut publication, lengths);
         self.until_recorded(0, publication.position());
         self.ask(|it| it.stop_recording_by_identity(0)).unwrap();
@@ -280,6 +281,7 @@ fn kills_power_failures_and_truncations_leave_nothing_that_looks_like_damage() {
         for round in 0..5 {
             let lengths: Vec<_> = (0..rng.usize(1..150)).map(|_| rng.usize(..1_300)).collect();
             let (mut publication, _) = world.extend(0, stop);
+            world.signal(RecordingSignal::Extend);
             let ends = world.fill(&mut publication, &lengths);
             let acknowledged = *rng.choice(&ends).unwrap();
             world.until_recorded(0, acknowledged);

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::consensus::codecs::{
     EventCode,
-    pending_answers::AnswersPending,
+    resumption::AnswersPending,
     streams::ToClient,
     transfer::{HandingOver, Invitation},
 };

@@ -2,6 +2,8 @@
 
 use std::{collections::VecDeque, ops::Range};
 
+use taranis_runtime::sbe::Message;
+
 use super::{
     commands::{outcome::OrderOutcome, termination::TerminationMessage},
     membership::{change_requests::Request, roster::RosterEvent},
@@ -12,6 +14,7 @@ use super::{
 use crate::{
     archive_ops::offer::BackupInfo,
     consensus::codecs::repair::LogQuery,
+    consensus::election::To,
     consensus::{
         codecs::{
             digest::ServiceDigest, log::ClusterActionRequest, roster::ChangeVerdict,
@@ -29,6 +32,8 @@ use crate::{
 pub(crate) enum Event {
     /// The election asks for something that a component carries out.
     Effect(Effect),
+    /// A component has a message for other members, which it repeats if it matters.
+    Send(To, Vec<u8>),
     /// An election has ended.
     Elected {
         leader: i32,
@@ -120,6 +125,10 @@ pub(crate) struct Outbox {
 impl Outbox {
     pub(super) fn publish(&mut self, event: Event) {
         self.events.push_back(event);
+    }
+
+    pub(super) fn send(&mut self, to: To, message: &impl Message) {
+        self.publish(Event::Send(to, message.to_vec()));
     }
 
     /// Queues an input for the election.

@@ -32,7 +32,7 @@ use super::{
 use crate::consensus::codecs::{
     SessionMessageHeader,
     ingress::{SessionCloseRequest, SessionKeepAlive},
-    pending_answers::AnswersPending,
+    resumption::AnswersPending,
     transfer::{HandingOver, Invitation},
 };
 use numbering::Numbering;

@@ -11,7 +11,8 @@
 //! | `consensus`, `backup` | Between members, and with backup and standby nodes | `ConsensusMessage` |
 //! | `digest` | Services to the consensus module, and between members (Taranis only) | |
 //! | `transfer` | Leadership transfer, between members and to clients (Taranis only) | |
-//! | `pending_answers`, `resumption` | Leader changes, between a leader and its clients (Taranis only) | |
+//! | `repair` | The repair of damaged data, between members (Taranis only) | |
+//! | `resumption` | Leader changes, between a leader and its clients (Taranis only) | |
 //! | `callers` | Exactly-once requests, on the ingress, the egress, the log and in snapshots (Taranis only) | |
 //! | `identity` | Cluster identity, between members (Taranis only) | |
 //! | `roster` | Membership changes, between members and with tools (Taranis only) | |
@@ -50,7 +51,6 @@ pub mod log;
 pub mod mark;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod node_state;
-pub(crate) mod pending_answers;
 pub(crate) mod query;
 pub(crate) mod read_index;
 pub(crate) mod repair;

@@ -1,5 +1,5 @@
-//! The message with which a Taranis client proves to a new leader that a session is its own.
-//! Aeron's members and clients ignore it (08 §1.1).
+//! The messages with which a Taranis client's session continues after a change of leader. Aeron's
+//! members and clients ignore them (08 §1.1).
 
 use taranis_runtime::sbe;
 
@@ -33,5 +33,14 @@ sbe::messages! {
         cluster_session_id: i64,
         leadership_term_id: i64,
         token: Option<i64>,
+    }
+
+    /// A notice that the leader is stepping down as planned, although a service has not read the
+    /// whole log. Responses to committed requests may therefore arrive late.
+    AnswersPending = 1022, block 24 {
+        cluster_session_id: i64,
+        leadership_term_id: i64,
+        /// The session's messages up to this position of its ingress stream are committed.
+        ingress_position: i64,
     }
 }

@@ -21,11 +21,10 @@ use super::{
         AdminRequest, ChallengeResponse, SessionCloseRequest, SessionConnectRequest,
         SessionKeepAlive,
     },
-    pending_answers::AnswersPending,
     query::Query,
     read_index::{Confirm, Echo, Grant, ReadIndex},
     repair::{LogBytes, LogQuery, SnapshotWanted},
-    resumption::ResumeToken,
+    resumption::{AnswersPending, ResumeToken},
     roster::{ChangeAnswer, ChangeRequest, Hello, RosterMessage},
     transfer::{GetReady, HandingOver, Invitation},
 };

@@ -3,6 +3,7 @@
 //! election must learn beyond them is declared here.
 
 use super::{
+    Reason,
     commit_pacing::CommitPacing,
     common::Common,
     effect::{Effects, Ticket},
@@ -38,6 +39,8 @@ pub(crate) enum ExecutorInput<'a> {
     },
     /// The leader has just appended to its log, so its followers are about to be woken.
     LogAppended,
+    /// The member cannot replay its log, and leaves the election that it is in (09 §19.4 V).
+    Abstain,
     /// A message whose trailer has this stamp. A node with a roster gets all messages this way.
     Stamped(Option<Stamp>, Input<'a>),
     Roster(Box<RosterInput>),
@@ -84,6 +87,10 @@ fn transition_any(
             common.term_event_end = Some(end);
             let done = Input::Done(ticket, Outcome::Done);
             return transition(state, common, facts, done, out);
+        }
+        ExecutorInput::Abstain if matches!(state, State::Init(_) | State::Closed(_)) => {}
+        ExecutorInput::Abstain => {
+            return StepContext { common, facts, out }.enter_init(state.code(), Reason::Failed);
         }
         ExecutorInput::LogAppended => {
             if let State::Closed(Closed::Leader(leading)) = &mut state {

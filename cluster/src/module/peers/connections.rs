@@ -72,8 +72,10 @@ impl Component for Connections {
         event: &Event,
         needs: &mut ConnectionsNeeds<'_>,
     ) -> Result<(), ModuleError> {
-        if matches!(event, Event::MembersChanged) {
-            needs.notices.set_members(&needs.members.all().ids());
+        match event {
+            Event::MembersChanged => needs.notices.set_members(&needs.members.all().ids()),
+            Event::Send(to, message) => needs.faults.check(needs.peers.send_bytes(*to, message)),
+            _ => {}
         }
         Ok(())
     }

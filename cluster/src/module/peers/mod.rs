@@ -362,14 +362,8 @@ impl Peers {
         self.send_bytes(to, &message.to_vec())
     }
 
-    /// Asks a member for its newest snapshot at or before the position `up_to`.
-    pub(super) fn query_snapshots(
-        &mut self,
-        member: i32,
-        correlation_id: i64,
-        up_to: i64,
-        own: &Member,
-    ) -> Result<(), ModuleError> {
+    /// Encodes a query for a member's newest snapshot at or before the position `up_to`.
+    pub(super) fn snapshot_query(&self, correlation_id: i64, up_to: i64, own: &Member) -> Vec<u8> {
         let query = BackupQuery {
             correlation_id,
             response_stream_id: self.stream_id,
@@ -378,7 +372,7 @@ impl Peers {
             response_channel: &format!("aeron:udp?endpoint={}", own.consensus),
             encoded_credentials: &[],
         };
-        self.send_message(To::Member(member), &query)
+        query.to_vec()
     }
 
     /// Like `send_message`, for a message that is already encoded.

@@ -10,7 +10,7 @@ use crate::{
         codecs::repair::{LogBytes, LogQuery},
         election::To,
     },
-    module::{error::ModuleError, monitoring::alarm::STALL_NS},
+    module::monitoring::alarm::STALL_NS,
 };
 
 /// The wait for an answer before the next range is asked for. Later answers are still used.
@@ -68,7 +68,7 @@ impl LogRepair {
     }
 
     /// Asks all members for the next damaged range, if that is due.
-    pub(super) fn query(&mut self, needs: &mut RepairNeeds<'_>) -> Result<(), ModuleError> {
+    pub(super) fn query(&mut self, needs: &mut RepairNeeds<'_>) {
         if self
             .damage
             .last()
@@ -80,7 +80,7 @@ impl LogRepair {
         let Some(Damage { range, format, .. }) =
             next.filter(|_| needs.now.mono_ns >= self.query_due_ns)
         else {
-            return Ok(());
+            return;
         };
         let position = range.start.max(self.cursor);
         let end_of = |unit: i64| (position & -unit) + unit;
@@ -99,7 +99,7 @@ impl LogRepair {
             format: *format,
             member_id: needs.own.id,
         };
-        needs.peers.send_message(To::All, &query)
+        needs.outbox.send(To::All, &query);
     }
 
     /// Has the archive write a member's bytes, if they belong to this log and are still needed.
@@ -126,11 +126,7 @@ impl LogRepair {
     }
 
     /// Has the archive read and verify what a member asks for.
-    pub(super) fn on_query(
-        &self,
-        query: &LogQuery,
-        needs: &mut RepairNeeds<'_>,
-    ) -> Result<(), ModuleError> {
+    pub(super) fn on_query(&self, query: &LogQuery, needs: &mut RepairNeeds<'_>) {
         let token = i64::from(self.epoch) << 32 | i64::from(query.member_id.cast_unsigned());
         let is_valid = (0..needs.election.append().position()).contains(&query.position)
             && (1..=PAGE).contains(&query.length.into());
@@ -149,7 +145,6 @@ impl LogRepair {
             range,
             format,
         });
-        Ok(())
     }
 
     /// Sends the result of a read to the member that has asked for it.
@@ -159,7 +154,7 @@ impl LogRepair {
         position: i64,
         bytes: &[u8],
         needs: &mut RepairNeeds<'_>,
-    ) -> Result<(), ModuleError> {
+    ) {
         let term = needs.term_before(position + bytes.len() as i64);
         let term = term.filter(|_| token >> 32 == i64::from(self.epoch));
         let message = LogBytes {
@@ -173,6 +168,6 @@ impl LogRepair {
             },
             bytes: term.map_or(&[], |_| bytes),
         };
-        needs.peers.send_message(To::Member(token as i32), &message)
+        needs.outbox.send(To::Member(token as i32), &message);
     }
 }

@@ -11,25 +11,30 @@
 
 mod log;
 mod snapshot;
+mod validation;
 
 use std::ops::Range;
 
 use taranis_archive::__private::{RepairLink, Report};
 use taranis_runtime::clock::Now;
 
-use self::{log::LogRepair, snapshot::SnapshotRepair};
+use self::{log::LogRepair, snapshot::SnapshotRepair, validation::Validation};
 use super::{
     component::{Component, Create, Due, needs},
     control::Activity,
     error::ModuleError,
     events::Event,
 };
-use crate::consensus::codecs::repair::LogBytes;
+use crate::consensus::{
+    codecs::repair::LogBytes,
+    election::{ExecutorInput, State},
+};
 
 needs! {
     struct RepairNeeds;
-    mut: archive, recording_log, garbage, peers, control, faults, outbox;
-    ref: aeron, context, own, members, login, recording, log, now, election, repair_start;
+    mut: archive, recording_log, garbage, control, faults, outbox;
+    ref: aeron, context, own, members, login, recording, log, now, election, peers, counters,
+        repair_start;
 }
 
 /// What a member's startup passes on to its repairs.
@@ -99,6 +104,7 @@ struct Term {
 pub(crate) struct Repair {
     log: LogRepair,
     snapshot: SnapshotRepair,
+    validation: Validation,
     /// The damaged ranges of the log that no member has supplied in time.
     unreadable: Vec<Range<i64>>,
 }
@@ -112,6 +118,7 @@ impl Create for Repair {
             log: LogRepair::default(),
             snapshot: SnapshotRepair::new(needs.now.mono_ns),
             unreadable: Vec::new(),
+            validation: Validation::default(),
         }
     }
 }
@@ -120,7 +127,7 @@ impl Component for Repair {
     type Needs<'a> = RepairNeeds<'a>;
 
     fn due(&self, needs: &RepairNeeds<'_>) -> Due {
-        if self.snapshot.is_copying() {
+        if self.snapshot.is_copying() || self.validation.is_busy() {
             Due::Busy
         } else if self.log.has_damage()
             || self.snapshot.has_losses()
@@ -139,6 +146,7 @@ impl Component for Repair {
             .link
             .as_ref()
             .is_some_and(RepairLink::has_input)
+            || Validation::is_ordered(needs)
     }
 
     fn poll(&mut self, needs: &mut RepairNeeds<'_>) -> Result<usize, ModuleError> {
@@ -148,13 +156,13 @@ impl Component for Repair {
             .link
             .as_ref()
             .and_then(RepairLink::receive);
-        let work = usize::from(report.is_some());
+        let work = usize::from(report.is_some()) + self.validation.poll(needs);
         match report {
             Some(Report::Read {
                 token,
                 position,
                 bytes,
-            }) => self.log.supply(token, position, &bytes, needs)?,
+            }) => self.log.supply(token, position, &bytes, needs),
             Some(Report::Damage(mut damage)) => {
                 for other in
                     damage.extract_if(.., |it| Some(it.recording_id) != needs.recording.id())
@@ -165,7 +173,7 @@ impl Component for Repair {
             }
             Some(Report::Recovered(_)) | None => {}
         }
-        self.log.query(needs)?;
+        self.log.query(needs);
         let unreadable = self.log.unreadable(now_ns);
         if unreadable != self.unreadable {
             if let Some(range) = unreadable.first() {
@@ -184,21 +192,25 @@ impl Component for Repair {
         // Under a leader, the member may learn that the damaged range was never committed.
         let follows =
             self.log.hears_leader(now_ns) && !lacks_state && !self.snapshot.has_offer(now_ns);
-        needs
-            .control
-            .set(Activity::Abstaining, is_blocked && !follows);
+        let abstains = is_blocked && !follows;
+        if abstains && !matches!(needs.election.state(), State::Init(_)) {
+            needs.outbox.submit(ExecutorInput::Abstain);
+        }
+        needs.control.set(Activity::Abstaining, abstains);
         needs.control.set(Activity::Restored, is_restored);
         Ok(work)
     }
 
     fn on_election(&mut self, _: i64, needs: &mut RepairNeeds<'_>) {
         self.log.on_election();
+        self.validation.on_election();
         self.snapshot.abandon(needs);
     }
 
     fn on_event(&mut self, event: &Event, needs: &mut RepairNeeds<'_>) -> Result<(), ModuleError> {
         match event {
-            Event::LogQuery(query) => self.log.on_query(query, needs)?,
+            Event::Elected { .. } => self.validation.on_elected(needs),
+            Event::LogQuery(query) => self.log.on_query(query, needs),
             Event::LogBytes(supplied) => self.log.on_bytes(supplied, needs),
             Event::BackupInfo(response) => self.snapshot.on_response(response),
             _ => {}

@@ -152,7 +152,7 @@ impl SnapshotRepair {
             });
         }
         if now_ns >= self.query_due_ns {
-            self.ask(position, needs)?;
+            self.ask(position, needs);
         }
         Ok(false)
     }
@@ -177,24 +177,24 @@ impl SnapshotRepair {
     }
 
     /// Asks the next member for its newest snapshot, and the leader for a new one if none has come.
-    fn ask(&mut self, log_position: i64, needs: &mut RepairNeeds<'_>) -> Result<(), ModuleError> {
+    fn ask(&mut self, log_position: i64, needs: &mut RepairNeeds<'_>) {
         let now_ns = needs.now.mono_ns;
         (self.queries, self.query_due_ns) = (self.queries + 1, now_ns + INTERVAL_NS);
         let place = self.queries % needs.members.others().count().max(1);
         if let Some(member) = needs.members.others().nth(place) {
             let correlation_id = needs.aeron.next_correlation_id();
-            needs
+            let query = needs
                 .peers
-                .query_snapshots(member.id, correlation_id, i64::MAX, needs.own)?;
+                .snapshot_query(correlation_id, i64::MAX, needs.own);
+            needs
+                .outbox
+                .publish(Event::Send(To::Member(member.id), query));
             self.query = Some((correlation_id, member.id));
         }
         if now_ns >= *self.needed_ns.get_or_insert(now_ns) + STALL_NS && !self.has_offer(now_ns) {
-            needs
-                .peers
-                .send_message(To::All, &SnapshotWanted { log_position })?;
+            needs.outbox.send(To::All, &SnapshotWanted { log_position });
             needs.outbox.publish(Event::SnapshotWanted { log_position });
         }
-        Ok(())
     }
 
     fn on_offer(

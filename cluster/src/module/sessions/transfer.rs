@@ -12,7 +12,7 @@ use super::{
     session::ClusterSession,
 };
 use crate::consensus::codecs::{
-    pending_answers::AnswersPending,
+    resumption::AnswersPending,
     transfer::{HandingOver, Invitation},
 };
 

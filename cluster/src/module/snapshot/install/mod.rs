@@ -27,7 +27,7 @@ use crate::{
         offer::{BackupInfo, Offer},
         replication::Origin,
     },
-    consensus::election::{Effect, Input, Outcome, Ticket},
+    consensus::election::{Effect, Input, Outcome, Ticket, To},
     module::{
         component::{Component, Create, Due, needs},
         control::Activity,
@@ -315,9 +315,8 @@ impl SnapshotInstaller {
         }
         let correlation_id = needs.aeron.next_correlation_id();
         let up_to = begun.map_or(i64::MAX, |begun| begun.log_position);
-        needs
-            .peers
-            .query_snapshots(install.leader, correlation_id, up_to, needs.own)?;
+        let query = needs.peers.snapshot_query(correlation_id, up_to, needs.own);
+        needs.peers.send_bytes(To::Member(install.leader), &query)?;
         Ok(correlation_id)
     }
 

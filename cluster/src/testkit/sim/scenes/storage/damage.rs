@@ -336,8 +336,8 @@ fn a_new_snapshot_covers_a_range_that_is_damaged_on_all_members() {
     let mut scene = Scene::new(5);
     for member in ALL {
         scene.damage_log(member, 50, GARBAGE);
-        scene.scrub(member);
     }
+    ALL.into_iter().for_each(|member| scene.scrub(member));
     scene.stage.until("there is a snapshot", |stage| {
         ALL.iter().all(|it| !stage.snapshots(*it).is_empty())
     });
