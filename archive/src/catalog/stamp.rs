@@ -65,6 +65,8 @@ pub(super) fn correct(disk: &mut dyn Disk, directory: &Path, file: &mut [u8]) ->
                 "{name} had a damaged byte in the entry at offset {at}, which is repaired"
             );
             file[at as usize..next as usize].copy_from_slice(&original);
+        } else if recording_of(frame).is_err() {
+            continue;
         } else {
             tracing::warn!(
                 "{name}: another program has changed the entry at offset {at}, or it is damaged. \

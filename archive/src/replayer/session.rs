@@ -195,6 +195,10 @@ impl ReplaySession {
         publication: ExclusivePublication,
         words: ReplayAtomics,
     ) -> Self {
+        let wanted = (settings.end - settings.position).saturating_add(recording.mtu_length.into());
+        let longest_read = wanted
+            .min(settings.read_length as i64)
+            .min(recording.geometry.shape().term_length().into());
         let checks = |checksum| Checksums::new(checksum, settings.read_length);
         Self {
             id,
@@ -208,7 +212,7 @@ impl ReplaySession {
             checksums: settings.checksum.map(checks),
             verified: settings
                 .repair_timeout_ns
-                .map(|it| VerifiedReads::new(settings.directory.clone(), it)),
+                .map(|it| VerifiedReads::new(settings.directory.clone(), longest_read, it)),
             read_since_ns: 0,
             uncounted: None,
             end: None,

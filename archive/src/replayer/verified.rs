@@ -11,7 +11,7 @@ use taranis_runtime::{
 use super::{ReplayAtomics, ReplayEnd};
 use crate::{
     segment::SegmentName,
-    sums::{self, CHUNK, SectorReader},
+    sums::{self, SectorReader},
 };
 
 /// The interval at which damaged data is read again.
@@ -21,6 +21,8 @@ const RETRY_NS: i64 = 10_000_000;
 #[derive(Debug)]
 pub(super) struct VerifiedReads {
     directory: PathBuf,
+    /// The maximum length of a read.
+    capacity: i64,
     /// How long the replay waits for the repair of a sector.
     repair_timeout_ns: i64,
     reader: Option<SectorReader>,
@@ -31,9 +33,10 @@ pub(super) struct VerifiedReads {
 }
 
 impl VerifiedReads {
-    pub(super) const fn new(directory: PathBuf, repair_timeout_ns: i64) -> Self {
+    pub(super) const fn new(directory: PathBuf, capacity: i64, repair_timeout_ns: i64) -> Self {
         Self {
             directory,
+            capacity,
             repair_timeout_ns,
             reader: None,
             is_reading: false,
@@ -67,7 +70,7 @@ impl VerifiedReads {
         }
         let reader = self
             .reader
-            .get_or_insert_with(|| SectorReader::new(&self.directory, segment, CHUNK));
+            .get_or_insert_with(|| SectorReader::new(&self.directory, segment, self.capacity));
         reader.begin(range);
         self.is_reading = true;
         true

@@ -259,7 +259,10 @@ fn kills_power_failures_and_truncations_leave_nothing_that_looks_like_damage() {
             ArchiveThreadingMode::Dedicated,
         ][usize::from(seed % 5 == 0)];
         let world = World::with_archive(
-            Settings::seeded(seed),
+            Settings {
+                longest_idle_ns: 100 * MS,
+                ..Settings::seeded(seed)
+            },
             |storage| {
                 (storage.file_sync_level, storage.catalog_file_sync_level) =
                     (is_synced.into(), is_synced.into());
@@ -295,6 +298,14 @@ fn kills_power_failures_and_truncations_leave_nothing_that_looks_like_damage() {
             let keeps_power = rng.bool();
             if keeps_power {
                 world.kill_archive_after(rng.u64(..40));
+                // The killed archive holds the old stream, which the next extension would take.
+                world.until("the stream closes", |it| {
+                    it.aeron
+                        .counters()
+                        .iter()
+                        .all(|it| !it.label().contains("init-term-id=7"))
+                        .then_some(())
+                });
                 world.start_archive();
             } else {
                 world.lose_power();

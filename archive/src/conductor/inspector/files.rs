@@ -5,6 +5,7 @@ use std::ops::Range;
 use super::link::Damage;
 use crate::{
     catalog::{Catalog, Recording, recover::run_tag},
+    checksum::Checksum,
     conductor::{recordings::recorders::Recorders, segments::Segments},
     context::{Context, WriteMode},
     sums::{CHUNK, PAGE, SECTOR, SumAtomics},
@@ -64,22 +65,25 @@ impl Files<'_> {
         })
     }
 
+    /// Returns whether a recording has a part of a range, in a format that another copy asks for.
+    pub(super) fn can_supply(&self, id: i64, range: Range<i64>, format: i32) -> bool {
+        let extent = self.extent(id).filter(|it| it.clip(range).is_some());
+        extent.is_some_and(|it| {
+            [None, self.context.record_checksum]
+                .map(|checksum| format_of(it.recording, checksum))
+                .contains(&format)
+        })
+    }
+
     /// Describes what a recording has of a range.
     pub(super) fn damage(&self, recording_id: i64, range: Range<i64>) -> Option<Damage> {
         let extent = self.extent(recording_id)?;
-        let (recording, shape) = (extent.recording, extent.recording.geometry.shape());
-        let checksum = self.context.record_checksum.map_or(-1, |it| it as i32);
-        let format = [
-            shape.initial_term_id(),
-            shape.term_length(),
-            recording.stream_id,
-            checksum,
-        ];
+        let recording = extent.recording;
         Some(Damage {
             recording_id,
             range: extent.clip(range)?,
             run: run_tag(recording),
-            format: crc32fast::hash(format.map(i32::to_le_bytes).as_flattened()).cast_signed(),
+            format: format_of(recording, self.context.replay_checksum),
         })
     }
 }
@@ -99,4 +103,20 @@ impl Extent<'_> {
             .next_base(self.recording.segment_base(start));
         Some(start..end.min(segment_end).min((start & -CHUNK) + CHUNK))
     }
+}
+
+/// Hashes what the frames of two copies must have in common. Their session id fields may differ,
+/// unless a replay expects Aeron's `checksum` there.
+fn format_of(recording: &Recording, checksum: Option<Checksum>) -> i32 {
+    let (shape, checksum) = (
+        recording.geometry.shape(),
+        checksum.map_or(-1, |it| it as i32),
+    );
+    let format = [
+        shape.initial_term_id(),
+        shape.term_length(),
+        recording.stream_id,
+        checksum,
+    ];
+    crc32fast::hash(format.map(i32::to_le_bytes).as_flattened()).cast_signed()
 }

@@ -254,8 +254,7 @@ impl Inspector {
                 range,
                 format,
             }) => {
-                let own = files.damage(recording_id, range.clone());
-                if own.is_none_or(|own| own.format != format) {
+                if !files.can_supply(recording_id, range.clone(), format) {
                     // The range may only lack its entries, which the next request will then find.
                     files.is_readable(recording_id, range.end);
                     self.link.send(Report::Read {
@@ -356,7 +355,10 @@ impl Inspector {
             }
         }
         for (_, run) in found.iter() {
-            health.report_error(&sums::describe(directory, segment, &run));
+            // A sector is found only once, so the log's limit on similar messages is not needed.
+            let text = sums::describe(directory, segment, &run);
+            tracing::warn!("{text}");
+            health.count_error(&text);
         }
         // A long range is repaired page by page, and is logged at its end.
         for (_, run) in repaired
