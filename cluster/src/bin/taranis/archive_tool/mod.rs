@@ -65,6 +65,9 @@ pub(crate) enum Tool {
     },
     /// Check frames against the catalog, and mark recordings as valid or invalid. Exits with status
     /// 1 if a recording is damaged.
+    ///
+    /// Sector checksums are checked in all segments. Damage that they locate leaves the recording
+    /// valid, so that it can be repaired.
     Verify {
         #[command(flatten)]
         of: Recordings,
@@ -236,7 +239,8 @@ impl Tool {
                 };
                 of.place.read(!dry_run, |tool, reading| {
                     reading.begin("verifying", tool, of.id, all_segments)?;
-                    Ok(report::findings(&tool.verify(verification, now_ms)?))
+                    let findings = tool.verify(verification, now_ms)?;
+                    Ok(report::findings(&findings, tool))
                 })
             }
             Self::Checksum { of, checksum } => of.place.read(true, |tool, reading| {

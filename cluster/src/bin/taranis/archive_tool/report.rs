@@ -111,13 +111,21 @@ pub(super) fn errors(errors: &[LoggedError], are_bad: bool, now_ms: i64) -> Repo
     report
 }
 
-pub(super) fn findings(findings: &[(i64, Finding)]) -> Report {
+/// The advice for damage that sector checksums have located.
+const REPAIRABLE: &str = "The recording stays valid, so keep its files. A running cluster member \
+    repairs them after `taranis cluster scrub`; otherwise restore them from a copy";
+const CUTTABLE: &str = "--cut-torn-tail cuts it off for good, so copy the directory first";
+
+pub(super) fn findings(findings: &[(i64, Finding)], tool: &ArchiveTool<'_>) -> Report {
     let each = findings.iter().map(|(id, finding)| {
         let (kind, words) = match finding {
             Finding::Sound => ("sound", "OK".to_owned()),
             Finding::Stopped(at) => ("stopped", format!("OK: it was cut off, and stops at {at}")),
             Finding::Skipped(why) => ("skipped", format!("skipping: {why}")),
-            Finding::Torn(what) => ("torn", format!("ERR: {what}; --cut-torn-tail cuts it off")),
+            Finding::Torn(what) => ("torn", format!("ERR: {what}; {CUTTABLE}")),
+            Finding::Damaged(what) if tool.catalog().state(*id) == Some(RecordingState::Valid) => {
+                ("damaged", format!("ERR: {what}. {REPAIRABLE}"))
+            }
             Finding::Damaged(what) => ("damaged", format!("ERR: {what}")),
         };
         (
