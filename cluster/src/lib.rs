@@ -134,4 +134,5 @@ pub mod __private {
         secret_ids::{SECRET_SESSION_IDS, hide_session_ids},
     };
     pub use crate::testkit::{auction::rounds::bid_through, local_node::LocalNode};
+    pub use crate::tools::{remote::scrub::scrub_members, scrub::scrub_node};
 }

@@ -8,7 +8,7 @@ use taranis_runtime::sbe::{self, Group};
 
 use crate::{
     consensus::codecs::{CLUSTER, roster::ChangeVerdict},
-    operator::AdminCommand,
+    operator::{AdminCommand, integrity::Integrity},
 };
 
 sbe::messages! {
@@ -27,7 +27,7 @@ sbe::messages! {
     }
 
     /// A member's state, and what it knows about the other members.
-    Report<'a> = 1041 version 17, block 144 {
+    Report<'a> = 1041 version 18, block 192 {
         token: i64,
         challenge: i64,
         cluster_id: i32,
@@ -54,6 +54,13 @@ sbe::messages! {
         purge_problem: i64 = since 17 or 0,
         timer_problem: i64 = since 17 or 0,
         member_problem: i64 = since 17 or 0,
+        /// The figures of the member's archive, if it has checksums.
+        damaged_bytes: Option<i64> = since 18 or None,
+        found_bytes: Option<i64> = since 18 or None,
+        repaired_bytes: Option<i64> = since 18 or None,
+        scrub_requests: Option<i64> = since 18 or None,
+        scrub_requests_done: Option<i64> = since 18 or None,
+        scrub_age_ms: Option<i64> = since 18 or None,
         ;
         members: Group<'a, Peer<'a>>,
         version: &'a str,
@@ -150,22 +157,38 @@ sbe::enums! {
     }
 }
 
+impl Report<'_> {
+    pub(crate) fn integrity(&self) -> Option<Integrity> {
+        Some(Integrity {
+            damaged: self.damaged_bytes?,
+            found: self.found_bytes?,
+            repaired: self.repaired_bytes?,
+            requests: self.scrub_requests?,
+            requests_done: self.scrub_requests_done?,
+            scrub_age_ms: self.scrub_age_ms,
+        })
+    }
+}
+
 /// What a [`Command`] asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
     Order(AdminCommand),
     /// A leadership transfer to this member, or to any.
     Transfer(Option<i32>),
+    /// The start of a scrub, on any member. Later reports show its result.
+    Scrub,
 }
 
-/// The code of a leadership transfer. The other commands have the values of the control toggle.
+/// The codes of a transfer and a scrub. The other commands have the values of the control toggle.
 const TRANSFER: i32 = 100;
+const SCRUB: i32 = 101;
 
 impl Action {
     /// Returns the action of a command, or `None` if this release does not know it.
     pub(crate) fn of(command: &Command) -> Option<Self> {
         let orders = AdminCommand::ALL.into_iter().map(Self::Order);
-        let mut all = orders.chain([Self::Transfer(command.to)]);
+        let mut all = orders.chain([Self::Transfer(command.to), Self::Scrub]);
         all.find(|action| action.code() == command.code)
     }
 
@@ -173,12 +196,13 @@ impl Action {
         match self {
             Self::Order(order) => order.toggle() as i32,
             Self::Transfer(_) => TRANSFER,
+            Self::Scrub => SCRUB,
         }
     }
 
     pub(crate) const fn successor(self) -> Option<i32> {
         match self {
-            Self::Order(_) => None,
+            Self::Order(_) | Self::Scrub => None,
             Self::Transfer(to) => to,
         }
     }
@@ -187,6 +211,7 @@ impl Action {
         match self {
             Self::Order(order) => order.name(),
             Self::Transfer(_) => "TRANSFER",
+            Self::Scrub => "SCRUB",
         }
     }
 }

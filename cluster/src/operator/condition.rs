@@ -12,7 +12,9 @@ use taranis_transport::{
 use super::{
     ACTIVE, SUSPENDED,
     counters::{LEARNER, cluster_of, own_role, role_name},
-    election_of, name_among, state_name,
+    election_of,
+    integrity::Integrity,
+    name_among, state_name,
 };
 use crate::{
     backup::BackupState,
@@ -57,7 +59,10 @@ impl Condition {
                 its.map(|it| it.value).fold(0, i64::saturating_add)
             };
             match counter.type_id {
-                type_id::ARCHIVE_CONTROL_SESSIONS => Some(Self::of_archive(counter.value, &value)),
+                type_id::ARCHIVE_CONTROL_SESSIONS => {
+                    let integrity = Integrity::in_sample(sample, counter).unwrap_or_default();
+                    Some(Self::of_archive(counter.value, integrity, &value))
+                }
                 type_id::CONSENSUS_MODULE_STATE => {
                     let (mut roles, of) = (sample.of_type(MEMBER_ROLE), cluster_of(&counter.key));
                     let role = roles.find_map(|it| own_role(&it.key, it.value, of));
@@ -72,16 +77,20 @@ impl Condition {
         all
     }
 
-    fn of_archive(sessions: i64, value: &dyn Fn(i32) -> i64) -> Self {
+    fn of_archive(sessions: i64, integrity: Integrity, value: &dyn Fn(i32) -> i64) -> Self {
+        let scrub = integrity.summary().map(|it| format!(", scrub {it}"));
+        let problem = integrity.problem().map(|it| format!("; {it}"));
         Self {
             part: "archive",
             is_healthy: true,
             leads: false,
             state: format!(
-                "recordings {}, replays {}, sessions {sessions}, errors {}",
+                "recordings {}, replays {}, sessions {sessions}, errors {}{}{}",
                 value(type_id::RECORDING_SESSIONS),
                 value(type_id::REPLAY_SESSIONS),
-                value(type_id::ARCHIVE_ERRORS)
+                value(type_id::ARCHIVE_ERRORS),
+                scrub.unwrap_or_default(),
+                problem.unwrap_or_default()
             ),
         }
     }

@@ -18,6 +18,7 @@ use taranis_transport::{
 use super::{
     CLOSED,
     error::OperatorError,
+    integrity::ArchiveCounters,
     outcome::CounterReading,
     table::{Cell, Table},
     vitals::{Streams, Vitals},
@@ -55,7 +56,7 @@ pub(crate) struct View {
 
 impl View {
     /// Opens the counters of the component whose state counter has the type id `state`.
-    pub(super) fn open(
+    pub(crate) fn open(
         state: i32,
         aeron_dir: &Path,
         cluster_id: Option<i32>,
@@ -109,6 +110,12 @@ impl View {
         };
         view.outcome = (view.find(ORDER_OUTCOME)).and_then(|id| view.counters.readable(id));
         Some(view)
+    }
+
+    /// Returns the counters of the archive that this component uses.
+    pub(crate) fn archive(&self) -> Option<ArchiveCounters<'_>> {
+        let client_id = self.counters.get(self.state.id())?.owner_id();
+        ArchiveCounters::used_by(&self.counters, client_id)
     }
 
     pub(super) fn vitals(&self, streams: Streams) -> Vitals {

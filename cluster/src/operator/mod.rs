@@ -15,6 +15,7 @@ mod counters;
 pub(crate) mod error;
 mod error_logs;
 mod files;
+pub(crate) mod integrity;
 mod local_change;
 mod members;
 mod node_orders;
@@ -38,8 +39,7 @@ pub use backup::Backup;
 pub use changes::MemberChanges;
 pub(crate) use changes::PendingChange;
 pub use condition::Condition;
-use counters::View;
-pub(crate) use counters::{ELECTED, LEADER, LEARNER, cluster_of, own_role, role_name};
+pub(crate) use counters::{ELECTED, LEADER, LEARNER, View, cluster_of, own_role, role_name};
 pub use error::OperatorError;
 pub use error_logs::{ErrorLogs, is_warning};
 pub use files::recording_log;
@@ -49,7 +49,7 @@ pub use plan::recovery_plan;
 pub use stopped::StoppedNode;
 pub use table::{Cell, Table};
 use vitals::Vitals;
-pub(crate) use vitals::{Streams, progress_of};
+pub(crate) use vitals::{Streams, ago, progress_of, size};
 
 /// The interval between polls while waiting for a result.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -145,6 +145,10 @@ impl Member {
     pub(crate) fn among(counters: &CountersReader, cluster_id: i32) -> Option<Self> {
         let view = View::of_member_among(counters, cluster_id)?;
         Some(Self { view })
+    }
+
+    pub(crate) fn archive(&self) -> Option<integrity::ArchiveCounters<'_>> {
+        self.view.archive()
     }
 
     pub(crate) fn snapshots(&self) -> i64 {

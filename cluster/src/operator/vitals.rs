@@ -55,3 +55,19 @@ pub(crate) fn progress_of(order: &str, snapshot_bytes: Option<i64>) -> String {
         None => format!("{order} is in progress"),
     }
 }
+
+pub(crate) fn size(count: i64) -> String {
+    match count {
+        ..=0 => "0".to_owned(),
+        count => bytes(count.unsigned_abs()),
+    }
+}
+
+pub(crate) fn ago(ms: i64) -> String {
+    match ms {
+        ..1_000 => format!("{ms} ms ago"),
+        1_000..120_000 => format!("{} s ago", ms / 1_000),
+        120_000..7_200_000 => format!("{} min ago", ms / 60_000),
+        _ => format!("{} h ago", ms / 3_600_000),
+    }
+}

@@ -2,4 +2,5 @@
 
 pub(crate) mod remote;
 mod roster_files;
+pub(crate) mod scrub;
 pub(crate) mod stopped_member;

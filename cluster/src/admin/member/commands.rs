@@ -9,7 +9,7 @@ use crate::{
         MS,
         messages::{Action, Command, Outcome, Verdict},
     },
-    operator::{Member, OperatorError, PendingOrder, PendingTransfer},
+    operator::{Member, OperatorError, PendingOrder, PendingTransfer, integrity::NO_CHECKSUMS},
 };
 
 /// The commands of one session. Only the last one is remembered.
@@ -169,7 +169,7 @@ impl Accepted {
     /// Returns the next step, or `None` if the command stays at this one.
     fn advance(&mut self, local: &Local, now_ns: i64) -> Result<Option<Step>, OperatorError> {
         let next = match (&mut self.step, local.member()) {
-            (Step::New(action), Some(member)) if member.leads() => {
+            (Step::New(action), Some(member)) if member.leads() || *action == Action::Scrub => {
                 begin(*action, member, local, (self.began_ns, now_ns))?
             }
             (Step::Ordered(order), Some(member)) => {
@@ -199,18 +199,23 @@ impl Accepted {
     }
 }
 
-/// Sets the leader's control toggle. A transfer first waits for the membership.
+/// Sets the leader's control toggle, or starts a scrub. A transfer first waits for the membership.
 fn begin(
     action: Action,
-    leader: &Member,
+    member: &Member,
     local: &Local,
     (began_ns, now_ns): (i64, i64),
 ) -> Result<Option<Step>, OperatorError> {
     Ok(match action {
-        Action::Order(order) => Some(Step::Ordered(PendingOrder::begin(leader, order, now_ns)?)),
+        Action::Scrub => Some(if member.archive().is_some_and(|it| it.request_scrub()) {
+            Step::ended(Verdict::Done, "the scrub has begun")
+        } else {
+            Step::ended(Verdict::Failed, NO_CHECKSUMS)
+        }),
+        Action::Order(order) => Some(Step::Ordered(PendingOrder::begin(member, order, now_ns)?)),
         Action::Transfer(to) => match local.members_since(began_ns) {
             Some(members) => {
-                let transfer = PendingTransfer::begin(leader, to, &members)?;
+                let transfer = PendingTransfer::begin(member, to, &members)?;
                 Some(Step::Transferring(transfer))
             }
             None => None,

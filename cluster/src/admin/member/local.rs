@@ -107,6 +107,9 @@ impl Local {
             now.epoch_ms().saturating_sub(taken_ms).max(0)
         };
         let [commit_problem, purge_problem, timer_problem, member_problem] = vitals.problems;
+        let integrity = self
+            .member()
+            .and_then(|it| it.archive()?.integrity(now.epoch_ms()));
         let report = Report {
             token,
             challenge,
@@ -127,6 +130,12 @@ impl Local {
             purge_problem,
             timer_problem,
             member_problem,
+            damaged_bytes: integrity.map(|it| it.damaged),
+            found_bytes: integrity.map(|it| it.found),
+            repaired_bytes: integrity.map(|it| it.repaired),
+            scrub_requests: integrity.map(|it| it.requests),
+            scrub_requests_done: integrity.map(|it| it.requests_done),
+            scrub_age_ms: integrity.and_then(|it| it.scrub_age_ms),
             members: peers.as_slice().into(),
             version: env!("CARGO_PKG_VERSION"),
         };

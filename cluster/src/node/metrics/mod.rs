@@ -3,6 +3,7 @@
 //! The server has its own thread in every thread layout. It shares only the counters' memory with
 //! the node, and reads it as any external tool does.
 
+mod archive;
 mod cluster;
 mod http;
 mod probes;
@@ -129,6 +130,7 @@ pub(super) fn serve(
 pub fn metrics_of(mut sample: Sample, names: Names) -> Metrics {
     let mut metrics = Metrics::default();
     hide_session_ids(&mut sample);
+    archive::add(&mut metrics, &sample);
     cluster::add(&mut metrics, &sample);
     sample.counters.retain(|it| !cluster::is_statistic(it));
     metrics.add_counters(&sample, names);

@@ -5,6 +5,7 @@ mod driver;
 mod link;
 mod links;
 mod replies;
+pub(crate) mod scrub;
 mod status;
 
 use std::{
@@ -118,17 +119,17 @@ pub struct Remote {
 
 /// The time that an operation has taken, and its limit.
 #[derive(Clone, Copy)]
-struct Wait {
+pub(super) struct Wait {
     began_ns: i64,
     limit_ns: i64,
 }
 
 impl Wait {
-    fn of(timeout: Duration) -> Self {
+    pub(super) fn of(timeout: Duration) -> Self {
         Self::of_ns(i64::try_from(timeout.as_nanos()).unwrap_or(i64::MAX))
     }
 
-    fn of_ns(limit_ns: i64) -> Self {
+    pub(super) fn of_ns(limit_ns: i64) -> Self {
         let began_ns = Now::read().mono_ns;
         Self { began_ns, limit_ns }
     }
@@ -141,7 +142,7 @@ impl Wait {
         self.limit_ns - (Now::read().mono_ns - self.began_ns)
     }
 
-    fn is_over(self) -> bool {
+    pub(super) fn is_over(self) -> bool {
         self.left_ns() < 0
     }
 }
@@ -322,8 +323,13 @@ impl Remote {
                 .report()
                 .is_some_and(|it| it.challenge != command.challenge);
             if is_new_session || result.is_over() {
+                let whose = if action == Action::Scrub {
+                    "member"
+                } else {
+                    "leader"
+                };
                 return Err(failed(format!(
-                    "{} was sent, but its result is unknown; the leader's log shows whether it ran",
+                    "{} was sent, but its result is unknown; the {whose}'s log shows whether it ran",
                     action.name()
                 )));
             }

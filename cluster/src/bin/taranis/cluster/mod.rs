@@ -10,6 +10,7 @@ mod new_nodes;
 mod order;
 mod remote;
 mod roster;
+mod scrub;
 mod status;
 mod transfer;
 
@@ -66,6 +67,8 @@ enum Sub {
     /// Make one node invalidate the snapshots that are missing from its archive.
     #[command(alias = "validate-recording-log")]
     Validate(order::CommandTarget),
+    /// Check the log and the snapshots for damage now, and repair it. Fails if damage remains.
+    Scrub(scrub::Scrub),
     /// Add learners, which run the services but do not vote, or voters.
     Add(change::Add),
     /// Make learners that have caught up voters.
@@ -152,6 +155,7 @@ impl Cluster {
             Sub::StandbySnapshot(leader) => leader.order(AdminCommand::StandbySnapshot),
             Sub::ReplicateStandbySnapshot(node) => node.give(Member::replicate_standby_snapshot),
             Sub::Validate(node) => node.give(Member::validate_recording_log),
+            Sub::Scrub(scrub) => scrub.run(),
             Sub::Describe(describe) => describe.run(),
             Sub::Members(members) => members.run(),
             Sub::Leader(leader) => leader.run(),

@@ -4,16 +4,20 @@ use taranis_transport::tools::stat::grouped;
 
 use crate::{
     admin::messages::{Peer, Report},
-    command_line::bytes,
     consensus::election::Code,
     module::{MemberRole, monitoring::problem::Problem},
-    operator::{self, Cell, OperatorError, Table},
+    operator::{self, Cell, OperatorError, Table, ago, integrity::Integrity, size},
 };
 
-const TEXT_HEADS: [&str; 10] = [
+const TEXT_HEADS: [&str; 11] = [
+    "id", "endpoint", "role", "term", "commit", "lag", "contact", "snapshot", "scrub", "version",
+    "health",
+];
+const HEADS_WITHOUT_SCRUB: [&str; 10] = [
     "id", "endpoint", "role", "term", "commit", "lag", "contact", "snapshot", "version", "health",
 ];
-const NARROWER_HEADS: [&[&str]; 2] = [
+const NARROWER_HEADS: [&[&str]; 3] = [
+    &HEADS_WITHOUT_SCRUB,
     &[
         "id", "endpoint", "role", "term", "commit", "lag", "contact", "snapshot", "health",
     ],
@@ -21,7 +25,7 @@ const NARROWER_HEADS: [&[&str]; 2] = [
         "id", "endpoint", "role", "term", "commit", "lag", "contact", "health",
     ],
 ];
-const DATA_HEADS: [&str; 16] = [
+const DATA_HEADS: [&str; 20] = [
     "id",
     "endpoint",
     "answers",
@@ -38,6 +42,10 @@ const DATA_HEADS: [&str; 16] = [
     "health",
     "detail",
     "votes",
+    "damaged_bytes",
+    "found_bytes",
+    "repaired_bytes",
+    "scrub_age_ms",
 ];
 
 /// What a tool has heard from one member.
@@ -75,6 +83,7 @@ struct MemberStatus {
     snapshot_bytes: Option<i64>,
     /// The member's version, if it answers.
     version: Option<String>,
+    integrity: Option<Integrity>,
     health: Health,
 }
 
@@ -101,7 +110,9 @@ impl Health {
             report.timer_problem,
             report.purge_problem,
         ];
-        for problem in values.into_iter().filter_map(Problem::of) {
+        let problems = values.into_iter().filter_map(Problem::of);
+        let damage = report.integrity().and_then(Integrity::problem);
+        for problem in problems.map(|it| it.to_string()).chain(damage) {
             let separator = if self.detail.is_empty() { "" } else { "; " };
             self.detail = format!("{}{separator}{problem}", self.detail);
             if self.word == "ok" {
@@ -223,11 +234,15 @@ impl ClusterStatus {
 
     /// Formats the status as a table for people.
     pub fn to_text(&self) -> String {
-        self.text_of(&TEXT_HEADS)
+        if self.members.iter().any(|it| it.integrity.is_some()) {
+            self.text_of(&TEXT_HEADS)
+        } else {
+            self.text_of(&HEADS_WITHOUT_SCRUB)
+        }
     }
 
-    /// Like [`Self::to_text`], but leaves out the versions, and then the snapshots, if the table
-    /// would otherwise be wider than `width` characters.
+    /// Like [`Self::to_text`], but leaves out the scrubs, the versions and then the snapshots, if
+    /// the table would otherwise be wider than `width` characters.
     pub fn to_text_within(&self, width: usize) -> String {
         let mut text = self.to_text();
         for heads in NARROWER_HEADS {
@@ -252,6 +267,7 @@ impl ClusterStatus {
                 text(member.lag.map(size)),
                 text(member.last_contact_ms.map(ago)),
                 text(snapshot.map(|(at, age_ms)| format!("{} ({})", grouped(at), ago(age_ms)))),
+                text(member.integrity.and_then(Integrity::summary)),
                 text(member.version.clone()),
                 Cell::Text(member.health.to_text()),
             ];
@@ -285,6 +301,10 @@ impl ClusterStatus {
                 text(Some(member.health.word)),
                 text(Some(&member.health.detail)),
                 Cell::Is(member.roster_role == MemberRole::Voter),
+                number(member.integrity.map(|it| it.damaged)),
+                number(member.integrity.map(|it| it.found)),
+                number(member.integrity.map(|it| it.repaired)),
+                number(member.integrity.and_then(|it| it.scrub_age_ms)),
             ]);
         }
         table
@@ -361,6 +381,7 @@ impl MemberStatus {
             snapshot_age_ms: report.and_then(|it| it.snapshot_age_ms),
             snapshot_bytes: report.and_then(|it| it.snapshot_bytes),
             version: report.map(|it| it.version.to_owned()),
+            integrity: report.and_then(Report::integrity),
             health,
         }
     }
@@ -429,22 +450,6 @@ fn progress(position: i64, target: Option<i64>) -> String {
             format!("{percent}%, {} to go", size(target - position))
         }
         None => format!("at position {}", grouped(position)),
-    }
-}
-
-fn size(count: i64) -> String {
-    match count {
-        ..=0 => "0".to_owned(),
-        count => bytes(count.unsigned_abs()),
-    }
-}
-
-fn ago(ms: i64) -> String {
-    match ms {
-        ..1_000 => format!("{ms} ms ago"),
-        1_000..120_000 => format!("{} s ago", ms / 1_000),
-        120_000..7_200_000 => format!("{} min ago", ms / 60_000),
-        _ => format!("{} h ago", ms / 3_600_000),
     }
 }
 

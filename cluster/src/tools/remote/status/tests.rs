@@ -39,6 +39,12 @@ fn report<'a>(member_id: i32, election: Code, peers: &'a [Peer<'a>]) -> Report<'
         purge_problem: 0,
         timer_problem: 0,
         member_problem: 0,
+        damaged_bytes: None,
+        found_bytes: None,
+        repaired_bytes: None,
+        scrub_requests: None,
+        scrub_requests_done: None,
+        scrub_age_ms: None,
         members: peers.into(),
         version: "1.2.3",
     }
@@ -135,6 +141,9 @@ fn a_stall_makes_the_cluster_unhealthy_and_a_warning_does_not() {
 fn a_report_of_the_previous_release_has_no_problems() {
     let current = report(0, Code::Closed, &[]);
     let mut old = current.to_vec();
+    old.drain(8 + 144..8 + 192);
+    (old[0], old[6]) = (144, 17);
+    assert_eq!(Report::decode(&old), Ok(current));
     old.drain(8 + 112..8 + 144);
     (old[0], old[6]) = (112, 16);
     assert_eq!(Report::decode(&old), Ok(current));
@@ -220,4 +229,22 @@ fn every_node_of_a_cluster_that_lacks_its_init_says_so() {
     });
     let text = status(reports.map(Some)).to_text();
     assert_eq!(text.matches("`taranis cluster init`").count(), 3, "{text}");
+}
+
+#[test]
+fn damage_is_a_warning_and_the_last_scrub_has_a_column() {
+    let damaged = Report {
+        damaged_bytes: Some(1_000),
+        found_bytes: Some(3_000),
+        repaired_bytes: Some(2_000),
+        scrub_requests: Some(0),
+        scrub_requests_done: Some(0),
+        scrub_age_ms: Some(5_000),
+        ..report(0, Code::Closed, &[])
+    };
+    let status = status([Some(damaged), None, None]);
+    let text = status.to_text();
+    let expected = "5 s ago (3.00 kB found, 2.00 kB repaired)  1.2.3    warning: 1.00 kB damaged";
+    assert!(text.contains(expected), "{text}");
+    assert!(status.members[0].health.is_healthy());
 }
