@@ -387,3 +387,68 @@ tests:
             exp_annotations:
               summary: "a hears two nodes with the same member id."
               action: Read its log, which names both addresses, and stop the wrong node.
+
+  - name: damage that lasts, but none that is repaired
+    interval: 1m
+    input_series:
+      - series: 'taranis_archive_damaged_bytes{job="taranis", instance="a"}'
+        values: 512x10
+      - series: 'taranis_archive_damaged_bytes{job="taranis", instance="b"}'
+        values: 512 512 0x8
+    alert_rule_test:
+      - {eval_time: 4m, alertname: TaranisDamageNotRepaired, exp_alerts: []}
+      - eval_time: 6m
+        alertname: TaranisDamageNotRepaired
+        exp_alerts:
+          - exp_labels: {severity: critical, job: "taranis", instance: "a"}
+            exp_annotations:
+              summary: "a has damaged data that is not repaired."
+              action: Keep its files, which its log names, and start any member that is down.
+
+  - name: new damage, also before the first scrape
+    interval: 1m
+    input_series:
+      - series: 'taranis_archive_damage_found_bytes_total{job="taranis", instance="a"}'
+        values: 0x5 512x80
+      - series: 'taranis_archive_damage_found_bytes_total{job="taranis", instance="b"}'
+        values: 512x85
+      - series: 'taranis_archive_damage_found_bytes_total{job="taranis", instance="c"}'
+        values: 0x85
+    alert_rule_test:
+      - {eval_time: 70m, alertname: TaranisDamageFound, exp_alerts: []}
+      - eval_time: 10m
+        alertname: TaranisDamageFound
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "taranis", instance: "a"}
+            exp_annotations:
+              summary: "a has found damaged data within the last hour."
+              action: Check its disk and the kernel's log, even if the damage is repaired.
+          - exp_labels: {severity: warning, job: "taranis", instance: "b"}
+            exp_annotations:
+              summary: "b has found damaged data within the last hour."
+              action: Check its disk and the kernel's log, even if the damage is repaired.
+
+  - name: an old scrub or none, but not on a new or restarted node
+    interval: 1h
+    input_series:
+      - series: 'taranis_archive_last_scrub_timestamp_seconds{job="taranis", instance="a"}'
+        values: 0 60x50
+      - series: 'taranis_archive_last_scrub_timestamp_seconds{job="taranis", instance="b"}'
+        values: 0x51
+      - series: 'taranis_archive_last_scrub_timestamp_seconds{job="taranis", instance="c"}'
+        values: 0+3600x48 0x2
+      - series: 'taranis_archive_last_scrub_timestamp_seconds{job="taranis", instance="d"}'
+        values: _x40 0x11
+    alert_rule_test:
+      - {eval_time: 47h, alertname: TaranisScrubOverdue, exp_alerts: []}
+      - eval_time: 50h
+        alertname: TaranisScrubOverdue
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "taranis", instance: "a"}
+            exp_annotations:
+              summary: "a has not finished a scrub for two days."
+              action: Run taranis cluster scrub, and check integrity.scrub_interval and integrity.scrub_rate.
+          - exp_labels: {severity: warning, job: "taranis", instance: "b"}
+            exp_annotations:
+              summary: "b has not finished a scrub for two days."
+              action: Run taranis cluster scrub, and check integrity.scrub_interval and integrity.scrub_rate.

@@ -144,3 +144,33 @@ groups:
         annotations:
           summary: "The archive of {{ $labels.instance }} will fill its disk within 4 hours."
           action: Add space, or set cluster.snapshots_kept so that the log is purged.
+
+      - alert: TaranisDamageNotRepaired
+        expr: taranis_archive_damaged_bytes > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has damaged data that is not repaired."
+          action: Keep its files, which its log names, and start any member that is down.
+
+      # increase() would miss the damage that a node finds before its first scrape.
+      - alert: TaranisDamageFound
+        expr: >-
+          taranis_archive_damage_found_bytes_total > 0
+          unless taranis_archive_damage_found_bytes_total
+          == taranis_archive_damage_found_bytes_total offset 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has found damaged data within the last hour."
+          action: Check its disk and the kernel's log, even if the damage is repaired.
+
+      # The value is 0 from a start to the next scrub, so the rule looks back over restarts.
+      - alert: TaranisScrubOverdue
+        expr: >-
+          time() - max_over_time(taranis_archive_last_scrub_timestamp_seconds[2d]) > 2 * 86400
+          and taranis_archive_last_scrub_timestamp_seconds
+          and taranis_archive_last_scrub_timestamp_seconds offset 2d
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has not finished a scrub for two days."
+          action: Run taranis cluster scrub, and check integrity.scrub_interval and integrity.scrub_rate.
