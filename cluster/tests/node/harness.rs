@@ -230,6 +230,11 @@ impl Nodes {
         self.nodes[id].process.pid().is_some()
     }
 
+    /// Returns whether a node has exited, and has not been awaited since.
+    pub(crate) fn has_ended(&self, id: usize) -> bool {
+        self.nodes[id].has_ended()
+    }
+
     pub(crate) fn pid(&self, id: usize) -> u32 {
         self.nodes[id].process.pid().unwrap()
     }

@@ -16,6 +16,7 @@ mod bidder;
 mod budgets;
 mod client_of_java;
 mod customers;
+mod damage;
 mod dictionary;
 #[cfg(feature = "encryption")]
 mod encryption;

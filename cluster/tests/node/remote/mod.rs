@@ -15,13 +15,13 @@ use taranis_runtime::{signals::end_with_this_thread, testing::FreshDir};
 use crate::{harness::Nodes, logins::USERS};
 
 /// The credentials of the only user in `admin.users`.
-const ANN: &str = "ann:secret";
+pub(crate) const ANN: &str = "ann:secret";
 
 /// A directory with users files. `admins` has the user `ann`, and `clients` the user `node`.
-struct Users(FreshDir);
+pub(crate) struct Users(FreshDir);
 
 impl Users {
-    fn new(test: &str) -> Self {
+    pub(crate) fn new(test: &str) -> Self {
         let dir = FreshDir::on_disk(&format!("{test}-users"));
         for (file, user) in [("admins", "ann:"), ("clients", "node:")] {
             let line = USERS.lines().find(|line| line.starts_with(user));
@@ -31,13 +31,13 @@ impl Users {
     }
 
     /// Returns the line of settings that names one of the files.
-    fn setting(&self, file: &str) -> String {
+    pub(crate) fn setting(&self, file: &str) -> String {
         format!("users = \"{}\"", self.0.join(file).display())
     }
 }
 
 /// Starts a configured node with a line in its `[admin]` section.
-fn start_with(nodes: &mut Nodes, id: usize, line: &str) {
+pub(crate) fn start_with(nodes: &mut Nodes, id: usize, line: &str) {
     let config = fs::read_to_string(nodes.config(id)).unwrap();
     let (config, _) = config.split_once("[admin]").unwrap_or((&config, ""));
     fs::write(nodes.config(id), format!("{config}[admin]\n{line}\n")).unwrap();
@@ -50,7 +50,7 @@ fn endpoint(nodes: &Nodes, id: usize) -> &str {
 }
 
 /// Returns `taranis cluster WORDS`, sent through member `via`.
-fn tool(nodes: &Nodes, via: usize, credentials: &str, words: &str) -> Command {
+pub(crate) fn tool(nodes: &Nodes, via: usize, credentials: &str, words: &str) -> Command {
     let mut command = nodes.client_command();
     end_with_this_thread(&mut command);
     command
@@ -64,7 +64,7 @@ fn tool(nodes: &Nodes, via: usize, credentials: &str, words: &str) -> Command {
 
 /// Runs a command, asserts its exit status, and returns its standard output and standard error.
 #[track_caller]
-fn run(nodes: &Nodes, mut command: Command, status: i32) -> (String, String) {
+pub(crate) fn run(nodes: &Nodes, mut command: Command, status: i32) -> (String, String) {
     let output = command.output().unwrap();
     let [out, err] = [output.stdout, output.stderr].map(|it| String::from_utf8(it).unwrap());
     let code = output.status.code();
@@ -78,7 +78,7 @@ fn run(nodes: &Nodes, mut command: Command, status: i32) -> (String, String) {
 }
 
 /// Asks member `via` for the status until the members' rows are as expected, and returns them.
-fn await_status(
+pub(crate) fn await_status(
     nodes: &Nodes,
     via: usize,
     what: &str,
@@ -100,6 +100,6 @@ fn await_line(nodes: &Nodes, id: usize, parts: &[&str]) {
 }
 
 #[track_caller]
-fn has(text: &str, expected: &str) {
+pub(crate) fn has(text: &str, expected: &str) {
     assert!(text.contains(expected), "`{expected}` is not in: {text}");
 }
