@@ -16,9 +16,8 @@ use taranis_runtime::{
 use taranis_transport::{client::Aeron, security::AccessControl};
 
 use super::{
-    category::WARNING_PREFIX,
     context::ModuleContext,
-    error::ModuleError,
+    error::{ModuleError, category::WARNING_PREFIX},
     files::ModuleFiles,
     leadership::departure::{Departure, DepartureRunner},
     member::RunningMember,

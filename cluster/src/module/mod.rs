@@ -35,7 +35,6 @@
 #![cfg_attr(not(test), deny(clippy::indexing_slicing))]
 
 mod agent;
-mod category;
 pub(crate) mod channels;
 mod commands;
 mod component;

@@ -12,14 +12,17 @@ use taranis_archive::{
 use taranis_runtime::{
     agent::Agent,
     config::Settings,
-    halt::Halt,
+    halt::{
+        __private::{Cause, request},
+        Halt,
+    },
     io::{Disk, Durability},
     mem::{dir_lock::Predecessors, mark_file::MarkRelay},
 };
 use taranis_transport::{
     client::{Aeron, ClientConductor, Context},
     cnc::DriverHeartbeat,
-    driver::{MediaDriver, TerminationValidator},
+    driver::{MediaDriver, TerminationRule, TerminationValidator},
     security::AccessControl,
 };
 
@@ -109,7 +112,7 @@ fn check_network<S: Settings>(
 pub(crate) fn driver(
     settings: &NodeSettings,
     environment: &mut Environment,
-    on_terminate: TerminationValidator,
+    halt: Halt,
 ) -> Result<(Agents, DriverHeartbeat), NodeError> {
     let encryption = super::encryption::load(settings, environment)?;
     let mut driver = MediaDriver::of_process(
@@ -117,7 +120,7 @@ pub(crate) fn driver(
         mtu::driver_settings(settings),
         (&settings.aeron_dir(), &*environment.names),
         (environment.time.now(), environment.rng.fork()),
-        on_terminate,
+        validator(settings.driver.termination_validator, halt),
     )?
     .with_threading_mode(settings.threading_label())
     .with_idle_heartbeat_interval(settings.added.tuning.idle_heartbeat_interval);
@@ -371,4 +374,21 @@ pub(super) fn module_files(
         settings.archive.storage.file_sync_level,
         (membership, random),
     )?)
+}
+
+/// Returns the driver's termination validator. If it allows a client's request, it records the
+/// client as the halt reason before the conductor stops itself.
+fn validator(rule: TerminationRule, halt: Halt) -> TerminationValidator {
+    match rule {
+        TerminationRule::Deny => Box::new(|_| false),
+        TerminationRule::Allow => Box::new(move |_| {
+            request(
+                &halt,
+                Cause::ClientRequest,
+                "client",
+                "asked for the driver's end",
+            );
+            true
+        }),
+    }
 }

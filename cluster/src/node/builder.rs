@@ -10,10 +10,7 @@ use taranis_archive::__private::RepairLink;
 use taranis_runtime::{
     agent::Agent,
     bus_error,
-    halt::{
-        __private::{Cause, request},
-        Halt,
-    },
+    halt::Halt,
     io::{BlockingOpCounter, BlockingWorker},
     mem::{
         dir_lock::{DirectoryLock, LOCK_FILE_NAME, Predecessors},
@@ -24,7 +21,7 @@ use taranis_runtime::{
 use taranis_transport::{
     client::{Aeron, Connect, Handlers},
     cnc::DriverHeartbeat,
-    driver::{TerminationRule, TerminationValidator, directory::Takeover},
+    driver::directory::Takeover,
     security::AccessControl,
 };
 
@@ -201,9 +198,9 @@ impl NodeBuilder {
         if let Some(saved) = prepared.saved_errors {
             tracing::warn!("existing errors saved to: {}", saved.display());
         }
-        let on_terminate = validator(settings.driver.termination_validator, self.halt.clone());
+
         let (made, driver_heartbeat) =
-            agents::driver(settings, &mut self.environment, on_terminate)?;
+            agents::driver(settings, &mut self.environment, self.halt.clone())?;
         self.driver_heartbeat = Some(driver_heartbeat);
         self.agents.extend(made);
         let busy_poll = settings.added.tuning.socket_busy_poll;
@@ -546,25 +543,6 @@ impl NodeBuilder {
         self.agents.push((role, agent));
     }
 
-    /// Replaces the consensus module's agent with one that wraps it.
-    #[cfg(test)]
-    pub(crate) fn wrap_module(&mut self, wrap: impl FnOnce(Box<dyn Agent>) -> Box<dyn Agent>) {
-        self.wrap_role(MODULE_ROLE, wrap);
-    }
-
-    #[cfg(test)]
-    pub(crate) fn wrap_role(
-        &mut self,
-        of: &str,
-        wrap: impl FnOnce(Box<dyn Agent>) -> Box<dyn Agent>,
-    ) {
-        let mut roles = self.agents.iter().map(|(role, _)| *role);
-        let at = roles.position(|role| role == of);
-        let at = at.expect("a member has been added");
-        let (role, module) = self.agents.remove(at);
-        self.agents.insert(at, (role, wrap(module)));
-    }
-
     /// Returns the agents, for a caller that runs them itself.
     pub(crate) fn into_agents(mut self) -> Agents {
         self.add_marks();
@@ -608,22 +586,5 @@ impl NodeBuilder {
         let LockedDirectory { lock, before } = hold(key, (directory, lock), &mut self.environment)?;
         self.locks.extend(lock);
         Ok(before)
-    }
-}
-
-/// Returns the driver's termination validator. If it allows a client's request, it records the
-/// client as the halt reason before the conductor stops itself.
-fn validator(rule: TerminationRule, halt: Halt) -> TerminationValidator {
-    match rule {
-        TerminationRule::Deny => Box::new(|_| false),
-        TerminationRule::Allow => Box::new(move |_| {
-            request(
-                &halt,
-                Cause::ClientRequest,
-                "client",
-                "asked for the driver's end",
-            );
-            true
-        }),
     }
 }

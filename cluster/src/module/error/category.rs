@@ -7,11 +7,11 @@ use std::fmt::Display;
 
 pub(crate) use taranis_runtime::mem::error_log::WARNING_PREFIX;
 
-use super::{ModuleError, sessions::SessionFault};
+use crate::module::{ModuleError, sessions::SessionFault};
 
 impl ModuleError {
     /// Returns whether the error must stop the node, because a retry would fail in the same way.
-    pub(super) const fn ends_node(&self) -> bool {
+    pub(in crate::module) const fn ends_node(&self) -> bool {
         matches!(
             self,
             Self::AckOutOfSequence { .. }
@@ -22,7 +22,7 @@ impl ModuleError {
     }
 
     /// Returns the text of this fault for the error log.
-    pub(super) fn log_entry(&self) -> String {
+    pub(in crate::module) fn log_entry(&self) -> String {
         let is_warning = matches!(
             self,
             Self::JoinedElsewhere { .. }
@@ -36,7 +36,7 @@ impl ModuleError {
 
 impl SessionFault {
     /// Returns the text of this fault for the error log.
-    pub(super) fn log_entry(&self) -> String {
+    pub(in crate::module) fn log_entry(&self) -> String {
         entry(self, !matches!(self, Self::Log(_) | Self::Principal { .. }))
     }
 }

@@ -1,7 +1,11 @@
 //! The errors of the consensus module. Some of them stop the module, and the others are only
 //! reported.
 
-use std::path::{Path, PathBuf};
+pub(super) mod category;
+mod conversions;
+mod text;
+
+use std::path::PathBuf;
 
 use taranis_archive::client::ArchiveError;
 use taranis_runtime::sbe::Malformed;
@@ -10,10 +14,10 @@ use taranis_transport::{
     uri::UriError,
 };
 
+use self::text::{ids, of_file, whom};
 use crate::{
-    archive_ops::{error::ArchiveOpError, snapshot::SnapshotError},
-    consensus::election::Fatal,
-    storage::{error::StorageError, file_writer::WriteFailed},
+    archive_ops::snapshot::SnapshotError, consensus::election::Fatal,
+    storage::file_writer::WriteFailed,
 };
 
 const SERVICE_FAILED: &str = "failed to start clustered service";
@@ -570,70 +574,4 @@ pub enum ModuleError {
     /// The consensus rules do not allow the member to continue.
     #[error(transparent)]
     Fatal(#[from] Fatal),
-}
-
-impl From<StorageError> for ModuleError {
-    fn from(error: StorageError) -> Self {
-        match error {
-            StorageError::File { path, cause } => Self::File { path, cause },
-            StorageError::ForeignArchive {
-                cluster_dir,
-                archive_dir,
-            } => Self::ForeignArchive {
-                cluster_dir,
-                archive_dir,
-            },
-        }
-    }
-}
-
-impl From<ArchiveOpError> for ModuleError {
-    fn from(error: ArchiveOpError) -> Self {
-        match error {
-            ArchiveOpError::Archive(error) => Self::Archive(error),
-            ArchiveOpError::Channel(error) => Self::Channel(error),
-            ArchiveOpError::ArchiveGone => Self::ArchiveGone,
-            ArchiveOpError::UnknownRecording { recording_id } => {
-                Self::UnknownRecording { recording_id }
-            }
-            ArchiveOpError::NotCopied {
-                leader,
-                recording_id,
-                what,
-            } => Self::NotCopied {
-                leader,
-                recording_id,
-                what,
-            },
-        }
-    }
-}
-
-/// Prefixes the cause with the file's path, unless it already begins with the path.
-fn of_file(path: &Path, cause: &dyn std::error::Error) -> String {
-    let (name, cause) = (format!("{}: ", path.display()), cause.to_string());
-    format!("{name}{}", cause.strip_prefix(&name).unwrap_or(&cause))
-}
-
-fn whom(to: Option<i32>) -> String {
-    to.map_or_else(|| "another member".to_owned(), |id| format!("member {id}"))
-}
-
-fn ids(services: &[i32]) -> String {
-    let ids: Vec<String> = services.iter().map(i32::to_string).collect();
-    ids.join(", ")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_file_is_named_once() {
-        for cause in ["dir/recording.log: no room", "no room"] {
-            let (path, cause) = ("dir/recording.log".into(), cause.into());
-            let error = ModuleError::File { path, cause };
-            assert_eq!(error.to_string(), "dir/recording.log: no room");
-        }
-    }
 }

@@ -1,0 +1,32 @@
+//! Formats the parts of error messages.
+
+use std::path::Path;
+
+/// Prefixes the cause with the file's path, unless it already begins with the path.
+pub(super) fn of_file(path: &Path, cause: &dyn std::error::Error) -> String {
+    let (name, cause) = (format!("{}: ", path.display()), cause.to_string());
+    format!("{name}{}", cause.strip_prefix(&name).unwrap_or(&cause))
+}
+
+pub(super) fn whom(to: Option<i32>) -> String {
+    to.map_or_else(|| "another member".to_owned(), |id| format!("member {id}"))
+}
+
+pub(super) fn ids(services: &[i32]) -> String {
+    let ids: Vec<String> = services.iter().map(i32::to_string).collect();
+    ids.join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::module::ModuleError;
+
+    #[test]
+    fn a_file_is_named_once() {
+        for cause in ["dir/recording.log: no room", "no room"] {
+            let (path, cause) = ("dir/recording.log".into(), cause.into());
+            let error = ModuleError::File { path, cause };
+            assert_eq!(error.to_string(), "dir/recording.log: no room");
+        }
+    }
+}
