@@ -112,7 +112,7 @@ impl Findings<'_> {
                 disk,
                 recording,
                 found.certain_end,
-                found.first_lost.unwrap_or(limit),
+                found.first_lost.map_or(limit, |it| it.min(limit)),
             )?
         };
         let incomplete_from = if is_cached {

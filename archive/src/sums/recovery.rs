@@ -105,7 +105,8 @@ fn frame_end(entry: Entry, position: i64) -> Option<i64> {
 pub(crate) struct Survivors {
     /// A frame boundary before which no write was lost. Any mismatch before it is damage.
     pub(crate) certain_end: i64,
-    /// The first sector that has none of the data that was written to it.
+    /// The last byte of the first sector that has none of its data. A frame that ends before it may be
+    /// intact, and end in zeros.
     pub(crate) first_lost: Option<i64>,
 }
 
@@ -121,8 +122,11 @@ pub(crate) fn survivors(
         let entry = sector
             .entry()
             .filter(|it| !it.is_adopted && !is_behind_entry(sector));
-        if entry.is_none() && is_behind_entry(sector) && sector.bytes.is_some_and(is_zero) {
-            first_lost.get_or_insert(sector.position);
+        if let Some(entry) = sector.entry()
+            && is_behind_entry(sector)
+            && sector.bytes.is_some_and(is_zero)
+        {
+            first_lost.get_or_insert(sector.position + i64::from(entry.length) - 1);
         }
         let end = entry.and_then(|it| frame_end(it, sector.position));
         certain_end = end

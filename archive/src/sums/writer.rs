@@ -22,8 +22,9 @@ use crate::{
     segment::{Geometry, SegmentName},
 };
 
-/// The longest time for which entries stay in memory.
-const DELAY_NS: i64 = 1_000_000_000;
+/// The longest time for which entries stay in memory. It is shorter than a leader's timeout, so
+/// that an election rarely waits for their write.
+const DELAY_NS: i64 = 250_000_000;
 /// The most entries in one write. The recording pauses while more are waiting.
 const BATCH: usize = 8192;
 const ZEROS: [u8; SECTOR as usize] = [0; _];

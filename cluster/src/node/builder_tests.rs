@@ -2,7 +2,7 @@
 
 use std::{cell::Cell, rc::Rc};
 
-use taranis_runtime::{agent::Agent, clock::Now, halt::Halt, testing::FreshDir};
+use taranis_runtime::{clock::Now, halt::Halt, testing::FreshDir};
 use taranis_transport::security::{AccessControl, Authenticator, Verdict};
 
 use super::{NodeBuilder, NodeSettings, environment::Environment};
@@ -71,23 +71,4 @@ fn the_admin_agent_does_not_refuse_settings_that_work_without_it() {
     settings.cluster.context.ingress_stream_id = 7;
     settings.added.admin.stream_id = 7;
     assert_eq!(count_agents(&settings, none()), None);
-}
-
-impl NodeBuilder {
-    /// Replaces the consensus module's agent with one that wraps it.
-    pub(crate) fn wrap_module(&mut self, wrap: impl FnOnce(Box<dyn Agent>) -> Box<dyn Agent>) {
-        self.wrap_role(super::agents::MODULE_ROLE, wrap);
-    }
-
-    pub(crate) fn wrap_role(
-        &mut self,
-        of: &str,
-        wrap: impl FnOnce(Box<dyn Agent>) -> Box<dyn Agent>,
-    ) {
-        let mut roles = self.agents.iter().map(|(role, _)| *role);
-        let at = roles.position(|role| role == of);
-        let at = at.expect("a member has been added");
-        let (role, module) = self.agents.remove(at);
-        self.agents.insert(at, (role, wrap(module)));
-    }
 }

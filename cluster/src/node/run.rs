@@ -531,3 +531,30 @@ fn fault_handler(
 pub fn needs_restart(reason: &HaltReason) -> bool {
     reason.why == NEEDS_RESTART
 }
+
+#[cfg(test)]
+impl NodeBuilder {
+    /// Replaces the consensus module's agent with one that wraps it.
+    pub(crate) fn wrap_module(
+        &mut self,
+        wrap: impl FnOnce(
+            Box<dyn taranis_runtime::agent::Agent>,
+        ) -> Box<dyn taranis_runtime::agent::Agent>,
+    ) {
+        self.wrap_role(super::agents::MODULE_ROLE, wrap);
+    }
+
+    pub(crate) fn wrap_role(
+        &mut self,
+        of: &str,
+        wrap: impl FnOnce(
+            Box<dyn taranis_runtime::agent::Agent>,
+        ) -> Box<dyn taranis_runtime::agent::Agent>,
+    ) {
+        let mut roles = self.agents.iter().map(|(role, _)| *role);
+        let at = roles.position(|role| role == of);
+        let at = at.expect("a member has been added");
+        let (role, module) = self.agents.remove(at);
+        self.agents.insert(at, (role, wrap(module)));
+    }
+}

@@ -47,6 +47,8 @@ fn files_of(nodes: &Nodes, id: usize) -> Vec<PathBuf> {
     let directories = [nodes.archive_dir(id), nodes.cluster_dir(id)];
     let entries = directories.iter().flat_map(|it| fs::read_dir(it).unwrap());
     let mut files: Vec<_> = entries.map(|it| it.unwrap().path()).collect();
+    // Each start after damage saves the error log, in a file that no process reads.
+    files.retain(|it| !it.to_str().unwrap().ends_with("-error.log"));
     files.sort();
     files
 }
@@ -59,7 +61,13 @@ fn start(nodes: &mut Nodes, id: usize, expected: Auction) -> Result<(), String> 
     nodes.start_node(id);
     while !(nodes.has_settled(id) && nodes.auction(id).is_some_and(is_expected)) {
         if nodes.has_ended(id) {
-            return Err(nodes.await_end(id).split_off(logged));
+            let log = nodes.await_end(id).split_off(logged);
+            // If the killed owner's id is damaged, a start succeeds once its heartbeat is stale.
+            if !log.lines().last().unwrap().contains("active mark file") {
+                return Err(log);
+            }
+            thread::sleep(Duration::from_secs(1));
+            nodes.start_node(id);
         }
         assert!(
             Instant::now() < deadline,

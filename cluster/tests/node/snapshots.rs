@@ -79,7 +79,7 @@ fn spoil_log(nodes: &Nodes, id: usize, to: i64) {
     let path = nodes.archive_dir(id).join("0-0.rec");
     let mut segment = fs::read(&path).unwrap();
     let messages: Vec<_> = frames(&segment)
-        .filter(|(at, _, length)| *at < usize::try_from(to).unwrap() && *length > HEADERS)
+        .filter(|(at, _, length)| at + length <= usize::try_from(to).unwrap() && *length > HEADERS)
         // The SBE template id of a session message is 1.
         .filter(|(at, ..)| segment[at + 34] == 1)
         .collect();
@@ -138,7 +138,8 @@ fn a_cluster_that_is_killed_starts_from_its_snapshot_and_applies_only_what_came_
     assert!(snapshots.iter().all(|one| *one == snapshots[0]));
     for id in 0..3 {
         nodes.kill(id);
-        spoil_log(&nodes, id, position);
+        // The sector in which the log continues after the snapshot must match its checksum.
+        spoil_log(&nodes, id, position / 512 * 512);
     }
     for id in 0..3 {
         nodes.start_node(id);

@@ -176,7 +176,8 @@ impl Component for Repair {
         self.log.query(needs);
         let unreadable = self.log.unreadable(now_ns);
         if unreadable != self.unreadable {
-            if let Some(range) = unreadable.first() {
+            let is_new = |new: &&Range<i64>| self.unreadable.iter().all(|it| it.start != new.start);
+            if let Some(range) = unreadable.iter().find(is_new) {
                 let (from, to) = (range.start, range.end);
                 needs.faults.report(ModuleError::LogDamaged { from, to });
             }

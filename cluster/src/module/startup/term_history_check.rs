@@ -105,18 +105,25 @@ impl Component for HistoryCheck {
         event: &Event,
         needs: &mut HistoryCheckNeeds<'_>,
     ) -> Result<(), ModuleError> {
-        if let Event::Effect(Effect::CheckLadder { ticket }) = event {
+        let ticket = match event {
+            Event::Effect(Effect::CheckLadder { ticket }) => Some(*ticket),
+            // The check in progress may be waiting for one of these ranges.
+            Event::Unreadable(ranges) => {
+                self.unreadable.clone_from(ranges);
+                self.check.as_ref().map(|it| it.ticket)
+            }
+            _ => None,
+        };
+        if let Some(ticket) = ticket {
             let append = needs.recording.recorded().position();
             self.check = Some(Check::new(
-                *ticket,
+                ticket,
                 needs.election.common(),
                 append,
                 &self.unreadable,
             ));
         }
-        if let Event::Unreadable(ranges) = event {
-            self.unreadable.clone_from(ranges);
-        }
+
         Ok(())
     }
 }

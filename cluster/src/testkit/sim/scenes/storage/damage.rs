@@ -56,8 +56,8 @@ impl Scene {
         };
         scene.send(messages);
         scene.stage.settle();
-        // The archives store their checksums within a second.
-        scene.stage.cluster.run_for(SECOND_NS);
+        // The archives store their checksums meanwhile.
+        scene.stage.cluster.run_for(SECOND_NS / 3);
         scene
     }
 
