@@ -257,13 +257,9 @@ impl SnapshotRepair {
         ) {
             Ok(None) => {}
             Ok(Some(set)) => {
-                // The member may have taken the same snapshot meanwhile.
-                let position = set.at.log_position;
-                let replaced = needs
-                    .recording_log
-                    .recordings_within(&(position..position + 1));
-                needs.recording_log.write_snapshot(&set);
-                needs.garbage.discard(replaced);
+                needs
+                    .garbage
+                    .discard(needs.recording_log.write_snapshot(&set));
                 needs.outbox.publish(Event::SnapshotStored);
                 self.copy = None;
             }

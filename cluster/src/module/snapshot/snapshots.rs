@@ -16,7 +16,8 @@ use crate::{
 
 needs! {
     struct SnapshotsNeeds;
-    mut: archive, services, requests, log, recording_log, counters, control, faults, outbox;
+    mut: archive, services, requests, log, recording_log, garbage, counters, control, faults,
+        outbox;
     ref: aeron, context, own, local_login, now, sessions, election;
 }
 

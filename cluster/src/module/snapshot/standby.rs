@@ -189,7 +189,8 @@ impl StandbySnapshotsNeeds<'_> {
             Ok(Some(set)) => {
                 let (member, log_position) = (self.own.id, set.at.log_position);
                 tracing::info!(member, log_position, endpoint, "copied a standby snapshot");
-                self.recording_log.write_snapshot(&set);
+                self.garbage
+                    .discard(self.recording_log.write_snapshot(&set));
                 fetching.is_named = true;
             }
             Err(error) => {

@@ -140,7 +140,9 @@ impl PendingSnapshot {
             if !look_up_ends(set, index, request, backoff, needs)? {
                 return Ok(SnapshotProgress::InProgress { holds: false });
             }
-            needs.recording_log.write_snapshot(set);
+            needs
+                .garbage
+                .discard(needs.recording_log.write_snapshot(set));
             self.step = Step::Entries;
         }
         if needs.recording_log.has_written_snapshots() {

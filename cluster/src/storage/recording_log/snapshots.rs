@@ -131,10 +131,13 @@ impl RecordingLog {
     /// Queues the entries of a snapshot whose recordings are complete.
     /// [`Self::has_written_snapshots`] reports when they are written. An earlier snapshot at the
     /// same term and position is overwritten, since both hold the same state.
-    pub(crate) fn write_snapshot(&mut self, set: &SnapshotSet) {
+    /// Returns the recordings of that earlier snapshot.
+    pub(crate) fn write_snapshot(&mut self, set: &SnapshotSet) -> Vec<i64> {
+        let replaced = self.recordings_within(&(set.at.log_position..set.at.log_position + 1));
         let steps = self.steps_of_snapshot(set);
         self.snapshots_under_way += 1;
         self.stage(steps, Some(PendingWrite::Snapshot));
+        replaced
     }
 
     /// Returns whether all queued snapshot entries have been written.
