@@ -5,7 +5,8 @@
 //! ```
 //!
 //! The hash covers the other bits and the position. It tells a damaged or misplaced entry from
-//! damaged data.
+//! damaged data. The CRC is stored XORed with the sector's number, so that each half of the word
+//! is valid only in its place.
 
 use super::SECTOR;
 
@@ -65,7 +66,7 @@ impl Entry {
     #[inline]
     pub(crate) fn encode(self, position: i64) -> u64 {
         let units = |bytes| u64::from(bytes) / UNIT as u64;
-        let fields = u64::from(self.crc)
+        let fields = u64::from(self.crc ^ (position / SECTOR) as u32)
             | units(self.length) << 32
             | units(self.frame_end) << 37
             | u64::from(self.is_adopted) << 42;
@@ -75,16 +76,16 @@ impl Entry {
     /// Returns the entry of the sector at `position`, unless the word is 0 or damaged.
     #[inline]
     pub(crate) fn decode(word: u64, position: i64) -> Option<Self> {
-        Some(Self::fields(word)).filter(|it| {
+        Some(Self::fields(word, position)).filter(|it| {
             it.encode(position) == word && it.frame_end <= it.length && it.length <= SECTOR as u16
         })
     }
 
     #[inline]
-    fn fields(word: u64) -> Self {
+    fn fields(word: u64, position: i64) -> Self {
         let bytes = |shift: u32| (word >> shift & 31) as u16 * UNIT as u16;
         Self {
-            crc: word as u32,
+            crc: word as u32 ^ (position / SECTOR) as u32,
             length: bytes(32),
             frame_end: bytes(37),
             is_adopted: word >> 42 & 1 == 1,
@@ -120,7 +121,7 @@ fn half_matches(word: u64, position: i64, sector: &[u8], length: usize) -> bool 
         let difference = Entry {
             crc,
             length,
-            ..Entry::fields(word)
+            ..Entry::fields(word, position)
         }
         .encode(position)
             ^ word;
@@ -168,6 +169,17 @@ mod tests {
         for word in (0..64).map(|bit| word ^ 1 << bit) {
             assert_eq!(Verdict::of(word, AT, &sector(), 64), Verdict::EntryDamaged);
             assert_eq!(Verdict::of(word, AT, &damaged, 64), Verdict::Damaged);
+        }
+    }
+
+    #[test]
+    fn a_sector_that_is_misplaced_together_with_its_entry_is_damaged() {
+        let word = Entry::of(&sector()).encode(AT);
+        for position in (9..40).map(|bit| AT + (1 << bit)) {
+            assert_eq!(
+                Verdict::of(word, position, &sector(), 512),
+                Verdict::Damaged
+            );
         }
     }
 

@@ -126,7 +126,7 @@ pub(crate) fn survivors(
             && is_behind_entry(sector)
             && sector.bytes.is_some_and(is_zero)
         {
-            first_lost.get_or_insert(sector.position + i64::from(entry.length) - 1);
+            first_lost.get_or_insert_with(|| sector.position + i64::from(entry.length) - 1);
         }
         let end = entry.and_then(|it| frame_end(it, sector.position));
         certain_end = end

@@ -54,8 +54,8 @@ pub enum Finding {
     Skipped(&'static str),
     /// The last frame may be torn. The text gives its location.
     Torn(String),
-    /// The recording is damaged, as the text describes. It is marked invalid, unless its sector
-    /// checksums have located the damage: the rest is then still used, and a cluster repairs it.
+    /// The recording is damaged, as the text describes. It is marked invalid, unless it has sector
+    /// checksums: the rest is then still used, and a cluster repairs it.
     Damaged(String),
 }
 
@@ -91,7 +91,10 @@ impl ArchiveTool<'_> {
         for id in self.ids(verification.recording_id)? {
             let finding = match self.verify_one(id, &verify_context) {
                 Err(ToolError::Damaged { problem, .. }) => {
-                    self.mark_invalid(id)?;
+                    // A member would take an invalid log for a lost one, and start empty.
+                    if !self.catalog.has_sums(id) {
+                        self.mark_invalid(id)?;
+                    }
                     Finding::Damaged(problem)
                 }
                 found => found?,

@@ -232,6 +232,19 @@ fn the_tool_names_damage_and_leaves_the_recording_valid() {
 }
 
 #[test]
+fn the_tool_leaves_a_recording_valid_whose_damaged_segment_has_no_checksum_file() {
+    let mut world = World::new(1).with_checksums(true);
+    let end = world.append(None, &[992; 3]);
+    world.stop_archive_after(0);
+    let sums = world.archive_file("0-0.sum");
+    world.with_files(|disk, _| disk.remove(&sums)).unwrap();
+    world.overwrite("0-0.rec", 1024, &[0; 512]);
+    assert!(world.verified(false, None)[0].contains("0-0.rec"));
+    world.start_archive();
+    assert_eq!(world.stop(), end);
+}
+
+#[test]
 fn checksums_move_and_go_with_their_segments() {
     let mut world = World::new(1).with_checksums(true);
     world.record_all([992; 128]);

@@ -327,6 +327,12 @@ impl Inspector {
         let (reader, directory) = (&job.reader, &files.context.dir);
         let segment = reader.segment();
         let recording_id = segment.recording_id;
+        if matches!(job.purpose, Purpose::Scrub)
+            && !reader.has_sums()
+            && reader.range().start == segment.base
+        {
+            tracing::info!("{segment} is not verified, because it has no checksum file");
+        }
         // The page cache can hide damage that the scrub has found on the disk.
         let clears = matches!(job.purpose, Purpose::Scrub | Purpose::Repaired);
         let [mut found, mut repaired] = [DamageSet::default(), DamageSet::default()];
