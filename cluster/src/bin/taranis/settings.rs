@@ -16,7 +16,7 @@ pub(crate) struct SettingsFlags {
     #[arg(long = "aeron-dir", visible_alias = "dir", value_name = "DIR")]
     dir: Option<String>,
     /// A TOML file with the sections `process`, `driver`, `archive`, `cluster`, `backup`, `admin`,
-    /// `membership`, `encryption` and `tuning`. Later files override earlier ones.
+    /// `membership`, `encryption`, `integrity` and `tuning`. Later files override earlier ones.
     #[arg(long, value_name = "FILE")]
     config: Vec<PathBuf>,
     /// Set any setting, such as driver.mtu_length=8k or process.threading_mode=SHARED.

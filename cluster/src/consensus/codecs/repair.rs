@@ -18,13 +18,15 @@ sbe::messages! {
     }
 
     /// The first part of a requested range that the sender has verified. It may be empty.
-    LogBytes<'a> = 1051, block 28 {
+    LogBytes<'a> = 1051, block 32 {
         position: i64,
-        /// The leadership term of the last byte, and the position at which that term begins.
+        /// The leadership term of the last byte, and the position at which that term begins, or -1.
         leadership_term_id: i64,
         term_base_log_position: i64,
         /// The leader that the sender is or follows, or -1 during an election.
         leader_member_id: i32,
+        /// Whether the sender knows that the bytes are committed: 1 or 0.
+        is_committed: i32,
         ;
         bytes: &'a [u8],
     }

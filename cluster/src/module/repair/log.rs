@@ -116,7 +116,11 @@ impl LogRepair {
         if let Some(damage) = self.damage.iter().find(is_around)
             && let Some(link) = &needs.repair_start.link
             && !range.is_empty()
-            && needs.term_before(range.end) == Some(supplied.term)
+            && needs.term_before(range.end).zip(supplied.term).map_or_else(
+                // A member that has installed a snapshot does not know the terms before it.
+                || supplied.is_committed && needs.is_committed(range.end),
+                |(own, other)| own == other,
+            )
         {
             link.send(Request::Write(
                 Damage { range, ..*damage },
@@ -155,8 +159,9 @@ impl LogRepair {
         bytes: &[u8],
         needs: &mut RepairNeeds<'_>,
     ) {
-        let term = needs.term_before(position + bytes.len() as i64);
-        let term = term.filter(|_| token >> 32 == i64::from(self.epoch));
+        let end = position + bytes.len() as i64;
+        let term = needs.term_before(end);
+        let is_current = token >> 32 == i64::from(self.epoch);
         let message = LogBytes {
             position,
             leadership_term_id: term.map_or(-1, |it| it.id),
@@ -166,7 +171,8 @@ impl LogRepair {
             } else {
                 -1
             },
-            bytes: term.map_or(&[], |_| bytes),
+            is_committed: needs.is_committed(end).into(),
+            bytes: if is_current { bytes } else { &[] },
         };
         needs.outbox.send(To::Member(token as i32), &message);
     }

@@ -25,9 +25,12 @@ use super::{
     error::ModuleError,
     events::Event,
 };
-use crate::consensus::{
-    codecs::repair::LogBytes,
-    election::{ExecutorInput, State},
+use crate::{
+    consensus::{
+        codecs::repair::LogBytes,
+        election::{ExecutorInput, State},
+    },
+    storage::recording_log::{At, RecordingLog, SnapshotSet},
 };
 
 needs! {
@@ -43,6 +46,8 @@ pub(crate) struct RepairStart {
     link: Option<RepairLink>,
     /// Whether no snapshot that the log continues could be loaded.
     lacks_state: bool,
+    /// The snapshots that such a member has tried.
+    unloadable: Vec<At>,
 }
 
 impl RepairStart {
@@ -51,6 +56,7 @@ impl RepairStart {
         Self {
             link,
             lacks_state: false,
+            unloadable: Vec::new(),
         }
     }
 
@@ -58,6 +64,18 @@ impl RepairStart {
     pub(crate) const fn begin_without_state(&mut self) -> bool {
         self.lacks_state = true;
         self.link.is_some()
+    }
+
+    /// Invalidates the snapshots that could not be loaded. A member without state keeps them until
+    /// it is offered another, because an operator may have to restore their files.
+    pub(crate) fn on_unloadable(&mut self, snapshots: &[At], log: &mut RecordingLog) {
+        if self.lacks_state {
+            self.unloadable = snapshots.to_vec();
+        } else {
+            for at in snapshots {
+                log.invalidate_snapshot(*at);
+            }
+        }
     }
 
     /// Returns the position before which the archive has found that a power failure tore nothing. The
@@ -75,7 +93,8 @@ impl RepairStart {
 #[derive(Debug)]
 pub(crate) struct Supplied {
     position: i64,
-    term: Term,
+    term: Option<Term>,
+    is_committed: bool,
     has_leader: bool,
     bytes: Vec<u8>,
 }
@@ -85,7 +104,8 @@ impl From<LogBytes<'_>> for Supplied {
         let (id, base) = (message.leadership_term_id, message.term_base_log_position);
         Self {
             position: message.position,
-            term: Term { id, base },
+            term: (id >= 0).then_some(Term { id, base }),
+            is_committed: message.is_committed == 1,
             has_leader: message.leader_member_id >= 0,
             bytes: message.bytes.to_vec(),
         }
@@ -116,7 +136,7 @@ impl Create for Repair {
             .set(Activity::Abstaining, needs.repair_start.lacks_state);
         Self {
             log: LogRepair::default(),
-            snapshot: SnapshotRepair::new(needs.now.mono_ns),
+            snapshot: SnapshotRepair::new(needs.repair_start.unloadable.clone(), needs.now.mono_ns),
             unreadable: Vec::new(),
             validation: Validation::default(),
         }
@@ -221,6 +241,14 @@ impl Component for Repair {
 }
 
 impl RepairNeeds<'_> {
+    /// Returns whether the own log is known to be committed up to `end`.
+    fn is_committed(&self, end: i64) -> bool {
+        let in_log = end..=self.election.append().position();
+        let covers = |set: &SnapshotSet| in_log.contains(&set.at.log_position);
+        !self.election.is_truncating()
+            && (end <= self.log.applied() || self.recording_log.snapshots(0).iter().any(covers))
+    }
+
     /// Returns the term of the byte before `end`. It is unknown during a truncation, which changes
     /// the log and its terms one after the other.
     fn term_before(&self, end: i64) -> Option<Term> {

@@ -11,7 +11,7 @@ use crate::{
         control::Activity, error::ModuleError, events::Event, monitoring::alarm::STALL_NS,
         snapshot::set_copy::SetCopy,
     },
-    storage::recording_log::SnapshotSet,
+    storage::recording_log::{At, SnapshotSet},
 };
 
 /// The interval between queries for the members' snapshots.
@@ -22,6 +22,8 @@ const INTERVAL_NS: i64 = 500_000_000;
 pub(super) struct SnapshotRepair {
     /// The positions and recordings of the damaged snapshots. They are deleted once replaced.
     losses: Vec<(i64, Vec<i64>)>,
+    /// The snapshots that could not be loaded at startup, and stay valid until a member offers one.
+    unloadable: Vec<At>,
     /// The number of queries so far, which selects the member to ask.
     queries: usize,
     query_due_ns: i64,
@@ -36,9 +38,10 @@ pub(super) struct SnapshotRepair {
 }
 
 impl SnapshotRepair {
-    pub(super) const fn new(now_ns: i64) -> Self {
+    pub(super) const fn new(unloadable: Vec<At>, now_ns: i64) -> Self {
         Self {
             losses: Vec::new(),
+            unloadable,
             queries: 0,
             query_due_ns: now_ns,
             query: None,
@@ -72,7 +75,7 @@ impl SnapshotRepair {
         if let Some(at) = needs
             .recording_log
             .snapshot_with(recording_id)
-            .filter(|_| !is_known)
+            .filter(|at| !is_known && !is_among(&self.unloadable, *at))
         {
             let position = at.log_position;
             self.losses.push((
@@ -122,7 +125,8 @@ impl SnapshotRepair {
         if !needs.recording_log.is_idle() {
             return Ok(false);
         }
-        let sets = needs.recording_log.snapshots(needs.context.service_count);
+        let mut sets = needs.recording_log.snapshots(needs.context.service_count);
+        sets.retain(|it| !is_among(&self.unloadable, it.at));
         let mut positions = sets.iter().map(|it| it.at.log_position);
         let newest = positions.find(|it| *it <= needs.election.append().position());
         self.drop_replaced(&sets, needs);
@@ -142,9 +146,12 @@ impl SnapshotRepair {
             self.on_offer(member, offer, is_blocked, needs)?;
         }
         let silent_ns = now_ns - self.offered_ns.unwrap_or(self.started_ns);
-        if needs.repair_start.lacks_state
-            && silent_ns > needs.context.startup_canvass_timeout.0.max(4 * STALL_NS)
-        {
+        let timeout_ns = if needs.members.others().count() == 0 {
+            STALL_NS
+        } else {
+            needs.context.startup_canvass_timeout.0.max(4 * STALL_NS)
+        };
+        if needs.repair_start.lacks_state && silent_ns > timeout_ns {
             let common = needs.election.common();
             return Err(ModuleError::SnapshotNeeded {
                 term: common.term_history().last_term(),
@@ -212,15 +219,23 @@ impl SnapshotRepair {
                 needs.term_before(at.log_position).map(|it| it.id)
             } == Some(at.leadership_term_id);
         let replaces_log = is_blocked && at.log_position >= end;
-        let is_own = needs
-            .recording_log
-            .snapshots(0)
-            .iter()
-            .any(|it| it.at.log_position == at.log_position);
+        let is_own = !is_among(&self.unloadable, at)
+            && needs
+                .recording_log
+                .snapshots(0)
+                .iter()
+                .any(|it| it.at.log_position == at.log_position);
         if is_own || !is_in_log && !replaces_log {
             return Ok(());
         }
         self.offered_ns = Some(needs.now.mono_ns);
+        if !self.unloadable.is_empty() {
+            for at in self.unloadable.drain(..) {
+                needs.recording_log.invalidate_snapshot(at);
+            }
+            // The next offer is taken, once the recording log has been written.
+            return Ok(());
+        }
         // An election waits for the archive to stop copying, and the search for orphans would find the copy.
         let is_held = needs.control.has(Activity::Abstaining) && needs.election.is_checking();
         let may_copy = (is_held || needs.election.is_closed())
@@ -269,4 +284,10 @@ impl SnapshotRepair {
             }
         }
     }
+}
+
+fn is_among(snapshots: &[At], at: At) -> bool {
+    snapshots
+        .iter()
+        .any(|it| it.log_position == at.log_position)
 }

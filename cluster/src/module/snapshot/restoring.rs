@@ -15,8 +15,8 @@ use crate::{
         codecs::{SnapshotMark, SnapshotRecord},
         time_unit::LogCompatibility,
     },
-    module::{error::ModuleError, faults::Faults, files::ModuleFiles},
-    storage::recording_log::{Part, SnapshotSet, layout::NO_SERVICE},
+    module::{error::ModuleError, faults::Faults},
+    storage::recording_log::{At, Part, SnapshotSet, layout::NO_SERVICE},
 };
 
 /// The snapshot to start from, with the consensus module's records.
@@ -32,6 +32,7 @@ pub(crate) struct LoadedSnapshot {
 #[derive(Debug)]
 pub(crate) struct SnapshotLoader {
     sets: VecDeque<SnapshotSet>,
+    skipped: Vec<At>,
     archive: ArchiveLogin,
     convention: LogCompatibility,
     /// The index of the part that is being read, within the first snapshot of `sets`. A snapshot
@@ -52,6 +53,7 @@ impl SnapshotLoader {
     ) -> Self {
         Self {
             sets: sets.into(),
+            skipped: Vec::new(),
             archive,
             convention,
             part: 0,
@@ -60,12 +62,17 @@ impl SnapshotLoader {
         }
     }
 
+    /// Returns the snapshots that were corrupt or missing.
+    pub(crate) fn skipped(&self) -> &[At] {
+        &self.skipped
+    }
+
     /// Advances the search. Returns `Some(None)` if there is no snapshot to start from. A corrupt
-    /// snapshot is skipped and marked invalid.
+    /// snapshot is skipped.
     pub(crate) fn poll(
         &mut self,
         (aeron, now): (&Aeron, Now),
-        files: &mut ModuleFiles,
+
         faults: &mut Faults,
     ) -> Result<Option<Option<LoadedSnapshot>>, ModuleError> {
         let Some(set) = self.sets.front() else {
@@ -88,7 +95,7 @@ impl SnapshotLoader {
                     log_position: at.log_position,
                     source,
                 });
-                files.log.invalidate_snapshot(at);
+                self.skipped.push(at);
                 self.sets.pop_front();
                 (self.part, self.replay) = (0, None);
                 self.pieces.clear();

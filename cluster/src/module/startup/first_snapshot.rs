@@ -64,6 +64,7 @@ pub(super) fn check_beginning(
     files: &ModuleFiles,
     log: Option<RecordingInfo>,
     restored: Option<&LoadedSnapshot>,
+    loader: &SnapshotLoader,
     may_copy: impl FnOnce() -> bool,
 ) -> Result<(), ModuleError> {
     let position = log.map_or(0, |log| log.start_position);
@@ -73,8 +74,9 @@ pub(super) fn check_beginning(
     let is_unreadable = !files.log.recordings_before(i64::MAX).is_empty()
         && files
             .log
-            .snapshot()
-            .is_none_or(|it| it.log_position < position);
+            .snapshots(0)
+            .iter()
+            .all(|set| set.at.log_position < position || loader.skipped().contains(&set.at));
     if is_unreadable && log.is_some() && may_copy() {
         return Ok(());
     }

@@ -379,15 +379,18 @@ impl Starting {
             }
             (Step::Restore(restoring), _) => {
                 let by = (&self.aeron, now);
-                if let Some(restored) = restoring.poll(by, files, faults)? {
+                if let Some(restored) = restoring.poll(by, faults)? {
                     let has_peers = self.members.len() > 1 || files.membership.is_some();
                     let may_copy = || has_peers && self.repair.begin_without_state();
                     first_snapshot::check_beginning(
                         files,
                         recovering.log,
                         restored.as_ref(),
+                        restoring,
                         may_copy,
                     )?;
+                    self.repair
+                        .on_unloadable(restoring.skipped(), &mut files.log);
                     // Set the commit position counter now, because services appear ready as soon as
                     // they have loaded the snapshot.
                     if let (Some(restored), Some(log)) = (&restored, recovering.log) {

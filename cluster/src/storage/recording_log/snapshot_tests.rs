@@ -40,7 +40,7 @@ pub(super) fn disk(sets: &[SnapshotSet]) -> MemoryDisk {
         timestamp: 1_000,
     };
     log.write(Ticket(1), Change::Term { term: 0, base: 0 }, stamp);
-    sets.iter().for_each(|set| log.write_snapshot(set));
+    sets.iter().for_each(|set| drop(log.write_snapshot(set)));
     let mut bench = Bench::new(disk, FILE_NAME);
     bench.run(&mut log.writer);
     bench.disk

@@ -346,3 +346,58 @@ fn a_new_snapshot_covers_a_range_that_is_damaged_on_all_members() {
     scene.pass(3);
     scene.assert_complete();
 }
+
+#[test]
+fn a_member_that_has_installed_a_snapshot_repairs_and_supplies_the_terms_before_it() {
+    let mut scene = Scene::new(1);
+    scene.purge(&ALL);
+    let end = scene.log_end(0);
+    scene.stage.kill(scene.leader);
+    scene.pass(3);
+    scene.stage.start(scene.leader);
+    let leader = scene.stage.settle();
+    scene.stage.snapshot(&ALL);
+    let [member, other] = [1, 2].map(|it| (leader + it) % 3);
+    scene.stage.replace_disk(member);
+    scene.assert_complete();
+    scene.pass(1);
+    for (member, before) in [(member, 1_000), (other, 2_000), (leader, 2_000)] {
+        scene.damage_log(member, end - before, GARBAGE);
+    }
+    scene.assert_healed();
+}
+
+#[test]
+fn snapshots_that_no_member_could_load_are_used_once_their_files_are_restored() {
+    let mut scene = Scene::new(1);
+    scene.purge(&ALL);
+    let mut saved = Vec::new();
+    for member in ALL {
+        scene.stage.kill(member);
+        let host = scene.stage.cluster.host(member);
+        for entry in scene
+            .stage
+            .entries(member)
+            .iter()
+            .filter(|it| it.is_valid_snapshot())
+        {
+            let path = segment(entry.recording_id, 0);
+            let bytes = scene
+                .stage
+                .cluster
+                .simulation
+                .read_file(host, &path)
+                .unwrap();
+            saved.push((member, path, bytes[40]));
+        }
+        scene.damage_snapshots(member);
+    }
+    ALL.into_iter().for_each(|member| scene.stage.start(member));
+    scene.pass(2);
+    ALL.into_iter().for_each(|member| scene.stage.kill(member));
+    for (member, path, byte) in saved {
+        scene.damage(member, &path, 40, FileDamage::Bytes(&[byte]));
+    }
+    ALL.into_iter().for_each(|member| scene.stage.start(member));
+    scene.assert_healed();
+}
