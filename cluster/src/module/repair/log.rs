@@ -48,11 +48,7 @@ impl LogRepair {
     }
 
     pub(super) fn set_damage(&mut self, damage: Vec<Damage>, now_ns: i64) {
-        let remains = |old: &Damage| {
-            damage
-                .iter()
-                .any(|it| it.range.start <= old.range.start && old.range.end <= it.range.end)
-        };
+        let remains = |old: &Damage| damage.iter().any(|it| covers(it, &old.range));
         if !self.has_damage() || !self.damage.iter().all(remains) {
             (self.progress_ns, self.query_due_ns, self.is_narrow) = (now_ns, now_ns, false);
         }
@@ -112,8 +108,7 @@ impl LogRepair {
             ..supplied
                 .position
                 .saturating_add(supplied.bytes.len() as i64);
-        let is_around = |it: &&Damage| it.range.start <= range.start && range.end <= it.range.end;
-        if let Some(damage) = self.damage.iter().find(is_around)
+        if let Some(damage) = self.damage.iter().find(|it| covers(it, &range))
             && let Some(link) = &needs.repair_start.link
             && !range.is_empty()
             && needs.term_before(range.end).zip(supplied.term).map_or_else(
@@ -166,14 +161,14 @@ impl LogRepair {
             position,
             leadership_term_id: term.map_or(-1, |it| it.id),
             term_base_log_position: term.map_or(-1, |it| it.base),
-            leader_member_id: if needs.election.is_closed() {
-                needs.election.leader()
-            } else {
-                -1
-            },
+            leader_member_id: needs.election.leader(),
             is_committed: needs.is_committed(end).into(),
             bytes: if is_current { bytes } else { &[] },
         };
         needs.outbox.send(To::Member(token as i32), &message);
     }
+}
+
+const fn covers(damage: &Damage, range: &Range<i64>) -> bool {
+    damage.range.start <= range.start && range.end <= damage.range.end
 }

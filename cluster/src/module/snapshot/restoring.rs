@@ -72,7 +72,6 @@ impl SnapshotLoader {
     pub(crate) fn poll(
         &mut self,
         (aeron, now): (&Aeron, Now),
-
         faults: &mut Faults,
     ) -> Result<Option<Option<LoadedSnapshot>>, ModuleError> {
         let Some(set) = self.sets.front() else {

@@ -30,9 +30,7 @@ pub(crate) use prepare::Prepare;
 pub(crate) use replay::Replay;
 pub(crate) use replicate::Replicate;
 pub(crate) use running::RunningTasks;
-pub(crate) use scan::{
-    Scan, {EVENT_LENGTH, first_of_term},
-};
+pub(crate) use scan::{EVENT_LENGTH, Scan, first_of_term};
 pub(crate) use subscribe::SubscribeLog;
 pub(crate) use truncate::TruncateLog;
 
