@@ -12,9 +12,6 @@ import io.aeron.security.Authenticator;
 import io.aeron.security.SessionProxy;
 
 import java.io.File;
-import java.net.BindException;
-import java.net.DatagramSocket;
-import java.net.InetSocketAddress;
 import java.nio.charset.StandardCharsets;
 import java.util.HashMap;
 import java.util.Map;
@@ -24,7 +21,8 @@ public class ArchivePeer
     public static void main(final String[] args) throws Exception
     {
         final String aeronDirectory = args[0] + "/driver";
-        final String channel = "aeron:udp?endpoint=127.0.0.1:" + freePort();
+        final String[] ports = System.getProperty("free.ports").split(",");
+        final String channel = "aeron:udp?endpoint=127.0.0.1:" + ports[0];
         final MediaDriver.Context driver = new MediaDriver.Context()
             // Response channels are experimental before Aeron 1.48.
             .enableExperimentalFeatures(true)
@@ -52,26 +50,6 @@ public class ArchivePeer
             while (System.in.read() >= 0)
             {
                 // Ignore the input, and run until it closes.
-            }
-        }
-    }
-
-    /**
-     * Returns a free port below the ephemeral range, so that the kernel does not assign it to
-     * another socket while its owner is down.
-     */
-    static int freePort() throws Exception
-    {
-        while (true)
-        {
-            final int port = 11_000 + (int)(Math.random() * 9_000);
-            try (DatagramSocket socket = new DatagramSocket(new InetSocketAddress("127.0.0.1", port)))
-            {
-                return socket.getLocalPort();
-            }
-            catch (final BindException taken)
-            {
-                // Try another port.
             }
         }
     }

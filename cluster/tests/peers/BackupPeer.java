@@ -15,8 +15,6 @@ import io.aeron.driver.MediaDriver;
 import io.aeron.driver.ThreadingMode;
 
 import java.io.File;
-import java.net.DatagramSocket;
-import java.net.InetSocketAddress;
 import java.util.concurrent.TimeUnit;
 
 public class BackupPeer
@@ -24,6 +22,7 @@ public class BackupPeer
     public static void main(final String[] args) throws Exception
     {
         final String directory = args[0];
+        final String[] ports = System.getProperty("free.ports").split(",");
         final String driver = directory + "/driver";
         final MediaDriver.Context driverContext = new MediaDriver.Context()
             // Response channels are experimental before Aeron 1.48.
@@ -37,14 +36,14 @@ public class BackupPeer
         final Archive.Context archive = new Archive.Context()
             .aeronDirectoryName(driver)
             .archiveDir(new File(directory, "archive"))
-            .controlChannel("aeron:udp?endpoint=127.0.0.1:" + freePort())
+            .controlChannel("aeron:udp?endpoint=127.0.0.1:" + ports[0])
             .replicationChannel("aeron:udp?endpoint=127.0.0.1:0")
             .threadingMode(ArchiveThreadingMode.SHARED);
         final ClusterBackup.Context backup = new ClusterBackup.Context()
             .aeronDirectoryName(driver)
             .clusterDir(new File(directory, "cluster"))
             .clusterConsensusEndpoints(args[1])
-            .consensusChannel("aeron:udp?endpoint=127.0.0.1:" + freePort())
+            .consensusChannel("aeron:udp?endpoint=127.0.0.1:" + ports[1])
             .catchupEndpoint("127.0.0.1:0")
             .clusterBackupIntervalNs(TimeUnit.MILLISECONDS.toNanos(200))
             .clusterBackupResponseTimeoutNs(TimeUnit.SECONDS.toNanos(2))
@@ -98,13 +97,5 @@ public class BackupPeer
     {
         System.out.println(line);
         System.out.flush();
-    }
-
-    static int freePort() throws Exception
-    {
-        try (DatagramSocket socket = new DatagramSocket(new InetSocketAddress("127.0.0.1", 0)))
-        {
-            return socket.getLocalPort();
-        }
     }
 }

@@ -23,9 +23,6 @@ import io.aeron.security.SessionProxy;
 import org.agrona.DirectBuffer;
 
 import java.io.File;
-import java.net.BindException;
-import java.net.DatagramSocket;
-import java.net.InetSocketAddress;
 import java.nio.charset.StandardCharsets;
 import java.util.HashMap;
 import java.util.Map;
@@ -35,7 +32,7 @@ public class ClusterPeer
     public static void main(final String[] args) throws Exception
     {
         final String aeronDirectory = args[0] + "/driver";
-        final int[] ports = freePorts(5);
+        final String[] ports = System.getProperty("free.ports").split(",");
         final String host = "127.0.0.1:";
         final String members = "0," + host + ports[0] + "," + host + ports[1] + "," + host + ports[2] + "," +
             host + ports[3] + "," + host + ports[4];
@@ -84,35 +81,6 @@ public class ClusterPeer
                 // Ignore the input, and run until it closes.
             }
         }
-    }
-
-    /**
-     * Returns free ports below the ephemeral range, so that the kernel does not assign one to
-     * another socket while its owner is down.
-     */
-    static int[] freePorts(final int count) throws Exception
-    {
-        final DatagramSocket[] sockets = new DatagramSocket[count];
-        final int[] ports = new int[count];
-        int found = 0;
-        while (found < count)
-        {
-            final int port = 11_000 + (int)(Math.random() * 9_000);
-            try
-            {
-                sockets[found] = new DatagramSocket(new InetSocketAddress("127.0.0.1", port));
-                ports[found++] = port;
-            }
-            catch (final BindException taken)
-            {
-                // Try another port.
-            }
-        }
-        for (final DatagramSocket socket : sockets)
-        {
-            socket.close();
-        }
-        return ports;
     }
 
     /**

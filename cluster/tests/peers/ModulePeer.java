@@ -29,9 +29,6 @@ import org.agrona.concurrent.status.AtomicCounter;
 import java.io.BufferedReader;
 import java.io.File;
 import java.io.InputStreamReader;
-import java.net.BindException;
-import java.net.DatagramSocket;
-import java.net.InetSocketAddress;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.concurrent.TimeUnit;
@@ -44,7 +41,7 @@ public class ModulePeer
     {
         final int count = Integer.parseInt(args[1]);
         final int services = args.length > 2 ? Integer.parseInt(args[2]) : 1;
-        final int[] ports = freePorts(5 * count);
+        final String[] ports = System.getProperty("free.ports").split(",");
         final StringBuilder members = new StringBuilder();
         final StringBuilder endpoints = new StringBuilder();
         for (int n = 0; n < count; n++)
@@ -169,34 +166,5 @@ public class ModulePeer
     {
         System.out.println(line);
         System.out.flush();
-    }
-
-    /**
-     * Returns free ports below the ephemeral range, so that the kernel does not assign one to
-     * another socket while its owner is down.
-     */
-    static int[] freePorts(final int count) throws Exception
-    {
-        final DatagramSocket[] sockets = new DatagramSocket[count];
-        final int[] ports = new int[count];
-        int found = 0;
-        while (found < count)
-        {
-            final int port = 11_000 + (int)(Math.random() * 9_000);
-            try
-            {
-                sockets[found] = new DatagramSocket(new InetSocketAddress("127.0.0.1", port));
-                ports[found++] = port;
-            }
-            catch (final BindException taken)
-            {
-                // Try another port.
-            }
-        }
-        for (final DatagramSocket socket : sockets)
-        {
-            socket.close();
-        }
-        return ports;
     }
 }

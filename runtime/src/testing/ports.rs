@@ -17,7 +17,7 @@ use std::{
 use crate::cycle::Rng;
 
 /// The ports to choose from. They are below the kernel's ephemeral range, so they stay free while
-/// unbound. The tests' Java programs choose theirs below this range.
+/// unbound.
 const RANGE: std::ops::Range<u16> = 20_000..32_000;
 
 /// The file on which ports are reserved with byte locks. Every process may open it for writing, and

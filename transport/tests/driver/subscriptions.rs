@@ -8,7 +8,7 @@ use taranis_runtime::{
     config::Nanos,
     mem::RegionMapper,
     sim::{Delay, Settings},
-    testing::FreshDir,
+    testing::{FreshDir, free_ports},
 };
 use taranis_transport::{
     client::{Client, Context, ExclusivePublication, Handlers, ImageHandlers, Subscription},
@@ -65,8 +65,7 @@ fn a_thousand_subscriptions_on_one_port_leave_no_descriptor_and_the_other_stream
     };
     let mut client = Client::launch(context, Handlers::default()).unwrap();
     // Use an explicit port, because each subscription to port 0 would get its own.
-    let free = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr();
-    let channel = format!("aeron:udp?endpoint={}", free.unwrap());
+    let channel = format!("aeron:udp?endpoint=127.0.0.1:{}", free_ports(1)[0]);
     let mut other = client.add_subscription(&channel, STREAM + 1).unwrap();
     let publish = |client: &mut Client, stream| client.add_exclusive_publication(&channel, stream);
     let mut beside = publish(&mut client, STREAM + 1).unwrap();

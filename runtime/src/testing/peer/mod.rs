@@ -42,11 +42,16 @@ use std::time::{Duration, Instant};
 pub use installation::{AERON_VERSION, aeron_is_at_least, needs_aeron};
 pub use java::Java;
 
+use super::free_ports;
+
 /// The prefix of the line that a peer prints once it accepts commands.
 pub const READY: &str = "READY";
 
 /// How long to wait for a program to exit after its standard output closes.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How many ports are reserved for a Java program.
+const PORTS: usize = 15;
 
 /// How many lines of standard error are kept.
 const STDERR_LINES_MAX: usize = 200;
@@ -118,12 +123,15 @@ enum Event {
 
 impl Peer {
     /// Starts a Java program with arguments. This is a shorthand for [`Java`].
+    ///
+    /// The system property `free.ports` lists UDP ports that are reserved for the program,
+    /// separated by commas. They suffice for three members.
     pub fn java(program: impl AsRef<Path>, arguments: &[&str]) -> Option<Self> {
+        let ports: Vec<_> = free_ports(PORTS).iter().map(u16::to_string).collect();
+        let java = Java::new(program).option(format!("-Dfree.ports={}", ports.join(",")));
         arguments
             .iter()
-            .fold(Java::new(program), |java, argument| {
-                java.argument(*argument)
-            })
+            .fold(java, |java, argument| java.argument(*argument))
             .start()
     }
 
