@@ -40,7 +40,8 @@ impl SimBackend {
             world.process_mut(process).threads += 1;
             let host = world.process(process).host;
             if world.process(process).is_alive {
-                world.threads.insert(thread, ThreadIo::new(process, number));
+                let io = Box::new(ThreadIo::new(process, number));
+                world.threads.insert(thread, io);
             }
             host
         });
@@ -82,7 +83,7 @@ impl Backend for SimBackend {
     fn deliver(&mut self, queues: &mut IoQueues) {
         self.world.with(|world| {
             world.before_duty_cycle(self.host);
-            if let Some(thread) = world.threads.get_mut(&self.thread) {
+            if let Some(thread) = world.threads.get_mut(self.thread) {
                 thread.deliver(queues);
             }
         });
@@ -96,7 +97,7 @@ impl Backend for SimBackend {
     /// Runs the rest of the simulation while this thread is parked.
     fn park(&mut self, max_ns: u64) {
         let until = self.world.with(|world| {
-            if let Some(thread) = world.threads.get_mut(&self.thread) {
+            if let Some(thread) = world.threads.get_mut(self.thread) {
                 thread.work.parks += 1;
             }
             world.now_ns + max_ns.min(world.settings.longest_idle_ns)
@@ -145,7 +146,7 @@ impl Backend for SimBackend {
 
     fn work(&self) -> IoWork {
         self.world.with(|world| {
-            let thread = world.threads.get(&self.thread);
+            let thread = world.threads.get(self.thread);
             thread.map(|thread| thread.work).unwrap_or_default()
         })
     }

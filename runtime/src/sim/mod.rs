@@ -64,12 +64,12 @@
 mod act;
 mod agenda;
 mod backend;
-mod digest;
 mod disk;
 mod hash;
 mod host_disk;
 mod names;
 mod network;
+mod numbered;
 mod one_thread;
 mod operation;
 mod place;

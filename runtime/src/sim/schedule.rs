@@ -1,15 +1,20 @@
 //! The simulator's scheduler. It runs the threads of all processes in rounds, each in a new random
 //! order, and skips ahead in time when they are idle.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
-use super::{ProcessId, one_thread::OneThread, world::World};
+use super::{
+    ProcessId,
+    one_thread::OneThread,
+    world::{World, WorldState},
+};
 use crate::invoker::{CycleStatus, Invoker, WrongThread};
 
 /// The threads of all processes.
 #[derive(Default)]
 pub(super) struct Schedule {
-    threads: BTreeMap<u64, Thread>,
+    /// The threads in the order of their keys.
+    threads: Vec<Thread>,
     started: u64,
     /// The number of threads currently in a duty cycle. It exceeds 1 when a callback idles (waits
     /// in a loop inside its agent's duty cycle) and other threads run nested inside it.
@@ -19,9 +24,10 @@ pub(super) struct Schedule {
 }
 
 struct Thread {
+    key: u64,
     process: ProcessId,
     /// `None` while the thread is running. This bounds nesting and prevents re-entering an agent.
-    invoker: Option<Invoker>,
+    invoker: Option<Box<Invoker>>,
     /// The latest virtual time at which the thread wants its next duty cycle.
     wake_ns: Option<u64>,
     /// The time until which the thread is parked unless woken. If threads do not wake each other
@@ -40,19 +46,23 @@ impl Thread {
         let invoker = self.invoker.as_ref();
         invoker.is_some_and(|invoker| self.waits_until_ns.is_some() && invoker.is_woken())
     }
+
+    fn is_stalled(&self, world: &World) -> bool {
+        world.with(|world| world.process(self.process).stalled_until_ns > world.now_ns)
+    }
 }
 
 impl Schedule {
     pub(super) fn add(&mut self, process: ProcessId, invokers: Vec<Invoker>) {
         for invoker in invokers {
-            let thread = Thread {
+            self.threads.push(Thread {
+                key: self.started,
                 process,
-                invoker: Some(invoker),
+                invoker: Some(Box::new(invoker)),
                 wake_ns: None,
                 waits_until_ns: None,
                 idle_cycles: 0,
-            };
-            self.threads.insert(self.started, thread);
+            });
             self.started += 1;
         }
     }
@@ -61,64 +71,58 @@ impl Schedule {
         self.limit_ns = Some(at_ns);
     }
 
+    fn index_of(&self, key: u64) -> Option<usize> {
+        self.threads.binary_search_by_key(&key, |it| it.key).ok()
+    }
+
     /// Returns the earliest wake-up time of the threads that are not running.
-    fn next_wake_ns(&self, world: &World) -> Option<u64> {
-        let waiting = self
-            .threads
-            .values()
-            .filter(|thread| thread.invoker.is_some());
+    fn next_wake_ns(&self, world: &WorldState) -> Option<u64> {
+        let waiting = self.threads.iter().filter(|it| it.invoker.is_some());
         let wakes = waiting.filter_map(|thread| {
-            let stalled = world.with(|world| world.process(thread.process).stalled_until_ns);
+            let stalled = world.process(thread.process).stalled_until_ns;
             Some(thread.wake_ns?.max(stalled))
         });
         wakes.min()
     }
 
-    /// Returns whether any parked thread has been woken and is not stalled.
-    fn is_any_thread_woken(&self, world: &World) -> bool {
-        let is_stalled = |thread: &Thread| {
-            world.with(|world| world.process(thread.process).stalled_until_ns > world.now_ns)
-        };
-        let mut threads = self.threads.values();
-        threads.any(|thread| thread.is_awake() && !is_stalled(thread))
+    /// Returns whether time may skip ahead after a round without work. It does not while a thread
+    /// has been woken or completions are pending, except inside an idling callback. There they may
+    /// be for an agent that cannot run until the callback returns, and time skips only in short
+    /// steps anyway.
+    fn may_skip(&self, world: &World) -> bool {
+        let is_woken = |thread: &Thread| thread.is_awake() && !thread.is_stalled(world);
+        self.running > 0 || !(self.threads.iter().any(is_woken) || world.with(|it| it.has_mail()))
     }
 
     fn has_threads_of(&self, process: ProcessId) -> bool {
-        self.threads
-            .values()
-            .any(|thread| thread.process == process)
+        self.threads.iter().any(|thread| thread.process == process)
     }
 }
 
 /// Runs one duty cycle of every thread that is not already running, and returns the work count. If
 /// there was no work, time jumps to the next event or wake-up, but not beyond `until_ns`.
 pub(super) fn step(world: &World, schedule: &Arc<OneThread<Schedule>>, until_ns: u64) -> usize {
-    let mut keys: Vec<u64> = schedule.with(|schedule| schedule.threads.keys().copied().collect());
+    let mut keys: Vec<u64> = schedule.with(|it| it.threads.iter().map(|it| it.key).collect());
     world.with(|world| world.random.schedule.shuffle(&mut keys));
     let mut work = 0;
     for key in keys {
         work += turn(world, schedule, key);
     }
     sweep(world, schedule);
-    let (wake_ns, limit_ns, is_nested, is_woken) = schedule.with(|schedule| {
-        let wake_ns = schedule.next_wake_ns(world);
-        let is_woken = schedule.is_any_thread_woken(world);
-        (wake_ns, schedule.limit_ns, schedule.running > 0, is_woken)
-    });
-    world.with(|world| {
-        world.trace_pending_stores();
-        let now_ns = world.now_ns;
-        assert!(
-            limit_ns.is_none_or(|limit| now_ns < limit),
-            "a callback has idled until {now_ns} ns of virtual time, {} ns beyond the run",
-            world.settings.patience_ns
-        );
-        // Time does not skip ahead while completions are pending, except inside an idling callback.
-        // There the completions may be for an agent that cannot run until the callback returns, and
-        // time skips only in short steps anyway.
-        if work == 0 && (is_nested || !(is_woken || world.has_mail())) {
-            world.jump(until_ns, wake_ns);
-        }
+    schedule.with(|schedule| {
+        let skips = work == 0 && schedule.may_skip(world);
+        world.with(|world| {
+            world.trace_pending_stores();
+            let now_ns = world.now_ns;
+            assert!(
+                schedule.limit_ns.is_none_or(|limit| now_ns < limit),
+                "a callback has idled until {now_ns} ns of virtual time, {} ns beyond the run",
+                world.settings.patience_ns
+            );
+            if skips {
+                world.jump(until_ns, schedule.next_wake_ns(world));
+            }
+        });
     });
     work
 }
@@ -144,8 +148,9 @@ fn turn(world: &World, schedule: &Arc<OneThread<Schedule>>, key: u64) -> usize {
     let was_last = schedule.with(|schedule| {
         schedule.running -= 1;
         if ends {
-            schedule.threads.remove(&key);
-        } else if let Some(thread) = schedule.threads.get_mut(&key) {
+            schedule.threads.retain(|thread| thread.key != key);
+        } else if let Some(at) = schedule.index_of(key) {
+            let thread = &mut schedule.threads[at];
             thread.invoker = gone.take();
             thread.wake_ns = wake_ns;
             let longest_ns = world.with(|world| world.now_ns + world.settings.longest_idle_ns);
@@ -194,37 +199,30 @@ fn take(
     world: &World,
     schedule: &Arc<OneThread<Schedule>>,
     key: u64,
-) -> Option<(ProcessId, Invoker, bool)> {
-    let process = schedule.with(|schedule| Some(schedule.threads.get(&key)?.process))?;
-    if world.with(|world| world.process(process).stalled_until_ns > world.now_ns) {
-        return None;
-    }
-    let now_ns = world.with(|world| world.now_ns);
+) -> Option<(ProcessId, Box<Invoker>, bool)> {
     schedule.with(|schedule| {
-        let thread = schedule.threads.get_mut(&key)?;
-        if thread
-            .waits_until_ns
-            .is_some_and(|until_ns| now_ns < until_ns)
-            && !thread.is_awake()
-        {
+        let at = schedule.index_of(key)?;
+        let thread = &mut schedule.threads[at];
+        let is_parked = thread.waits_until_ns > Some(world.with(|world| world.now_ns));
+        if is_parked && !thread.is_awake() || thread.is_stalled(world) {
             return None;
         }
         let invoker = thread.invoker.take()?;
         let is_nested = schedule.running > 0;
         schedule.running += 1;
-        Some((process, invoker, is_nested))
+        Some((thread.process, invoker, is_nested))
     })
 }
 
 /// Drops the threads of killed processes. A running thread is dropped when its duty cycle ends.
 pub(super) fn sweep(world: &World, schedule: &Arc<OneThread<Schedule>>) {
-    let alive = |process: ProcessId| world.with(|world| world.process(process).is_alive);
     let dead: Vec<Thread> = schedule.with(|schedule| {
-        let all = schedule.threads.iter();
-        let dead = all.filter(|(_, thread)| thread.invoker.is_some() && !alive(thread.process));
-        let keys: Vec<_> = dead.map(|(key, _)| *key).collect();
-        let dead = keys.iter().filter_map(|key| schedule.threads.remove(key));
-        dead.collect()
+        world.with(|world| {
+            let is_dead =
+                |it: &mut Thread| it.invoker.is_some() && !world.process(it.process).is_alive;
+            schedule.threads.extract_if(.., is_dead).collect()
+        })
     });
+    // Drop the agents while neither the world nor the schedule is borrowed.
     drop(dead);
 }

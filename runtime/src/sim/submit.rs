@@ -69,7 +69,7 @@ impl WorldState {
     /// Moves datagrams from a thread's sockets to its agents' completion queues, up to the limits
     /// for one duty cycle.
     pub(super) fn collect(&mut self, thread: u32) {
-        let Some(mut io) = self.threads.remove(&thread) else {
+        let Some(mut io) = self.threads.remove(thread) else {
             return;
         };
         let count = io.agents.len();
@@ -92,7 +92,7 @@ impl WorldState {
 
     /// Returns whether a thread has completions or datagrams waiting, including in socket buffers.
     pub(super) fn has_input_on(&self, thread: u32) -> bool {
-        let io = self.threads.get(&thread);
+        let io = self.threads.get(thread);
         io.is_some_and(|io| io.agents.iter().any(|agent| self.has_input_for(agent)))
     }
 
@@ -105,15 +105,15 @@ impl WorldState {
     /// Removes a thread and closes its agents' sockets and files. Its in-flight operations still
     /// take effect.
     pub(super) fn thread_gone(&mut self, thread: u32) {
-        let agents = self.threads.get(&thread).map(ThreadIo::agents);
+        let agents = self.threads.get(thread).map(ThreadIo::agents);
         for agent in agents.into_iter().flatten() {
             self.retire(thread, agent);
         }
-        self.threads.remove(&thread);
+        self.threads.remove(thread);
     }
 
     pub(super) fn retire(&mut self, thread: u32, agent: AgentId) {
-        let Some(io) = self.threads.get_mut(&thread) else {
+        let Some(io) = self.threads.get_mut(thread) else {
             return;
         };
         for socket in io.retire(agent) {
@@ -122,12 +122,12 @@ impl WorldState {
     }
 
     fn survives_step(&mut self, thread: u32) -> bool {
-        let process = self.threads.get(&thread).map(|io| io.process);
+        let process = self.threads.get(thread).map(|io| io.process);
         process.is_some_and(|process| self.step(process))
     }
 
     fn thread(&mut self, thread: u32) -> &mut ThreadIo {
-        let io = self.threads.get_mut(&thread);
+        let io = self.threads.get_mut(thread);
         io.expect("a running thread is in the table")
     }
 
@@ -163,7 +163,7 @@ impl WorldState {
     fn note_delivery(&mut self, process: ProcessId, agent: (u32, u16), packet: &Packet) {
         let line = Line {
             at_ns: self.now_ns,
-            process: &self.process(process).name.clone(),
+            process: &self.processes[process.0 as usize].name,
             agent: Some(agent),
             event: "deliver",
             detail: format_args!("{} bytes from {}", packet.bytes.len(), packet.from),
@@ -353,7 +353,7 @@ impl WorldState {
             FileOp::Sync { .. } => true,
             FileOp::Adopt { .. } | FileOp::Read { .. } | FileOp::Release { .. } => false,
         };
-        let host = self.process(self.threads[&thread].process).host;
+        let host = self.process(self.threads[thread].process).host;
         let failing_ppm = self.host(host).tree.faults.failed_syncs_ppm;
         is_sync && happens(&mut self.random.disk, failing_ppm)
     }
@@ -375,7 +375,7 @@ impl WorldState {
 
     /// Returns the earliest time at which the disk of a thread's host can start an operation.
     fn disk_ready_ns(&self, thread: u32) -> u64 {
-        let host = self.process(self.threads[&thread].process).host;
+        let host = self.process(self.threads[thread].process).host;
         self.now_ns.max(self.host(host).device.stalled_until_ns)
     }
 

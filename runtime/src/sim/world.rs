@@ -11,15 +11,15 @@ use std::{
 use super::{
     HostId, ProcessId,
     agenda::{Agenda, Event},
-    digest::digest,
     disk::{Device, Tree},
     network::{Arrival, Network, Packet},
+    numbered::Numbered,
     one_thread::OneThread,
     operation::Operation,
     random::Streams,
     settings::Settings,
     thread_io::ThreadIo,
-    trace::{Line, Trace},
+    trace::{Line, Trace, digest},
     words::{Memory, WatchedWords, Words},
 };
 use crate::{
@@ -60,7 +60,7 @@ pub(super) struct WorldState {
     pub(super) network: Network,
     pub(super) agenda: Agenda,
     pub(super) trace: Trace,
-    pub(super) threads: BTreeMap<u32, ThreadIo>,
+    pub(super) threads: Numbered<u32, ThreadIo>,
     /// The addresses that each host name resolves to.
     pub(super) names: BTreeMap<String, Vec<IpAddr>>,
     pub(super) watch: Option<Watch>,
@@ -71,7 +71,7 @@ pub(super) struct WorldState {
     pub(super) faults: Vec<(ProcessId, String)>,
     next_thread: u32,
     hosts: Vec<Host>,
-    processes: Vec<Process>,
+    pub(super) processes: Vec<Process>,
     watched: BTreeMap<(HostId, String), WatchedWords>,
     /// The host that last ran a duty cycle, if its watched words have not been checked since.
     last_host: Option<HostId>,
@@ -119,7 +119,7 @@ impl WorldState {
             settings,
             agenda: Agenda::default(),
             trace: Trace::new(),
-            threads: BTreeMap::new(),
+            threads: Numbered::new(),
             names: BTreeMap::from([("localhost".to_owned(), localhost)]),
             watch: None,
             memory: None,
@@ -282,7 +282,7 @@ impl WorldState {
             self.abandon(operation);
         }
         self.network.close_all_of(id);
-        self.threads.retain(|_, thread| thread.process != id);
+        self.threads.remove_if(|thread| thread.process == id);
     }
 
     /// Applies a power failure to a host whose processes have already been killed.
@@ -440,7 +440,7 @@ impl WorldState {
         let is_lookup = operation.work.is_lookup();
         let (outcome, bytes) = self.perform(operation.process, operation.work);
         let (thread, ticket) = (operation.thread, operation.ticket);
-        match self.threads.get_mut(&thread) {
+        match self.threads.get_mut(thread) {
             Some(io) if is_lookup => {
                 io.lookups.finish(ticket, &outcome);
                 self.advance_lookups(thread);
@@ -459,18 +459,18 @@ impl WorldState {
     ) {
         if let Some(numbers) = self
             .threads
-            .get(&thread)
+            .get(thread)
             .and_then(|thread| thread.knows(ticket).then(|| digest(&outcome)))
         {
             self.note_completion(thread, ticket, &numbers, bytes);
         }
-        if let Some(thread) = self.threads.get_mut(&thread) {
+        if let Some(thread) = self.threads.get_mut(thread) {
             thread.post(ticket, outcome, is_blocking_op);
         }
     }
 
     fn note_completion(&mut self, thread: u32, ticket: Ticket, numbers: &[u64], bytes: &[u8]) {
-        let io = &self.threads[&thread];
+        let io = &self.threads[thread];
         let line = Line {
             at_ns: self.now_ns,
             process: &self.processes[io.process.0 as usize].name,

@@ -92,7 +92,7 @@ impl Network {
         let there = self.ports.get(&(packet.to_host, packet.to.port()));
         let there = there.into_iter().flatten();
         let fitting = there.filter_map(|id| {
-            let socket = &self.sockets[id];
+            let socket = &self.sockets[*id];
             let exact = socket.local.ip() == packet.to.ip();
             let wild =
                 socket.local.ip().is_unspecified() && socket.local.is_ipv4() == packet.to.is_ipv4();
@@ -105,7 +105,7 @@ impl Network {
         let Some((_, id)) = fitting.max() else {
             return Arrival::NoSocket(self.return_path(&packet));
         };
-        let socket = self.sockets.get_mut(&id);
+        let socket = self.sockets.get_mut(id);
         let socket = socket.expect("a socket in the port table is in the socket table");
         if socket.put(packet) {
             Arrival::Queued(1)
@@ -129,7 +129,7 @@ impl Network {
     }
 
     fn return_path(&self, packet: &Packet) -> Option<(SocketId, u64)> {
-        let sender = self.sockets.get(&packet.sender)?;
+        let sender = self.sockets.get(packet.sender)?;
         let back = (packet.to_host, sender.host);
         if sender.peer.is_none() || self.cut.contains(&back) {
             return None;

@@ -19,6 +19,7 @@ pub(super) use self::{
 };
 use super::{
     HostId, ProcessId, errno,
+    numbered::Numbered,
     random::happens,
     settings::{Link, Settings, Sockets},
 };
@@ -34,7 +35,7 @@ const EPHEMERAL: std::ops::Range<u16> = 32_768..61_000;
 
 /// The sockets of all hosts, and the links between the hosts.
 pub(super) struct Network {
-    sockets: BTreeMap<SocketId, SimSocket>,
+    sockets: Numbered<SocketId, SimSocket>,
     ports: BTreeMap<(HostId, u16), Vec<SocketId>>,
     addresses: BTreeMap<IpAddr, HostId>,
     next_id: u64,
@@ -118,7 +119,7 @@ pub(super) type ScheduledPacket = (u64, Packet);
 impl Network {
     pub(super) fn new(settings: &Settings) -> Self {
         Self {
-            sockets: BTreeMap::new(),
+            sockets: Numbered::new(),
             ports: BTreeMap::new(),
             addresses: BTreeMap::new(),
             next_id: 0,
@@ -217,7 +218,7 @@ impl Network {
         self.next_id += 1;
         let takes_segments = !happens(rng, self.settings.without_segments_ppm);
         let socket = SimSocket::new((host, process), local, &granted, takes_segments);
-        self.sockets.insert(id, socket);
+        self.sockets.insert(id, Box::new(socket));
         self.ports.entry((host, port)).or_default().push(id);
         let handle = SocketHandle::new(id, self.dropped.0.clone());
         // As on Linux, a connected socket reports the source address of the route to its peer.
@@ -249,7 +250,7 @@ impl Network {
     ) -> Result<usize, IoFailure> {
         let refused_ppm = self.settings.refused_ppm;
         let byte_ps = self.settings.byte_ps;
-        let socket = self.sockets.get_mut(&sending.socket);
+        let socket = self.sockets.get_mut(sending.socket);
         let socket = socket.ok_or_else(|| errno(libc::EBADF))?;
         if std::mem::take(&mut socket.refused) {
             return Err(errno(libc::ECONNREFUSED));
@@ -299,7 +300,7 @@ impl Network {
     /// that the last may be shorter.
     pub(super) fn receive(&mut self, socket: SocketId, rng: &mut Rng) -> Option<Vec<Packet>> {
         let joins = happens(rng, self.settings.joined_ppm);
-        let socket = self.sockets.get_mut(&socket)?;
+        let socket = self.sockets.get_mut(socket)?;
         let first = socket.take()?;
         let (from, step) = (first.from, first.bytes.len());
         let mut packets = vec![first];
@@ -323,22 +324,25 @@ impl Network {
 
     /// Whether a datagram is in a socket's buffer.
     pub(super) fn has_mail(&self, socket: SocketId) -> bool {
-        self.sockets.get(&socket).is_some_and(SimSocket::has_mail)
+        self.sockets.get(socket).is_some_and(SimSocket::has_mail)
     }
 
     /// Records a port unreachable error on a connected socket, so that its next send fails with
     /// `ECONNREFUSED`.
     pub(super) fn refuse(&mut self, socket: SocketId) {
-        if let Some(socket) = self.sockets.get_mut(&socket) {
+        if let Some(socket) = self.sockets.get_mut(socket) {
             socket.refused = true;
         }
     }
 
     /// Closes a socket; its port is free.
     pub(super) fn close(&mut self, id: SocketId) {
-        let Some(socket) = self.sockets.remove(&id) else {
-            return;
-        };
+        if let Some(socket) = self.sockets.remove(id) {
+            self.free_port_of(id, &socket);
+        }
+    }
+
+    fn free_port_of(&mut self, id: SocketId, socket: &SimSocket) {
         let place = (socket.host, socket.local.port());
         if let Some(ids) = self.ports.get_mut(&place) {
             ids.retain(|other| *other != id);
@@ -350,11 +354,8 @@ impl Network {
 
     /// Closes all sockets of a process.
     pub(super) fn close_all_of(&mut self, process: ProcessId) {
-        let all = self.sockets.iter();
-        let theirs = all.filter(|(_, socket)| socket.process == process);
-        let theirs: Vec<_> = theirs.map(|(id, _)| *id).collect();
-        for id in theirs {
-            self.close(id);
+        for (id, socket) in self.sockets.remove_if(|socket| socket.process == process) {
+            self.free_port_of(SocketId(id), &socket);
         }
     }
 
@@ -389,7 +390,7 @@ impl Network {
         let there = self.ports.get(&(host, local.port()));
         let mut there = there.into_iter().flatten();
         there.any(|id| {
-            let other = &self.sockets[id];
+            let other = &self.sockets[*id];
             let (ip, theirs) = (local.ip(), other.local.ip());
             let overlap = ip.is_ipv4() == theirs.is_ipv4()
                 && (ip == theirs || ip.is_unspecified() || theirs.is_unspecified());

@@ -17,6 +17,12 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct SocketId(pub(super) u64);
 
+impl From<SocketId> for u64 {
+    fn from(id: SocketId) -> Self {
+        id.0
+    }
+}
+
 /// The owner of a newly bound socket, until an agent adopts the socket for I/O. Dropping it closes
 /// the socket.
 #[derive(Debug)]

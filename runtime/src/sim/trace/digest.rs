@@ -2,11 +2,10 @@
 
 use std::net::IpAddr;
 
-use super::hash::Hash;
-use crate::io::Outcome;
+use crate::{io::Outcome, sim::hash::Hash};
 
 /// Returns an outcome's kind and values as numbers. Memory addresses are left out.
-pub(super) fn digest(outcome: &Outcome) -> Vec<u64> {
+pub(in crate::sim) fn digest(outcome: &Outcome) -> Vec<u64> {
     match outcome {
         Outcome::Moved(bytes) => vec![0, *bytes as u64],
         Outcome::Done => vec![1],

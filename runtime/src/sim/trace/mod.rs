@@ -1,7 +1,10 @@
 //! The trace of a simulation, which has one line per event and a running hash of all events.
 
+mod digest;
+
 use std::fmt;
 
+pub(super) use self::digest::digest;
 use super::hash::Hash;
 
 /// One event in the trace of a simulation.
