@@ -7,6 +7,7 @@ use taranis_runtime::io::{Disk, Durability};
 
 use super::{
     Recording,
+    coverage::Coverage,
     losses::path_of,
     recover::run_tag,
     repair::Repair,
@@ -47,16 +48,15 @@ impl CheckedEnd {
         disk: &mut dyn Disk,
         directory: &Path,
         recording: &Recording,
+        coverage: Coverage,
     ) -> io::Result<()> {
         let range = self.incomplete_from.max(recording.start_position)..self.repair.stop;
-        recovery::complete(
-            disk,
-            directory,
-            recording,
-            range,
-            self.unstored,
-            self.certain_end.is_some(),
-        )
+        let crash = recovery::Crash {
+            unstored: self.unstored,
+            is_adopted: self.certain_end.is_some(),
+            has_unchecked_part: coverage != Coverage::Whole,
+        };
+        recovery::complete(disk, directory, recording, range, crash)
     }
 }
 

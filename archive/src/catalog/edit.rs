@@ -11,6 +11,7 @@
 //! recording, or that replace its descriptor or channel in place.
 
 use super::{
+    coverage::Coverage,
     file::{Changes, Room},
     index::{Catalog, EntryContent, Slot},
     layout::{
@@ -201,7 +202,11 @@ impl Catalog {
             frame_length,
             checksum: 0,
             seal: Seal::default(),
-            has_sums: self.records_sums,
+            coverage: if self.records_sums {
+                Coverage::Whole
+            } else {
+                Coverage::None
+            },
             entry: EntryContent::Valid(recording),
         };
         let mut body = slot.body();
@@ -247,6 +252,13 @@ impl Catalog {
     /// # Errors
     /// [`RefusedEdit::Unknown`] if there is no valid recording with this id.
     pub fn stop_moved(&mut self, id: i64, position: i64) -> Result<Changes, RefusedEdit> {
+        if self
+            .get(id)
+            .and_then(|it| it.stop)
+            .is_some_and(|it| it.position < position)
+        {
+            self.limit_coverage(id);
+        }
         let changes = self.edited(id, |recording| {
             let timestamp_ms = recording.stop.map_or(-1, |stop| stop.timestamp_ms);
             recording.stop = Some(Stop {
@@ -262,6 +274,9 @@ impl Catalog {
     /// # Errors
     /// [`RefusedEdit::Unknown`] if there is no valid recording with this id.
     pub fn start_moved(&mut self, id: i64, position: i64) -> Result<Changes, RefusedEdit> {
+        if self.get(id).is_some_and(|it| position < it.start_position) {
+            self.limit_coverage(id);
+        }
         let changes = self.edited(id, |recording| recording.start_position = position);
         Ok(changes?.forced())
     }
@@ -271,7 +286,12 @@ impl Catalog {
     /// # Errors
     /// [`RefusedEdit::Unknown`] if there is no valid recording with this id.
     pub fn extended(&mut self, id: i64, by: Extension) -> Result<Changes, RefusedEdit> {
-        self.edited_as(id, self.records_sums, |recording| {
+        let coverage = if self.records_sums {
+            self.coverage(id).max(Coverage::Partial)
+        } else {
+            Coverage::None
+        };
+        self.edited_as(id, coverage, |recording| {
             recording.control_session_id = by.control_session_id;
             recording.correlation_id = by.correlation_id;
             recording.session_id = by.session_id;
@@ -375,13 +395,13 @@ impl Catalog {
         id: i64,
         edit: impl FnOnce(&mut Recording),
     ) -> Result<Changes, RefusedEdit> {
-        self.edited_as(id, self.has_sums(id), edit)
+        self.edited_as(id, self.coverage(id), edit)
     }
 
     fn edited_as(
         &mut self,
         id: i64,
-        has_sums: bool,
+        coverage: Coverage,
         edit: impl FnOnce(&mut Recording),
     ) -> Result<Changes, RefusedEdit> {
         let slot = self.entries.get_mut(&id);
@@ -392,15 +412,15 @@ impl Catalog {
         edit(recording);
         let mut changes = Changes::default();
         let body = slot.body();
-        let had_sums = std::mem::replace(&mut slot.has_sums, has_sums);
+        let before = std::mem::replace(&mut slot.coverage, coverage);
         match self.checksum {
-            None if !had_sums && !has_sums => {
+            None if before.max(coverage) == Coverage::None => {
                 let block = body[..ENTRY_BLOCK_LENGTH].to_vec();
                 changes.write(slot.at + ENTRY_BLOCK_AT, block);
             }
             checksum => {
                 // One write covers both the checksum and the descriptor's fixed-length block. The
-                // header bytes between them are the stamp, the seal and zeros.
+                // header bytes between them are our own marks and zeros.
                 slot.checksum = checksum.map_or(slot.checksum, |it| it.of(&body));
                 let from = ENTRY_CHECKSUM_AT as usize;
                 let frame = [slot.header(), body].concat();

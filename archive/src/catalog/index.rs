@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use taranis_runtime::sbe::{Message as _, TooSmall};
 
 use super::{
+    coverage::{self, Coverage},
     file::Changes,
     layout::{
         self, BadCatalog, ENTRY_HEADER_LENGTH, ENTRY_SEAL, HEADER_LENGTH, RawEntry, decode_header,
@@ -47,8 +48,7 @@ pub(super) struct Slot {
     pub(super) frame_length: usize,
     pub(super) checksum: i32,
     pub(super) seal: Seal,
-    /// Whether the entry has a stamp, so that the checksum files of its recording count.
-    pub(super) has_sums: bool,
+    pub(super) coverage: Coverage,
     pub(super) entry: EntryContent,
 }
 
@@ -140,7 +140,7 @@ impl Catalog {
             frame_length: raw.frame.len(),
             checksum: raw.checksum,
             seal: Seal::of_entry(raw.frame),
-            has_sums: stamp::is_valid(raw.frame),
+            coverage: Coverage::of_entry(raw.frame),
             entry,
         };
         self.end += raw.frame.len() as u64;
@@ -271,7 +271,21 @@ impl Catalog {
 
     /// Returns whether the checksum files of a recording count.
     pub(crate) fn has_sums(&self, id: i64) -> bool {
-        self.entries.get(&id).is_some_and(|slot| slot.has_sums)
+        self.coverage(id) != Coverage::None
+    }
+
+    pub(crate) fn coverage(&self, id: i64) -> Coverage {
+        self.entries
+            .get(&id)
+            .map_or(Coverage::None, |it| it.coverage)
+    }
+
+    /// Notes that a segment of a recording may lack its checksum file. The entry's next edit
+    /// stores that.
+    pub(crate) fn limit_coverage(&mut self, id: i64) {
+        if let Some(slot) = self.entries.get_mut(&id) {
+            slot.coverage = slot.coverage.min(Coverage::Partial);
+        }
     }
 
     /// Returns the recording if it may be sealed.
@@ -338,7 +352,10 @@ impl Slot {
     pub(super) fn header(&self) -> Vec<u8> {
         let mut header = encode_entry_header(self.frame_length, self.state(), self.checksum);
         header[ENTRY_SEAL].copy_from_slice(&self.seal.0);
-        if self.has_sums {
+        if self.coverage == Coverage::Whole {
+            header[layout::ENTRY_COVERAGE].copy_from_slice(coverage::WHOLE);
+        }
+        if self.coverage != Coverage::None {
             let stamp = stamp::of(&[header.as_slice(), &self.body()].concat());
             header[layout::ENTRY_STAMP].copy_from_slice(stamp.as_flattened());
         }

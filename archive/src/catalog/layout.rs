@@ -11,8 +11,9 @@
 //!            └───────────────── covered by length and checksum ─────────────────────┘
 //! ```
 //!
-//! Bytes 24 to 27 of an entry, which Aeron neither sets nor reads, may hold a seal: a mark which
-//! says that the stopped recording is completely on disk (see `seal.rs`).
+//! Aeron neither sets nor reads bytes 12 to 27 of an entry. They may hold marks for its checksum
+//! files (see `stamp.rs` and `coverage.rs`), and a seal, which says that the stopped recording is
+//! completely on disk (see `seal.rs`).
 //!
 //! The list of entries ends at the first entry whose length is not positive, or at the end of the
 //! file. All fields are little-endian.
@@ -49,6 +50,8 @@ pub const ENTRY_STATE_AT: u64 = 4;
 pub const ENTRY_CHECKSUM_AT: u64 = 8;
 /// The byte range of the stamp within an entry. Aeron neither sets nor reads it.
 pub(crate) const ENTRY_STAMP: std::ops::Range<usize> = 12..20;
+/// The byte range of the mark which says that every segment has a checksum file.
+pub(crate) const ENTRY_COVERAGE: std::ops::Range<usize> = 20..24;
 /// The byte range of the seal within an entry.
 pub(crate) const ENTRY_SEAL: std::ops::Range<usize> = 24..28;
 /// The offset of the fixed-length block within an entry. The block holds all descriptor fields

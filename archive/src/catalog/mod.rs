@@ -22,12 +22,14 @@
 //! | `mapped_note` | The note that recordings may have been written through a mapping |
 //! | `remnants` | Saving the bytes that recovery cuts off |
 //! | `seal` | Marks for recordings that are completely on disk |
+//! | `stamp`, `coverage`, `checked_end` | Which checksum files count, which must exist, and recovery with them |
 //! | `compaction` | Removal of the entries of purged recordings |
 //! | `migration` | Crash recovery for segments that move between recordings |
 //! | `upkeep` | Operations that only the archive tool uses |
 
 pub(crate) mod checked_end;
 mod compaction;
+pub(crate) mod coverage;
 pub mod edit;
 pub mod file;
 pub mod index;

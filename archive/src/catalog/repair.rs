@@ -10,6 +10,7 @@ use taranis_runtime::io::{Disk, Durability};
 
 use super::{
     checked_end::Findings,
+    coverage,
     index::Catalog,
     layout::FILE_NAME,
     losses::{Loss, end_before, end_of_stopped, path_of, written_until_ms},
@@ -166,7 +167,7 @@ pub(crate) fn repair_at(
     let mut certain_ends = Vec::new();
     for (recording, end) in checked {
         certain_ends.extend(end.certain_end.map(|it| (recording.id, it)));
-        end.complete(disk, directory, recording)
+        end.complete(disk, directory, recording, catalog.coverage(recording.id))
             .map_err(failed(directory))?;
     }
     let path = directory.join(FILE_NAME);
@@ -213,6 +214,7 @@ pub(crate) fn repair_at(
             disk.remove(&path).map_err(failed(&path))?;
         }
     }
+    coverage::check(disk, directory, catalog).map_err(failed(directory))?;
     Ok(Recovered {
         repairs,
         certain_ends,

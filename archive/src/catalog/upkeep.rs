@@ -5,6 +5,7 @@ use taranis_runtime::sbe::Decode as _;
 
 use super::{
     Catalog, Changes,
+    coverage::Coverage,
     index::EntryContent,
     layout::{BadCatalog, ENTRY_CHECKSUM_AT, ENTRY_STATE_AT},
 };
@@ -52,11 +53,15 @@ impl Catalog {
         }
     }
 
-    /// Removes an entry's stamp, because the bytes of its recording are about to change.
-    pub(crate) fn sums_voided(&mut self, id: i64) -> Changes {
+    /// Changes which checksum files of a recording count, and which must exist.
+    pub(crate) fn covered(&mut self, id: i64, coverage: Coverage) -> Changes {
         let mut changes = Changes::default();
-        if let Some(slot) = self.entries.get_mut(&id).filter(|slot| slot.has_sums) {
-            slot.has_sums = false;
+        if let Some(slot) = self
+            .entries
+            .get_mut(&id)
+            .filter(|it| it.coverage != coverage)
+        {
+            slot.coverage = coverage;
             changes.write(slot.at, slot.header());
         }
         changes

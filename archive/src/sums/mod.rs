@@ -14,7 +14,8 @@
 //!
 //! 1. A recording's checksum files count only while its catalog entry has a valid stamp, which any
 //!    change by Aeron or an earlier release voids.
-//! 2. A segment without a checksum file is unchecked.
+//! 2. A segment without a checksum file is unchecked. If the catalog entry says that it had one, the
+//!    next start creates one without entries.
 //! 3. In a checksum file, every recorded sector has a valid entry. Recovery restores this rule
 //!    after a crash.
 

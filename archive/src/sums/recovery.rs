@@ -154,18 +154,25 @@ fn is_zero(bytes: &[u8]) -> bool {
     bytes.iter().all(|byte| *byte == 0)
 }
 
-/// Makes the entries of a range cover it exactly. The recording stops at the range's end.
-///
-/// The entries that a crash has lost are computed from the data. If `unstored` summarises them, and
-/// the data does not match that summary, they mark the data as damaged.
-/// `is_adopted` is whether the data may be torn.
+/// What is known about the entries that a crash has lost.
+#[derive(Clone, Copy)]
+pub(crate) struct Crash {
+    /// Their summary. If the data does not match it, they mark the data as damaged.
+    pub(crate) unstored: Option<Unstored>,
+    /// Whether the data may be torn.
+    pub(crate) is_adopted: bool,
+    /// Whether the sectors before them may never have had entries.
+    pub(crate) has_unchecked_part: bool,
+}
+
+/// Makes the entries of a range cover it exactly. The recording stops at the range's end. The entries
+/// that a crash has lost are computed from the data.
 pub(crate) fn complete(
     disk: &mut dyn Disk,
     directory: &Path,
     recording: &Recording,
     range: Range<i64>,
-    unstored: Option<Unstored>,
-    is_adopted: bool,
+    crash: Crash,
 ) -> io::Result<()> {
     let (mut changes, mut crc_sum) = (BTreeMap::<_, Vec<_>>::new(), 0_u32);
     scan(disk, directory, recording, range, |sector| {
@@ -178,7 +185,7 @@ pub(crate) fn complete(
                 .push((sector.position, new));
         }
     })?;
-    let spoiler = u32::from(unstored.is_some_and(|it| it.crc_sum != crc_sum));
+    let spoiler = u32::from(crash.unstored.is_some_and(|it| it.crc_sum != crc_sum));
     for (segment, entries) in changes {
         let (path, whole) = (
             path_of(directory, segment),
@@ -187,7 +194,7 @@ pub(crate) fn complete(
         let stored = words(disk, directory, segment, &whole)?;
         let is_new = stored.is_none();
         let unchecked = |(at, _)| {
-            if at < entries[0].0 {
+            if crash.has_unchecked_part && at < entries[0].0 {
                 Entry::default().encode(at)
             } else {
                 0
@@ -198,7 +205,7 @@ pub(crate) fn complete(
             let crc = entry.crc ^ spoiler;
             words[((at - segment.base) / SECTOR) as usize] = Entry {
                 crc,
-                is_adopted,
+                is_adopted: crash.is_adopted,
                 ..entry
             }
             .encode(at);

@@ -10,9 +10,10 @@ use super::{
     segments::{damaged, segments},
 };
 use crate::{
-    catalog::checked_end::Findings,
     catalog::{
         Recording, Stop,
+        checked_end::Findings,
+        coverage::{Coverage, Names},
         repair::{Repair, RepairError, Rules, plan, repair_files},
     },
     checksum::Checksum,
@@ -63,6 +64,7 @@ pub enum Finding {
 struct VerifyContext {
     verification: Verification,
     files: SegmentFiles,
+    names: Names,
     evidence: Evidence,
     is_live: bool,
     now_ms: i64,
@@ -80,8 +82,13 @@ impl ArchiveTool<'_> {
         now_ms: i64,
     ) -> Result<Vec<(i64, Finding)>, ToolError> {
         self.catalog.use_checksum(verification.checksum);
+        let entries = self
+            .disk
+            .list(&self.directory)
+            .map_err(at(&self.directory))?;
         let verify_context = VerifyContext {
             verification,
+            names: Names::among(&entries),
             files: self.reader().segment_files()?,
             evidence: self.reader().evidence(),
             is_live: !self.may_write && self.mark().is_ok_and(|mark| mark.is_active(now_ms)),
@@ -129,7 +136,7 @@ impl ArchiveTool<'_> {
             {
                 return Err(damaged(id, damage));
             }
-            let changes = self.catalog.sums_voided(id);
+            let changes = self.catalog.covered(id, Coverage::None);
             self.write(changes)?;
             for segment in segments(&recording, stop.position) {
                 let mut sums = Vec::new();
@@ -189,6 +196,12 @@ impl ArchiveTool<'_> {
                 return Ok(Finding::Damaged(damage));
             }
             self.check_files(&recording, stop.position, verify_context)?;
+            if self.catalog.coverage(id) == Coverage::Whole
+                && let Some(segment) = verify_context.names.without_sums(&recording).first()
+            {
+                let path = sums::path_of(&self.directory, *segment);
+                return Ok(Finding::Damaged(format!("{} is missing", path.display())));
+            }
             self.mark_valid(id)?;
             return Ok(Finding::Sound);
         }
@@ -267,8 +280,13 @@ impl ArchiveTool<'_> {
         }
         let mut checked_to = end.stored_to.min(end.repair.stop);
         if self.may_write {
-            end.complete(self.disk, directory, recording)
-                .map_err(at(directory))?;
+            end.complete(
+                self.disk,
+                directory,
+                recording,
+                self.catalog.coverage(recording.id),
+            )
+            .map_err(at(directory))?;
             checked_to = end.repair.stop;
         }
         match self.damage(recording, checked_to)? {

@@ -245,6 +245,49 @@ fn the_tool_leaves_a_recording_valid_whose_damaged_segment_has_no_checksum_file(
 }
 
 #[test]
+fn a_lost_checksum_file_is_damage_unless_an_operator_has_set_it_aside() {
+    for is_killed in [false, true] {
+        let mut world = World::new(1).with_checksums(true);
+        let (mut publication, ..) = world.record();
+        let end = world.fill(&mut publication, &[992; 3])[2];
+        world.until_recorded(0, end);
+        assert_eq!(world.replay_to(end), Ok(()));
+        if is_killed {
+            world.kill_archive_after(0);
+        } else {
+            world.stop_archive_after(0);
+        }
+        let [sums, ignored] = ["0-0.sum", "0-0.sum.ignored"].map(|it| world.archive_file(it));
+        world.with_files(|disk, _| disk.remove(&sums)).unwrap();
+        assert!(is_killed || world.verified(false, None)[0].contains("0-0.sum is missing"));
+        world.start_archive();
+        assert!(world.replay_to(end).unwrap_err().contains("is damaged"));
+        world.stop_archive_after(0);
+        let renamed = world.with_files(|disk, _| disk.rename(&sums, &ignored));
+        renamed.unwrap();
+        world.start_archive();
+        assert_eq!((world.replay_to(end), world.scrub()), (Ok(()), 0));
+    }
+}
+
+#[test]
+fn an_old_recording_expects_checksum_files_once_its_old_segments_are_purged() {
+    let mut world = World::new(1);
+    let old = world.append(None, &[992; 64]);
+    let mut world = world.with_checksums(true);
+    world.append(Some(old), &[992; 3]);
+    let mut world = world.with_checksums(true);
+    assert_eq!(world.scrub(), 0);
+    world.ask(|it| it.purge_segments(0, TERM)).unwrap();
+    let mut world = world.with_checksums(true);
+    world.stop_archive_after(0);
+    let sums = world.archive_file("0-65536.sum");
+    world.with_files(|disk, _| disk.remove(&sums)).unwrap();
+    world.start_archive();
+    assert_eq!(world.scrub(), 3 * 1024);
+}
+
+#[test]
 fn checksums_move_and_go_with_their_segments() {
     let mut world = World::new(1).with_checksums(true);
     world.record_all([992; 128]);

@@ -384,7 +384,14 @@ impl Recorders {
             position,
             timestamp_ms: services.now.epoch_ms(),
         };
-        let stopped = services.store.edit(|catalog| catalog.stopped(id, stop));
+        let failed = session.writer.failed();
+        let stopped = services.store.edit(|catalog| {
+            // The file that could not be created may be a checksum file.
+            if failed.is_some() {
+                catalog.limit_coverage(id);
+            }
+            catalog.stopped(id, stop)
+        });
         let known = stopped.unwrap_or_else(|refusal| {
             let text = format!("recording {id}: {}", refusal.words);
             services.health.report_error(&text);
@@ -392,7 +399,6 @@ impl Recorders {
         });
         // After a failed write or sync, the recording must never be sealed (marked as completely on
         // disk). A failure to open a segment file is exempt, because it loses no recorded data.
-        let failed = session.writer.failed();
         if failed.is_some_and(|it| it.doing != OPENING) {
             services.store.forbid_seal(id);
         }

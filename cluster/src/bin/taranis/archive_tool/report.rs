@@ -113,7 +113,8 @@ pub(super) fn errors(errors: &[LoggedError], are_bad: bool, now_ms: i64) -> Repo
 
 /// The advice for damage that sector checksums have located.
 const REPAIRABLE: &str = "The recording stays valid, so keep its files. A running cluster member \
-    repairs them after `taranis cluster scrub`; otherwise restore them from a copy";
+    repairs them after `taranis cluster scrub`; otherwise restore each .rec file from a copy, \
+    together with its .sum file";
 const CUTTABLE: &str = "--cut-torn-tail cuts it off for good, so copy the directory first";
 
 pub(super) fn findings(findings: &[(i64, Finding)], tool: &ArchiveTool<'_>) -> Report {

@@ -221,6 +221,20 @@ fn a_missing_segment_and_unreadable_checksums_are_fetched_again() {
 }
 
 #[test]
+fn a_segment_whose_checksum_file_is_lost_is_fetched_again() {
+    let mut scene = Scene::new(20);
+    let member = scene.followers[0];
+    scene.stage.terminate(member);
+    let sums = scene.log_file(member, 0).with_extension("sum");
+    let cluster = &mut scene.stage.cluster;
+    let host = cluster.host(member);
+    cluster.simulation.remove_file(host, &sums).unwrap();
+    scene.damage_log(member, 9_000, GARBAGE);
+    scene.stage.start(member);
+    scene.assert_healed();
+}
+
+#[test]
 fn after_a_power_failure_of_all_members_each_keeps_what_the_others_need() {
     let mut scene = Scene::new(5);
     for member in ALL {
