@@ -21,6 +21,8 @@ use crate::storage::{
 
 pub(crate) const FILE_NAME: &str = "recording.log.copy";
 const HEADER_LENGTH: usize = 12;
+/// The most bytes that are tried in a damaged copy. `recording.log` may differ in a whole sector.
+const CORRECTIONS_MAX: usize = 1024;
 /// Every log position is a multiple of this.
 const FRAME_ALIGNMENT: i64 = 32;
 
@@ -94,6 +96,17 @@ fn decode(file: &[u8]) -> Option<&[u8]> {
     file.starts_with(&encode(image)).then_some(image)
 }
 
+/// Returns the content of a copy with one damaged byte, which `log` has intact.
+fn corrected(file: &[u8], log: &[u8]) -> Option<Vec<u8>> {
+    let pairs = (HEADER_LENGTH..file.len()).zip(log);
+    let differing = pairs.filter(|(at, byte)| file[*at] != **byte);
+    differing.take(CORRECTIONS_MAX).find_map(|(at, byte)| {
+        let mut file = file.to_vec();
+        file[at] = *byte;
+        decode(&file).map(<[u8]>::to_vec)
+    })
+}
+
 fn overwrite(disk: &mut dyn Disk, directory: &Path, bytes: &[u8]) -> io::Result<()> {
     let path = directory.join(FILE_NAME);
     if disk.read(&path).is_ok() {
@@ -120,7 +133,12 @@ pub(crate) fn read_verified(disk: &dyn Disk, directory: &Path) -> io::Result<(Ve
     let Some(copy) = damage::read(disk, &path)? else {
         return Ok((file?, false));
     };
-    let Some(copy) = decode(&copy) else {
+    let image = decode(&copy).map(<[u8]>::to_vec).or_else(|| {
+        let image = corrected(&copy, file.as_ref().ok()?)?;
+        damage::report(&path, "one byte has been corrected");
+        Some(image)
+    });
+    let Some(copy) = image.as_deref() else {
         damage::report(&path, "it is ignored. A power failure can also cause this");
         return Ok((file?, false));
     };

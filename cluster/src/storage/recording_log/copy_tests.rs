@@ -73,6 +73,19 @@ fn damage_to_either_file_leaves_the_original_entries() {
 }
 
 #[test]
+fn a_flipped_bit_in_each_of_the_two_files_leaves_the_original_entries() {
+    let original = sample();
+    for at in (0..original.len()).step_by(7) {
+        let (mut file, mut copied) = (original.clone(), copy::encode(&original));
+        file[at] ^= 1;
+        copied[12 + (at + 10) % original.len()] ^= 4;
+        let mut disk = disk_with(FILE_NAME, &file);
+        put(&mut disk, copy::FILE_NAME, &copied);
+        assert_eq!(image_at_start(&mut disk), original, "byte {at}");
+    }
+}
+
+#[test]
 fn changes_by_other_programs_are_no_damage() {
     let original = sample();
     let edits: [fn(&mut Vec<Entry>); 6] = [
