@@ -134,7 +134,7 @@ pub enum ModuleError {
     },
     /// A member's service has diverged from the same service on a majority of members.
     #[error(
-        "service {service_id} of member {member_id} differs from a majority between log positions {from} and {to}: its {what} have digest {digest:016x}, theirs \
+        "service {service_id} of member {member_id} differs from a majority between log positions {from} and {to}: the digest of its {what} is {digest:016x}, and theirs is \
          {agreed:016x}{}",
         if *stops { ". This member stops: its state and newest snapshots cannot be trusted. Keep its directories, because the majority may be wrong. Check the other members, then move the directories aside and restart it" } else { "" }
     )]
@@ -420,7 +420,7 @@ pub enum ModuleError {
     /// A part of the log is damaged, and no other member has supplied it so far.
     #[error(
         "the log is damaged from position {from} to {to}, and no other member supplies that range. \
-         It is not used. Start any member that is down, and keep all directories"
+         It is not used. If a member is down, start it. Keep all directories"
     )]
     #[non_exhaustive]
     LogDamaged {
