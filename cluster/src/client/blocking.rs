@@ -124,7 +124,7 @@ impl BlockingClient {
     }
 
     /// Sends a request like [`Self::request`], but identifies the response by its content.
-    /// `is_answer` is called with every message from the service.
+    /// `is_answer` is called with every message from the service, and the others are not kept.
     ///
     /// # Errors
     /// Fails like [`Self::request`].

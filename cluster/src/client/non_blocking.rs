@@ -159,7 +159,7 @@ impl ClusterClient {
     }
 
     /// Does the client's work, and passes all messages and events to `handler`. Returns the
-    /// response to the pending request once it has arrived.
+    /// response to the pending request once it has arrived. The handler has then received it too.
     ///
     /// Responses are matched by order, so the service must answer each request with exactly one
     /// message and send nothing else. If it does not, use [`Self::poll_matching`].

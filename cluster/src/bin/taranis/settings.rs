@@ -10,7 +10,7 @@ use taranis_runtime::config::{Settings, system_environment, system_variables};
 
 /// The sources of settings. In increasing order of precedence, they are configuration files,
 /// environment variables, properties and flags.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(crate) struct SettingsFlags {
     /// The driver's directory. Default: driver.dir, or else /dev/shm/aeron-$USER.
     #[arg(long = "aeron-dir", visible_alias = "dir", value_name = "DIR")]
@@ -80,6 +80,11 @@ impl SettingsFlags {
         let lookup = |name: &str| properties.get(name).or_else(|| system_environment(name));
         let settings = NodeSettings::load(&self.config, lookup, &self.flags()?);
         settings.map(Some).map_err(|error| properties.place(error))
+    }
+
+    /// Adds a setting, which overrides all others.
+    pub(crate) fn set(&mut self, key: &str, value: &str) {
+        self.set.push(format!("{key}={value}"));
     }
 
     fn flags(&self) -> Result<Vec<Flag>, NodeError> {

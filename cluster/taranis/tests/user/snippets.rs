@@ -4,11 +4,12 @@
 use std::{collections::BTreeMap, error::Error, path::Path, time::Duration};
 
 use taranis::{
+    Now,
     archive::{Archive, RecordingReader},
     client::SharedClient,
     cluster::{
-        BlockingClient, ClientSession, Cluster, ClusterClient, ClusterContext, ClusterError,
-        ClusteredService, Level, Query, QueryError, ServiceError,
+        BlockingClient, ClientEvent, ClientSession, Cluster, ClusterClient, ClusterContext,
+        ClusterError, ClusteredService, Level, Query, QueryError, ServiceError,
     },
     config::system_environment,
     node::{NodeError, NodeSettings, Supervisor, run_member},
@@ -63,6 +64,27 @@ fn start_with_a_builder(path: &Path) -> Result<(), NodeError> {
         builder.run(&settings.process)?.wait()
     })?;
     println!("ended by {}", reason.why);
+    Ok(())
+}
+
+fn configure(settings: NodeSettings) -> Result<(), Box<dyn Error>> {
+    let encryption = taranis::driver::encryption::EncryptionSettings::new("key", "trusted");
+    let mut settings = settings.with_encryption(encryption).with_roster();
+    settings.set("integrity.scrub_interval", "12h")?;
+    // Once, on one member, before its first start:
+    taranis::cluster::operator::StoppedMember::init(&settings)?;
+    Ok(())
+}
+
+#[rustfmt::skip]
+fn request_in_a_loop(context: ClusterContext) -> Result<(), Box<dyn Error>> {
+    let aeron = SharedClient::from_env()?;
+    let mut client = ClusterClient::new(context)?;
+    client.begin(b"thunder", Now::read());
+    let on_event = |event: ClientEvent<'_>| println!("{event:?}");
+    while client.poll(aeron.aeron(), Now::read(), on_event)?.is_none() {
+        // The loop's other work goes here.
+    }
     Ok(())
 }
 

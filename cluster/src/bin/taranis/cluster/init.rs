@@ -22,7 +22,7 @@ pub(super) struct Init {
 impl Init {
     pub(super) fn run(&self) -> Result<ExitCode, NodeError> {
         if self.if_needed {
-            let Some(settings) = self.node.settings.load_unchecked()? else {
+            let Some(settings) = self.node.settings().load_unchecked()? else {
                 return Ok(ExitCode::SUCCESS);
             };
             if let Some(reason) = why_not_needed(&settings) {

@@ -14,8 +14,14 @@ use crate::{CLI, settings::SettingsFlags};
 #[derive(Debug, Args)]
 #[command(after_help = "Run it with the node's settings, user and working directory.")]
 pub(super) struct Stopped {
+    /// The node's cluster.dir, instead of the one in its settings.
+    #[arg(long, value_name = "DIR")]
+    cluster_dir: Option<String>,
+    /// The node's archive.dir, instead of the one in its settings.
+    #[arg(long, value_name = "DIR")]
+    archive_dir: Option<String>,
     #[command(flatten)]
-    pub(super) settings: SettingsFlags,
+    settings: SettingsFlags,
 }
 
 /// The flags of `taranis cluster force`.
@@ -30,6 +36,19 @@ pub(super) struct Force {
 }
 
 impl Stopped {
+    pub(super) fn settings(&self) -> SettingsFlags {
+        let mut settings = self.settings.clone();
+        for (key, dir) in [
+            ("cluster.dir", &self.cluster_dir),
+            ("archive.dir", &self.archive_dir),
+        ] {
+            if let Some(dir) = dir {
+                settings.set(key, dir);
+            }
+        }
+        settings
+    }
+
     pub(super) fn init(&self) -> Result<ExitCode, NodeError> {
         self.run(|settings| {
             let done = StoppedMember::init(settings)?;
@@ -57,7 +76,7 @@ impl Stopped {
         &self,
         command: impl FnOnce(&NodeSettings) -> Result<ExitCode, NodeError>,
     ) -> Result<ExitCode, NodeError> {
-        let settings = self.settings.load(ProcessRole::Node)?;
+        let settings = self.settings().load(ProcessRole::Node)?;
         settings.as_ref().map_or(Ok(ExitCode::SUCCESS), command)
     }
 }

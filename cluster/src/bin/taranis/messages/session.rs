@@ -24,6 +24,8 @@ const ATTEMPT_NS: i64 = 5_000_000_000;
 /// The id under which a member is tried whose id the user has not given. No member has it, so a
 /// follower's redirect is never mistaken for one to the same member.
 const UNKNOWN_ID: i32 = i32::MAX;
+const UNREACHABLE: &str = "Check the endpoints, and that the members can reach this machine. If they \
+    require encryption, they must trust the key of this command's driver, or of --key";
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("driver").args(["dir", "key"])))]
@@ -156,10 +158,11 @@ impl SessionPlan<'_> {
                 Err(ClusterError::Timeout { waiting_for, .. }) => {
                     let timeout_ms = (now.mono_ns - began.mono_ns) / 1_000_000;
                     if timeout_ms >= self.flags.timeout * 1_000 {
-                        return Err(fault(ClusterError::Timeout {
+                        let error = ClusterError::Timeout {
                             waiting_for,
                             timeout_ms,
-                        }));
+                        };
+                        return Err(self.fault(format!("{error}. {UNREACHABLE}")));
                     }
                     failed += 1;
                     let next = ClusterContext {
