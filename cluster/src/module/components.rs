@@ -33,22 +33,28 @@ impl Pass {
         }
     }
 
-    #[inline]
+    /// Once this is inlined, an idle component costs only the loads that its two checks need.
+    #[inline(always)]
     fn poll<C: Component>(&mut self, it: &mut C, all: &mut Resources) -> Result<(), ModuleError> {
         if !C::OUTLIVES_FILES && all.control.has(Activity::FilesReplaced) {
             return Ok(());
         }
         let now = all.now;
-        let needs = &mut C::Needs::from(all);
-        let is_due = match it.due(needs) {
+        let is_due = match it.due(&(&mut *all).into()) {
             Due::Idle => self.is_audit,
             Due::Periodic | Due::Pending => self.is_slow_tick,
             Due::At(due_ns) | Due::By(due_ns) => now.mono_ns >= due_ns || self.is_audit,
             Due::Busy => true,
         };
-        if is_due || it.has_input(needs, now) {
-            self.work += it.poll(needs)?;
+        if is_due || it.has_input(&mut (&mut *all).into(), now) {
+            self.run(it, all)?;
         }
+        Ok(())
+    }
+
+    #[inline(never)]
+    fn run<C: Component>(&mut self, it: &mut C, all: &mut Resources) -> Result<(), ModuleError> {
+        self.work += it.poll(&mut all.into())?;
         Ok(())
     }
 }

@@ -29,6 +29,7 @@ pub(crate) struct ToolQueries;
 impl Component for ToolQueries {
     type Needs<'a> = ToolQueriesNeeds<'a>;
 
+    #[inline]
     fn due(&self, needs: &ToolQueriesNeeds<'_>) -> Due {
         Due::busy_if(needs.services.has_queries())
     }

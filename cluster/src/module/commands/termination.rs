@@ -162,6 +162,7 @@ impl Termination {
 impl Component for Terminator {
     type Needs<'a> = TerminatorNeeds<'a>;
 
+    #[inline]
     fn due(&self, _: &TerminatorNeeds<'_>) -> Due {
         Due::busy_if(self.0.is_some())
     }

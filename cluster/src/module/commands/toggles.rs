@@ -91,6 +91,7 @@ impl Component for Commands {
     type Needs<'a> = CommandsNeeds<'a>;
 
     /// `has_input` sees that a scheduled snapshot is due at the next slow tick at the latest.
+    #[inline]
     fn due(&self, _: &CommandsNeeds<'_>) -> Due {
         Due::Idle
     }

@@ -29,6 +29,7 @@ pub(crate) struct HeldLog(Option<(i64, i64)>);
 impl Component for HeldLog {
     type Needs<'a> = HeldLogNeeds<'a>;
 
+    #[inline]
     fn due(&self, _: &HeldLogNeeds<'_>) -> Due {
         Due::Periodic
     }

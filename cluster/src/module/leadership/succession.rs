@@ -22,6 +22,7 @@ pub(crate) struct Succession(Option<i64>);
 impl Component for Succession {
     type Needs<'a> = SuccessionNeeds<'a>;
 
+    #[inline]
     fn due(&self, _: &SuccessionNeeds<'_>) -> Due {
         Due::busy_if(self.0.is_some())
     }

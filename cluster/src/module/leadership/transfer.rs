@@ -106,6 +106,7 @@ impl Transfer {
 impl Component for Transfers {
     type Needs<'a> = TransfersNeeds<'a>;
 
+    #[inline]
     fn due(&self, _: &TransfersNeeds<'_>) -> Due {
         Due::busy_if(self.0.is_some())
     }

@@ -104,6 +104,7 @@ pub(crate) struct LagWatch(Lag);
 impl Component for LagWatch {
     type Needs<'a> = LagWatchNeeds<'a>;
 
+    #[inline]
     fn due(&self, needs: &LagWatchNeeds<'_>) -> Due {
         let common = needs.election.common();
         let is_behind = needs.election.following().is_some() && common.notified > common.commit();

@@ -26,6 +26,7 @@ pub(crate) struct LogReader;
 impl Component for LogReader {
     type Needs<'a> = LogReaderNeeds<'a>;
 
+    #[inline]
     fn due(&self, _: &LogReaderNeeds<'_>) -> Due {
         Due::Idle
     }

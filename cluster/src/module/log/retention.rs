@@ -55,6 +55,7 @@ impl Create for LogRetention {
 impl Component for LogRetention {
     type Needs<'a> = LogRetentionNeeds<'a>;
 
+    #[inline]
     fn due(&self, _: &LogRetentionNeeds<'_>) -> Due {
         let is_idle = self.retention.is_idle();
         match self.retention.retry_ns() {

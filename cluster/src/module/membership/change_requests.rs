@@ -57,6 +57,7 @@ pub(crate) struct ChangeRequests {
 impl Component for ChangeRequests {
     type Needs<'a> = ChangeRequestsNeeds<'a>;
 
+    #[inline]
     fn due(&self, needs: &ChangeRequestsNeeds<'_>) -> Due {
         Due::busy_if(needs.services.has_change_request())
     }

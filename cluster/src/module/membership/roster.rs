@@ -87,6 +87,7 @@ impl Create for RosterKeeper {
 impl Component for RosterKeeper {
     type Needs<'a> = RosterKeeperNeeds<'a>;
 
+    #[inline]
     fn due(&self, needs: &RosterKeeperNeeds<'_>) -> Due {
         let Some(membership) = needs.membership.as_deref() else {
             return Due::Idle;

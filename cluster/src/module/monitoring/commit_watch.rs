@@ -57,6 +57,7 @@ impl Create for CommitWatch {
 impl Component for CommitWatch {
     type Needs<'a> = CommitWatchNeeds<'a>;
 
+    #[inline]
     fn due(&self, _: &CommitWatchNeeds<'_>) -> Due {
         Due::Periodic
     }

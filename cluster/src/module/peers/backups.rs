@@ -64,6 +64,7 @@ struct BackupView<'a> {
 impl Component for BackupQueries {
     type Needs<'a> = BackupQueriesNeeds<'a>;
 
+    #[inline]
     fn due(&self, needs: &BackupQueriesNeeds<'_>) -> Due {
         if needs.sessions.has_node_requests() {
             Due::Pending

@@ -29,6 +29,7 @@ impl Create for Connections {
 impl Component for Connections {
     type Needs<'a> = ConnectionsNeeds<'a>;
 
+    #[inline]
     fn due(&self, needs: &ConnectionsNeeds<'_>) -> Due {
         let is_there = |member| needs.election.is_heard(member, needs.now.mono_ns);
         if needs.peers.is_connecting(is_there)

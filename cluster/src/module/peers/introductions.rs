@@ -45,6 +45,7 @@ impl Create for Introductions {
 impl Component for Introductions {
     type Needs<'a> = IntroductionsNeeds<'a>;
 
+    #[inline]
     fn due(&self, needs: &IntroductionsNeeds<'_>) -> Due {
         if self.is_storing || needs.peers.identity.is_awaited() {
             Due::Pending

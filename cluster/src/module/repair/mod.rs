@@ -146,6 +146,7 @@ impl Create for Repair {
 impl Component for Repair {
     type Needs<'a> = RepairNeeds<'a>;
 
+    #[inline]
     fn due(&self, needs: &RepairNeeds<'_>) -> Due {
         if self.snapshot.is_copying() || self.validation.is_busy() {
             Due::Busy

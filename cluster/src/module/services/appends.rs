@@ -29,6 +29,7 @@ impl Component for ServiceAppends {
     type Needs<'a> = ServiceAppendsNeeds<'a>;
 
     /// While the cluster clock runs at half speed, the wait ends early and is computed again.
+    #[inline]
     fn due(&self, needs: &ServiceAppendsNeeds<'_>) -> Due {
         if needs.may_append() && needs.requests.has_messages_to_append() {
             return Due::Busy;

@@ -19,6 +19,7 @@ pub(crate) struct ServiceClosings;
 impl Component for ServiceClosings {
     type Needs<'a> = ServiceClosingsNeeds<'a>;
 
+    #[inline]
     fn due(&self, needs: &ServiceClosingsNeeds<'_>) -> Due {
         Due::busy_if(needs.services.has_closings())
     }

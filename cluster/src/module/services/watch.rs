@@ -24,6 +24,7 @@ pub(crate) struct ServiceWatch;
 impl Component for ServiceWatch {
     type Needs<'a> = ServiceWatchNeeds<'a>;
 
+    #[inline]
     fn due(&self, _: &ServiceWatchNeeds<'_>) -> Due {
         Due::Periodic
     }

@@ -35,6 +35,7 @@ impl ClientsNeeds<'_> {
 impl Component for Clients {
     type Needs<'a> = ClientsNeeds<'a>;
 
+    #[inline]
     fn due(&self, needs: &ClientsNeeds<'_>) -> Due {
         let (sessions, may_append) = (&*needs.sessions, needs.may_append());
         let has_changed = needs.is_paused() != self.paused_ns.is_some();

@@ -29,6 +29,7 @@ impl Component for Collector {
     const OUTLIVES_FILES: bool = true;
 
     /// Recordings that are in use, or whose deletion is backing off, wait for the slow ticks.
+    #[inline]
     fn due(&self, needs: &CollectorNeeds<'_>) -> Due {
         let garbage = &*needs.garbage;
         if garbage.is_busy() || needs.may_delete() && garbage.has_due(self.0) {

@@ -73,6 +73,7 @@ impl Create for OrphanSearch {
 impl Component for OrphanSearch {
     type Needs<'a> = OrphanSearchNeeds<'a>;
 
+    #[inline]
     fn due(&self, needs: &OrphanSearchNeeds<'_>) -> Due {
         let is_taking = needs.control.has(Activity::Snapshot);
         Due::busy_if(self.is_busy() || is_taking || self.services.has_work(needs))

@@ -31,6 +31,7 @@ pub(crate) struct Snapshots {
 impl Component for Snapshots {
     type Needs<'a> = SnapshotsNeeds<'a>;
 
+    #[inline]
     fn due(&self, _: &SnapshotsNeeds<'_>) -> Due {
         Due::busy_if(self.taking.is_some())
     }

@@ -76,6 +76,7 @@ impl StandbyFetch {
 impl Component for StandbySnapshots {
     type Needs<'a> = StandbySnapshotsNeeds<'a>;
 
+    #[inline]
     fn due(&self, needs: &StandbySnapshotsNeeds<'_>) -> Due {
         match self.0 {
             Some(_) => Due::Busy,

@@ -50,6 +50,7 @@ impl Component for HistoryCheck {
     type Needs<'a> = HistoryCheckNeeds<'a>;
 
     /// An abstaining member's election waits here, because it has sent nothing yet.
+    #[inline]
     fn due(&self, needs: &HistoryCheckNeeds<'_>) -> Due {
         Due::busy_if(self.check.is_some() && !needs.control.has(Activity::Abstaining))
     }

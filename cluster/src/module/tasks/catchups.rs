@@ -49,6 +49,7 @@ struct Catchup {
 impl Component for Catchups {
     type Needs<'a> = CatchupsNeeds<'a>;
 
+    #[inline]
     fn due(&self, needs: &CatchupsNeeds<'_>) -> Due {
         let is_running = |catchup: &Catchup| needs.archive.is_running(&catchup.order);
         Due::busy_if(!self.replays.iter().all(is_running))

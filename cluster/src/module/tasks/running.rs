@@ -24,6 +24,7 @@ pub(crate) struct RunningTasks(Vec<(Ticket, Task)>);
 impl Component for RunningTasks {
     type Needs<'a> = TaskNeeds<'a>;
 
+    #[inline]
     fn due(&self, _: &TaskNeeds<'_>) -> Due {
         Due::busy_if(!self.0.is_empty())
     }

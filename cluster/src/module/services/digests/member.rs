@@ -25,6 +25,7 @@ pub(crate) struct DigestExchange(Digests);
 impl Component for DigestExchange {
     type Needs<'a> = DigestExchangeNeeds<'a>;
 
+    #[inline]
     fn due(&self, needs: &DigestExchangeNeeds<'_>) -> Due {
         Due::busy_if(needs.services.has_digests())
     }

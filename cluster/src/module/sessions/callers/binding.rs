@@ -38,6 +38,7 @@ pub(crate) struct CallerBinding {
 impl Component for CallerBinding {
     type Needs<'a> = CallerBindingNeeds<'a>;
 
+    #[inline]
     fn due(&self, needs: &CallerBindingNeeds<'_>) -> Due {
         if self.replies.has_unsent() {
             Due::Pending

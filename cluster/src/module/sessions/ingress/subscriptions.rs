@@ -69,6 +69,7 @@ impl Create for ClientIngress {
 impl Component for ClientIngress {
     type Needs<'a> = ClientIngressNeeds<'a>;
 
+    #[inline]
     fn due(&self, needs: &ClientIngressNeeds<'_>) -> Due {
         match &self.stream {
             Stream::None => Due::Idle,

@@ -125,6 +125,7 @@ impl Component for SnapshotInstaller {
 
     const OUTLIVES_FILES: bool = true;
 
+    #[inline]
     fn due(&self, needs: &SnapshotInstallerNeeds<'_>) -> Due {
         Due::busy_if(
             self.under_way.is_some() || !self.begun.is_checked() || self.is_unneeded(needs),
