@@ -35,16 +35,21 @@ impl Host {
 
     /// Returns the type of the file system that a canonical path is on.
     pub(super) fn file_system(&self, path: &Path) -> Option<String> {
+        Some(self.mount(path)?.0)
+    }
+
+    /// Returns the type and the options of the mount that a canonical path is on.
+    pub(super) fn mount(&self, path: &Path) -> Option<(String, String)> {
         let mounts = self.read("proc/self/mounts")?;
         let covering = mounts.lines().filter_map(|line| {
             let mut fields = line.split(' ').skip(1);
             let point = fields.next()?.replace(r"\040", " ");
             path.starts_with(&point)
-                .then_some((point.len(), fields.next()?))
+                .then_some((point.len(), fields.next()?, fields.next()?))
         });
         // Of several mounts on one point, the last one is visible.
-        let (_, kind) = covering.max_by_key(|(length, _)| *length)?;
-        Some(kind.to_owned())
+        let (_, kind, options) = covering.max_by_key(|(length, ..)| *length)?;
+        Some((kind.to_owned(), options.to_owned()))
     }
 
     /// Creates a host with the given files, in a directory that lasts as long as the second result.

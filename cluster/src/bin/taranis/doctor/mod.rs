@@ -23,9 +23,9 @@ use host::Host;
 /// Check this host for low-latency use, and say what to change.
 ///
 /// It checks isolated cores, the CPU governor, the clock source, socket buffer limits, the MTU of
-/// the routes to the members, io_uring, shared memory and the fsync time. Give it the node's
-/// settings to check the cores, sizes and directories that they name. It changes nothing, and
-/// exits with status 1 if a check fails.
+/// the routes to the members, io_uring, shared memory, mount options and the fsync time. Give it
+/// the node's settings to check the cores, sizes and directories that they name. It changes
+/// nothing, and exits with status 1 if a check fails.
 #[derive(Debug, Args)]
 #[command(after_help = "Example: taranis doctor --config node.toml")]
 pub(crate) struct Doctor {
@@ -119,6 +119,10 @@ impl Report {
             ("mtu", network::mtu(settings)),
             ("io-uring", network::io_uring(settings)),
             ("shared-memory", storage::shared_memory(&host, settings)),
+            (
+                "mount-options",
+                storage::mount_options(&host, &settings.archive.storage.dir),
+            ),
             ("fsync", storage::fsync(&host, settings)),
         ])
     }

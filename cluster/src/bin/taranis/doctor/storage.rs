@@ -18,6 +18,8 @@ use super::{Finding, Status, channel_size, host::Host};
 
 /// The types of the file systems that keep their files only in memory.
 const IN_MEMORY: [&str; 3] = ["tmpfs", "hugetlbfs", "ramfs"];
+/// The types of the file systems that write each change of a file's time to their journal.
+const JOURNALED: [&str; 3] = ["ext3", "ext4", "xfs"];
 /// The number of term buffers in a log buffer.
 const TERMS: u64 = 3;
 const MS: u64 = 1_000_000;
@@ -83,6 +85,27 @@ fn judge_memory(directory: &Path, kind: Option<String>, free: u64, largest: u64)
             "Set driver.dir to a directory in /dev/shm.",
         ),
         _ => Finding::ok(found),
+    }
+}
+
+/// Checks that a write to a segment file does not wait for the journal, to update the file's time.
+pub(super) fn mount_options(host: &Host, archive_dir: &Path) -> Finding {
+    let directory = existing(archive_dir);
+    let place = directory.display();
+    let Some((kind, options)) = host.mount(&directory) else {
+        let advice = "Make /proc/self/mounts readable.";
+        return Status::Unknown.because(format!("the mount of {place} is unknown"), advice);
+    };
+    if !JOURNALED.contains(&kind.as_str()) {
+        Finding::ok(format!("{place} is on {kind}"))
+    } else if options.split(',').any(|it| it == "lazytime") {
+        Finding::ok(format!("{place} is on {kind} with lazytime"))
+    } else {
+        Status::Warn.because(
+            format!("{place} is on {kind} without lazytime"),
+            "Mount it with lazytime (mount -o remount,lazytime, and /etc/fstab). Otherwise a write \
+             can wait for milliseconds while the journal commits.",
+        )
     }
 }
 
@@ -166,6 +189,21 @@ mod tests {
             ("ext4", 384, Status::Warn),
         ] {
             let finding = judge_memory(Path::new("/a"), Some(kind.to_owned()), free, 192);
+            assert_eq!(finding.status, status, "{finding:?}");
+        }
+    }
+
+    #[test]
+    fn a_journaled_file_system_needs_lazytime() {
+        for (mounts, status) in [
+            ("a / ext4 rw,relatime 0 0", Status::Warn),
+            ("a / xfs rw,nolazytime 0 0", Status::Warn),
+            ("a / ext4 rw,lazytime,relatime 0 0", Status::Ok),
+            ("a / zfs rw 0 0", Status::Ok),
+            ("", Status::Unknown),
+        ] {
+            let (host, _root) = Host::with(&[("proc/self/mounts", mounts)]);
+            let finding = mount_options(&host, Path::new("/"));
             assert_eq!(finding.status, status, "{finding:?}");
         }
     }
