@@ -20,15 +20,6 @@ use super::{
 };
 use crate::{aeron_wire::taken, error::BenchError, pair::Pair};
 
-/// The roles that a message passes through. Blocking operations keep their helper threads.
-const ROLES: [&str; 6] = [
-    "conductor",
-    "sender",
-    "receiver",
-    "archive-*",
-    "consensus*",
-    "service*",
-];
 /// Member 0 leads, and nothing times out while a thread that runs several members is busy.
 const SETTINGS: [&str; 4] = [
     "cluster.appointed_leader_id=0",
@@ -80,7 +71,7 @@ impl<'a> Cluster<'a> {
         own.extend_from_slice(&self.more);
         let mut settings = site.settings(&own)?;
         let builder = servers::member(&mut settings, Box::new(Echo))?;
-        Ok(builder.invoke(&settings.process, &ROLES)?)
+        Ok(builder.invoke_data_path(&settings.process)?)
     }
 
     /// Returns the context of a client that reaches the leader over UDP.

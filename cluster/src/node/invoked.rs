@@ -17,6 +17,15 @@ use crate::admin::AdminAgent;
 
 /// The longest time for which [`Invoked::wait`] parks between duty cycles.
 const PARK_NS: u64 = 1_000_000;
+/// The roles that a message passes through, with their Aeron clients.
+const DATA_PATH: [&str; 6] = [
+    "conductor",
+    "sender",
+    "receiver",
+    "archive-*",
+    "consensus*",
+    "service*",
+];
 
 /// A running node in which the caller drives some agents, by calling [`Self::cycle`] from its own
 /// loop.
@@ -133,6 +142,16 @@ pub(super) fn take(agents: &mut Agents, roles: &[&str]) -> Result<Agents, NodeEr
 
 /// Returns whether a layout entry, which may end in `*`, matches a role. `passwords` includes
 /// `keys`, because released programs name that agent so.
+/// Returns the roles of the agents that a message passes through.
+pub(super) fn data_path(agents: &Agents) -> Vec<&'static str> {
+    let is_on_path = |role: &&str| DATA_PATH.iter().any(|entry| matches_role(entry, role));
+    agents
+        .iter()
+        .map(|(role, _)| *role)
+        .filter(is_on_path)
+        .collect()
+}
+
 fn matches_role(entry: &str, role: &str) -> bool {
     match entry.strip_suffix('*') {
         Some(beginning) => role.starts_with(beginning),

@@ -141,8 +141,9 @@ impl NodeBuilder {
     /// `consensus` also invokes `consensus-admin`.
     ///
     /// A role that ends in `*` matches all roles with that prefix. Keep a component together with
-    /// its Aeron client, as `consensus*` does. The `pulse` thread runs even if `roles` is `["*"]`,
-    /// so that heartbeats continue while a callback or a disk blocks the caller.
+    /// its Aeron client, as `consensus*` does. `["*"]` also selects the agents that wait for the
+    /// disk, so prefer [`Self::invoke_data_path`]. The `pulse` thread always runs, so that
+    /// heartbeats continue while a callback or a disk blocks the caller.
     ///
     /// ```no_run
     /// use taranis_cluster::node::{NodeSettings, NodeBuilder};
@@ -175,6 +176,19 @@ impl NodeBuilder {
         let mine = invoked::take(&mut self.agents, roles)?;
         let running = self.start(process, may_be_held_up)?;
         Invoked::new(running, mine)
+    }
+
+    /// Like [`Self::invoke`], for the agents that a message passes through: those of the driver, the
+    /// archive, the consensus module and the services, as far as the node has them.
+    ///
+    /// A message then crosses no thread. Creating files, syncing them, resolving names and
+    /// checking passwords stay on other threads.
+    ///
+    /// # Errors
+    /// Fails like [`Self::invoke`].
+    pub fn invoke_data_path(self, process: &Process) -> Result<Invoked, NodeError> {
+        let roles = invoked::data_path(&self.agents);
+        self.invoke(process, &roles)
     }
 
     /// Starts threads for the agents that remain in the builder. `invoke` removes its agents first.

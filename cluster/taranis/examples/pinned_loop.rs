@@ -1,4 +1,4 @@
-// A single-member echo cluster whose consensus module spins on the main thread, pinned to a core.
+// A single-member echo cluster whose whole data path spins on the main thread, pinned to a core.
 // For the lowest latency, isolate that core from the kernel's scheduler and from interrupts.
 use std::{error::Error, time::Duration};
 
@@ -31,11 +31,11 @@ fn main() -> Result<(), Box<dyn Error>> {
     // Threads that the node starts later do not inherit this affinity.
     let core = *pin::allowed_cores().last().ok_or("no core is allowed")?;
     pin::pin_current_thread(core)?;
-    println!("the consensus module spins on core {}", core.0);
+    println!("the data path spins on core {}", core.0);
 
     let reason = Supervisor::new()?.run(|builder| {
         let builder = builder.with_member(&settings, Echo)?;
-        let mut node = builder.invoke(&settings.process, &["consensus*"])?;
+        let mut node = builder.invoke_data_path(&settings.process)?;
         while let CycleStatus::Worked(work) = node.cycle()? {
             // Do the application's own work here. It must not block.
             if work == 0 {

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, env, error::Error, path::Path, thread};
 
 use taranis_cluster::{
     client::{AeronCluster, ClusterContext},
-    node::{Flag, NodeBuilder, NodeSettings},
+    node::{Flag, Invoked, NodeBuilder, NodeError, NodeSettings, Process},
     operator::{AdminCommand, Member, OperatorError},
     service::{ClientSession, Cluster, ClusteredService, ServiceError},
 };
@@ -142,11 +142,25 @@ fn a_dictionary_answers_stops_on_sigterm_and_has_its_words_after_a_restart() {
     }
 }
 
-/// The driver, archive, consensus module and service have no threads: one loop runs all their duty
-/// cycles.
 #[test]
 fn a_whole_node_runs_its_duty_cycles_in_the_loop_of_the_application() {
-    let place = NodeLayout::new("dictionary-loop");
+    answers_in_own_loop("dictionary-loop", |builder, process| {
+        builder.invoke(process, &["*"])
+    });
+}
+
+#[test]
+fn the_data_path_runs_in_the_loop_of_the_application() {
+    answers_in_own_loop("dictionary-path", NodeBuilder::invoke_data_path);
+}
+
+/// The driver, archive, consensus module and service have no threads: one loop runs all their duty
+/// cycles.
+fn answers_in_own_loop(
+    test: &str,
+    invoke: fn(NodeBuilder, &Process) -> Result<Invoked, NodeError>,
+) {
+    let place = NodeLayout::new(test);
     let flags = place.settings();
     let flags = flags.lines().map(|text| Flag::parse(text).unwrap());
     let flags: Vec<_> = flags.collect();
@@ -157,7 +171,7 @@ fn a_whole_node_runs_its_duty_cycles_in_the_loop_of_the_application() {
     builder.add_archive(&settings).unwrap();
     let service = Box::new(Dictionary::default());
     builder.add_member(&settings, Some(service)).unwrap();
-    let mut node = builder.invoke(&settings.process, &["*"]).unwrap();
+    let mut node = invoke(builder, &settings.process).unwrap();
     thread::scope(|scope| {
         let asking = scope.spawn(|| place.ask(&["colour=red", "colour"]));
         while let CycleStatus::Worked(work) = node.cycle().unwrap() {
