@@ -10,6 +10,9 @@ use super::state::Leading;
 /// position, and its flow control window advances only as it reads. This is a quarter of the window
 /// of the shortest term buffer.
 const HELD_BYTES_MAX: i64 = 8 << 10;
+/// The amount of committed log that is announced however recent the last message is. Otherwise a
+/// cluster could commit only one window per interval. This is a quarter of the default window.
+const URGENT_BYTES: i64 = 32 << 10;
 
 /// The limits on the time between `CommitPosition` messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,11 +47,15 @@ impl CommitPacing {
     /// Returns when the held position must be sent by itself, or `None` if nothing is held back.
     pub(super) fn deadline_ns(self, leading: &Leading) -> Option<i64> {
         let held = leading.held?;
-        let Some(sent_ns) = leading.committed_ns else {
+        let ahead = held.position - leading.announced_commit;
+        let Some(sent_ns) = leading.committed_ns.filter(|_| ahead < URGENT_BYTES) else {
             return Some(held.since_ns);
         };
-        let is_small = held.position - leading.announced_commit < HELD_BYTES_MAX;
-        let hold_ns = if is_small { self.hold_ns } else { 0 };
+        let hold_ns = if ahead < HELD_BYTES_MAX {
+            self.hold_ns
+        } else {
+            0
+        };
         Some((sent_ns + self.gap_ns).max(held.since_ns + hold_ns))
     }
 

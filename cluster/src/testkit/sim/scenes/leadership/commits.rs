@@ -1,4 +1,4 @@
-//! A test of how often the leader sends the commit position to its followers.
+//! Tests of how often the leader sends the commit position to its followers.
 
 use std::collections::BTreeSet;
 
@@ -35,4 +35,25 @@ fn followers_get_commit_positions_at_the_configured_interval() {
         rarely < usually && usually < always,
         "{rarely} {usually} {always}"
     );
+}
+
+/// A follower's window advances only with the commit position.
+#[test]
+fn a_long_commit_interval_does_not_limit_the_throughput() {
+    let took_ns = |set: fn(&mut NodeSettings)| {
+        let mut stage = Stage::new(1);
+        (stage.set, stage.log_channel) = (set, "aeron:udp?term-length=1m");
+        let (leader, unsent) = (stage.start_all(), stage.start_streamer());
+        let mut send = |total| {
+            let began_ns = stage.cluster.now_ns();
+            unsent.add(total - stage.count_of(leader));
+            stage.until("all is applied", |it| it.count_of(leader) == total);
+            stage.cluster.now_ns() - began_ns
+        };
+        send(1);
+        send(400)
+    };
+    let rarely = took_ns(|it| it.cluster.context.commit_position_interval = Nanos(100_000_000));
+    let always = took_ns(|it| it.cluster.context.commit_position_interval = Nanos(0));
+    assert!(rarely <= always + always / 4, "{rarely} {always}");
 }
