@@ -37,6 +37,7 @@ pub mod uri;
 #[doc(hidden)]
 pub mod __private {
     pub use crate::{
-        driver::encryption::announcement::Announcement, uri::protection::response_channel,
+        client::publication::facts::refusals, driver::encryption::announcement::Announcement,
+        uri::protection::response_channel,
     };
 }

@@ -36,6 +36,29 @@ fn members_on_separate_hosts_recover_from_a_kill_a_missed_term_and_a_lost_disk()
     bidder.hold_and_compare(&nodes);
 }
 
+/// The leader's machine refuses the followers' datagrams, but no more than its ICMP rate limit
+/// allows. No timeout is short enough to end the wait instead.
+#[test]
+fn a_crashed_leader_is_replaced_without_a_timeout() {
+    let never = [
+        ("cluster", "leader_heartbeat_timeout = \"1000s\""),
+        ("cluster", "startup_canvass_timeout = \"2000s\""),
+    ];
+    for (test, are_named) in [("crash", false), ("crash-n", true)] {
+        let Some(hosts) = Hosts::make(test, 4) else {
+            return;
+        };
+        let hosts = if are_named { hosts.named() } else { hosts };
+        let mut nodes = Nodes::start_on(hosts, test, &never);
+        let leader = nodes.await_first_leader();
+        let bidder = Bidder::start(test, &nodes, (32, 288));
+        bidder.await_more(&nodes, SOME);
+        nodes.kill(leader);
+        bidder.await_more(&nodes, SOME);
+        assert_ne!(nodes.await_leader(), leader);
+    }
+}
+
 /// A recreated container keeps its hostname but gets a new IP address. Such a member must rejoin
 /// within 15 seconds.
 #[test]

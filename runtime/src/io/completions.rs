@@ -18,6 +18,8 @@ use crate::mem::Region;
 pub struct CompletionQueue {
     datagrams: Vec<Received>,
     completions: Vec<Completion>,
+    /// The sockets whose peer has refused a datagram, if they report that.
+    refusals: Vec<Socket>,
 }
 
 impl CompletionQueue {
@@ -74,7 +76,18 @@ impl CompletionQueue {
     /// Returns whether the queue holds no datagrams and no completions.
     #[inline]
     pub fn is_empty(&self) -> bool {
-        self.datagrams.is_empty() && self.completions.is_empty()
+        self.datagrams.is_empty() && self.completions.is_empty() && self.refusals.is_empty()
+    }
+
+    #[inline]
+    pub(crate) fn refusals(&self) -> &[Socket] {
+        &self.refusals
+    }
+
+    pub(crate) fn push_refusal(&mut self, socket: Socket) {
+        if !self.refusals.contains(&socket) {
+            self.refusals.push(socket);
+        }
     }
 
     pub(crate) fn push_datagram(&mut self, received: Received) {
@@ -93,6 +106,7 @@ impl CompletionQueue {
     /// Empties the queue and returns its receive buffers to `pool`.
     pub(crate) fn recycle(&mut self, pool: &mut Vec<ReceiveBuffer>) {
         self.completions.clear();
+        self.refusals.clear();
         pool.extend(self.datagrams.drain(..).map(|received| received.buffer));
     }
 }

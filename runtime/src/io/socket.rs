@@ -4,21 +4,24 @@
 use std::{
     fmt, io,
     net::{IpAddr, SocketAddr},
-    os::fd::OwnedFd,
+    os::fd::{AsRawFd as _, OwnedFd},
 };
 
 use socket2::SockRef;
 
+use super::plain::errors;
 use crate::sim::SocketHandle;
 
 /// A bound UDP socket that no agent owns yet. `BlockingOp::Bind` creates it, and `NetOut::adopt`
 /// takes it over.
+#[expect(clippy::struct_excessive_bools, reason = "the options are independent")]
 pub struct SocketToken {
     pub(crate) source: SocketSource,
     pub(crate) local: SocketAddr,
     pub(crate) options: SocketOptions,
     pub(crate) times_arrivals: bool,
     pub(crate) is_offloaded: bool,
+    pub(crate) reports_refusals: bool,
 }
 
 pub(crate) enum SocketSource {
@@ -81,6 +84,15 @@ impl SocketToken {
             SocketSource::Os(fd) => SockRef::from(fd).set_busy_poll(micros),
             SocketSource::Simulated(_) => Ok(()),
         }
+    }
+
+    /// Makes the socket report the datagrams that their destination refuses. This does not block.
+    pub(crate) fn report_refusals(&mut self) -> Result<(), IoFailure> {
+        if let (SocketSource::Os(fd), None) = (&self.source, self.options.connect) {
+            errors::enable(fd.as_raw_fd(), self.local.is_ipv6())?;
+        }
+        self.reports_refusals = true;
+        Ok(())
     }
 
     /// Returns the bound address, including the port that the system chose for port 0.

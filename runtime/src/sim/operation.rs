@@ -310,6 +310,7 @@ impl WorldState {
                     options,
                     times_arrivals: false,
                     is_offloaded: true,
+                    reports_refusals: false,
                 }))
             }
             BlockingOp::Resolve { host } => self.resolve(&host).map(Outcome::Addresses),

@@ -237,6 +237,10 @@ impl Simulation {
         });
     }
 
+    pub(crate) fn forge_refusal(&mut self, socket: SocketAddr) {
+        self.world.with(|world| world.network.refuse_at(socket));
+    }
+
     /// The clocks of a host.
     pub fn now_of(&self, host: HostId) -> Now {
         self.world.with(|world| world.now_of(host))

@@ -142,6 +142,9 @@ impl WorldState {
             if open.interest == Interest::SendOnly {
                 continue;
             }
+            if self.network.take_refusal(open.id) {
+                agent.inbox.push_refusal(open.handle);
+            }
             for _ in 0..RECEIVES_PER_SOCKET {
                 if agent.inbox.receives() >= RECEIVES_PER_AGENT {
                     break;
@@ -194,6 +197,9 @@ impl WorldState {
                     id: handle.into_id(),
                     interest,
                 };
+                if token.reports_refusals {
+                    self.network.report_refusals(open.id);
+                }
                 put(
                     &mut self.thread(thread).agent(agent).sockets,
                     socket.slot,

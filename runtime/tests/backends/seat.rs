@@ -4,6 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use crossbeam_channel::{Receiver, Sender, unbounded};
 use taranis_runtime::{
+    __private::refused_sockets,
     agent::{Agent, Fault, WorkStatus},
     cycle::{Cycle, Rng},
     halt::Halt,
@@ -29,6 +30,7 @@ struct AgentHandle {
     seen: Receiver<AgentEvent>,
     completions: Vec<(Ticket, Outcome)>,
     datagrams: Vec<ReceivedDatagram>,
+    refusals: Vec<Socket>,
 }
 
 /// A received datagram, copied out of the completion queue.
@@ -44,6 +46,7 @@ type Job = Box<dyn FnOnce(&mut Cycle<'_>) -> WorkStatus + Send>;
 enum AgentEvent {
     Completion(Ticket, Outcome),
     Datagram(ReceivedDatagram),
+    Refusal(Socket),
 }
 
 impl ScriptedAgents {
@@ -59,6 +62,7 @@ impl ScriptedAgents {
                 seen,
                 completions: Vec::new(),
                 datagrams: Vec::new(),
+                refusals: Vec::new(),
             });
         }
         let on_fault = Box::new(|agent: &str, fault: &_| panic!("{agent}: {fault}"));
@@ -100,6 +104,7 @@ impl ScriptedAgents {
                         seat.completions.push((ticket, outcome))
                     }
                     AgentEvent::Datagram(arrived) => seat.datagrams.push(arrived),
+                    AgentEvent::Refusal(socket) => seat.refusals.push(socket),
                 }
             }
         }
@@ -122,6 +127,18 @@ impl ScriptedAgents {
             }
         }
         panic!("{ticket:?} did not come back");
+    }
+
+    /// Runs cycles until a refusal is reported, and returns the sockets of those so far.
+    pub(crate) fn refusals(&mut self, seat: usize) -> Vec<Socket> {
+        for _ in 0..CYCLES {
+            if !self.seats[seat].refusals.is_empty() {
+                break;
+            }
+            self.park();
+            self.cycle();
+        }
+        std::mem::take(&mut self.seats[seat].refusals)
     }
 
     /// Like [`Self::outcome`], for an operation that returns a byte count.
@@ -261,6 +278,9 @@ impl Agent for ScriptedAgent {
                 bytes: datagram.bytes.to_vec(),
             };
             self.report.send(AgentEvent::Datagram(arrived)).unwrap();
+        }
+        for socket in refused_sockets(cycle.mail) {
+            self.report.send(AgentEvent::Refusal(*socket)).unwrap();
         }
         for done in cycle.mail.take_completions() {
             let seen = AgentEvent::Completion(done.ticket, done.outcome);

@@ -35,7 +35,7 @@ mod image_set;
 mod lifeline;
 mod link;
 mod pending;
-mod publication;
+pub(crate) mod publication;
 mod shared;
 mod status;
 mod subscription;

@@ -24,6 +24,7 @@
 //!   2052 append notice (i32): likewise
 //!   2056 pages to pre-fault (i64): a Taranis extension, 0 in Aeron's logs
 //!   2112 origin of an encrypted image (u32 length, then text): likewise
+//!   3200 refusals (i32): likewise
 //! ```
 //!
 //! The table lists the writers and readers of each metadata field. `SYNC` labels mark the paired
@@ -40,6 +41,7 @@
 //! | cleaning mode | driver, before the log is announced; then its only publisher, once | Relaxed | both |
 //! | append notice | see `append/notice.rs` | Relaxed, compare-and-set | publishers and sender |
 //! | pages to pre-fault | driver | Relaxed | clients |
+//! | refusals | sender | Relaxed | publishers |
 //! | all others | driver, before the log is announced | ordered by the announcement | all |
 
 use super::shape::PARTITIONS;
@@ -109,6 +111,8 @@ pub(super) const APPEND_NOTICE: usize = CLEANING_MODE + 4;
 pub(super) const PREFAULT: usize = 2056;
 /// The offset of the field that names the peer of an encrypted image.
 pub(crate) const ORIGIN: usize = 2112;
+/// The offset of the count of refused datagrams. It has a cache line of its own.
+pub(super) const REFUSALS: usize = 3200;
 /// The offset of the first of the fields that never change after the log is created.
 pub(super) const CONSTANTS: usize = REGISTRATION_ID;
 /// The total length of the constant fields. Aeron leaves the rest of the section zero.

@@ -13,6 +13,7 @@ pub struct Status {
     is_connected: Word32,
     active_transport_count: Word32,
     revoked: Word32,
+    refusals: Word32,
     pub(super) append_notice: AppendNotice,
 }
 
@@ -23,6 +24,7 @@ impl Status {
             is_connected: metadata.word32(layout::IS_CONNECTED)?,
             active_transport_count: metadata.word32(layout::ACTIVE_TRANSPORT_COUNT)?,
             revoked: metadata.word32(layout::IS_REVOKED)?,
+            refusals: metadata.word32(layout::REFUSALS)?,
             append_notice: AppendNotice::new(metadata.word32(layout::APPEND_NOTICE)?),
         })
     }
@@ -49,6 +51,17 @@ impl Status {
     #[inline]
     pub fn is_publication_revoked(&self) -> bool {
         self.revoked.load_acquire() & 0xFF != 0
+    }
+
+    /// Returns a number that changes whenever the receiver's machine refuses a datagram.
+    #[inline]
+    pub(crate) fn refusals(&self) -> i32 {
+        self.refusals.load_relaxed()
+    }
+
+    /// Counts a refusal. Only the sender calls this.
+    pub(crate) fn count_refusal(&self) {
+        self.refusals.store_relaxed(self.refusals().wrapping_add(1));
     }
 }
 

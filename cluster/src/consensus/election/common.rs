@@ -165,6 +165,7 @@ pub struct Common {
     pub(super) term_event_end: Option<i64>,
     commit_pacing: CommitPacing,
     pub(crate) gracefully_closed_leader: Option<usize>,
+    pub(super) suspicion: Option<super::refusals::Suspicion>,
     /// The index of the last leader, if it has stepped down and is canvassing.
     pub(crate) abdicated: Option<usize>,
     /// The time before which this node does not become a candidate, because it has transferred
@@ -277,6 +278,7 @@ impl Common {
             term_event_end: None,
             commit_pacing: options.commit_pacing,
             gracefully_closed_leader: None,
+            suspicion: None,
             abdicated: None,
             yields_until_ns: None,
             refused_term: None,

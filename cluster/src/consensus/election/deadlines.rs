@@ -6,6 +6,7 @@
 use super::common::Common;
 use super::established::STORE_INTERVAL_NS;
 use super::facts::Settings;
+use super::refusals;
 use super::state::{Closed, State};
 
 /// The next deadlines of an established leader or follower. `i64::MAX` means none.
@@ -43,7 +44,7 @@ impl Deadlines {
         };
         match closed {
             Closed::Follower(following) => Some(Self {
-                exact_ns: following.silent_ns(settings),
+                exact_ns: refusals::due_ns(common, following).min(following.silent_ns(settings)),
                 lax_ns: store_ns.min(after(following.reported_ns, interval_ns)),
             }),
             Closed::Leader(leading) => {

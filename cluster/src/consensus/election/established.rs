@@ -5,6 +5,7 @@ use super::edges::Code;
 use super::effect::Effect;
 use super::facts::Settings;
 use super::reason::Reason;
+use super::refusals;
 use super::state::{Closed, Following, Leading, State};
 use super::turn::{StepContext, passed};
 
@@ -49,7 +50,7 @@ pub(crate) fn follower_tick(mut following: Following, turn: &mut StepContext<'_>
     if turn.now() >= following.silent_ns(turn.facts.settings) {
         return turn.enter_init(Code::Closed, Reason::LeaderSilent);
     }
-    State::Closed(Closed::Follower(following))
+    refusals::tick(&mut following, turn).unwrap_or(State::Closed(Closed::Follower(following)))
 }
 
 pub(crate) fn leader_tick(mut leading: Leading, turn: &mut StepContext<'_>) -> State {

@@ -9,6 +9,7 @@ use super::{
     effect::{Effects, Ticket},
     facts::StepInputs,
     invariants::checked,
+    refusals,
     state::{Closed, State},
     step::{Input, Outcome, transition},
     turn::StepContext,
@@ -39,6 +40,8 @@ pub(crate) enum ExecutorInput<'a> {
     },
     /// The leader has just appended to its log, so its followers are about to be woken.
     LogAppended,
+    /// The machine of this member's leader has refused a datagram.
+    Refused,
     /// The member cannot replay its log, and leaves the election that it is in (09 §19.4 V).
     Abstain,
     /// A message whose trailer has this stamp. A node with a roster gets all messages this way.
@@ -91,6 +94,9 @@ fn transition_any(
         ExecutorInput::Abstain if matches!(state, State::Init(_) | State::Closed(_)) => {}
         ExecutorInput::Abstain => {
             return StepContext { common, facts, out }.enter_init(state.code(), Reason::Failed);
+        }
+        ExecutorInput::Refused => {
+            refusals::on_refusal(&state, &mut StepContext { common, facts, out });
         }
         ExecutorInput::LogAppended => {
             if let State::Closed(Closed::Leader(leading)) = &mut state {

@@ -11,6 +11,7 @@ use super::{
     },
     pause,
     reason::Reason,
+    refusals,
     state::{Closed, LeaderInit, LeaderLogReplication, LeaderReady, LeaderReplay, Leading, State},
     step::Outcome,
     turn::{StepContext, TermWriteStatus},
@@ -420,6 +421,9 @@ pub(crate) fn append_position(
         .is_some_and(|evidence| matches!(evidence.kind, Kind::Append | Kind::Catchup));
     if !has_reported && pause::is_unconfirmed(&state, turn) {
         return pause::reject_joining_member(state, turn);
+    }
+    if message.flags & refusals::PROBE != 0 {
+        refusals::answer(&state, turn, member);
     }
     let is_catchup = message.flags & APPEND_POSITION_FLAG_CATCHUP != 0;
     let catchup = turn.common.members[member].catchup;

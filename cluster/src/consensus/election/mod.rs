@@ -24,6 +24,7 @@
 //! | `transfer.rs` | Leadership transfer |
 //! | `voters.rs` | Voters and learners, and the arrival of a new roster (§19.4 K) |
 //! | `pause.rs` | A leader that resumes after a pause |
+//! | `refusals.rs` | A follower whose leader's machine refuses its datagrams |
 //! | `impaired.rs` | A member that may have lost votes or log data (§19.4 D) |
 //! | `invariants.rs` | What debug builds assert after every step |
 //! | `java.rs` | Peers that run Aeron's Java implementation |
@@ -52,6 +53,7 @@ mod packet;
 mod pause;
 mod precedence;
 mod reason;
+mod refusals;
 mod rejoin;
 mod restore;
 mod state;

@@ -1,7 +1,10 @@
 //! Keeps up the streams to the other members: the consensus publications, and the destinations of
 //! the log (09 §5.4, §13.1).
 
+use taranis_runtime::clock::Now;
+
 use super::duplicates::DuplicateWatch;
+use crate::consensus::election::ExecutorInput;
 use crate::module::{
     component::{Component, Create, Due, needs},
     error::ModuleError,
@@ -11,18 +14,33 @@ use crate::module::{
 
 needs! {
     struct ConnectionsNeeds;
-    mut: leader_log, log, peers, notices, faults;
+    mut: leader_log, log, peers, notices, faults, outbox;
     ref: aeron, own, members, now, counters, election;
 }
 
 /// The component that adds missing streams, repeats unsent messages, and reports members that are
-/// missing or run twice.
+/// missing, refuse datagrams or run twice.
 #[derive(Debug)]
-pub(crate) struct Connections(DuplicateWatch);
+pub(crate) struct Connections {
+    duplicates: DuplicateWatch,
+    /// The last count of the refusals by the leader's machine.
+    refusals: Option<i32>,
+}
+
+impl ConnectionsNeeds<'_> {
+    #[inline]
+    fn refusals(&self) -> Option<i32> {
+        self.election.following()?;
+        self.peers.refusals(self.election.leader())
+    }
+}
 
 impl Create for Connections {
     fn new(needs: &mut ConnectionsNeeds<'_>) -> Self {
-        Self(DuplicateWatch::new(needs.own.id))
+        Self {
+            duplicates: DuplicateWatch::new(needs.own.id),
+            refusals: None,
+        }
     }
 }
 
@@ -42,7 +60,19 @@ impl Component for Connections {
         }
     }
 
+    #[inline]
+    fn has_input(&mut self, needs: &mut ConnectionsNeeds<'_>, _: Now) -> bool {
+        needs.refusals() != self.refusals
+    }
+
     fn poll(&mut self, needs: &mut ConnectionsNeeds<'_>) -> Result<usize, ModuleError> {
+        let before = std::mem::replace(&mut self.refusals, needs.refusals());
+        let is_refused = before
+            .zip(self.refusals)
+            .is_some_and(|(old, new)| old != new);
+        if is_refused {
+            needs.outbox.submit(ExecutorInput::Refused);
+        }
         let (election, now_ns) = (needs.election, needs.now.mono_ns);
         let is_there = |member| election.is_heard(member, now_ns);
         if wake::is_new(election.common().since_ns, now_ns) {
@@ -61,8 +91,8 @@ impl Component for Connections {
         needs
             .leader_log
             .reach_followers(now_ns, is_there, needs.faults);
-        self.0.poll(needs);
-        Ok(0)
+        self.duplicates.poll(needs);
+        Ok(is_refused.into())
     }
 
     /// The consensus streams outlast elections, and the `Prepare` task closes those of the log.

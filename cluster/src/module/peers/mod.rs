@@ -14,6 +14,7 @@ use std::collections::VecDeque;
 
 use taranis_runtime::sbe::Message;
 use taranis_transport::{
+    __private::refusals,
     client::{Aeron, ExclusivePublication, ImageHandlers, Pending, Subscription},
     log::Refused,
 };
@@ -259,6 +260,15 @@ impl Peers {
         self.peers.iter().any(|peer| {
             peer.id == member && matches!(&peer.link, Link::There(it) if it.is_connected())
         })
+    }
+
+    /// Returns a number that changes whenever a member's machine refuses a datagram.
+    #[inline]
+    pub(super) fn refusals(&self, member: i32) -> Option<i32> {
+        match &self.peers.iter().find(|peer| peer.id == member)?.link {
+            Link::There(publication) => Some(refusals(publication)),
+            Link::None(_) | Link::Adding { .. } => None,
+        }
     }
 
     /// Receives messages from other members, and queues each for the election or as an event.

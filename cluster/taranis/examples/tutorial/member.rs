@@ -20,7 +20,7 @@ fn settings(id: &str) -> Result<NodeSettings, Box<dyn Error>> {
         .with_member_id(id.parse()?)
         .with_data_dir(Path::new("data").join(id))
         .with_aeron_dir(format!("/dev/shm/kv-{id}"))
-        // Notice a dead leader after 2 s instead of 10 s.
+        // Notice a dead machine after 2 s instead of 10 s.
         .with_leader_heartbeat_timeout(Duration::from_secs(2))
         // Use few threads and small buffers, because all members share one machine.
         .with_threading_mode(ThreadingMode::Shared)

@@ -60,6 +60,7 @@ pub(crate) fn bind(local: SocketAddr, options: &SocketOptions) -> io::Result<Soc
         options: granted,
         times_arrivals: false,
         is_offloaded: true,
+        reports_refusals: false,
     })
 }
 

@@ -192,7 +192,11 @@ pub(crate) unsafe fn send(
             Some(_) => libc::sendmsg(fd, header, SEND_FLAGS),
         }
     };
-    usize::try_from(sent).map_err(|_| io::Error::last_os_error())
+    usize::try_from(sent).map_err(|_| {
+        let error = io::Error::last_os_error();
+        super::errors::take(fd, error.raw_os_error().unwrap_or(libc::EIO));
+        error
+    })
 }
 
 /// Receives into `buffer` without blocking. Returns the length, the sender's address, and the
@@ -214,18 +218,17 @@ pub(crate) fn receive(
 /// `are_timed` is set. An option that the kernel lacks is ignored.
 pub(crate) fn prepare_arrivals(fd: RawFd, are_joined: bool, are_timed: bool) {
     if are_joined {
-        switch_on(fd, libc::SOL_UDP, libc::UDP_GRO);
+        let _ = switch_on(fd, libc::SOL_UDP, libc::UDP_GRO);
     }
     if are_timed {
-        switch_on(fd, libc::SOL_SOCKET, libc::SO_TIMESTAMPNS);
+        let _ = switch_on(fd, libc::SOL_SOCKET, libc::SO_TIMESTAMPNS);
     }
 }
 
-fn switch_on(fd: RawFd, level: libc::c_int, option: libc::c_int) {
+pub(super) fn switch_on(fd: RawFd, level: libc::c_int, option: libc::c_int) -> io::Result<()> {
     let on: libc::c_int = 1;
-    // SAFETY: the descriptor is open, and the integer outlives the call. A failure changes nothing,
-    // so it is ignored.
-    unsafe {
+    // SAFETY: the descriptor is open, and the integer outlives the call.
+    let result = unsafe {
         libc::setsockopt(
             fd,
             level,
@@ -234,6 +237,10 @@ fn switch_on(fd: RawFd, level: libc::c_int, option: libc::c_int) {
             size_of::<libc::c_int>() as libc::socklen_t,
         )
     };
+    match result {
+        0 => Ok(()),
+        _ => Err(io::Error::last_os_error()),
+    }
 }
 
 /// Returns whether an error of a segmented send means that the device or route does not support it,

@@ -5,6 +5,7 @@
 
 pub(crate) mod bind;
 pub(crate) mod datagram;
+pub(crate) mod errors;
 pub(crate) mod files;
 pub(crate) mod net;
 mod watch;

@@ -8,6 +8,7 @@ use std::{
 
 use super::{
     datagram::{self, Message},
+    errors,
     watch::Poller,
 };
 use crate::io::{
@@ -29,6 +30,7 @@ pub(super) struct AgentSockets {
     message: Box<Message>,
 }
 
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 struct OpenSocket {
     handle: Socket,
     fd: OwnedFd,
@@ -39,6 +41,7 @@ struct OpenSocket {
     /// Whether the send buffer was full in this duty cycle. Later sends then fail too, because they
     /// could otherwise overtake the failed one if space became free.
     full: bool,
+    reports_refusals: bool,
 }
 
 impl AgentSockets {
@@ -142,6 +145,7 @@ impl AgentSockets {
             burst: Burst::default(),
             segments: token.is_offloaded,
             full: false,
+            reports_refusals: token.reports_refusals,
         };
         put(&mut self.open, handle.slot, socket);
         raw
@@ -270,9 +274,13 @@ impl OpenSocket {
                         arrived_ns: message.arrived_ns(),
                     });
                 }
-                Err(_) => {
+                Err(error) => {
                     // Either the socket is empty, or the peer's host rejected an earlier send. The
                     // socket stays usable.
+                    let errno = IoFailure::from(error).errno;
+                    if self.reports_refusals && errors::take(self.fd.as_raw_fd(), errno) {
+                        inbox.push_refusal(self.handle);
+                    }
                     pool.push(buffer);
                     return;
                 }

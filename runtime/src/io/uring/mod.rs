@@ -156,9 +156,9 @@ impl RingBackend {
             post_arrivals(ring, agents, &mut shared.receives, work);
         }
         // This follows the arrivals, so that no later receive overtakes them.
-        for (agent, socket) in ring.ended_polls.drain(..) {
+        for ((agent, socket), result) in ring.ended_polls.drain(..) {
             if let Some(io) = agents.iter_mut().find(|io| io.agent == agent) {
-                io.sockets.on_poll_ended(socket);
+                io.sockets.on_poll_ended(socket, result, &mut io.inbox);
             }
         }
         shared.files.settle(ring, work, &mut |ticket, outcome| {
@@ -262,11 +262,12 @@ impl RingBackend {
         receives.finish(ring, |pending, result, message| {
             // An error means that the socket is empty, or that the peer's host rejected an earlier
             // send. The socket stays usable.
+            let io = &mut agents[pending.agent];
             let (Ok(len), Ok((from, segment))) = (usize::try_from(result), message.arrived())
             else {
+                io.sockets.on_receive(pending.slot, result, &mut io.inbox);
                 return Some(pending.buffer);
             };
-            let io = &mut agents[pending.agent];
             let Some(socket) = io.sockets.filled(pending.slot) else {
                 return Some(pending.buffer);
             };

@@ -15,7 +15,7 @@ use crate::io::{
     burst::Burst,
     completions::{CompletionQueue, Outcome},
     net::NetOp,
-    plain::datagram::prepare_arrivals,
+    plain::{datagram::prepare_arrivals, errors},
     socket::{Interest, Socket, SocketToken},
     table::put,
     ticket::AgentId,
@@ -42,6 +42,7 @@ pub(super) struct OpenSocket {
     pub(super) target: Target,
     /// Whether the kernel accepts `UDP_SEGMENT` for this socket's route.
     pub(super) segments: bool,
+    reports_refusals: bool,
     send_mode: SendMode,
     interest: Interest,
     /// The slot of the socket's `io_uring` poll, which fires when a datagram arrives. It is `None`
@@ -118,9 +119,26 @@ impl AgentSockets {
     }
 
     /// Notes that a socket must be read again, unless it has been closed.
-    pub(super) fn on_poll_ended(&mut self, socket: Socket) {
+    pub(super) fn on_poll_ended(
+        &mut self,
+        socket: Socket,
+        result: i32,
+        inbox: &mut CompletionQueue,
+    ) {
         if self.holds(socket) {
             self.unarmed.push_back(socket.slot);
+            self.on_receive(socket.slot.into(), result, inbox);
+        }
+    }
+
+    /// Reports a refusal if that is the result of a receive on the socket in `slot`.
+    pub(super) fn on_receive(&self, slot: usize, result: i32, inbox: &mut CompletionQueue) {
+        if let Some(socket) = &self.open[slot]
+            && socket.reports_refusals
+            && result < 0
+            && errors::take(socket.fd.as_raw_fd(), -result)
+        {
+            inbox.push_refusal(socket.handle);
         }
     }
 
@@ -209,6 +227,7 @@ impl AgentSockets {
             handle,
             target: ring.register_socket(fd.as_raw_fd()),
             segments: token.is_offloaded,
+            reports_refusals: token.reports_refusals,
             send_mode: SendMode::Linked,
             interest,
             poll,

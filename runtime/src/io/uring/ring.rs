@@ -57,7 +57,7 @@ pub(super) struct Ring {
     /// The reaped completions of multishot receives: the owner, the socket and the buffer's id.
     pub(super) arrivals: Vec<(AgentId, Socket, u16)>,
     /// The sockets whose polls have ended, with their owners.
-    pub(super) ended_polls: Vec<(AgentId, Socket)>,
+    pub(super) ended_polls: Vec<((AgentId, Socket), i32)>,
     wakers: Vec<WakerPoll>,
     /// The number of file transfers whose completions have not been reaped.
     transfers: usize,
@@ -394,7 +394,8 @@ impl Ring {
                     if !cqueue::more(completion.flags()) {
                         self.polls.armed[index as usize] = false;
                         self.polls.armed_count -= 1;
-                        self.ended_polls.push(self.polls.owners[index as usize]);
+                        self.ended_polls
+                            .push((self.polls.owners[index as usize], result));
                     }
                 }
                 WAKER => {

@@ -25,7 +25,10 @@ use crate::io::{
     backend::IoWork,
     completions::{CompletionQueue, Outcome},
     net::{Payload, Send},
-    plain::datagram::{self, Message, SEND_FLAGS, refuses_segments},
+    plain::{
+        datagram::{self, Message, SEND_FLAGS, refuses_segments},
+        errors,
+    },
     socket::IoFailure,
 };
 
@@ -152,6 +155,9 @@ impl Sends {
         for at in 0..count {
             let result = ring.result(at);
             work.ring_sends += u64::from(result >= 0);
+            if result < 0 {
+                errors::take(sockets.get(self.pieces[at].socket).fd.as_raw_fd(), -result);
+            }
             self.handle_result(self.pieces[at], result, sockets, work);
         }
         for at in count..self.pieces.len() {

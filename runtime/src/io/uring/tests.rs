@@ -111,6 +111,7 @@ fn token(fd: OwnedFd) -> SocketToken {
         options: SocketOptions::UNICAST,
         times_arrivals: false,
         is_offloaded: true,
+        reports_refusals: false,
     }
 }
 

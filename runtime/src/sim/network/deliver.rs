@@ -15,7 +15,7 @@ pub(in crate::sim) enum Arrival {
     Queued(usize),
     /// The datagram was dropped, because the socket's receive buffer was full.
     Overflowed,
-    /// No socket matched. If the sender is connected and reachable, this holds its socket and the
+    /// No socket matched. If the sender gets such errors and is reachable, this holds its socket and the
     /// delay of the port unreachable error.
     NoSocket(Option<(SocketId, u64)>),
 }
@@ -131,7 +131,7 @@ impl Network {
     fn return_path(&self, packet: &Packet) -> Option<(SocketId, u64)> {
         let sender = self.sockets.get(packet.sender)?;
         let back = (packet.to_host, sender.host);
-        if sender.peer.is_none() || self.cut.contains(&back) {
+        if sender.peer.is_none() && !sender.reports_refusals || self.cut.contains(&back) {
             return None;
         }
         Some((packet.sender, self.link(back).delay.least_ns))

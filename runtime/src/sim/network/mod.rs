@@ -327,12 +327,33 @@ impl Network {
         self.sockets.get(socket).is_some_and(SimSocket::has_mail)
     }
 
-    /// Records a port unreachable error on a connected socket, so that its next send fails with
+    /// Records a port unreachable error on a socket, so that its next send fails with
     /// `ECONNREFUSED`.
     pub(super) fn refuse(&mut self, socket: SocketId) {
         if let Some(socket) = self.sockets.get_mut(socket) {
             socket.refused = true;
         }
+    }
+
+    /// Like [`Self::refuse`], for the sockets that are bound to a host's address and a port.
+    pub(super) fn refuse_at(&mut self, address: SocketAddr) {
+        let host = self.addresses.get(&address.ip());
+        let ids = host.and_then(|host| self.ports.get(&(*host, address.port())));
+        for id in ids.cloned().unwrap_or_default() {
+            self.refuse(id);
+        }
+    }
+
+    pub(super) fn report_refusals(&mut self, socket: SocketId) {
+        if let Some(socket) = self.sockets.get_mut(socket) {
+            socket.reports_refusals = true;
+        }
+    }
+
+    /// Takes a socket's port unreachable error, if the socket reports those.
+    pub(super) fn take_refusal(&mut self, socket: SocketId) -> bool {
+        let socket = self.sockets.get_mut(socket);
+        socket.is_some_and(|it| it.reports_refusals && std::mem::take(&mut it.refused))
     }
 
     /// Closes a socket; its port is free.

@@ -70,7 +70,9 @@ pub(in crate::sim) struct SimSocket {
     pub(super) interface: Option<IpAddr>,
     pub(super) reuses_address: bool,
     pub(super) takes_segments: bool,
-    /// Whether a datagram to the connected peer found no socket there, so that the next send fails.
+    /// Whether a receive takes the error of a refused datagram, also without a connected peer.
+    pub(super) reports_refusals: bool,
+    /// Whether a datagram found no socket at its destination, so that the next send fails.
     pub(super) refused: bool,
     send_buffer_bytes: usize,
     receive_buffer_bytes: usize,
@@ -106,6 +108,7 @@ impl SimSocket {
                 .filter(|interface| !interface.is_unspecified()),
             reuses_address: granted.reuse_address,
             takes_segments,
+            reports_refusals: false,
             refused: false,
             send_buffer_bytes: granted.send_buffer_bytes,
             receive_buffer_bytes: granted.receive_buffer_bytes,
@@ -156,7 +159,7 @@ impl SimSocket {
     }
 
     pub(super) fn has_mail(&self) -> bool {
-        !self.queue.is_empty()
+        !self.queue.is_empty() || self.refused && self.reports_refusals
     }
 
     /// Takes the next datagram if `fits` accepts it.

@@ -147,6 +147,7 @@ macro_rules! conforms {
                 receives_on_more_sockets_than_a_turn_takes,
                 takes_a_long_run_of_datagrams_without_loss,
                 a_released_socket_sends_what_was_staged_and_frees_its_port,
+                a_refused_datagram_is_reported_once_and_the_socket_stays_usable,
                 an_agent_that_is_gone_holds_nothing_and_disturbs_nobody,
                 agents_that_are_gone_leave_room_for_others_mail,
             }

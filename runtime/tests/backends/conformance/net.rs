@@ -3,7 +3,8 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use taranis_runtime::{
-    io::{Interest, IoFailure, Multicast, Outcome, SocketOptions},
+    __private::report_refusals,
+    io::{BlockingOp, Interest, IoFailure, Multicast, Outcome, SocketOptions},
     mem::Region,
     testing::{ports::free_ports, skip::left_out},
 };
@@ -225,6 +226,40 @@ pub(crate) fn a_released_socket_sends_what_was_staged_and_frees_its_port(make: M
         assert_eq!((came[0].socket, came[0].from), (at, address));
         let (again, _) = seats.bind_to(0, address, Interest::Receive).unwrap();
         seats.turn(0, move |cycle| cycle.net.release(again));
+    }
+}
+
+pub(crate) fn a_refused_datagram_is_reported_once_and_the_socket_stays_usable(make: Make) {
+    for is_connected in [true, false] {
+        let mut seats = ScriptedAgents::new(1, make(None));
+        let peer = SocketAddr::from((Ipv4Addr::LOCALHOST, free_ports(1)[0]));
+        let options = SocketOptions {
+            connect: is_connected.then_some(peer),
+            ..SocketOptions::UNICAST
+        };
+        let local = (Ipv4Addr::LOCALHOST, 0).into();
+        let Outcome::Socket(mut token) = seats.ask(0, BlockingOp::Bind { local, options }) else {
+            panic!("a socket");
+        };
+        report_refusals(&mut token).unwrap();
+        let address = token.local_address();
+        let socket = seats.turn(0, |cycle| {
+            cycle.net.adopt(token, Interest::Receive).unwrap()
+        });
+        let to = (!is_connected).then_some(peer);
+        // Uncollected errors would fill the receive buffer.
+        for _ in 0..400 {
+            let ticket = seats.turn(0, move |cycle| {
+                cycle.net.send_copy(socket, b"?", to).unwrap()
+            });
+            assert_eq!(seats.moved(0, ticket), Ok(1));
+            assert_eq!(seats.refusals(0), [socket]);
+        }
+        let (from, _) = seats.bind_to(0, peer, Interest::SendOnly).unwrap();
+        seats.turn(0, move |cycle| {
+            cycle.net.send_copy(from, b"back", Some(address)).unwrap()
+        });
+        assert_eq!(seats.datagrams(0, 1)[0].bytes, b"back");
     }
 }
 

@@ -32,6 +32,13 @@ pub struct PublicationInfo {
     is_ipc: bool,
 }
 
+/// Returns a number that changes whenever the receiver's machine answers a datagram with ICMP "port
+/// unreachable". That needs a Taranis driver, and one receiver at an IP address or a followed name.
+#[inline]
+pub fn refusals(publication: &PublicationInfo) -> i32 {
+    publication.status.refusals()
+}
+
 /// The ids of a publication, from the request and the driver's response.
 #[derive(Clone, Debug)]
 pub(crate) struct PublicationIds {

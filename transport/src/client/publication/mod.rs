@@ -1,7 +1,7 @@
 //! The concurrent publication, which several threads may share (spec 05 §3).
 
 pub(super) mod exclusive;
-pub(super) mod facts;
+pub(crate) mod facts;
 pub(super) mod loader;
 
 use std::{ops::Deref, sync::Arc};

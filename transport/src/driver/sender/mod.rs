@@ -23,9 +23,10 @@ mod stream;
 #[cfg(test)]
 mod stream_tests;
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, io::ErrorKind, ops::RangeInclusive};
 
 use taranis_runtime::{
+    __private::refused_sockets,
     agent::{Agent, AgentProfile, Fault, WorkStatus},
     cycle::Cycle,
     idmap::IdMap,
@@ -138,7 +139,20 @@ impl Sender {
         self.agenda.set_notifications(notifications);
     }
 
+    fn take_refusals(&self, sockets: &[Socket]) {
+        for &endpoint in sockets.iter().filter_map(|it| self.by_socket.get(it)) {
+            for stream in self
+                .index
+                .range(streams_of(endpoint))
+                .filter_map(|(_, id)| self.streams.get(*id))
+            {
+                stream.status.count_refusal();
+            }
+        }
+    }
+
     fn take_completions(&mut self, cycle: &mut Cycle<'_>) {
+        self.take_refusals(refused_sockets(cycle.mail));
         for Completion {
             ticket,
             mut outcome,
@@ -159,6 +173,10 @@ impl Sender {
                     sent = SendExtent::All;
                 }
                 if let Some(stream) = self.streams.get_mut(in_flight.registration_id) {
+                    if matches!(outcome, Outcome::Failed(it) if it.kind() == ErrorKind::ConnectionRefused)
+                    {
+                        stream.status.count_refusal();
+                    }
                     stream.landed(in_flight.flight, sent);
                     self.agenda.wake(in_flight.registration_id);
                 }
@@ -257,8 +275,7 @@ impl Sender {
                 if let Some(endpoint) = self.endpoints.get_mut(endpoint.0) {
                     endpoint.redirect(destination, address, now_ns);
                 }
-                let all = (endpoint, i32::MIN, i32::MIN)..=(endpoint, i32::MAX, i32::MAX);
-                for (_, &id) in self.index.range(all) {
+                for (_, &id) in self.index.range(streams_of(endpoint)) {
                     self.streams
                         .get_mut(id)
                         .into_iter()
@@ -351,8 +368,7 @@ impl Sender {
             let Some(&endpoint) = self.by_socket.get(&socket) else {
                 continue;
             };
-            let all = (endpoint, i32::MIN, i32::MIN)..=(endpoint, i32::MAX, i32::MAX);
-            for (_, &id) in self.index.range(all) {
+            for (_, &id) in self.index.range(streams_of(endpoint)) {
                 if let Some(stream) = self.streams.get_mut(id)
                     && stream.on_linked(address, cycle.now.mono_ns)
                 {
@@ -510,6 +526,11 @@ impl Agent for Sender {
             turn
         })
     }
+}
+
+/// Returns the keys that an endpoint's streams can have in the index.
+const fn streams_of(endpoint: SendEndpointId) -> RangeInclusive<(SendEndpointId, i32, i32)> {
+    (endpoint, i32::MIN, i32::MIN)..=(endpoint, i32::MAX, i32::MAX)
 }
 
 /// Converts the ticket that identifies a queued send into its key in `sends_in_flight`. The key is

@@ -120,15 +120,16 @@ fn a_cluster_under_load_turns_encryption_on_and_changes_every_key() {
     write_all_keys(&mut stage, 0, &[0]);
     stage.start_all();
     stage.call(10);
-    roll(&mut stage, prefer);
-    // The client's driver is restarted too, so the client opens a new session.
-    stage.client.terminate();
-    stage.until("it has ended", |stage| {
-        !stage.client.is_alive(&stage.cluster.simulation)
-    });
-    (stage.client.process, stage.set_client) = (None, prefer);
-    stage.call(10);
-    roll(&mut stage, require);
+    for set in [prefer, require] {
+        roll(&mut stage, set);
+        // The client's driver is restarted too, so the client opens a new session.
+        stage.client.terminate();
+        stage.until("it has ended", |stage| {
+            !stage.client.is_alive(&stage.cluster.simulation)
+        });
+        (stage.client.process, stage.set_client) = (None, set);
+        stage.call(10);
+    }
 
     let plain = count_plain(&mut stage);
     let term = |stage: &mut Stage| stage.cluster.observer.shown(0).unwrap().term;
@@ -141,7 +142,7 @@ fn a_cluster_under_load_turns_encryption_on_and_changes_every_key() {
         }
     }
     stage.settle();
-    assert_eq!(stage.count(), 2 * (10 + 3 * 30) + 30);
+    assert_eq!(stage.count(), 10 + 2 * (3 * 30 + 10) + 30);
     assert_eq!((plain.get(), term(&mut stage)), (0, before));
 }
 

@@ -4,6 +4,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use taranis_runtime::{
+    __private::report_refusals,
     idmap::IdMap,
     io::{BlockingOp, Outcome, SocketOptions},
 };
@@ -195,6 +196,11 @@ impl SendEndpoints {
         let what = format!("bind: uri={}", add.channel);
         let mut socket = sockets::bound(&context.settings, outcome, &what)?;
         traffic_class::apply(&mut socket, &channel.uri)?;
+        let follows_name = matches!(channel.uri.bool(keys::FOLLOW_NAME), Ok(Some(true)));
+        if is_connected(&channel) || has_one_peer(&channel) && follows_name {
+            // Refusals only shorten a wait, so the endpoint works without them.
+            let _ = report_refusals(&mut socket);
+        }
         let (mtu, send_buffer) = (
             add.params.mtu_length.value,
             socket.granted().send_buffer_bytes,

@@ -58,7 +58,7 @@ pub(super) struct Stream {
     scanner: Scanner,
     tails: Tails,
     notice: AppendNotice,
-    status: Status,
+    pub(super) status: Status,
     mtu: i32,
     state: SenderState,
     counters: SenderCounters,

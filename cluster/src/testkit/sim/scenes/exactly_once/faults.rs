@@ -54,6 +54,8 @@ fn lose_datagrams_to(stage: &mut Stage, port: u16) {
 #[test]
 fn a_counter_equals_its_requests_under_kills_cuts_lost_sessions_and_snapshots() {
     let mut stage = stage();
+    // If all members die while they close its session, the client notices only by this timeout.
+    stage.set_client = |settings| settings.driver.image_liveness_timeout = Nanos(2_000_000_000);
     stage.start_all();
     let options = TallyOptions {
         is_exactly_once: true,

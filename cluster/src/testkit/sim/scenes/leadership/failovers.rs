@@ -1,13 +1,35 @@
-//! How long a client waits when the leader is killed (09 §19.4 M).
+//! How long a client waits when the leader is killed (09 §19.4 M and N).
 
-use taranis_runtime::{config::Nanos, sim::Delay};
+use std::{cell::Cell, net::IpAddr, rc::Rc};
 
-use crate::testkit::sim::{configs, scenes::fixtures::stage::Stage};
+use taranis_runtime::{
+    __private::forge_refusal,
+    config::Nanos,
+    sim::{Act, Delay, Fate, HostId},
+};
+use taranis_transport::counters::type_id;
+
+use crate::{
+    module::ModuleContext,
+    testkit::sim::{
+        configs::{self, CONSENSUS_PORT, machine_of},
+        scenes::fixtures::stage::{ALL, Stage},
+    },
+};
 
 const MS: i64 = 1_000_000;
 const TIMEOUT_MS: i64 = 1_000;
 
-/// Kills one leader after the other under load. Returns the client's waits in milliseconds, sorted.
+/// Cuts or restores the links from a member's machine to the others, which stops its ICMP errors.
+fn set_links(stage: &mut Stage, member: usize, act: fn(HostId, HostId) -> Act) {
+    let from = stage.cluster.host(member);
+    for other in ALL.into_iter().filter(|it| *it != member) {
+        let to = stage.cluster.host(other);
+        stage.cluster.simulation.act(act(from, to));
+    }
+}
+
+/// Kills one leader after the other under load, on a network that filters ICMP. Returns the client's waits in milliseconds, sorted.
 fn waits_ms(mut stage: Stage, kills: u64) -> Vec<i64> {
     stage.log_channel = "aeron:udp?term-length=1m";
     stage.set = |settings| {
@@ -25,8 +47,10 @@ fn waits_ms(mut stage: Stage, kills: u64) -> Vec<i64> {
         stage.calls.longest_ns.set(0);
         stage.calls.left.set(i64::MAX);
         stage.cluster.run_for(3_000_000 + kill * 137_000);
+        set_links(&mut stage, leader, Act::Cut);
         stage.kill(leader);
         stage.call(3);
+        set_links(&mut stage, leader, Act::Heal);
         stage.start(leader);
         stage.calls.longest_ns.get() / MS
     };
@@ -39,6 +63,82 @@ fn waits_ms(mut stage: Stage, kills: u64) -> Vec<i64> {
 fn nineteen_of_twenty_failovers_take_at_most_the_timeout_and_fifty_milliseconds() {
     let waits = waits_ms(Stage::new(1), 20);
     assert!(waits[18] <= TIMEOUT_MS + 50, "{waits:?}");
+    assert!(waits[0] >= TIMEOUT_MS - 50, "{waits:?}");
+}
+
+/// Starts a cluster with the default timeouts.
+fn with_default_timeouts(are_named: bool) -> Stage {
+    let mut stage = Stage::new(1);
+    stage.log_channel = "aeron:udp?term-length=1m";
+    if are_named {
+        stage.members = configs::named_members(ALL.len());
+    }
+    stage.set = |settings| {
+        let (cluster, defaults) = (&mut settings.cluster.context, ModuleContext::default());
+        cluster.leader_heartbeat_timeout = defaults.leader_heartbeat_timeout;
+        cluster.leader_heartbeat_interval = defaults.leader_heartbeat_interval;
+        cluster.election_timeout = defaults.election_timeout;
+        cluster.election_status_interval = defaults.election_status_interval;
+        cluster.startup_canvass_timeout = defaults.startup_canvass_timeout;
+    };
+    stage.start_all();
+    stage
+}
+
+#[test]
+fn a_crashed_leader_is_replaced_within_300_ms_at_the_default_timeouts() {
+    for are_named in [false, true] {
+        let mut stage = with_default_timeouts(are_named);
+        for (load, idle_ms) in [(i64::MAX, 3), (0, 70), (0, 190)] {
+            stage.call(1);
+            let leader = stage.settle();
+            stage.calls.left.set(load);
+            stage.cluster.run_for(idle_ms * MS.unsigned_abs());
+            let killed_ns = stage.cluster.now_ns();
+            stage.kill(leader);
+            stage.call(3);
+            let took_ms = (stage.cluster.now_ns() - killed_ns).cast_signed() / MS;
+            assert!(took_ms <= 300, "{took_ms} ms, names: {are_named}");
+            stage.start(leader);
+        }
+    }
+}
+
+/// Each datagram for the leader's consensus port arrives, but gets a forged refusal too.
+#[test]
+fn a_leader_that_answers_keeps_its_role_in_spite_of_refusals() {
+    let mut stage = with_default_timeouts(false);
+    let leader = stage.settle();
+    let elections = |stage: &Stage| ALL.map(|it| stage.counter(it, type_id::ELECTION_COUNT));
+    let before = elections(&stage);
+    assert!(before.iter().all(Option::is_some));
+    let (ip, source) = (
+        IpAddr::from(configs::ip(machine_of(leader))),
+        Rc::new(Cell::new(Vec::new())),
+    );
+    let seen = Rc::clone(&source);
+    stage
+        .cluster
+        .simulation
+        .set_wire(Some(Box::new(move |datagram| {
+            if datagram.to == (ip, CONSENSUS_PORT).into() {
+                let mut sources = seen.take();
+                sources.push(datagram.from);
+                seen.set(sources);
+            }
+            Fate::Pass
+        })));
+    let mut sent = 0;
+    for _ in 0..200 {
+        stage.cluster.run_for(10 * MS.unsigned_abs());
+        for from in source.take() {
+            forge_refusal(&mut stage.cluster.simulation, from);
+            sent += 1;
+        }
+    }
+    // Without probes, two followers send about 60 datagrams in that time.
+    assert!(sent > 120, "{sent}");
+    assert_eq!((elections(&stage), stage.settle()), (before, leader));
 }
 
 /// Each step of a failover depends on a single datagram, so a lost one must be noticed early for

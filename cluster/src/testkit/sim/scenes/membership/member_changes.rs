@@ -185,7 +185,7 @@ fn a_learner_that_is_far_away_or_stopped_slows_nobody_and_is_not_promoted() {
     stage.call(10);
     let timed = |stage: &mut RosterStage| {
         let began_ns = stage.cluster.now_ns();
-        let longest_ns = stage.call(150).cast_unsigned();
+        let longest_ns = stage.call(600).cast_unsigned();
         (stage.cluster.now_ns() - began_ns, longest_ns)
     };
     let (alone_ns, longest_alone_ns) = timed(&mut stage);
