@@ -188,7 +188,7 @@ mod tests {
     /// Checks for coordinated omission: a 50 ms stall at 10,000 messages per second must delay
     /// hundreds of messages.
     #[test]
-    fn messages_behind_a_slow_one_are_slow_too() {
+    fn a_slow_message_adds_to_the_latency_of_those_behind_it() {
         let clock = Stopwatch::new();
         let wire = StallingWire {
             clock,

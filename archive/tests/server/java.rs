@@ -15,7 +15,7 @@ fn a_java_client_records_extends_replays_cuts_and_purges_on_our_archive() {
 
 #[cfg(feature = "encryption")]
 #[test]
-fn a_java_client_does_the_same_on_a_driver_that_requires_encryption() {
+fn a_java_client_uses_our_archive_on_a_driver_that_requires_encryption() {
     use taranis_runtime::io::OsSecrets;
     use taranis_transport::driver::encryption::{EncryptionSettings, PrivateKey};
 

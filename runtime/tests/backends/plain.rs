@@ -36,7 +36,7 @@ fn writes_and_reads_back_buffered_and_direct() {
 }
 
 #[test]
-fn does_what_is_asked_for_at_the_end() {
+fn requests_complete_at_shutdown() {
     conformance::blocking::completes_requests_at_shutdown(make);
 }
 
@@ -61,8 +61,8 @@ fn a_patient_file_is_written_where_disks_are_waited_for() {
 }
 
 #[test]
-fn a_read_that_waits_for_the_disk_holds_up_nobody() {
-    conformance::files::a_read_that_waits_for_the_disk_holds_up_nobody(make);
+fn a_read_that_waits_for_the_disk_blocks_no_agent() {
+    conformance::files::a_read_that_waits_for_the_disk_blocks_no_agent(make);
 }
 
 #[test]
@@ -76,13 +76,13 @@ fn a_thread_without_sockets_parks_as_long_as_it_likes() {
 }
 
 #[test]
-fn whoever_worked_wakes_whoever_waits() {
-    wakers::whoever_worked_wakes_whoever_waits(make);
+fn a_thread_that_worked_wakes_a_parked_thread() {
+    wakers::a_thread_that_worked_wakes_a_parked_thread(make);
 }
 
 #[test]
-fn whoever_knocks_wakes_whoever_waits() {
-    wakers::whoever_knocks_wakes_whoever_waits(make);
+fn a_client_in_another_process_wakes_a_parked_thread() {
+    wakers::a_client_in_another_process_wakes_a_parked_thread(make);
 }
 
 #[test]

@@ -246,7 +246,7 @@ fn workers() -> Vec<String> {
 }
 
 #[test]
-fn does_what_is_asked_for_at_the_end() {
+fn requests_complete_at_shutdown() {
     if !is_here() {
         return;
     }
@@ -302,19 +302,19 @@ fn a_thread_without_sockets_parks_as_long_as_it_likes() {
 }
 
 #[test]
-fn whoever_worked_wakes_whoever_waits() {
+fn a_thread_that_worked_wakes_a_parked_thread() {
     if !is_here() {
         return;
     }
-    wakers::whoever_worked_wakes_whoever_waits(make);
+    wakers::a_thread_that_worked_wakes_a_parked_thread(make);
 }
 
 #[test]
-fn whoever_knocks_wakes_whoever_waits() {
+fn a_client_in_another_process_wakes_a_parked_thread() {
     if !is_here() {
         return;
     }
-    wakers::whoever_knocks_wakes_whoever_waits(make);
+    wakers::a_client_in_another_process_wakes_a_parked_thread(make);
 }
 
 #[test]

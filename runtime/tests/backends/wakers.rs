@@ -84,7 +84,7 @@ fn play(mut invoker: Invoker) -> PlayerStats {
 
 /// Two threads take turns waiting for each other. No wake-up may be lost or cost more system calls
 /// than necessary.
-pub(crate) fn whoever_worked_wakes_whoever_waits(make: Make) {
+pub(crate) fn a_thread_that_worked_wakes_a_parked_thread(make: Make) {
     let (ball, halt) = (Word32::alone(0), Halt::with_wakers(&Wakers::new()));
     let players = [0, 1].map(|side| {
         let player = Box::new(Player {
@@ -106,7 +106,7 @@ pub(crate) fn whoever_worked_wakes_whoever_waits(make: Make) {
 
 /// A client in another process wakes the node's parked threads, although it does not run on one of
 /// them.
-pub(crate) fn whoever_knocks_wakes_whoever_waits(make: Make) {
+pub(crate) fn a_client_in_another_process_wakes_a_parked_thread(make: Make) {
     let (ball, wakers, directory) = (Word32::alone(0), Wakers::new(), FreshDir::in_shm("gate"));
     wakers.open_gate(directory.path()).unwrap();
     let player = Box::new(Player {

@@ -187,7 +187,7 @@ fn the_smallest_rings_make_progress() {
 }
 
 #[test]
-fn what_was_read_is_zero_and_only_that() {
+fn only_the_bytes_that_were_read_are_zeroed() {
     // The consumer zeroes the records that it has read, and leaves later ones intact (01 §3.3).
     let (region, producer, mut consumer) = many(1024);
     for n in 0..4 {

@@ -43,7 +43,7 @@ fn game(seed: u64, status: StatusFn) -> Result<(), NotReached> {
 }
 
 #[test]
-fn whoever_worked_wakes_whoever_waits() {
+fn a_thread_that_worked_wakes_a_parked_thread() {
     for seed in 0..20 {
         game(seed, || WorkStatus::Worked(1)).unwrap();
     }

@@ -218,7 +218,7 @@ fn a_destination_without_an_address_is_found_later() {
 /// A name that no longer resolves keeps its address. The failure is logged once until the name
 /// resolves again (03 §8.5).
 #[test]
-fn a_lost_name_is_reported_once_and_holds_nobody_up() {
+fn a_lost_name_is_reported_once_and_blocks_no_other_stream() {
     let mut settings = Settings::seeded(86);
     settings.unknown_name = Delay::between(10 * SECOND, 10 * SECOND + 1);
     let mut world = World::new(settings, 3, |_| {});

@@ -15,7 +15,7 @@ fn joined(parts: &[&[u8]]) -> Vec<u8> {
 
 /// The SETUP layout (03 §1.4).
 #[test]
-fn a_setup_has_forty_bytes_in_this_order() {
+fn a_setup_frame_has_aerons_layout() {
     let expected = joined(&[
         &[40, 0, 0, 0, 0, 0x40, 5, 0],
         &[96, 0, 0, 0],

@@ -257,7 +257,7 @@ fn a_frame_is_not_written_into_less_room_than_it_needs() {
 
 /// The protocol's length limits (03 §0).
 #[test]
-fn term_and_message_lengths_have_these_limits() {
+fn term_and_message_lengths_have_the_protocols_limits() {
     assert!(is_term_length(65_536) && is_term_length(1 << 30));
     assert!(
         !is_term_length(32_768)

@@ -225,7 +225,7 @@ fn a_service_that_changes_its_state_while_it_saves_a_snapshot_passes() -> Result
 }
 
 #[test]
-fn timers_and_snapshots_are_compared_too() {
+fn timers_and_snapshots_are_compared_between_members() {
     let outcome = test_of(Quirk::SchedulesByMemberId).run_random(4, |_| "alarm");
     assert_fails(outcome, FailureKind::NonDeterminism, &[" scheduled for "]);
     let outcome = test_of(Quirk::SavesMemberId).run(|cluster| cluster.snapshot());

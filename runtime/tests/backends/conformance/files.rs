@@ -250,7 +250,7 @@ pub(crate) fn a_patient_file_is_written_where_disks_are_waited_for(make: Make) {
 }
 
 /// A read of data that is not in the page cache goes to the fsync worker.
-pub(crate) fn a_read_that_waits_for_the_disk_holds_up_nobody(make: Make) {
+pub(crate) fn a_read_that_waits_for_the_disk_blocks_no_agent(make: Make) {
     let directory = SYSTEM.directory("slow-read");
     let path = directory.path.join("file");
     (SYSTEM.write)(&path, &[7; PAGE]);

@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_that_nobody_fills_is_reported_ten_times_a_second_in_the_end() {
+    fn naks_for_an_unfilled_gap_back_off_to_ten_a_second() {
         let mut rng = Rng::with_seed(1);
         let mut detector = LossDetector::new(NakDelay::Unicast {
             delay_ns: 1_000,

@@ -262,7 +262,7 @@ fn nothing_is_carried_over_unless_carry_over_is_set() {
 /// A `Requester` resends its request after a leader change, so the session must not send it to the
 /// new leader as well.
 #[test]
-fn a_request_is_not_carried_over_as_well() {
+fn a_session_does_not_carry_over_a_request_that_is_resent() {
     let mut stage = Stage::new(9);
     stage.log_channel = "aeron:udp?term-length=1m";
     stage.start_all();
