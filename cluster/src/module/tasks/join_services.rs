@@ -58,8 +58,11 @@ impl JoinServices {
         let channel = Some(self.channel.as_str());
         let stream = (self.session_id, self.stream_id);
 
-        let have_joined = needs.services.have_come_to(stream, self.log_position)
-            && needs.services.take_acks(self.log_position, channel)?;
+        // An ack that may be of another log must not count, not even beside late services.
+        if !needs.services.have_come_to(stream, self.log_position) {
+            return Ok(false);
+        }
+        let have_joined = needs.services.take_acks(self.log_position, channel)?;
         let may_go_on =
             have_joined || now_ns >= requested_ns.saturating_add(LATE_NS) && self.leave_late(needs);
         if may_go_on {

@@ -263,10 +263,9 @@ impl Acks {
     pub(super) fn is_unambiguous(&self, log_position: i64, reads: impl Fn(i64) -> bool) -> bool {
         self.services.iter().all(|service| {
             let begun_there = service.joins.iter().filter(|(at, _)| *at == log_position);
-            let says_which = service
-                .acks
-                .front()
-                .is_none_or(|ack| ack.relevant_id != NO_RELEVANT_ID);
+            let next = service.acks.front();
+            let says_which =
+                service.is_ours || next.is_none_or(|ack| ack.relevant_id != NO_RELEVANT_ID);
             says_which || begun_there.count() < 2 || service.client_id.is_some_and(&reads)
         })
     }
@@ -341,9 +340,16 @@ impl Service {
         }
     }
 
-    /// Notes that the service has acked this position, and will not join any earlier log.
-    fn settle(&mut self, log_position: i64) {
-        if let Some(at) = self.joins.iter().position(|(at, _)| *at == log_position) {
+    /// Notes that the service has sent this ack, and will not join any earlier log.
+    fn settle(&mut self, ack: &ServiceAck) {
+        let joined = (ack.log_position, Some(ack.relevant_id));
+        if let Some(at) = self.joins.iter().position(|it| *it == joined) {
+            // A late Taranis service joins the newest log first, and then reads what it has missed.
+            // So it may still ack the abandoned snapshots before that log.
+            let mut earlier = (0..).map(|index| index <= at);
+            self.joins
+                .retain(|(_, log)| earlier.next() == Some(false) || log.is_none());
+        } else if let Some(at) = self.joins.iter().position(|it| it.0 == ack.log_position) {
             self.joins.drain(..=at);
         }
     }
@@ -364,7 +370,7 @@ impl Service {
         let Some(ack) = self.acks.pop_front() else {
             return;
         };
-        self.settle(ack.log_position);
+        self.settle(&ack);
         self.next_ack_id = self.next_ack_id.saturating_add(1);
         if has_joined {
             self.is_aerons = ack.relevant_id == NO_RELEVANT_ID;

@@ -241,3 +241,39 @@ fn late_acks_do_not_block_later_ones() {
     let recordings: Vec<_> = taken.iter().map(|ack| ack.relevant_id).collect();
     assert_eq!(recordings, [9, 10]);
 }
+
+/// Returns the acks of a Taranis service that has joined a log at position 0.
+fn joined() -> Acks {
+    let mut acks = acks(&[ack(0, 0, 0, 71), ack(0, 1, 0, joined_log("first"))]);
+    assert!(acks.take(0, None).unwrap());
+    acks.on_join(0, "first");
+    assert!(acks.take(0, Some("first")).unwrap());
+    acks
+}
+
+#[test]
+fn the_ack_of_a_failed_snapshot_is_not_taken_for_the_join_of_a_java_service() {
+    let mut acks = joined();
+    acks.give_up_snapshot(128);
+    acks.on_join(128, "new");
+    acks.queue(ack(0, 2, 128, NO_RELEVANT_ID)).unwrap();
+    assert!(acks.is_unambiguous(128, |_| false));
+    assert!(!acks.take(128, Some("new")).unwrap());
+    assert_eq!(acks.take_except_late(), Some(vec![0]));
+    assert!(acks.are_ours());
+}
+
+#[test]
+fn a_late_service_may_ack_an_abandoned_snapshot_after_it_has_joined_a_later_log() {
+    for (start, recording_id) in [(128, 7), (160, 7), (160, NO_RELEVANT_ID)] {
+        let mut acks = joined();
+        acks.on_join(96, "replay");
+        acks.give_up_snapshot(128);
+        acks.on_join(start, "live");
+        acks.queue(ack(0, 2, start, joined_log("live"))).unwrap();
+        assert!(acks.take(start, Some("live")).unwrap());
+        acks.queue(ack(0, 3, 128, recording_id)).unwrap();
+        acks.queue(ack(0, 4, 256, 8)).unwrap();
+        assert_eq!(acks.take_snapshot(256).unwrap().unwrap()[0].relevant_id, 8);
+    }
+}
