@@ -5,6 +5,7 @@
 //! |---|---|---|
 //! | being made | [`Garbage::hold`] | [`Garbage::discard`] or a restart |
 //! | part of a log that is replaced | [`Garbage::prepare_replacement`] | [`Garbage::discard`] or a restart |
+//! | part of a damaged snapshot | [`Garbage::prepare_removal`] | [`Garbage::discard`] or a restart |
 //!
 //! The list is stored in `garbage.dat`. A recording is deleted only if this node has listed it, the
 //! archive still has the very same recording, and the recording log on disk does not name it.
@@ -64,7 +65,7 @@ struct Entry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     InUse,
-    /// The recording belongs to a recording log that is about to be replaced.
+    /// The recording log still names the recording, but is about to forget it or to be replaced.
     Outgoing,
     Unwanted,
 }
@@ -121,10 +122,21 @@ impl Garbage {
     pub(crate) fn prepare_replacement(&mut self, outgoing: &[i64], successor: Option<i64>) -> bool {
         if self.successor != successor {
             (self.successor, self.has_changed) = (successor, true);
-            for recording_id in outgoing {
-                self.set(*recording_id, State::Outgoing);
-            }
+            self.prepare_removal(outgoing);
         }
+        self.is_stored()
+    }
+
+    /// Notes recordings that the recording log is about to forget. It must not forget them before
+    /// [`Self::is_stored`].
+    pub(crate) fn prepare_removal(&mut self, outgoing: &[i64]) {
+        for recording_id in outgoing {
+            self.set(*recording_id, State::Outgoing);
+        }
+    }
+
+    /// Whether the file lists every recording.
+    pub(crate) fn is_stored(&self) -> bool {
         !self.has_changed && self.is_checked() && self.is_idle()
     }
 

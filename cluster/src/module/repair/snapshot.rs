@@ -24,6 +24,8 @@ pub(super) struct SnapshotRepair {
     losses: Vec<(i64, Vec<i64>)>,
     /// The snapshots that could not be loaded at startup, and stay valid until a member offers one.
     unloadable: Vec<At>,
+    /// Whether a damaged recording may be the remains of an interrupted snapshot.
+    has_unnamed: bool,
     /// The number of queries so far, which selects the member to ask.
     queries: usize,
     query_due_ns: i64,
@@ -42,6 +44,7 @@ impl SnapshotRepair {
         Self {
             losses: Vec::new(),
             unloadable,
+            has_unnamed: false,
             queries: 0,
             query_due_ns: now_ns,
             query: None,
@@ -58,7 +61,7 @@ impl SnapshotRepair {
     }
 
     pub(super) const fn has_losses(&self) -> bool {
-        !self.losses.is_empty()
+        !self.losses.is_empty() || self.has_unnamed
     }
 
     /// Returns whether a member has recently offered a snapshot that would help.
@@ -68,6 +71,7 @@ impl SnapshotRepair {
 
     /// Invalidates the snapshot to which a damaged recording belongs, if there is one.
     pub(super) fn on_damage(&mut self, recording_id: i64, needs: &mut RepairNeeds<'_>) {
+        self.has_unnamed |= !needs.recording_log.names(recording_id);
         let is_known = self
             .losses
             .iter()
@@ -78,12 +82,11 @@ impl SnapshotRepair {
             .filter(|at| !is_known && !is_among(&self.unloadable, *at))
         {
             let position = at.log_position;
-            self.losses.push((
-                position,
-                needs
-                    .recording_log
-                    .recordings_within(&(position..position + 1)),
-            ));
+            let recordings = needs
+                .recording_log
+                .recordings_within(&(position..position + 1));
+            needs.garbage.prepare_removal(&recordings);
+            self.losses.push((position, recordings));
             needs.recording_log.invalidate_snapshot(at);
             needs.outbox.publish(Event::SnapshotLost);
         }
@@ -118,6 +121,11 @@ impl SnapshotRepair {
             self.advance_copy(needs);
             return Ok(false);
         }
+        // No snapshot is being copied or installed, which the search for orphans would find.
+        if needs.election.is_closed() && std::mem::take(&mut self.has_unnamed) {
+            needs.outbox.publish(Event::UnnamedRecordingDamaged);
+            return Ok(false);
+        }
         if needed.is_none() && !self.has_losses() {
             self.needed_ns = None;
             return Ok(false);
@@ -129,7 +137,9 @@ impl SnapshotRepair {
         sets.retain(|it| !is_among(&self.unloadable, it.at));
         let mut positions = sets.iter().map(|it| it.at.log_position);
         let newest = positions.find(|it| *it <= needs.election.append().position());
-        self.drop_replaced(&sets, needs);
+        if needs.garbage.is_stored() {
+            self.drop_replaced(&sets, needs);
+        }
         let lost = self
             .losses
             .iter()
@@ -240,7 +250,7 @@ impl SnapshotRepair {
         let is_held = needs.control.has(Activity::Abstaining) && needs.election.is_checking();
         let may_copy = (is_held || needs.election.is_closed())
             && !needs.control.has(Activity::OrphanSearch)
-            && needs.garbage.is_checked();
+            && needs.garbage.is_stored();
         let Some(source) = needs.members.get(member).filter(|_| may_copy) else {
             return Ok(());
         };

@@ -23,6 +23,7 @@ use crate::{
         component::{Component, Create, Due, needs},
         control::Activity,
         error::ModuleError,
+        events::Event,
     },
 };
 
@@ -32,8 +33,8 @@ needs! {
     ref: recording_log, aeron, context, recording, now;
 }
 
-/// A search through the archive, which is due at the start and after every snapshot. It asks the
-/// archive only for recordings that it has not seen yet.
+/// A search through the archive, which is due at the start, after every snapshot, and when a
+/// recording that may be an orphan is damaged. It asks only for recordings that it has not seen yet.
 #[derive(Debug)]
 pub(crate) struct OrphanSearch {
     owner: String,
@@ -90,6 +91,18 @@ impl Component for OrphanSearch {
 
     /// The search goes on, and finds what an abandoned snapshot has left.
     fn on_election(&mut self, _: i64, _: &mut OrphanSearchNeeds<'_>) {}
+
+    fn on_event(
+        &mut self,
+        event: &Event,
+        needs: &mut OrphanSearchNeeds<'_>,
+    ) -> Result<(), ModuleError> {
+        if matches!(event, Event::UnnamedRecordingDamaged) {
+            self.begin_stream(0);
+            needs.control.set(Activity::OrphanSearch, true);
+        }
+        Ok(())
+    }
 }
 
 impl OrphanSearch {

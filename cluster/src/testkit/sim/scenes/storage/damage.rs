@@ -333,6 +333,24 @@ fn two_members_without_a_sound_snapshot_copy_one_while_there_is_no_leader() {
     scene.assert_healed();
 }
 
+/// An installed snapshot is older than the log's recording, so no search for orphans finds it.
+#[test]
+fn a_member_that_restarts_from_a_copied_snapshot_deletes_its_damaged_installed_one() {
+    let mut scene = Scene::new(1);
+    scene.purge(&ALL);
+    let member = scene.followers[0];
+    scene.stage.replace_disk(member);
+    scene.assert_complete();
+    scene.send(1);
+    scene.stage.snapshot(&ALL);
+    scene.pass(1);
+    assert_eq!(scene.stage.snapshots(member).len(), 2);
+    scene.stage.kill(member);
+    scene.damage_snapshots(member);
+    scene.stage.start(member);
+    scene.assert_healed();
+}
+
 #[test]
 fn a_member_whose_damaged_range_the_others_have_purged_installs_a_snapshot() {
     let mut scene = Scene::new(2);
