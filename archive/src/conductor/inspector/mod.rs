@@ -405,10 +405,10 @@ impl Inspector {
             .filter_map(|(id, run)| files.damage(id, run))
             .collect();
         // Damage that is about to be repaired locally needs no other copy.
-        let is_final = !self
-            .queue
-            .iter()
-            .any(|it| matches!(it.purpose, Purpose::Repair(..)));
+        let queued = self.queue.iter().map(|it| &it.purpose);
+        let is_final = !queued
+            .chain(self.job.as_ref().map(|it| &it.purpose))
+            .any(|it| matches!(it, Purpose::Repair(..) | Purpose::Repaired));
         if is_final && all != self.reported && self.link.send(Report::Damage(all.clone())) {
             self.reported = all;
         }

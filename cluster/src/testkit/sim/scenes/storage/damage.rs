@@ -308,6 +308,22 @@ fn a_snapshot_that_a_scrub_finds_damaged_is_copied_from_a_member() {
 }
 
 #[test]
+fn a_snapshot_is_kept_if_only_its_checksum_is_damaged() {
+    let mut scene = Scene::new(2);
+    scene.stage.snapshot(&ALL);
+    scene.pass(1);
+    let before = scene.stage.entries(0);
+    let part = before.iter().find(|it| it.is_valid_snapshot()).unwrap();
+    let sums = segment(part.recording_id, 0).with_extension("sum");
+    scene.damage(0, &sums, 0, GARBAGE);
+    scene.assert_healed();
+    scene.pass(1);
+    let found = scene.stage.cluster.observer.integrity(0, FoundBytes);
+    assert!(found > Some(0));
+    assert_eq!(scene.stage.entries(0), before);
+}
+
+#[test]
 fn a_snapshot_that_is_damaged_on_all_members_is_replaced_by_a_new_one() {
     let mut scene = Scene::new(2);
     scene.stage.snapshot(&ALL);
