@@ -140,8 +140,6 @@ pub(super) fn take(agents: &mut Agents, roles: &[&str]) -> Result<Agents, NodeEr
     Ok(mine)
 }
 
-/// Returns whether a layout entry, which may end in `*`, matches a role. `passwords` includes
-/// `keys`, because released programs name that agent so.
 /// Returns the roles of the agents that a message passes through.
 pub(super) fn data_path(agents: &Agents) -> Vec<&'static str> {
     let is_on_path = |role: &&str| DATA_PATH.iter().any(|entry| matches_role(entry, role));
@@ -152,6 +150,8 @@ pub(super) fn data_path(agents: &Agents) -> Vec<&'static str> {
         .collect()
 }
 
+/// Returns whether a layout entry, which may end in `*`, matches a role. `passwords` includes
+/// `keys`, because released programs name that agent so.
 fn matches_role(entry: &str, role: &str) -> bool {
     match entry.strip_suffix('*') {
         Some(beginning) => role.starts_with(beginning),

@@ -22,16 +22,6 @@ use crate::{
     harness::{LONG_TIMEOUTS, Nodes},
 };
 
-/// The agents that a bid passes through, by their role names in the thread layout. `*` matches any
-/// suffix.
-const ROLES: [&str; 6] = [
-    "conductor",
-    "sender",
-    "receiver",
-    "archive-*",
-    "consensus*",
-    "service*",
-];
 const BIDS: i64 = 301;
 
 fn invoked(nodes: &Nodes, id: usize, scheduler: CountingScheduler) -> Invoked {
@@ -39,7 +29,7 @@ fn invoked(nodes: &Nodes, id: usize, scheduler: CountingScheduler) -> Invoked {
     let settings = NodeSettings::load(&files, |_| None, &[]).unwrap();
     let mut builder = NodeBuilder::for_member(&settings, Auction::new()).unwrap();
     builder.set_scheduler(move || scheduler.clone());
-    builder.invoke(&settings.process, &ROLES).unwrap()
+    builder.invoke_data_path(&settings.process).unwrap()
 }
 
 /// Starts a client whose driver runs on the members' thread, so that a bid waits for no other
@@ -49,7 +39,7 @@ fn client_beside(members: &mut Vec<Invoked>, dir: &Path) -> Client {
     settings.driver.dir = Some(dir.to_owned());
     let mut builder = NodeBuilder::without_signals();
     builder.add_driver(&settings).unwrap();
-    members.push(builder.invoke(&settings.process, &ROLES[..3]).unwrap());
+    members.push(builder.invoke_data_path(&settings.process).unwrap());
     thread::scope(|scope| {
         let launch = scope.spawn(|| Client::launch(Context::new(dir), Handlers::default()));
         turn_until(members, || launch.is_finished().then_some(()));

@@ -65,9 +65,12 @@ pub(super) fn on_refusal(state: &State, turn: &mut StepContext<'_>) {
     if let State::Closed(Closed::Follower(following)) = state
         && turn.rules().ours()
     {
-        let (before, is_repeated) = (turn.common.suspicion, true);
+        let before = turn.common.suspicion;
         turn.common.suspicion = Some(match Suspicion::of(turn.common, following) {
-            Some(it) => Suspicion { is_repeated, ..it },
+            Some(it) => Suspicion {
+                is_repeated: true,
+                ..it
+            },
             None => Suspicion::new(before, following, turn.facts.settings, turn.now()),
         });
     }
