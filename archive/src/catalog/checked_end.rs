@@ -17,7 +17,7 @@ use crate::{
     checksum::Checksum,
     recorder::{Evidence, UNSYNCED_SEGMENTS},
     segment::SegmentFiles,
-    sums::{Unstored, recovery},
+    sums::{RecentCrcs, Unstored, recovery},
 };
 
 /// What is known about an archive directory at startup.
@@ -37,6 +37,7 @@ pub(crate) struct CheckedEnd {
     pub(crate) stored_to: i64,
     incomplete_from: i64,
     unstored: Option<Unstored>,
+    recent: RecentCrcs,
     /// The position before which nothing is torn, if a power failure may have torn data.
     pub(crate) certain_end: Option<i64>,
 }
@@ -53,6 +54,7 @@ impl CheckedEnd {
         let range = self.incomplete_from.max(recording.start_position)..self.repair.stop;
         let crash = recovery::Crash {
             unstored: self.unstored,
+            recent: &self.recent,
             is_adopted: self.certain_end.is_some(),
             has_unchecked_part: coverage != Coverage::Whole,
         };
@@ -78,6 +80,7 @@ impl Findings<'_> {
             stored_to,
             incomplete_from,
             unstored,
+            recent: RecentCrcs::default(),
             certain_end: None,
         };
         let is_cached = self.evidence.is_of_this_boot();
@@ -88,7 +91,8 @@ impl Findings<'_> {
             return Ok(end(limit, limit, limit - i64::from(is_extended), None));
         }
         if stop.is_none()
-            && let Some((recorded, unstored)) = self.evidence.unstored(id, run_tag(recording))
+            && let Some((recorded, unstored, recent)) =
+                self.evidence.unstored(id, run_tag(recording))
             && (start..=limit).contains(&recorded)
         {
             let stored_to = recovery::written_end(
@@ -97,7 +101,10 @@ impl Findings<'_> {
                 recording,
                 &(unstored.from.max(start)..recorded),
             )?;
-            return Ok(end(recorded, stored_to, unstored.from, Some(unstored)));
+            return Ok(CheckedEnd {
+                recent: recent.clone(),
+                ..end(recorded, stored_to, unstored.from, Some(unstored))
+            });
         }
         let unsynced = i64::from(geometry.segment_length()) * (UNSYNCED_SEGMENTS as i64 - 1);
         let first = (recording.segment_base(start.max(limit - 1)) - unsynced).max(start);

@@ -2,13 +2,14 @@
 //! that outlives the process. Crash recovery reads it.
 //!
 //! ```text
-//!   0                 64              64 + 64 n
-//!   ├─────────────────┼──────┬──────┬────────────────────────────┐
-//!   │ header          │ slot │ slot │ … 1,024 of them            │
-//!   └─────────────────┴──────┴──────┴────────────────────────────┘
+//!   0        64                               69,632
+//!   ├────────┼──────┬──────┬─────────────────┬┼──────┬──────┬──────────────┐
+//!   │ header │ slot │ slot │ … 1,024 of them ││ ring │ ring │ … 16 of them │
+//!   └────────┴──────┴──────┴─────────────────┴┴──────┴──────┴──────────────┘
 //!   header   0 version   8 page cache id, low half   16 page cache id, high half
 //!   slot     0 recording id + 1, or 0 if the slot is free   8 run tag   16 position
 //!            24 summary of the checksums that are not stored yet   32 hash of it and the position
+//!   ring     the CRCs of the latest 1,024 sectors of the slot with the same index
 //! ```
 //!
 //! The run tag identifies the start or the extension of the recording that the position belongs to.
@@ -35,7 +36,10 @@ use std::{collections::BTreeMap, io, path::Path};
 use taranis_runtime::mem::{OutOfRegion, Region, RegionSource, Word64};
 
 use super::Recorded;
-use crate::{io_failure::is_absent, sums::Unstored};
+use crate::{
+    io_failure::is_absent,
+    sums::{RecentCrcs, SumWriter, Unstored},
+};
 
 /// The name of the progress file in the archive directory.
 pub const FILE_NAME: &str = "archive-recorded.dat";
@@ -51,7 +55,12 @@ const SLOT_LENGTH: usize = 64;
 const TAG_AT: usize = 8;
 const POSITION_AT: usize = 16;
 const UNSTORED_AT: usize = 24;
-const LENGTH: usize = HEADER_LENGTH + SLOTS * SLOT_LENGTH;
+/// The end of the slots, and of the files of earlier releases.
+const SLOTS_END: usize = HEADER_LENGTH + SLOTS * SLOT_LENGTH;
+/// The number of slots that have a ring. Slots are claimed in order, so a cluster's log gets one.
+const RINGS: usize = 16;
+const RINGS_AT: usize = SLOTS_END.next_multiple_of(RecentCrcs::RING_LENGTH);
+const LENGTH: usize = RINGS_AT + RINGS * RecentCrcs::RING_LENGTH;
 
 /// The progress file, which has a slot for each active recording.
 ///
@@ -68,6 +77,7 @@ pub struct ProgressSlot {
     index: usize,
     position: Word64,
     unstored: [Word64; 2],
+    ring: Option<Region>,
 }
 
 #[derive(Debug)]
@@ -76,6 +86,7 @@ struct SlotFields {
     tag: Word64,
     position: Word64,
     unstored: [Word64; 2],
+    ring: Option<Region>,
     taken: bool,
 }
 
@@ -129,6 +140,7 @@ impl Progress {
             index,
             position: words.position.clone(),
             unstored: words.unstored.clone(),
+            ring: words.ring.clone(),
         })
     }
 
@@ -143,10 +155,10 @@ impl Progress {
 /// Opens and zeroes the previous archive's file, whose blocks are already allocated.
 fn emptied(names: &dyn RegionSource, path: &Path) -> Option<Region> {
     let region = names.open_own(path).ok()?;
-    if region.len() != LENGTH {
+    if ![SLOTS_END, LENGTH].contains(&region.len()) {
         return None;
     }
-    region.zero(0, LENGTH).ok()?;
+    region.zero(0, region.len()).ok()?;
     Some(region)
 }
 
@@ -157,14 +169,15 @@ impl ProgressSlot {
         self.position.store_release(recorded.position());
     }
 
-    /// Saves the summary of the checksums up to the recorded position that are only in memory.
+    /// Saves the checksums up to the recorded position that are only in memory. Those before `from`
+    /// are saved already.
     #[inline]
-    pub(super) fn set_unstored(&self, unstored: Unstored, recorded: Recorded) {
-        for (word, value) in self
-            .unstored
-            .iter()
-            .zip(unstored.encode(recorded.position()))
-        {
+    pub(super) fn save_sums(&self, sums: &SumWriter, from: i64, recorded: Recorded) {
+        if let Some(ring) = &self.ring {
+            sums.visit_crcs(from, |position, crc| RecentCrcs::store(ring, position, crc));
+        }
+        let summary = sums.unstored().encode(recorded.position());
+        for (word, value) in self.unstored.iter().zip(summary) {
             word.store_release(value);
         }
     }
@@ -173,6 +186,7 @@ impl ProgressSlot {
 impl SlotFields {
     fn of(region: &Region, index: usize) -> Result<Self, OutOfRegion> {
         let at = HEADER_LENGTH + index * SLOT_LENGTH;
+        let ring_at = RINGS_AT + index * RecentCrcs::RING_LENGTH;
         Ok(Self {
             id: region.word64(at)?,
             tag: region.word64(at + TAG_AT)?,
@@ -181,6 +195,7 @@ impl SlotFields {
                 region.word64(at + UNSTORED_AT)?,
                 region.word64(at + UNSTORED_AT + 8)?,
             ],
+            ring: region.part(ring_at, RecentCrcs::RING_LENGTH).ok(),
             taken: false,
         })
     }
@@ -189,7 +204,7 @@ impl SlotFields {
 /// The recorded positions that a previous archive saved in the progress file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Evidence {
-    recorded: BTreeMap<(i64, i64), (i64, Option<Unstored>)>,
+    recorded: BTreeMap<(i64, i64), (i64, Option<Unstored>, RecentCrcs)>,
     is_of_this_boot: bool,
 }
 
@@ -236,7 +251,8 @@ impl Evidence {
                 let run = (id.wrapping_sub(1), slot.tag.load_acquire());
                 let position = slot.position.load_acquire();
                 let words = slot.unstored.map(|word| word.load_acquire());
-                recorded.insert(run, (position, Unstored::decode(words, position)));
+                let recent = slot.ring.as_ref().map(RecentCrcs::read).unwrap_or_default();
+                recorded.insert(run, (position, Unstored::decode(words, position), recent));
             }
         }
         Some(Self {
@@ -258,9 +274,13 @@ impl Evidence {
     }
 
     /// Like [`Self::recorded`], if an intact summary of the last checksums goes with the position.
-    pub(crate) fn unstored(&self, recording_id: i64, tag: i64) -> Option<(i64, Unstored)> {
-        let &(position, unstored) = self.recorded.get(&(recording_id, tag))?;
-        Some((position, unstored?))
+    pub(crate) fn unstored(
+        &self,
+        recording_id: i64,
+        tag: i64,
+    ) -> Option<(i64, Unstored, &RecentCrcs)> {
+        let (position, unstored, recent) = self.recorded.get(&(recording_id, tag))?;
+        Some((*position, (*unstored)?, recent))
     }
 }
 
@@ -295,6 +315,20 @@ mod tests {
         assert_eq!(Evidence::of(&Region::heap(64), boot), None);
         let third = progress.claim(6, 13, 32).unwrap();
         assert_eq!(third.index, 1, "a freed slot is used again");
+    }
+
+    #[test]
+    fn a_file_of_an_earlier_release_has_slots_without_rings() {
+        let region = Region::heap(SLOTS_END);
+        let slot = Progress::over(&region, Some(1))
+            .unwrap()
+            .claim(3, 4, 96)
+            .unwrap();
+        assert!(slot.ring.is_none());
+        assert_eq!(
+            Evidence::of(&region, Some(1)).unwrap().recorded(3, 4),
+            Some(96)
+        );
     }
 
     #[test]

@@ -144,7 +144,7 @@ impl RecordingSession {
     #[cold]
     fn store_sums(&mut self, cycle: &mut Cycle<'_>) -> usize {
         let worked = self.sums.as_mut().map_or(Ok(0), |it| it.work(cycle));
-        self.save_unstored();
+        self.save_sums();
         worked.unwrap_or_else(|failure| {
             let was_open = self.sums.take().is_some_and(|it| it.close(cycle.files));
             let doing = if was_open {
@@ -159,10 +159,11 @@ impl RecordingSession {
         })
     }
 
+    /// Saves the checksums from the acknowledged position on for recovery.
     #[inline]
-    fn save_unstored(&self) {
+    fn save_sums(&self) {
         if let (Some(slot), Some(sums)) = (&self.slot, &self.sums) {
-            slot.set_unstored(sums.unstored(), self.writer.recorded());
+            slot.save_sums(sums, self.words.position(), self.writer.recorded());
         }
     }
 
@@ -218,7 +219,7 @@ impl RecordingSession {
         if let Some(sums) = &mut self.sums {
             sums.on_recorded(recorded.position(), now_ns);
         }
-        self.save_unstored();
+        self.save_sums();
         if let Some(slot) = &self.slot {
             slot.advance(recorded);
         }

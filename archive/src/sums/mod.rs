@@ -25,6 +25,7 @@ mod reader;
 pub(crate) mod recovery;
 pub(crate) mod scan;
 mod trim;
+mod unstored;
 mod writer;
 
 use std::{
@@ -37,7 +38,8 @@ pub(crate) use self::{
     lazy_file::{LazyFile, span_of},
     reader::SectorReader,
     trim::Trim,
-    writer::{SumAtomics, SumWriter, Unstored},
+    unstored::{RecentCrcs, Unstored},
+    writer::{SumAtomics, SumWriter},
 };
 use crate::segment::SegmentName;
 

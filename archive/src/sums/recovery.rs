@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, io, ops::Range, path::Path};
 use taranis_runtime::io::Disk;
 
 use super::{
-    Entry, SECTOR, Unstored, offset_of, path_of,
+    Entry, RecentCrcs, SECTOR, Unstored, offset_of, path_of,
     scan::{Sector, scan, words},
     sectors, segment_of,
 };
@@ -156,9 +156,11 @@ fn is_zero(bytes: &[u8]) -> bool {
 
 /// What is known about the entries that a crash has lost.
 #[derive(Clone, Copy)]
-pub(crate) struct Crash {
-    /// Their summary. If the data does not match it, they mark the data as damaged.
+pub(crate) struct Crash<'a> {
+    /// Their summary. If the data does not match it, they mark each sector as damaged that `recent`
+    /// does not confirm.
     pub(crate) unstored: Option<Unstored>,
+    pub(crate) recent: &'a RecentCrcs,
     /// Whether the data may be torn.
     pub(crate) is_adopted: bool,
     /// Whether the sectors before them may never have had entries.
@@ -172,7 +174,7 @@ pub(crate) fn complete(
     directory: &Path,
     recording: &Recording,
     range: Range<i64>,
-    crash: Crash,
+    crash: Crash<'_>,
 ) -> io::Result<()> {
     let (mut changes, mut crc_sum) = (BTreeMap::<_, Vec<_>>::new(), 0_u32);
     scan(disk, directory, recording, range, |sector| {
@@ -185,7 +187,7 @@ pub(crate) fn complete(
                 .push((sector.position, new));
         }
     })?;
-    let spoiler = u32::from(crash.unstored.is_some_and(|it| it.crc_sum != crc_sum));
+    let has_damage = crash.unstored.is_some_and(|it| it.crc_sum != crc_sum);
     for (segment, entries) in changes {
         let (path, whole) = (
             path_of(directory, segment),
@@ -202,7 +204,7 @@ pub(crate) fn complete(
         };
         let mut words = stored.unwrap_or_else(|| sectors(whole).map(unchecked).collect());
         for &(at, entry) in &entries {
-            let crc = entry.crc ^ spoiler;
+            let crc = entry.crc ^ u32::from(has_damage && !crash.recent.confirms(at, entry.crc));
             words[((at - segment.base) / SECTOR) as usize] = Entry {
                 crc,
                 is_adopted: crash.is_adopted,

@@ -14,7 +14,7 @@ use taranis_runtime::{
     mem::{Region, Span, Word64},
 };
 
-use super::{CHUNK, ENTRY, Entry, LazyFile, SECTOR, entry::hash, offset_of, path_of};
+use super::{CHUNK, ENTRY, Entry, LazyFile, SECTOR, Unstored, offset_of, path_of};
 use crate::{
     catalog::Recording,
     checksum::Checksum,
@@ -54,31 +54,6 @@ impl SumAtomics {
     pub(crate) fn set_repaired(&self, word: u64) {
         self.repaired.store_release(word.cast_signed());
         self.request();
-    }
-}
-
-/// A summary of the entries that are only in memory. The progress file holds it, so that the end of
-/// a recording can be verified after a kill, without a system call for each message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Unstored {
-    /// The position of the first such sector.
-    pub(crate) from: i64,
-    /// The wrapping sum of the CRCs from there to the recorded position.
-    pub(crate) crc_sum: u32,
-}
-
-impl Unstored {
-    /// Encodes the summary, and a hash that ties it to the recorded position.
-    #[inline]
-    pub(crate) fn encode(self, recorded: i64) -> [i64; 2] {
-        let word = (recorded - self.from) << 32 | i64::from(self.crc_sum);
-        [word, hash(recorded, word.cast_unsigned()).cast_signed()]
-    }
-
-    pub(crate) fn decode(words: [i64; 2], recorded: i64) -> Option<Self> {
-        let from = recorded.checked_sub(words[0] >> 32)?;
-        let crc_sum = words[0] as u32;
-        Some(Self { from, crc_sum }).filter(|it| it.encode(recorded) == words)
     }
 }
 
@@ -228,6 +203,18 @@ impl SumWriter {
             from: self.stored & -SECTOR,
             crc_sum: all.wrapping_sub(self.stored_crc_sum),
         }
+    }
+
+    /// Visits the position and the CRC of each recorded sector from the one that contains `from` on.
+    /// No entry after `from` may have been stored.
+    #[inline]
+    pub(crate) fn visit_crcs(&self, from: i64, mut visit: impl FnMut(i64, u32)) {
+        let open = self.recorded.position & -SECTOR;
+        for position in (from & -SECTOR..open).step_by(SECTOR as usize) {
+            let index = position / SECTOR - self.stored / SECTOR;
+            visit(position, self.entries[index as usize].crc);
+        }
+        visit(open, self.recorded.open.crc);
     }
 
     /// Returns when [`Self::work`] must be called, unless a completion arrives.

@@ -203,6 +203,19 @@ fn members_repair_different_damage_in_one_page_without_a_leader() {
 }
 
 #[test]
+fn members_repair_different_damage_in_what_they_recorded_just_before_a_kill() {
+    let mut scene = Scene::new(5);
+    let from = scene.log_end(0);
+    scene.send(3);
+    for member in ALL {
+        scene.stage.kill(member);
+        scene.damage_log(member, from + 600 * (member as i64 + 1), GARBAGE);
+    }
+    ALL.into_iter().for_each(|member| scene.stage.start(member));
+    scene.assert_healed();
+}
+
+#[test]
 fn a_missing_segment_and_unreadable_checksums_are_fetched_again() {
     let mut scene = Scene::new(20);
     let member = scene.followers[0];
