@@ -27,6 +27,8 @@ pub(crate) struct SectorReader {
     sums: Part,
     is_direct: bool,
     range: Range<i64>,
+    /// The position up to which the recorder had stored the entries that [`Self::follow`] has read.
+    stored: i64,
 }
 
 /// A range of one of the two files.
@@ -55,6 +57,7 @@ impl SectorReader {
             sums: Part::new(file(path_of(directory, segment)), 2 * PAGE),
             is_direct: false,
             range: 0..0,
+            stored: 0,
         }
     }
 
@@ -89,6 +92,19 @@ impl SectorReader {
         self.data
             .begin(widen(&(whole.start - base..whole.end - base), unit));
         self.range = range;
+    }
+
+    /// Like [`Self::begin`], but keeps the page of entries if it covers this range too. Call this only
+    /// while no entry is rewritten. The recorder has stored the entries up to `stored`.
+    pub(crate) fn follow(&mut self, range: Range<i64>, stored: i64) {
+        let (page, has_failed) = (self.sums.range.clone(), self.sums.has_failed);
+        let is_next = range.start == self.range.end && range.end <= self.stored;
+        self.begin(range);
+        if is_next && !has_failed && self.sums.range == page {
+            self.sums.next = page.end;
+        } else {
+            self.stored = stored;
+        }
     }
 
     /// Advances the read. A missing file or a failed read is no error, but shows in the verdicts.

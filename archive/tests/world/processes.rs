@@ -50,12 +50,13 @@ pub(crate) fn start_driver(simulation: &mut Simulation, host: HostId) {
     });
 }
 
+/// Starts an archive, which keeps checksums if it has a `scrub_rate`.
 pub(crate) fn start_archive(
     simulation: &mut Simulation,
     host: HostId,
     (storage, settings): (&Storage, &ArchiveSettings),
     previous_owners: &mut Vec<Owner>,
-    has_checksums: bool,
+    scrub_rate: Option<u64>,
 ) -> ProcessId {
     let previous: Predecessors = previous_owners.iter().copied().collect();
     let me = Owner {
@@ -75,12 +76,12 @@ pub(crate) fn start_archive(
             Invoker::new(vec![agent], backend, rng, halt, place.fault_handler())
         };
         let mut setup = setup.unwrap();
-        if has_checksums {
+        if let Some(rate) = scrub_rate {
             enable_checksums(
                 &mut setup,
                 ScrubSettings {
                     interval_ns: 0,
-                    rate: 1 << 30,
+                    rate,
                 },
             );
         }

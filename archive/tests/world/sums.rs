@@ -150,6 +150,42 @@ fn damage_after_a_kill_is_not_taken_for_a_torn_tail() {
 }
 
 #[test]
+fn damage_among_the_last_sectors_before_a_kill_leaves_the_others_sound() {
+    // The first, a middle and the last, partial sector of those whose checksums are not stored.
+    for damaged in [&[4_100][..], &[5_000, 6_200], &[7_200]] {
+        let mut world = World::new(1).with_checksums(true);
+        let (mut publication, ..) = world.record();
+        world.fill(&mut publication, &[992; 4]);
+        world.run_for(300 * MS);
+        let end = world.fill(&mut publication, &[992, 992, 992, 200])[3];
+        world.until_recorded(0, end);
+        world.kill_archive_after(0);
+        assert_eq!(world.read(&world.archive_file("0-0.sum"))[64..72], [0; 8]);
+        damaged.iter().for_each(|at| world.flip("0-0.rec", *at));
+        world.start_archive();
+        assert_eq!(world.scrub(), 512 * damaged.len() as i64, "{damaged:?}");
+    }
+}
+
+#[test]
+fn a_scrub_in_small_reads_finds_each_damaged_sector_of_a_growing_recording() {
+    let mut world = World::new(1);
+    world.scrub_rate = 64 << 10;
+    let mut world = world.with_checksums(true);
+    let (mut publication, ..) = world.record();
+    let end = world.fill(&mut publication, &[992; 40])[39];
+    world.until_recorded(0, end);
+    assert_eq!(world.scrub(), 0);
+    let end = world.fill(&mut publication, &[992; 40])[39];
+    world.until_recorded(0, end);
+    assert_eq!(world.scrub(), 0);
+    for at in [0, 32_767, 32_768, 65_535] {
+        world.flip("0-0.rec", at);
+    }
+    assert_eq!(world.scrub(), 4 * 512);
+}
+
+#[test]
 fn a_truncation_and_an_extension_do_not_hide_damage_in_their_sector() {
     let mut world = World::new(1).with_checksums(true);
     world.append(None, &[96; 3]);

@@ -49,6 +49,7 @@ pub(crate) struct World {
     pub(crate) pause_ns: u64,
     /// Whether the archive keeps sector checksums from its next start on.
     pub(crate) has_checksums: bool,
+    pub(crate) scrub_rate: u64,
     last_poll_ns: u64,
     answers: Vec<(i64, Result<i64, ArchiveError>)>,
     host: HostId,
@@ -107,7 +108,7 @@ impl World {
         let (aeron, mut conductor) = connect_client(&mut simulation, host);
         let mut previous_owners = Vec::new();
         let both = (&storage, &settings);
-        let archive = start_archive(&mut simulation, host, both, &mut previous_owners, false);
+        let archive = start_archive(&mut simulation, host, both, &mut previous_owners, None);
         let session = connect_archive(&mut simulation, host, (&aeron, &mut conductor), CONTROL);
         Self {
             simulation,
@@ -117,6 +118,7 @@ impl World {
             descriptors: 0,
             pause_ns: 0,
             has_checksums: false,
+            scrub_rate: 1 << 30,
             last_poll_ns: 0,
             answers: Vec::new(),
             host,
@@ -182,7 +184,7 @@ impl World {
             self.host,
             (storage, settings),
             previous_owners,
-            self.has_checksums,
+            self.has_checksums.then_some(self.scrub_rate),
         );
         self.session = self.connect(CONTROL);
         self.answers.clear();

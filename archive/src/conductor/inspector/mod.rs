@@ -151,11 +151,10 @@ impl Inspector {
         cycle: &mut Cycle<'_>,
     ) -> usize {
         let mut work = 0;
-        if self
-            .spare
-            .as_ref()
-            .is_some_and(|it| files.segments.is_changing(it.segment().recording_id))
-        {
+        // A repair or a truncation would outdate the entries that the spare reader holds.
+        if self.spare.as_ref().is_some_and(|it| {
+            !self.damage.is_empty() || files.segments.is_changing(it.segment().recording_id)
+        }) {
             self.close_spare(cycle.files);
         }
         work += usize::from(
@@ -235,7 +234,7 @@ impl Inspector {
         } else {
             SectorReader::new(directory, segment, range.end - range.start)
         };
-        reader.begin(range);
+        reader.follow(range, extent.range.end);
         self.job = Some(Job {
             reader,
             purpose: task.purpose,

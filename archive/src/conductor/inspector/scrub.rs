@@ -5,9 +5,15 @@ use std::{collections::VecDeque, ops::Range};
 use taranis_runtime::clock::Now;
 
 use super::Files;
+use crate::sums::CHUNK;
 
 /// The time from the archive's start to its first pass.
 const FIRST_NS: i64 = 60_000_000_000;
+/// Each read holds up the thread's other agents in proportion to its length. Reads are therefore
+/// as short as this many per second allow, which any disk can serve.
+const READS_PER_SECOND: u64 = 256;
+/// A shorter read would take hardly less time.
+const SHORTEST_READ: u64 = 32 << 10;
 
 /// How often and how fast an archive rereads its recordings.
 #[derive(Clone, Copy, Debug)]
@@ -16,6 +22,14 @@ pub struct ScrubSettings {
     pub interval_ns: i64,
     /// The most bytes read per second.
     pub rate: u64,
+}
+
+impl ScrubSettings {
+    /// Returns the length of a read, which is a power of two.
+    fn read_length(self) -> i64 {
+        let length = (self.rate / READS_PER_SECOND).clamp(SHORTEST_READ, CHUNK.cast_unsigned());
+        length.next_power_of_two().cast_signed()
+    }
 }
 
 #[derive(Debug)]
@@ -89,10 +103,12 @@ impl Scrub {
                 self.next_read_ns = now_ns + super::RETRY_NS;
                 return Next::Wait;
             }
-            if let Some(range) = files
+            if let Some(mut range) = files
                 .extent(*id)
                 .and_then(|it| it.first_chunk(rest.clone()))
             {
+                let most = self.settings.read_length();
+                range.end = range.end.min((range.start & -most) + most);
                 rest.start = range.end;
                 let length = (range.end - range.start).cast_unsigned();
                 self.next_read_ns = now_ns
