@@ -20,7 +20,7 @@ pub(crate) struct Pass {
     /// Whether the simulator verifies that the member has no work. Idle components are then polled.
     pub(super) is_audit: bool,
     pub(crate) work: usize,
-    /// The number of components that have had their turn.
+    /// The number of components up to the last one that was polled.
     done: usize,
 }
 
@@ -33,12 +33,10 @@ impl Pass {
         }
     }
 
-    /// Once this is inlined, an idle component costs only the loads that its two checks need.
+    /// Returns whether a component must be polled. Once this is inlined, an idle component costs only
+    /// the loads that its two checks need.
     #[inline(always)]
-    fn poll<C: Component>(&mut self, it: &mut C, all: &mut Resources) -> Result<(), ModuleError> {
-        if !C::OUTLIVES_FILES && all.control.has(Activity::FilesReplaced) {
-            return Ok(());
-        }
+    fn selects<C: Component>(&self, it: &mut C, all: &mut Resources) -> bool {
         let now = all.now;
         let is_due = match it.due(&(&mut *all).into()) {
             Due::Idle => self.is_audit,
@@ -46,10 +44,8 @@ impl Pass {
             Due::At(due_ns) | Due::By(due_ns) => now.mono_ns >= due_ns || self.is_audit,
             Due::Busy => true,
         };
-        if is_due || it.has_input(&mut (&mut *all).into(), now) {
-            self.run(it, all)?;
-        }
-        Ok(())
+        (is_due || it.has_input(&mut (&mut *all).into(), now))
+            && (C::OUTLIVES_FILES || !all.control.has(Activity::FilesReplaced))
     }
 
     #[inline(never)]
@@ -91,12 +87,15 @@ macro_rules! components {
                 all: &mut Resources,
                 pass: &mut Pass,
             ) -> Result<bool, ModuleError> {
-                let mut place = 0;
+                if !all.outbox.is_empty() {
+                    return Ok(false);
+                }
+                let (mut place, done) = (0, pass.done);
                 $(
                     place += 1;
-                    if place > pass.done {
+                    if place > done && pass.selects(&mut self.$name, all) {
                         pass.done = place;
-                        pass.poll(&mut self.$name, all)?;
+                        pass.run(&mut self.$name, all)?;
                         if !all.outbox.is_empty() {
                             return Ok(false);
                         }
