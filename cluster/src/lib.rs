@@ -126,13 +126,15 @@ pub use compat::root::*;
 /// change of leader, a wait for another member, or a retry. Its events have the level `info`.
 pub const NOTICE: &str = "taranis_cluster::notice";
 
-/// Items for the `taranis` command. They may change in any release.
+/// Items for the commands `taranis` and `taranis-bench`. They may change in any release.
 #[doc(hidden)]
 pub mod __private {
     pub use crate::node::{
         encryption::check_driver_against_variables,
         secret_ids::{SECRET_SESSION_IDS, hide_session_ids},
     };
-    pub use crate::testkit::{auction::rounds::bid_through, local_node::LocalNode};
+    pub use crate::testkit::{auction::rounds::bid_through, echo::Echo, local_node::LocalNode};
+    #[cfg(feature = "cli")]
+    pub use crate::tools::client::*;
     pub use crate::tools::{remote::scrub::scrub_members, scrub::scrub_node};
 }

@@ -3,6 +3,7 @@
 use std::{io, slice};
 
 use taranis_cluster::{
+    __private::Echo,
     client::{ClusterContext, ClusterSession, Connect, Egress},
     command_line::write_and_flush,
     node::Invoked,
@@ -14,7 +15,7 @@ use super::{
     command::{Command, TimedPlan},
     invoked::{self, cycle, until},
     ports::ClusterEndpoints,
-    servers::{self, Echo},
+    servers,
     site::{self, Membership, Site},
     timed::{self, Echoer, Pinger},
 };

@@ -33,7 +33,9 @@ use std::io;
 
 use command::Command;
 use site::{Membership, Site};
-use taranis_cluster::{auction::Auction, command_line::write_and_flush, service::ClusteredService};
+use taranis_cluster::{
+    __private::Echo, auction::Auction, command_line::write_and_flush, service::ClusteredService,
+};
 
 use crate::error::BenchError;
 
@@ -71,7 +73,7 @@ pub fn take(part: &str, arguments: &[String]) -> Result<(), BenchError> {
                 sync_level: sync_level.parse().map_err(|_| refused())?,
             };
             let service: Box<dyn ClusteredService> = match part {
-                "node" => Box::new(servers::Echo),
+                "node" => Box::new(Echo),
                 _ => Box::new(Auction::new()),
             };
             servers::node(&site(aeron_dir, dir), membership, service)

@@ -1,11 +1,11 @@
 //! The server processes of a comparison: a Taranis driver, archive or cluster node. Each runs until
 //! its standard input closes.
 
-use std::{io, time::Duration};
+use std::io;
 
 use taranis_cluster::{
     node::{NodeBuilder, NodeSettings},
-    service::{ClientSession, Cluster, ClusteredService, Query, QueryError, ServiceError},
+    service::ClusteredService,
 };
 
 use super::{
@@ -14,31 +14,6 @@ use super::{
     wait_for_end_of_input,
 };
 use crate::error::BenchError;
-
-const TIMEOUT: Duration = Duration::from_secs(5);
-
-/// A service that echoes every message and every query.
-pub(super) struct Echo;
-
-impl ClusteredService for Echo {
-    fn on_session_message(
-        &mut self,
-        cluster: &mut Cluster<'_>,
-        session: Option<ClientSession>,
-        _timestamp: i64,
-        message: &[u8],
-    ) -> Result<(), ServiceError> {
-        if let Some(client) = session {
-            client.offer_within(cluster, TIMEOUT, message)?;
-        }
-        Ok(())
-    }
-
-    fn on_query(&self, query: &Query<'_>, answer: &mut Vec<u8>) -> Result<(), QueryError> {
-        answer.extend_from_slice(query.bytes);
-        Ok(())
-    }
-}
 
 pub(super) fn driver(site: &Site) -> Result<(), BenchError> {
     let settings = site.settings(&site::driver(&site.aeron_dir))?;

@@ -4,6 +4,7 @@
 pub mod auction;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod demo;
+pub(crate) mod echo;
 pub(crate) mod local_node;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod model_test;

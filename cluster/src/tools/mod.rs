@@ -1,5 +1,8 @@
 //! The operator's tools that need a node's settings, or start a driver of their own.
 
+#[cfg(feature = "cli")]
+#[doc(hidden)]
+pub(crate) mod client;
 pub(crate) mod remote;
 mod roster_files;
 pub(crate) mod scrub;

@@ -4,11 +4,12 @@ use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 use taranis_cluster::{
-    __private::bid_through, auction::bid::Answer, command_line::number, node::NodeError,
+    __private::{SessionFlags, bid_through},
+    auction::bid::Answer,
+    command_line::number,
+    node::NodeError,
 };
 use taranis_runtime::clock::Now;
-
-use crate::messages::SessionFlags;
 
 /// Use the auction, the example service that `taranis node` runs.
 #[derive(Debug, Subcommand)]

@@ -7,11 +7,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
+pub(crate) use taranis_cluster::__private::refused;
 use taranis_cluster::{
     command_line::number,
     node::{Member, Members, NodeError},
 };
-use taranis_runtime::{config::ConfigError, io::OsSecrets};
+use taranis_runtime::io::OsSecrets;
 use taranis_transport::security::Secret;
 
 /// The number of consecutive ports that a member has.
@@ -68,11 +69,6 @@ fn is_hostname(text: &str) -> bool {
     let is_number = text.chars().all(|c| c.is_ascii_digit() || c == '.');
     let name = text.strip_suffix('.').unwrap_or(text);
     name.len() <= 253 && !is_number && name.split('.').all(is_label)
-}
-
-/// Returns the error for a flag with an invalid value.
-pub(crate) fn refused(text: String) -> NodeError {
-    NodeError::Settings(vec![ConfigError::Contradiction(text)])
 }
 
 /// Returns the ports of a member on each host. A member that shares its host with earlier ones gets

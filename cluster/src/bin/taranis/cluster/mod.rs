@@ -2,7 +2,6 @@
 
 mod change;
 mod files;
-pub(crate) mod flags;
 mod help;
 mod init;
 mod look;

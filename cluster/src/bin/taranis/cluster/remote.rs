@@ -4,6 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use clap::Args;
 use taranis_cluster::{
+    __private::{ClusterFlags, ENDPOINTS_VARIABLE, Endpoint, refused},
     admin::{CREDENTIALS_VARIABLE, Remote, RemoteContext},
     node::{NodeError, NodeSettings},
     operator::Member,
@@ -12,10 +13,6 @@ use taranis_runtime::{config::system_environment, signals::Signals};
 use taranis_transport::security::Secret;
 
 use super::NodeFlags;
-use crate::{
-    cluster::flags::{ClusterFlags, ENDPOINTS_VARIABLE, Endpoint},
-    member_files::refused,
-};
 
 /// The flags that identify a cluster by its endpoints, and the user.
 #[derive(Debug, Args)]

@@ -1,12 +1,9 @@
 //! The `taranis pub`, `sub` and `request` commands, which send and receive messages from a shell.
 
-mod connection;
-mod egress;
 mod input;
 mod output;
 mod publish;
 mod request;
-mod session;
 mod subscribe;
 
 use std::fmt::Display;
@@ -14,7 +11,6 @@ use std::fmt::Display;
 use clap::Args;
 pub(crate) use publish::Publish;
 pub(crate) use request::Request;
-pub(crate) use session::SessionFlags;
 pub(crate) use subscribe::Subscribe;
 use taranis_cluster::node::NodeError;
 use taranis_transport::uri::ChannelUri;

@@ -3,7 +3,11 @@
 use std::{ffi::OsString, process::ExitCode};
 
 use clap::Args;
-use taranis_cluster::{command_line::number, node::NodeError};
+use taranis_cluster::{
+    __private::{Connection, DriverFlag},
+    command_line::number,
+    node::NodeError,
+};
 use taranis_runtime::clock::Now;
 use taranis_transport::{
     client::{ExclusivePublication, Refused},
@@ -12,7 +16,6 @@ use taranis_transport::{
 
 use super::{
     Format, Stream,
-    connection::{Connection, DriverFlag},
     input::{Input, Next},
 };
 

@@ -4,6 +4,7 @@ use std::{ffi::OsString, process::ExitCode};
 
 use clap::Args;
 use taranis_cluster::{
+    __private::{Connection, SessionFlags},
     client::{ClusterError, Level, Querier, QueryOptions, Requester},
     command_line::number,
     node::NodeError,
@@ -12,10 +13,8 @@ use taranis_runtime::clock::Now;
 
 use super::{
     Format,
-    connection::Connection,
     input::{Input, Next},
     output::Output,
-    session::SessionFlags,
 };
 
 /// Send requests to a clustered service, and print its responses.

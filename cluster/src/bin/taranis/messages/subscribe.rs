@@ -3,13 +3,13 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use taranis_cluster::{command_line::number, node::NodeError};
-
-use super::{
-    Format, Stream,
-    connection::{Connection, DriverFlag},
-    output::Output,
+use taranis_cluster::{
+    __private::{Connection, DriverFlag},
+    command_line::number,
+    node::NodeError,
 };
+
+use super::{Format, Stream, output::Output};
 
 /// The most fragments that are read between two writes.
 const FRAGMENT_LIMIT: usize = 256;

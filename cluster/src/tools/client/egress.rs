@@ -1,4 +1,4 @@
-//! The default egress channel of `taranis request`.
+//! The default egress channel of the commands that open a session.
 
 use std::{
     net::{SocketAddr, ToSocketAddrs as _},

@@ -6,24 +6,24 @@ use std::{
     path::PathBuf,
 };
 
-use clap::Args;
-use taranis_cluster::{
+use crate::{
     admin::parse_endpoint,
     client::Endpoints,
     node::{NodeError, NodeSettings},
 };
+use clap::Args;
 use taranis_runtime::config::system_environment;
 use taranis_transport::security::Secret;
 use termion::input::TermRead as _;
 
-use crate::member_files::refused;
+use super::{CLI, refused};
 
 /// The variable that stands in for `--endpoints`.
-pub(crate) const ENDPOINTS_VARIABLE: &str = "AERON_CLUSTER_INGRESS_ENDPOINTS";
+pub const ENDPOINTS_VARIABLE: &str = "AERON_CLUSTER_INGRESS_ENDPOINTS";
 
 /// The flags for a cluster's endpoints, the user and the keys.
 #[derive(Debug, Args)]
-pub(crate) struct ClusterFlags {
+pub struct ClusterFlags {
     /// The ingress endpoint of any member, or of several. Default: AERON_CLUSTER_INGRESS_ENDPOINTS.
     #[arg(long, value_name = "[ID=]HOST:PORT,…", value_delimiter = ',', value_parser = Endpoint::parse)]
     endpoints: Vec<Endpoint>,
@@ -31,7 +31,7 @@ pub(crate) struct ClusterFlags {
     ingress_endpoints: Option<Endpoints>,
     /// The user to log in as. The password is asked for on the terminal. Default: NAME:PASSWORD in
     /// TARANIS_ADMIN_CREDENTIALS for `taranis cluster`, and in TARANIS_CLUSTER_CREDENTIALS for
-    /// `taranis request` and `taranis auction`.
+    /// the other commands.
     #[arg(long, value_name = "NAME", value_parser = user)]
     user: Option<String>,
     /// Read the user's password from the first line of this file.
@@ -48,9 +48,9 @@ pub(crate) struct ClusterFlags {
 
 /// A member's ingress endpoint, and its id if the user has given it.
 #[derive(Clone, Debug)]
-pub(crate) struct Endpoint {
-    pub(crate) id: Option<i32>,
-    pub(crate) address: String,
+pub struct Endpoint {
+    pub id: Option<i32>,
+    pub address: String,
 }
 
 impl Endpoint {
@@ -62,7 +62,7 @@ impl Endpoint {
     }
 
     /// Parses a list, which comes from `source`.
-    pub(crate) fn parse_all(source: &str, text: &str) -> Result<Vec<Self>, NodeError> {
+    pub fn parse_all(source: &str, text: &str) -> Result<Vec<Self>, NodeError> {
         let entries = text.split(',').filter(|it| !it.trim().is_empty());
         let parse = |entry: &str| {
             Self::parse(entry).map_err(|allowed| {
@@ -78,7 +78,7 @@ impl Endpoint {
 
 impl ClusterFlags {
     /// Returns the endpoints that a flag gives, in the form of the variable.
-    pub(crate) fn endpoints(&self) -> Option<String> {
+    pub fn endpoints(&self) -> Option<String> {
         let show =
             |it: &Endpoint| it.id.map(|id| format!("{id}=")).unwrap_or_default() + &it.address;
         let entries: Vec<_> = self.endpoints.iter().map(show).collect();
@@ -86,17 +86,17 @@ impl ClusterFlags {
         given.or_else(|| self.ingress_endpoints.as_ref().map(Endpoints::to_string))
     }
 
-    pub(crate) const fn has_user(&self) -> bool {
+    pub const fn has_user(&self) -> bool {
         self.user.is_some()
     }
 
-    pub(crate) const fn has_key(&self) -> bool {
+    pub const fn has_key(&self) -> bool {
         self.key.is_some()
     }
 
     /// Applies `--key` and `--trusted` to the settings of the command's own driver. That driver
     /// then talks only to the members, unless the variable names other peers.
-    pub(crate) fn encrypt(&self, settings: &mut NodeSettings) -> Result<(), NodeError> {
+    pub fn encrypt(&self, settings: &mut NodeSettings) -> Result<(), NodeError> {
         let (Some(key), Some(trusted)) = (&self.key, &self.trusted) else {
             return Ok(());
         };
@@ -108,7 +108,7 @@ impl ClusterFlags {
     }
 
     /// Returns `NAME:PASSWORD` for `--user`, if that is given. `variable` is the alternative.
-    pub(crate) fn credentials(&self, variable: &str) -> Result<Option<Secret>, NodeError> {
+    pub fn credentials(&self, variable: &str) -> Result<Option<Secret>, NodeError> {
         let Some(user) = &self.user else {
             return Ok(None);
         };
@@ -135,7 +135,7 @@ fn ask_for_password(user: &str, variable: &str) -> Result<String, String> {
     }
     let typed =
         write!(output, "Password for {user}: ").and_then(|()| input.read_passwd(&mut output));
-    crate::CLI.note("");
+    CLI.note("");
     let typed = typed.map_err(|error| format!("the password cannot be read: {error}"))?;
     typed.ok_or_else(|| "no password was entered".to_owned())
 }

@@ -2,21 +2,17 @@
 
 use std::{fmt::Display, process::ExitCode};
 
-use clap::{ArgGroup, Args};
-use taranis_cluster::{
+use crate::{
     client::{ClusterContext, ClusterError, Connect, Requester},
     command_line::number,
     node::NodeError,
 };
+use clap::{ArgGroup, Args};
 use taranis_runtime::{clock::Now, config::Nanos};
 
 use super::{
-    connection::{Connection, DriverFlag},
-    egress::egress_towards,
-};
-use crate::{
-    cluster::flags::{ClusterFlags, ENDPOINTS_VARIABLE, Endpoint},
-    member_files::refused,
+    ClusterFlags, Connection, DriverFlag, ENDPOINTS_VARIABLE, Endpoint, egress::egress_towards,
+    refused,
 };
 
 /// The timeout of one attempt to open a session.
@@ -29,7 +25,7 @@ const UNREACHABLE: &str = "Check the endpoints, and that the members can reach t
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("driver").args(["dir", "key"])))]
-pub(crate) struct SessionFlags {
+pub struct SessionFlags {
     #[command(flatten)]
     cluster: ClusterFlags,
     /// The channel for responses. Default: AERON_CLUSTER_EGRESS_CHANNEL, or else a free port on the
@@ -45,9 +41,9 @@ pub(crate) struct SessionFlags {
 }
 
 /// Validated settings for a session, so that errors are reported before waiting for a driver.
-pub(crate) struct SessionPlan<'a> {
+pub struct SessionPlan<'a> {
     flags: &'a SessionFlags,
-    pub(super) context: ClusterContext,
+    pub context: ClusterContext,
     attempts: Vec<String>,
     /// How errors name the cluster.
     name: String,
@@ -55,7 +51,7 @@ pub(crate) struct SessionPlan<'a> {
 
 impl SessionFlags {
     /// `needs_ids` is whether the command refuses endpoints without member ids.
-    pub(crate) fn plan(&self, needs_ids: bool) -> Result<SessionPlan<'_>, NodeError> {
+    pub fn plan(&self, needs_ids: bool) -> Result<SessionPlan<'_>, NodeError> {
         let mut context = self.context()?;
         let name = format!("cluster {}", context.ingress_endpoints);
         let attempts = Self::attempts(&context.ingress_endpoints, needs_ids)?;
@@ -118,7 +114,7 @@ impl SessionFlags {
 
 impl SessionPlan<'_> {
     /// Opens the session, lets `converse` use it, and closes it.
-    pub(crate) fn with_session(
+    pub fn with_session(
         &self,
         is_exactly_once: bool,
         converse: impl FnOnce(&mut Requester, &mut Connection) -> Result<(), NodeError>,
@@ -137,7 +133,7 @@ impl SessionPlan<'_> {
         done.map(|()| ExitCode::SUCCESS)
     }
 
-    pub(crate) fn fault(&self, why: impl Display) -> NodeError {
+    pub fn fault(&self, why: impl Display) -> NodeError {
         NodeError::Fault {
             by: self.name.trim_end().to_owned(),
             why: why.to_string(),

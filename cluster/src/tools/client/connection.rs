@@ -1,12 +1,11 @@
 //! A client of a running driver, or of one that runs in this process for as long as the command.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use clap::Args;
-use taranis_cluster::{
-    __private::check_driver_against_variables,
-    node::{NodeBuilder, NodeError, NodeSettings, Running},
+use crate::node::{
+    NodeBuilder, NodeError, NodeSettings, Running, encryption::check_driver_against_variables,
 };
+use clap::Args;
 use taranis_runtime::{
     clock::Now,
     config::system_environment,
@@ -21,11 +20,7 @@ use taranis_transport::{
 };
 use tempfile::TempDir;
 
-use crate::{
-    CLI,
-    cluster::flags::ClusterFlags,
-    member_files::{refused, system},
-};
+use super::{CLI, ClusterFlags, refused};
 
 /// The settings of a driver in this process, which variables override. Its log buffers fit into a
 /// container's shared memory, and it notices the end of a stream soon.
@@ -42,7 +37,7 @@ const SEND_TIMEOUT_NS: i64 = 100_000_000;
 
 /// The flag that selects a driver.
 #[derive(Debug, Args)]
-pub(super) struct DriverFlag {
+pub struct DriverFlag {
     /// The directory of a running driver. Default: AERON_DIR, or else /dev/shm/aeron-$USER. If no
     /// driver runs in the default directory, the command runs its own.
     #[arg(long = "aeron-dir", visible_alias = "dir", value_name = "DIR")]
@@ -50,8 +45,8 @@ pub(super) struct DriverFlag {
 }
 
 /// A client, and the driver that was started for it, if any. The fields are dropped in order.
-pub(crate) struct Connection {
-    pub(super) client: Client,
+pub struct Connection {
+    pub client: Client,
     driver: Option<OwnDriver>,
     signals: Signals,
     idle: IdleStrategy,
@@ -74,7 +69,7 @@ impl Drop for OwnDriver {
 impl Connection {
     /// Connects to the selected driver. If it has to start one, `is_shared` puts that into the
     /// default directory, where other programs find it, instead of into a private one.
-    pub(super) fn open(flag: &DriverFlag, is_shared: bool) -> Result<Self, NodeError> {
+    pub fn open(flag: &DriverFlag, is_shared: bool) -> Result<Self, NodeError> {
         Self::open_with_keys(flag, is_shared, None)
     }
 
@@ -111,17 +106,17 @@ impl Connection {
     }
 
     /// Returns whether the driver stops with this command.
-    pub(super) fn owns_driver(&self) -> bool {
+    pub fn owns_driver(&self) -> bool {
         self.driver.is_some()
     }
 
     /// Returns whether a signal has asked the command to stop.
-    pub(super) fn is_interrupted(&self) -> bool {
+    pub fn is_interrupted(&self) -> bool {
         self.signals.raised().is_some()
     }
 
     /// Pauses unless there was work, and fails if the driver is gone.
-    pub(crate) fn pause(&mut self, work: usize) -> Result<(), NodeError> {
+    pub fn pause(&mut self, work: usize) -> Result<(), NodeError> {
         if work == 0 && self.client.aeron().is_closed() {
             return Err(NodeError::Fault {
                 by: "media driver".to_owned(),
@@ -133,7 +128,7 @@ impl Connection {
     }
 
     /// Fails after a signal. It is for callers that have work left undone.
-    pub(crate) fn check_signals(&self) -> Result<(), NodeError> {
+    pub fn check_signals(&self) -> Result<(), NodeError> {
         self.signals.raised().map_or(Ok(()), |signal| {
             Err(NodeError::Fault {
                 by: "interrupted".to_owned(),
@@ -143,7 +138,7 @@ impl Connection {
     }
 
     /// Pauses, and fails after a signal or if the driver is gone.
-    pub(crate) fn wait(&mut self) -> Result<(), NodeError> {
+    pub fn wait(&mut self) -> Result<(), NodeError> {
         self.check_signals()?;
         self.pause(0)
     }
@@ -182,10 +177,11 @@ fn start_driver(
     if !is_shared {
         let made = TempDir::with_prefix_in("taranis-client-", "/dev/shm")
             .or_else(|_| TempDir::with_prefix("taranis-client-"));
-        *dir = private
-            .insert(made.map_err(system(Path::new("/dev/shm")))?)
-            .path()
-            .join("driver");
+        let made = made.map_err(|cause| NodeError::System {
+            what: "/dev/shm".to_owned(),
+            cause,
+        });
+        *dir = private.insert(made?).path().join("driver");
     }
     let mut settings = NodeSettings::from_env(&OWN_DRIVER)?;
     if let Some(keys) = keys {

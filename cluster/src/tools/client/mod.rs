@@ -1,0 +1,23 @@
+//! The flags and the steps with which the commands of `taranis` and `taranis-bench` reach a driver
+//! and a cluster.
+
+mod connection;
+mod egress;
+mod flags;
+mod session;
+
+use taranis_runtime::config::ConfigError;
+
+pub use self::{
+    connection::{Connection, DriverFlag},
+    flags::{ClusterFlags, ENDPOINTS_VARIABLE, Endpoint},
+    session::{SessionFlags, SessionPlan},
+};
+use crate::{command_line::CliOutput, node::NodeError};
+
+const CLI: CliOutput = CliOutput("taranis");
+
+/// Returns the error for a flag with an invalid value.
+pub fn refused(text: String) -> NodeError {
+    NodeError::Settings(vec![ConfigError::Contradiction(text)])
+}
