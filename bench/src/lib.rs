@@ -10,7 +10,8 @@
 //! sends and keeps time, and the *far* thread echoes or only receives. Each result is reported next
 //! to a baseline from the same run, measured within minutes on the same cores and with the same
 //! idle strategy. Read [`Settings`] first, then [`run`]. [`Comparison`] compares Taranis with other
-//! implementations of the driver and the cluster, each in its own processes ([`part`]).
+//! implementations of the driver and the cluster, each in its own processes ([`part`]). The module
+//! `load` measures a user's own cluster.
 #![forbid(unsafe_code)]
 
 mod aeron_wire;
@@ -20,6 +21,7 @@ mod error;
 mod floor;
 mod hgrm;
 mod json;
+mod load;
 mod measured;
 mod pair;
 pub mod part;
@@ -32,6 +34,12 @@ mod settings;
 mod stopwatch;
 mod throughput;
 mod wire;
+
+/// Items for the `taranis-bench` command. They may change in any release.
+#[doc(hidden)]
+pub mod __private {
+    pub use crate::load::Load;
+}
 
 pub use compare::{
     Comparison, ExtraOptions as ExtraCompareOptions, Options as CompareOptions, row_names,

@@ -14,8 +14,8 @@ use std::{
 
 use clap::{Args, Parser, Subcommand};
 use taranis_bench::{
-    BenchError, Channel, CompareOptions, Comparison, ExtraCompareOptions, IDLE_NAMES, MESSAGE_MAX,
-    MESSAGE_MIN, Program, Settings, part, row_names,
+    __private::Load, BenchError, Channel, CompareOptions, Comparison, ExtraCompareOptions,
+    IDLE_NAMES, MESSAGE_MAX, MESSAGE_MIN, Program, Settings, part, row_names,
 };
 use taranis_cluster::command_line::{CliOutput, ResultFile, number};
 use taranis_runtime::{pin::Core, signals::Signals, testing::CountingAllocator};
@@ -68,6 +68,7 @@ enum Sub {
     /// Compare Taranis with Aeron's C and Java implementations, if installed, and the baseline.
     #[command(after_help = "Example: taranis-bench compare udp-1344 ipc-32 --rounds 7")]
     Compare(Compare),
+    Load(Box<Load>),
     /// Run a child process of a comparison.
     #[command(hide = true)]
     Part {
@@ -220,6 +221,7 @@ fn main() -> ExitCode {
         } => measure((Program::RoundTrip, rate, hgrm), svg.as_deref(), flags),
         Sub::Throughput { flags } => measure((Program::Throughput, None, None), None, flags),
         Sub::Compare(flags) => compare(flags),
+        Sub::Load(load) => load.run(CLI).map(|()| ExitCode::SUCCESS),
         Sub::Part { part, arguments } => part::take(&part, &arguments).map(|()| ExitCode::SUCCESS),
     };
     CLI.report_result(done, BenchError::is_config_error)

@@ -44,6 +44,12 @@ impl Trips {
         self.0.saturating_record_n(ns, count);
     }
 
+    /// Adds the round trips of `other`, and empties it.
+    pub(crate) fn take_from(&mut self, other: &mut Self) {
+        self.0.add(&other.0).expect("both have the same bounds");
+        other.0.reset();
+    }
+
     /// Returns the underlying histogram, with values in nanoseconds.
     pub fn histogram(&self) -> &Histogram<u64> {
         &self.0

@@ -3,7 +3,7 @@
 use std::{error::Error, fmt::Write as _, iter};
 
 use hdrhistogram::Histogram;
-use plotters::prelude::*;
+use plotters::{coord::Shift, prelude::*};
 use taranis_cluster::command_line::time;
 
 /// The number of logarithmic buckets between the lowest and highest latency in a text chart.
@@ -14,9 +14,9 @@ const BLOCKS: [char; 9] = [' ', '▁', '▂', '▃', '▄', '▅', '▆', '▇',
 const LABEL: usize = 26;
 
 /// The width and height of the SVG chart.
-const SIZE: (u32, u32) = (900, 480);
-const FONT: &str = "sans-serif";
-const COLOURS: [RGBColor; 8] = [
+pub(crate) const SIZE: (u32, u32) = (900, 480);
+pub(crate) const FONT: &str = "sans-serif";
+pub(crate) const COLOURS: [RGBColor; 8] = [
     RGBColor(0xc0, 0x39, 0x2b),
     RGBColor(0x2c, 0x3e, 0x50),
     RGBColor(0x29, 0x80, 0xb9),
@@ -107,16 +107,10 @@ fn draw(
     let percentiles = (1.0..10_f64.powf(NINES)).log_scale();
     let area = SVGBackend::with_string(svg, SIZE).into_drawing_area();
     area.fill(&WHITE)?;
-    let mut chart = ChartBuilder::on(&area)
-        .caption(title, (FONT, 20))
-        .margin(12)
-        .margin_right(36)
-        .x_label_area_size(48)
-        .y_label_area_size(72)
-        .build_cartesian_2d(
-            percentiles.with_key_points(ONE_IN.to_vec()),
-            (least..greatest).log_scale().with_key_points(ticks),
-        )?;
+    let mut chart = chart_on(&area, title).build_cartesian_2d(
+        percentiles.with_key_points(ONE_IN.to_vec()),
+        (least..greatest).log_scale().with_key_points(ticks),
+    )?;
     chart
         .configure_mesh()
         .label_style((FONT, 15))
@@ -137,18 +131,39 @@ fn draw(
             .label(*label)
             .legend(move |(x, y)| PathElement::new([(x, y), (x + 20, y)], style));
     }
-    chart
+    draw_legend(&mut chart)?;
+    Ok(area.present()?)
+}
+
+/// Begins a chart with a title, and with room for the labels of its axes.
+pub(crate) fn chart_on<'a, 'b, 'c>(
+    area: &'a DrawingArea<SVGBackend<'c>, Shift>,
+    title: &str,
+) -> ChartBuilder<'a, 'b, SVGBackend<'c>> {
+    let mut builder = ChartBuilder::on(area);
+    builder
+        .caption(title, (FONT, 20))
+        .margin(12)
+        .margin_right(36)
+        .x_label_area_size(48)
+        .y_label_area_size(72);
+    builder
+}
+
+pub(crate) fn draw_legend<'a, 'b: 'a>(
+    chart: &mut ChartContext<'a, SVGBackend<'b>, impl CoordTranslate>,
+) -> Result<(), Box<dyn Error>> {
+    Ok(chart
         .configure_series_labels()
         .position(SeriesLabelPosition::UpperLeft)
         .label_font((FONT, 15))
         .background_style(WHITE.mix(0.85))
-        .draw()?;
-    Ok(area.present()?)
+        .draw()?)
 }
 
 /// Returns round values that span the range from `least` to `greatest`: the multiples 1, 2 and 5 of
 /// the powers of ten, or only those powers if the range is wide.
-fn ticks(least: f64, greatest: f64) -> Vec<f64> {
+pub(crate) fn ticks(least: f64, greatest: f64) -> Vec<f64> {
     let spanning = |multiples: &[f64]| {
         let powers = iter::successors(Some(1.0), |power| Some(power * 10.0)).take(13);
         let round = powers.flat_map(|power| multiples.iter().map(move |it| it * power));
@@ -164,7 +179,7 @@ fn ticks(least: f64, greatest: f64) -> Vec<f64> {
     spanning(&[1.0])
 }
 
-fn tick_label(ns: f64) -> String {
+pub(crate) fn tick_label(ns: f64) -> String {
     let mut units = [(1e9, "s"), (1e6, "ms"), (1e3, "µs")].into_iter();
     let (unit, name) = units.find(|(unit, _)| ns >= *unit).unwrap_or((1.0, "ns"));
     format!("{} {name}", ns / unit)

@@ -100,14 +100,7 @@ impl Settings {
     /// # Errors
     /// Returns [`BenchError::Settings`] if the name is not in [`IDLE_NAMES`].
     pub fn idle(&self) -> Result<IdleStrategy, BenchError> {
-        let name = self.idle_name.as_str();
-        let alias = if name == "busy-spin" { "spin" } else { name };
-        IdleStrategy::from_alias(alias)
-            .filter(|_| IDLE_NAMES.contains(&name))
-            .ok_or_else(|| {
-                let allowed = IDLE_NAMES.join(", ");
-                BenchError::Settings(format!("--idle {name}: expected one of {allowed}"))
-            })
+        idle_strategy(&self.idle_name)
     }
 
     /// Returns the requested cores, or by default the process's first two. Returns `None` if none
@@ -153,4 +146,15 @@ impl Settings {
         }
         Ok(())
     }
+}
+
+/// Returns the idle strategy that has one of the [`IDLE_NAMES`].
+pub(crate) fn idle_strategy(name: &str) -> Result<IdleStrategy, BenchError> {
+    let alias = if name == "busy-spin" { "spin" } else { name };
+    IdleStrategy::from_alias(alias)
+        .filter(|_| IDLE_NAMES.contains(&name))
+        .ok_or_else(|| {
+            let allowed = IDLE_NAMES.join(", ");
+            BenchError::Settings(format!("--idle {name}: expected one of {allowed}"))
+        })
 }

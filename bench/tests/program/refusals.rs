@@ -40,6 +40,21 @@ fn invalid_flags_are_reported_with_the_allowed_values() {
 }
 
 #[test]
+fn a_load_that_could_measure_nothing_is_refused() {
+    refused(
+        &["load", "--duration", "10"],
+        "with its unit, such as 500ms",
+    );
+    refused(&["load", "--duration", "0"], "no message is due");
+    refused(
+        &["load", "--rate", "1", "--burst", "99"],
+        "no message is due",
+    );
+    refused(&["load", "--rate", "5,6,5"], "--rate 5: it is given twice");
+    refused(&["load", "--endpoints", "nowhere"], "HOST:PORT");
+}
+
+#[test]
 fn round_trip_flags_are_refused_for_throughput() {
     refused(&["throughput", "--rate", "5"], "'--rate'");
     refused(&["throughput", "--hgrm", "x"], "'--hgrm'");

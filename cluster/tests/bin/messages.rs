@@ -234,6 +234,25 @@ fn what_cannot_be_sent_is_explained() {
 }
 
 #[test]
+fn a_node_with_the_echo_service_returns_requests_and_queries() {
+    let (disk, ports) = (FreshDir::on_disk("bin-echo"), free_ports(1));
+    let ingress = format!("127.0.0.1:{}", ports[0]);
+    let members = format!("cluster.members=0,{ingress}{}", ",127.0.0.1:0".repeat(4));
+    let arguments = ["--config", &config(&disk), "--set", &members, "--echo"];
+    let without_service = [&["node"], &arguments[..], &["--set=cluster.service=none"]].concat();
+    let refused = finish(start(&disk.join("unused"), &without_service), b"");
+    assert_eq!(refused.status.code(), Some(2));
+    assert!(text(&refused.stderr).contains("cluster.service is `none`"));
+
+    let node = DriverProcess::start_command("bin-echo", "node", &arguments);
+    for more in [&["a", "bc"][..], &["--query", "a", "bc"]] {
+        let request = [&["request", "--endpoints", &ingress], more].concat();
+        let responses = succeeded(finish(start(&node.dir, &request), b""));
+        assert_eq!(text(&responses), "a\nbc\n");
+    }
+}
+
+#[test]
 fn requests_are_answered_one_by_one_with_and_without_a_driver() {
     let (disk, ports) = (FreshDir::on_disk("bin-request"), free_ports(1));
     let ingress = format!("127.0.0.1:{}", ports[0]);

@@ -4,6 +4,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 use taranis_cluster::{
+    __private::{Echo, refused},
     node::{NodeBuilder, NodeError, NodeSettings, ProcessRole, ServiceChoice, Supervisor},
     service::ClusteredService,
 };
@@ -30,6 +31,10 @@ pub(crate) struct Node {
     /// one.
     #[arg(long)]
     no_driver: bool,
+    /// Run a service that returns each message, instead of the auction. `taranis-bench load`
+    /// measures a cluster of such nodes.
+    #[arg(long)]
+    echo: bool,
 }
 
 impl Node {
@@ -37,41 +42,47 @@ impl Node {
         let Some(settings) = self.settings.load(ProcessRole::Node)? else {
             return Ok(ExitCode::SUCCESS);
         };
+        if self.echo && settings.cluster.parts.service == ServiceChoice::None {
+            return Err(refused(
+                "--echo runs a service in this process, but cluster.service is `none`; remove one of them".to_owned(),
+            ));
+        }
         if self.no_driver && settings.process.metrics_endpoint.is_some() {
             tracing::warn!(
                 "process.metrics_endpoint has no effect with --no-driver; set it for the driver"
             );
         }
         let HaltReason { by, why } = Supervisor::new()?
-            .run(|builder| run_once(builder, &settings, self.no_driver))
+            .run(|builder| self.run_once(builder, &settings))
             .map_err(|error| error.naming_setting(&settings))?;
         crate::CLI.print_info(&format!("node ended: {by} {why}\n"));
         Ok(ExitCode::SUCCESS)
     }
-}
 
-/// Starts a node, waits until it stops, and returns the reason.
-fn run_once(
-    mut builder: NodeBuilder,
-    settings: &NodeSettings,
-    no_driver: bool,
-) -> Result<HaltReason, NodeError> {
-    let service: Option<Box<dyn ClusteredService>> = match settings.cluster.parts.service {
-        ServiceChoice::Auction => Some(Box::new(Auction::new())),
-        ServiceChoice::None => None,
-    };
-    if !no_driver {
-        builder.add_driver(settings)?;
+    /// Starts a node, waits until it stops, and returns the reason.
+    fn run_once(
+        &self,
+        mut builder: NodeBuilder,
+        settings: &NodeSettings,
+    ) -> Result<HaltReason, NodeError> {
+        let service: Option<Box<dyn ClusteredService>> = match settings.cluster.parts.service {
+            ServiceChoice::Auction if self.echo => Some(Box::new(Echo)),
+            ServiceChoice::Auction => Some(Box::new(Auction::new())),
+            ServiceChoice::None => None,
+        };
+        if !self.no_driver {
+            builder.add_driver(settings)?;
+        }
+        builder.add_archive(settings)?;
+        builder.add_member(settings, service)?;
+        let running = builder.run(&settings.process)?;
+        crate::CLI.print_info(&format!(
+            "node {} on {}: {}, {}\n",
+            settings.cluster.context.member_id,
+            settings.aeron_dir().display(),
+            settings.process.threading_mode.show(),
+            running.backend()
+        ));
+        running.wait()
     }
-    builder.add_archive(settings)?;
-    builder.add_member(settings, service)?;
-    let running = builder.run(&settings.process)?;
-    crate::CLI.print_info(&format!(
-        "node {} on {}: {}, {}\n",
-        settings.cluster.context.member_id,
-        settings.aeron_dir().display(),
-        settings.process.threading_mode.show(),
-        running.backend()
-    ));
-    running.wait()
 }
