@@ -102,8 +102,14 @@ impl Load {
         }
         let (mut results, mut ended) = (Vec::new(), Ok(()));
         plan.with_session(false, |requester, connection| {
-            let session = (requester.session(), connection);
-            let mut sender = Sender::new(session, self.size, idle, timeout, cli);
+            let mut sender = Sender::new(
+                requester.session(),
+                connection,
+                self.size,
+                idle,
+                timeout,
+                cli,
+            );
             ended = sender.probe().and_then(|()| {
                 let mut schedules = schedules.into_iter();
                 schedules.try_for_each(|it| self.measure(it, &mut sender, &mut results))

@@ -38,7 +38,8 @@ pub(super) struct Sender<'a> {
 impl<'a> Sender<'a> {
     /// `timeout` is the longest wait for a response.
     pub(super) fn new(
-        (session, connection): (&'a mut ClusterSession, &'a mut Connection),
+        session: &'a mut ClusterSession,
+        connection: &'a mut Connection,
         size: usize,
         idle: IdleStrategy,
         timeout: Nanos,
