@@ -171,14 +171,23 @@ impl Load {
             grouped(self.size as u64),
             grouped(self.burst)
         );
-        let mut row = |cells: [&str; 7], result: &str| {
+        let mut row = |cells: [&str; 8], result: &str| {
             // Writing to a `String` cannot fail.
-            for (cell, width) in cells.iter().zip([11, 13, 9, 9, 9, 9, 9]) {
+            for (cell, width) in cells.iter().zip([11, 13, 11, 9, 9, 9, 9, 9]) {
                 let _ = write!(text, "{cell:>width$} ");
             }
             let _ = writeln!(text, " {result}");
         };
-        let titles = ["rate", "answered", "p50", "p99", "p99.9", "p99.99", "max"];
+        let titles = [
+            "rate",
+            "answered",
+            "per second",
+            "p50",
+            "p99",
+            "p99.9",
+            "p99.99",
+            "max",
+        ];
         row(titles, "result");
         for it in results {
             let all = &it.summary.all;
@@ -186,7 +195,7 @@ impl Load {
                 0 => "-".to_owned(),
                 _ => time(all.at(quantile)),
             };
-            let (rate, answered) = (it.step.schedule().rate, all.histogram().len());
+            let (rate, answered) = (it.step.schedule().rate, it.step.answered());
             let [p50, p99, p999, p9999, max] = [0.5, 0.99, 0.999, 0.9999, 1.0].map(at);
             let changes = match it.leader_changes.len() {
                 0 => String::new(),
@@ -196,6 +205,7 @@ impl Load {
                 [
                     &grouped(rate),
                     &grouped(answered),
+                    &grouped(it.step.achieved_rate()),
                     &p50,
                     &p99,
                     &p999,

@@ -112,9 +112,8 @@ impl<'a> Sender<'a> {
             let (mut responses, term_before) = (0, self.session.leadership_term_id());
             let mut take = |number: u64| {
                 (now_ns, responses) = (clock.ns(), responses + 1);
-                let index = number.checked_sub(first);
-                if let Some(latency_ns) = index.and_then(|it| step.on_response(it, now_ns)) {
-                    intervals.record(latency_ns);
+                if let Some(index) = number.checked_sub(first) {
+                    step.on_response(index, now_ns, |latency_ns| intervals.record(latency_ns));
                 }
             };
             while self.poll(now, &mut take)? > 0 {}

@@ -54,8 +54,9 @@ pub(super) struct Step {
     next_due_ns: u64,
     /// The index after the last message that was answered.
     resolved: u64,
-    /// The number of measured messages that were answered.
     answered: u64,
+    /// The number of responses that have arrived during the measurement.
+    responses: u64,
     last_response_ns: u64,
     last_send_ns: u64,
     has_ended: bool,
@@ -83,6 +84,7 @@ impl Step {
             next_due_ns: 0,
             resolved: 0,
             answered: 0,
+            responses: 0,
             last_response_ns: 0,
             last_send_ns: 0,
             has_ended: false,
@@ -107,15 +109,37 @@ impl Step {
         (self.next_due_ns, self.last_send_ns) = (self.schedule.due_ns(self.sent), now_ns);
     }
 
-    /// Takes the response to a message, and returns its latency if the message is measured.
-    pub(super) fn on_response(&mut self, index: u64, now_ns: u64) -> Option<u64> {
+    /// Takes the response to a message, and passes the latency of each measured message that it
+    /// resolves to `record`. That includes the lost ones before it, or a failover would not show.
+    pub(super) fn on_response(&mut self, index: u64, now_ns: u64, mut record: impl FnMut(u64)) {
         if !(self.resolved..self.sent).contains(&index) {
-            return None;
+            return;
+        }
+        for resolved in self.resolved.max(self.measured.start)..=index {
+            record(now_ns - self.schedule.due_ns(resolved));
         }
         (self.resolved, self.last_response_ns) = (index + 1, now_ns);
-        let is_measured = self.measured.contains(&index);
-        self.answered += u64::from(is_measured);
-        is_measured.then(|| now_ns - self.schedule.due_ns(index))
+        self.answered += u64::from(index >= self.measured.start);
+        self.responses +=
+            u64::from((self.schedule.warmup_ns..self.schedule.end_ns()).contains(&now_ns));
+    }
+
+    /// Returns the number of measured messages that were answered.
+    pub(super) const fn answered(&self) -> u64 {
+        self.answered
+    }
+
+    /// Returns the responses per second during the measurement, also to messages of the warm-up.
+    pub(super) fn achieved_rate(&self) -> u64 {
+        let end_ns = if self.has_ended {
+            u64::MAX
+        } else {
+            self.last_response_ns
+        };
+        let elapsed_ns = end_ns
+            .saturating_sub(self.schedule.warmup_ns)
+            .clamp(1, self.schedule.duration_ns);
+        (u128::from(self.responses) * SECOND_NS / u128::from(elapsed_ns)) as u64
     }
 
     /// Ends the step if nothing is left to send, and all responses have arrived or none has for
@@ -204,7 +228,7 @@ mod tests {
             }
             while let Some(&(_, index)) = in_flight.front().filter(|(at, _)| *at <= ms) {
                 in_flight.pop_front();
-                latencies.extend(step.on_response(index, ms * MS).map(|ns| ns / MS));
+                step.on_response(index, ms * MS, |ns| latencies.push(ns / MS));
             }
             assert_eq!(step.verdict(), Verdict::Incomplete);
             if step.try_end(ms * MS, 5_000 * MS) {
@@ -258,9 +282,32 @@ mod tests {
             ..SCHEDULE
         });
         step.on_sent(0);
-        assert_eq!(
-            [1, 0, 0].map(|it| step.on_response(it, 7)),
-            [None, Some(7), None]
-        );
+        let mut latencies = Vec::new();
+        for index in [1, 0, 0] {
+            step.on_response(index, 7, |ns| latencies.push(ns));
+        }
+        assert_eq!((latencies, step.answered()), (vec![7], 1));
+    }
+
+    #[test]
+    fn a_lost_message_counts_until_a_later_one_is_answered() {
+        let delay_ms = |index| (!(50..53).contains(&index)).then_some(1);
+        let (verdict, latencies) = run(SCHEDULE, |_| true, delay_ms);
+        assert_eq!(verdict, "not sustained: 3 lost");
+        assert_eq!(latencies[39..44], [1, 31, 21, 11, 1]);
+    }
+
+    #[test]
+    fn the_achieved_rate_counts_the_responses_during_the_measurement() {
+        let mut step = Step::new(SCHEDULE);
+        for index in 0..60 {
+            step.on_sent(index * 20 * MS);
+            step.on_response(index, index * 20 * MS, |_| {});
+            if index == 55 {
+                assert_eq!(step.achieved_rate(), 50, "before the end");
+            }
+        }
+        assert!(step.try_end(2_000 * MS, MS));
+        assert_eq!(step.achieved_rate(), 50);
     }
 }
