@@ -131,7 +131,7 @@ fn draw(
             .label(*label)
             .legend(move |(x, y)| PathElement::new([(x, y), (x + 20, y)], style));
     }
-    draw_legend(&mut chart)?;
+    draw_legend(&mut chart, SeriesLabelPosition::UpperLeft)?;
     Ok(area.present()?)
 }
 
@@ -152,10 +152,11 @@ pub(crate) fn chart_on<'a, 'b, 'c>(
 
 pub(crate) fn draw_legend<'a, 'b: 'a>(
     chart: &mut ChartContext<'a, SVGBackend<'b>, impl CoordTranslate>,
+    position: SeriesLabelPosition,
 ) -> Result<(), Box<dyn Error>> {
     Ok(chart
         .configure_series_labels()
-        .position(SeriesLabelPosition::UpperLeft)
+        .position(position)
         .label_font((FONT, 15))
         .background_style(WHITE.mix(0.85))
         .draw()?)

@@ -10,6 +10,8 @@ use crate::picture::{COLOURS, FONT, SIZE, chart_on, draw_legend, tick_label, tic
 
 /// The most points per curve over time. A point of a longer run shows the highest of its intervals.
 const POINTS: usize = 800;
+/// The factor by which the horizontal axis is longer than the data, to leave room for the legend.
+const WIDENING: f64 = 1.25;
 
 /// A place on the horizontal axis, and its latency. A point without one interrupts its curve.
 type Point = (f64, Option<u64>);
@@ -110,7 +112,7 @@ impl Chart {
             ticks(least as f64, greatest.max(least + 1) as f64),
         );
         // Drawing into a `String` cannot fail.
-        self.draw(&mut svg, right * 1.03, ticks).ok()?;
+        self.draw(&mut svg, right * WIDENING, ticks).ok()?;
         Some(svg)
     }
 
@@ -152,7 +154,7 @@ impl Chart {
             let dots = points.iter().filter_map(place);
             chart.draw_series(dots.map(|at| Circle::new(at, 2, colour.filled())))?;
         }
-        draw_legend(&mut chart)?;
+        draw_legend(&mut chart, SeriesLabelPosition::UpperRight)?;
         Ok(area.present()?)
     }
 }
