@@ -157,7 +157,7 @@ const NO_OTHER_SESSION: &[Entrant] = &[Entrant {
 const SPINNING: &str = "invoked, spinning";
 
 /// All scenarios.
-pub(super) static ROWS: [Row; 51] = [
+pub(super) static ROWS: [Row; 52] = [
     Row::new(
         "udp-1344",
         "UDP, 1,344 B",
@@ -320,20 +320,16 @@ pub(super) static ROWS: [Row; 51] = [
         Archives,
         "replay size=1344",
     )
-    .with_floor("bare-reads size=1344")
-    .with_further(&[
-        Entrant {
-            column: Column::Taranis,
-            label: "taranis in place",
-            command: "replay-in-place size=1344",
-        },
-        Entrant {
-            column: Machine,
-            label: "bare mapping",
-            command: "bare-mapped-reads size=1344",
-        },
-    ])
-    .with_targets("", &[Target(Rate, AtLeast(2.0), The(Column::Java))]),
+    .with_floor("bare-reads size=1344"),
+    Row::new(
+        "archive-in-place",
+        "archive: reading in place, 1,344 B",
+        Archives,
+        "replay-in-place size=1344",
+    )
+    .for_others("replay size=1344")
+    .with_floor("bare-mapped-reads size=1344")
+    .with_targets("read in place; Java replays through its driver", &[Target(Rate, AtLeast(2.0), The(Column::Java))]),
     Row::new(
         "node-cycle",
         "empty cycle of a spinning node",

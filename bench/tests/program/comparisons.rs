@@ -76,13 +76,17 @@ fn drivers_are_measured_beside_bare_sockets() {
 #[test]
 fn an_archive_records_and_replays() {
     let fresh = FreshDir::on_disk("compare-archive");
-    let (_, json) = compared(&fresh, &["archive-record", "archive-replay"], false);
+    let rows = ["archive-record", "archive-replay", "archive-in-place"];
+    let (_, json) = compared(&fresh, &rows, false);
     assert_eq!(
         json.matches("\"taranis\":{\"messages_per_s\":[").count(),
-        2,
+        3,
         "{json}"
     );
-    assert!(json.contains("\"taranis in place\":{"), "{json}");
+    assert!(
+        json.contains("\"archive-in-place\":{\"taranis\":{"),
+        "{json}"
+    );
 }
 
 #[test]
