@@ -38,7 +38,7 @@ use taranis_runtime::mem::{OutOfRegion, Region, RegionSource, Word64};
 use super::Recorded;
 use crate::{
     io_failure::is_absent,
-    sums::{RecentCrcs, SumWriter, Unstored},
+    sums::{CrcRing, RecentCrcs, SumWriter, Unstored},
 };
 
 /// The name of the progress file in the archive directory.
@@ -59,8 +59,8 @@ const UNSTORED_AT: usize = 24;
 const SLOTS_END: usize = HEADER_LENGTH + SLOTS * SLOT_LENGTH;
 /// The number of slots that have a ring. Slots are claimed in order, so a cluster's log gets one.
 const RINGS: usize = 16;
-const RINGS_AT: usize = SLOTS_END.next_multiple_of(RecentCrcs::RING_LENGTH);
-const LENGTH: usize = RINGS_AT + RINGS * RecentCrcs::RING_LENGTH;
+const RINGS_AT: usize = SLOTS_END.next_multiple_of(CrcRing::LENGTH);
+const LENGTH: usize = RINGS_AT + RINGS * CrcRing::LENGTH;
 
 /// The progress file, which has a slot for each active recording.
 ///
@@ -77,7 +77,7 @@ pub struct ProgressSlot {
     index: usize,
     position: Word64,
     unstored: [Word64; 2],
-    ring: Option<Region>,
+    ring: Option<CrcRing>,
 }
 
 #[derive(Debug)]
@@ -140,7 +140,7 @@ impl Progress {
             index,
             position: words.position.clone(),
             unstored: words.unstored.clone(),
-            ring: words.ring.clone(),
+            ring: words.ring.as_ref().map(CrcRing::over),
         })
     }
 
@@ -174,7 +174,7 @@ impl ProgressSlot {
     #[inline]
     pub(super) fn save_sums(&self, sums: &SumWriter, from: i64, recorded: Recorded) {
         if let Some(ring) = &self.ring {
-            sums.visit_crcs(from, |position, crc| RecentCrcs::store(ring, position, crc));
+            sums.visit_crcs(from, |position, crc| ring.store(position, crc));
         }
         let summary = sums.unstored().encode(recorded.position());
         for (word, value) in self.unstored.iter().zip(summary) {
@@ -186,7 +186,7 @@ impl ProgressSlot {
 impl SlotFields {
     fn of(region: &Region, index: usize) -> Result<Self, OutOfRegion> {
         let at = HEADER_LENGTH + index * SLOT_LENGTH;
-        let ring_at = RINGS_AT + index * RecentCrcs::RING_LENGTH;
+        let ring_at = RINGS_AT + index * CrcRing::LENGTH;
         Ok(Self {
             id: region.word64(at)?,
             tag: region.word64(at + TAG_AT)?,
@@ -195,7 +195,7 @@ impl SlotFields {
                 region.word64(at + UNSTORED_AT)?,
                 region.word64(at + UNSTORED_AT + 8)?,
             ],
-            ring: region.part(ring_at, RecentCrcs::RING_LENGTH).ok(),
+            ring: region.part(ring_at, CrcRing::LENGTH).ok(),
             taken: false,
         })
     }
@@ -251,7 +251,10 @@ impl Evidence {
                 let run = (id.wrapping_sub(1), slot.tag.load_acquire());
                 let position = slot.position.load_acquire();
                 let words = slot.unstored.map(|word| word.load_acquire());
-                let recent = slot.ring.as_ref().map(RecentCrcs::read).unwrap_or_default();
+                let recent = slot
+                    .ring
+                    .map(|it| CrcRing::over(&it).read())
+                    .unwrap_or_default();
                 recorded.insert(run, (position, Unstored::decode(words, position), recent));
             }
         }

@@ -38,7 +38,7 @@ pub(crate) use self::{
     lazy_file::{LazyFile, span_of},
     reader::SectorReader,
     trim::Trim,
-    unstored::{RecentCrcs, Unstored},
+    unstored::{CrcRing, RecentCrcs, Unstored},
     writer::{SumAtomics, SumWriter},
 };
 use crate::segment::SegmentName;

@@ -1,9 +1,12 @@
 //! What the progress file holds about the entries that are only in memory. With it, the end of a
 //! recording can be verified after a kill, without a system call for each message.
 
-use taranis_runtime::mem::Region;
+use taranis_runtime::mem::{Region, Word32};
 
 use super::{SECTOR, entry::hash};
+
+/// The number of sectors in a ring. That is twice the data after which entries are stored.
+const RING_SECTORS: usize = 1024;
 
 /// A summary of the entries that are only in memory. It shows whether any of their sectors is
 /// damaged.
@@ -30,42 +33,55 @@ impl Unstored {
     }
 }
 
-/// A copy of the ring that holds the CRCs of a recording's latest sectors. If the summary shows
-/// damage, the ring tells which sectors are sound nevertheless. It may be empty.
+/// The ring that holds the CRCs of a recording's latest sectors. If the summary shows damage, the ring
+/// tells which sectors are sound nevertheless.
 ///
 /// A CRC is stored XORed with its sector's number, so an outdated or damaged word confirms nothing.
+#[derive(Debug)]
+pub(crate) struct CrcRing(Vec<Word32>);
+
+/// A copy of a [`CrcRing`]. It is empty if the recording had none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct RecentCrcs(Vec<u8>);
+pub(crate) struct RecentCrcs(Vec<i32>);
+
+impl CrcRing {
+    /// The length in bytes.
+    pub(crate) const LENGTH: usize = RING_SECTORS * size_of::<i32>();
+
+    pub(crate) fn over(region: &Region) -> Self {
+        let word = |index| region.word32(index * size_of::<i32>());
+        let words: Result<_, _> = (0..RING_SECTORS).map(word).collect();
+        Self(words.expect("the region has a ring's length"))
+    }
+
+    /// Stores the CRC of the sector at `position`.
+    #[inline]
+    pub(crate) fn store(&self, position: i64, crc: u32) {
+        let (index, word) = word_of(position, crc);
+        self.0[index].store_relaxed(word);
+    }
+
+    pub(crate) fn read(&self) -> RecentCrcs {
+        RecentCrcs(self.0.iter().map(Word32::load_relaxed).collect())
+    }
+}
 
 impl RecentCrcs {
-    /// The length of a ring in bytes. It covers twice the data after which entries are stored.
-    pub(crate) const RING_LENGTH: usize = 4096;
-
-    /// Stores the CRC of the sector at `position` in a ring.
-    #[inline]
-    pub(crate) fn store(ring: &Region, position: i64, crc: u32) {
-        let (at, word) = Self::word(position, crc);
-        ring.write(at, &word).expect("the word lies in the ring");
-    }
-
-    pub(crate) fn read(ring: &Region) -> Self {
-        let mut bytes = vec![0; ring.len()];
-        ring.read(0, &mut bytes).expect("the lengths are equal");
-        Self(bytes)
-    }
-
     /// Returns whether the sector at `position` was recorded with this CRC.
     pub(super) fn confirms(&self, position: i64, crc: u32) -> bool {
-        let (at, word) = Self::word(position, crc);
-        self.0.get(at..at + word.len()) == Some(&word)
+        let (index, word) = word_of(position, crc);
+        self.0.get(index) == Some(&word)
     }
+}
 
-    #[inline]
-    const fn word(position: i64, crc: u32) -> (usize, [u8; 4]) {
-        let number = position.cast_unsigned() / SECTOR.cast_unsigned();
-        let at = number as usize * size_of::<u32>() % Self::RING_LENGTH;
-        (at, (crc ^ number as u32).to_le_bytes())
-    }
+/// Returns the index and the value of a sector's word in a ring.
+#[inline]
+const fn word_of(position: i64, crc: u32) -> (usize, i32) {
+    let number = position.cast_unsigned() / SECTOR.cast_unsigned();
+    (
+        number as usize % RING_SECTORS,
+        (crc ^ number as u32).cast_signed(),
+    )
 }
 
 #[cfg(test)]
@@ -74,11 +90,11 @@ mod tests {
 
     #[test]
     fn a_ring_confirms_only_the_crc_that_was_last_stored_for_a_sector() {
-        let (ring, lap) = (Region::heap(RecentCrcs::RING_LENGTH), 1024 * SECTOR);
+        let (ring, lap) = (CrcRing::over(&Region::heap(CrcRing::LENGTH)), 1024 * SECTOR);
         for position in [SECTOR, 2 * SECTOR, lap + SECTOR] {
-            RecentCrcs::store(&ring, position, 77);
+            ring.store(position, 77);
         }
-        let recent = RecentCrcs::read(&ring);
+        let recent = ring.read();
         assert!(recent.confirms(2 * SECTOR, 77) && recent.confirms(lap + SECTOR, 77));
         assert!(!recent.confirms(2 * SECTOR, 78), "other data");
         assert!(!recent.confirms(SECTOR, 77), "overwritten");

@@ -87,6 +87,8 @@ pub(crate) struct SumWriter {
     stored: i64,
     stored_crc_sum: u32,
     due_ns: i64,
+    /// The encoded entries of a write. One copy into `buffer` is much cheaper than one per entry.
+    encoded: Vec<u8>,
     buffer: Region,
     /// The entries that are being written, and the position that they reach.
     writing: Option<(Span, i64)>,
@@ -129,6 +131,7 @@ impl SumWriter {
             stored: position,
             stored_crc_sum: 0,
             due_ns: i64::MAX,
+            encoded: Vec::with_capacity(BATCH * ENTRY as usize),
             buffer: Region::heap(BATCH * ENTRY as usize),
             writing: None,
         }
@@ -280,7 +283,7 @@ impl SumWriter {
         entry.is_some()
     }
 
-    fn next_batch(&self) -> (Span, i64) {
+    fn next_batch(&mut self) -> (Span, i64) {
         let from = self.stored & -SECTOR;
         let limit = self
             .geometry
@@ -289,20 +292,16 @@ impl SumWriter {
         let end = self.recorded.position.min(limit);
         let full = self.entries.iter().take(((end - from) / SECTOR) as usize);
         let entries = full.chain((end % SECTOR > 0).then_some(&self.recorded.open));
-        let mut length = 0;
-        for (entry, position) in entries.zip((from..).step_by(SECTOR as usize)) {
-            let written = self
-                .buffer
-                .write(length, &entry.encode(position).to_le_bytes());
-            written.expect("the buffer holds a batch");
-            length += ENTRY as usize;
-        }
-        (
-            self.buffer
-                .span(0, length)
-                .expect("the buffer holds a batch"),
-            end,
-        )
+        self.encoded.clear();
+        entries.fold(from, |position, entry| {
+            self.encoded
+                .extend_from_slice(&entry.encode(position).to_le_bytes());
+            position + SECTOR
+        });
+        let span = self.buffer.span(0, self.encoded.len());
+        let span = span.expect("the buffer holds a batch");
+        span.write(&self.encoded);
+        (span, end)
     }
 
     fn on_stored(&mut self, end: i64, cycle: &mut Cycle<'_>) {
