@@ -41,7 +41,7 @@ impl Dispatch<'_> {
     #[inline]
     pub(super) fn on_event(&mut self, event: &Fragment<'_>) -> Result<Action, CallbackFailure> {
         let position = event.header.position;
-        match LogEvent::decode(event.payload) {
+        match LogEvent::decode_fast(event.payload) {
             Ok(LogEvent::SessionMessage(message)) => self.on_message(&message, position),
             Ok(LogEvent::Unknown(_)) => {
                 repeats::on_entry(self.state, self.peers, event.payload, position)?;

@@ -1,6 +1,6 @@
 //! Codecs for the events in the replicated log (08 §1.4).
 
-use taranis_runtime::sbe;
+use taranis_runtime::sbe::{self, Malformed};
 
 use super::session::SessionMessage;
 use super::{CLUSTER, ChangeType, CloseReason, ClusterAction, ClusterTimeUnit};
@@ -83,5 +83,47 @@ sbe::dispatch! {
         ClusterActionRequest,
         NewLeadershipTermEvent,
         MembershipChangeEvent<'a>,
+    }
+}
+
+impl<'a> LogEvent<'a> {
+    /// Like `decode`, but with a shorter path for the usual session message.
+    #[inline(always)]
+    pub(crate) fn decode_fast(event: &'a [u8]) -> Result<Self, Malformed> {
+        match SessionMessage::decode_usual(event) {
+            Some(message) => Ok(Self::SessionMessage(message)),
+            None => Self::decode(event),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use taranis_runtime::sbe::Message as _;
+
+    use super::{super::session::SessionMessageHeader, *};
+
+    #[test]
+    fn the_fast_decoder_agrees_with_the_general_one_after_any_change_of_a_byte_or_the_length() {
+        let header = SessionMessageHeader {
+            leadership_term_id: 3,
+            cluster_session_id: -5,
+            timestamp: 1 << 40,
+        };
+        let mut whole = [0; 36];
+        SessionMessage {
+            header,
+            payload: b"abcd",
+        }
+        .encode(&mut whole)
+        .unwrap();
+        assert!(SessionMessage::decode_usual(&whole).is_some());
+        for (at, value) in (0..whole.len()).flat_map(|at| (0..=255).map(move |it| (at, it))) {
+            let mut bytes = whole;
+            *bytes.get_mut(at).unwrap() = value;
+            for event in [bytes.as_slice(), bytes.split_at(at).0] {
+                assert_eq!(LogEvent::decode_fast(event), LogEvent::decode(event));
+            }
+        }
     }
 }

@@ -36,6 +36,29 @@ impl SessionMessageHeader {
     pub const LENGTH: usize = 32;
 }
 
+impl<'a> SessionMessage<'a> {
+    /// Decodes a session message whose block has the usual length, or else returns `None`.
+    #[inline(always)]
+    pub(super) fn decode_usual(message: &'a [u8]) -> Option<Self> {
+        let (fixed, payload) = message.split_first_chunk::<{ SessionMessageHeader::LENGTH }>()?;
+        let ([first, term, session, timestamp], _) = fixed.as_chunks::<8>() else {
+            return None;
+        };
+        let (sbe_header, _) = sbe::MessageHeader::decode(first).ok()?;
+        let header = SessionMessageHeader {
+            leadership_term_id: i64::from_le_bytes(*term),
+            cluster_session_id: i64::from_le_bytes(*session),
+            timestamp: i64::from_le_bytes(*timestamp),
+        };
+        let is_usual = (
+            sbe_header.block_length,
+            sbe_header.template_id,
+            sbe_header.schema_id,
+        ) == (Self::BLOCK_LENGTH, Self::TEMPLATE_ID, Self::SCHEMA.id);
+        is_usual.then_some(Self { header, payload })
+    }
+}
+
 impl Encode for SessionMessage<'_> {
     const BLOCK_LENGTH: u16 = SessionMessageHeader::BLOCK_LENGTH;
 

@@ -409,7 +409,7 @@ fn follow(
         log_position,
         malformed,
     };
-    let decoded = LogEvent::decode(event.payload).map_err(unreadable)?;
+    let decoded = LogEvent::decode_fast(event.payload).map_err(unreadable)?;
     *time = time_of(&decoded).map_or(*time, |its| its.max(*time));
     match decoded {
         LogEvent::SessionMessage(message) => {
