@@ -84,7 +84,7 @@ pub fn open(
         disk.remove(&path).map_err(at(&path))?;
         let catalog = Catalog::new(capacity, checksum);
         let header = layout::encode_header(catalog.next_recording_id);
-        disk.create(&path, &header, catalog.capacity)
+        disk.create_in_place(&path, &header, catalog.capacity)
             .map_err(at(&path))?;
         return Ok(catalog);
     }

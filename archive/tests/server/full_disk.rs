@@ -180,6 +180,15 @@ fn child_on_a_disk_that_copies() {
     let mut archive = Archive::connect(&mut conversation, context()).unwrap();
     let (kept, _, end) = record(&mut archive, &mut application);
     fill(&mut archive, &mut application);
+    // The recording may have left a block by chance, so check that the catalog needs none.
+    let attributes = Command::new("lsattr")
+        .arg(disk.join("archive.catalog"))
+        .output();
+    let attributes = String::from_utf8(attributes.unwrap().stdout).unwrap();
+    assert!(
+        attributes.split(' ').next().unwrap().contains('C'),
+        "{attributes}"
+    );
     take_the_rest(disk);
     // Force writeback, after which the next store to a mapped page would need new space.
     for _ in 0..3 {

@@ -18,7 +18,7 @@ use super::{
     blocking::{Entry, read_directory, rename, sync_directory_of, unlink},
     probes::extents::{next_hole, next_unwritten},
 };
-use crate::mem::space::allocate;
+use crate::mem::space::{allocate, copies_on_write, keep_in_place};
 
 /// Synchronous access to durable files by path, for start-up code. It is implemented by the file
 /// system ([`OsDisk`]), in memory ([`MemoryDisk`]) and by the simulator.
@@ -56,6 +56,16 @@ pub trait Disk {
     /// # Errors
     /// [`io::ErrorKind::AlreadyExists`] if the file exists, or else the underlying I/O error.
     fn create(&mut self, path: &Path, bytes: &[u8], len: u64) -> io::Result<()>;
+
+    /// Like [`Self::create`], for a file that must be overwritten even on a full disk. A copy-on-write
+    /// file system is asked to overwrite its blocks in place.
+    ///
+    /// # Errors
+    /// As [`Self::create`].
+    #[doc(hidden)]
+    fn create_in_place(&mut self, path: &Path, bytes: &[u8], len: u64) -> io::Result<()> {
+        self.create(path, bytes, len)
+    }
 
     /// Writes `bytes` at offset `at`, extending the file if necessary. The data is durable after
     /// [`Self::sync`].
@@ -167,16 +177,11 @@ impl Disk for OsDisk {
     }
 
     fn create(&mut self, path: &Path, bytes: &[u8], len: u64) -> io::Result<()> {
-        let file = OpenOptions::new().write(true).create_new(true).open(path)?;
-        allocate(&file, len)
-            .and_then(|()| file.write_all_at(bytes, 0))
-            .and_then(|()| file.sync_all())
-            .and_then(|()| sync_directory_of(path))
-            .inspect_err(|_| {
-                // Remove the file, so that it is not mistaken for a complete one. A failure to
-                // remove it must not hide the original error.
-                let _ = fs::remove_file(path);
-            })
+        create_file(path, bytes, len, false)
+    }
+
+    fn create_in_place(&mut self, path: &Path, bytes: &[u8], len: u64) -> io::Result<()> {
+        create_file(path, bytes, len, true)
     }
 
     fn write_at(&mut self, path: &Path, at: u64, bytes: &[u8]) -> io::Result<()> {
@@ -238,6 +243,22 @@ impl Disk for OsDisk {
         let modified = fs::metadata(path).ok()?.modified().ok()?;
         Some(modified.duration_since(UNIX_EPOCH).ok()?.as_nanos())
     }
+}
+
+fn create_file(path: &Path, bytes: &[u8], len: u64, is_in_place: bool) -> io::Result<()> {
+    let file = OpenOptions::new().write(true).create_new(true).open(path)?;
+    if is_in_place && copies_on_write(path).unwrap_or(false) {
+        keep_in_place(&file);
+    }
+    allocate(&file, len)
+        .and_then(|()| file.write_all_at(bytes, 0))
+        .and_then(|()| file.sync_all())
+        .and_then(|()| sync_directory_of(path))
+        .inspect_err(|_| {
+            // Remove the file, so that it is not mistaken for a complete one. A failure to remove it
+            // must not hide the original error.
+            let _ = fs::remove_file(path);
+        })
 }
 
 /// Writes zeros into a sparse file's holes before `end`, and then allocates all of its blocks.
