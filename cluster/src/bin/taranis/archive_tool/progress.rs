@@ -103,6 +103,10 @@ impl Disk for WatchedDisk<'_> {
         OsDisk.create(path, bytes, len)
     }
 
+    fn create_in_place(&mut self, path: &Path, bytes: &[u8], len: u64) -> io::Result<()> {
+        OsDisk.create_in_place(path, bytes, len)
+    }
+
     fn write_at(&mut self, path: &Path, at: u64, bytes: &[u8]) -> io::Result<()> {
         OsDisk.write_at(path, at, bytes)
     }
