@@ -3,7 +3,8 @@
 //!
 //! An fsync, a synchronous write or a read of uncached data can take seconds. A backend passes
 //! these calls to the [`FsyncWorker`]. Later operations on the same file go there too, which
-//! preserves their order. Without this worker, the backend makes the calls inline.
+//! preserves their order. The worker also closes files. Without this worker, the backend makes the
+//! calls inline.
 
 use std::{
     collections::VecDeque,
@@ -15,7 +16,10 @@ use std::{
 use crossbeam_channel::{Receiver, Sender, never, unbounded};
 
 use super::{
-    backend::IoWork, blocking::BlockingOpCounter, completions::Outcome, file_call::FileCall,
+    backend::IoWork,
+    blocking::BlockingOpCounter,
+    completions::Outcome,
+    file_call::{FileAction, FileCall},
     ticket::Ticket,
 };
 use crate::{
@@ -43,7 +47,8 @@ pub(crate) struct Request {
     call: Option<FileCall>,
     file: RawFd,
     from: ThreadId,
-    reply: Sender<Reply>,
+    /// `None` if nobody waits for the call.
+    reply: Option<Sender<Reply>>,
 }
 
 #[derive(Debug)]
@@ -58,7 +63,7 @@ impl FsyncWorker {
         let Ok(mut request) = self.requests.try_recv() else {
             return WorkStatus::Worked(0);
         };
-        if request.from == thread::current().id() {
+        if request.reply.is_some() && request.from == thread::current().id() {
             log_inline_once(&mut self.logged);
         }
         request.perform();
@@ -133,7 +138,9 @@ impl Request {
             outcome,
         };
         // If the requesting thread has ended, the reply is dropped.
-        let _ = self.reply.send(reply);
+        if let Some(sender) = &self.reply {
+            let _ = sender.send(reply);
+        }
     }
 }
 
@@ -191,21 +198,45 @@ impl FlushLink {
         work: &mut IoWork,
     ) -> Option<Outcome> {
         let file = call.file.fd.as_raw_fd();
-        if !self.is_busy(file)
+        let is_free = !self.is_busy(file);
+        let closes = is_free && self.worker.is_some() && matches!(call.act, FileAction::Close);
+        if is_free
+            && !closes
             && let Some(outcome) = self.perform_here(&call, work)
         {
             return Some(outcome);
         }
-        self.busy.push(file);
-        self.waiting.push_back(Request {
+        let request = Request {
             ticket,
             call: Some(call),
             file,
             from: thread::current().id(),
-            reply: self.reply.clone(),
-        });
+            reply: (!closes).then(|| self.reply.clone()),
+        };
+        if closes {
+            self.close_elsewhere(request);
+            return Some(Outcome::Done);
+        }
+        self.busy.push(file);
+        self.waiting.push_back(request);
         self.hand_over();
         None
+    }
+
+    /// Lets the worker close a file, because the last close of a deleted file waits for the disk. If
+    /// the worker has stopped, the file is closed here.
+    fn close_elsewhere(&self, request: Request) {
+        if let Some((worker, _)) = &self.worker
+            && worker.send(request).is_ok()
+        {
+            self.wake_worker();
+        }
+    }
+
+    fn wake_worker(&self) {
+        if let (Some((_, wake_target)), Some(waker)) = (&self.worker, &self.waker) {
+            wake_target.notify(waker);
+        }
     }
 
     /// Makes a call now, unless it would wait for the disk and there is an fsync worker.
@@ -262,9 +293,7 @@ impl FlushLink {
                 self.worker = None;
             }
             self.under_way += 1;
-            if let (Some((_, wake_target)), Some(waker)) = (&self.worker, &self.waker) {
-                wake_target.notify(waker);
-            }
+            self.wake_worker();
         }
     }
 }

@@ -56,6 +56,11 @@ fn a_slow_disk_holds_up_only_who_waits_for_it() {
 }
 
 #[test]
+fn the_worker_closes_a_released_file() {
+    conformance::files::the_worker_closes_a_released_file(make);
+}
+
+#[test]
 fn a_patient_file_is_written_where_disks_are_waited_for() {
     conformance::files::a_patient_file_is_written_where_disks_are_waited_for(make);
 }

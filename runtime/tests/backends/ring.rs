@@ -278,6 +278,14 @@ fn a_slow_disk_holds_up_only_who_waits_for_it() {
 }
 
 #[test]
+fn the_worker_closes_a_released_file() {
+    if !is_here() {
+        return;
+    }
+    conformance::files::the_worker_closes_a_released_file(make);
+}
+
+#[test]
 fn a_patient_file_is_written_where_disks_are_waited_for() {
     if !is_here() {
         return;

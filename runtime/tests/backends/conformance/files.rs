@@ -2,6 +2,7 @@
 
 use taranis_runtime::{
     halt::Halt,
+    invoker::CycleStatus,
     io::{BlockingWorker, Durability, File, FileAccess, FsyncWorker, Opening, Outcome, Ticket},
     mem::Region,
     testing::refuse::refusing,
@@ -187,6 +188,27 @@ fn pages() -> Region {
     region.write(0, &[1; PAGE]).unwrap();
     region.write(PAGE, &[2; PAGE]).unwrap();
     region
+}
+
+/// The last close of a deleted file waits for the disk, so the worker makes it, and nobody waits for
+/// that.
+pub(crate) fn the_worker_closes_a_released_file(make: Make) {
+    let directory = SYSTEM.directory("closed-elsewhere");
+    let (mut seats, worker) = with_slow_disk(make);
+    let path = directory.path.join("closed-elsewhere");
+    let file = seats.open(0, &path, FileAccess::Buffered, Opening::New { len: 0 });
+    let is_open = || {
+        let descriptors = std::fs::read_dir("/proc/self/fd").unwrap().flatten();
+        descriptors
+            .filter_map(|it| it.path().read_link().ok())
+            .any(|it| it == path)
+    };
+    let released = seats.turn(0, move |cycle| cycle.files.release(file));
+    assert!(matches!(seats.outcome(0, released), Outcome::Done));
+    assert!(is_open());
+    let mut theirs = invoker(vec![Box::new(worker)], Halt::new());
+    while theirs.cycle().unwrap() != CycleStatus::Worked(0) {}
+    assert!(!is_open());
 }
 
 /// A slow fsync must neither stall the other agents on the thread nor reorder the file's
