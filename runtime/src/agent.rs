@@ -148,7 +148,7 @@ impl AgentProfile {
         if holds { self } else { Self(0) }
     }
 
-    const fn has(self, property: Self) -> bool {
+    pub(crate) const fn has(self, property: Self) -> bool {
         self.0 & property.0 != 0
     }
 }

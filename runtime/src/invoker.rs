@@ -9,7 +9,7 @@ use std::{
 use crate::{
     agent::{Agent, Fault},
     cycle::Rng,
-    group::{AgentGroup, ParkCheck, Turns},
+    group::{AgentGroup, LONGEST_NS, ParkCheck, Turns},
     halt::Halt,
     heartbeat::{CycleClock, HeartbeatWriter},
     io::{Backend, IoWork},
@@ -50,6 +50,7 @@ struct Unbound {
     rng: Rng,
     scheduler: Box<dyn Scheduler>,
     writers: Vec<Box<dyn HeartbeatWriter>>,
+    has_brief_cycles: bool,
 }
 
 /// The error for calling an invoker from a thread other than the one that it is bound to.
@@ -89,6 +90,7 @@ impl Invoker {
                 rng,
                 scheduler: Box::new(ReadyDriven),
                 writers: Vec::new(),
+                has_brief_cycles: false,
             }),
             on_fault,
             halt,
@@ -112,6 +114,12 @@ impl Invoker {
     pub fn keep(&mut self, writer: Box<dyn HeartbeatWriter>) {
         if let State::Unbound(unbound) = &mut self.state {
             unbound.writers.push(writer);
+        }
+    }
+
+    pub(crate) fn allow_brief_cycles(&mut self) {
+        if let State::Unbound(unbound) = &mut self.state {
+            unbound.has_brief_cycles = true;
         }
     }
 
@@ -164,7 +172,7 @@ impl Invoker {
         }
         let parked = self.with_group(|group, halt, on_fault| {
             group.wake_others();
-            group.park(max_ns, halt, on_fault)
+            group.park(max_ns.min(LONGEST_NS), halt, on_fault)
         });
         parked.map(|_| ())
     }
@@ -173,6 +181,11 @@ impl Invoker {
     /// thread has been idle for a while.
     pub(crate) fn cycle_or_park(&mut self) -> Result<CycleStatus, WrongThread> {
         self.with_group(|group, halt, on_fault| group.cycle_or_park(halt, on_fault))
+    }
+
+    /// Runs a brief cycle if one is allowed now.
+    pub(crate) fn cycle_briefly(&mut self) -> Result<CycleStatus, WrongThread> {
+        self.with_group(|group, halt, on_fault| group.cycle_briefly(halt, on_fault))
     }
 
     /// Announces a park and runs the final duty cycle before it. The caller does the parking, and
@@ -207,7 +220,7 @@ impl Invoker {
         if let State::Bound(bound) = &mut self.state
             && let Some(group) = bound.get()
         {
-            group.sleep(ns);
+            group.sleep(ns.min(LONGEST_NS));
         }
     }
 
@@ -291,6 +304,7 @@ impl Invoker {
             unbound.scheduler,
             clock,
         );
+        group.has_brief_cycles |= unbound.has_brief_cycles;
         group.register_waker(self.halt.wakers());
         let heartbeats = self.halt.heartbeats();
         group.take_heartbeats(heartbeats);

@@ -7,6 +7,9 @@
 //! - queues and shared memory, which it checks in
 //!   [`Agent::has_work`](crate::agent::Agent::has_work).
 //!
+//! Some threads have [brief](Depth::Brief) cycles between their full ones. The agents then do less,
+//! but a scheduler selects them in the same way.
+//!
 //! [`ReadyDriven`], the default, runs only the agents for which one of these has something.
 //! [`RoundRobin`] runs all of them. To use another scheduler, pass it to
 //! [`Invoker::with_scheduler`](crate::invoker::Invoker::with_scheduler). This one checks its first
@@ -83,9 +86,17 @@ pub struct Probe {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Depth {
+    /// The agent may check and do only what a message needs on its way, and leave its deadline as it
+    /// is. Another cycle follows within a millisecond, and before the thread parks. That one is not
+    /// brief, and runs each agent that has had a brief duty cycle.
+    ///
+    /// A thread has brief cycles if it [runs a whole node](Agents::is_whole_node), or if its
+    /// application invokes a node's agents on it. An agent that ignores the depth works in them as
+    /// in any other.
+    Brief = -1,
     /// Another cycle follows soon, so the agent may check only some of its idle sources.
     #[default]
-    Quick,
+    Quick = 0,
     /// The thread may park next, so the agent must check every source.
     Thorough,
     /// The agent has reported no work, and the simulator runs it anyway to verify that. The agent

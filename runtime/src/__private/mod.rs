@@ -2,10 +2,15 @@
 
 mod cycle_time;
 mod file_damage;
+mod memory;
 mod readiness;
 mod refusals;
 
 pub use cycle_time::{CycleStatus, CycleTime};
 pub use file_damage::FileDamage;
-pub use readiness::{Due, Readiness, Schedule, wake_others};
+pub use memory::{lock_memory, locked_memory_limit, reserve_heap};
+pub use readiness::{
+    Due, Readiness, Schedule, allow_brief_cycles, await_earlier_agents, omit_brief_cycles,
+    wake_others, wake_when_idle,
+};
 pub use refusals::{forge_refusal, refused_sockets, report_refusals};

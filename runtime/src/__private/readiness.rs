@@ -2,7 +2,9 @@
 //! [`Due`], and [`composite!`](crate::composite) declares a struct that asks all of its fields.
 
 use crate::{
-    io::{Ticket, Wake},
+    clock::Now,
+    invoker::Invoker,
+    io::{Ticket, Wake, queues::TICK_NS},
     scheduler::Probe,
 };
 
@@ -151,10 +153,34 @@ macro_rules! composite {
     };
 }
 
-/// Gives every other agent of the node another cycle after this duty cycle, and wakes the threads
+/// Gives every other agent of the node a full cycle after this duty cycle, and wakes the threads
 /// that are parked. An agent calls this if it waits for them but has done no work itself.
 pub const fn wake_others(wake: &mut Wake) {
     wake.wakes_others = true;
+}
+
+/// Requests a duty cycle for an agent that has no deadline, but must not seem stalled. The times are
+/// aligned, so that one wake-up serves all such agents, and half the default threshold of a stall.
+pub fn wake_when_idle(wake: &mut Wake, now: Now) {
+    const IDLE_NS: i64 = 2 * TICK_NS;
+    wake.at((now.mono_ns.div_euclid(IDLE_NS) + 1).saturating_mul(IDLE_NS));
+}
+
+/// Ends a brief duty cycle whose message goes on through an earlier agent of the thread, and then comes
+/// back. Those agents and this one then run again before the later ones.
+pub const fn await_earlier_agents(wake: &mut Wake) {
+    wake.awaits_earlier = true;
+}
+
+/// Lets an invoker have [brief cycles](crate::scheduler::Depth::Brief) with any set of agents. Call it
+/// before the first cycle.
+pub fn allow_brief_cycles(invoker: &mut Invoker) {
+    invoker.allow_brief_cycles();
+}
+
+/// Makes a simulation's threads behave like ones that never spin, and so have no brief cycles.
+pub fn omit_brief_cycles(simulation: &mut crate::sim::Simulation) {
+    simulation.omit_brief_cycles();
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 
 use super::{AgentGroup, Lifecycle, Turns};
 use crate::{
-    agent::Fault,
+    agent::{AgentProfile, Fault},
     halt::Halt,
     invoker::FaultHandler,
     scheduler::{Depth, Probe, Scheduler},
@@ -45,6 +45,7 @@ impl Agents<'_> {
     }
 
     /// Returns whether an agent has I/O completions, a deadline that is due, or other work.
+    #[inline]
     pub fn is_ready(&mut self, index: usize) -> bool {
         let at = self.slot(index);
         if !self.may_run(at) {
@@ -62,6 +63,9 @@ impl Agents<'_> {
         if !slot.progress.has_completions && (group.has_deliveries || !queues.mail.is_empty()) {
             group.backend.deliver(queues);
             slot.progress.has_completions = !queues.mail.is_empty();
+            if slot.progress.has_completions {
+                group.has_deliveries = group.backend.has_deliveries();
+            }
         }
         let probe = Probe {
             now: group.now,
@@ -69,6 +73,7 @@ impl Agents<'_> {
         };
         let deadline = queues.wake.requested();
         slot.progress.has_completions
+            || slot.progress.was_brief && self.depth != Depth::Brief
             || deadline.is_some_and(|due_ns| due_ns <= probe.now.mono_ns)
             || agent.has_work(probe)
     }
@@ -79,13 +84,33 @@ impl Agents<'_> {
         if !self.may_run(at) {
             return 0;
         }
+        let work = self.run_slot(at);
+        let queues = self.group.slots[at].queues.as_ref();
+        if self.depth == Depth::Brief && queues.is_some_and(|it| it.wake.awaits_earlier) {
+            return work + self.run_up_to(index);
+        }
+        work
+    }
+
+    /// Runs the ready agents up to this one once more, and returns their work count.
+    fn run_up_to(&mut self, last: usize) -> usize {
+        let mut work = 0;
+        for index in 0..=last {
+            if self.is_ready(index) {
+                work += self.run_slot(self.slot(index));
+            }
+        }
+        work
+    }
+
+    fn run_slot(&mut self, at: usize) -> usize {
         let (halt, depth) = (self.halt, self.depth);
-        let turned = self.group.turn(at, depth, halt, self.on_fault);
+        let turned = self.group.turn(at, depth, false, halt, self.on_fault);
         let mut work = turned.work;
         // If a write or send that the agent just queued has already completed, run the agent again
         // now, so that the agents after it can act on the result in this cycle.
         if turned.has_ended {
-            work += self.group.turn(at, depth, halt, self.on_fault).work;
+            work += self.group.turn(at, depth, false, halt, self.on_fault).work;
         }
         self.group.slots[at].progress.is_served = true;
         self.work += work;
@@ -93,6 +118,7 @@ impl Agents<'_> {
     }
 
     /// Runs an agent if it [is ready](Self::is_ready), and then returns its work count.
+    #[inline]
     pub fn run_if_ready(&mut self, index: usize) -> Option<usize> {
         if self.is_ready(index) {
             return Some(self.run(index));
@@ -124,11 +150,20 @@ impl Agents<'_> {
 
     /// Runs an agent that has just reported no work. If the agent does work or queues I/O after
     /// all, its report was wrong, and this stops the node.
+    ///
+    /// A brief report is verified by a brief duty cycle. An agent that only manages streams has
+    /// none, and is verified in the next full cycle.
+    #[cold]
     fn audit(&mut self, at: usize) {
+        let depth = match self.depth {
+            Depth::Brief if self.group.slots[at].profile.has(AgentProfile::KEEPS_HOUSE) => return,
+            Depth::Brief => Depth::Brief,
+            _ => Depth::Audit,
+        };
         if !self.may_run(at) {
             return;
         }
-        let turned = self.group.turn(at, Depth::Audit, self.halt, self.on_fault);
+        let turned = self.group.turn(at, depth, true, self.halt, self.on_fault);
         if turned.work == 0 && !turned.has_staged {
             return;
         }
@@ -146,6 +181,6 @@ impl Agents<'_> {
     }
 
     fn may_run(&self, at: usize) -> bool {
-        self.turns == Turns::All || !self.group.slots[at].may_idle
+        self.turns == Turns::All || !self.group.slots[at].profile.has(AgentProfile::MAY_IDLE)
     }
 }

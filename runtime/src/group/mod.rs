@@ -2,6 +2,7 @@
 //! agent's duty cycle and drives the thread's I/O backend before and after it.
 
 mod agents;
+mod brief;
 mod waiting;
 
 use std::{
@@ -12,16 +13,17 @@ use std::{
 };
 
 pub use self::agents::Agents;
-pub(crate) use self::waiting::ParkCheck;
+use self::brief::FullCycles;
+pub(crate) use self::waiting::{LONGEST_NS, ParkCheck};
 use crate::{
-    agent::{Agent, Fault, FaultClass, WorkStatus},
+    agent::{Agent, AgentProfile, Fault, FaultClass, WorkStatus},
     clock::Now,
     cycle::{PeerRunner, Rng, Stopping},
     halt::Halt,
     heartbeat::{CycleClock, Heartbeats},
     idle::WaitPolicy,
     invoker::{CycleStatus, FaultHandler},
-    io::{AgentId, Backend, IoQueues, IoWork},
+    io::{AgentId, Backend, IoQueues, IoWork, Wake},
     mem::RegionMapper,
     scheduler::{Depth, ReadyDriven, Scheduler},
     wakers::{Listener, Waker},
@@ -49,6 +51,7 @@ pub(crate) struct AgentGroup {
     /// Whether this thread runs a whole node, from the sender to the service. Its cycles are then
     /// long, and other threads rarely wake it.
     is_whole_node: bool,
+    pub(crate) has_brief_cycles: bool,
     pub(crate) backend: Box<dyn Backend>,
     now: Now,
     /// Agents at or above this slot are closing or closed. It counts down after a stop request.
@@ -64,6 +67,7 @@ pub(crate) struct AgentGroup {
     /// The highest level of activity in this cycle.
     activity: Activity,
     next_cycle: NextCycle,
+    full_cycles: FullCycles,
     /// Whether the backend may hold datagrams or completions for any agent.
     has_deliveries: bool,
 }
@@ -73,6 +77,8 @@ pub(crate) struct AgentGroup {
 enum NextCycle {
     #[default]
     Ordinary,
+    /// The cycle ends after its brief part, even if a full one is due.
+    OnlyBrief,
     /// The thread parks after the cycle if it finds no work.
     BeforePark {
         /// Whether the sockets must be polled, although a datagram would end the park.
@@ -107,8 +113,7 @@ struct Slot {
     /// The agent's I/O queues, which are taken out while it runs and retired when it finishes.
     queues: Option<Box<IoQueues>>,
     life: Lifecycle,
-    may_idle: bool,
-    only_serves: bool,
+    profile: AgentProfile,
     progress: Progress,
 }
 
@@ -122,8 +127,29 @@ struct Progress {
     /// Whether the agent has just started or returned an error. Its next duty cycle then runs in
     /// any case, so that the agent can set a deadline.
     lacks_deadline: bool,
+    /// Whether the agent's last duty cycle was brief. It then runs in the next full cycle.
+    was_brief: bool,
     /// Whether the scheduler has run the agent in this cycle, or found that it has no work.
     is_served: bool,
+}
+
+impl Progress {
+    /// Returns the depth of the agent's duty cycle in a cycle of this `depth`. It is brief only while
+    /// the agent has a deadline ahead, which then stays.
+    #[inline]
+    fn begin(&mut self, depth: Depth, wake: &mut Wake, now: Now, is_audit: bool) -> Depth {
+        let is_due = wake.requested().is_some_and(|it| it <= now.mono_ns);
+        let is_brief = depth == Depth::Brief && !is_due && !self.lacks_deadline;
+        if !is_audit {
+            self.was_brief = is_brief;
+        }
+        if is_brief {
+            (wake.wakes_others, wake.awaits_earlier) = (false, false);
+            return depth;
+        }
+        wake.reset();
+        depth.max(Depth::Quick)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -165,6 +191,7 @@ impl AgentGroup {
             scheduler: Some(scheduler),
             audits: backend.audits_skipped_agents(),
             is_whole_node,
+            has_brief_cycles: is_whole_node,
             slots,
             backend,
             now,
@@ -174,6 +201,7 @@ impl AgentGroup {
             clock,
             activity: Activity::Nothing,
             next_cycle: NextCycle::Ordinary,
+            full_cycles: FullCycles::default(),
             has_deliveries: true,
         }
     }
@@ -233,12 +261,59 @@ impl AgentGroup {
         }
         self.has_deliveries = self.backend.has_deliveries();
         self.now = self.backend.now();
-        let may_park = purpose != NextCycle::Ordinary;
+        let may_park = matches!(purpose, NextCycle::BeforePark { .. });
+        if !may_park && turns == Turns::All && self.may_be_brief(halt) {
+            let work = self.run_agents(turns, Depth::Brief, false, halt, on_fault);
+            if self.activity > Activity::Nothing {
+                self.wake_others();
+            }
+            let is_full_due = self.full_cycles.on_brief(work, self.now.mono_ns);
+            if !is_full_due || purpose == NextCycle::OnlyBrief {
+                return work;
+            }
+        }
         let depth = if may_park || self.audits {
             Depth::Thorough
         } else {
             Depth::Quick
         };
+        let work = self.run_agents(turns, depth, may_park, halt, on_fault);
+        self.full_cycles.on_full(work, self.now.mono_ns);
+        work
+    }
+
+    #[inline]
+    fn may_be_brief(&self, halt: &Halt) -> bool {
+        self.has_brief_cycles
+            && self.full_cycles.allow_brief(self.now.mono_ns)
+            && !halt.is_requested()
+    }
+
+    /// Runs a brief cycle if one is allowed now, and returns its work count. The simulator calls this
+    /// before each check for a park, because its threads never spin.
+    pub(crate) fn cycle_briefly(
+        &mut self,
+        halt: &Halt,
+        on_fault: &mut FaultHandler,
+    ) -> CycleStatus {
+        if self.has_brief_cycles {
+            self.now = self.backend.now();
+        }
+        if !self.may_be_brief(halt) {
+            return CycleStatus::Worked(0);
+        }
+        self.next_cycle = NextCycle::OnlyBrief;
+        self.cycle(Turns::All, halt, on_fault)
+    }
+
+    fn run_agents(
+        &mut self,
+        turns: Turns,
+        depth: Depth,
+        may_park: bool,
+        halt: &Halt,
+        on_fault: &mut FaultHandler,
+    ) -> usize {
         let mut scheduler = self.scheduler.take();
         let mut agents = Agents {
             group: self,
@@ -280,11 +355,12 @@ impl AgentGroup {
         &mut self,
         at: usize,
         depth: Depth,
+        is_audit: bool,
         halt: &Halt,
         on_fault: &mut FaultHandler,
     ) -> StepResult {
         let slot = &mut self.slots[at];
-        let (life, may_idle) = (slot.life, slot.may_idle);
+        let (life, may_idle) = (slot.life, slot.profile.has(AgentProfile::MAY_IDLE));
         if life == Lifecycle::Gone || self.backend.is_lost() {
             return StepResult::default();
         }
@@ -297,19 +373,23 @@ impl AgentGroup {
             .expect("an agent in its slot has its queues there");
         // An audit runs an agent that reported no work, to verify the report. The agent must see
         // the same completions and time as when it reported, so neither is refreshed.
-        let is_audit = depth == Depth::Audit;
         if !mem::take(&mut slot.progress.has_completions)
             && !is_audit
             && (self.has_deliveries || !queues.mail.is_empty())
         {
             self.backend.deliver(&mut queues);
+            self.has_deliveries = self.backend.has_deliveries();
         }
         let had_completions = !queues.mail.is_empty();
-        queues.wake.reset();
-        if !is_audit {
+        // A brief cycle reads the clock only at its start, and after what may take long.
+        let is_brief_cycle = depth == Depth::Brief;
+        if !is_audit && !is_brief_cycle {
             self.now = self.backend.now();
         }
-        let may_be_held_up = agent.may_be_held_up();
+        let depth = slot
+            .progress
+            .begin(depth, &mut queues.wake, self.now, is_audit);
+        let may_be_held_up = slot.profile.has(AgentProfile::MAY_BE_HELD_UP);
         if may_be_held_up {
             self.clock.begin(at as u16, self.now.mono_ns);
         }
@@ -358,9 +438,18 @@ impl AgentGroup {
         };
         if activity > Activity::Nothing {
             self.activity = self.activity.max(activity);
-            self.wake_others();
+            if !is_brief_cycle {
+                self.wake_others();
+            } else if has_staged || may_idle {
+                self.now = self.backend.now();
+            }
         }
         let slot = &mut self.slots[at];
+        if queues.wake.wakes_others
+            || slot.profile.has(AgentProfile::KEEPS_HOUSE) && had_completions
+        {
+            self.full_cycles.request();
+        }
         slot.progress.lacks_deadline = life == Lifecycle::New || has_failed;
         slot.life = next;
         slot.agent = Some(agent);
@@ -405,6 +494,7 @@ impl AgentGroup {
         self.slots
             .iter()
             .filter_map(|slot| slot.queues.as_ref()?.wake.requested())
+            .chain(self.full_cycles.deadline_ns(self.now.mono_ns))
             .min()
     }
 }
@@ -431,8 +521,7 @@ impl Slot {
         );
         Self {
             at: slot,
-            may_idle: agent.may_idle(),
-            only_serves: agent.only_serves(),
+            profile: AgentProfile::of(&*agent),
             agent: Some(agent),
             queues: Some(Box::new(queues)),
             life: Lifecycle::New,

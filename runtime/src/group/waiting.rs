@@ -7,6 +7,7 @@ use std::{hint, rc::Rc, thread};
 
 use super::{Activity, AgentGroup, NextCycle, Slot, Turns};
 use crate::{
+    agent::AgentProfile,
     clock::Now,
     halt::Halt,
     idle::WakeReason,
@@ -18,10 +19,10 @@ use crate::{
 /// a deadline. `LONGEST_WITHOUT_DEADLINE_NS` applies otherwise, and bounds how late their timers
 /// fire. `LONGEST_POLLING_NS` applies if some client sends no wake-ups, and matches Aeron's longest
 /// park. `LONGEST_OF_HELPERS_NS` is for threads that only serve requests, such as fsyncs.
-const LONGEST_NS: u64 = 100_000_000;
+pub(crate) const LONGEST_NS: u64 = 100_000_000;
 const LONGEST_WITHOUT_DEADLINE_NS: u64 = 10_000_000;
 const LONGEST_POLLING_NS: u64 = 1_000_000;
-const LONGEST_OF_HELPERS_NS: u64 = 100_000_000;
+const LONGEST_OF_HELPERS_NS: u64 = 1_000_000_000;
 
 /// The duration of the first park if an agent may have unreported work, because it set no deadline,
 /// or received or queued I/O with a work count of 0.
@@ -201,7 +202,10 @@ impl AgentGroup {
     /// Returns whether every agent, except those that only serve requests, has set a deadline for
     /// its next duty cycle.
     fn all_have_deadlines(&self) -> bool {
-        let mut slots = self.slots.iter().filter(|slot| !slot.only_serves);
+        let mut slots = self
+            .slots
+            .iter()
+            .filter(|slot| !slot.profile.has(AgentProfile::ONLY_SERVES));
         slots.all(|slot| {
             let queues = slot.queues.as_ref();
             queues.is_none_or(|queues| queues.wake.requested().is_some())
@@ -225,7 +229,9 @@ impl AgentGroup {
 
 /// Returns what a thread with these agents must be woken for.
 fn listener(slots: &[Slot]) -> Listener {
-    let mut helpers = slots.iter().map(|slot| slot.only_serves);
+    let mut helpers = slots
+        .iter()
+        .map(|slot| slot.profile.has(AgentProfile::ONLY_SERVES));
     match (helpers.clone().all(|only| only), helpers.any(|only| only)) {
         (true, _) => Listener::Helper,
         (false, true) => Listener::WorkerAndHelper,

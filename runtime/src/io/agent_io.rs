@@ -30,8 +30,17 @@ impl<S, F> AgentIo<S, F> {
 #[inline]
 pub(super) fn index_of<S: Default, F: Default>(
     agents: &mut Vec<AgentIo<S, F>>,
-    agent: AgentId,
+    queues: &mut IoQueues,
 ) -> usize {
+    let (agent, known) = (queues.agent, queues.index_in_backend);
+    if agents.get(known).is_none_or(|io| io.agent != agent) {
+        queues.index_in_backend = find_or_add(agents, agent);
+    }
+    queues.index_in_backend
+}
+
+#[cold]
+fn find_or_add<S: Default, F: Default>(agents: &mut Vec<AgentIo<S, F>>, agent: AgentId) -> usize {
     if let Some(at) = agents.iter().position(|io| io.agent == agent) {
         return at;
     }

@@ -125,9 +125,8 @@ pub(super) fn park_ns(max_ns: u64, is_quiet: bool) -> u64 {
 }
 
 pub(super) const LONGEST_PARK_NS: u64 = 1_000_000;
-/// The longest park of a thread that has nothing to poll. It also bounds how late the thread
-/// notices a stop request.
-const LONGEST_QUIET_PARK_NS: u64 = 100_000_000;
+/// The longest park of a thread that has nothing to poll.
+const LONGEST_QUIET_PARK_NS: u64 = 1_000_000_000;
 
 /// A backend's I/O counters. Tests bound the cost of I/O with these counts instead of timings.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

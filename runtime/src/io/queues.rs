@@ -19,6 +19,8 @@ use crate::{
 #[derive(Debug)]
 pub struct IoQueues {
     pub(crate) agent: AgentId,
+    /// Where the backend last found its state for this agent.
+    pub(super) index_in_backend: usize,
     pub(crate) mail: CompletionQueue,
     pub(crate) net: NetOut,
     pub(crate) files: FileOps,
@@ -36,6 +38,7 @@ impl IoQueues {
     pub(crate) fn of(agent: AgentId, names: RegionMapper, rng: Rng) -> Self {
         Self {
             agent,
+            index_in_backend: 0,
             mail: CompletionQueue::default(),
             net: NetOut::of(agent),
             files: FileOps::of(agent),
@@ -89,6 +92,8 @@ pub struct Wake {
     at_ns: Option<i64>,
     /// See [`wake_others`](crate::__private::wake_others).
     pub(crate) wakes_others: bool,
+    /// See [`await_earlier_agents`](crate::__private::await_earlier_agents).
+    pub(crate) awaits_earlier: bool,
 }
 
 /// The interval between the ticks of [`Wake::tick`]. It is fine enough for heartbeats and timeouts

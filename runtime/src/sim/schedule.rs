@@ -21,6 +21,8 @@ pub(super) struct Schedule {
     running: usize,
     /// The virtual time at which an idling callback is considered stuck.
     limit_ns: Option<u64>,
+    /// Whether threads have only full cycles, as a real one has that parks whenever it is idle.
+    pub(super) omits_brief_cycles: bool,
 }
 
 struct Thread {
@@ -136,7 +138,7 @@ fn turn(world: &World, schedule: &Arc<OneThread<Schedule>>, key: u64) -> usize {
         let cycled = invoker.cycle_nested();
         cycled.map(|cycled| (cycled, false))
     } else {
-        look(&mut invoker)
+        look(&mut invoker, schedule.with(|it| it.omits_brief_cycles))
     };
     let (cycled, may_wait) = looked.expect("a world and all its invokers are on one thread");
     let is_alive = world.with(|world| world.process(process).is_alive);
@@ -184,7 +186,13 @@ fn turn(world: &World, schedule: &Arc<OneThread<Schedule>>, key: u64) -> usize {
 
 /// Runs a duty cycle, and also returns whether the thread may park. A thread may park if it has a
 /// waker and the cycle had no work, I/O or wake-up.
-fn look(invoker: &mut Invoker) -> Result<(CycleStatus, bool), WrongThread> {
+fn look(invoker: &mut Invoker, omits_brief: bool) -> Result<(CycleStatus, bool), WrongThread> {
+    if !omits_brief {
+        let brief = invoker.cycle_briefly()?;
+        if brief != CycleStatus::Worked(0) {
+            return Ok((brief, false));
+        }
+    }
     if invoker.listens().is_none() {
         return Ok((invoker.cycle_in_loop()?, false));
     }

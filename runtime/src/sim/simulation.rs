@@ -293,6 +293,10 @@ impl Simulation {
         RegionMapper::new(Arc::new(HostRegions::new(self.world.clone(), host)))
     }
 
+    pub(crate) fn omit_brief_cycles(&mut self) {
+        self.schedule.with(|it| it.omits_brief_cycles = true);
+    }
+
     /// Simulates a failure and remount of a host's file system. As in a power cut, the host's
     /// processes die and unsynced writes may be lost, but the boot id does not change.
     #[doc(hidden)]

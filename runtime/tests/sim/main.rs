@@ -5,6 +5,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
+mod brief;
 mod determinism;
 mod idling;
 mod kills;

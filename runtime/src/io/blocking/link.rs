@@ -123,13 +123,22 @@ impl BlockingOpLink {
         // A lookup that ends frees a worker, which gets the next one before this thread parks.
         let mut has_ended = true;
         while std::mem::take(&mut has_ended) {
+            let mut has_started = false;
             while let Some((id, lookup)) = self.queue.start(self.resolver_count.max(1)) {
                 self.lookups.take(id, lookup);
+                has_started = true;
             }
             self.lookups.turn(|id, outcome| {
                 self.queue.finish(id, &outcome);
                 has_ended = true;
             });
+            // The first worker may be busy with an earlier lookup, so the spares must look too.
+            if has_started
+                && self.lookups.under_way > 1
+                && let Some(waker) = &self.lookups.waker
+            {
+                waker.wake_helpers();
+            }
         }
         while let Some((ticket, outcome)) = self.queue.next_answer() {
             deliver(ticket, outcome);

@@ -41,7 +41,6 @@ pub(crate) const LOOK_AGAIN_NS: i64 = 2_000_000;
 pub struct BlockingWorker {
     name: &'static str,
     is_resolver: bool,
-    is_spare: bool,
     requests: Arc<Receiver<Request>>,
     wake_target: WakeTarget,
     binds: Vec<PendingBind>,
@@ -112,7 +111,6 @@ impl BlockingWorker {
         let queues = Self {
             name,
             is_resolver: false,
-            is_spare: false,
             requests: Arc::new(requests),
             wake_target: WakeTarget::default(),
             binds: Vec::new(),
@@ -188,12 +186,11 @@ impl BlockingOpCounter {
     }
 
     /// Creates a spare DNS worker, which takes queued lookups while the first DNS worker waits for
-    /// an answer. Returns `None` if there is no DNS worker yet. The spare is never woken, which
-    /// saves a system call, so run it on its own thread with a sleeping idle strategy.
+    /// an answer. Returns `None` if there is no DNS worker yet. Run it on its own thread, with a
+    /// sleeping idle strategy. It is woken only while several lookups are outstanding.
     pub fn spare_resolver(&self) -> Option<BlockingWorker> {
         Some(BlockingWorker {
             is_resolver: true,
-            is_spare: true,
             requests: self.resolver.upgrade()?,
             ..BlockingWorker::named("spare-resolver").0
         })
@@ -246,7 +243,7 @@ impl Agent for BlockingWorker {
     fn profile(&self) -> AgentProfile {
         AgentProfile::MAY_BE_LEFT
             .only_if(self.is_resolver)
-            .and(AgentProfile::ONLY_SERVES.only_if(!self.is_spare))
+            .and(AgentProfile::ONLY_SERVES)
     }
 }
 

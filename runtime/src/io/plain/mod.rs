@@ -135,7 +135,7 @@ impl Backend for PlainBackend {
     }
 
     fn submit(&mut self, queues: &mut IoQueues) {
-        let at = index_of(&mut self.agents, queues.agent);
+        let at = index_of(&mut self.agents, queues);
         let io = &mut self.agents[at];
         self.busy_poll.apply_to_adopted(&queues.net);
         let net = (queues.agent.slot, &mut queues.net);
@@ -170,7 +170,7 @@ impl Backend for PlainBackend {
 
     fn deliver(&mut self, queues: &mut IoQueues) {
         queues.mail.recycle(&mut self.pool);
-        let at = index_of(&mut self.agents, queues.agent);
+        let at = index_of(&mut self.agents, queues);
         self.agents[at].deliver(queues);
     }
 

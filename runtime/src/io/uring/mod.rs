@@ -303,7 +303,7 @@ impl Backend for RingBackend {
     }
 
     fn submit(&mut self, queues: &mut IoQueues) {
-        let at = index_of(&mut self.agents, queues.agent);
+        let at = index_of(&mut self.agents, queues);
         let (io, work) = (&mut self.agents[at], &mut self.work);
         let SharedWithKernel {
             ring, sends, files, ..
@@ -332,7 +332,7 @@ impl Backend for RingBackend {
     }
 
     fn deliver(&mut self, queues: &mut IoQueues) {
-        let at = index_of(&mut self.agents, queues.agent);
+        let at = index_of(&mut self.agents, queues);
         let io = &mut self.agents[at];
         if queues.mail.is_empty() && io.inbox.is_empty() {
             return;

@@ -1,0 +1,47 @@
+//! Decides which cycles of a thread are [brief](crate::scheduler::Depth::Brief).
+
+/// The time after a full cycle from which the next one takes the place of a brief cycle without
+/// work. If every brief cycle has work, it comes after twice this time.
+const FULL_INTERVAL_NS: i64 = 500_000;
+
+/// The times of a thread's full cycles.
+#[derive(Debug, Default)]
+pub(super) struct FullCycles {
+    /// When the next one is due, or `None` if it must be the next cycle.
+    due_ns: Option<i64>,
+    /// Whether a brief cycle has run since the last one.
+    is_awaited: bool,
+}
+
+impl FullCycles {
+    /// Returns whether a cycle that begins now may be brief.
+    #[inline]
+    pub(super) fn allow_brief(&self, now_ns: i64) -> bool {
+        self.due_ns
+            .is_some_and(|due_ns| now_ns < due_ns + FULL_INTERVAL_NS)
+    }
+
+    /// Notes a brief cycle, and returns whether a full one must follow it at once.
+    #[inline]
+    pub(super) fn on_brief(&mut self, work: usize, now_ns: i64) -> bool {
+        self.is_awaited = true;
+        work == 0 && self.due_ns.is_none_or(|due_ns| now_ns >= due_ns)
+    }
+
+    /// Notes a full cycle. Its work may lead to more control work, so the next one is then full too.
+    #[inline]
+    pub(super) fn on_full(&mut self, work: usize, now_ns: i64) {
+        self.due_ns = (work == 0).then_some(now_ns + FULL_INTERVAL_NS);
+        self.is_awaited = false;
+    }
+
+    /// Makes the next cycle a full one.
+    pub(super) const fn request(&mut self) {
+        self.due_ns = None;
+    }
+
+    /// Returns the time by which a thread must run again for the work that brief cycles have left.
+    pub(super) fn deadline_ns(&self, now_ns: i64) -> Option<i64> {
+        self.is_awaited.then(|| self.due_ns.unwrap_or(now_ns))
+    }
+}
