@@ -18,7 +18,9 @@ use super::{
 use crate::{
     client::Millis,
     cnc::Lengths,
-    uri::{Inferable, PublicationDefaults, SubscriptionDefaults, UntetheredTimeouts},
+    uri::{
+        ChannelUri, Inferable, PublicationDefaults, SubscriptionDefaults, UntetheredTimeouts, keys,
+    },
 };
 
 /// The maximum length of a term, a window or a page: 1 GiB.
@@ -457,6 +459,17 @@ impl DriverSettings {
         }
     }
 
+    /// Returns the defaults for one channel. A window that is larger than Aeron's default shrinks to
+    /// the channel's own receive buffer, so that a channel stays valid when the default grows.
+    pub(crate) fn subscription_defaults_for(&self, uri: &ChannelUri) -> SubscriptionDefaults {
+        let mut defaults = self.subscription_defaults();
+        if let Ok(Some(buffer)) = uri.length(keys::SO_RCVBUF) {
+            let least = SubscriptionDefaults::default().initial_window_length;
+            defaults.initial_window_length = defaults.initial_window_length.min(buffer.max(least));
+        }
+        defaults
+    }
+
     fn untethered(&self) -> UntetheredTimeouts {
         UntetheredTimeouts {
             window_limit_ns: self.untethered_window_limit_timeout.0,
@@ -512,6 +525,23 @@ mod tests {
             settings.subscription_defaults(),
             SubscriptionDefaults::default()
         );
+    }
+
+    #[test]
+    fn a_large_default_window_shrinks_to_the_buffer_of_a_channel() {
+        let settings = DriverSettings {
+            rcv_initial_window_length: Bytes(2 << 20),
+            ..DriverSettings::default()
+        };
+        for (params, kib) in [
+            ("", 2048),
+            ("|so-rcvbuf=256k", 256),
+            ("|so-rcvbuf=64k", 128),
+        ] {
+            let uri = ChannelUri::parse(&format!("aeron:udp?endpoint=a:1{params}")).unwrap();
+            let defaults = settings.subscription_defaults_for(&uri);
+            assert_eq!(defaults.initial_window_length, kib << 10, "{params}");
+        }
     }
 
     /// A timeout of 0 is raised to one microsecond (04 §4.1).

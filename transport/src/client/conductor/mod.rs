@@ -42,7 +42,7 @@ use taranis_runtime::{
         counters::CountersReader,
         ring::mpsc,
     },
-    scheduler::Probe,
+    scheduler::{Depth, Probe},
     wakers::{RemoteWaker, WakerRegistry, Wakers},
 };
 
@@ -287,6 +287,9 @@ impl Agent for ClientConductor {
     }
 
     fn has_work(&mut self, probe: Probe) -> bool {
+        if probe.depth == Depth::Brief {
+            return false;
+        }
         let (core, signals) = (&self.core, &self.core.link.signals);
         self.events.has_message()
             || !core.outbox.is_empty()

@@ -75,6 +75,9 @@ enum Polling {
 pub(crate) enum Next {
     /// The stream needs a visit in the next duty cycle.
     Busy,
+    /// The stream needs a visit when something wakes it, and otherwise in the next duty cycle that
+    /// is not brief.
+    Soon,
     /// The stream must be visited first in the next duty cycle. The caller must end this cycle's
     /// visits.
     First,
@@ -87,6 +90,7 @@ pub(crate) enum Next {
 }
 
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "each flag mirrors one queue")]
 struct Entry {
     id: i64,
     watches: Watches,
@@ -95,6 +99,7 @@ struct Entry {
     deadline_ns: i64,
     polling: Polling,
     is_busy: bool,
+    is_soon: bool,
     is_in_backlog: bool,
 }
 
@@ -106,8 +111,9 @@ pub(crate) struct Agenda {
     indexes: IdMap<usize>,
     /// The streams to visit in the next duty cycle.
     busy: VecDeque<i64>,
-    /// The streams that wait for a housekeeping visit, because of an expired
-    /// deadline.
+    /// The streams to visit in the next duty cycle that is not brief.
+    soon: Vec<i64>,
+    /// The streams that wait for a housekeeping visit, because of an expired deadline.
     backlog: VecDeque<i64>,
     deadlines: BinaryHeap<Reverse<(i64, i64)>>,
     notifications: Notifications,
@@ -161,11 +167,13 @@ impl Agenda {
             deadline_ns: i64::MAX,
             polling: Polling::Swept,
             is_busy: false,
+            is_soon: false,
             is_in_backlog: false,
         });
         // Reserving here keeps the data path from allocating.
         let count = self.entries.len();
         self.busy.reserve(count);
+        self.soon.reserve(count);
         self.backlog.reserve(count);
         self.recent.reserve(count);
         self.deadlines.reserve(2 * count);
@@ -197,6 +205,21 @@ impl Agenda {
         }
     }
 
+    /// Schedules a visit to a stream in the next duty cycle that is not brief.
+    pub(crate) fn wake_soon(&mut self, id: i64) {
+        if let Some(index) = self.indexes.get(id) {
+            self.entries[*index].make_soon(&mut self.soon);
+        }
+    }
+
+    /// Like [`Self::poll`], without the watched words.
+    #[inline]
+    pub(crate) fn poll_unwatched(&mut self, now_ns: i64) -> bool {
+        self.poll_notifications();
+        self.poll_deadlines(now_ns);
+        !self.busy.is_empty() || self.has_backlog()
+    }
+
     /// Checks notifications, deadlines and watched words, and returns whether any stream needs a
     /// visit.
     pub(crate) fn poll(&mut self, probe: Probe) -> bool {
@@ -204,6 +227,14 @@ impl Agenda {
         self.poll_notifications();
         self.poll_deadlines(probe.now.mono_ns);
         self.poll_recent(probe);
+        while probe.depth != Depth::Brief
+            && let Some(id) = self.soon.pop()
+        {
+            if let Some(index) = self.indexes.get(id) {
+                self.entries[*index].is_soon = false;
+                self.entries[*index].make_busy(&mut self.busy);
+            }
+        }
         if let Some(ns_per_stream) = self.sweep_ns_per_stream
             && self.recent.len() + self.notified < self.entries.len()
         {
@@ -217,6 +248,11 @@ impl Agenda {
     /// Returns a time that is no later than the earliest deadline of a resting stream.
     pub(crate) fn next_deadline_ns(&self) -> Option<i64> {
         self.deadlines.peek().map(|Reverse((due_ns, _))| *due_ns)
+    }
+
+    /// Returns whether any stream needs a visit in the next duty cycle.
+    pub(crate) fn is_busy(&self) -> bool {
+        !self.busy.is_empty()
     }
 
     /// Returns whether any stream still waits for a housekeeping visit. The thread must not park
@@ -269,6 +305,7 @@ impl Agenda {
         }
         match next {
             Next::Busy => entry.make_busy(&mut self.busy),
+            Next::Soon => entry.make_soon(&mut self.soon),
             Next::First => {
                 entry.is_busy = true;
                 self.busy.push_front(id);
@@ -309,7 +346,7 @@ impl Agenda {
 
     fn poll_recent(&mut self, probe: Probe) {
         let now_ns = probe.now.mono_ns;
-        let defers = probe.depth == Depth::Quick && now_ns < self.deferred_until_ns;
+        let defers = probe.depth <= Depth::Quick && now_ns < self.deferred_until_ns;
         if !defers {
             self.deferred_until_ns = now_ns + DEFERRAL_NS;
         }
@@ -339,8 +376,8 @@ impl Agenda {
         let (now_ns, count) = (probe.now.mono_ns, self.entries.len());
         let elapsed_ns = (now_ns - self.swept_ns).max(0);
         let due = match probe.depth {
-            Depth::Quick if elapsed_ns < ns_per_stream => return,
-            Depth::Quick => {
+            Depth::Brief | Depth::Quick if elapsed_ns < ns_per_stream => return,
+            Depth::Brief | Depth::Quick => {
                 let limit = SWEEP_SLICE.max((elapsed_ns / CATCH_UP_NS) as usize);
                 limit.min((elapsed_ns / ns_per_stream) as usize)
             }
@@ -396,6 +433,12 @@ impl Entry {
         if !self.is_busy {
             self.is_busy = true;
             busy.push_back(self.id);
+        }
+    }
+
+    fn make_soon(&mut self, soon: &mut Vec<i64>) {
+        if !std::mem::replace(&mut self.is_soon, true) {
+            soon.push(self.id);
         }
     }
 

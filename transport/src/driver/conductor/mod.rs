@@ -22,12 +22,12 @@ pub(super) mod streams;
 mod wake_slots;
 
 use taranis_runtime::{
-    __private::{Readiness, Schedule},
+    __private::{Readiness, Schedule, wake_others},
     agent::{Agent, AgentProfile, Fault, WorkStatus},
     clock::Now,
     cycle::Cycle,
     io::Outcome,
-    scheduler::Probe,
+    scheduler::{Depth, Probe},
     wakers::WakerRegistry,
 };
 
@@ -243,6 +243,10 @@ impl Agent for DriverConductor {
 
     fn has_work(&mut self, probe: Probe) -> bool {
         self.parts.stall.measure(probe.now.mono_ns);
+        // Gaps, windows, limits and a client that waits for its answer cannot wait for a full cycle.
+        if probe.depth == Depth::Brief {
+            return self.context.visits.has_work(probe) || self.commands.has_work();
+        }
         self.commands.has_work()
             || !self.parts.from_sender.is_empty()
             || !self.parts.from_receiver.is_empty()
@@ -270,6 +274,9 @@ impl Agent for DriverConductor {
         work += components.poll_names(context, cycle, &mut self.completions)?;
         if work > 0 {
             components.clients().report_polled(cycle.waker_registry);
+            if cycle.probe().depth == Depth::Brief {
+                wake_others(cycle.wake);
+            }
         }
         work += components.visit(context, cycle.probe());
         work += context.prefaults.poll(cycle.chores, &mut self.completions);

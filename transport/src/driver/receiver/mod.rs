@@ -37,11 +37,12 @@ mod source;
 use std::collections::{BTreeMap, BTreeSet};
 
 use taranis_runtime::{
+    __private::wake_when_idle,
     agent::{Agent, Fault, WorkStatus},
     cycle::Cycle,
     idmap::IdMap,
     io::{Completion, Outcome, Socket, Ticket},
-    scheduler::Probe,
+    scheduler::{Depth, Probe},
 };
 
 use self::{connections::ControlSender, endpoint::Endpoint, image::Image};
@@ -56,10 +57,6 @@ use super::{
     stall::StallTracker,
     tap::Tap,
 };
-
-/// The time after which a receiver that has no timeout pending runs again. With the rounding to a
-/// tick, this stays below the cycle time of 100 ms that counts as a stall by default.
-const IDLE_NS: i64 = 50_000_000;
 
 /// The driver's receiver agent, which inserts incoming data into images and sends status messages
 /// and NAKs.
@@ -254,11 +251,18 @@ impl Receiver {
         }
     }
 
+    /// Returns whether commands and the endpoints' timeouts may wait. Encryption needs all steps of a
+    /// duty cycle.
+    fn is_brief(&self, probe: Probe) -> bool {
+        probe.depth == Depth::Brief && self.links.is_none()
+    }
+
     /// Requests a duty cycle for the earliest deadline. Deadlines are rounded up to the shared
     /// ticks, so that one wake-up serves many streams and other agents too.
     fn request_wake_up(&self, cycle: &mut Cycle<'_>) {
         let now_ns = cycle.now.mono_ns;
-        let mut due_ns = now_ns + IDLE_NS;
+        wake_when_idle(cycle.wake, cycle.now);
+        let mut due_ns = i64::MAX;
         for agenda in [&self.agenda, &self.endpoint_agenda] {
             if agenda.has_backlog() {
                 cycle.wake.at(now_ns);
@@ -281,6 +285,9 @@ impl Agent for Receiver {
 
     fn has_work(&mut self, probe: Probe) -> bool {
         self.stall.measure(probe.now.mono_ns);
+        if self.is_brief(probe) {
+            return self.agenda.poll_unwatched(probe.now.mono_ns);
+        }
         self.agenda.poll(probe)
             || self.queues.has_work()
             || self.endpoint_agenda.poll(probe)
@@ -290,6 +297,12 @@ impl Agent for Receiver {
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let now_ns = cycle.now.mono_ns;
         self.stall.measure(now_ns);
+        if self.is_brief(cycle.probe()) {
+            self.take_completions(cycle);
+            let work = self.receive(cycle) + self.answer(cycle);
+            self.tap.log(cycle);
+            return Ok(WorkStatus::Worked(work));
+        }
         if let Some(links) = &mut self.links {
             links.begin(now_ns);
         }

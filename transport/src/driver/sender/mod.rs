@@ -26,12 +26,12 @@ mod stream_tests;
 use std::{collections::BTreeMap, io::ErrorKind, ops::RangeInclusive};
 
 use taranis_runtime::{
-    __private::refused_sockets,
+    __private::{refused_sockets, wake_when_idle},
     agent::{Agent, AgentProfile, Fault, WorkStatus},
     cycle::Cycle,
     idmap::IdMap,
     io::{Completion, Interest, NetOut, Outcome, Socket, Ticket, Wake},
-    scheduler::Probe,
+    scheduler::{Depth, Probe},
 };
 
 use self::{
@@ -153,6 +153,7 @@ impl Sender {
 
     fn take_completions(&mut self, cycle: &mut Cycle<'_>) {
         self.take_refusals(refused_sockets(cycle.mail));
+        let is_brief = self.is_brief(cycle.probe());
         for Completion {
             ticket,
             mut outcome,
@@ -177,8 +178,13 @@ impl Sender {
                     {
                         stream.status.count_refusal();
                     }
+                    let may_wait = is_brief && sent == SendExtent::All && stream.may_send_more();
                     stream.landed(in_flight.flight, sent);
-                    self.agenda.wake(in_flight.registration_id);
+                    if may_wait {
+                        self.agenda.wake_soon(in_flight.registration_id);
+                    } else {
+                        self.agenda.wake(in_flight.registration_id);
+                    }
                 }
             } else if let Some(at) = self
                 .closing
@@ -383,7 +389,7 @@ impl Sender {
     /// If the send queue fills up, the remaining streams come first in the next duty cycle.
     fn send(&mut self, net: &mut NetOut, wake: &mut Wake, probe: Probe) -> usize {
         let (now, room) = (probe.now, net.remaining());
-        let mut is_crowded_out = false;
+        let (is_brief, mut is_crowded_out) = (self.is_brief(probe), false);
         for _ in 0..self.agenda.begin_visits(probe) {
             let before = net.remaining();
             if before == 0 || is_crowded_out {
@@ -411,7 +417,7 @@ impl Sender {
                     system: &self.system,
                     epoch_ns: now.epoch_ns,
                 };
-                let next = stream.visit(endpoint, &mut out, watches, now.mono_ns);
+                let next = stream.visit(endpoint, &mut out, watches, now.mono_ns, is_brief);
                 if let Some(due_ns) = stream.next_due_ns() {
                     wake.at(due_ns);
                 }
@@ -429,6 +435,24 @@ impl Sender {
             wake.at(now.mono_ns);
         }
         room - net.remaining()
+    }
+
+    /// Returns whether commands, and whatever follows a completed send, may wait. Encryption needs all
+    /// steps of a duty cycle.
+    fn is_brief(&self, probe: Probe) -> bool {
+        probe.depth == Depth::Brief && self.links.is_none()
+    }
+
+    /// Requests a duty cycle for the next heartbeat, at one of the ticks that all agents share.
+    /// Handshakes are repeated at those ticks too.
+    fn request_wake(&self, cycle: &mut Cycle<'_>) {
+        if self.agenda.is_busy() || self.has_removals || self.links.is_some() {
+            return cycle.wake.tick(cycle.now);
+        }
+        wake_when_idle(cycle.wake, cycle.now);
+        if let Some(due_ns) = self.agenda.next_deadline_ns() {
+            cycle.wake.tick_from(due_ns);
+        }
     }
 
     /// Releases the streams and endpoints that the conductor has removed, once they have no sends
@@ -479,6 +503,9 @@ impl Agent for Sender {
 
     fn has_work(&mut self, probe: Probe) -> bool {
         self.stall.measure(probe.now.mono_ns);
+        if self.is_brief(probe) {
+            return self.agenda.poll(probe);
+        }
         self.agenda.poll(probe)
             || self.queues.has_work()
             || self.links.as_ref().is_some_and(|links| links.has_work())
@@ -487,6 +514,12 @@ impl Agent for Sender {
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let (now_ns, probe) = (cycle.now.mono_ns, cycle.probe());
         self.stall.measure(now_ns);
+        if self.is_brief(probe) {
+            self.take_completions(cycle);
+            let work = self.receive(cycle) + self.send(cycle.net, cycle.wake, probe);
+            self.tap.log(cycle);
+            return Ok(WorkStatus::Worked(work));
+        }
         if let Some(links) = &mut self.links {
             links.begin(now_ns);
         }
@@ -505,7 +538,7 @@ impl Agent for Sender {
             Some(links) => links.finish(cycle),
             None => self.tap.log(cycle),
         }
-        cycle.wake.tick(cycle.now);
+        self.request_wake(cycle);
         Ok(WorkStatus::Worked(work))
     }
 

@@ -161,22 +161,24 @@ fn no_nonce_is_used_twice_unless_the_entropy_repeats_and_a_seed_replays_with_eit
 
 #[test]
 fn keys_change_and_links_are_renewed_by_use_and_by_age_without_a_lost_message() {
-    let mut plan = lossy(Plan::of(2));
-    plan.limits = Some((4, Nanos(2 * SECOND as i64)));
-    let mut drivers = plan.start();
-    let mut line = drivers.line((0, 1), &format!("{UNICAST}|mtu=64"));
-    let handshakes = |drivers: &Drivers| drivers.count(0, type_id::HANDSHAKES);
-    drivers.exchange(&mut line, 4_200, 32);
-    drivers.world.run_for(300 * MS);
-    let by_use = handshakes(&drivers);
-    assert!(by_use > 1 && drivers.world.simulation.now_ns() < 2 * SECOND);
-    for _ in 0..3 {
-        drivers.exchange_for_a_second(&mut line);
+    // In each case, only one of the two limits can be reached.
+    for (datagrams, seconds, messages) in [(4, 3_600, 4_200), (1 << 20, 2, 10)] {
+        let mut plan = lossy(Plan::of(2));
+        plan.limits = Some((datagrams, Nanos(seconds * SECOND as i64)));
+        let mut drivers = plan.start();
+        let mut line = drivers.line((0, 1), &format!("{UNICAST}|mtu=64"));
+        drivers.exchange(&mut line, messages, 32);
+        for _ in 0..4 {
+            drivers.exchange_for_a_second(&mut line);
+        }
+        assert!(drivers.count(0, type_id::HANDSHAKES) > 1, "{datagrams}");
+        assert_eq!(line.subscriptions[0].images().len(), 1);
+        let (distinct, repeated) = drivers.audit.count();
+        assert!(
+            distinct > messages && repeated == 0,
+            "{distinct} {repeated}"
+        );
     }
-    assert!(handshakes(&drivers) > by_use);
-    assert_eq!(line.subscriptions[0].images().len(), 1);
-    let (distinct, repeated) = drivers.audit.count();
-    assert!(distinct > 4_200 && repeated == 0, "{distinct} {repeated}");
 }
 
 #[test]

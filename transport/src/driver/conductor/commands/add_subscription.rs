@@ -88,7 +88,7 @@ pub(crate) struct SubscriptionCommand<'a> {
 impl SubscriptionCommand<'_> {
     pub(crate) fn add(self, stream_id: i32, channel: &str) -> Result<Progress, Refusal> {
         let uri = read_channel(self.context, channel)?;
-        let defaults = self.context.settings.subscription_defaults();
+        let defaults = self.context.settings.subscription_defaults_for(&uri);
         let add = AddSubscription {
             client_id: self.request.client_id,
             registration_id: self.request.correlation_id,
@@ -252,7 +252,7 @@ impl SubscriptionCommand<'_> {
             check_destination(&uri)?;
             return Progress::resolve(&uri, Purpose::AddReceiveDestination { subscription_id });
         }
-        let defaults = self.context.settings.subscription_defaults();
+        let defaults = self.context.settings.subscription_defaults_for(&uri);
         let params = SubscriptionParams::evaluate(&uri, &defaults)?;
         let whole = self.subscriptions.get(subscription_id);
         let whole = whole.ok_or_else(|| unknown_subscription(subscription_id))?;

@@ -1,7 +1,7 @@
 //! The conductor's work for streams in each duty cycle: publisher limits, cleaning, gap detection
 //! and receiver windows. Only the streams that have changed are visited.
 
-use taranis_runtime::scheduler::Probe;
+use taranis_runtime::scheduler::{Depth, Probe};
 
 use crate::driver::{
     Receiver, Sender,
@@ -12,6 +12,9 @@ use crate::driver::{
 /// The interval at which idle streams are polled for changes, one stream at a time. Polling can be
 /// this slow, because a publisher's or sender's window lasts for many messages.
 const SWEEP_NS: i64 = 4_096;
+/// The interval at which brief cycles poll the positions that clients write. They see the
+/// notifications of the sender and the receiver at once.
+const WATCH_INTERVAL_NS: i64 = 50_000;
 
 /// The schedule of which images, network publications and IPC publications the conductor visits.
 /// One `Agenda` serves all three kinds, because their ids never collide.
@@ -20,6 +23,7 @@ pub(crate) struct Visits {
     agenda: Agenda,
     sender: Notifications,
     receiver: Notifications,
+    next_watch_ns: i64,
 }
 
 impl Visits {
@@ -28,6 +32,7 @@ impl Visits {
             agenda: Agenda::new(Some(SWEEP_NS)),
             sender: sender.notifications().clone(),
             receiver: receiver.notifications().clone(),
+            next_watch_ns: i64::MIN,
         }
     }
 
@@ -62,6 +67,11 @@ impl Visits {
     }
 
     pub(crate) fn has_work(&mut self, probe: Probe) -> bool {
+        let now_ns = probe.now.mono_ns;
+        if probe.depth == Depth::Brief && now_ns < self.next_watch_ns {
+            return self.agenda.poll_unwatched(now_ns);
+        }
+        self.next_watch_ns = now_ns + WATCH_INTERVAL_NS;
         self.agenda.poll(probe)
     }
 

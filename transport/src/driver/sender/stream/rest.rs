@@ -31,11 +31,17 @@ impl Stream {
         out: &mut StreamOutput<'_>,
         watches: &mut Watches,
         now_ns: i64,
+        is_brief: bool,
     ) -> Result<Next, Full> {
         let before = self.next;
         watches.notice.get_or_insert_with(|| self.notice.clone());
         out.net.send_only_to(self.receiver());
         self.turn(endpoint, out, now_ns)?;
+        if is_brief && !self.retransmits.is_pending() && self.may_send_more() {
+            // Without more data, the next visit would only check timeouts and receivers.
+            let has_more = self.may_send_soon(watches);
+            return Ok(if has_more { Next::Busy } else { Next::Soon });
+        }
         let is_busy = self.next != before
             || self.retransmits.is_pending()
             || self.next_due_ns().is_some()
@@ -45,6 +51,11 @@ impl Stream {
         } else {
             Next::RestUntil(self.deadline_ns(now_ns))
         })
+    }
+
+    /// Returns whether neither the window nor the sends in flight hold the stream back.
+    pub(in crate::driver::sender) fn may_send_more(&self) -> bool {
+        self.flights.has_room() && self.limit - self.next >= i64::from(self.mtu)
     }
 
     /// Makes a SETUP or a heartbeat due, because a link to `address` has come up and the last ones
