@@ -1,9 +1,11 @@
 //! Items for the other crates of Taranis. They are not part of the API, and may change at any time.
 
+use taranis_runtime::io::Disk;
+
 use crate::{
     catalog::Catalog,
     client::{ArchiveError, Connect},
-    conductor::ArchiveSetup,
+    conductor::{ArchiveSetup, SetupError},
     sums::IS_DAMAGED,
 };
 
@@ -20,6 +22,17 @@ pub use crate::{
 /// exists, a replay that meets damage waits briefly for its repair.
 pub fn enable_checksums(setup: &mut ArchiveSetup, scrub: ScrubSettings) -> RepairLink {
     setup.enable_checksums(scrub)
+}
+
+/// Turns on mapped recording if the settings allow it, for the recordings that lose no safety by it.
+///
+/// # Errors
+/// Fails like [`ArchiveSetup::with_mapped_recording`].
+pub fn map_where_safe(
+    setup: ArchiveSetup,
+    disk: &mut dyn Disk,
+) -> Result<ArchiveSetup, SetupError> {
+    setup.mapping_where_safe(disk)
 }
 
 /// Returns whether the bytes of a catalog file say that a recording is completely on disk.

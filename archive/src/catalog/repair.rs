@@ -24,7 +24,7 @@ use crate::{
     codecs::RecordingState,
     context::TornTail,
     io_failure::{is_damage, is_full},
-    recorder::Evidence,
+    recorder::{Evidence, ahead},
     segment::{BadSegmentName, SegmentFiles, SegmentName, SegmentPlace},
     sums,
 };
@@ -127,6 +127,7 @@ pub(crate) fn repair_at(
     evidence: &Evidence,
     rules: Rules,
 ) -> Result<Recovered, RepairError> {
+    ahead::recover(disk, directory, catalog).map_err(failed(directory))?;
     sums::recovery::tidy(disk, directory, catalog).map_err(failed(directory))?;
     let entries = disk.list(directory).map_err(failed(directory))?;
     let files = SegmentFiles::among(&entries).map_err(|problem| RepairError::Name {

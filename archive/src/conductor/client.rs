@@ -24,7 +24,8 @@ impl EmbeddedClient {
     }
 
     pub(super) fn has_work(&mut self, probe: Probe) -> bool {
-        probe.now.mono_ns >= self.due_ns || self.conductor.has_work(probe)
+        probe.depth != Depth::Brief
+            && (probe.now.mono_ns >= self.due_ns || self.conductor.has_work(probe))
     }
 
     /// Runs the client if it may have work, and returns its work count. Call this before anything

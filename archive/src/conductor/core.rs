@@ -93,7 +93,7 @@ impl ConductorState {
         for repair in setup.recovered.repairs {
             segments.seal_later(repair.recording_id, &services);
         }
-        let recorders = Recorders::new(setup.recorder, setup.progress, events, setup.is_mapped);
+        let recorders = Recorders::new(setup.recorder, setup.progress, events, setup.mapping);
         Self {
             inspector: setup.integrity.map(|it| Inspector::new(it, &services)),
             services,
@@ -119,7 +119,7 @@ impl ConductorState {
     }
 
     fn has_control_work(&mut self, probe: Probe) -> bool {
-        self.schedule.is_busy || self.has_input(probe)
+        self.schedule.is_busy || probe.depth != Depth::Brief && self.has_input(probe)
     }
 
     /// Takes the recorder's completions, and returns their number. Any others remain in the queue.
@@ -139,6 +139,9 @@ impl ConductorState {
             work += self.turn_all(cycle)?;
         } else {
             work += self.recordings.recorders_mut().turn_recorder(cycle);
+            if probe.depth == Depth::Brief {
+                return Ok(work);
+            }
             if now_ns >= self.schedule.exact_ns {
                 work += self.turn_timers(probe);
             }

@@ -314,7 +314,7 @@ impl Readiness for Sessions {
     fn has_input(&mut self, probe: Probe) -> bool {
         // This finds an idle session whose client has disconnected, and makes it due.
         self.checks = self.checks.wrapping_add(1);
-        if probe.depth == Depth::Quick && !self.checks.is_multiple_of(CHECKS_PER_SCAN) {
+        if probe.depth <= Depth::Quick && !self.checks.is_multiple_of(CHECKS_PER_SCAN) {
             return self.next_ns == ALWAYS;
         }
         let mut sessions = self.sessions.iter();

@@ -37,7 +37,7 @@ use crate::{
     },
     context::{Context, TornTail},
     mark::{self, ArchiveMark, ArchiveMarkError},
-    recorder::{Evidence, Progress, RecordingSession, progress},
+    recorder::{Evidence, Mapping, Progress, RecordingSession, progress},
     replayer::ReplaySession,
     worker::Link,
 };
@@ -141,7 +141,7 @@ pub struct ArchiveSetup {
     pub(super) recorder: Link<RecordingSession>,
     pub(super) replayer: Link<ReplaySession>,
     /// Whether small writes go through mappings of the segment files.
-    pub(super) is_mapped: bool,
+    pub(super) mapping: Mapping,
     pub(super) integrity: Option<Integrity>,
     pub(super) token_key: Option<tokens::Key>,
 }
@@ -224,7 +224,7 @@ impl ArchiveSetup {
                 names: RegionMapper::new(Arc::clone(names)),
                 recorder: Link::shared(),
                 replayer: Link::shared(),
-                is_mapped: false,
+                mapping: Mapping::None,
                 integrity: None,
                 token_key: tokens::system_key(disk),
             }),
@@ -261,13 +261,25 @@ impl ArchiveSetup {
         }
         let directory = &self.context.dir;
         match mapped_note::create(disk, directory) {
-            Ok(()) => self.is_mapped = true,
+            Ok(()) => self.mapping = Mapping::All,
             Err(error) => {
                 let path = directory.join(mapped_note::FILE_NAME);
                 tracing::warn!("mapped recording is off: {}: {error}", path.display());
             }
         }
         Ok(self)
+    }
+
+    /// Like [`Self::with_mapped_recording`], for the recordings that lose no safety by it.
+    pub(crate) fn mapping_where_safe(self, disk: &mut dyn Disk) -> Result<Self, SetupError> {
+        if self.context.check_mapped_recording().is_err() {
+            return Ok(self);
+        }
+        let mut setup = self.with_mapped_recording(disk)?;
+        if setup.mapping == Mapping::All {
+            setup.mapping = Mapping::WhereSafe;
+        }
+        Ok(setup)
     }
 
     pub(crate) fn enable_checksums(&mut self, scrub: ScrubSettings) -> RepairLink {

@@ -21,12 +21,14 @@
 //! | `session` | An image together with its writer |
 //! | [`block`] | The blocks of frames taken from the image |
 //! | `open`, `names`, `flight` | The current segment file; directory syncs for new files; in-flight writes |
+//! | `ahead` | The next segment file, which is created before it is needed |
 //! | `full` | The full segments that wait for their sync |
 //! | `mapped` | The optional mapping of the current segment file |
 //! | `pages`, `copies` | Buffers for partial pages; copies of frames with checksums |
 //! | [`progress`] | The positions saved for crash recovery |
 //! | [`rec_pos`] | The key, label and reader of the `rec-pos` counter |
 
+pub(crate) mod ahead;
 pub mod block;
 mod copies;
 mod flight;
@@ -45,6 +47,7 @@ pub mod write;
 pub use block::Piece;
 pub(crate) use copies::put_checksums;
 pub(crate) use full::FullSegments;
+pub(crate) use mapped::Mapping;
 pub use progress::{Evidence, Progress, ProgressSlot};
 pub use rec_pos::{RecPos, RecPosKey};
 pub use recorded::Recorded;

@@ -17,7 +17,7 @@ use taranis_runtime::{
 };
 use taranis_transport::client::{Counter, Image};
 
-use super::{Piece, ProgressSlot, Writer, mapped::SegmentMap, write::OPENING};
+use super::{Piece, ProgressSlot, Writer, ahead::NextSegment, mapped::SegmentMaps, write::OPENING};
 use crate::{
     sums::{SumAtomics, SumWriter},
     worker::{Session, Transfers},
@@ -47,7 +47,8 @@ pub(crate) struct RecordingSession {
     pub(crate) words: RecordingAtomics,
     /// The time at which the current write started, for the write time counters.
     writing_since_ns: i64,
-    map: Option<SegmentMap>,
+    map: Option<SegmentMaps>,
+    next: Option<NextSegment>,
     sums: Option<Box<SumWriter>>,
     /// The time from which the stream counts as paused, if a sync waits for that.
     pause_ns: Option<i64>,
@@ -114,6 +115,7 @@ impl RecordingSession {
             counter: None,
             writing_since_ns: 0,
             map: None,
+            next: None,
             sums: None,
             pause_ns: None,
             is_pending: true,
@@ -123,11 +125,13 @@ impl RecordingSession {
 
     /// Makes small writes go through mappings of the segment files in `directory`.
     pub(crate) fn map_segments(&mut self, directory: PathBuf) {
-        self.map = Some(SegmentMap::new(directory, self.recording_id));
+        self.map = Some(SegmentMaps::new(directory, self.recording_id));
     }
 
-    /// Makes the recording have sector checksums.
-    pub(crate) fn set_sums(&mut self, sums: SumWriter) {
+    /// Makes the recording have sector checksums. Its segment files in `directory` are then created
+    /// ahead, because recovery can tell whether other software has changed such a recording.
+    pub(crate) fn set_sums(&mut self, sums: SumWriter, directory: PathBuf) {
+        self.next = Some(NextSegment::new(directory));
         self.words.sums = Some(sums.atomics());
         self.sums = Some(Box::new(sums));
     }
@@ -203,10 +207,17 @@ impl RecordingSession {
                 sums.add(block.bytes(), block.next_position());
             }
             let (piece, writer) = (Piece::of(&block), &mut self.writer);
-            if !self.map.as_mut().is_some_and(|it| writer.store(&piece, it)) {
+            if !self
+                .map
+                .as_mut()
+                .is_some_and(|it| writer.store(&piece, it.open()))
+            {
                 writer.take(&piece, cycle.files);
             }
             work += 1;
+        }
+        if let Some(next) = &mut self.next {
+            work += next.work(&mut self.writer, self.phase != Phase::Recording, cycle);
         }
         work + self.writer.work(cycle.files, cycle.chores)
     }
@@ -247,6 +258,9 @@ impl Session for RecordingSession {
         let mut left = self.writer.ended(completion, files);
         if let Some(map) = &mut self.map {
             left = left.and_then(|left| map.ended(left));
+        }
+        if let Some(next) = &mut self.next {
+            left = left.and_then(|left| next.ended(left, &mut self.writer));
         }
         if let Some(sums) = &mut self.sums {
             left = left.and_then(|left| sums.ended(left, files));
@@ -295,11 +309,13 @@ impl Session for RecordingSession {
         let is_stopping = self.phase == Phase::Stopping;
         if let Some(map) = &mut self.map {
             let open = self.writer.open_base().filter(|_| !is_stopping);
-            work += map.work(open, cycle.chores);
+            let next = self.next.as_ref().and_then(NextSegment::ready_base);
+            work += map.work(open, next.filter(|_| !is_stopping), cycle.chores);
         }
         if is_stopping
             && self.writer.is_settled()
-            && self.map.iter().all(SegmentMap::is_closed)
+            && self.map.iter().all(SegmentMaps::is_closed)
+            && self.next.iter().all(NextSegment::is_settled)
             && self.sums.iter().all(|it| it.is_settled())
         {
             if let Some(sums) = self.sums.take() {
@@ -311,7 +327,7 @@ impl Session for RecordingSession {
         let pause_ns = self.pause_ns.unwrap_or(now_ns + PAUSE_NS);
         self.pause_ns = (!is_stopping && self.writer.awaits_pause()).then_some(pause_ns);
         self.is_pending =
-            is_stopping || self.writer.has_work() || self.map.iter().any(SegmentMap::has_work);
+            is_stopping || self.writer.has_work() || self.map.iter().any(SegmentMaps::has_work);
         work
     }
 

@@ -21,6 +21,7 @@ use crate::{
     context::TornTail,
     frame::{HEADER, put_session_id},
     recorder::Evidence,
+    recorder::ahead,
     segment::{SegmentFiles, SegmentName},
     sums,
 };
@@ -82,6 +83,10 @@ impl ArchiveTool<'_> {
         now_ms: i64,
     ) -> Result<Vec<(i64, Finding)>, ToolError> {
         self.catalog.use_checksum(verification.checksum);
+        if self.may_write {
+            ahead::recover(self.disk, &self.directory, &self.catalog)
+                .map_err(at(&self.directory))?;
+        }
         let entries = self
             .disk
             .list(&self.directory)

@@ -88,8 +88,12 @@ impl Cycles {
 
     /// Measures the time since the last call, and updates the counters. Call this whenever the
     /// agent runs or is asked for work, so that a cycle which skips the agent also counts.
+    #[inline]
     pub(crate) fn show(&mut self, now_ns: i64) {
         let status = self.time.turn(now_ns);
+        if status.longest_ns.is_none() && !status.exceeds && !self.is_pending() {
+            return;
+        }
         self.max_ns = status.longest_ns.unwrap_or(self.max_ns);
         self.exceeded += i64::from(status.exceeds);
         let [max, exceeded] = &mut self.gauges;

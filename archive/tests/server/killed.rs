@@ -8,6 +8,7 @@ use std::{
 };
 
 use taranis_archive::{
+    __private::{ScrubSettings, enable_checksums},
     checksum::Checksum,
     client::{Archive, ArchiveContext},
     codecs::SourceLocation,
@@ -72,7 +73,12 @@ fn child_that_runs_a_node() {
         ..ArchiveSettings::default()
     };
     let setup = set_up(&driver, (storage, settings), mode.starts_with("mapped"));
-    let _archive = run_setup(setup.unwrap(), backend);
+    let mut setup = setup.unwrap();
+    if mode.ends_with("-sums") {
+        let (interval_ns, rate) = (0, 1 << 20);
+        enable_checksums(&mut setup, ScrubSettings { interval_ns, rate });
+    }
+    let _archive = run_setup(setup, backend);
     println!("\nREADY");
     // Standard input closes when the parent test ends, so the child never outlives it.
     io::stdin().read_to_end(&mut Vec::new()).unwrap();
@@ -217,7 +223,7 @@ pub(crate) fn check_frames(directory: &Path, recording_id: i64, stop: i64) -> Ve
 fn a_killed_archive_keeps_every_acknowledged_byte_and_no_torn_one() {
     let disk = FreshDir::on_disk("killed-archive");
     let mut rng = Rng::with_seed(SEED);
-    for mode in ["buffered", "direct", "mapped"].repeat(3) {
+    for mode in ["buffered", "direct", "mapped", "mapped-sums"].repeat(3) {
         let shm = FreshDir::in_shm("killed-driver");
         let node = start(shm.path(), disk.path(), mode);
         let least = rng.i64(1..2_000_000);

@@ -100,6 +100,7 @@ fn child_on_a_disk_that_loses_its_power() {
         ("direct", 0),
         ("direct", 1),
         ("mapped", 0),
+        ("mapped-sums", 0),
     ] {
         let archive = Path::new(&point).join(format!("{mode}{level}"));
         fs::create_dir(&archive).unwrap();

@@ -416,3 +416,66 @@ fn kills_power_failures_and_truncations_leave_nothing_that_looks_like_damage() {
         }
     }
 }
+
+impl World {
+    /// Returns the names of recording 0's segment files, with that of one which was created ahead.
+    fn segment_names(&self) -> Vec<String> {
+        let mut names = self.names();
+        names.retain(|it| it.ends_with(".rec") || it.ends_with(".next"));
+        names
+    }
+}
+
+#[test]
+fn the_next_segment_is_created_ahead_under_another_name_and_removed_if_it_stays_unused() {
+    let mut world = World::new(1).with_checksums(true);
+    let (mut publication, ..) = world.record();
+    let mut names_after = |world: &mut World, kib: usize| {
+        let end = world.fill(&mut publication, &vec![992; kib])[kib - 1];
+        world.until_recorded(0, end);
+        world.run_for(10 * MS);
+        world.segment_names()
+    };
+    assert_eq!(names_after(&mut world, 31), ["0-0.rec"]);
+    assert_eq!(names_after(&mut world, 2), ["0-0.rec", "0-65536.next"]);
+    assert_eq!(names_after(&mut world, 32), ["0-0.rec", "0-65536.rec"]);
+    assert_eq!(names_after(&mut world, 32).len(), 3);
+    world.ask(|it| it.stop_recording_by_identity(0)).unwrap();
+    let end = world.signal(RecordingSignal::Stop);
+    assert_eq!(world.segment_names(), ["0-0.rec", "0-65536.rec"]);
+    assert_eq!(world.replay_to(end), Ok(()));
+}
+
+#[test]
+fn a_kill_at_any_step_of_a_roll_over_loses_nothing_and_leaves_no_file_that_was_created_ahead() {
+    let mut unnamed_with_data = 0;
+    for steps in 0..40 {
+        let mut world = World::new(steps).with_checksums(true);
+        let (mut publication, ..) = world.record();
+        let end = world.fill(&mut publication, &[992; 63])[62];
+        world.until_recorded(0, end);
+        world.run_for(10 * MS);
+        world.fill(&mut publication, &[992; 3]);
+        world.kill_archive_after(steps);
+        let acknowledged = world.rec_pos(0).unwrap_or(end);
+        let [named, unnamed] = ["0-65536.rec", "0-65536.next"].map(|it| world.archive_file(it));
+        // The simulator renames quickly, so undo that in half of the runs.
+        if steps % 2 == 1
+            && world
+                .with_files(|disk, _| disk.rename(&named, &unnamed))
+                .is_ok()
+        {
+            unnamed_with_data += usize::from(world.read(&unnamed)[0..4] != [0; 4]);
+        }
+        world.start_archive();
+        let stop = world.stop();
+        assert!(stop >= acknowledged, "{steps}: {stop} < {acknowledged}");
+        assert_eq!(world.replay_to(stop), Ok(()), "{steps}");
+        assert_eq!(world.scrub(), 0, "{steps}");
+        assert!(
+            world.segment_names().iter().all(|it| it.ends_with(".rec")),
+            "{steps}"
+        );
+    }
+    assert!(unnamed_with_data > 0);
+}

@@ -12,7 +12,7 @@ use taranis_transport::log::{Action, Fragment, ImageAssembler};
 
 use self::frames::{Frame, Segment, UNREADABLE, Verifier};
 use super::Descriptor;
-use crate::{catalog::Recording, checksum::Checksum, recorder::RecPos};
+use crate::{catalog::Recording, checksum::Checksum, recorder::RecPos, recorder::ahead};
 
 /// A reader of a recording's segment files, for a program on the archive's machine.
 ///
@@ -309,7 +309,12 @@ impl Cursor {
     #[cold]
     fn open_segment(&self) -> Result<Segment, ReadError> {
         let path = self.path();
-        let mapping = ReadMapping::open(&path).map_err(|cause| ReadError::Open { path, cause })?;
+        // A new segment has another name until its rename, which may come between two attempts.
+        let unnamed = ahead::path_of(&self.directory, self.recording.segment_of(self.position));
+        let mapping = ReadMapping::open(&path)
+            .or_else(|_| ReadMapping::open(&unnamed))
+            .or_else(|_| ReadMapping::open(&path))
+            .map_err(|cause| ReadError::Open { path, cause })?;
         let base = self.recording.segment_base(self.position);
         let end = self.recording.geometry.next_base(base);
         Ok(Segment { base, end, mapping })

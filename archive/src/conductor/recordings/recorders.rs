@@ -18,7 +18,7 @@ use crate::{
     conductor::{refusal::Refusal, services::Services, sessions::Sessions, store::CatalogStore},
     control::ClientRequest,
     recorder::{
-        Progress, ProgressSlot, RecPosKey, RecordingAtomics, RecordingSession, Writer,
+        Mapping, Progress, ProgressSlot, RecPosKey, RecordingAtomics, RecordingSession, Writer,
         WriterSettings, write::OPENING,
     },
     replication::ImageProgress,
@@ -35,8 +35,7 @@ pub(crate) struct Recorders {
     /// until the catalog write of the stop position, given by the `Mark`, has completed.
     slots_to_free: Vec<(Mark, ProgressSlot)>,
     events: Option<Events>,
-    /// Whether small writes go through a mapping of the segment file.
-    is_mapped: bool,
+    mapping: Mapping,
 }
 
 /// A recording that is about to start or to be extended.
@@ -149,7 +148,7 @@ impl Recorders {
         link: Link<RecordingSession>,
         progress: Progress,
         events: Option<Events>,
-        is_mapped: bool,
+        mapping: Mapping,
     ) -> Self {
         Self {
             active: Vec::new(),
@@ -157,7 +156,7 @@ impl Recorders {
             progress,
             slots_to_free: Vec::new(),
             events,
-            is_mapped,
+            mapping,
         }
     }
 
@@ -264,15 +263,16 @@ impl Recorders {
         let mut session = RecordingSession::new(recording.id, writer, image, slot);
         if services.store.catalog().has_sums(recording.id) {
             let (directory, in_frames) = (context.dir.clone(), context.record_checksum);
-            session.set_sums(SumWriter::new(
-                directory,
+            let sums = SumWriter::new(
+                directory.clone(),
                 recording,
                 join_position,
                 start.last_sum,
                 in_frames,
-            ));
+            );
+            session.set_sums(sums, directory);
         }
-        if self.is_mapped {
+        if self.mapping.includes(recording, context) {
             session.map_segments(context.dir.clone());
         }
         self.active.push(Recorder {

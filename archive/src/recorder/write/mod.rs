@@ -4,7 +4,10 @@
 mod direct;
 
 use taranis_runtime::{
-    io::{BlockingOps, Completion, Durability, FileAccess, FileOps, IoFailure, Outcome, Ticket},
+    io::{
+        BlockingOps, Completion, Durability, FileAccess, FileOps, FileToken, IoFailure, Outcome,
+        Ticket,
+    },
     mem::Span,
 };
 
@@ -24,7 +27,7 @@ use crate::{
     context::WriteMode,
     error::ErrorCode,
     io_failure::{code_of, failure_of},
-    segment::Geometry,
+    segment::{Geometry, SegmentName},
 };
 
 /// The maximum number of bytes submitted per duty cycle for direct or checksummed writes. A larger
@@ -34,6 +37,9 @@ pub const BYTES_PER_TURN: usize = 128 * 1024;
 /// The maximum number of a recording's last segment files that can lose data in a power failure, at
 /// any sync level. They are the open segment and the full ones that are not yet synced.
 pub const UNSYNCED_SEGMENTS: usize = 16;
+
+/// How many bytes before the end of a segment the next one is created. Half a segment is the most.
+const AHEAD_BYTES: i64 = 8 << 20;
 
 /// The value of `WriteFailed::doing` for a failure to open or create a file.
 pub(crate) const OPENING: &str = "opening a segment";
@@ -356,9 +362,45 @@ impl Writer {
         self.recorded == self.geometry.next_base(open.base)
     }
 
+    pub(super) fn segment_length(&self) -> u64 {
+        self.geometry.segment_length().unsigned_abs().into()
+    }
+
+    /// Returns the segment after the open one, if its file should be created ahead now. A synced write
+    /// needs a file whose name is on disk, and direct I/O may have to fall back.
+    #[inline]
+    pub(super) fn upcoming_segment(&self) -> Option<SegmentName> {
+        let open = self.segment.open()?;
+        let (recording_id, base) = (self.recording_id, self.geometry.next_base(open.base));
+        let is_wanted = base - self.taken <= AHEAD_BYTES.min((base - open.base) / 2)
+            && (open.access, self.settings.durability) == (FileAccess::Buffered, Durability::Taken)
+            && self.failed.is_none();
+        is_wanted.then_some(SegmentName { recording_id, base })
+    }
+
+    /// Returns whether the open segment is full, and few enough are unsynced to begin another.
+    pub(super) fn may_roll(&self) -> bool {
+        self.segment.open().is_some_and(|open| self.is_full(&open))
+            && self.full.len().max(self.segment.unsynced_names()) + 1 < UNSYNCED_SEGMENTS
+    }
+
+    /// Moves on to a file that was created ahead. The writer [must be ready](Self::may_roll).
+    pub(super) fn roll_to(&mut self, file: FileToken, files: &mut FileOps) {
+        self.roll(files);
+        self.on_open_outcome(Outcome::File(file), files);
+    }
+
+    fn on_open_outcome(&mut self, outcome: Outcome, files: &mut FileOps) {
+        match self.segment.ended(outcome, files) {
+            Ok(Some(open)) => self.opened(open),
+            Ok(None) => {}
+            Err(failure) => self.fail(OPENING, self.taken, failure),
+        }
+    }
+
     /// Moves on from a full segment to the next, unless too many segments are still unsynced.
     fn roll(&mut self, files: &mut FileOps) -> usize {
-        if self.full.len().max(self.segment.unsynced_names()) + 1 >= UNSYNCED_SEGMENTS {
+        if !self.may_roll() {
             return 0;
         }
         let Some(file) = self.segment.roll() else {
@@ -410,11 +452,7 @@ impl Writer {
         if self.segment.ticket() != Some(completion.ticket) {
             return Some(completion);
         }
-        match self.segment.ended(completion.outcome, files) {
-            Ok(Some(open)) => self.opened(open),
-            Ok(None) => {}
-            Err(failure) => self.fail(OPENING, self.taken, failure),
-        }
+        self.on_open_outcome(completion.outcome, files);
         None
     }
 
