@@ -99,6 +99,14 @@ fn check_leader(leader: &Served, ingress: &str, dead: usize) {
         value("commit_latency_seconds_count") > Some(0.0)
             && value("commit_latency_seconds_sum") > Some(0.0)
     });
+    for stage in ["ingress", "record", "quorum", "apply"] {
+        wait_for(stage, || {
+            let (_, page) = leader.get("/metrics");
+            let count = |line: &str| line.contains("stage_seconds_count") && !line.ends_with(" 0");
+            page.lines()
+                .any(|it| count(it) && it.contains(&format!(r#"stage="{stage}""#)))
+        });
+    }
     assert_eq!(value("members"), Some(3.0));
     assert_eq!(value("divergences_total"), Some(0.0));
     assert!(value("elections_total") >= Some(1.0));
@@ -129,7 +137,11 @@ fn members_become_ready_together_and_the_leader_exports_cluster_metrics() {
     let start = |id| {
         Served::start(
             "node",
-            &[members.clone(), format!("cluster.member_id={id}")],
+            &[
+                members.clone(),
+                format!("cluster.member_id={id}"),
+                "tuning.stage_histograms=true".to_owned(),
+            ],
         )
     };
     let of_backup = [members.clone(), "backup.endpoint=127.0.0.1:0".to_owned()];

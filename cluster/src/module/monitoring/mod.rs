@@ -5,4 +5,5 @@ pub(super) mod commit_watch;
 pub(crate) mod counters;
 pub(super) mod notices;
 pub(crate) mod problem;
+pub(crate) mod stages;
 pub(crate) mod statistics;

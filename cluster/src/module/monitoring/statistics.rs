@@ -10,8 +10,9 @@ use std::collections::VecDeque;
 use taranis_runtime::clock::Now;
 use taranis_transport::client::{Adding, ClientError, Counter};
 
+use super::stages::{STAGE_BOUNDS_NS, STAGES, Stages, VALUES_PER_STAGE};
 use crate::{
-    consensus::{codecs::ClusterTimeUnit, election::Common, quorum::Committed, roster::Stored},
+    consensus::{codecs::ClusterTimeUnit, election::Common, roster::Stored},
     module::{MemberRole, component::Resources},
     storage::recording_log::{RecordingLog, SnapshotEntry},
 };
@@ -37,6 +38,8 @@ pub(crate) const LATENCY_BUCKET: i32 = 2_137;
 pub(crate) const MEMBER_ROLE: i32 = 2_138;
 /// The version of the roster, or 0 if there is none yet. A static member has no such counter.
 pub(crate) const ROSTER_VERSION: i32 = 2_139;
+/// One value of the [stages' histograms](super::stages). The key's parameter is its index.
+pub(crate) const STAGE_VALUE: i32 = 2_140;
 
 /// The value of a member's lag or silence if this node does not know it.
 pub(crate) const UNKNOWN: i64 = -1;
@@ -62,9 +65,9 @@ pub(crate) const BOUNDS_NS: [i64; 16] = [
 
 const MS: i64 = 1_000_000;
 /// The minimum interval between two samples of the commit latency.
-const SAMPLE_INTERVAL_NS: i64 = MS;
+pub(super) const SAMPLE_INTERVAL_NS: i64 = MS;
 /// The maximum number of samples that wait for their commit.
-const SAMPLES_MAX: usize = 1_024;
+pub(super) const SAMPLES_MAX: usize = 1_024;
 /// The interval between searches of the recording log for the latest snapshot.
 const SEARCH_INTERVAL_NS: i64 = 1_000 * MS;
 /// The minimum heartbeat age of a stalled module. An idle module ticks several times meanwhile.
@@ -110,6 +113,7 @@ enum Quantity {
     Heartbeat,
     Role(i32),
     RosterVersion,
+    Stage(usize),
 }
 
 impl Quantity {
@@ -117,6 +121,15 @@ impl Quantity {
     fn describe(self, stall_ms: i64) -> (i32, i64, String) {
         let plain = |type_id, label: &str| (type_id, 0, label.to_owned());
         match self {
+            Self::Stage(index) => {
+                let what = match STAGE_BOUNDS_NS.get(index % VALUES_PER_STAGE) {
+                    Some(&i64::MAX) => "samples in the last bucket".to_owned(),
+                    Some(bound_ns) => format!("samples in the bucket up to {bound_ns} ns"),
+                    None => "sum in ns".to_owned(),
+                };
+                let stage = STAGES.get(index / VALUES_PER_STAGE).unwrap_or(&"");
+                (STAGE_VALUE, index as i64, format!("stage {stage}: {what}"))
+            }
             Self::Impaired => plain(IMPAIRED, "member is impaired"),
             Self::SnapshotTime => plain(SNAPSHOT_TIME, "latest snapshot time in ms"),
             Self::SnapshotPosition => plain(SNAPSHOT_POSITION, "latest snapshot position"),
@@ -151,6 +164,7 @@ pub(crate) struct Statistics {
     own_id: i32,
     uses_roster: bool,
     latency: CommitLatency,
+    stages: Option<Box<Stages>>,
     time_unit: ClusterTimeUnit,
     /// The latest snapshot, and its time in epoch milliseconds.
     snapshot: Option<(SnapshotEntry, i64)>,
@@ -183,6 +197,7 @@ impl Statistics {
             own_id: all.own.id,
             uses_roster,
             latency: CommitLatency::new(),
+            stages: None,
             time_unit: all.context.time_unit,
             snapshot: None,
             next_search_ns: now_ns,
@@ -217,21 +232,38 @@ impl Statistics {
         self.others = others().collect();
     }
 
-    /// Samples the commit latency at the end of a duty cycle. `appended` is the position of the log
-    /// publication, or `None` unless this member is the elected leader. `now` is the system's
+    /// Adds the histograms of the stages, and their counters.
+    pub(crate) fn sample_stages(&mut self, all: &Resources) {
+        self.stages = Some(Box::new(Stages::new()));
+        let values = (0..STAGES.len() * VALUES_PER_STAGE).map(Quantity::Stage);
+        self.counters.extend(values.filter_map(|it| add(it, all)));
+    }
+
+    /// Returns whether a sample has completed outside the module.
+    #[inline]
+    pub(crate) fn has_input(&self) -> bool {
+        self.stages.as_ref().is_some_and(|it| it.has_input())
+    }
+
+    /// Samples latencies at the end of a duty cycle, and returns the work count. `now` is the system's
     /// time, which includes the member's own pauses.
     #[inline]
-    pub(crate) fn on_duty_cycle(&mut self, appended: Option<i64>, committed: Committed, now: Now) {
-        let Some(appended) = appended else {
+    pub(crate) fn on_duty_cycle(&mut self, all: &mut Resources, now: Now) -> usize {
+        let work = self
+            .stages
+            .as_mut()
+            .map_or(0, |it| it.on_duty_cycle(all, now));
+        let Some(appended) = all.leader_log.position().filter(|_| all.election.leads()) else {
             self.leads = false;
-            return;
+            return work;
         };
         if !self.leads {
             self.leads = true;
             self.latency.restart(appended);
         }
         self.latency
-            .update(appended, committed.position(), now.mono_ns);
+            .update(appended, all.bound.position(), now.mono_ns);
+        work
     }
 
     /// Writes the counters. `now` has the member's own monotonic time, in which `common` has its
@@ -303,6 +335,7 @@ impl Statistics {
             Quantity::RosterVersion => {
                 (stored.and_then(Stored::roster)).map_or(0, |roster| roster.stamp.version.into())
             }
+            Quantity::Stage(index) => self.stages.as_ref().map_or(0, |it| it.value(index)),
             Quantity::LatencySum => self.latency.sum_ns,
             Quantity::LatencyBucket(at) => self.latency.counts.get(at).copied().unwrap_or(0),
         }

@@ -124,7 +124,10 @@ pub(super) fn read_by(counters: &CountersReader, client_id: i64, streams: &[i32]
     read.min().flatten()
 }
 
-fn subscribers(counters: &CountersReader) -> impl Iterator<Item = ((i32, i32), Counter<'_>)> {
+/// Returns each subscriber's (session id, stream id) and position counter.
+pub(crate) fn subscribers(
+    counters: &CountersReader,
+) -> impl Iterator<Item = ((i32, i32), Counter<'_>)> {
     counters.iter().filter_map(|counter| {
         let is_position = counter.type_id() == type_id::SUBSCRIBER_POSITION;
         let key = is_position.then(|| counter.key())?;

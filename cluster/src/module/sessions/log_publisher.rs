@@ -28,6 +28,8 @@ pub struct LogPublisher {
     publication: ExclusivePublication,
     leadership_term_id: i64,
     has_begun: bool,
+    /// The reserved value of the last client message, in which a driver can note its arrival.
+    arrived_ns: i64,
 }
 
 /// The reason why an event was not appended to the log.
@@ -88,7 +90,18 @@ impl LogPublisher {
             publication,
             leadership_term_id,
             has_begun: false,
+            arrived_ns: 0,
         }
+    }
+
+    #[inline]
+    pub(super) const fn set_arrival(&mut self, epoch_ns: i64) {
+        self.arrived_ns = epoch_ns;
+    }
+
+    /// Returns when the last message arrived, or 0 if that is unknown or has been taken before.
+    pub(crate) fn take_arrival(&mut self) -> i64 {
+        std::mem::take(&mut self.arrived_ns)
     }
 
     /// Returns the leadership term id.

@@ -16,10 +16,11 @@ use crate::{
         monitoring::{
             counters::DIFFERENCES,
             problem::{CAUSES, Problem},
+            stages::{STAGE_BOUNDS_NS, STAGES, VALUES_PER_STAGE},
             statistics::{
                 BOUNDS_NS, HEARTBEAT, IMPAIRED, Key, LATENCY_BUCKET, LATENCY_SUM, MEMBER_LAG,
                 MEMBER_ROLE, MEMBER_SILENCE, ROSTER_VERSION, SNAPSHOT_POSITION, SNAPSHOT_TIME,
-                UNKNOWN,
+                STAGE_VALUE, UNKNOWN,
             },
         },
     },
@@ -105,7 +106,7 @@ const OF_OTHERS: [Row; 2] = [
 
 /// Returns whether a counter exists only for monitoring. An application may use the same type ids.
 pub(super) fn is_statistic(counter: &Reading) -> bool {
-    (HEARTBEAT..=ROSTER_VERSION).contains(&counter.type_id) && counter.label.starts_with("Cluster ")
+    (HEARTBEAT..=STAGE_VALUE).contains(&counter.type_id) && counter.label.starts_with("Cluster ")
 }
 
 /// Adds the metrics of every consensus module in the sample.
@@ -143,6 +144,22 @@ impl MemberMetrics<'_> {
             }
         }
         self.add_problems(metrics, member_id);
+        self.add_stages(metrics, member_id);
+    }
+
+    fn add_stages(&self, metrics: &mut Metrics, member_id: Option<i64>) {
+        let help = "The time that sampled messages have spent in a stage on the leader.";
+        for (stage, name) in STAGES.into_iter().enumerate() {
+            let value =
+                |at: usize| self.value_at(STAGE_VALUE, (stage * VALUES_PER_STAGE + at) as i64);
+            if let Some(histogram) =
+                histogram(&STAGE_BOUNDS_NS, value, value(STAGE_BOUNDS_NS.len()))
+            {
+                let mut labels = self.labels(member_id);
+                labels.push(("stage", name.to_owned()));
+                metrics.add("taranis_cluster_stage_seconds", help, labels, histogram);
+            }
+        }
     }
 
     /// Adds a series for every cause, so that a healthy member has the metric too.
@@ -252,20 +269,13 @@ impl MemberMetrics<'_> {
     }
 
     fn commit_latency(&self) -> Option<Value> {
-        let bucket = |bound_ns: &i64| {
-            let mut all = self.counters(LATENCY_BUCKET);
-            let (_, count) = all.find(|(key, _)| key.parameter == *bound_ns)?;
-            let bound = match *bound_ns {
-                i64::MAX => f64::INFINITY,
-                ns => ns as f64 / 1e9,
-            };
-            // Any client can write a counter, so limit it to a value whose sum cannot overflow.
-            Some((bound, count.clamp(0, 1 << 58).unsigned_abs()))
-        };
-        Some(Value::Histogram {
-            sum: self.value(LATENCY_SUM)? as f64 / 1e9,
-            buckets: BOUNDS_NS.iter().map(bucket).collect::<Option<_>>()?,
-        })
+        let count = |at: usize| self.value_at(LATENCY_BUCKET, BOUNDS_NS[at]);
+        histogram(&BOUNDS_NS, count, self.value(LATENCY_SUM))
+    }
+
+    fn value_at(&self, type_id: i32, parameter: i64) -> Option<i64> {
+        let mut all = self.counters(type_id);
+        all.find_map(|(key, value)| (key.parameter == parameter).then_some(value))
     }
 
     /// Returns the keys and values of this module's counters of a type. The keys of Aeron's types
@@ -279,6 +289,30 @@ impl MemberMetrics<'_> {
     fn value(&self, type_id: i32) -> Option<i64> {
         self.counters(type_id).next().map(|(_, value)| value)
     }
+}
+
+/// Returns a histogram in seconds, unless a value is missing. `count` takes the index of a bucket.
+fn histogram(
+    bounds_ns: &[i64],
+    count: impl Fn(usize) -> Option<i64>,
+    sum_ns: Option<i64>,
+) -> Option<Value> {
+    let bucket = |(at, bound_ns): (usize, &i64)| {
+        let bound = match *bound_ns {
+            i64::MAX => f64::INFINITY,
+            ns => ns as f64 / 1e9,
+        };
+        // Any client can write a counter, so limit it to a value whose sum cannot overflow.
+        Some((bound, count(at)?.clamp(0, 1 << 58).unsigned_abs()))
+    };
+    Some(Value::Histogram {
+        sum: sum_ns? as f64 / 1e9,
+        buckets: bounds_ns
+            .iter()
+            .enumerate()
+            .map(bucket)
+            .collect::<Option<_>>()?,
+    })
 }
 
 fn from_millis(ms: i64) -> Value {

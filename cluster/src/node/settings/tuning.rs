@@ -1,10 +1,17 @@
 //! The `[tuning]` section of the settings.
 
 use taranis_runtime::{config::Nanos, settings};
+use taranis_transport::uri::{ChannelUri, keys};
 
 settings! {
     /// Options that trade memory, processor time or fault tolerance for latency or throughput.
     pub struct TuningSettings {
+        /// Whether to use the low-latency profile: locked memory, a reserved heap, socket buffers and
+        /// windows of 2 MiB, and mapped recording where the sync level allows it.
+        pub low_latency: bool = "false", env "TARANIS_LOW_LATENCY", allowed "true or false";
+        /// Whether a leader keeps sampled histograms of the time that messages spend in the ingress,
+        /// the recording, the wait for a quorum and the service.
+        pub stage_histograms: bool = "false", env "TARANIS_STAGE_HISTOGRAMS", allowed "true or false";
         /// How long the kernel polls the network card's queue before a receive finds a socket empty,
         /// or a thread sleeps in `io_uring` (`SO_BUSY_POLL`). With 0, the system's settings apply.
         pub socket_busy_poll: Nanos = "0", env "TARANIS_SOCKET_BUSY_POLL",
@@ -16,13 +23,29 @@ settings! {
         /// tmpfs that is mounted with `huge=advise`.
         pub huge_pages: bool = "false", env "TARANIS_HUGE_PAGES", allowed "true or false";
         /// Whether the archive copies small writes into a mapping of the segment file, which saves
-        /// a system call for each. It needs `archive.file_sync_level = 0` and buffered writes.
-        pub mapped_recording: bool = "false", env "TARANIS_MAPPED_RECORDING",
-            allowed "true or false";
+        /// a system call for each. It needs `archive.file_sync_level = 0` and buffered writes. If
+        /// empty, an archive with these and with checksums does so, for MTUs of up to 4 KiB.
+        pub mapped_recording: Option<bool> = "", env "TARANIS_MAPPED_RECORDING",
+            allowed "true, false, or nothing";
         /// The interval between the heartbeats of a UDP publication that has sent no data for a
         /// second. Keep it well below the `image_liveness_timeout` of every receiver.
         pub idle_heartbeat_interval: Nanos = "100ms", env "TARANIS_IDLE_HEARTBEAT_INTERVAL",
             allowed "a duration from 100ms to 2s"
             if |v: &Nanos| (100_000_000..=2_000_000_000).contains(&v.0);
+    }
+}
+
+impl TuningSettings {
+    /// Makes the driver note when each message arrives on a UDP ingress, if the histograms need that.
+    pub(super) fn stamp_ingress(&self, channel: &mut String) {
+        if self.stage_histograms
+            && let Ok(mut uri) = ChannelUri::parse(channel)
+            && uri.is_udp()
+            && !uri.contains(keys::CHANNEL_RCV_TS_OFFSET)
+            && !uri.contains(keys::MEDIA_RCV_TS_OFFSET)
+            && uri.put(keys::CHANNEL_RCV_TS_OFFSET, "reserved").is_ok()
+        {
+            *channel = uri.to_string();
+        }
     }
 }
