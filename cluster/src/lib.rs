@@ -131,6 +131,7 @@ pub const NOTICE: &str = "taranis_cluster::notice";
 pub mod __private {
     pub use crate::node::{
         encryption::check_driver_against_variables,
+        low_latency::low_latency_buffer_length,
         secret_ids::{SECRET_SESSION_IDS, hide_session_ids},
     };
     pub use crate::testkit::{auction::rounds::bid_through, echo::Echo, local_node::LocalNode};

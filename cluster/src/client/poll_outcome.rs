@@ -12,6 +12,7 @@ use super::{
 use crate::consensus::codecs::{
     EventCode,
     resumption::AnswersPending,
+    session::SessionMessage,
     streams::ToClient,
     transfer::{HandingOver, Invitation},
 };
@@ -59,7 +60,11 @@ impl PollOutcome {
             return Action::Abort;
         }
         let image_id = message.header.session_id;
-        match ToClient::decode(message.payload) {
+        let decoded = match SessionMessage::decode_usual(message.payload) {
+            Some(usual) => Ok(ToClient::SessionMessage(usual)),
+            None => ToClient::decode(message.payload),
+        };
+        match decoded {
             Ok(ToClient::NewLeaderEvent(_))
                 if self.defers_new_leader && image_id != known.image_id =>
             {

@@ -11,7 +11,7 @@ use taranis_runtime::{
         Halt,
     },
     log_limiter::LogLimiter,
-    scheduler::Probe,
+    scheduler::{Depth, Probe},
 };
 use taranis_transport::{client::Aeron, security::AccessControl};
 
@@ -69,6 +69,7 @@ pub struct ConsensusModule {
     error_limiter: LogLimiter,
     on_termination: Option<Halt>,
     leaving: DepartureRunner,
+    samples_stages: bool,
 }
 
 enum Stage {
@@ -110,6 +111,7 @@ impl ConsensusModule {
             error_limiter: LogLimiter::default(),
             on_termination: None,
             leaving: DepartureRunner::default(),
+            samples_stages: false,
         })
     }
 
@@ -125,6 +127,12 @@ impl ConsensusModule {
     /// its leadership before any agent is closed.
     pub(crate) fn departing(mut self, departure: Departure) -> Self {
         self.leaving = DepartureRunner::new(departure);
+        self
+    }
+
+    /// Sets whether the module keeps histograms of where a message's time goes.
+    pub(crate) const fn with_stage_histograms(mut self, is_on: bool) -> Self {
+        self.samples_stages = is_on;
         self
     }
 
@@ -234,15 +242,25 @@ impl Agent for ConsensusModule {
 
     fn has_work(&mut self, probe: Probe) -> bool {
         match &mut self.stage {
-            Stage::Member(member) => member.has_work(probe.now) || self.leaving.has_work(member),
+            Stage::Member(member) => member.has_work(probe) || self.leaving.has_work(member),
             Stage::Starting(_) | Stage::Closing(_) | Stage::Ended => true,
         }
     }
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
+        if cycle.probe().depth == Depth::Brief
+            && let Stage::Member(member) = &mut self.stage
+            && !self.leaving.has_work(member)
+            && let Some(work) = member.work_briefly(cycle)
+        {
+            return Ok(WorkStatus::Worked(work));
+        }
         let worked = match &mut self.stage {
             Stage::Starting(starting) => match starting.work(cycle) {
-                Ok(Some(member)) => {
+                Ok(Some(mut member)) => {
+                    if self.samples_stages {
+                        member.sample_stages();
+                    }
                     self.stage = Stage::Member(member);
                     Ok(1)
                 }

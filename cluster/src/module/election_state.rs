@@ -28,6 +28,8 @@ pub(crate) struct Election {
     ticked_ns: i64,
     /// `None` during an election, and while a tick is needed anyway.
     deadlines: Option<Deadlines>,
+    /// Whether the duty cycle is brief. The next full one then ticks, and computes the deadlines.
+    is_brief: bool,
 }
 
 /// The facts to whose changes a tick of an established leader or follower reacts.
@@ -58,6 +60,7 @@ impl Election {
             ticked: None,
             ticked_ns: now_ns,
             deadlines: None,
+            is_brief: false,
         }
     }
 
@@ -150,10 +153,16 @@ impl Election {
         self.common.is_heard_since(member, since_ns)
     }
 
-    /// Returns whether this leader has a commit position that its followers have not been sent.
-    pub(super) fn holds_commit(&self) -> bool {
-        self.leading()
-            .is_some_and(|it| it.announced_commit < self.common.commit())
+    /// Returns whether this leader sends a held commit position with a log entry that it appends now.
+    pub(super) fn sends_commit_with_log(&self, now_ns: i64) -> bool {
+        let pacing = self.common.commit_pacing(self.settings.rules);
+        self.leading().is_some_and(|it| {
+            it.announced_commit < self.common.commit() && pacing.goes_with_log(it, now_ns)
+        })
+    }
+
+    pub(super) const fn set_brief(&mut self, is_brief: bool) {
+        self.is_brief = is_brief;
     }
 
     /// Returns whether anything but the time has changed since the last tick.
@@ -220,11 +229,15 @@ impl Election {
                 (self.ticked, self.ticked_ns) = (is_complete.then_some(observed), facts.now_ns);
             }
             ExecutorInput::LogAppended => {}
+            // A report that is not beyond the commit position cannot move it.
+            ExecutorInput::Public(Input::AppendPosition(report))
+            | ExecutorInput::Stamped(_, Input::AppendPosition(report))
+                if self.is_brief && report.log_position <= self.common.commit() => {}
             _ => self.ticked = None,
         }
         let state = std::mem::replace(&mut self.state, State::FollowerBallot);
         self.state = step_any(state, &mut self.common, &facts, input, &mut self.effects);
-        self.deadlines = self.ticked.and_then(|_| {
+        self.deadlines = self.ticked.filter(|_| !self.is_brief).and_then(|_| {
             Deadlines::after_tick(&self.state, &self.common, &self.settings, self.ticked_ns)
         });
         self.effects.drain()

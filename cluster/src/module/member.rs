@@ -3,7 +3,12 @@
 
 use std::collections::VecDeque;
 
-use taranis_runtime::{__private::Schedule, clock::Now, cycle::Cycle, scheduler::Depth};
+use taranis_runtime::{
+    __private::{Schedule, await_earlier_agents, wake_others},
+    clock::Now,
+    cycle::Cycle,
+    scheduler::{Depth, Probe},
+};
 
 use super::{
     component::{Due, Resources},
@@ -26,6 +31,7 @@ use crate::consensus::{
 };
 
 /// A running cluster member, which exists once recovery has finished.
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(crate) struct RunningMember {
     pub(crate) all: Resources,
     pub(super) components: Components,
@@ -46,6 +52,11 @@ pub(crate) struct RunningMember {
     awaits_io: bool,
     /// The work count of this duty cycle so far. Work wakes the agents that wait for it.
     work: usize,
+    /// Whether this duty cycle has met anything that a brief one does not handle.
+    needs_full_turn: bool,
+    /// Whether the ingress has more than the log takes. Duty cycles are then full, so that the other
+    /// components get room in the log first.
+    is_congested: bool,
 }
 
 impl RunningMember {
@@ -68,6 +79,8 @@ impl RunningMember {
             faults,
             awaits_io: true,
             work: 0,
+            needs_full_turn: false,
+            is_congested: false,
         };
         // The election needs the roster before its first tick.
         member.deliver();
@@ -76,24 +89,119 @@ impl RunningMember {
 
     /// Returns whether a duty cycle might find work. It takes a few loads.
     #[inline]
-    pub(crate) fn has_work(&mut self, system: Now) -> bool {
+    pub(crate) fn has_work(&mut self, probe: Probe) -> bool {
+        let system = probe.now;
         // A cycle in which the member is skipped is a cycle all the same.
         self.all.counters.on_turn(system.mono_ns);
+        if probe.depth == Depth::Brief && self.may_be_brief(system) {
+            let (now, all) = (self.peek_clock(system), &mut self.all);
+            return self.components.has_data(all, now)
+                || all.peers.has_work()
+                || all.election.has_input(&mut all.recording, &all.log)
+                || self.statistics.has_input()
+                || self.has_urgent_work(now);
+        }
         self.pacing.is_due(system) || self.has_input(system)
     }
 
     #[inline]
-    fn has_input(&mut self, system: Now) -> bool {
-        let all = &mut self.all;
-        let now = Now {
+    fn may_be_brief(&self, system: Now) -> bool {
+        !self.pacing.is_due(system)
+            && !self.is_congested
+            && self.all.election.is_closed()
+            && self.all.control.is_active()
+    }
+
+    #[inline]
+    fn has_urgent_work(&mut self, now: Now) -> bool {
+        self.all.services.has_work() || self.components.has_urgent_work(&mut self.all, now)
+    }
+
+    #[inline]
+    fn peek_clock(&self, system: Now) -> Now {
+        Now {
             epoch_ns: self.cluster_clock.peek(system),
             ..self.clock.peek(system)
-        };
+        }
+    }
+
+    #[inline]
+    fn has_input(&mut self, system: Now) -> bool {
+        let (now, all) = (self.peek_clock(system), &mut self.all);
         all.peers.has_work()
             || all.election.has_input(&mut all.recording, &all.log)
             || self.components.has_input(all, now)
             || all.services.has_work()
             || all.archive.has_work()
+            || self.statistics.has_input()
+    }
+
+    /// Runs only what a message needs: the members' positions, the commit, the log and the ingress.
+    /// Returns the work count, or `None` if [`Self::work`] must follow at once.
+    #[inline]
+    pub(super) fn work_briefly(&mut self, cycle: &mut Cycle<'_>) -> Option<usize> {
+        if !cycle.mail.is_empty() || !self.may_be_brief(cycle.now) {
+            return None;
+        }
+        let before = cfg!(debug_assertions).then(|| LogPositions::of(&self.all));
+        let log_end = self.all.leader_log.position();
+        self.needs_full_turn = false;
+        self.all.election.set_brief(true);
+        let turned = self.brief_turn(cycle.now, log_end);
+        self.all.election.set_brief(false);
+        self.check_invariants(before);
+        if let Err(error) = turned {
+            self.fatal = Some(error);
+        }
+        if self.needs_full_turn || self.fatal.is_some() {
+            wake_others(cycle.wake);
+            return None;
+        }
+        if self.is_congested || self.has_urgent_work(self.all.now) {
+            return None;
+        }
+        // Without followers, only the recorder stands between an append and its commit.
+        if self.all.leader_log.position() != log_end
+            && self.all.election.common().voter_count() == 1
+        {
+            await_earlier_agents(cycle.wake);
+        }
+        Some(std::mem::take(&mut self.work) + self.all.peers.take_sent())
+    }
+
+    fn brief_turn(&mut self, system: Now, before: Option<i64>) -> Result<(), ModuleError> {
+        self.read_clock(system);
+        let all = &mut self.all;
+        if before.is_some() {
+            all.log.advance_time(all.now);
+        }
+        if all.peers.has_work() {
+            self.poll_members()?;
+        }
+        self.tick(false);
+        let now = self.all.now;
+        // The other components come first if they want to append.
+        if self.needs_full_turn || self.has_urgent_work(now) {
+            return Ok(());
+        }
+        let work = self.components.poll_data(&mut self.all)?;
+        self.work += work;
+        self.is_congested = work != 1 && self.components.has_data(&mut self.all, now);
+        self.deliver();
+        self.on_polled(before, system);
+        Ok(())
+    }
+
+    fn check_invariants(&self, before: Option<LogPositions>) {
+        if let Some(before) = before {
+            LogPositions::of(&self.all).check_invariants(before);
+            self.all.sessions.check_invariants();
+        }
+    }
+
+    /// Turns on the histograms of where a message's time goes.
+    pub(super) fn sample_stages(&mut self) {
+        self.statistics.sample_stages(&self.all);
     }
 
     /// Runs one duty cycle, and returns the work count.
@@ -102,11 +210,11 @@ impl RunningMember {
     /// Any error means that the node must stop.
     pub(crate) fn work(&mut self, cycle: &mut Cycle<'_>) -> Result<usize, ModuleError> {
         let before = cfg!(debug_assertions).then(|| LogPositions::of(&self.all));
-        let turned = self.turn(cycle);
-        if let Some(before) = before {
-            LogPositions::of(&self.all).check_invariants(before);
-            self.all.sessions.check_invariants();
+        if let Some(error) = self.fatal.take() {
+            return Err(error);
         }
+        let turned = self.turn(cycle);
+        self.check_invariants(before);
         self.collect_faults();
         turned?;
         let all = &mut self.all;
@@ -147,13 +255,13 @@ impl RunningMember {
             self.poll_members()?;
             let all = &mut self.all;
             self.work += all.services.poll(&mut all.requests, &mut all.faults);
-            self.tick(is_audit);
+            let is_due = self.all.election.is_due(self.all.now.mono_ns);
+            self.tick(is_due || is_audit);
         }
+        let before = self.all.leader_log.position();
         self.poll_components(Pass::new(is_slow_tick, is_audit))?;
+        self.on_polled(before, cycle.now);
         let all = &self.all;
-        let appended = all.leader_log.position().filter(|_| all.election.leads());
-        self.statistics
-            .on_duty_cycle(appended, all.bound, cycle.now);
         if is_slow_tick {
             self.statistics.set_members(all);
             let stored = all.membership.as_deref().map(Membership::stored);
@@ -219,6 +327,7 @@ impl RunningMember {
         {
             match (&packet, catchup_endpoint) {
                 (Packet::NewLeadershipTerm(term), _) => {
+                    self.needs_full_turn = true;
                     let ours = self.all.election.settings().app_version;
                     log::check_app_version(ours, term.app_version)?;
                 }
@@ -226,7 +335,8 @@ impl RunningMember {
                     let member = request.follower_member_id;
                     self.publish(Event::CatchupEndpoint { member, endpoint });
                 }
-                _ => {}
+                (Packet::AppendPosition(_) | Packet::CommitPosition(_), _) => {}
+                _ => self.needs_full_turn = true,
             }
             self.step(match self.all.membership {
                 Some(_) => ExecutorInput::Stamped(stamp, packet.input()),
@@ -239,11 +349,11 @@ impl RunningMember {
         Ok(())
     }
 
-    /// Ticks the election if anything has changed for it, or one of its deadlines is due.
-    fn tick(&mut self, is_audit: bool) {
+    /// Ticks the election if that `is_due`, or if anything has changed for it.
+    #[inline]
+    fn tick(&mut self, is_due: bool) {
         let all = &mut self.all;
-        let has_input = all.election.has_input(&mut all.recording, &all.log);
-        if !(has_input || all.election.is_due(all.now.mono_ns) || is_audit) {
+        if !(all.election.has_input(&mut all.recording, &all.log) || is_due) {
             return;
         }
         // A member whose recording has stopped cannot count towards a quorum.
@@ -259,16 +369,24 @@ impl RunningMember {
     }
 
     fn poll_components(&mut self, mut pass: Pass) -> Result<(), ModuleError> {
-        let before = self.all.leader_log.position();
         while !self.components.poll(&mut self.all, &mut pass)? {
             self.deliver();
         }
         self.work += pass.work;
         self.all.archive.forget_signals();
-        if self.all.election.holds_commit() && self.all.leader_log.position() != before {
+        Ok(())
+    }
+
+    /// Ends a duty cycle at whose start the leader's log ended at `before`.
+    #[inline]
+    fn on_polled(&mut self, before: Option<i64>, system: Now) {
+        let all = &self.all;
+        if all.leader_log.position() != before
+            && all.election.sends_commit_with_log(all.now.mono_ns)
+        {
             self.step(ExecutorInput::LogAppended);
         }
-        Ok(())
+        self.work += self.statistics.on_duty_cycle(&mut self.all, system);
     }
 
     /// Steps the election with an input, and then with whatever the effects lead to.
@@ -296,6 +414,7 @@ impl RunningMember {
         }
         self.work += effects.len();
         for effect in effects.drain(..) {
+            self.needs_full_turn |= !matches!(effect, Effect::Send { .. } | Effect::Commit(_));
             let performed = self.perform(effect);
             self.all.faults.check(performed);
             self.deliver_events();
@@ -320,6 +439,7 @@ impl RunningMember {
     fn deliver_events(&mut self) {
         while let Some(event) = self.all.outbox.next_event() {
             self.work += 1;
+            self.needs_full_turn = true;
             if let Err(error) = self.components.on_event(&mut self.all, &event) {
                 self.fatal = Some(error);
             }
@@ -344,7 +464,9 @@ impl RunningMember {
         self.awaits_io = !self.all.files.is_idle() || self.all.archive.is_stopping();
         // The thread may park after a duty cycle without work, even if an input is left. That
         // happens behind padding, and while the log is full.
-        let is_stuck = !has_worked && self.has_input(cycle.now);
+        let has_input = (!has_worked || self.is_congested) && self.has_input(cycle.now);
+        self.is_congested &= has_input;
+        let is_stuck = !has_worked && has_input;
         schedule.add(Due::busy_if(self.awaits_io || is_stuck));
         let urgency = self.urgency();
         self.pacing

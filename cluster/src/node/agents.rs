@@ -4,7 +4,7 @@
 use std::{io, path::Path};
 
 use taranis_archive::{
-    __private::{RepairLink, enable_checksums},
+    __private::{RepairLink, enable_checksums, map_where_safe},
     client::ArchiveContext,
     conductor::{ArchiveSetup, SetupError},
     secret_rng::system_key,
@@ -35,6 +35,7 @@ use super::{
     environment::{Environment, Network},
     error::NodeError,
     event_log::{self, EventWriter},
+    low_latency,
     settings::NodeSettings,
 };
 use crate::{
@@ -115,9 +116,11 @@ pub(crate) fn driver(
     halt: Halt,
 ) -> Result<(Agents, DriverHeartbeat), NodeError> {
     let encryption = super::encryption::load(settings, environment)?;
+    let mut driver_settings = mtu::driver_settings(settings);
+    low_latency::widen(&mut driver_settings, settings, &*environment.disk);
     let mut driver = MediaDriver::of_process(
         environment.me.pid,
-        mtu::driver_settings(settings),
+        driver_settings,
         (&settings.aeron_dir(), &*environment.names),
         (environment.time.now(), environment.rng.fork()),
         validator(settings.driver.termination_validator, halt),
@@ -190,11 +193,19 @@ pub(crate) fn archive(
     if let Some(identity) = identity_files::stored_in(&*environment.disk, &section.storage.dir) {
         setup = setup.owned_by(identity.as_archive_owner());
     }
-    if settings.added.tuning.mapped_recording {
-        setup = setup.with_mapped_recording(&mut *environment.disk)?;
+    let (tuning, scrub) = (
+        &settings.added.tuning,
+        settings.added.integrity.scrub(settings),
+    );
+    // The simulator cannot map a durable file.
+    let may_map =
+        (scrub.is_some() || tuning.low_latency) && environment.network != Network::Simulated;
+    match tuning.mapped_recording {
+        Some(true) => setup = setup.with_mapped_recording(&mut *environment.disk)?,
+        None if may_map => setup = map_where_safe(setup, &mut *environment.disk)?,
+        Some(false) | None => {}
     }
     let relay = setup.relay_mark();
-    let scrub = settings.added.integrity.scrub(settings);
     let link = scrub.map(|scrub| enable_checksums(&mut setup, scrub));
     let agents = setup.with_access_control(access_control).into_agents();
     Ok(((agents, relay), link))
@@ -250,6 +261,7 @@ pub(crate) fn module(
                 .repair
                 .filter(|_| settings.cluster.context.rules.ours()),
         )
+        .with_stage_histograms(settings.added.tuning.stage_histograms)
         .with_callers(settings.callers.clone())
         .with_access_control(access_control);
     let agents: Agents = vec![

@@ -82,6 +82,8 @@ pub struct NodeBuilder {
     pub(super) make_scheduler: Option<super::run::SchedulerFactory>,
     /// How long the kernel busy-polls the driver's sockets.
     pub(super) busy_poll: std::time::Duration,
+    /// Whether a component has the low-latency profile, which concerns the whole process.
+    pub(super) is_low_latency: bool,
     pub(super) environment: Environment,
     pub(super) security: Security,
     /// Whether a member gets an admin agent. A simulated member has no remote tools to serve.
@@ -169,6 +171,7 @@ impl NodeBuilder {
             clean_stop: None,
             make_scheduler: None,
             busy_poll: std::time::Duration::ZERO,
+            is_low_latency: false,
             environment,
             security: Security::default(),
             serves_admin: false,
@@ -189,6 +192,7 @@ impl NodeBuilder {
     /// [`NodeError::InUse`] if another process holds the directory, [`NodeError::Directory`] if it
     /// cannot be prepared, and [`NodeError::Driver`] if the driver fails to start.
     pub fn add_driver(&mut self, settings: &NodeSettings) -> Result<(), NodeError> {
+        self.is_low_latency |= settings.added.tuning.low_latency;
         let directory = settings.aeron_dir();
         let before = self.hold("driver.dir", &directory, LOCK_FILE_NAME)?;
         let names = self.environment.names();
@@ -217,7 +221,7 @@ impl NodeBuilder {
     /// [`NodeError::InUse`] if another process holds the archive's directory, and
     /// [`NodeError::Archive`] if the archive cannot be opened.
     pub fn add_archive(&mut self, settings: &NodeSettings) -> Result<(), NodeError> {
-        check_driver(self, settings)?;
+        self.use_driver(settings)?;
         Role::Archive.check(&*self.environment.disk, &settings.archive.storage.dir)?;
         let before = self.hold("archive.dir", &settings.archive.storage.dir, LOCK_FILE_NAME)?;
         self.claims.add_archive(settings, &self.environment)?;
@@ -231,6 +235,12 @@ impl NodeBuilder {
         self.repair = repair;
         self.add_marked(made);
         Ok(())
+    }
+
+    /// Prepares for a component that uses the driver which the settings name.
+    fn use_driver(&mut self, settings: &NodeSettings) -> Result<(), NodeError> {
+        self.is_low_latency |= settings.added.tuning.low_latency;
+        check_driver(self, settings)
     }
 
     /// Applies a section's users file, unless the application has set an authenticator.
@@ -360,7 +370,7 @@ impl NodeBuilder {
         settings: &NodeSettings,
         service: Option<Box<dyn ClusteredService>>,
     ) -> Result<(), NodeError> {
-        check_driver(self, settings)?;
+        self.use_driver(settings)?;
         let before = self.hold_cluster_dir(settings)?;
         self.claims.add_member(settings, &self.environment)?;
         self.components.push(Component::member(settings));
@@ -413,7 +423,7 @@ impl NodeBuilder {
     /// [`NodeError::InUse`], [`NodeError::Client`], [`NodeError::Backup`], or [`NodeError::Mark`]
     /// if a member uses or has used the directory.
     pub fn add_backup(&mut self, settings: &NodeSettings) -> Result<(), NodeError> {
-        check_driver(self, settings)?;
+        self.use_driver(settings)?;
         let before = self.hold_cluster_dir(settings)?;
         self.add_flushes();
         self.claims.add_backup(settings, &self.environment)?;
@@ -474,7 +484,7 @@ impl NodeBuilder {
         service_id: i32,
         service: Box<dyn ClusteredService>,
     ) -> Result<(), NodeError> {
-        check_driver(self, settings)?;
+        self.use_driver(settings)?;
         let mut context = settings.cluster.service_context();
         if service_id != context.service_id {
             (context.service_id, context.service_name) = (service_id, String::new());

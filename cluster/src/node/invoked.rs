@@ -2,6 +2,7 @@
 //! with Aeron's `AgentInvoker`.
 
 use taranis_runtime::{
+    __private::allow_brief_cycles,
     halt::HaltReason,
     invoker::{CycleStatus, Invoker, WrongThread},
     io::IoWork,
@@ -50,7 +51,8 @@ pub struct Invoked {
 impl Invoked {
     /// Joins the threads that are running with the agents that the caller drives.
     pub(super) fn new(running: Running, agents: Agents) -> Result<Self, NodeError> {
-        let (layer, invoker) = running.invoker(agents)?;
+        let (layer, mut invoker) = running.invoker(agents)?;
+        allow_brief_cycles(&mut invoker);
         Ok(Self {
             invoker,
             layer,
@@ -62,8 +64,11 @@ impl Invoked {
     ///
     /// # Errors
     /// [`WrongThread`] if the first call was made by another thread.
+    #[inline]
     pub fn cycle(&mut self) -> Result<CycleStatus, WrongThread> {
-        self.running.end_down_to(self.layer);
+        if self.running.is_ending() {
+            self.running.end_down_to(self.layer);
+        }
         self.invoker.cycle()
     }
 
@@ -142,12 +147,15 @@ pub(super) fn take(agents: &mut Agents, roles: &[&str]) -> Result<Agents, NodeEr
 
 /// Returns the roles of the agents that a message passes through.
 pub(super) fn data_path(agents: &Agents) -> Vec<&'static str> {
-    let is_on_path = |role: &&str| DATA_PATH.iter().any(|entry| matches_role(entry, role));
     agents
         .iter()
         .map(|(role, _)| *role)
-        .filter(is_on_path)
+        .filter(|role| is_on_data_path(role))
         .collect()
+}
+
+pub(super) fn is_on_data_path(role: &str) -> bool {
+    DATA_PATH.iter().any(|entry| matches_role(entry, role))
 }
 
 /// Returns whether a layout entry, which may end in `*`, matches a role. `passwords` includes

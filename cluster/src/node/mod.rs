@@ -28,6 +28,7 @@ pub(crate) mod environment;
 mod error;
 mod event_log;
 mod invoked;
+pub(crate) mod low_latency;
 mod metrics;
 mod resolvers;
 mod run;

@@ -6,7 +6,7 @@ use taranis_runtime::{idle::IdleStrategy, io::BlockingOpCounter, layout::ThreadS
 use super::settings::process::AgentGroup;
 
 const ROLE: &str = "spare-resolver";
-/// The idle strategy of a spare thread, which sets how often it checks for pending lookups.
+/// The idle strategy of a spare thread. Without wakers, it sets how often that checks for lookups.
 const IDLE: IdleStrategy = IdleStrategy::Sleeping {
     park_ns: 50_000_000,
 };

@@ -34,7 +34,7 @@ use super::{
     builder::{BY_PROGRAM, NodeBuilder},
     error::NodeError,
     invoked::{self, Invoked},
-    metrics, resolvers,
+    low_latency, metrics, resolvers,
     settings::process::{AgentGroup, Process},
 };
 use crate::module::{Departure, NEEDS_RESTART};
@@ -69,6 +69,7 @@ pub struct Running {
     /// The first failure that occurred during the shutdown.
     unclean: Arc<OnceLock<HaltReason>>,
     backends: Backends,
+    reserves_heap: bool,
     make_scheduler: Option<SchedulerFactory>,
     wakers: Wakers,
     blocking_ops: BlockingOpCounter,
@@ -204,6 +205,9 @@ impl NodeBuilder {
             Heartbeats::default()
         };
         self.locks.iter().for_each(DirectoryLock::settle);
+        if self.is_low_latency {
+            low_latency::lock();
+        }
         let mut groups = process.place(self.agents, pin::allowed_cores())?;
         if self.driver_directory.is_some() {
             resolvers::add_spares(&mut groups, &self.blocking_ops, process.spare_resolvers);
@@ -241,6 +245,7 @@ impl NodeBuilder {
                     Asking::Never
                 })
                 .busy_polling(self.busy_poll),
+            reserves_heap: self.is_low_latency,
             make_scheduler: self.make_scheduler,
             wakers,
             blocking_ops: self.blocking_ops,
@@ -379,9 +384,16 @@ impl Running {
             .min();
         let layer = ABOVE_DRIVER.len() - lowest.unwrap_or(0);
         let blocking_ops = Some(self.blocking_ops.clone());
-        let backend = self
+        let mut backend = self
             .backends
             .maker(RegionMapper::of_files(), blocking_ops)?;
+        if self.reserves_heap
+            && agents
+                .iter()
+                .any(|(role, _)| invoked::is_on_data_path(role))
+        {
+            backend = low_latency::with_reserved_heap(backend);
+        }
         let has_driver = agents.iter().any(|(role, _)| *role == "conductor");
         let agents = agents.into_iter().map(|(_, agent)| agent).collect();
         let halt = self.layers[layer].halt.clone();
@@ -457,6 +469,15 @@ impl Running {
         };
         let reason = reason.clone();
         Some(ShutdownCause { reason, kind })
+    }
+
+    /// Returns whether a request or a failure stops the node. It takes a few loads.
+    #[inline]
+    pub(super) fn is_ending(&self) -> bool {
+        let layers = self.layers.iter().map(|layer| &layer.halt);
+        layers
+            .chain([&self.shutdown_request, &self.supervisor])
+            .any(Halt::is_requested)
     }
 
     /// Advances a shutdown, if one is due, without blocking. It stops the layers from the highest

@@ -2,6 +2,7 @@
 
 use taranis_archive::client::ArchiveContext;
 use taranis_runtime::{
+    __private::wake_when_idle,
     agent::{Agent, AgentProfile, Fault, WorkStatus},
     cycle::Cycle,
     halt::Halt,
@@ -476,7 +477,7 @@ impl Agent for ServiceContainer {
         self.next_fault(cycle)?;
         let is_reading = matches!(&self.stage, Stage::Running(running) if running.only_reads());
         if is_reading {
-            cycle.wake.tick(cycle.now);
+            wake_when_idle(cycle.wake, cycle.now);
         } else {
             cycle
                 .wake

@@ -121,10 +121,10 @@ fn a_bid_costs_three_members_five_datagrams() {
          {duty_cycles} duty cycles, {empty} of them empty"
     ));
     assert!((3..=5).contains(&datagrams), "{datagrams}");
-    assert!(duty_cycles <= 45 && empty <= 28, "{duty_cycles}, {empty}");
+    assert!(duty_cycles <= 34 && empty <= 16, "{duty_cycles}, {empty}");
     // Without io_uring every duty cycle makes a system call, and the number of cycles depends on
     // timing.
     if members[0].io_work().unwrap().0 == "io_uring" {
-        assert!(calls <= 16 && entries <= 4, "{calls}, {entries}");
+        assert!(calls <= 13 && entries <= 4, "{calls}, {entries}");
     }
 }

@@ -1,6 +1,13 @@
 //! Tests of queries with real processes, with our client and with Aeron's (09 §19.4 Q).
 
-use std::{collections::BTreeMap, fs, path::PathBuf, time::SystemTime};
+use std::{
+    collections::BTreeMap,
+    fs::{self, File},
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
+    io::Read,
+    path::PathBuf,
+    time::SystemTime,
+};
 
 use taranis_cluster::client::{AeronCluster, ClusterContext, ClusterError, Level};
 use taranis_runtime::{config::Nanos, testing::peer::Peer};
@@ -58,17 +65,23 @@ fn each_member_reads_the_last_bid_before_and_after_the_leader_is_killed() {
     );
 }
 
-/// Returns the time at which each durable file of the members was last written. A mark file is
-/// shared memory.
-fn written(nodes: &Nodes) -> BTreeMap<PathBuf, SystemTime> {
+/// Returns the time at which each durable file of the members was last written, and a hash of its
+/// beginning, because a store to a mapping does not change that time. A mark file is shared memory.
+fn written(nodes: &Nodes) -> BTreeMap<PathBuf, (SystemTime, u64)> {
     let directories = (0..3).flat_map(|id| [nodes.cluster_dir(id), nodes.archive_dir(id)]);
     let files = directories.flat_map(|it| fs::read_dir(it).unwrap().map(|it| it.unwrap().path()));
     let is_durable = |path: &PathBuf| {
         let name = path.file_name().unwrap().to_str().unwrap();
         !name.contains("-mark")
     };
-    let time = |path: PathBuf| Some((path.clone(), fs::metadata(path).ok()?.modified().ok()?));
-    files.filter(is_durable).filter_map(time).collect()
+    let state = |path: PathBuf| {
+        let (file, mut bytes) = (File::open(&path).ok()?, Vec::new());
+        let time = file.metadata().ok()?.modified().ok()?;
+        file.take(1 << 16).read_to_end(&mut bytes).ok()?;
+        let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(bytes);
+        Some((path, (time, hash)))
+    };
+    files.filter(is_durable).filter_map(state).collect()
 }
 
 #[test]

@@ -321,7 +321,8 @@ fn two_leaders_of_a_term_are_found() {
 fn a_leader_that_lacks_what_was_committed_is_found() {
     let service = || {
         meddling(|cluster, bids| {
-            if bids == 45 && cluster.role() == Role::Follower {
+            // After the last bid, no commit replaces the forged position before the checker sees it.
+            if bids == 60 && cluster.role() == Role::Follower {
                 forge(cluster, type_id::COMMIT_POSITION, -4_096);
                 usurp(cluster, 1);
             }

@@ -13,7 +13,7 @@ mod sessions;
 use taranis_runtime::{
     agent::{Agent, AgentProfile, Fault, WorkStatus},
     cycle::Cycle,
-    scheduler::Probe,
+    scheduler::{Depth, Probe},
 };
 use taranis_transport::client::Aeron;
 
@@ -90,8 +90,9 @@ impl Agent for AdminAgent {
         Ok(WorkStatus::Worked(self.work(cycle)))
     }
 
-    fn has_work(&mut self, _probe: Probe) -> bool {
-        self.listener.has_work() || self.local.membership.has_work()
+    fn has_work(&mut self, probe: Probe) -> bool {
+        probe.depth != Depth::Brief
+            && (self.listener.has_work() || self.local.membership.has_work())
     }
 
     /// Delivers the result of a command that has stopped the node.

@@ -39,7 +39,7 @@ impl SessionMessageHeader {
 impl<'a> SessionMessage<'a> {
     /// Decodes a session message whose block has the usual length, or else returns `None`.
     #[inline(always)]
-    pub(super) fn decode_usual(message: &'a [u8]) -> Option<Self> {
+    pub(crate) fn decode_usual(message: &'a [u8]) -> Option<Self> {
         let (fixed, payload) = message.split_first_chunk::<{ SessionMessageHeader::LENGTH }>()?;
         let ([first, term, session, timestamp], _) = fixed.as_chunks::<8>() else {
             return None;

@@ -347,7 +347,7 @@ impl Common {
     }
 
     /// Returns when an established leader sends its commit position under these rules.
-    pub(super) const fn commit_pacing(&self, rules: Rules) -> CommitPacing {
+    pub(crate) const fn commit_pacing(&self, rules: Rules) -> CommitPacing {
         match rules {
             Rules::Aeron => CommitPacing::AT_ONCE,
             Rules::Mixed | Rules::Strict => self.commit_pacing,

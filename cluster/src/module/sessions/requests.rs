@@ -74,7 +74,11 @@ impl Sessions {
     ) -> Action {
         let taken = IngressPosition::from(&fragment.header);
         let is_leader = matches!(role, SessionRole::Leader(_));
-        let message = match FromClient::decode(fragment.payload) {
+        let decoded = match SessionMessage::decode_usual(fragment.payload) {
+            Some(message) => Ok(FromClient::SessionMessage(message)),
+            None => FromClient::decode(fragment.payload),
+        };
+        let message = match decoded {
             Ok(message) => message,
             Err(malformed) => {
                 self.messenger.report(SessionFault::Ingress(malformed));
@@ -83,6 +87,7 @@ impl Sessions {
         };
         match (message, role) {
             (FromClient::SessionMessage(message), SessionRole::Leader(log)) => {
+                log.set_arrival(fragment.header.reserved_value);
                 return self.on_message(&message, (image, taken), (log, time));
             }
             (FromClient::SessionConnectRequest(request), _) => {

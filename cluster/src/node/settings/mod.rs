@@ -114,9 +114,14 @@ pub enum ProcessRole {
 }
 
 impl NodeSettings {
+    /// Returns whether a file, a variable or a flag has set a key of `[driver]`.
+    pub(super) fn has_driver_key(&self, key: &'static str) -> bool {
+        self.origins.has(DRIVER, key)
+    }
+
     /// Returns whether a file, a variable, a flag or code has chosen `driver.mtu_length`.
     pub(super) fn has_chosen_mtu(&self) -> bool {
-        self.origins.has(DRIVER, "mtu_length")
+        self.has_driver_key("mtu_length")
             || self.driver.mtu_length != DriverSettings::default().mtu_length
     }
 
@@ -201,7 +206,7 @@ impl NodeSettings {
         if purpose != ProcessRole::Driver {
             let storage = self.archive.storage.check().into_iter();
             faults.extend(storage.map(|fault| of(ARCHIVE, fault)));
-            if self.added.tuning.mapped_recording {
+            if self.added.tuning.mapped_recording == Some(true) {
                 let conflict = self.archive.storage.check_mapped_recording().err();
                 faults.extend(conflict.map(|fault| of(ARCHIVE, fault)));
             }
@@ -250,6 +255,7 @@ impl NodeSettings {
     /// channel and the replication channels. The builder does this automatically.
     pub fn fill_from_members(&mut self) {
         super::encryption::open_ingress(self);
+        (self.added.tuning).stamp_ingress(&mut self.cluster.context.ingress_channel);
         let Some(endpoint) = own_member(self).map(|me| me.archive.clone()) else {
             return;
         };

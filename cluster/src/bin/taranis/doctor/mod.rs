@@ -12,6 +12,7 @@ use taranis_cluster::{
     node::{NodeError, NodeSettings},
     operator::{Cell, Table},
 };
+use taranis_runtime::__private::locked_memory_limit;
 use taranis_transport::{
     tools::printable,
     uri::{ChannelUri, quantity::parse_size},
@@ -119,6 +120,10 @@ impl Report {
             ("mtu", network::mtu(settings)),
             ("io-uring", network::io_uring(settings)),
             ("shared-memory", storage::shared_memory(&host, settings)),
+            (
+                "locked-memory",
+                storage::locked_memory(locked_memory_limit(), settings),
+            ),
             (
                 "mount-options",
                 storage::mount_options(&host, &settings.archive.storage.dir),

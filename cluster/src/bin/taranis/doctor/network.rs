@@ -1,6 +1,7 @@
 //! The checks of the kernel's network I/O: the limits of socket buffers, the MTU, and `io_uring`.
 
 use taranis_cluster::{
+    __private::low_latency_buffer_length,
     command_line::bytes,
     node::{__private::MtuCheck, NodeSettings},
 };
@@ -17,7 +18,8 @@ pub(super) fn socket_buffers(host: &Host, settings: &NodeSettings) -> Finding {
     ];
     let (mut found, mut changes) = (Vec::new(), Vec::new());
     for (name, default, key) in wanted {
-        let wanted = default.max(channel_size(settings, key));
+        let profile = low_latency_buffer_length(settings).unwrap_or(0);
+        let wanted = default.max(profile).max(channel_size(settings, key));
         let limit = host.read(&format!("proc/sys/net/core/{name}"));
         let Some(limit) = limit.and_then(|text| text.parse::<u64>().ok()) else {
             return Status::Unknown.because(

@@ -8,6 +8,7 @@ use std::{
 };
 
 use taranis_cluster::{
+    __private::low_latency_buffer_length,
     command_line::{bytes, time},
     node::NodeSettings,
 };
@@ -85,6 +86,24 @@ fn judge_memory(directory: &Path, kind: Option<String>, free: u64, largest: u64)
             "Set driver.dir to a directory in /dev/shm.",
         ),
         _ => Finding::ok(found),
+    }
+}
+
+/// Checks that the low-latency profile can lock the node's memory. `limit` is that of this process.
+pub(super) fn locked_memory(limit: Option<u64>, settings: &NodeSettings) -> Finding {
+    match (limit, low_latency_buffer_length(settings)) {
+        (None, _) => Finding::ok("a process may lock all of its memory".to_owned()),
+        (Some(limit), None) => Finding::ok(format!(
+            "the limit is {}, and the settings lock no memory",
+            bytes(limit)
+        )),
+        (Some(limit), Some(_)) => Status::Warn.because(
+            format!(
+                "the limit is {}, so tuning.low_latency cannot lock memory",
+                bytes(limit)
+            ),
+            "Remove the limit: ulimit -l unlimited, or LimitMEMLOCK=infinity in the systemd unit.",
+        ),
     }
 }
 
@@ -177,6 +196,8 @@ fn judge_syncs(directory: &Path, mut times_ns: Vec<u64>, sync_level: u32) -> Fin
 
 #[cfg(test)]
 mod tests {
+    use taranis_cluster::node::Flag;
+
     use super::*;
 
     #[test]
@@ -191,6 +212,18 @@ mod tests {
             let finding = judge_memory(Path::new("/a"), Some(kind.to_owned()), free, 192);
             assert_eq!(finding.status, status, "{finding:?}");
         }
+    }
+
+    #[test]
+    fn only_the_low_latency_profile_needs_to_lock_memory() {
+        let flags = [Flag::parse("tuning.low_latency=true").unwrap()];
+        let profile = NodeSettings::read(&[], |_| None, &flags).unwrap();
+        assert_eq!(locked_memory(Some(8 << 20), &profile).status, Status::Warn);
+        assert_eq!(locked_memory(None, &profile).status, Status::Ok);
+        assert_eq!(
+            locked_memory(Some(0), &NodeSettings::default()).status,
+            Status::Ok
+        );
     }
 
     #[test]

@@ -2,6 +2,7 @@
 //! timeouts.
 
 use taranis_runtime::{
+    __private::omit_brief_cycles,
     agent::{Agent, Fault, WorkStatus},
     cycle::Cycle,
     sbe::Message,
@@ -21,6 +22,7 @@ use crate::{
     client::{ClusterSession, Connect, Egress},
     consensus::codecs::consensus::CommitPosition,
     module::ModuleContext,
+    service::{ClientSession, Cluster, ClusteredService, ServiceError},
     testkit::sim::{
         configs::{self, CONSENSUS_PORT, machine_of},
         machine::add_member,
@@ -31,8 +33,36 @@ const MILLISECOND_NS: u64 = 1_000_000;
 /// The offset of the template id in a datagram: after the frame's header and the block length.
 const TEMPLATE_AT: usize = 34;
 
-/// Counts an agent's duty cycles, apart from those in which the simulator audits it.
-struct Counted(Box<dyn Agent>, Shared);
+/// What a consensus module has done.
+#[derive(Clone, Default)]
+struct Counts {
+    /// Its duty cycles, apart from those in which the simulator audits it.
+    cycles: Shared,
+    /// Those of them that were brief, and had work.
+    brief: Shared,
+    /// The full checks that found an input which a brief one would have left waiting.
+    deferred: Shared,
+}
+
+/// Counts what an agent does. The flag says whether its last check has reported work.
+struct Counted(Box<dyn Agent>, Counts, bool);
+
+/// Answers each message, and asks for a timer.
+struct Timed;
+
+impl ClusteredService for Timed {
+    fn on_session_message(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        session: Option<ClientSession>,
+        timestamp: i64,
+        message: &[u8],
+    ) -> Result<(), ServiceError> {
+        cluster.schedule_timer(timestamp, timestamp + 2)?;
+        session.unwrap().offer(cluster, message)?;
+        Ok(())
+    }
+}
 
 impl Agent for Counted {
     fn name(&self) -> &str {
@@ -44,12 +74,20 @@ impl Agent for Counted {
     }
 
     fn has_work(&mut self, probe: Probe) -> bool {
-        self.0.has_work(probe)
+        self.2 = self.0.has_work(probe);
+        let is_deferred = self.2 && !self.0.has_work(Probe::new(probe.now, Depth::Brief));
+        self.1.deferred.add(is_deferred.into());
+        self.2
     }
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-        self.1.add((cycle.probe().depth != Depth::Audit).into());
-        self.0.do_work(cycle)
+        let (depth, status) = (cycle.probe().depth, self.0.do_work(cycle)?);
+        let is_audit = depth == Depth::Audit || depth == Depth::Brief && !self.2;
+        self.1.cycles.add((!is_audit).into());
+        self.1
+            .brief
+            .add((depth == Depth::Brief && status.work() > 0).into());
+        Ok(status)
     }
 }
 
@@ -106,11 +144,21 @@ struct Quiet {
     stage: Stage,
     leader: usize,
     load: Load,
-    cycles: [Shared; 3],
+    counts: [Counts; 3],
 }
 
 impl Quiet {
     fn new() -> Self {
+        Self::with(|member| {
+            Box::new(Counting {
+                count: Shared::default(),
+                member: machine_of(member),
+                pieces: 1,
+            })
+        })
+    }
+
+    fn with(service: fn(usize) -> Box<dyn ClusteredService>) -> Self {
         let mut stage = Stage::new(1);
         stage.log_channel = "aeron:udp?term-length=1m";
         stage.set = |settings| {
@@ -119,17 +167,13 @@ impl Quiet {
             context.leader_heartbeat_timeout = defaults.leader_heartbeat_timeout;
             context.startup_canvass_timeout = defaults.startup_canvass_timeout;
         };
-        let cycles: [Shared; 3] = Default::default();
+        let counts: [Counts; 3] = Default::default();
         for member in ALL {
             let settings = stage.settings(member);
-            let service = Counting {
-                count: Shared::default(),
-                member: machine_of(member),
-                pieces: 1,
-            };
             stage.cluster.start_with(member, &settings, |builder| {
-                add_member(builder, &settings, Box::new(service))?;
-                builder.wrap_module(|module| Box::new(Counted(module, cycles[member].clone())));
+                add_member(builder, &settings, service(member))?;
+                builder
+                    .wrap_module(|module| Box::new(Counted(module, counts[member].clone(), false)));
                 Ok(())
             });
         }
@@ -144,20 +188,23 @@ impl Quiet {
         load.unsent.set(1);
         stage.until("it is answered", |_| load.answered.get() == 1);
         stage.cluster.run_for(SECOND_NS);
-        for count in cycles.iter().chain([&load.answered, &load.longest_ns]) {
+        let of_members = counts
+            .iter()
+            .flat_map(|it| [&it.cycles, &it.brief, &it.deferred]);
+        for count in of_members.chain([&load.answered, &load.longest_ns]) {
             count.set(0);
         }
         Self {
             stage,
             leader,
             load,
-            cycles,
+            counts,
         }
     }
 
     /// Returns the duty cycles of the leader, and the most of any follower.
     fn cycles(&self) -> (i64, i64) {
-        let of = |after: usize| self.cycles[(self.leader + after) % 3].get();
+        let of = |after: usize| self.counts[(self.leader + after) % 3].cycles.get();
         (of(0), of(1).max(of(2)))
     }
 
@@ -188,6 +235,8 @@ fn an_idle_module_has_few_duty_cycles() {
 fn commit_positions_are_rare_at_a_thousand_messages_per_second() {
     const MESSAGES: i64 = 400;
     let mut quiet = Quiet::new();
+    // At this rate, a node that does not spin parks after each cycle.
+    omit_brief_cycles(&mut quiet.stage.cluster.simulation);
     let (datagrams, load) = (Shared::default(), quiet.load.clone());
     let counted = datagrams.clone();
     let wire = move |datagram: &mut OnWire<'_>| {
@@ -235,4 +284,18 @@ fn a_commit_position_that_no_message_follows_is_sent_within_the_interval() {
     );
     quiet.stage.cluster.run_for(11 * MILLISECOND_NS);
     assert_eq!(quiet.commit_positions(), [committed; 3]);
+}
+
+#[test]
+fn messages_take_brief_duty_cycles_and_no_timer_waits_for_a_full_one() {
+    const MESSAGES: i64 = 100;
+    let mut quiet = Quiet::with(|_| Box::new(Timed));
+    let load = quiet.load.clone();
+    load.unsent.set(MESSAGES);
+    quiet
+        .stage
+        .until("all is answered", |_| load.answered.get() == MESSAGES);
+    let brief = quiet.counts[quiet.leader].brief.get();
+    assert!(brief >= MESSAGES, "{brief}");
+    assert_eq!(quiet.counts.each_ref().map(|it| it.deferred.get()), [0; 3]);
 }

@@ -1,0 +1,124 @@
+//! What `tuning.low_latency` changes in a node, and the part of it that every member gets.
+
+use std::path::Path;
+
+use taranis_runtime::{
+    __private::{lock_memory, reserve_heap},
+    config::Bytes,
+    invoker::BackendMaker,
+    io::Disk,
+};
+use taranis_transport::driver::DriverSettings;
+
+use super::{checks::listeners::own_member, settings::NodeSettings};
+
+/// The length of socket buffers and receiver windows.
+const BUFFER_LENGTH: u64 = 2 << 20;
+
+/// Returns the length that the profile asks for each socket buffer, if the settings select it.
+pub fn low_latency_buffer_length(settings: &NodeSettings) -> Option<u64> {
+    settings.added.tuning.low_latency.then_some(BUFFER_LENGTH)
+}
+
+/// Enlarges the driver's receive buffers and its window for a member or for the profile, and its send
+/// buffers for the profile, as far as the kernel allows. What the user has chosen stays.
+///
+/// With Aeron's window of 128 KiB, a busy leader spends much of its time waiting for the status
+/// messages of its followers.
+pub(super) fn widen(driver: &mut DriverSettings, settings: &NodeSettings, disk: &dyn Disk) {
+    let has_profile = settings.added.tuning.low_latency;
+    if !has_profile && own_member(settings).is_none() {
+        return;
+    }
+    let allowed = |limit: &str| {
+        let text = disk.read(&Path::new("/proc/sys/net/core").join(limit)).ok();
+        let most = text.and_then(|it| str::from_utf8(&it).ok()?.trim().parse().ok());
+        BUFFER_LENGTH.min(most.unwrap_or(0))
+    };
+    let defaults = DriverSettings::default();
+    let raise = |key, value: &mut Bytes, default: Bytes, to: u64| {
+        if *value == default && !settings.has_driver_key(key) {
+            value.0 = value.0.max(to);
+        }
+    };
+    raise(
+        "socket_so_rcvbuf",
+        &mut driver.socket_so_rcvbuf,
+        defaults.socket_so_rcvbuf,
+        allowed("rmem_max"),
+    );
+    if has_profile {
+        raise(
+            "socket_so_sndbuf",
+            &mut driver.socket_so_sndbuf,
+            defaults.socket_so_sndbuf,
+            allowed("wmem_max"),
+        );
+    }
+    raise(
+        "rcv_initial_window_length",
+        &mut driver.rcv_initial_window_length,
+        defaults.rcv_initial_window_length,
+        driver.socket_so_rcvbuf.0.min(BUFFER_LENGTH),
+    );
+}
+
+/// Locks the process's memory, or warns that it cannot.
+pub(super) fn lock() {
+    if let Err(error) = lock_memory() {
+        tracing::warn!(
+            "tuning.low_latency cannot lock memory, so a thread may wait for a page: {error}"
+        );
+    }
+}
+
+/// Makes the thread that creates this backend grow its heap first.
+pub(super) fn with_reserved_heap(backend: BackendMaker) -> BackendMaker {
+    Box::new(|| {
+        let backend = backend();
+        reserve_heap();
+        backend
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use taranis_runtime::io::OsDisk;
+
+    use super::*;
+    use crate::node::Flag;
+
+    /// Returns the receive buffer and the window.
+    fn widened(flags: &[&str]) -> (u64, u64) {
+        let flags: Vec<_> = flags.iter().map(|it| Flag::parse(it).unwrap()).collect();
+        let settings = NodeSettings::read(&[], |_| None, &flags).unwrap();
+        let mut driver = settings.driver.clone();
+        widen(&mut driver, &settings, &OsDisk);
+        assert!(driver.contradictions().is_empty());
+        (
+            driver.socket_so_rcvbuf.0,
+            driver.rcv_initial_window_length.0,
+        )
+    }
+
+    #[test]
+    fn the_window_grows_with_the_buffer_and_chosen_values_stay() {
+        const ON: &str = "tuning.low_latency=true";
+        assert_eq!(widened(&[]), (128 << 10, 128 << 10));
+        let (buffer, window) = widened(&[ON]);
+        assert!(buffer > 128 << 10 && window == buffer, "{buffer} {window}");
+        let member = [
+            "cluster.members=0,a:1,a:2,a:3,a:4,a:5",
+            "cluster.member_id=0",
+        ];
+        assert_eq!(widened(&member), (buffer, window));
+        assert_eq!(
+            widened(&[ON, "driver.socket_so_rcvbuf=256k"]),
+            (256 << 10, 256 << 10)
+        );
+        assert_eq!(
+            widened(&[ON, "driver.rcv_initial_window_length=128k"]),
+            (buffer, 128 << 10)
+        );
+    }
+}
