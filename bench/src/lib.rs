@@ -15,6 +15,7 @@
 #![forbid(unsafe_code)]
 
 mod aeron_wire;
+mod chart;
 mod compare;
 mod compat;
 mod error;

@@ -17,7 +17,7 @@ use taranis_transport::driver::encryption::{EncryptionSettings, PrivateKey};
 use super::{
     contender::Contender,
     programs::{self, Programs, java},
-    rows::Stage,
+    rows::{Setup, Stage},
     system::System,
 };
 use crate::{
@@ -36,10 +36,11 @@ const NODES: usize = 3;
 pub(super) struct Launch<'a> {
     programs: &'a Programs,
     system: System,
-    /// The settings of `--set` and of encryption if the system is this build of Taranis, and
+    /// The settings of the scenario, of `--set` and of encryption if the system is this build of Taranis, and
     /// otherwise none.
     settings: Vec<String>,
     encryption: Option<EncryptionSettings>,
+    has_hostnames: bool,
     /// The timeout for each process to become ready.
     timeout: Duration,
     /// The ingress endpoints of a cluster that must be healthy before its client starts.
@@ -58,6 +59,7 @@ impl<'a> Launch<'a> {
     pub(super) fn new(
         programs: &'a Programs,
         system: System,
+        setup: Setup,
         settings: &[String],
         timeout: Duration,
     ) -> Result<Self, BenchError> {
@@ -74,6 +76,7 @@ impl<'a> Launch<'a> {
         // From here on, the encrypted form differs only in its settings.
         let system = encryption.as_ref().map_or(system, |_| System::Taranis);
         if system == System::Taranis {
+            all.extend(setup.settings.iter().copied().map(str::to_owned));
             all.extend_from_slice(settings);
         }
         Ok(Self {
@@ -81,6 +84,7 @@ impl<'a> Launch<'a> {
             system,
             settings: all,
             encryption,
+            has_hostnames: setup.has_hostnames,
             timeout,
             awaited: Vec::new(),
             servers: Vec::new(),
@@ -232,7 +236,10 @@ impl<'a> Launch<'a> {
     }
 
     fn cluster(&mut self, sync_level: u32) -> Result<Option<Command>, BenchError> {
-        let endpoints = ClusterEndpoints::of(NODES)?;
+        let mut endpoints = ClusterEndpoints::of(NODES)?;
+        if self.has_hostnames {
+            endpoints.members = endpoints.members.replace("127.0.0.1", "localhost");
+        }
         for member in 0..NODES {
             let membership = Membership {
                 member,

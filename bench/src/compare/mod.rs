@@ -13,6 +13,7 @@
 
 mod contender;
 mod encryption_rows;
+mod latency_rows;
 mod launch;
 mod memory;
 mod outcome;
@@ -204,14 +205,20 @@ impl Comparison {
         table::json(&self.outcomes, &self.settings)
     }
 
-    /// Writes an SVG latency chart into `folder` for each scenario that measured latencies.
+    /// Writes an SVG latency chart into `folder` for each scenario that measured latencies, and one
+    /// of latency against rate.
     ///
     /// # Errors
     /// Returns [`BenchError::System`] with the path of a file that cannot be written.
     pub fn draw(&self, folder: &Path) -> Result<(), BenchError> {
-        for outcome in &self.outcomes {
-            if let Some(svg) = picture::svg(outcome.row.title, outcome.curves()) {
-                let path = folder.join(format!("{}.svg", outcome.row.name));
+        let of_row = |it: &Outcome| (it.row.name, picture::svg(it.row.title, it.curves()));
+        let by_rate = (
+            "latency-by-rate",
+            latency_rows::chart_by_rate(&self.outcomes),
+        );
+        for (name, svg) in self.outcomes.iter().map(of_row).chain([by_rate]) {
+            if let Some(svg) = svg {
+                let path = folder.join(format!("{name}.svg"));
                 let written = ResultFile::prepare(&path).and_then(|file| file.write(&svg));
                 written.map_err(BenchError::system(path.display().to_string()))?;
             }

@@ -1,7 +1,7 @@
 //! The scenarios of the comparison, one for each row of its table.
 
 use super::{
-    encryption_rows as encryption,
+    encryption_rows as encryption, latency_rows as latency,
     outcome::Column::{self, Baseline, Machine, Reference},
     request_rows as requests, roster_rows as rosters,
     system::Entrant,
@@ -33,12 +33,28 @@ pub(super) struct Row {
     pub(super) targets: &'static [Target],
     /// What Taranis uses in this scenario besides its defaults, for the table of targets.
     pub(super) options: &'static str,
+    pub(super) setup: Setup,
     pub(super) metric: Metric,
     /// Whether the C and Java implementations also run this scenario.
     pub(super) has_peers: bool,
     /// Whether the drivers of this build require encryption. The reference is then this build
     /// without it.
     pub(super) is_encrypted: bool,
+}
+
+/// How a scenario starts this build, if not like the others of its stage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Setup {
+    pub(super) settings: &'static [&'static str],
+    /// Whether the members' endpoints have hostnames instead of addresses.
+    pub(super) has_hostnames: bool,
+}
+
+impl Setup {
+    pub(super) const COMMON: Self = Self {
+        settings: &[],
+        has_hostnames: false,
+    };
 }
 
 /// The server processes that a scenario needs.
@@ -68,6 +84,8 @@ pub(super) enum Metric {
     Cpu,
     /// The outage that the client measures when the leader is killed.
     Outage,
+    /// The duty cycles of a thread during a whole minute, and how often it blocks.
+    Stalls,
 }
 
 impl Row {
@@ -87,6 +105,7 @@ impl Row {
             further: &[],
             targets: &[],
             options: "",
+            setup: Setup::COMMON,
             metric: Metric::Result,
             has_peers: true,
             is_encrypted: false,
@@ -137,7 +156,11 @@ impl Row {
         }
     }
 
-    const fn with_metric(self, metric: Metric) -> Self {
+    pub(super) const fn with_setup(self, setup: Setup) -> Self {
+        Self { setup, ..self }
+    }
+
+    pub(super) const fn with_metric(self, metric: Metric) -> Self {
         Self { metric, ..self }
     }
 }
@@ -154,10 +177,10 @@ const NO_OTHER_SESSION: &[Entrant] = &[Entrant {
     label: "taranis with no other session",
     command: "sessions spin=true size=32 steady_ms=2000",
 }];
-const SPINNING: &str = "invoked, spinning";
+pub(super) const SPINNING: &str = "invoked, spinning";
 
 /// All scenarios.
-pub(super) static ROWS: [Row; 52] = [
+pub(super) static ROWS: [Row; 62] = [
     Row::new(
         "udp-1344",
         "UDP, 1,344 B",
@@ -362,16 +385,16 @@ pub(super) static ROWS: [Row; 52] = [
         Embedded,
         "one-member spin=true size=32",
     )
-    .with_floor("bare-one-member spin=true size=32")
-    .with_targets(SPINNING, &[Target(P50, AtMost(2.0), The(Machine))]),
+    .with_floor("bare-one-member spin=true size=32"),
+    latency::MEMBER_IPC,
+    latency::STALLS,
     Row::new(
         "members-one-thread",
         "three members on one thread",
         Embedded,
         "three-members spin=true size=32",
     )
-    .with_floor("bare-three-members spin=true size=32")
-    .with_targets(SPINNING, &[Target(P50, AtMost(1.35), The(Machine))]),
+    .with_floor("bare-three-members spin=true size=32"),
     // The pause lets the second follower finish, so that it does not delay the next message.
     Row::new(
         "leader-own-core",
@@ -422,6 +445,9 @@ pub(super) static ROWS: [Row; 52] = [
         Cluster(0),
         "rtt rate=5000 size=32 steady_ms=2000",
     ),
+    latency::AT_10K,
+    latency::AT_100K,
+    latency::AT_300K,
     Row::new(
         "cluster-flood",
         "cluster, 32 B, flood",
@@ -455,6 +481,11 @@ pub(super) static ROWS: [Row; 52] = [
         "outage rate=1000 size=32 steady_ms=2000",
     )
     .with_metric(Metric::Outage),
+    latency::LARGE_FLOOD,
+    latency::FAILOVER,
+    latency::FAILOVER_NAMES,
+    latency::FAILOVER_IDLE,
+    latency::FAILOVER_IDLE_NAMES,
     rosters::LEARNER_FAR,
     rosters::LEARNER_STOPPED,
     rosters::ADD,

@@ -22,6 +22,8 @@ pub(super) struct Sample {
     pub(super) messages: u64,
     /// The number of allocations after the warm-up, if the client has counted them.
     pub(super) allocations: Option<u64>,
+    /// The number of times that the measured thread has blocked, if the client has counted them.
+    pub(super) blocks: Option<u64>,
 }
 
 /// The meaning of a sample's two figures.
@@ -71,6 +73,7 @@ impl Sample {
             total,
             messages,
             allocations: number("allocations"),
+            blocks: number("blocks"),
         })
     }
 }

@@ -4,6 +4,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
     env,
+    time::Duration,
 };
 
 use taranis_runtime::pin;
@@ -16,7 +17,7 @@ use super::{
     outcome::{Column, Outcome},
     profile::Profile,
     programs::Programs,
-    rows::{Metric, ROWS, Row, Stage},
+    rows::{Metric, ROWS, Row, Setup, Stage},
     system::{Entrant, System},
     table,
 };
@@ -28,6 +29,8 @@ const QUICK: &str = "warmup_ms=50 steady_ms=100";
 /// The command that warms up a new cluster, so that JIT compilation and page faults are not
 /// measured.
 const WARM_UP: &str = "throughput size=32 warmup_ms=0 steady_ms=1000";
+/// The time that a count of stalls gets in addition to the timeout.
+const STALLS_TIME: Duration = Duration::from_secs(60);
 const FIRST_STREAM: i32 = 1_001;
 const STAGES: [Stage; 7] = [
     Stage::SpinningNode,
@@ -166,6 +169,10 @@ impl<'a> Session<'a> {
                 if self.missing.contains(&column) || outcome.has_failed(entrant.label) {
                     break;
                 }
+                let has_own_setup = row.setup != Setup::COMMON;
+                if has_own_setup {
+                    self.stop_all();
+                }
                 let result = self.run_pass(system, entrant, pass, outcome);
                 rig::check(self.options.signals.as_ref())?;
                 if let Err(error) = result {
@@ -177,7 +184,7 @@ impl<'a> Session<'a> {
                     outcome.fail(entrant, &error);
                 }
                 // An embedded set-up needs new directories, and an outage leaves a node dead.
-                if row.stage == Stage::Embedded || row.metric == Metric::Outage {
+                if row.stage == Stage::Embedded || row.metric == Metric::Outage || has_own_setup {
                     self.stop_all();
                 }
             }
@@ -186,6 +193,10 @@ impl<'a> Session<'a> {
     }
 
     fn passes(&self, row: &Row, entrant: Entrant, round: usize) -> Vec<Pass> {
+        // The count of stalls takes a minute, so only the first round has it.
+        if row.metric == Metric::Stalls && round > 0 {
+            return Vec::new();
+        }
         let mut passes = vec![Pass::Measure];
         if round + 1 < self.options.rounds || row.metric == Metric::Outage {
             return passes;
@@ -209,7 +220,7 @@ impl<'a> Session<'a> {
     ) -> Result<(), BenchError> {
         let (row, timeout) = (outcome.row, self.extra.timeout);
         let (command, is_quick) = (self.command(entrant), self.options.is_quick);
-        let Some(contender) = self.contender(system, row.stage)? else {
+        let Some(contender) = self.contender(system, row)? else {
             return Ok(());
         };
         if !is_quick {
@@ -218,7 +229,14 @@ impl<'a> Session<'a> {
         match pass {
             Pass::Measure => {
                 let (sample, cost) = match row.metric {
-                    Metric::Outage => contender.measure_outage(&command, timeout)?,
+                    Metric::Outage if entrant.column != Column::Machine => {
+                        contender.measure_outage(&command, timeout)?
+                    }
+                    Metric::Stalls => contender.measure(
+                        &command,
+                        timeout.saturating_add(STALLS_TIME),
+                        &mut || {},
+                    )?,
                     _ => contender.measure(&command, timeout, &mut || {})?,
                 };
                 let (sample, cost) = match row.metric {
@@ -245,15 +263,21 @@ impl<'a> Session<'a> {
     fn contender(
         &mut self,
         system: System,
-        stage: Stage,
+        row: &Row,
     ) -> Result<Option<&mut Contender>, BenchError> {
         let place = match self.running.entry(system) {
             Entry::Occupied(running) => return Ok(Some(running.into_mut())),
             Entry::Vacant(place) => place,
         };
         let (settings, timeout) = (&self.extra.settings, self.extra.timeout);
-        let launch = Launch::new(&self.programs, system, settings, timeout.saturating_mul(2))?;
-        let Some(contender) = launch.start(stage)? else {
+        let launch = Launch::new(
+            &self.programs,
+            system,
+            row.setup,
+            settings,
+            timeout.saturating_mul(2),
+        )?;
+        let Some(contender) = launch.start(row.stage)? else {
             if system.column() == Column::C {
                 (self.on_progress)(
                     "skipping Aeron's C driver: it is not in target/c-driver/bin, and neither --c nor TARANIS_C_DRIVER names its folder",
@@ -263,7 +287,8 @@ impl<'a> Session<'a> {
             return Ok(None);
         };
         let contender = place.insert(contender);
-        if matches!(stage, Stage::Cluster(_)) && system != System::Machine {
+        let is_only_killed = row.metric == Metric::Outage && row.setup != Setup::COMMON;
+        if matches!(row.stage, Stage::Cluster(_)) && system != System::Machine && !is_only_killed {
             contender.measure(WARM_UP, timeout, &mut || {})?;
         }
         Ok(Some(contender))

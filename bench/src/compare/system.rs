@@ -2,7 +2,7 @@
 
 use super::{
     outcome::Column,
-    rows::{Row, Stage},
+    rows::{Row, Setup, Stage},
 };
 
 /// A system under test: servers of one implementation with a client, or the bare machine.
@@ -88,7 +88,10 @@ impl System {
             }
             Self::Taranis => Some(row.command),
             Self::Encrypted => row.is_encrypted.then_some(row.command),
-            Self::Baseline => row.others.or(Some(row.command)),
+            Self::Baseline => row
+                .others
+                .or(Some(row.command))
+                .filter(|_| row.setup == Setup::COMMON),
             Self::Machine => row.floor,
             _ => row.others.or(Some(row.command)).filter(|_| row.has_peers),
         };

@@ -3,7 +3,8 @@
 use taranis_cluster::command_line::time;
 
 use super::{
-    outcome::{Column, Entry, Outcome},
+    outcome::{Column, Entry, Outcome, Spread},
+    sample::merged,
     system::System,
     table::{format_ratio, markdown},
 };
@@ -18,6 +19,13 @@ pub(super) struct Target(pub(super) Figure, pub(super) Bound, pub(super) Against
 pub(super) enum Figure {
     P50,
     P99,
+    P999,
+    /// The longest time of all rounds.
+    Longest,
+    /// The time that 19 of 20 rounds do not exceed, if each round measures one.
+    MostRounds,
+    /// How often the measured thread blocks, in the round with the most.
+    Blocks,
     /// Messages per second.
     Rate,
     /// The CPU time per message of all processes.
@@ -41,6 +49,8 @@ pub(super) enum Bound {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Against {
     Nothing,
+    /// Nothing, but the target is also met if the figure does not exceed the floor's.
+    UnlessFloor,
     /// The median of the best entry in a column.
     The(Column),
     /// The best median of Aeron's C and Java implementations.
@@ -65,6 +75,10 @@ impl Figure {
         match self {
             Self::P50 => "p50",
             Self::P99 => "p99",
+            Self::P999 => "p99.9",
+            Self::Longest => "longest",
+            Self::MostRounds => "19 of 20",
+            Self::Blocks => "blocks",
             Self::Rate => "messages/s",
             Self::Cpu => "CPU time",
             Self::SystemCalls => "system calls",
@@ -79,7 +93,18 @@ impl Figure {
     }
 
     fn median(self, entry: &Entry) -> Option<f64> {
+        let samples = || entry.samples.iter().map(|(sample, _)| sample);
         match self {
+            Self::P999 => {
+                let times = samples().filter_map(|it| Some(it.trips.as_ref()?.at(0.999) as f64));
+                Spread::of(times).map(|spread| spread.median)
+            }
+            Self::Longest => merged(samples()).map(|all| all.max() as f64),
+            Self::MostRounds => merged(samples()).map(|all| all.value_at_quantile(0.95) as f64),
+            Self::Blocks => samples()
+                .filter_map(|it| it.blocks)
+                .max()
+                .map(|most| most as f64),
             Self::Cpu => entry.cost(|cost| Some(cost.servers_ns? + cost.client_ns?)),
             Self::SystemCalls => entry.system_calls.map(|per_1000| per_1000 / 1e3),
             Self::Allocations => {
@@ -101,6 +126,7 @@ impl Target {
     pub(super) fn needs(&self, column: Column) -> bool {
         match self.2 {
             Against::Nothing => false,
+            Against::UnlessFloor => column == Column::Machine,
             Against::The(own) => own == column,
             Against::BetterPeer | Against::PeersInEveryRound => column.is_peer(),
         }
@@ -114,7 +140,7 @@ impl Target {
         let (figure, ours) = (self.0, outcome.best(Column::Taranis)?);
         let over = |column| ratio(figure.median(ours)?, figure.median(outcome.best(column)?)?);
         match self.2 {
-            Against::Nothing => figure.median(ours),
+            Against::Nothing | Against::UnlessFloor => figure.median(ours),
             Against::The(column) => over(column),
             Against::BetterPeer => {
                 let ratios = PEERS.into_iter().filter_map(over);
@@ -160,14 +186,22 @@ impl Target {
         if self.needs_system_calls() && value.is_none() {
             lacking.push("perf");
         }
+        let floor = outcome
+            .best(Column::Machine)
+            .filter(|_| self.2 == Against::UnlessFloor);
+        let floor = floor.and_then(|it| self.0.median(it));
+        let of_floor = floor.map(|it| format!("the floor's is {}", self.format_value(it)));
         Verdict {
             value,
             is_met: value.map(|value| match self.1 {
+                _ if floor.is_some_and(|floor| value <= floor) => true,
                 Bound::AtMost(limit) => value <= limit,
                 Bound::AtLeast(limit) => value >= limit,
                 Bound::Below(limit) => value < limit,
             }),
-            note: (!lacking.is_empty()).then(|| format!("without {}", lacking.join(" and "))),
+            note: (!lacking.is_empty())
+                .then(|| format!("without {}", lacking.join(" and ")))
+                .or(of_floor),
         }
     }
 
@@ -175,8 +209,8 @@ impl Target {
         match (self.2, self.0) {
             (Against::Nothing, Figure::Busiest) => format!("{value:.2} %"),
             (Against::Nothing, Figure::SystemCalls | Figure::Rate) => format!("{value:.1}"),
-            (Against::Nothing, Figure::Allocations) => format!("{value:.0}"),
-            (Against::Nothing, _) => time(value as u64),
+            (Against::Nothing, Figure::Allocations | Figure::Blocks) => format!("{value:.0}"),
+            (Against::Nothing | Against::UnlessFloor, _) => time(value as u64),
             _ if value < 0.1 => format!("1/{:.1} ×", value.recip()),
             _ => format!("{} ×", format_ratio(value)),
         }
@@ -192,6 +226,7 @@ impl Target {
         let mut ours = System::Taranis.entrants(outcome.row).into_iter();
         let other = match self.2 {
             Against::Nothing => "",
+            Against::UnlessFloor => "or the floor's",
             Against::The(Column::Machine) => "floor",
             Against::The(Column::Reference) => (ours.find(|it| it.column == Column::Reference))
                 .map_or("", |entrant| entrant.label.trim_start_matches("taranis ")),
@@ -229,7 +264,19 @@ pub(super) fn options(outcome: &Outcome, settings: &[String]) -> String {
     let variant = best.and_then(|label| label.strip_prefix("taranis "));
     let own = Some(outcome.row.options).filter(|options| !options.is_empty());
     let settings = settings.iter().map(String::as_str);
-    let all: Vec<_> = own.into_iter().chain(variant).chain(settings).collect();
+    let of_row = outcome
+        .row
+        .setup
+        .settings
+        .iter()
+        .copied()
+        .filter(|it| it.starts_with("tuning."));
+    let all: Vec<_> = own
+        .into_iter()
+        .chain(of_row)
+        .chain(variant)
+        .chain(settings)
+        .collect();
     if all.is_empty() {
         return "defaults".to_owned();
     }
@@ -288,7 +335,7 @@ mod tests {
     fn a_ratio_is_met_up_to_its_bound_and_unknown_without_the_other_system() {
         let against_floor = |us| {
             let entries = [(Column::Taranis, us), (Column::Machine, &[1][..])];
-            outcome("member-ipc", &entries)
+            outcome("member-ipc-profile", &entries)
         };
         assert_eq!(verdict(&against_floor(&[2])), "met");
         assert_eq!(verdict(&against_floor(&[3])), "missed");
@@ -330,7 +377,7 @@ mod tests {
     #[test]
     fn a_failed_round_misses_the_target_whatever_the_other_rounds_show() {
         let entries = [(Column::Taranis, &[1][..]), (Column::Machine, &[1])];
-        let mut outcome = outcome("member-ipc", &entries);
+        let mut outcome = outcome("member-ipc-profile", &entries);
         outcome.fail(
             System::Taranis.entrants(outcome.row)[0],
             &BenchError::GivenUp,

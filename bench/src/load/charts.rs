@@ -1,31 +1,10 @@
 //! Draws latency against rate, and latency over time.
 
-use std::error::Error;
-
-use plotters::prelude::*;
-use taranis_cluster::command_line::grouped;
-
 use super::{Measured, intervals::INTERVAL_NS, step::Verdict};
-use crate::picture::{COLOURS, FONT, SIZE, chart_on, draw_legend, tick_label, ticks};
+use crate::chart::Chart;
 
 /// The most points per curve over time. A point of a longer run shows the highest of its intervals.
 const POINTS: usize = 800;
-/// The factor by which the horizontal axis is longer than the data, to leave room for the legend.
-const WIDENING: f64 = 1.25;
-
-/// A place on the horizontal axis, and its latency. A point without one interrupts its curve.
-type Point = (f64, Option<u64>);
-
-/// A chart with a linear horizontal axis, and latency on a logarithmic vertical one.
-struct Chart {
-    title: &'static str,
-    x_title: &'static str,
-    x_label: fn(&f64) -> String,
-    /// The label of each curve, and its points.
-    curves: Vec<(&'static str, Vec<Point>)>,
-    /// The label of the vertical lines, and their places.
-    marks: (&'static str, Vec<f64>),
-}
 
 /// Draws percentiles against the rate. Returns `None` if no response was measured.
 pub(super) fn by_rate(results: &[Measured]) -> Option<String> {
@@ -51,14 +30,11 @@ pub(super) fn by_rate(results: &[Measured]) -> Option<String> {
     let missed = results
         .iter()
         .filter(|it| matches!(it.step.verdict(), Verdict::Missed { .. }));
-    let chart = Chart {
-        title: "Latency by rate",
-        x_title: "messages per second",
-        x_label: |rate| grouped(*rate as u64),
-        curves: quantiles.map(curve).into(),
-        marks: ("not sustained", missed.map(|it| rate(it)).collect()),
-    };
-    chart.svg()
+    Chart::by_rate(
+        quantiles.map(curve).into(),
+        missed.map(|it| rate(it)).collect(),
+    )
+    .svg()
 }
 
 /// Draws the intervals of all rates one after the other. Returns `None` if no response was measured.
@@ -96,65 +72,4 @@ pub(super) fn over_time(results: &[Measured]) -> Option<String> {
         marks: ("new leader", changes),
     };
     chart.svg()
-}
-
-impl Chart {
-    fn svg(&self) -> Option<String> {
-        let points = || self.curves.iter().flat_map(|(_, points)| points);
-        let latencies = || points().filter_map(|(_, ns)| *ns);
-        let (least, greatest) = (latencies().min()?.max(1), latencies().max()?);
-        let right = points()
-            .map(|(x, _)| x)
-            .chain(&self.marks.1)
-            .fold(0.0, |a, b| b.max(a));
-        let (mut svg, ticks) = (
-            String::new(),
-            ticks(least as f64, greatest.max(least + 1) as f64),
-        );
-        // Drawing into a `String` cannot fail.
-        self.draw(&mut svg, right * WIDENING, ticks).ok()?;
-        Some(svg)
-    }
-
-    fn draw(&self, svg: &mut String, right: f64, ticks: Vec<f64>) -> Result<(), Box<dyn Error>> {
-        let (least, greatest) = (ticks[0], ticks[ticks.len() - 1]);
-        let area = SVGBackend::with_string(svg, SIZE).into_drawing_area();
-        area.fill(&WHITE)?;
-        let latencies = (least..greatest).log_scale().with_key_points(ticks);
-        let mut chart = chart_on(&area, self.title).build_cartesian_2d(0.0..right, latencies)?;
-        chart
-            .configure_mesh()
-            .label_style((FONT, 15))
-            .x_max_light_lines(0)
-            .x_desc(self.x_title)
-            .y_desc("latency")
-            .x_label_formatter(&self.x_label)
-            .y_label_formatter(&|ns| tick_label(*ns))
-            .draw()?;
-        let legend =
-            |style: ShapeStyle| move |(x, y)| PathElement::new([(x, y), (x + 20, y)], style);
-        if let (label, places @ [_, ..]) = (self.marks.0, &self.marks.1[..]) {
-            let style = BLACK.mix(0.25).stroke_width(6);
-            let line = |x: &f64| PathElement::new([(*x, least), (*x, greatest)], style);
-            chart
-                .draw_series(places.iter().map(line))?
-                .label(label)
-                .legend(legend(style));
-        }
-        for ((label, points), colour) in self.curves.iter().zip(COLOURS) {
-            let place = |(x, ns): &Point| Some((*x, ((*ns)? as f64).clamp(least, greatest)));
-            let (parts, style) = (points.split(|(_, ns)| ns.is_none()), colour.stroke_width(2));
-            let line = |part: &[_]| {
-                PathElement::new(part.iter().filter_map(place).collect::<Vec<_>>(), style)
-            };
-            chart
-                .draw_series(parts.map(line))?
-                .label(*label)
-                .legend(legend(style));
-            let dots = points.iter().filter_map(place);
-            chart.draw_series(dots.map(|at| Circle::new(at, 2, colour.filled())))?;
-        }
-        draw_legend(&mut chart, SeriesLabelPosition::UpperRight)?;
-        Ok(area.present()?)
-    }
 }

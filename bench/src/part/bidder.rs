@@ -44,6 +44,9 @@ const FLOOD_BURST: u64 = 640;
 /// The longest sleep between commands, and while a message is overdue.
 const PAUSE_NS: u64 = 1_000_000;
 
+/// The time that the parent process gets to kill the leader.
+const KILL_NS: u64 = 20_000_000;
+
 /// Counts the responses, which must arrive in the order of their messages.
 struct Responses {
     /// The number of the next message whose response is due.
@@ -230,6 +233,7 @@ impl ClusterBenchmark {
         self.set_exactly_once(command.access == Access::ExactlyOnce)?;
         match command.program {
             Program::Throughput => self.flood(command.plan),
+            Program::Outage if command.case == "idle" => self.idle_outage(command.plan),
             Program::Outage => self.outage(command.plan, || true),
             Program::NodeCycles => {
                 let file = self.cycles_file.clone();
@@ -368,6 +372,28 @@ impl ClusterBenchmark {
         }
         let total = self.next - first;
         Ok(format!("{} total={total}", result.unwrap_or_default()))
+    }
+
+    /// Measures the time to the first response after the parent process has killed the leader of an
+    /// idle cluster. The client begins to send only once that has surely happened.
+    fn idle_outage(&mut self, plan: TimedPlan) -> Result<String, BenchError> {
+        let (clock, mut message) = (Stopwatch::new(), Message::of(plan.longest()));
+        while clock.ns() < plan.warmup_ns {
+            self.keep_session()?;
+        }
+        self.print_steady()?;
+        let (clock, mut sent, mut is_answered) = (Stopwatch::new(), 0, false);
+        while !is_answered {
+            check_timeout(clock.ns(), plan.steady_ns)?;
+            if KILL_NS + plan.due_ns(sent) <= clock.ns() && self.offer(&mut message, plan) {
+                sent += 1;
+            }
+            self.poll(PAUSE_NS, |_| is_answered = true)?;
+        }
+        let elapsed_ns = clock.ns();
+        Ok(format!(
+            "messages=1 elapsed_ns={elapsed_ns} total={sent} trips={elapsed_ns}:1"
+        ))
     }
 
     /// Measures the longest gap between responses while the parent process kills the leader.

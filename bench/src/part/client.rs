@@ -58,6 +58,8 @@ fn measure(site: &Site, command: &Command) -> Result<String, BenchError> {
         Program::ThreeMembers => members::on_one_thread(pair, site, plan),
         Program::LeaderApart => members::leader_apart(pair, site, plan),
         Program::Sessions => members::beside_sessions(pair, site, command),
+        Program::Stalls => members::stalls(pair, site, plan),
+        Program::BareStalls => bare::trips::stalls(pair, disk, plan),
         Program::BareThroughput => bare::flow::through_one_thread(pair, command),
         Program::BareInvokedThroughput => bare::flow::core_to_core(pair, command),
         Program::BareOneThreadThroughput => bare::flow::on_one_thread(pair, command),

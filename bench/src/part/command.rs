@@ -35,6 +35,8 @@ pub(super) enum Program {
     ThreeMembers,
     LeaderApart,
     Sessions,
+    /// The duty cycles of an invoked member beside everything that could stall it.
+    Stalls,
     /// Round trips beside a learner.
     Learner,
     /// The longest time without a response during a membership change.
@@ -56,9 +58,10 @@ pub(super) enum Program {
     BareOneMember,
     BareThreeMembers,
     BareLeaderApart,
+    BareStalls,
 }
 
-const PROGRAMS: [(&str, Program); 35] = [
+const PROGRAMS: [(&str, Program); 37] = [
     ("throughput", Program::Throughput),
     ("batch-throughput", Program::BatchThroughput),
     ("rtt", Program::RoundTrip),
@@ -76,6 +79,7 @@ const PROGRAMS: [(&str, Program); 35] = [
     ("three-members", Program::ThreeMembers),
     ("leader-apart", Program::LeaderApart),
     ("sessions", Program::Sessions),
+    ("stalls", Program::Stalls),
     ("learner", Program::Learner),
     ("change", Program::Change),
     ("bare-throughput", Program::BareThroughput),
@@ -97,6 +101,7 @@ const PROGRAMS: [(&str, Program); 35] = [
     ("bare-one-member", Program::BareOneMember),
     ("bare-three-members", Program::BareThreeMembers),
     ("bare-leader-apart", Program::BareLeaderApart),
+    ("bare-stalls", Program::BareStalls),
 ];
 
 /// A parsed command, which describes one measurement.

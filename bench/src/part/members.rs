@@ -1,6 +1,6 @@
 //! Benchmarks of clusters whose members are invoked by the measuring threads, which spin.
 
-use std::{io, slice};
+use std::{io, slice, thread, time::Duration};
 
 use taranis_cluster::{
     __private::Echo,
@@ -14,9 +14,10 @@ use taranis_transport::client::Client;
 use super::{
     command::{Command, TimedPlan},
     invoked::{self, cycle, until},
-    ports::ClusterEndpoints,
+    ports::{ClusterEndpoints, free_endpoints},
     servers,
     site::{self, Membership, Site},
+    stalls,
     timed::{self, Echoer, Pinger},
 };
 use crate::{aeron_wire::taken, error::BenchError, pair::Pair};
@@ -33,6 +34,16 @@ const RARE_CONTROL_FRAMES: [&str; 2] = [
     "tuning.idle_heartbeat_interval=1s",
     "driver.rcv_status_message_timeout=1s",
 ];
+const IPC_INGRESS: &str = "cluster.ingress_ipc_allowed=true";
+/// With these settings a member rolls over, takes snapshots and purges its log often.
+const BUSY_ARCHIVE: [&str; 4] = [
+    "archive.segment_file_length=8m",
+    "cluster.snapshot_log_length=32m",
+    "cluster.snapshots_kept=2",
+    "cluster.purge_delay=0",
+];
+/// The pause between two visits of a new client, in steps of a millisecond.
+const VISIT_PAUSE_MS: usize = 400;
 /// The client's own timeout. It is long, because the set-up has a shorter one.
 const MESSAGE_TIMEOUT: Nanos = Nanos(600_000_000_000);
 /// The maximum number of consecutive duty cycles of a node that keeps finding work.
@@ -97,6 +108,43 @@ impl<'a> Cluster<'a> {
         Caller::connect(&site, self.udp_context("1m"), nodes, way)
     }
 
+    /// Opens a session over IPC with member 0, which runs on another thread.
+    fn ipc_caller(&self) -> Result<Caller, BenchError> {
+        let context = ClusterContext {
+            ingress_channel: "aeron:ipc?term-length=1m".to_owned(),
+            egress_channel: "aeron:ipc?term-length=1m".to_owned(),
+            message_timeout: MESSAGE_TIMEOUT,
+            ..ClusterContext::default()
+        };
+        Caller::connect(&self.site.named("0"), context, Vec::new(), &[])
+    }
+
+    /// Opens a session over UDP, scrapes the metrics and closes the session, again and again. Returns
+    /// the numbers of visits and of the member's snapshots, as fields of a result.
+    fn visit(&self, metrics: &str, is_over: &dyn Fn() -> bool) -> Result<String, BenchError> {
+        let site = self.site.named("visitor");
+        let (mut driver, client) = ([invoked::driver(&site, &[])?], invoked::client(&site)?);
+        let (mut visits, mut snapshots) = (0, 0);
+        while !is_over() {
+            let mut connect = Connect::new(self.udp_context("1m"), Now::read())?;
+            let opened = until("opening a session", &mut driver, || {
+                let session = connect.poll(client.aeron(), Now::read())?;
+                Ok((session.is_some() || is_over()).then_some(session))
+            })?;
+            let Some(session) = opened else { break };
+            match stalls::scrape(metrics) {
+                Err(_) if is_over() => break,
+                scraped => (visits, snapshots) = (visits + 1, scraped?),
+            }
+            session.close(Now::read());
+            for _ in 0..VISIT_PAUSE_MS {
+                cycle(&mut driver[0])?;
+                thread::park_timeout(Duration::from_millis(1));
+            }
+        }
+        Ok(format!("visits={visits} snapshots={snapshots}"))
+    }
+
     /// Creates a client and all three members on the calling thread.
     fn caller_with_all(&self) -> Result<Caller, BenchError> {
         self.caller(&[0, 1, 2], &[0, 1, 2, 3, 1])
@@ -109,15 +157,27 @@ pub(super) fn one_member(
     site: &Site,
     plan: TimedPlan,
 ) -> Result<String, BenchError> {
-    let cluster = Cluster::new(site, 1, &["cluster.ingress_ipc_allowed=true".to_owned()])?;
-    let context = ClusterContext {
-        ingress_channel: "aeron:ipc?term-length=1m".to_owned(),
-        egress_channel: "aeron:ipc?term-length=1m".to_owned(),
-        message_timeout: MESSAGE_TIMEOUT,
-        ..ClusterContext::default()
-    };
-    let near = || Caller::connect(&site.named("0"), context, Vec::new(), &[]);
-    timed::round_trips(pair, plan, near, || cluster.member(0))
+    let cluster = Cluster::new(site, 1, &[IPC_INGRESS.to_owned()])?;
+    timed::round_trips(pair, plan, || cluster.ipc_caller(), || cluster.member(0))
+}
+
+/// Measures the duty cycles of that member while it rolls over, takes snapshots and purges its log,
+/// and while UDP clients come and go and its metrics are scraped.
+pub(super) fn stalls(pair: &Pair<'_>, site: &Site, plan: TimedPlan) -> Result<String, BenchError> {
+    let metrics = free_endpoints(1)?.concat();
+    let mut settings = BUSY_ARCHIVE.map(str::to_owned).to_vec();
+    settings.extend([
+        IPC_INGRESS.to_owned(),
+        format!("process.metrics_endpoint={metrics}"),
+    ]);
+    let cluster = Cluster::new(site, 1, &settings)?;
+    let visit = |is_over: &dyn Fn() -> bool| cluster.visit(&metrics, is_over);
+    stalls::measure(
+        (pair, plan, &site.disk),
+        || cluster.ipc_caller(),
+        || cluster.member(0),
+        visit,
+    )
 }
 
 /// Measures three members and their client on one thread.

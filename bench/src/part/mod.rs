@@ -26,6 +26,7 @@ mod reads;
 mod roster;
 mod servers;
 pub(crate) mod site;
+mod stalls;
 mod streams;
 mod timed;
 

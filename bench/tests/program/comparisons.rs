@@ -217,6 +217,8 @@ fn invoked_drivers_and_members_are_compared_with_their_floors() {
         "udp-rtt-invoked",
         "udp-1344-invoked",
         "member-ipc",
+        "member-ipc-profile",
+        "member-stalls",
         "members-one-thread",
         "leader-own-core",
     ];
@@ -225,9 +227,32 @@ fn invoked_drivers_and_members_are_compared_with_their_floors() {
     assert_eq!(json.matches("\"taranis\":{").count(), rows.len(), "{json}");
     let floors = json.matches("\"bare machine\":{").count();
     assert_eq!(floors, rows.len(), "{json}");
-    assert!(tables.contains("| p50 ≤ 1.35 × floor "), "{tables}");
+    assert!(tables.contains("| p50 ≤ 2.00 × floor "), "{tables}");
+    assert_ne!(verdict(&json, "member-stalls"), "not measured");
     let options = "spinning; driver.socket_so_rcvbuf=256k";
     assert!(tables.contains(options), "{tables}");
+}
+
+#[test]
+fn failovers_are_measured_at_the_default_timeouts_with_hostnames_and_when_idle() {
+    let fresh = FreshDir::on_disk("compare-failovers");
+    let rows = ["failover-names", "failover-idle"];
+    let (tables, json) = compared(&fresh, &rows, false);
+    for row in rows {
+        assert_ne!(verdict(&json, row), "not measured", "{tables}");
+    }
+}
+
+#[test]
+fn latency_is_drawn_against_the_rate() {
+    let fresh = FreshDir::on_disk("compare-rates");
+    compared(&fresh, &["cluster-10k"], false);
+    let svg = fs::read_to_string(fresh.join("latency-by-rate.svg")).unwrap();
+    assert!(
+        svg.contains("Taranis p99") && svg.contains("<circle"),
+        "{svg}"
+    );
+    assert!(!svg.contains("Java"), "{svg}");
 }
 
 #[test]

@@ -11,6 +11,7 @@ use crate::{
     pair::Pair,
     part::{
         command::TimedPlan,
+        stalls,
         timed::{self, BothEnds, Echoer, Pinger},
     },
     wire::{Message, Wire, read},
@@ -100,6 +101,22 @@ pub(in crate::part) fn one_member(
     let (near, far) = Slots::pair();
     let far = Responder(far, Some(Log::create(disk, false)?));
     timed::round_trips(pair, plan, || Ok(near), || Ok(far))
+}
+
+/// Measures the duty cycles of that member beside a neighbour that syncs.
+pub(in crate::part) fn stalls(
+    pair: &Pair<'_>,
+    disk: &Path,
+    plan: TimedPlan,
+) -> Result<String, BenchError> {
+    let (near, far) = Slots::pair();
+    let far = Responder(far, Some(Log::create(disk, false)?));
+    stalls::measure(
+        (pair, plan, disk),
+        || Ok(near),
+        || Ok(far),
+        |_| Ok(String::new()),
+    )
 }
 
 /// Measures UDP round trips in which a third thread does all sends and receives, as a shared driver

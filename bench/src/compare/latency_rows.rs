@@ -1,0 +1,166 @@
+//! The scenarios for the low-latency profile, the tail of the latency, and failovers.
+
+use super::{
+    outcome::{
+        Column::{Java, Machine, Taranis},
+        Outcome,
+    },
+    rows::{Metric, Row, SPINNING, Setup, Stage},
+    target::{
+        Against::{Nothing, The, UnlessFloor},
+        Bound::{AtMost, Below},
+        Figure::{Blocks, Longest, MostRounds, P50, P99, P999},
+        Target,
+    },
+};
+use crate::chart::Chart;
+
+const PROFILE: Setup = Setup {
+    settings: &["tuning.low_latency=true"],
+    has_hostnames: false,
+};
+const DEFAULT_TIMEOUTS: Setup = Setup {
+    settings: &[
+        "cluster.leader_heartbeat_timeout=10s",
+        "cluster.election_timeout=1s",
+        "cluster.startup_canvass_timeout=60s",
+    ],
+    has_hostnames: false,
+};
+const WITH_HOSTNAMES: Setup = Setup {
+    has_hostnames: true,
+    ..DEFAULT_TIMEOUTS
+};
+
+pub(super) const MEMBER_IPC: Row = Row::new(
+    "member-ipc-profile",
+    "one member, IPC client, low-latency profile",
+    Stage::Embedded,
+    "one-member spin=true size=32",
+)
+.with_setup(PROFILE)
+.with_floor("bare-one-member spin=true size=32")
+.with_targets(SPINNING, &[Target(P50, AtMost(2.0), The(Machine))]);
+
+pub(super) const STALLS: Row = Row::new(
+    "member-stalls",
+    "CPU time of a member's duty cycles, in a minute with everything that could stall it",
+    Stage::Embedded,
+    "stalls spin=true rate=20000 size=288 warmup_ms=1000 steady_ms=60000",
+)
+.with_setup(PROFILE)
+.with_floor("bare-stalls spin=true rate=20000 size=32 warmup_ms=1000 steady_ms=60000")
+.with_targets(
+    SPINNING,
+    &[
+        Target(Blocks, AtMost(2.0), Nothing),
+        Target(Longest, AtMost(0.5e6), UnlessFloor),
+    ],
+)
+.with_metric(Metric::Stalls);
+
+pub(super) const LARGE_FLOOD: Row = Row::new(
+    "cluster-flood-64k",
+    "cluster, 64 KiB, flood, low-latency profile",
+    Stage::Cluster(0),
+    "throughput size=65536 steady_ms=1000",
+)
+.with_setup(PROFILE);
+
+pub(super) const AT_10K: Row = at_rate(
+    "cluster-10k",
+    "cluster, 288 B, 10,000/s",
+    "rtt rate=10000 size=288 warmup_ms=1000 steady_ms=2000",
+);
+pub(super) const AT_100K: Row = at_rate(
+    "cluster-100k",
+    "cluster, 288 B, 100,000/s",
+    "rtt rate=100000 size=288 warmup_ms=500 steady_ms=2000",
+);
+pub(super) const AT_300K: Row = at_rate(
+    "cluster-300k",
+    "cluster, 288 B, 300,000/s",
+    "rtt rate=300000 size=288 warmup_ms=500 steady_ms=2000",
+);
+
+/// Draws the p50 and the p99 of these three rows against their rates, if any of them was measured.
+pub(super) fn chart_by_rate(outcomes: &[Outcome]) -> Option<String> {
+    let rows = [(1e4, AT_10K), (1e5, AT_100K), (3e5, AT_300K)];
+    let curve = |(label, column, figure)| {
+        let point = |(rate, row): &(f64, Row)| {
+            let outcome = outcomes.iter().find(|it| it.row.name == row.name)?;
+            let entry = outcome.entries.iter().find(|it| it.column == column)?;
+            Some((*rate, Some(entry.figure(figure)?.median as u64)))
+        };
+        let points: Vec<_> = rows.iter().filter_map(point).collect();
+        (!points.is_empty()).then_some((label, points))
+    };
+    let curves = [
+        ("Taranis p50", Taranis, 0),
+        ("Taranis p99", Taranis, 1),
+        ("Java p50", Java, 0),
+        ("Java p99", Java, 1),
+    ];
+    Chart::by_rate(curves.into_iter().filter_map(curve).collect(), Vec::new()).svg()
+}
+
+const LOADED: &str = "outage rate=1000 size=32 steady_ms=400";
+const IDLE: &str = "outage case=idle rate=1000 size=32 warmup_ms=1200 steady_ms=400";
+const LOADED_TARGET: &[Target] = &[Target(MostRounds, AtMost(0.3e9), Nothing)];
+const IDLE_TARGET: &[Target] = &[Target(MostRounds, AtMost(0.5e9), Nothing)];
+
+pub(super) const FAILOVER: Row = failover(
+    "failover",
+    "from kill -9 to the next answer, 1,000/s",
+    LOADED,
+    LOADED_TARGET,
+);
+pub(super) const FAILOVER_NAMES: Row = failover(
+    "failover-names",
+    "from kill -9 to the next answer, 1,000/s, hostnames",
+    LOADED,
+    LOADED_TARGET,
+)
+.with_setup(WITH_HOSTNAMES);
+pub(super) const FAILOVER_IDLE: Row = failover(
+    "failover-idle",
+    "from kill -9 to the next answer, idle",
+    IDLE,
+    IDLE_TARGET,
+);
+pub(super) const FAILOVER_IDLE_NAMES: Row = failover(
+    "failover-idle-names",
+    "from kill -9 to the next answer, idle, hostnames",
+    IDLE,
+    IDLE_TARGET,
+)
+.with_setup(WITH_HOSTNAMES);
+
+const fn at_rate(name: &'static str, title: &'static str, command: &'static str) -> Row {
+    Row::new(name, title, Stage::Cluster(0), command)
+        // The floor does not batch, so it could not sustain the higher rates.
+        .with_floor("rtt rate=10000 steady_ms=2000")
+        .with_targets(
+            "three nodes that sleep",
+            &[
+                Target(P50, Below(1.0), The(Java)),
+                Target(P99, Below(1.0), The(Java)),
+                Target(P999, Below(1.0), The(Java)),
+            ],
+        )
+        .with_metric(Metric::Time)
+}
+
+const fn failover(
+    name: &'static str,
+    title: &'static str,
+    command: &'static str,
+    targets: &'static [Target],
+) -> Row {
+    Row::new(name, title, Stage::Cluster(0), command)
+        .with_setup(DEFAULT_TIMEOUTS)
+        .with_floor("rtt rate=1000 steady_ms=400")
+        .with_targets("the default timeouts", targets)
+        .with_metric(Metric::Outage)
+        .alone()
+}
