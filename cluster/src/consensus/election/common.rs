@@ -92,8 +92,17 @@ pub(crate) enum Catchup {
     NotRequested,
     /// The replay is running.
     Replaying,
+    /// The member has been told to join the live log. The replay runs until it has, because stopping
+    /// a replay revokes an image that has no other source yet.
+    Leaving,
     /// The replay has ended, because the member is close enough to join the live log.
     Replayed,
+}
+
+impl Catchup {
+    pub(crate) const fn has_replay(self) -> bool {
+        matches!(self, Self::Replaying | Self::Leaving)
+    }
 }
 
 /// Whether the node is still in its first canvass after startup.

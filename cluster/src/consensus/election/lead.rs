@@ -318,7 +318,7 @@ impl StepContext<'_> {
     /// Stops a member's catch-up replay, because the member has caught up or is canvassing again.
     fn end_catchup(&mut self, member: usize) {
         self.common.members[member].catchup_end = None;
-        if self.common.members[member].catchup == Catchup::Replaying {
+        if self.common.members[member].catchup.has_replay() {
             self.common.members[member].catchup = Catchup::Replayed;
             self.out.push(Effect::StopCatchup {
                 member: self.common.members[member].id,
@@ -440,11 +440,17 @@ pub(crate) fn append_position(
     turn.common.members[member].fenced_since_ns = None;
     turn.common.members[member].reported_ns = Some(turn.now());
     turn.common.members[member].paused_since_report_ns = 0;
-    if (catchup == Catchup::Replaying || is_catchup)
+    if catchup == Catchup::Leaving && !is_catchup {
+        turn.end_catchup(member);
+    } else if (catchup == Catchup::Replaying || is_catchup)
         && !turn.common.is_standby_at(member)
         && message.log_position >= turn.catchup_end(member, message.log_position)
     {
-        turn.end_catchup(member);
+        if is_catchup && catchup.has_replay() && turn.rules().ours() {
+            turn.common.members[member].catchup = Catchup::Leaving;
+        } else {
+            turn.end_catchup(member);
+        }
         let follower_member_id = turn.common.members[member].id;
         turn.send_to(
             member,
@@ -469,6 +475,7 @@ pub(crate) fn catchup_position(
     let is_replaying = turn.common.members[member].catchup == Catchup::Replaying;
     if message.leadership_term_id <= leading.term && !is_replaying {
         turn.common.members[member].catchup = Catchup::Replaying;
+        turn.common.members[member].catchup_end = None;
         turn.out.push(Effect::StartCatchup {
             member: turn.common.members[member].id,
             position: message.log_position,

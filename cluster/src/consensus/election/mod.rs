@@ -64,7 +64,6 @@ mod voters;
 
 pub use crate::compat::election::*;
 pub(crate) use commit_pacing::CommitPacing;
-pub(crate) use common::Catchup;
 pub use common::{Common, Recovered};
 pub(crate) use deadlines::Deadlines;
 pub use edges::Code;

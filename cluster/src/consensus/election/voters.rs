@@ -2,7 +2,7 @@
 //! 09 §19.4 K 4 to K 8). Without a roster, every member is a voter and nothing here has any effect.
 
 use super::{
-    common::{Catchup, Common, MemberRecord},
+    common::{Common, MemberRecord},
     edges::Code,
     effect::Effect,
     reason::Reason,
@@ -296,7 +296,7 @@ fn release_indices(turn: &mut StepContext<'_>, entries: &[Entry]) -> Indices {
             &mut common.members[index],
             MemberRecord::unknown(MemberRecord::VACANT),
         );
-        if member.catchup == Catchup::Replaying {
+        if member.catchup.has_replay() {
             turn.out.push(Effect::StopCatchup { member: member.id });
         }
         common.evidence[index] = None;

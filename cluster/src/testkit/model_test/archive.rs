@@ -6,7 +6,7 @@ use super::{
     member::{LogSubscription, ModelMember},
     world::World,
 };
-use crate::consensus::election::{Catchup, Input, Outcome, Ticket};
+use crate::consensus::election::{Input, Outcome, Ticket};
 
 /// An archive operation that extends a member's log in the background: a replication, or the
 /// recording of a log stream that the member no longer reads.
@@ -212,7 +212,7 @@ impl World {
         let known = source.process.iter().flat_map(|it| &it.common.members);
         let replays = known
             .into_iter()
-            .any(|it| it.id == id && it.catchup == Catchup::Replaying);
+            .any(|it| it.id == id && it.catchup.has_replay());
         if let Some((ticket, position)) = reading.joining
             && (!reading.catchup || replays)
         {

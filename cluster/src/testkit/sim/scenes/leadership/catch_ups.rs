@@ -1,21 +1,24 @@
-//! A test in which a follower asks its leader for two catch-up replays in quick succession
-//! (09 §13.6).
+//! Tests of how a leader starts and stops its catch-up replays (09 §13.6).
 
-use taranis_runtime::config::Nanos;
+use taranis_runtime::{
+    config::Nanos,
+    sim::{Fate, OnWire},
+};
 
 use crate::{
     node::{Member, Members},
-    testkit::sim::scenes::fixtures::{messages::Messages, stage::Stage},
+    testkit::sim::{
+        configs::CONSENSUS_PORT,
+        scenes::fixtures::{actors::Shared, messages::Messages, stage::Stage},
+    },
 };
 
-/// All replays to one endpoint have the session id of the log, and the leader's driver refuses a
-/// new publication while it is still closing the previous one. The test provokes that refusal, and
-/// the leader must retry the replay.
-#[test]
-fn a_follower_that_needs_a_second_catch_up_at_once_does_not_wait_for_a_timeout() {
+const CATCHUP_PORT: u16 = 20_440;
+
+fn patient_stage() -> Stage {
     let mut stage = Stage::new(1);
     let with_fixed_port = |member: &Member| Member {
-        catchup: member.catchup.replace(":0", ":20440"),
+        catchup: member.catchup.replace(":0", &format!(":{CATCHUP_PORT}")),
         ..member.clone()
     };
     stage.members = Members::new(stage.members.iter().map(with_fixed_port).collect()).unwrap();
@@ -25,6 +28,15 @@ fn a_follower_that_needs_a_second_catch_up_at_once_does_not_wait_for_a_timeout()
         settings.cluster.context.leader_heartbeat_timeout = Nanos(20_000_000_000);
         settings.cluster.context.startup_canvass_timeout = Nanos(40_000_000_000);
     };
+    stage
+}
+
+/// All replays to one endpoint have the session id of the log, and the leader's driver refuses a
+/// new publication while it is still closing the previous one. The test provokes that refusal, and
+/// the leader must retry the replay.
+#[test]
+fn a_follower_that_needs_a_second_catch_up_at_once_does_not_wait_for_a_timeout() {
+    let mut stage = patient_stage();
     let follower = (stage.start_all() + 1) % 3;
     let messages = Messages::capture();
     for _ in 0..2 {
@@ -34,4 +46,40 @@ fn a_follower_that_needs_a_second_catch_up_at_once_does_not_wait_for_a_timeout()
         stage.settle();
     }
     messages.assert_logged(None, "clashing sessionId");
+}
+
+/// A stopped replay is revoked, which ends the follower's image unless it has added the live log. Here
+/// `StopCatchup` does not reach the follower for two seconds.
+#[test]
+fn the_replay_runs_until_the_follower_has_left_it() {
+    /// The flags of a revoked stream's heartbeat, and their offset.
+    const REVOKED: (u8, usize) = (0xF0, 5);
+    let mut stage = patient_stage();
+    let follower = (stage.start_all() + 1) % 3;
+    stage.kill(follower);
+    stage.call(5);
+    let (messages, revocations) = (Messages::capture(), Shared::default());
+    let watch = |stage: &mut Stage, fate: Fate| {
+        let (revocations, mut host) = (revocations.clone(), None);
+        let wire = move |datagram: &mut OnWire<'_>| match datagram.to.port() {
+            CATCHUP_PORT => {
+                host = Some(datagram.to.ip());
+                revocations.add((datagram.bytes.get(REVOKED.1) == Some(&REVOKED.0)).into());
+                Fate::Pass
+            }
+            CONSENSUS_PORT if host == Some(datagram.to.ip()) => fate,
+            _ => Fate::Pass,
+        };
+        stage.cluster.simulation.set_wire(Some(Box::new(wire)));
+    };
+    watch(&mut stage, Fate::Lose);
+    stage.start(follower);
+    let joins = |_: &mut Stage| messages.count(Some(follower), "-> FOLLOWER_CATCHUP joined") > 0;
+    stage.until("it catches up", joins);
+    stage.cluster.run_for(2_000_000_000);
+    assert_eq!(revocations.get(), 0);
+    watch(&mut stage, Fate::Pass);
+    stage.settle();
+    stage.until("the replay is stopped", |_| revocations.get() > 0);
+    messages.assert_not_logged("log disconnected from leader");
 }
