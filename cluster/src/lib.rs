@@ -133,6 +133,7 @@ pub mod __private {
         encryption::check_driver_against_variables,
         low_latency::low_latency_buffer_length,
         secret_ids::{SECRET_SESSION_IDS, hide_session_ids},
+        settings::toml_text::to_reusable_toml,
     };
     pub use crate::testkit::{auction::rounds::bid_through, echo::Echo, local_node::LocalNode};
     #[cfg(feature = "cli")]

@@ -36,7 +36,7 @@ mod run;
 mod run_tests;
 pub(crate) mod secret_ids;
 mod security;
-mod settings;
+pub(crate) mod settings;
 mod stat;
 mod supervisor;
 

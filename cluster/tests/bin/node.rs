@@ -37,6 +37,26 @@ fn the_printed_configuration_has_no_passwords() {
     assert_eq!(notes.count(), 2);
 }
 
+/// In a file, these values would stop the profile, or encryption, from choosing its own.
+#[test]
+fn the_printed_configuration_sets_automatic_values_only_if_the_user_has() {
+    let printed = output(&[
+        "node",
+        "--print-config",
+        "--set=driver.socket_so_rcvbuf=128k",
+    ]);
+    let all = text(&printed.stdout);
+    let is_set = |key: &str| all.contains(&format!("\n{key} = "));
+    assert!(is_set("socket_so_rcvbuf"), "{all}");
+    for key in [
+        "mtu_length",
+        "rcv_initial_window_length",
+        "socket_so_sndbuf",
+    ] {
+        assert!(!is_set(key) && is_set(&format!("# {key}")), "{key}: {all}");
+    }
+}
+
 #[test]
 fn the_printed_configuration_can_be_loaded_again() {
     let disk = FreshDir::on_disk("bin-print");

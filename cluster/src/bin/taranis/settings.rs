@@ -3,8 +3,12 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use taranis_cluster::node::{
-    Flag, NodeError, NodeSettings, ProcessRole, Properties, unused_variables, with_current_names,
+use taranis_cluster::{
+    __private::to_reusable_toml,
+    node::{
+        Flag, NodeError, NodeSettings, ProcessRole, Properties, unused_variables,
+        with_current_names,
+    },
 };
 use taranis_runtime::config::{Settings, system_environment, system_variables};
 
@@ -43,7 +47,7 @@ impl SettingsFlags {
         let placed = |error| properties.place(error);
         if self.print_config {
             let settings = NodeSettings::read(&self.config, lookup, &flags).map_err(placed)?;
-            crate::CLI.print(&without_passwords(&settings.to_toml()))?;
+            crate::CLI.print(&without_passwords(&to_reusable_toml(&settings)))?;
             return Ok(None);
         }
         let mut settings = NodeSettings::load(&self.config, lookup, &flags).map_err(placed)?;

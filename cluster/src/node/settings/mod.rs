@@ -15,7 +15,7 @@ mod setters;
 #[cfg(test)]
 mod tests;
 pub(super) mod threading_mode;
-mod toml_text;
+pub(crate) mod toml_text;
 mod tuning;
 pub(super) mod variables;
 

@@ -4,10 +4,30 @@ use std::fmt::Write as _;
 
 use taranis_runtime::config::{Row, Settings};
 
-use super::renamed::with_current_names;
+use super::{NodeSettings, renamed::with_current_names};
 
 /// The width at which comments are wrapped.
 const WIDTH: usize = 110;
+/// The keys of `[driver]` whose values a node chooses itself, unless the user has set them.
+const AUTOMATIC: [&str; 4] = [
+    "mtu_length",
+    "rcv_initial_window_length",
+    "socket_so_rcvbuf",
+    "socket_so_sndbuf",
+];
+
+/// Formats settings that were read from files, variables and flags. The automatic values are
+/// commented out, because reading them back would turn them into the user's choice.
+pub fn to_reusable_toml(settings: &NodeSettings) -> String {
+    let unset = AUTOMATIC
+        .into_iter()
+        .filter(|key| !settings.has_driver_key(key));
+    unset.fold(settings.to_toml(), |text, key| {
+        let comment =
+            format!("\n# While this is not set, the node may choose another value.\n# {key} = ");
+        text.replacen(&format!("\n{key} = "), &comment, 1)
+    })
+}
 
 /// Appends a section to `text`. Each setting is preceded by a comment with its description, its
 /// allowed values and its environment variable.
