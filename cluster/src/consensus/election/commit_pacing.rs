@@ -10,9 +10,8 @@ use super::state::Leading;
 /// position, and its flow control window advances only as it reads. This is a quarter of the window
 /// of the shortest term buffer.
 const HELD_BYTES_MAX: i64 = 8 << 10;
-/// The amount of committed log that is announced however recent the last message is. Otherwise a
-/// cluster could commit only one window per interval. This is a quarter of the default window.
-const URGENT_BYTES: i64 = 32 << 10;
+/// The upper limit of [`CommitPacing::urgent_bytes`], which is a quarter of Aeron's default window.
+const URGENT_BYTES_MAX: i64 = 32 << 10;
 
 /// The limits on the time between `CommitPosition` messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,6 +20,9 @@ pub(crate) struct CommitPacing {
     gap_ns: i64,
     /// The longest time for which a position is held back.
     hold_ns: i64,
+    /// The amount of committed log that is announced however recent the last message is. Otherwise a
+    /// cluster could commit only one window per interval.
+    urgent_bytes: i64,
 }
 
 impl Default for CommitPacing {
@@ -28,6 +30,7 @@ impl Default for CommitPacing {
         Self {
             gap_ns: 1_000_000,
             hold_ns: 0,
+            urgent_bytes: URGENT_BYTES_MAX,
         }
     }
 }
@@ -41,14 +44,21 @@ impl CommitPacing {
         Self {
             gap_ns: interval_ns / 10,
             hold_ns: interval_ns,
+            urgent_bytes: URGENT_BYTES_MAX,
         }
+    }
+
+    /// Holds back at most a quarter of a follower's window, which has at most this many bytes.
+    pub(crate) fn for_window(mut self, window: i64) -> Self {
+        self.urgent_bytes = self.urgent_bytes.min(window / 4);
+        self
     }
 
     /// Returns when the held position must be sent by itself, or `None` if nothing is held back.
     pub(super) fn deadline_ns(self, leading: &Leading) -> Option<i64> {
         let held = leading.held?;
         let ahead = held.position - leading.announced_commit;
-        let Some(sent_ns) = leading.committed_ns.filter(|_| ahead < URGENT_BYTES) else {
+        let Some(sent_ns) = leading.committed_ns.filter(|_| ahead < self.urgent_bytes) else {
             return Some(held.since_ns);
         };
         let hold_ns = if ahead < HELD_BYTES_MAX {

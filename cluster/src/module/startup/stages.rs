@@ -525,7 +525,9 @@ impl Starting {
         });
         let options = StartOptions {
             seed_term: files.log.seed_term(),
-            commit_pacing: CommitPacing::within(self.context.commit_position_interval.0),
+            // A window has at most half a term, and the join window a quarter.
+            commit_pacing: CommitPacing::within(self.context.commit_position_interval.0)
+                .for_window(2 * settings.live_join_window),
         };
         let all = Resources {
             bound: Committed::from_leader(log.applied(), recording.recorded()),

@@ -9,7 +9,8 @@ use crate::{node::NodeSettings, testkit::sim::scenes::fixtures::stage::Stage};
 /// Returns how many distinct commit positions a follower sees in 20 ms of back-to-back requests.
 fn heard(set: fn(&mut NodeSettings)) -> usize {
     let mut stage = Stage::new(1);
-    stage.set = set;
+    // With shorter terms, these messages would make every other position urgent.
+    (stage.set, stage.log_channel) = (set, "aeron:udp?term-length=256k");
     let follower = (stage.start_all() + 1) % 3;
     stage.call(1);
     stage.calls.left.set(i64::MAX);
