@@ -128,25 +128,31 @@ impl MixedCluster {
         });
     }
 
-    /// Restarts leaders until a member of this kind leads, and returns its id. Usually one already
-    /// does.
+    /// Makes a member of this kind the leader, and returns its id. Usually one already leads.
+    /// Otherwise that member gets the longest log of those that take part in the next election.
     fn await_leader_of(&mut self, kind: Kind, bidder: &Bidder) -> usize {
         loop {
             let leader = self.nodes.await_leader();
             if self.kinds[leader] == kind {
                 return leader;
             }
-            if self.kinds[leader] == Kind::Ours {
-                // Kill the leader, because on SIGTERM it would transfer the leadership to another
-                // Taranis member.
-                self.nodes.kill(leader);
-                self.end_service(leader);
-                self.start_member(leader);
-            } else {
-                self.end_and_start(leader, Kind::Java);
-            }
-            self.await_member(leader);
+            (0..MEMBERS).for_each(|id| self.await_member(id));
+            let wanted = self.kinds.iter().position(|&one| one == kind).unwrap();
+            let third = (0..MEMBERS).find(|id| ![leader, wanted].contains(id));
+            let third = third.unwrap();
+            self.nodes.terminate(third);
+            self.end_service(third);
             bidder.await_more(&self.nodes, SOME);
+            match self.kinds[leader] {
+                // On SIGTERM it would look for a Taranis member to transfer the leadership to.
+                Kind::Ours => self.nodes.kill(leader),
+                Kind::Java => self.nodes.terminate(leader),
+            }
+            self.end_service(leader);
+            self.start_member(third);
+            bidder.await_more(&self.nodes, SOME);
+            self.start_member(leader);
+            self.await_member(leader);
         }
     }
 
