@@ -1,12 +1,14 @@
 //! Items for the other crates of Taranis. They are not part of the API, and may change at any time.
 
-use taranis_runtime::io::Disk;
+use std::{io, ops::Range, path::Path};
+
+use taranis_runtime::io::{Disk, OsDisk};
 
 use crate::{
-    catalog::Catalog,
+    catalog::{Catalog, Recording},
     client::{ArchiveError, Connect},
     conductor::{ArchiveSetup, SetupError},
-    sums::IS_DAMAGED,
+    sums::{IS_DAMAGED, scan},
 };
 
 pub use crate::{
@@ -51,4 +53,33 @@ pub fn with_sole_archive(connect: Connect) -> Connect {
 /// Returns whether an archive has ended a replay because of damage.
 pub fn is_damage(error: &ArchiveError) -> bool {
     matches!(error, ArchiveError::Refused { message, .. } if message.contains(IS_DAMAGED))
+}
+
+/// Returns the first part of a range of a recording that does not match its sector checksums.
+///
+/// # Errors
+/// Any I/O error that is not damage.
+pub fn first_damage(
+    catalog: &Catalog,
+    directory: &Path,
+    recording: &Recording,
+    range: Range<i64>,
+) -> io::Result<Option<Range<i64>>> {
+    if !catalog.has_sums(recording.id) {
+        return Ok(None);
+    }
+    if recording.stop.is_some() {
+        return Ok(scan::damage(&OsDisk, directory, recording, range)?
+            .into_iter()
+            .next());
+    }
+    // The newest sectors of an active recording may have no entry yet, or a short one.
+    let mut found = None;
+    scan::scan(&OsDisk, directory, recording, range, |sector| {
+        let both = sector.entry().zip(sector.bytes);
+        if found.is_none() && both.is_some_and(|(entry, bytes)| !entry.matches(bytes)) {
+            found = Some(sector.position..sector.position + sector.length as i64);
+        }
+    })?;
+    Ok(found)
 }

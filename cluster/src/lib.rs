@@ -26,8 +26,8 @@
 //! | `backup` | Copies a running cluster. Members can be started from the copy. |
 //! | `operator`, `admin` | Inspects and commands a local member; does that for remote tools. |
 //! | `node` | Runs a driver, an archive, a consensus module and services as agents of one process, on their own threads or in the caller's loop. |
-//! | `tools` | The remote tool, and the offline commands that read a node's settings. |
-//! | `testkit` | [`testing`], the simulator, the model test and the demo. |
+//! | `tools` | The remote tool, the reader of a recorded log, and the offline commands that read a node's settings. |
+//! | `testkit` | [`testing`], [`replay`], the simulator, the model test and the demo. |
 //!
 //! An application implements [`ClusteredService`](service::ClusteredService), so start there. The
 //! function [`node::run_member`] runs the service as a cluster member, and [`client`] connects to
@@ -116,6 +116,7 @@ pub use testkit::auction;
 pub use testkit::demo;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub use testkit::model_test;
+pub use testkit::replay;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub use testkit::sim;
 pub use testkit::testing;
@@ -138,5 +139,8 @@ pub mod __private {
     pub use crate::testkit::{auction::rounds::bid_through, echo::Echo, local_node::LocalNode};
     #[cfg(feature = "cli")]
     pub use crate::tools::client::*;
+    pub use crate::tools::recorded::snapshot::{
+        describe_snapshot, time_unit_of, visit_service_pieces,
+    };
     pub use crate::tools::{remote::scrub::scrub_members, scrub::scrub_node};
 }

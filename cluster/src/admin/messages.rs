@@ -8,7 +8,7 @@ use taranis_runtime::sbe::{self, Group};
 
 use crate::{
     consensus::codecs::{CLUSTER, roster::ChangeVerdict},
-    operator::{AdminCommand, integrity::Integrity},
+    operator::{ACTIVATE, AdminCommand, integrity::Integrity},
 };
 
 sbe::messages! {
@@ -27,7 +27,7 @@ sbe::messages! {
     }
 
     /// A member's state, and what it knows about the other members.
-    Report<'a> = 1041 version 18, block 192 {
+    Report<'a> = 1041 version 19, block 224 {
         token: i64,
         challenge: i64,
         cluster_id: i32,
@@ -61,6 +61,11 @@ sbe::messages! {
         scrub_requests: Option<i64> = since 18 or None,
         scrub_requests_done: Option<i64> = since 18 or None,
         scrub_age_ms: Option<i64> = since 18 or None,
+        history_problem: i64 = since 19 or 0,
+        /// The service version that is in force, and those that the member supports, or 0.
+        service_version: i64 = since 19 or 0,
+        lowest_version: i64 = since 19 or 0,
+        highest_version: i64 = since 19 or 0,
         ;
         members: Group<'a, Peer<'a>>,
         version: &'a str,
@@ -75,7 +80,7 @@ sbe::messages! {
         timeout_ms: i64,
         /// The code of an [`Action`].
         code: i32,
-        /// The successor in a leadership transfer.
+        /// The successor in a leadership transfer, or the version to activate.
         to: Option<i32>,
     }
 
@@ -178,17 +183,21 @@ pub(crate) enum Action {
     Transfer(Option<i32>),
     /// The start of a scrub, on any member. Later reports show its result.
     Scrub,
+    Activate(u16),
 }
 
-/// The codes of a transfer and a scrub. The other commands have the values of the control toggle.
+/// The codes of a transfer, a scrub and an activation. The other commands have the values of the control toggle.
 const TRANSFER: i32 = 100;
 const SCRUB: i32 = 101;
+const ACTIVATION: i32 = 102;
 
 impl Action {
     /// Returns the action of a command, or `None` if this release does not know it.
     pub(crate) fn of(command: &Command) -> Option<Self> {
         let orders = AdminCommand::ALL.into_iter().map(Self::Order);
-        let mut all = orders.chain([Self::Transfer(command.to), Self::Scrub]);
+        let version = command.to.and_then(|it| u16::try_from(it).ok());
+        let others = [Self::Transfer(command.to), Self::Scrub];
+        let mut all = orders.chain(others).chain(version.map(Self::Activate));
         all.find(|action| action.code() == command.code)
     }
 
@@ -197,13 +206,15 @@ impl Action {
             Self::Order(order) => order.toggle() as i32,
             Self::Transfer(_) => TRANSFER,
             Self::Scrub => SCRUB,
+            Self::Activate(_) => ACTIVATION,
         }
     }
 
-    pub(crate) const fn successor(self) -> Option<i32> {
+    pub(crate) const fn argument(self) -> Option<i32> {
         match self {
             Self::Order(_) | Self::Scrub => None,
             Self::Transfer(to) => to,
+            Self::Activate(version) => Some(version as i32),
         }
     }
 
@@ -212,6 +223,7 @@ impl Action {
             Self::Order(order) => order.name(),
             Self::Transfer(_) => "TRANSFER",
             Self::Scrub => "SCRUB",
+            Self::Activate(_) => ACTIVATE,
         }
     }
 }

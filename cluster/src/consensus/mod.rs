@@ -4,6 +4,7 @@
 //! whose messages reach the election. `read_index` and `exactly_once` serve clients. `recorded`,
 //! `proposed` and `quorum` hold the proof types on which safety depends.
 
+pub(crate) mod checkpoint;
 pub mod codecs;
 pub mod diverged;
 pub(crate) mod dropped;
@@ -26,3 +27,4 @@ pub mod rules;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod term_history;
 pub(crate) mod time_unit;
+pub(crate) mod versions;

@@ -3,7 +3,7 @@
 
 use taranis_runtime::config::Setting;
 
-use super::codecs::ClusterTimeUnit;
+use super::{codecs::ClusterTimeUnit, versions::Validator};
 
 impl ClusterTimeUnit {
     /// Returns the number of nanoseconds in one unit.
@@ -56,9 +56,12 @@ impl Setting for ClusterTimeUnit {
 
 /// The application version and time unit that are recorded in the log and in snapshots. A member's
 /// own settings must be compatible with them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct LogCompatibility {
     pub(crate) app_version: i32,
+    pub(crate) validator: Validator,
+    /// The service version that is in force.
+    pub(crate) service_version: u16,
     pub(crate) time_unit: ClusterTimeUnit,
 }
 

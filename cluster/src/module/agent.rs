@@ -26,7 +26,8 @@ use super::{
     wake::SOON_NS,
 };
 use crate::{
-    archive_ops::login::Credentials, consensus::exactly_once::CallerSettings,
+    archive_ops::login::Credentials,
+    consensus::{exactly_once::CallerSettings, versions::Validator},
     storage::mark::ClusterMark,
 };
 
@@ -133,6 +134,14 @@ impl ConsensusModule {
     /// Sets whether the module keeps histograms of where a message's time goes.
     pub(crate) const fn with_stage_histograms(mut self, is_on: bool) -> Self {
         self.samples_stages = is_on;
+        self
+    }
+
+    /// Sets the rule by which the application version of a log, a snapshot or a leader is accepted.
+    pub(crate) fn with_validator(mut self, validator: Validator) -> Self {
+        if let Stage::Starting(starting) = &mut self.stage {
+            starting.validator = validator;
+        }
         self
     }
 

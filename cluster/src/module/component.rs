@@ -21,7 +21,7 @@ use super::{
     monitoring::{counters::ModuleCounters, notices::Notices},
     peers::Peers,
     repair::RepairStart,
-    services::{Services, replays::Replays, requests::ServiceRequests},
+    services::{Services, history::ReplayFinding, replays::Replays, requests::ServiceRequests},
     sessions::Sessions,
     snapshot::install::NoteFile,
 };
@@ -31,7 +31,8 @@ use crate::{
     },
     consensus::{members::Member, quorum::Committed, roster::Membership},
     storage::{
-        identity_files::IdentityFiles, recording_log::RecordingLog, roster_file::RosterFile,
+        checkpoints::CheckpointFile, identity_files::IdentityFiles, recording_log::RecordingLog,
+        roster_file::RosterFile,
     },
 };
 
@@ -52,6 +53,7 @@ macro_rules! resources {
             $(pub(crate) type $field = $type;)+
 
             pub(crate) type recording_log = RecordingLog;
+            pub(crate) type checkpoints = CheckpointFile;
             pub(crate) type garbage = Garbage;
             pub(crate) type install_note = NoteFile;
             pub(crate) type identity_files = IdentityFiles;
@@ -79,6 +81,7 @@ resources! {
     leader_log: LeaderLog,
     log: Log,
     replays: Replays,
+    finding: ReplayFinding,
     faults: Faults,
     /// The current time. Its monotonic part excludes the member's own pauses, so it falls behind
     /// the system's clock and must not be compared with another agent's time. Its epoch part is
@@ -104,6 +107,9 @@ resources! {
 macro_rules! place {
     ($all:ident.recording_log) => {
         $all.files.log
+    };
+    ($all:ident.checkpoints) => {
+        $all.files.checkpoints
     };
     ($all:ident.garbage) => {
         $all.files.garbage

@@ -154,6 +154,8 @@ impl Components {
 
 // Components are polled and informed in this order.
 components! {
+    // A member must not go on to lead after a checkpoint that differs.
+    history: super::services::history::History,
     tasks: super::tasks::RunningTasks,
     history_check: super::startup::term_history_check::HistoryCheck,
     catchups: super::tasks::Catchups,
@@ -167,6 +169,7 @@ components! {
     snapshots: super::snapshot::Snapshots,
     termination: super::commands::termination::Terminator,
     commands: super::commands::toggles::Commands,
+    activation: super::commands::activation::Activation,
     clients: super::sessions::upkeep::Clients,
     callers: super::sessions::CallerBinding,
     // These two can fill the log's window, so they follow all others that append.

@@ -12,6 +12,7 @@ use crate::{
         members::Members,
         rules::Rules,
         time_unit::LogCompatibility,
+        versions::{FIRST_VERSION, Validator},
     },
     storage::mark::{MarkSpec, NONE},
 };
@@ -161,8 +162,8 @@ settings! {
         pub snapshot_timeout: Nanos = "600s", env "TARANIS_CLUSTER_SNAPSHOT_TIMEOUT",
             allowed "a duration from 1s" if |v: &Nanos| v.0 >= 1_000_000_000;
         /// When a member stops because its services diverge from the majority's: `never`, `state`
-        /// (if their state differs) or `always` (also if only their output differs). The divergence
-        /// is reported in every case.
+        /// (if their state differs) or `always` (also if only their output differs). It also
+        /// decides which differences in a replay keep a member from serving. All are reported.
         pub stop_diverged: StopDiverged = "state", env "TARANIS_CLUSTER_STOP_DIVERGED", allowed "never, state or always";
         /// The number of snapshots that a member keeps, together with the log from the oldest of
         /// them. 0 keeps all snapshots and the whole log.
@@ -186,10 +187,10 @@ settings! {
         /// The length of the error log in the mark file.
         pub error_buffer_length: Bytes = "1m", env "AERON_CLUSTER_ERROR_BUFFER_LENGTH",
             allowed "1m to 2g less 8k" if |v: &Bytes| (1 << 20..=(1 << 31) - 8193).contains(&v.0);
-        /// The application's packed semantic version. A log with a different major version stops
-        /// the node.
-        pub app_version: i32 = "1", env none,
-            allowed "major << 16 | minor << 8 | patch, from 1" if |v: &i32| (1..=0xFF_FF_FF).contains(v);
+        /// The application's semantic version, which is stored as major << 16 | minor << 8 | patch.
+        /// By default, a log with a different major version stops the node.
+        pub app_version: i32 = "1" via crate::consensus::versions::packed, env none,
+            allowed "MAJOR.MINOR.PATCH with numbers up to 255, or the packed number; not 0" if |v: &i32| (1..=0xFF_FF_FF).contains(v);
         /// The consensus rules, which must be the same on every member. `strict` loses no
         /// acknowledged data, `mixed` is for a cluster that includes Java members, and `aeron` is
         /// for comparison.
@@ -292,9 +293,12 @@ impl ModuleContext {
         format!("consensus-module-{}-{}", self.cluster_id, self.member_id)
     }
 
-    pub(super) const fn convention(&self) -> LogCompatibility {
+    /// Returns what a log must be compatible with, before any service version is activated.
+    pub(super) const fn convention(&self, validator: Validator) -> LogCompatibility {
         LogCompatibility {
             app_version: self.app_version,
+            validator,
+            service_version: FIRST_VERSION,
             time_unit: self.time_unit,
         }
     }

@@ -5,10 +5,13 @@ use std::{collections::VecDeque, ops::Range};
 use taranis_runtime::sbe::Message;
 
 use super::{
-    commands::{outcome::OrderOutcome, termination::TerminationMessage},
+    commands::{
+        activation::VersionsMessage, outcome::OrderOutcome, termination::TerminationMessage,
+    },
     membership::{change_requests::Request, roster::RosterEvent},
     peers::backups::Proof,
     repair::Supplied,
+    services::history::HistoryMessage,
     sessions::NodeRequest,
 };
 use crate::{
@@ -56,6 +59,10 @@ pub(crate) enum Event {
     BackupInfo(BackupInfo),
     /// Another member has sent the digest of one of its services.
     Digest(ServiceDigest),
+    /// Another member asks for a checkpoint, or answers such a request.
+    History(HistoryMessage),
+    /// Another member asks which service versions this one supports, or says which it does.
+    Versions(VersionsMessage),
     /// Another member has sent a message of the read index protocol.
     Read(ReadMessage),
     /// A leader has named this member as its successor.

@@ -1,6 +1,6 @@
 //! The files that the consensus module stores: `recording.log`, `node-state.dat`, `healing.dat` (an
-//! unfinished snapshot install), `garbage.dat` (recordings to delete), `roster.dat` and the cluster
-//! identity.
+//! unfinished snapshot install), `garbage.dat` (recordings to delete), `roster.dat`,
+//! `checkpoints.dat` and the cluster identity.
 
 use std::path::Path;
 
@@ -23,6 +23,7 @@ use crate::{
         roster::{Incarnation, Standing, Stored},
     },
     storage::{
+        checkpoints::CheckpointFile,
         damage,
         identity_files::IdentityFiles,
         node_state::{self, CleanStop, Format, NodeState, PageCache},
@@ -41,6 +42,7 @@ pub struct ModuleFiles {
     state: NodeState,
     pub(super) snapshot_install: NoteFile,
     pub(super) garbage: Garbage,
+    pub(super) checkpoints: CheckpointFile,
     pub(super) entropy: Entropy,
     pub(crate) identity: IdentityFiles,
     /// `None` if the members are static.
@@ -194,6 +196,7 @@ impl ModuleFiles {
             state,
             snapshot_install,
             garbage,
+            checkpoints: CheckpointFile::open(disk, directory),
             entropy: Entropy::read(disk),
             identity,
             roster: None,
@@ -231,6 +234,7 @@ impl ModuleFiles {
                 && let Some(completion) = self.state.take(completion, files, chores)
                 && let Some(completion) = self.identity.take(completion, files, chores)
                 && let Some(completion) = self.garbage.take(completion, files, chores)
+                && let Some(completion) = self.checkpoints.take(completion, files, chores)
                 && let Some(completion) = note.take(completion, files, chores)
                 && let Some(roster) = &mut self.roster
             {
@@ -242,6 +246,7 @@ impl ModuleFiles {
         self.identity.work(files, chores)?;
         note.work(files, chores)?;
         self.garbage.work(files, chores);
+        self.checkpoints.work(files, chores);
         if let Some(roster) = &mut self.roster {
             roster.work(files, chores)?;
         }
@@ -254,6 +259,7 @@ impl ModuleFiles {
             && self.state.is_idle()
             && self.snapshot_install.writer.is_idle()
             && self.garbage.is_idle()
+            && self.checkpoints.is_idle()
             && self.identity.is_idle()
             && self.roster.as_ref().is_none_or(RosterFile::is_idle)
     }

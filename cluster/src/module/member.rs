@@ -328,8 +328,7 @@ impl RunningMember {
             match (&packet, catchup_endpoint) {
                 (Packet::NewLeadershipTerm(term), _) => {
                     self.needs_full_turn = true;
-                    let ours = self.all.election.settings().app_version;
-                    log::check_app_version(ours, term.app_version)?;
+                    log::check_app_version(self.all.log.convention(), term.app_version)?;
                 }
                 (Packet::CatchupPosition(request), Some(endpoint)) => {
                     let member = request.follower_member_id;

@@ -75,6 +75,7 @@ mod wake;
 pub use crate::storage::file_writer::WriteFailed;
 pub use agent::ConsensusModule;
 pub(crate) use agent::NEEDS_RESTART;
+pub(crate) use commands::activation::{ACTIVATION_REFUSAL, toggle_of as activation_toggle};
 pub(crate) use commands::node_control::NodeToggle;
 pub(crate) use commands::outcome::{ORDER_OUTCOME, OrderOutcome, VALIDATION_OUTCOME};
 pub use context::ModuleContext;

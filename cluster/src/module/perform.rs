@@ -13,6 +13,7 @@ use crate::{
         election::{Code, Effect, ExecutorInput, Input, Outcome, Reason, Report, Role, Ticket},
         quorum::Committed,
         term_history::Change,
+        versions::with_service_version,
     },
     storage::recording_log::Stamp,
 };
@@ -141,16 +142,23 @@ impl RunningMember {
 
     fn begin_term(&mut self, ticket: Ticket, base: i64) {
         let all = &mut self.all;
+        // A new log begins with the lowest version that this build still supports.
+        let lowest = all.services.reports().supported().lowest;
+        let version = Some(lowest).filter(|it| base == 0 && *it > all.log.version());
+        let app_version = all.election.settings().app_version;
         let beginning = TermBeginning {
             timestamp: all.log.timestamp(all.now),
             term_base_log_position: base,
             leader_member_id: all.own.id,
             time_unit: all.context.time_unit,
-            app_version: all.election.settings().app_version,
+            app_version: version.map_or(app_version, |it| with_service_version(app_version, it)),
         };
         let publisher = all.leader_log.publisher_mut();
         let outcome = match publisher.map(|publisher| publisher.begin_term(&beginning)) {
             Some(Ok(end)) => {
+                if let Some(version) = version {
+                    all.log.on_activation(end, version);
+                }
                 return all
                     .outbox
                     .submit(ExecutorInput::TermEventAppended { ticket, end });

@@ -262,6 +262,7 @@ pub(crate) fn module(
                 .filter(|_| settings.cluster.context.rules.ours()),
         )
         .with_stage_histograms(settings.added.tuning.stage_histograms)
+        .with_validator(settings.app_version_validator)
         .with_callers(settings.callers.clone())
         .with_access_control(access_control);
     let agents: Agents = vec![
@@ -335,6 +336,7 @@ pub(crate) fn service(
     let mut mark = ClusterMark::create(&spec, page_size, &*environment.names, owners)?;
     let relay = mark.relay();
     let container = ServiceContainer::new(aeron, context, Some(mark), service)?
+        .with_validator(settings.app_version_validator)
         .with_halt(start.halt)
         .with_archive_credentials(start.credentials.to_archives.clone())
         .with_archive(archive_client(settings))?;

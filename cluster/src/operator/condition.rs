@@ -118,9 +118,13 @@ impl Condition {
         let problems = Area::ALL.into_iter().filter_map(problem);
         let problems: Vec<_> = problems.map(|it| format!("; {it}")).collect();
         let commits = is_elected && problem(Area::Commits).is_none();
+        let is_fit = !problem(Area::History).is_some_and(Problem::withholds_readiness);
         Self {
             part: "member",
-            is_healthy: commits && lag == 0 && matches!(state, ACTIVE | SUSPENDED | SNAPSHOT),
+            is_healthy: commits
+                && is_fit
+                && lag == 0
+                && matches!(state, ACTIVE | SUSPENDED | SNAPSHOT),
             leads: is_elected && role == "LEADER",
             state: format!(
                 "{does}, term {}, commit {}, elections {}, errors {errors}, snapshots {}{}",

@@ -26,7 +26,7 @@ use super::{
 use crate::module::{
     MemberRole, ORDER_OUTCOME, OrderOutcome,
     monitoring::{
-        counters::FOLLOWER_LAG,
+        counters::{FOLLOWER_LAG, HIGHEST_VERSION, LOWEST_VERSION, SERVICE_VERSION},
         problem::Area,
         statistics::{Key, MEMBER_ROLE, ROSTER_VERSION},
     },
@@ -127,6 +127,7 @@ impl View {
             commit_position: self.commit_position(),
             lag: self.value(FOLLOWER_LAG),
             problems: Area::ALL.map(|area| self.value(area.type_id())),
+            versions: [SERVICE_VERSION, LOWEST_VERSION, HIGHEST_VERSION].map(|it| self.value(it)),
             roster_version: self.value(ROSTER_VERSION),
             recorded_position: self.recorded_position(streams),
             snapshot_bytes: self.snapshot_bytes(streams),
@@ -291,6 +292,14 @@ impl View {
     pub(super) fn value(&self, type_id: i32) -> i64 {
         let counter = self.find(type_id).and_then(|id| self.counters.get(id));
         counter.map_or(0, |counter| counter.value())
+    }
+
+    /// Returns the label of the counter of this type that was added last.
+    pub(super) fn newest_label(&self, type_id: i32) -> Option<String> {
+        let all = self.counters.iter();
+        let its =
+            all.filter(|it| it.type_id() == type_id && cluster_of(&it.key()) == self.cluster_id);
+        Some(its.max_by_key(|it| it.registration_id())?.label())
     }
 
     fn find(&self, type_id: i32) -> Option<i32> {

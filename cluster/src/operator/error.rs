@@ -49,6 +49,18 @@ pub enum OperatorError {
         /// The time waited, in milliseconds.
         waited_ms: i64,
     },
+    /// The leader has refused to activate a service version.
+    #[error("service version {version} is not activated: {why}")]
+    #[non_exhaustive]
+    NotActivated {
+        /// The requested version.
+        version: u16,
+        /// The reason, which names the members that stand in the way.
+        why: String,
+    },
+    /// The node's log or snapshot is damaged, purged or missing.
+    #[error(transparent)]
+    Recorded(Box<dyn std::error::Error + Send + Sync>),
     /// One of the node's files cannot be read or written.
     #[error("{}: {cause}", path.display())]
     File {

@@ -21,7 +21,7 @@ use crate::storage::recording_log::{
 };
 
 /// The name of a consensus module's mark file, without the extension.
-pub(super) const MODULE_MARK: &str = "cluster-mark";
+pub(crate) const MODULE_MARK: &str = "cluster-mark";
 
 const HEADS: [&str; 9] = [
     "type",
@@ -52,7 +52,7 @@ pub(super) fn entries_in(cluster_dir: &Path) -> Result<Vec<Entry>, OperatorError
 }
 
 /// Returns the bytes of the recording log that the node would start with.
-pub(super) fn verified_log(cluster_dir: &Path) -> Result<Vec<u8>, OperatorError> {
+pub(crate) fn verified_log(cluster_dir: &Path) -> Result<Vec<u8>, OperatorError> {
     let path = cluster_dir.join(layout::FILE_NAME);
     let (file, _) = copy::read_verified(&OsDisk, cluster_dir).map_err(of_file(&path))?;
     Ok(file)
@@ -60,7 +60,7 @@ pub(super) fn verified_log(cluster_dir: &Path) -> Result<Vec<u8>, OperatorError>
 
 /// Opens the named mark file, if it exists. The file is in `dir`, unless an Aeron link file there
 /// points to another directory (08 §2.3).
-pub(super) fn mark_at(dir: &Path, name: &str) -> Result<Option<MarkFileReader>, OperatorError> {
+pub(crate) fn mark_at(dir: &Path, name: &str) -> Result<Option<MarkFileReader>, OperatorError> {
     let mark = dir.join(format!("{name}.dat"));
     let path = match fs::read_to_string(link::path_of(&mark)) {
         Ok(text) => link::target(&mark, text.as_bytes()),

@@ -8,13 +8,14 @@
 //! running cluster, and [`StoppedMember`] writes the roster of a stopped one. The `taranis cluster`
 //! command is built on this module.
 
+mod activation;
 mod backup;
 mod changes;
 mod condition;
 mod counters;
 pub(crate) mod error;
 mod error_logs;
-mod files;
+pub(crate) mod files;
 pub(crate) mod integrity;
 mod local_change;
 mod members;
@@ -35,6 +36,7 @@ use taranis_transport::counters::type_id;
 pub use crate::compat::operator::*;
 pub use crate::tools::stopped_member::StoppedMember;
 use crate::{command_line::Progress, consensus::election::Code, module::MemberRole};
+pub(crate) use activation::{ACTIVATE, PendingActivation};
 pub use backup::Backup;
 pub use changes::MemberChanges;
 pub(crate) use changes::PendingChange;
@@ -217,6 +219,27 @@ impl Member {
         timeout: Duration,
     ) -> Result<String, OperatorError> {
         self.order_showing(order, timeout, Some(Progress::start()))
+    }
+
+    /// Activates a version of the services' logic through this member, which must be the leader.
+    /// Returns a description of the result once the activation is committed. It is safe to repeat.
+    ///
+    /// # Errors
+    /// [`OperatorError::NotActivated`] if a voter or a learner does not support the version or does
+    /// not answer, or if a later version is active. It also fails if this member is not an `ACTIVE`
+    /// leader, if another command is in progress, or after `timeout`.
+    pub fn activate(&self, version: u16, timeout: Duration) -> Result<String, OperatorError> {
+        self.check_leads()?;
+        let (began_ns, pending) = (
+            Now::read().mono_ns,
+            PendingActivation::begin(self, version)?,
+        );
+        loop {
+            if let Some(done) = pending.poll(self)? {
+                return Ok(done);
+            }
+            wait(ACTIVATE, began_ns, timeout)?;
+        }
     }
 
     fn order_showing(

@@ -35,6 +35,7 @@ use crate::{
 };
 
 /// The catalog of a running or stopped archive, as read from its file.
+#[derive(Debug)]
 pub(crate) struct ArchiveCatalog {
     path: PathBuf,
     catalog: Catalog,
@@ -48,7 +49,11 @@ impl ArchiveCatalog {
         Ok(Self { path, catalog })
     }
 
-    pub(super) fn log(&self, recording_id: i64) -> Result<&Recording, OperatorError> {
+    pub(crate) const fn decoded(&self) -> &Catalog {
+        &self.catalog
+    }
+
+    pub(crate) fn log(&self, recording_id: i64) -> Result<&Recording, OperatorError> {
         let lacks = || {
             format!(
                 "the node's log, recording {recording_id}, is missing; expected the archive.dir of the same node"
@@ -61,7 +66,7 @@ impl ArchiveCatalog {
     }
 
     /// Returns whether the recording exists and is not known to stop before `end`.
-    pub(super) fn has(&self, recording_id: i64, end: Option<i64>) -> bool {
+    pub(crate) fn has(&self, recording_id: i64, end: Option<i64>) -> bool {
         let recording = self.catalog.get(recording_id);
         recording.is_some_and(|it| it.stop.is_none_or(|stop| Some(stop.position) >= end))
     }
@@ -99,7 +104,7 @@ impl Plan {
         });
         let snapshot_term = snapshot.as_ref().map_or(-1, |it| it.at.leadership_term_id);
         let last = files.term_history().last();
-        let log_end = log.map_or(Ok(0), |log| end_of(log, archive_dir));
+        let log_end = log.map_or(Ok(0), |log| end_of(log, archive_dir, 0));
         let state = node_state::inspect(&OsDisk, cluster_dir).map_err(of_file(cluster_dir))?;
         Ok(Self {
             can_start: files.is_enough(snapshot.as_ref(), log.map_or(0, |it| it.start_position)),
@@ -118,8 +123,9 @@ impl Plan {
     }
 }
 
-/// Returns the position after the last whole frame of a recording.
-fn end_of(recording: &Recording, archive_dir: &Path) -> io::Result<i64> {
+/// Returns the position after the last whole frame of a recording. The search begins at `known`,
+/// where a frame begins, if that lies in the last segment.
+pub(crate) fn end_of(recording: &Recording, archive_dir: &Path, known: i64) -> io::Result<i64> {
     if let Some(stop) = recording.stop {
         return Ok(stop.position);
     }
@@ -127,11 +133,13 @@ fn end_of(recording: &Recording, archive_dir: &Path) -> io::Result<i64> {
     let files = SegmentFiles::among(&OsDisk.list(archive_dir)?).map_err(io::Error::other)?;
     // The last segment files may have been created ahead of their first frame.
     for (base, _) in files.of(recording_id).rev() {
-        let from = first_frame(&recording.geometry, start, base);
+        let resumed = recording.geometry.place(start, known.max(start));
+        let first = first_frame(&recording.geometry, start, base);
+        let from = if resumed.base == base { resumed } else { first };
         let path = SegmentName { recording_id, base }.path_in(archive_dir);
         let (Tail::Whole { end } | Tail::Doubtful { begin: end, .. }) =
             walk(&OsDisk, &path, &recording.geometry, from, None)?;
-        if end > from.offset {
+        if end > first.offset {
             return Ok(base.saturating_add_unsigned(end).max(start));
         }
     }

@@ -1,4 +1,4 @@
-//! Offline edits to the `recording.log` of a stopped node (08 §7.1).
+//! Offline edits to the `recording.log` and the checkpoints of a stopped node (08 §7.1).
 
 use std::{
     fs::{self, Metadata, OpenOptions},
@@ -9,6 +9,7 @@ use std::{
 
 use taranis_runtime::{
     clock::Now,
+    io::OsDisk,
     mem::{
         dir_lock::{DirectoryLock, LockError, Owner},
         mark_file::layout::{PID, START_TIMESTAMP},
@@ -22,6 +23,7 @@ use super::{
     table::{Cell, Table},
 };
 use crate::storage::{
+    checkpoints, damage,
     mark::LIVENESS_MS,
     recording_log::{
         copy,
@@ -82,6 +84,30 @@ impl StoppedNode {
     pub fn seed_from_snapshot(mut self) -> Result<Table, OperatorError> {
         let position = offline_edits::seed(&mut self.entries);
         self.write(&["changed", "seeds"], &[self.found(position)?])
+    }
+
+    /// Makes the node accept its next replay of the log as the history, whatever its services make of
+    /// it. The old checkpoints are kept as `checkpoints.dat.bak`.
+    ///
+    /// # Errors
+    /// [`OperatorError::File`] if `checkpoints.dat` cannot be replaced.
+    pub fn accept_history(self) -> Result<Table, OperatorError> {
+        let like = fs::metadata(self.dir.join(FILE_NAME)).map_err(of_file(&self.dir))?;
+        let (path, new) = (
+            self.dir.join(checkpoints::FILE_NAME),
+            checkpoints::accepting(),
+        );
+        let old = damage::read(&OsDisk, &path).map_err(of_file(&path))?;
+        let is_changed = old.as_ref() != Some(&new);
+        if is_changed {
+            let kept = old.map(|old| (path.with_extension("dat.bak"), old));
+            for (path, bytes) in kept.into_iter().chain([(path, new)]) {
+                self.replace(&path, &bytes, &like).map_err(of_file(&path))?;
+            }
+        }
+        let mut table = Table::new(&["changed"]);
+        table.add(vec![Cell::Is(is_changed)]);
+        Ok(table)
     }
 
     /// Sorts the entries of the recording log into log order.

@@ -16,7 +16,9 @@ pub(crate) struct Vitals {
     pub(crate) commit_position: i64,
     pub(crate) lag: i64,
     /// The problem counters, in the order of `Area::ALL`.
-    pub(crate) problems: [i64; 4],
+    pub(crate) problems: [i64; 5],
+    /// The service version that is in force, and the lowest and the highest that are supported.
+    pub(crate) versions: [i64; 3],
     /// The version of the roster, or 0 if there is none.
     pub(crate) roster_version: i64,
     /// The position of the log recording that is being written.

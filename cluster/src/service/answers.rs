@@ -26,7 +26,7 @@ pub(crate) struct OutputDigest {
     /// service retries them, so a retry must not be counted again.
     refused: Vec<u64>,
     refused_at: i64,
-    /// The output itself, while the test kit captures it.
+    /// The output itself, while it is captured.
     pub(super) captured: Option<Vec<Output>>,
 }
 
@@ -38,6 +38,7 @@ pub(crate) struct DigestInterval {
     pub(super) from: Option<i64>,
     pub(super) sent: i64,
     pub(super) digest: u64,
+    pub(super) has_responses: bool,
 }
 
 /// The destination of a service's output.
@@ -55,6 +56,17 @@ impl OutputDigest {
     #[inline]
     pub(super) const fn is_interval_over(&self, time: i64) -> bool {
         self.is_enabled && time >= self.next
+    }
+
+    /// Returns the interval so far.
+    pub(super) const fn interval(&self) -> DigestInterval {
+        self.stretch
+    }
+
+    /// Makes the next event begin an interval. After a snapshot, that gives the same intervals to a
+    /// service that starts from it.
+    pub(super) const fn end_interval(&mut self) {
+        self.next = i64::MIN;
     }
 
     /// Starts a new interval at a log event, and returns the previous interval.
@@ -96,6 +108,7 @@ impl OutputDigest {
         if let Some(captured) = &mut self.captured {
             captured.extend(Output::of(to, message));
         }
+        self.stretch.has_responses |= matches!(to, Destination::Session(_));
         self.stretch.sent = self.stretch.sent.wrapping_add(1);
         self.stretch.digest = mix(self.stretch.digest, name);
         name

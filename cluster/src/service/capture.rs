@@ -1,24 +1,31 @@
-//! Captures a service's output during one callback, so that the test kit can compare it.
+//! Captures a service's output during one callback, for the test kit and for offline replays.
 
 use super::{answers::Destination, cluster::Cluster};
 
-/// One piece of a service's output.
+/// Something that a service has sent while it applied an event.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Output {
+#[non_exhaustive]
+pub enum Output {
+    /// A message to a client.
+    #[non_exhaustive]
     Response {
+        /// The id of the client's session.
         session_id: i64,
+        /// The bytes that the service has offered.
         message: Vec<u8>,
     },
     /// A message to the cluster.
     Message(Vec<u8>),
-    /// A request to schedule a timer, or to cancel it if there is no deadline.
+    /// A request to schedule or cancel a timer.
+    #[non_exhaustive]
     Timer {
+        /// The timer's correlation id.
         id: i64,
+        /// The deadline, or `None` if the timer is cancelled.
         deadline: Option<i64>,
     },
+    /// The text of the [`Rejection`](super::Rejection) with which the service has refused the event.
     Rejection(String),
-    /// A piece of a snapshot.
-    Piece(Vec<u8>),
 }
 
 impl Output {

@@ -89,6 +89,13 @@ impl<'a> Cluster<'a> {
         self.state.standing().time_unit
     }
 
+    /// Returns the version of the service's logic that is in force at the current log position. It is
+    /// the same on all members and in every replay, and is 1 before the first event or snapshot. See
+    /// [`ClusteredService::versions`](super::ClusteredService::versions).
+    pub fn version(&self) -> u16 {
+        self.state.standing().version
+    }
+
     /// Returns the open client sessions in ascending order of id.
     pub fn client_sessions(&self) -> impl Iterator<Item = ClientSession> + '_ {
         self.state.sessions().ids().map(ClientSession::of)

@@ -1,6 +1,6 @@
 //! The trait that an application implements to run as a replicated state machine (08 §5.1).
 
-use std::error::Error;
+use std::{error::Error, ops::RangeInclusive};
 
 use super::{
     cluster::Cluster,
@@ -153,7 +153,8 @@ pub trait ClusteredService: Send {
     /// the order in which they were written.
     ///
     /// Called at most once, after [`Self::on_start`]. [`Cluster::log_position`] is the snapshot's
-    /// position. The service must not send messages or schedule timers here.
+    /// position, and [`Cluster::version`] is the version that wrote it. The service must not send
+    /// messages or schedule timers here.
     ///
     /// # Errors
     /// An error prevents the container from starting, and is reported to the consensus module.
@@ -195,13 +196,46 @@ pub trait ClusteredService: Send {
     /// Returns a digest of the replicated state, if the service maintains one.
     ///
     /// Members compare digests about once per second of cluster time, and report a member that
-    /// differs from the majority. The service's output is compared even without a state digest. The
-    /// result must depend only on the replicated state, and the call must be fast.
+    /// differs from the majority. They also keep them, and compare every later replay of the log with
+    /// them. The service's output is compared even without a state digest. The result must depend
+    /// only on the replicated state, and the call must be fast.
     ///
     /// The output includes the responses of followers, which are never transmitted. A service that
     /// responds only while it leads does not count as diverged.
     fn digest(&self) -> Option<u64> {
         None
+    }
+
+    /// Returns the version of [`Self::digest`]. Raise it in a build that gives another digest for the
+    /// same state. Only digests of the same version are compared.
+    fn digest_version(&self) -> u16 {
+        0
+    }
+
+    /// Returns the versions of its logic that this build supports. It must not change while the
+    /// service runs.
+    ///
+    /// The service must behave as [`Cluster::version`] says, so that old entries are replayed with the
+    /// old logic. A new log begins with the lowest version that its first leader supports, and an
+    /// operator activates each later one. The node stops before an event or a snapshot of a version
+    /// that is not supported.
+    fn versions(&self) -> RangeInclusive<u16> {
+        1..=1
+    }
+
+    /// Called when a new [version](Cluster::version) comes into force, at the same log position on all
+    /// members. `previous` was in force until now. Convert the state here, if the new version needs
+    /// that.
+    ///
+    /// # Errors
+    /// An error stops the node, unless it is a [`Rejection`](super::Rejection). The version changes in
+    /// either case.
+    fn on_version_change(
+        &mut self,
+        _cluster: &mut Cluster<'_>,
+        _previous: u16,
+    ) -> Result<(), ServiceError> {
+        Ok(())
     }
 
     /// Called when the container terminates, either at the log position that the consensus module

@@ -27,6 +27,7 @@ use crate::{
         login::{ArchiveLogin, Credentials},
         snapshot::SnapshotReplay,
     },
+    consensus::versions::{Supported, Validator},
     storage::mark::ClusterMark,
 };
 
@@ -91,6 +92,7 @@ pub struct ServiceContainer {
     stage: Stage,
     on_termination: Option<Halt>,
     archive: ArchiveLogin,
+    validator: Validator,
 }
 
 enum Stage {
@@ -144,6 +146,7 @@ impl ServiceContainer {
             stage: Stage::New,
             on_termination: None,
             archive: ArchiveLogin::default(),
+            validator: Validator::default(),
         })
     }
 
@@ -176,6 +179,12 @@ impl ServiceContainer {
     #[must_use]
     pub fn with_archive_credentials(mut self, credentials: Option<Credentials>) -> Self {
         self.archive.set_credentials(credentials);
+        self
+    }
+
+    /// Sets the rule by which the application version of the log and of a snapshot is accepted.
+    pub(crate) const fn with_validator(mut self, validator: Validator) -> Self {
+        self.validator = validator;
         self
     }
 
@@ -269,17 +278,18 @@ impl ServiceContainer {
             recovering.commit = Some(commit);
             return Ok((Stage::Recovering(recovering), 0));
         };
-        let state = ServiceState::new(
+        let mut state = ServiceState::new(
             self.aeron.clone(),
             &self.context,
             recovering.module,
             self.mark.take(),
             recovery,
         );
+        state.set_validator(self.validator);
         let archive = self.archive_context();
         let mut running = Running::new(state, recovering.control, commit, archive.clone());
         if !recovery.has_snapshot() {
-            let started = self.call_on_start(&mut running, cycle);
+            let started = running.state.start(&mut *self.service, None, cycle);
             return self.finish_start(running, started, cycle);
         }
         let service_id = self.context.service_id;
@@ -307,23 +317,13 @@ impl ServiceContainer {
     ) -> Result<(Stage, usize), End> {
         let loaded = match loading.poll(cycle) {
             Ok(false) => return Ok((Stage::Loading(loading), 0)),
-            Ok(true) => self
-                .call_on_start(&mut loading.running, cycle)
-                .and_then(|()| loading.load(&mut *self.service, cycle)),
+            Ok(true) => {
+                let Loading { running, stored } = &mut *loading;
+                running.state.start(&mut *self.service, Some(stored), cycle)
+            }
             Err(error) => Err(CallbackFailure::Failed(error.into())),
         };
         self.finish_start(loading.running, loaded, cycle)
-    }
-
-    fn call_on_start(
-        &mut self,
-        running: &mut Running,
-        cycle: &mut Cycle<'_>,
-    ) -> Result<(), CallbackFailure> {
-        let service = &mut *self.service;
-        running
-            .state
-            .call_without_sending(cycle, "on_start", |cluster| service.on_start(cluster))
     }
 
     /// Queues the ack that tells the consensus module whether the service has started.
@@ -334,6 +334,8 @@ impl ServiceContainer {
         cycle: &Cycle<'_>,
     ) -> Result<(Stage, usize), End> {
         let Err(broken) = started else {
+            let supported = Supported::of(&self.service.versions());
+            running.state.module().declare(supported);
             running.state.ack(self.aeron.client_id());
             return Ok((Stage::Running(Box::new(running)), 1));
         };

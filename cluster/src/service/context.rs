@@ -58,10 +58,10 @@ settings! {
         /// Duty cycles that take longer than this increment a counter.
         pub cycle_threshold: Nanos = "100ms", env "AERON_CLUSTER_SERVICE_CYCLE_THRESHOLD",
             allowed "a duration from 1ns" if |v: &Nanos| v.0 >= 1;
-        /// The application's packed semantic version. A log with a different major version stops
-        /// the node.
-        pub app_version: i32 = "1", env none,
-            allowed "major << 16 | minor << 8 | patch, from 1" if |v: &i32| (1..=0xFF_FF_FF).contains(v);
+        /// The application's semantic version, which is stored as major << 16 | minor << 8 | patch.
+        /// By default, a log with a different major version stops the node.
+        pub app_version: i32 = "1" via crate::consensus::versions::packed, env none,
+            allowed "MAJOR.MINOR.PATCH with numbers up to 255, or the packed number; not 0" if |v: &i32| (1..=0xFF_FF_FF).contains(v);
     }
 }
 

@@ -1,7 +1,7 @@
 //! Dispatch of log events to a service (09 §14.4). Each event first updates the service's position
 //! in the log and then invokes the matching callback.
 
-use taranis_transport::log::{Action, Fragment};
+use taranis_transport::log::Action;
 
 use super::{
     cluster::PeerRunner,
@@ -20,6 +20,7 @@ use crate::{
             TimerEvent,
         },
     },
+    consensus::versions::{is_activation, service_version, without_service_version},
     storage::recording_log::At,
 };
 
@@ -35,16 +36,19 @@ pub(crate) struct Dispatch<'a> {
 }
 
 impl Dispatch<'_> {
-    /// Applies one log event. A malformed event stops the node, because skipping it would let the
+    /// Applies the log event that ends at `position`. A malformed event stops the node, because skipping it would let the
     /// state diverge silently. Returns [`Action::Break`] if a snapshot request or an error must be
     /// handled before the next event.
     #[inline]
-    pub(super) fn on_event(&mut self, event: &Fragment<'_>) -> Result<Action, CallbackFailure> {
-        let position = event.header.position;
-        match LogEvent::decode_fast(event.payload) {
+    pub(super) fn on_event(
+        &mut self,
+        event: &[u8],
+        position: i64,
+    ) -> Result<Action, CallbackFailure> {
+        match LogEvent::decode_fast(event) {
             Ok(LogEvent::SessionMessage(message)) => self.on_message(&message, position),
             Ok(LogEvent::Unknown(_)) => {
-                repeats::on_entry(self.state, self.peers, event.payload, position)?;
+                repeats::on_entry(self.state, self.peers, event, position)?;
                 Ok(self.next_action())
             }
             Ok(event) => self.on_other(&event, position),
@@ -136,15 +140,26 @@ impl Dispatch<'_> {
 
     fn on_term(&mut self, event: &NewLeadershipTermEvent) -> Result<(), CallbackFailure> {
         let state = &mut *self.state;
-        let (actual, own) = (event.app_version, state.context().app_version);
-        if major(actual) != major(own) {
-            return Err(CallbackFailure::Failed(ContainerError::AppVersion {
-                actual,
-                own,
-            }));
+        let (convention, previous) = (state.convention(), state.standing().version);
+        let own = convention.app_version;
+        let actual = without_service_version(event.app_version, own);
+        if !convention.validator.accepts(own, actual) {
+            return Err(ContainerError::AppVersion { actual, own }.into());
         }
+        let version = service_version(event.app_version).unwrap_or(previous);
+        ensure_supported(self.service, version, event.log_position)?;
         state.begin_term(event);
         state.enter(event.log_position, event.timestamp, self.service);
+        state.set_version(version);
+        if is_activation(event) {
+            return state.apply(self.peers, "on_version_change", None, |cluster| {
+                self.service.on_version_change(cluster, previous)
+            });
+        }
+        let event = &NewLeadershipTermEvent {
+            app_version: actual,
+            ..*event
+        };
         state.apply(
             self.peers,
             "on_new_leadership_term_event",
@@ -160,6 +175,7 @@ impl Dispatch<'_> {
         if request.action != ClusterAction::Snapshot || !is_for_us {
             return self.next_action();
         }
+        state.on_snapshot(self.service);
         self.snapshots.request(At {
             leadership_term_id: request.leadership_term_id,
             log_position: request.log_position,
@@ -177,7 +193,19 @@ impl Dispatch<'_> {
     }
 }
 
-/// Returns the major part of a packed semantic version.
-fn major(version: i32) -> i32 {
-    version >> 16 & 0xFF
+/// Fails unless the service supports the version that is in force at a log position.
+pub(super) fn ensure_supported(
+    service: &dyn ClusteredService,
+    version: u16,
+    log_position: i64,
+) -> Result<(), ContainerError> {
+    let supported = service.versions();
+    if supported.contains(&version) {
+        return Ok(());
+    }
+    Err(ContainerError::Version {
+        version,
+        log_position,
+        supported,
+    })
 }

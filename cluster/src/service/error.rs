@@ -1,5 +1,7 @@
 //! The errors of a service container, and the reasons why a service could not send a message.
 
+use std::ops::RangeInclusive;
+
 use taranis_runtime::sbe::Malformed;
 use taranis_transport::{
     client::{ClientError, Refused},
@@ -7,7 +9,10 @@ use taranis_transport::{
 };
 
 use super::clustered_service::ServiceError;
-use crate::{archive_ops::snapshot::SnapshotError, consensus::codecs::CloseReason};
+use crate::{
+    archive_ops::snapshot::SnapshotError,
+    consensus::{codecs::CloseReason, versions::Supported},
+};
 
 /// The reason why a service's message or request was not sent. Creating one does not allocate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -128,16 +133,31 @@ pub enum ContainerError {
         /// The service's log position.
         service: i64,
     },
-    /// The log was written by a different major version of the application.
+    /// The log was written by an incompatible version of the application.
     #[error(
-        "app version {actual:#08x} of the log is incompatible with this service's {own:#08x}: the \
-         major versions differ"
+        "app version {actual:#08x} of the log is incompatible with this service's {own:#08x}: by \
+         default, the major versions must be equal"
     )]
     AppVersion {
         /// The packed version in the log.
         actual: i32,
         /// The packed version of this service.
         own: i32,
+    },
+    /// The service does not support the version of its logic that the log or a snapshot has.
+    #[error(
+        "service version {version} is in force at log position {log_position}, but this build \
+         supports {}. Run a build that supports version {version}, and keep the directories",
+        Supported::of(supported)
+    )]
+    #[non_exhaustive]
+    Version {
+        /// The version that is in force.
+        version: u16,
+        /// The position of the snapshot, or the one after the event that was not applied.
+        log_position: i64,
+        /// The versions that the service supports.
+        supported: RangeInclusive<u16>,
     },
     /// The log contains a malformed event.
     #[error("log position {log_position}: {malformed}")]

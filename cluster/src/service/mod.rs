@@ -18,9 +18,11 @@
 //! | `container`, `running` | The agent: its start-up stages and its duty cycle |
 //! | `log/`, `dispatch` | Joining a log, replaying a missed range, reading the commit position, and dispatching events |
 //! | `answers` | The digest of the service's output, which members compare |
+//! | `checkpoints` | When the digests are kept, so that a replay can be compared with them |
 //! | `query`, `queries/` | Queries, which the service answers between the events of the log |
 //! | `repeats` | The answers that are repeated to exactly-once clients |
 //! | `capture` | The output itself, which the test kit compares |
+//! | `offline` | Running a service over a recorded log, without a node |
 //! | `panics` | The note that keeps a panic in a snapshot or digest from recurring on replay |
 //! | `module`, `recovery` | The consensus module's control streams and recovery counter |
 //! | `snapshot/` | Taking and loading snapshots of the service's state |
@@ -34,6 +36,7 @@
 mod answers;
 pub(crate) mod buffer_pool;
 mod capture;
+mod checkpoints;
 mod cluster;
 mod clustered_service;
 mod container;
@@ -44,7 +47,7 @@ mod error;
 mod failure;
 mod log;
 mod module;
-
+mod offline;
 mod panics;
 mod queries;
 mod recovery;
@@ -55,14 +58,16 @@ mod session;
 mod snapshot;
 mod state;
 
-pub(crate) use capture::Output;
+pub use capture::Output;
 pub use cluster::Cluster;
+pub(crate) use cluster::PeerRunner;
 pub use clustered_service::{ClusteredService, Role, ServiceError};
 pub use container::ServiceContainer;
 pub use context::ServiceContext;
 pub use error::{ContainerError, NotSent};
 pub(crate) use failure::ServiceFailure;
 pub(crate) use module::joined_log;
+pub(crate) use offline::OfflineContainer;
 pub use queries::api::{Query, QueryError};
 pub use session::{ClientSession, MOCKED_OFFER};
 pub use snapshot::{Snapshot, SnapshotReader, SnapshotWriter};

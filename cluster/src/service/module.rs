@@ -9,15 +9,23 @@ use taranis_transport::{
 };
 
 use super::{
-    clustered_service::Role, context::ServiceContext, error::ContainerError,
-    failure::ServiceFailure, queries::Queries, session::encoded,
+    clustered_service::Role,
+    context::ServiceContext,
+    error::ContainerError,
+    failure::ServiceFailure,
+    queries::Queries,
+    session::{MOCKED_OFFER, encoded},
 };
-use crate::consensus::codecs::{
-    ServiceControl, SessionMessageHeader,
-    digest::ServiceDigest,
-    query::Query,
-    service::{CloseSession, JoinLog, ServiceAck, recording_of},
-    snapshot::SnapshotMarker,
+use crate::consensus::{
+    checkpoint::{Checkpoint, CheckpointQuery},
+    codecs::{
+        ServiceControl, SessionMessageHeader,
+        digest::ServiceDigest,
+        query::Query,
+        service::{CloseSession, JoinLog, ServiceAck, recording_of},
+        snapshot::SnapshotMarker,
+    },
+    versions::{ServiceVersions, Supported},
 };
 
 /// The size of the encoding buffer. A [`ServiceAck`] is the longest fixed-length message to the
@@ -56,16 +64,11 @@ impl Connecting {
         self.control = self.control.poll()?;
         self.module = self.module.poll()?;
         Ok(match (self.control, self.module) {
-            (Adding::Added(control), Adding::Added(module)) => Ok((
-                ControlAdapter(control),
-                ModuleProxy {
-                    publication: module,
-                    service_id,
-                    next_ack_id: 0,
-                    unsent: VecDeque::new(),
-                    ack_trailer: Vec::new(),
-                },
-            )),
+            (Adding::Added(control), Adding::Added(module)) => {
+                let mut proxy = ModuleProxy::offline(service_id);
+                proxy.publication = Some(module);
+                Ok((ControlAdapter(control), proxy))
+            }
             (control, module) => Err(Self { control, module }),
         })
     }
@@ -74,18 +77,42 @@ impl Connecting {
 /// Sends messages to the consensus module.
 #[derive(Debug)]
 pub(crate) struct ModuleProxy {
-    publication: Publication,
+    /// `None` in an offline replay, where every message counts as sent.
+    publication: Option<Publication>,
     service_id: i32,
     next_ack_id: i64,
     /// The acks that the publication has not yet accepted, oldest first. No work that produces
     /// another ack starts while one is queued, so the queue holds at most the acks of one duty
     /// cycle.
     unsent: VecDeque<ServiceAck>,
-    /// The [`ServiceFailure`] that follows the ack of a failed start, in the same message.
+    /// The checkpoints that the publication has not yet accepted. They go before the acks, and the log
+    /// is not read while one is queued.
+    checkpoints: VecDeque<Checkpoint>,
+    /// What follows the ack of the start, in the same message: the [`ServiceVersions`], or a
+    /// [`ServiceFailure`].
     ack_trailer: Vec<u8>,
 }
 
 impl ModuleProxy {
+    /// Creates a proxy without a consensus module.
+    pub(super) const fn offline(service_id: i32) -> Self {
+        Self {
+            publication: None,
+            service_id,
+            next_ack_id: 0,
+            unsent: VecDeque::new(),
+            checkpoints: VecDeque::new(),
+            ack_trailer: Vec::new(),
+        }
+    }
+
+    /// Sends a checkpoint, or queues it if the publication is full.
+    pub(super) fn queue_checkpoint(&mut self, checkpoint: Checkpoint) {
+        if !self.checkpoints.is_empty() || self.send(&checkpoint).is_err() {
+            self.checkpoints.push_back(checkpoint);
+        }
+    }
+
     /// Queues an ack that the service has reached `log_position`.
     pub(super) fn ack(&mut self, log_position: i64, timestamp: i64, relevant_id: i64) {
         self.unsent.push_back(ServiceAck {
@@ -98,22 +125,35 @@ impl ModuleProxy {
         self.next_ack_id = self.next_ack_id.saturating_add(1);
     }
 
-    pub(super) fn has_unsent_acks(&self) -> bool {
-        !self.unsent.is_empty()
+    pub(super) fn has_unsent(&self) -> bool {
+        !self.unsent.is_empty() || !self.checkpoints.is_empty()
     }
 
-    /// Sends as many queued acks as the publication accepts. Returns whether the queue is empty.
+    /// Sends as many queued checkpoints and acks as the publication accepts. Returns whether none is
+    /// left.
+    #[inline]
     pub(super) fn flush(&mut self) -> Result<bool, ContainerError> {
-        while let Some(ack) = self.unsent.front() {
-            match self.send_with(ack, &self.ack_trailer) {
-                Ok(_) => {
-                    self.unsent.pop_front();
-                }
-                Err(refused) if refused.is_temporary() => return Ok(false),
-                Err(refused) => return Err(ContainerError::Ack(refused)),
-            }
+        if !self.has_unsent() {
+            return Ok(true);
         }
-        Ok(true)
+        match self.send_queued() {
+            Ok(()) => Ok(true),
+            Err(refused) if refused.is_temporary() => Ok(false),
+            Err(refused) => Err(ContainerError::Ack(refused)),
+        }
+    }
+
+    fn send_queued(&mut self) -> Result<(), Refused> {
+        while let Some(checkpoint) = self.checkpoints.front() {
+            self.send(checkpoint)?;
+            self.checkpoints.pop_front();
+        }
+        while let Some(ack) = self.unsent.front() {
+            self.send_with(ack, &self.ack_trailer)?;
+            self.unsent.pop_front();
+            self.ack_trailer.clear();
+        }
+        Ok(())
     }
 
     /// Reports that the service has captured its state for a snapshot, so that the log may advance
@@ -126,15 +166,18 @@ impl ModuleProxy {
     /// Sends the digests of the service's output and state. If this message is lost, members
     /// compare the next one.
     pub(super) fn send_digest(&self, digest: &ServiceDigest) {
-        let _ = self.send(digest);
+        // It must not overtake the checkpoint that decides whether it counts.
+        if self.checkpoints.is_empty() {
+            let _ = self.send(digest);
+        }
     }
 
     /// Reports why the service stops. If this message is lost, the cause appears only in the
     /// service's own error log.
     pub(super) fn send_failure(&self, cause: &str) {
         let message = self.failure(cause);
-        if self.publication.offer(&message) == Err(Refused::AdminAction) {
-            let _ = self.publication.offer(&message);
+        if self.offer(&[&message]) == Err(Refused::AdminAction) {
+            let _ = self.offer(&[&message]);
         }
     }
 
@@ -142,6 +185,16 @@ impl ModuleProxy {
     /// ack, and reads no later message.
     pub(super) fn explain_ack(&mut self, cause: &str) {
         self.ack_trailer = self.failure(cause);
+    }
+
+    /// Attaches the versions that the service supports to the next ack, which is that of its start.
+    pub(super) fn declare(&mut self, Supported { lowest, highest }: Supported) {
+        let versions = ServiceVersions {
+            service_id: self.service_id,
+            lowest,
+            highest,
+        };
+        self.ack_trailer = versions.to_vec();
     }
 
     fn failure(&self, cause: &str) -> Vec<u8> {
@@ -175,7 +228,7 @@ impl ModuleProxy {
         header: &SessionMessageHeader,
         message: &[u8],
     ) -> Result<i64, Refused> {
-        self.publication.offer_parts(&[&encoded(header), message])
+        self.offer(&[&encoded(header), message])
     }
 
     fn send(&self, message: &impl Message) -> Result<i64, Refused> {
@@ -187,8 +240,12 @@ impl ModuleProxy {
         let length = message
             .encode(&mut bytes)
             .expect("acks and requests have at most 64 bytes");
-        self.publication
-            .offer_parts(&[bytes.split_at(length).0, behind])
+        self.offer(&[bytes.split_at(length).0, behind])
+    }
+
+    fn offer(&self, parts: &[&[u8]]) -> Result<i64, Refused> {
+        let publication = self.publication.as_ref();
+        publication.map_or(Ok(MOCKED_OFFER), |it| it.offer_parts(parts))
     }
 }
 
@@ -206,6 +263,7 @@ pub(crate) enum ControlCommand {
     Join(Join),
     Terminate(Termination),
     Ack { log_position: i64 },
+    Checkpoint(CheckpointQuery),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -277,8 +335,11 @@ fn to_command(
         }),
         // Ignore responses to tools, and messages from a newer consensus module.
         ServiceControl::ClusterMembersResponse(_)
-        | ServiceControl::ClusterMembersExtendedResponse(_)
-        | ServiceControl::Unknown(_) => None,
+        | ServiceControl::ClusterMembersExtendedResponse(_) => None,
+        ServiceControl::Unknown(_) => {
+            let query = CheckpointQuery::decode(message).ok();
+            query.map(ControlCommand::Checkpoint)
+        }
     })
 }
 

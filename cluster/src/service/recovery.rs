@@ -9,6 +9,8 @@
 use taranis_runtime::mem::counters::CountersReader;
 use taranis_transport::counters::type_id;
 
+use crate::storage::recording_log::At;
+
 const LOG_POSITION_OFFSET: usize = 8;
 const TIMESTAMP_OFFSET: usize = 16;
 const CLUSTER_ID_OFFSET: usize = 24;
@@ -26,6 +28,15 @@ pub(crate) struct RecoveryState {
 }
 
 impl RecoveryState {
+    /// Returns the state for a start from this snapshot, or else from the beginning of the log.
+    pub(super) fn at(snapshot: Option<At>) -> Self {
+        Self {
+            leadership_term_id: snapshot.map_or(-1, |at| at.leadership_term_id),
+            log_position: snapshot.map_or(0, |at| at.log_position),
+            timestamp: snapshot.map_or(0, |at| at.timestamp),
+        }
+    }
+
     /// Reads the recovery counter, if the consensus module has created it.
     pub(super) fn find(counters: &CountersReader, cluster_id: i32) -> Option<Self> {
         let key = Self::key(counters, cluster_id)?;

@@ -117,7 +117,8 @@ impl Running {
             || self.termination.is_some()
             || self.requested_ack.is_some()
             || self.snapshots.hold_log()
-            || self.state.has_work();
+            || self.state.has_work()
+            || self.state.checkpoints().is_idle(now_ns);
         if !has_work {
             // The idle time that follows must not count as the duration of the last callbacks.
             self.burst.adapt(now_ns);
@@ -160,6 +161,10 @@ impl Running {
         if !self.snapshots.hold_log() {
             work = work.saturating_add(self.work_on_log(committed, service, cycle)?);
         }
+        if self.state.checkpoints().is_idle(cycle.now.mono_ns) {
+            self.state.checkpoint(service);
+            work = work.saturating_add(1);
+        }
         if !self.queries.is_empty() {
             work = work.saturating_add(self.answer_queries(service, cycle));
         }
@@ -184,6 +189,9 @@ impl Running {
         service: &mut dyn ClusteredService,
         cycle: &mut Cycle<'_>,
     ) -> End {
+        self.state.checkpoint(service);
+        // Best effort: the consensus module may be gone already.
+        let _ = self.state.module().flush();
         let ended = self
             .state
             .call_without_sending(cycle, "on_terminate", |cluster| {
@@ -247,6 +255,11 @@ impl Running {
             }
             ControlCommand::Terminate(termination) => self.termination = Some(termination),
             ControlCommand::Ack { log_position } => self.requested_ack = Some(log_position),
+            ControlCommand::Checkpoint(query) => {
+                if query.service_id == self.state.context().service_id {
+                    self.state.checkpoints().request(query.position);
+                }
+            }
         }
     }
 
@@ -349,7 +362,7 @@ impl Running {
         cycle: &mut Cycle<'_>,
     ) -> Result<(), End> {
         let state = &mut self.state;
-        state.on_joined(join);
+        state.on_joined(join, service);
         // Send the ack now: the consensus module may be waiting for it, and `on_role_change` may
         // take long.
         state.module().flush()?;
@@ -378,7 +391,8 @@ impl Running {
             snapshots: &mut self.snapshots,
         };
         let polled = log.poll(committed, share, &mut self.assembler, |event| {
-            dispatch.on_event(&event).unwrap_or_else(|cause| {
+            let applied = dispatch.on_event(event.payload, event.header.position);
+            applied.unwrap_or_else(|cause| {
                 broken = Some(cause);
                 Action::Abort
             })
@@ -387,6 +401,9 @@ impl Running {
             return Err(cause.into());
         }
         self.burst.end(began_ns, polled);
+        if polled > 0 {
+            self.state.checkpoints().on_progress(cycle.now.mono_ns);
+        }
         if polled == 0 && log.is_done() {
             self.state.skip_to(log.position());
             let next = log.take_next().filter(|_| self.next_join.is_none());

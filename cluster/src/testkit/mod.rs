@@ -8,6 +8,7 @@ pub(crate) mod echo;
 pub(crate) mod local_node;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod model_test;
+pub mod replay;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod sim;
 #[cfg(test)]

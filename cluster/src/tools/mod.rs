@@ -3,6 +3,7 @@
 #[cfg(feature = "cli")]
 #[doc(hidden)]
 pub(crate) mod client;
+pub(crate) mod recorded;
 pub(crate) mod remote;
 mod roster_files;
 pub(crate) mod scrub;

@@ -8,6 +8,7 @@
 //! | `archive` | `archive` | A client for any Aeron archive | `archive::Archive` |
 //! | `cluster` | `cluster` | Clustered services, and a client for any Aeron cluster. Enables `driver` and `archive`. | `cluster::ClusteredService` |
 //! | `cluster` | `testing` | A test kit for your service | `testing::ServiceTest` |
+//! | `cluster` | `replay` | Runs your service over a recorded log, without a cluster | `replay::RecordedLog` |
 //! | `cli` | `command_line` | Messages and exit statuses in the style of the `taranis` command. Depends on `clap`. | `command_line::CliOutput` |
 //!
 //! All features except `cli` are enabled by default. With no features, or with only `archive`, none
@@ -52,7 +53,7 @@ pub use taranis_cluster::command_line;
 #[cfg(feature = "driver")]
 pub use taranis_cluster::node;
 #[cfg(feature = "cluster")]
-pub use taranis_cluster::testing;
+pub use taranis_cluster::{replay, testing};
 #[doc(hidden)]
 pub use taranis_runtime::invoker::Cycled;
 pub use taranis_runtime::{

@@ -400,13 +400,15 @@ fn config_text(
         }
         format!("{key} = \"{default}\"\n")
     };
+    let admin = Some(of("admin")).filter(|lines| !lines.is_empty());
+    let admin = admin.map(|it| format!("[admin]\n{it}")).unwrap_or_default();
     format!(
         "[process]\n{}\
          [driver]\ndir = \"{driver}\"\nterm_buffer_length = \"1m\"\nipc_term_buffer_length = \"1m\"\n{}\
          [archive]\ndir = \"{disk}/archive{id}\"\n\
          {}{}\
          [cluster]\ndir = \"{disk}/cluster{id}\"\nmember_id = {id}\nmembers = \"{members}\"\n\
-         {}{}{}election_timeout = \"500ms\"\n{}",
+         {}{}{}election_timeout = \"500ms\"\n{}{admin}",
         of("process"),
         of("driver"),
         or("archive", "segment_file_length", "4m"),

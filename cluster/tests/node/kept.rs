@@ -65,14 +65,14 @@ fn a_cluster_of_the_first_release_recovers_all_of_its_bids() {
 /// the pending timers are overdue on any machine. A preloaded `open64` gave them a made-up boot id,
 /// so every machine sees the data as after a reboot. All client sessions were closed, so no member
 /// connects to a port of the machine that wrote the data.
-const RELEASED: &[u8] = include_bytes!("../kept/0.1.0-bb080b1.cluster");
+pub(crate) const RELEASED: &[u8] = include_bytes!("../kept/0.1.0-bb080b1.cluster");
 const RELEASED_SETTINGS: [(&str, &str); 3] = [
     ("archive", "segment_file_length = \"64k\""),
     ("cluster", "log_channel = \"aeron:udp?term-length=64k\""),
     ("cluster", "service_count = 2"),
 ];
 /// The state of the auction when the members stopped.
-const RELEASED_BIDS: Auction = Auction {
+pub(crate) const RELEASED_BIDS: Auction = Auction {
     count: 520,
     digest: 497_854_421_324_067_045,
     position: 81_568,

@@ -52,6 +52,7 @@ mod timer_workload;
 mod tools;
 mod transfers;
 mod upgrade;
+mod versions;
 mod with_a_java_client;
 mod with_a_java_service;
 mod with_a_service_of_its_own;

@@ -26,8 +26,26 @@ const SETTINGS: [(&str, &str); 3] = [
 ];
 
 /// Returns the Java program that runs an Aeron member.
-fn program() -> Java {
+pub(crate) fn program() -> Java {
     Java::new("tests/peers/MemberPeer.java")
+}
+
+/// Starts Aeron on a node's files and addresses.
+pub(crate) fn start_java(nodes: &mut Nodes, id: usize) {
+    let java = program().argument(nodes.config(id).to_str().unwrap());
+    nodes.spawn(id, java.command().unwrap());
+}
+
+/// Deletes a member's mark files, because Aeron would wait until those of a killed process time out.
+pub(crate) fn forget_marks(nodes: &Nodes, id: usize) {
+    for dir in [nodes.cluster_dir(id), nodes.archive_dir(id)] {
+        for file in fs::read_dir(dir).unwrap() {
+            let path = file.unwrap().path();
+            if path.to_string_lossy().contains("-mark") {
+                fs::remove_file(path).unwrap();
+            }
+        }
+    }
 }
 
 /// Which implementation a member runs.
@@ -92,11 +110,7 @@ impl MixedCluster {
     fn start_member(&mut self, id: usize) {
         match self.kinds[id] {
             Kind::Ours => self.nodes.start_node(id),
-            Kind::Java => {
-                let java = program();
-                let java = java.argument(self.nodes.config(id).to_str().unwrap());
-                self.nodes.spawn(id, java.command().unwrap());
-            }
+            Kind::Java => start_java(&mut self.nodes, id),
         }
         if self.service == Service::Beside {
             let child = "with_java_members::child_that_is_a_service";
@@ -172,7 +186,7 @@ impl MixedCluster {
             bidder.await_more(&self.nodes, SOME);
         }
         if kind == Kind::Java {
-            self.forget_marks(id);
+            forget_marks(&self.nodes, id);
         }
         self.start_member(id);
         self.await_member(id);
@@ -190,19 +204,6 @@ impl MixedCluster {
             run_admin_command(&self.nodes, "shutdown", &self.nodes.driver_dir(leader));
         output_text.unwrap_or_else(|complaint| panic!("{complaint}\n{}", self.nodes.logs()));
         (0..MEMBERS).for_each(|id| self.nodes.await_good_end(id));
-    }
-
-    /// Deletes a member's mark files, because Aeron would wait until those of a killed process time
-    /// out.
-    fn forget_marks(&self, id: usize) {
-        for dir in [self.nodes.cluster_dir(id), self.nodes.archive_dir(id)] {
-            for file in fs::read_dir(dir).unwrap() {
-                let path = file.unwrap().path();
-                if path.to_string_lossy().contains("-mark") {
-                    fs::remove_file(path).unwrap();
-                }
-            }
-        }
     }
 }
 

@@ -218,7 +218,7 @@ macro_rules! settings {
         pub struct $name:ident {
             $(
                 $(#[doc = $sentence:literal])+
-                pub $field:ident: $type:ty = $default:literal, env $env:tt, allowed $allowed:literal $(if $check:expr)?;
+                pub $field:ident: $type:ty = $default:literal $(via $convert:path)?, env $env:tt, allowed $allowed:literal $(if $check:expr)?;
             )*
         }
     ) => {
@@ -255,6 +255,7 @@ macro_rules! settings {
             fn set(&mut self, key: &str, text: &str) -> Result<(), &'static str> {
                 match key {
                     $(stringify!($field) => {
+                        $(let text = &*$convert(text);)?
                         let value = <$type as $crate::config::Setting>::parse(text).ok_or($allowed)?;
                         if <$type as $crate::config::Setting>::lacks_unit(text, $crate::settings!(@env $env)) {
                             return Err($allowed);

@@ -9,7 +9,10 @@ use crate::{
         MS,
         messages::{Action, Command, Outcome, Verdict},
     },
-    operator::{Member, OperatorError, PendingOrder, PendingTransfer, integrity::NO_CHECKSUMS},
+    operator::{
+        Member, OperatorError, PendingActivation, PendingOrder, PendingTransfer,
+        integrity::NO_CHECKSUMS,
+    },
 };
 
 /// The commands of one session. Only the last one is remembered.
@@ -31,6 +34,7 @@ enum Step {
     New(Action),
     Ordered(PendingOrder),
     Transferring(PendingTransfer),
+    Activating(PendingActivation),
     Ended(Ending),
 }
 
@@ -109,7 +113,7 @@ impl Commands {
         let since_ns = match &last.step {
             Step::New(_) => last.began_ns,
             Step::Transferring(transfer) => transfer.needs_members_since()?,
-            Step::Ordered(_) | Step::Ended(_) => return None,
+            Step::Ordered(_) | Step::Activating(_) | Step::Ended(_) => return None,
         };
         Some(Demand {
             since_ns,
@@ -176,6 +180,10 @@ impl Accepted {
                 let done = order.poll(member, now_ns).transpose()?;
                 done.map(|text| Step::ended(Verdict::Done, &text))
             }
+            (Step::Activating(activation), Some(member)) => {
+                let done = activation.poll(member)?;
+                done.map(|text| Step::ended(Verdict::Done, &text))
+            }
             (Step::Transferring(transfer), Some(member)) => {
                 let members = |since_ns| Ok(local.members_since(since_ns));
                 transfer.poll(member, now_ns, members)?.map(|leader| {
@@ -213,6 +221,7 @@ fn begin(
             Step::ended(Verdict::Failed, NO_CHECKSUMS)
         }),
         Action::Order(order) => Some(Step::Ordered(PendingOrder::begin(member, order, now_ns)?)),
+        Action::Activate(to) => Some(Step::Activating(PendingActivation::begin(member, to)?)),
         Action::Transfer(to) => match local.members_since(began_ns) {
             Some(members) => {
                 let transfer = PendingTransfer::begin(member, to, &members)?;

@@ -106,7 +106,14 @@ impl Local {
             let taken_ms = context.time_unit.to_millis(timestamp);
             now.epoch_ms().saturating_sub(taken_ms).max(0)
         };
-        let [commit_problem, purge_problem, timer_problem, member_problem] = vitals.problems;
+        let [
+            commit_problem,
+            purge_problem,
+            timer_problem,
+            member_problem,
+            history_problem,
+        ] = vitals.problems;
+        let [service_version, lowest_version, highest_version] = vitals.versions;
         let integrity = self
             .member()
             .and_then(|it| it.archive()?.integrity(now.epoch_ms()));
@@ -136,6 +143,10 @@ impl Local {
             scrub_requests: integrity.map(|it| it.requests),
             scrub_requests_done: integrity.map(|it| it.requests_done),
             scrub_age_ms: integrity.and_then(|it| it.scrub_age_ms),
+            history_problem,
+            service_version,
+            lowest_version,
+            highest_version,
             members: peers.as_slice().into(),
             version: env!("CARGO_PKG_VERSION"),
         };

@@ -1,6 +1,6 @@
 //! Errors that occur while a snapshot is taken or loaded.
 
-use taranis_archive::client::ArchiveError;
+use taranis_archive::client::{ArchiveError, ReadError};
 use taranis_runtime::sbe::Malformed;
 use taranis_transport::{
     client::{ClientError, Refused},
@@ -19,6 +19,9 @@ pub enum SnapshotError {
     /// An archive operation failed.
     #[error(transparent)]
     Archive(#[from] ArchiveError),
+    /// A recording cannot be read from its files.
+    #[error(transparent)]
+    Read(#[from] ReadError),
     /// A channel is invalid.
     #[error(transparent)]
     Channel(#[from] UriError),
@@ -83,10 +86,10 @@ pub enum SnapshotError {
         /// The expected value.
         expected: i64,
     },
-    /// The snapshot was written by a different major version of the application.
+    /// The snapshot was written by an incompatible version of the application.
     #[error(
         "recording {recording_id}: app version {theirs:#08x} of the snapshot is incompatible with \
-         {ours:#08x}: the major versions differ"
+         {ours:#08x}: by default, the major versions must be equal"
     )]
     AppVersion {
         /// The recording id.

@@ -27,6 +27,7 @@ use crate::{
     consensus::{
         codecs::{ClusterTimeUnit, SnapshotMark, snapshot::SnapshotMarker},
         time_unit::LogCompatibility,
+        versions::{Validator, with_service_version, without_service_version},
     },
     storage::recording_log::At,
 };
@@ -59,7 +60,7 @@ impl At {
             index: 0,
             mark,
             time_unit: convention.time_unit,
-            app_version: convention.app_version,
+            app_version: with_service_version(convention.app_version, convention.service_version),
         }
         .to_vec()
     }
@@ -71,13 +72,14 @@ pub(crate) struct Expected {
     pub(crate) recording_id: i64,
     pub(crate) type_id: i64,
     pub(crate) app_version: i32,
+    pub(crate) validator: Validator,
     /// The node's time unit, or `None` for a service, which adopts the snapshot's time unit.
     pub(crate) time_unit: Option<ClusterTimeUnit>,
 }
 
 impl Expected {
-    /// Checks that a marker has the expected snapshot type, major application version and time
-    /// unit.
+    /// Checks that a marker has the expected snapshot type, and a compatible application version
+    /// and time unit.
     pub(crate) fn check(self, marker: &SnapshotMarker) -> Result<(), SnapshotError> {
         let recording_id = self.recording_id;
         if marker.type_id != self.type_id {
@@ -88,10 +90,10 @@ impl Expected {
                 expected: self.type_id,
             });
         }
-        if marker.app_version >> 16 != self.app_version >> 16 {
+        if !self.validator.accepts(self.app_version, marker.app_version) {
             return Err(SnapshotError::AppVersion {
                 recording_id,
-                theirs: marker.app_version,
+                theirs: without_service_version(marker.app_version, self.app_version),
                 ours: self.app_version,
             });
         }

@@ -1,7 +1,7 @@
-//! Reads a snapshot's messages back from the archive through a replay.
+//! Reads a snapshot's messages back from the archive through a replay, or from its files.
 
 use taranis_archive::{
-    client::{Connect, Incoming, Session},
+    client::{Connect, Incoming, RecordingReader, Session},
     codecs::ControlResponseCode,
 };
 use taranis_runtime::{clock::Now, retry_backoff::RetryBackoff};
@@ -36,6 +36,7 @@ enum Step {
     Describe(Box<Session>, Option<i64>),
     Replaying(Extent, Box<Replaying>),
     Open(Box<Open>),
+    InPlace(Box<RecordingReader>),
     /// A placeholder during a state transition.
     Vacant,
 }
@@ -81,6 +82,18 @@ impl SnapshotReplay {
             last_progress_ns: now.mono_ns,
             piece: Vec::new(),
         })
+    }
+
+    /// Creates a reader of a stopped recording's files, whose pieces are available at once.
+    pub(crate) fn in_place(recording_id: i64, reader: RecordingReader) -> Self {
+        Self {
+            recording_id,
+            end: None,
+            step: Step::InPlace(Box::new(reader)),
+            backoff: END_BACKOFF,
+            last_progress_ns: 0,
+            piece: Vec::new(),
+        }
     }
 
     pub(crate) const fn recording_id(&self) -> i64 {
@@ -142,7 +155,7 @@ impl SnapshotReplay {
                 })),
                 None => Step::Replaying(extent, replaying),
             },
-            step @ (Step::Open(_) | Step::Vacant) => step,
+            step @ (Step::Open(_) | Step::InPlace(_) | Step::Vacant) => step,
         })
     }
 
@@ -180,8 +193,10 @@ impl SnapshotReplay {
 
     /// Reads the next piece, if one is available.
     pub(crate) fn next(&mut self, now: Now) -> Result<Next, SnapshotError> {
-        let Step::Open(open) = &mut self.step else {
-            return Ok(Next::Nothing);
+        let open = match &mut self.step {
+            Step::Open(open) => open,
+            Step::InPlace(reader) => return next_in_place(reader, &mut self.piece),
+            _ => return Ok(Next::Nothing),
         };
         let (image, assembler) = (&mut open.replayed.image, &mut open.assembler);
         let piece = &mut self.piece;
@@ -224,4 +239,16 @@ impl SnapshotReplay {
     pub(crate) fn piece(&self) -> &[u8] {
         &self.piece
     }
+}
+
+fn next_in_place(reader: &mut RecordingReader, piece: &mut Vec<u8>) -> Result<Next, SnapshotError> {
+    let mut next = Next::End;
+    while next == Next::End && !reader.is_at_limit() {
+        reader.poll(1, |whole| {
+            piece.clear();
+            piece.extend_from_slice(whole.payload);
+            next = Next::Piece;
+        })?;
+    }
+    Ok(next)
 }

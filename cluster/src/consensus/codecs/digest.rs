@@ -22,6 +22,11 @@ sbe::messages! {
         /// A digest of the service's state at the end of the range, if the service provides one.
         state: Option<i64>,
         member_id: i32,
+        /// The id of the service, plus 256 times the version of its `digest` function. Digests of
+        /// different versions are thus never compared.
         service_id: i32,
     }
 }
+
+/// The factor of the digest version in [`ServiceDigest::service_id`].
+pub(crate) const DIGEST_VERSION_FACTOR: i32 = 256;

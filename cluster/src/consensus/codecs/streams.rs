@@ -28,6 +28,10 @@ use super::{
     roster::{ChangeAnswer, ChangeRequest, Hello, RosterMessage},
     transfer::{GetReady, HandingOver, Invitation},
 };
+use crate::consensus::{
+    checkpoint::{CheckpointAnswer, CheckpointQuery},
+    versions::{VersionsAnswer, VersionsQuery},
+};
 
 sbe::dispatch! {
     schema CLUSTER;
@@ -62,6 +66,10 @@ sbe::dispatch! {
         LogQuery,
         LogBytes<'a>,
         SnapshotWanted,
+        CheckpointQuery,
+        CheckpointAnswer<'a>,
+        VersionsQuery,
+        VersionsAnswer,
     }
 }
 

@@ -180,6 +180,8 @@ pub struct Common {
     /// The time before which this node does not become a candidate, because it has transferred
     /// leadership or its messages went unanswered.
     pub(crate) yields_until_ns: Option<i64>,
+    /// When this node learned that its services replay the log differently. It must not lead.
+    pub(crate) unfit_ns: Option<i64>,
     /// The last term in which a member has refused this node its vote.
     pub(crate) refused_term: Option<i64>,
     pub(crate) leader_update_ns: Option<i64>,
@@ -290,6 +292,7 @@ impl Common {
             suspicion: None,
             abdicated: None,
             yields_until_ns: None,
+            unfit_ns: None,
             refused_term: None,
             leader_update_ns: None,
             resumed_ns: None,

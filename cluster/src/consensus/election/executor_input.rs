@@ -44,6 +44,9 @@ pub(crate) enum ExecutorInput<'a> {
     Refused,
     /// The member cannot replay its log, and leaves the election that it is in (09 §19.4 V).
     Abstain,
+    /// The member's services have replayed the log differently. It gives up any candidacy or
+    /// leadership, and never stands again (09 §19.4 Y 3).
+    Unfit,
     /// A message whose trailer has this stamp. A node with a roster gets all messages this way.
     Stamped(Option<Stamp>, Input<'a>),
     Roster(Box<RosterInput>),
@@ -94,6 +97,12 @@ fn transition_any(
         ExecutorInput::Abstain if matches!(state, State::Init(_) | State::Closed(_)) => {}
         ExecutorInput::Abstain => {
             return StepContext { common, facts, out }.enter_init(state.code(), Reason::Failed);
+        }
+        ExecutorInput::Unfit => {
+            common.unfit_ns = Some(facts.now_ns);
+            if state.stands_or_leads() {
+                return StepContext { common, facts, out }.enter_init(state.code(), Reason::Failed);
+            }
         }
         ExecutorInput::Refused => {
             refusals::on_refusal(&state, &mut StepContext { common, facts, out });

@@ -51,6 +51,20 @@ pub enum State {
 }
 
 impl State {
+    /// Returns whether this member is a candidate or a leader, or is about to become one.
+    pub(crate) const fn stands_or_leads(&self) -> bool {
+        matches!(
+            self,
+            Self::Nominate(_)
+                | Self::CandidateBallot(_)
+                | Self::LeaderLogReplication(_)
+                | Self::LeaderReplay(_)
+                | Self::LeaderInit(_)
+                | Self::LeaderReady(_)
+                | Self::Closed(Closed::Leader(_))
+        )
+    }
+
     /// Returns the state's code in the election state counter.
     #[must_use]
     pub const fn code(&self) -> Code {

@@ -1,5 +1,6 @@
 //! The commands and queries of operators and of Aeron's tools.
 
+pub(super) mod activation;
 pub(super) mod member_queries;
 pub(super) mod node_control;
 pub(super) mod outcome;

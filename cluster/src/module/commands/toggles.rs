@@ -161,7 +161,7 @@ impl Component for Commands {
                 needs.counters.set_order_outcome(outcome);
                 needs
                     .counters
-                    .swap_toggle(Toggle::Snapshot, Toggle::Neutral);
+                    .swap_toggle(Toggle::Snapshot as i64, Toggle::Neutral);
                 needs.outbox.publish(Event::OrderedSnapshotEnded(outcome));
             }
             _ => {}

@@ -14,7 +14,7 @@ use taranis_transport::{
     uri::UriError,
 };
 
-use self::text::{ids, of_file, whom};
+use self::text::{REMEDIES, ids, of_file, whom};
 use crate::{
     archive_ops::snapshot::SnapshotError, consensus::election::Fatal,
     storage::file_writer::WriteFailed,
@@ -136,7 +136,7 @@ pub enum ModuleError {
     #[error(
         "service {service_id} of member {member_id} differs from a majority between log positions {from} and {to}: the digest of its {what} is {digest:016x}, and theirs is \
          {agreed:016x}{}",
-        if *stops { ". This member stops: its state and newest snapshots cannot be trusted. Keep its directories, because the majority may be wrong. Check the other members, then move the directories aside and restart it" } else { "" }
+        if *stops { ". This member stops. Keep its directories, because the majority may be wrong, above all if it runs another build. Run the same build on all members, and restart this one: it then checks its replay against the recorded history" } else { "" }
     )]
     ServiceDiffers {
         /// The id of the diverged member.
@@ -175,6 +175,36 @@ pub enum ModuleError {
         what: &'static str,
         /// Two of the differing digests.
         digests: (i64, i64),
+    },
+    /// A service has replayed the log differently than when its entries were first applied.
+    #[error(
+        "this build treats the old log differently: the {what} of service {service_id} between log positions {from} and {to} is not what {whose} \
+         recorded at first. {}{REMEDIES}",
+        if *is_unfit { "This member is not ready, and does not lead, answer queries or take snapshots. " } else { "" }
+    )]
+    #[non_exhaustive]
+    HistoryDiffers {
+        /// The id of the service.
+        service_id: i32,
+        /// The start of the log range that was compared.
+        from: i64,
+        /// The end of the log range that was compared.
+        to: i64,
+        /// What differs: the service's output or its state.
+        what: &'static str,
+        /// Who has recorded the history: this member or the leader.
+        whose: &'static str,
+        /// Whether `stop_diverged` covers the difference.
+        is_unfit: bool,
+    },
+    /// A snapshot was not taken, because it would hold a state that differs from the history.
+    #[error(
+        "no snapshot is taken at log position {log_position}: this build treats the old log differently"
+    )]
+    #[non_exhaustive]
+    SnapshotWithheld {
+        /// The log position of the snapshot.
+        log_position: i64,
     },
     /// Services did not join a log in time, and the node continues without them.
     #[error(
@@ -261,7 +291,7 @@ pub enum ModuleError {
         /// The decoding error.
         malformed: Malformed,
     },
-    /// The log or the leader has a different major application version than this node.
+    /// The log or the leader has an application version that this node does not accept.
     #[error("incompatible version: {ours} log={theirs}")]
     AppVersion {
         /// This node's packed version.

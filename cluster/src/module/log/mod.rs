@@ -8,6 +8,7 @@ pub(super) mod positions;
 mod purge_hold;
 pub(super) mod reader;
 pub(super) mod retention;
+mod version;
 
 use std::mem;
 
@@ -17,6 +18,7 @@ use taranis_transport::{
     log::{Action, Fragment, ImageAssembler},
 };
 
+use self::version::LogVersion;
 use super::{
     context::ModuleContext,
     error::ModuleError,
@@ -36,6 +38,7 @@ use crate::{
         rules::Rules,
         term_history::TermEvent,
         time_unit::LogCompatibility,
+        versions::{is_activation, service_version, without_service_version},
     },
     storage::recording_log::At,
 };
@@ -44,6 +47,7 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Log {
     convention: LogCompatibility,
+    version: LogVersion,
     fragment_limit: usize,
     /// The position up to which this member has consumed the log.
     applied: i64,
@@ -117,9 +121,14 @@ pub(crate) enum Event {
 
 impl Log {
     /// Creates the state of a member that starts at a snapshot, or else at position 0.
-    pub(crate) fn new(context: &ModuleContext, snapshot: Option<At>) -> Self {
+    pub(crate) fn new(
+        context: &ModuleContext,
+        convention: LogCompatibility,
+        snapshot: Option<At>,
+    ) -> Self {
         Self {
-            convention: context.convention(),
+            convention,
+            version: LogVersion::new(convention.service_version),
             fragment_limit: context.log_fragment_limit,
             applied: snapshot.map_or(0, |at| at.log_position),
             latest_time: snapshot.map_or(0, |at| at.timestamp),
@@ -139,6 +148,25 @@ impl Log {
     #[inline]
     pub(crate) const fn applied(&self) -> i64 {
         self.applied
+    }
+
+    /// Returns the service version that is in force at the applied position.
+    #[inline]
+    pub(crate) const fn version(&self) -> u16 {
+        self.version.at(self.applied)
+    }
+
+    /// Returns the versions and the time unit at the applied position.
+    pub(crate) const fn convention(&self) -> LogCompatibility {
+        LogCompatibility {
+            service_version: self.version(),
+            ..self.convention
+        }
+    }
+
+    /// Notes that this leader has appended an event that activates a version, and ends at `end`.
+    pub(crate) const fn on_activation(&mut self, end: i64, version: u16) {
+        self.version.on_appended(self.applied, end, version);
     }
 
     /// Returns the consumed position to report to the election. A position whose state is still
@@ -255,6 +283,8 @@ impl Log {
             faults.check(self.remove_destination(&destination));
         }
         self.is_overrun = false;
+        // An uncommitted activation is read from the log, if it survives.
+        self.version = LogVersion::new(self.version());
         Leaving {
             removals: mem::take(&mut self.changes),
             subscription: self.subscription.take(),
@@ -362,21 +392,23 @@ impl Log {
         }
         let (assembler, time) = (&mut self.assembler, &mut self.latest_time);
         let (convention, fragment_limit) = (self.convention, self.fragment_limit);
+        let version = &mut self.version;
         let mut read = Read::default();
         let mut failed = None;
         let mut torn = sessions.callers().torn_entry();
-        let mut on_event =
-            |event: Fragment<'_>| match follow(&event, convention, sessions, requests, time) {
-                Ok(None) => Action::Continue,
-                Ok(Some(event)) => {
-                    read.event = Some(event);
-                    Action::Break
-                }
-                Err(error) => {
-                    failed = Some(error);
-                    Action::Abort
-                }
-            };
+        let mut on_event = |event: Fragment<'_>| match follow(
+            &event, convention, sessions, requests, time, version,
+        ) {
+            Ok(None) => Action::Continue,
+            Ok(Some(event)) => {
+                read.event = Some(event);
+                Action::Break
+            }
+            Err(error) => {
+                failed = Some(error);
+                Action::Abort
+            }
+        };
         let fragments =
             reading
                 .image
@@ -403,6 +435,7 @@ fn follow(
     sessions: &mut Sessions,
     requests: &mut ServiceRequests,
     time: &mut i64,
+    version: &mut LogVersion,
 ) -> Result<Option<Event>, ModuleError> {
     let log_position = event.header.position;
     let unreadable = |malformed| ModuleError::Log {
@@ -420,7 +453,11 @@ fn follow(
         LogEvent::SessionCloseEvent(close) => sessions.on_session_close(&close),
         LogEvent::TimerEvent(timer) => requests.on_timer_event(&timer, log_position),
         LogEvent::NewLeadershipTermEvent(term) => {
-            return begin(&term, convention).map(|term| Some(Event::Term(term)));
+            let begun = begin(&term, convention)?;
+            if let Some(activated) = service_version(term.app_version) {
+                *version = LogVersion::new(activated);
+            }
+            return Ok((!is_activation(&term)).then_some(Event::Term(begun)));
         }
         LogEvent::ClusterActionRequest(action) => return Ok(Some(Event::Action(action))),
         LogEvent::Unknown(_) => sessions
@@ -455,17 +492,19 @@ fn begin(
             theirs: format!("{:?}", event.time_unit),
         });
     }
-    check_app_version(convention.app_version, event.app_version)?;
+    check_app_version(convention, event.app_version)?;
     Ok(TermEvent {
         term: event.leadership_term_id,
         base: event.term_base_log_position,
     })
 }
 
-/// Checks that two application versions have the same major version.
-pub(super) const fn check_app_version(ours: i32, theirs: i32) -> Result<(), ModuleError> {
-    if ours >> 16 == theirs >> 16 {
+/// Checks that this member accepts another application version.
+pub(super) fn check_app_version(own: LogCompatibility, theirs: i32) -> Result<(), ModuleError> {
+    let ours = own.app_version;
+    if own.validator.accepts(ours, theirs) {
         return Ok(());
     }
+    let theirs = without_service_version(theirs, ours);
     Err(ModuleError::AppVersion { ours, theirs })
 }

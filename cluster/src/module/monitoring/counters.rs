@@ -11,6 +11,7 @@ use crate::{
     consensus::{
         election::{Code, Role},
         quorum::Committed,
+        versions::Supported,
     },
     module::{
         commands::{
@@ -42,6 +43,11 @@ pub(crate) const DIFFERENCES: i32 = 2_101;
 /// The type id of the counter of committed bytes that a follower lacks, which is 0 while it keeps
 /// up. Aeron has no such counter.
 pub(crate) const FOLLOWER_LAG: i32 = 2_110;
+/// The type ids of the counters with the service version that is in force, and with the lowest and the
+/// highest that the member's services support. Aeron has no such counters.
+pub(crate) const SERVICE_VERSION: i32 = 2_118;
+pub(crate) const LOWEST_VERSION: i32 = 2_119;
+pub(crate) const HIGHEST_VERSION: i32 = 2_120;
 
 /// The module's counters, in the order of [`LABELS`].
 #[derive(Debug)]
@@ -81,6 +87,10 @@ enum CounterIndex {
     PurgeProblem,
     TimerProblem,
     MemberProblem,
+    HistoryProblem,
+    Version,
+    LowestVersion,
+    HighestVersion,
     StandbySnapshots,
 }
 
@@ -90,7 +100,7 @@ pub(crate) type Row = (i32, &'static str, i64);
 /// The end of the label of an error counter.
 pub(crate) const VERSION: &str = concat!(" version=", env!("CARGO_PKG_VERSION"), " commit=taranis");
 
-const LABELS: [Row; 23] = [
+const LABELS: [Row; 27] = [
     (
         type_id::CONSENSUS_MODULE_STATE,
         "Consensus Module state",
@@ -150,6 +160,18 @@ const LABELS: [Row; 23] = [
     (Area::Purges.type_id(), "Cluster purge problem", 0),
     (Area::Timers.type_id(), "Cluster timer problem", 0),
     (Area::Members.type_id(), "Cluster member problem", 0),
+    (Area::History.type_id(), "Cluster history problem", 0),
+    (SERVICE_VERSION, "Cluster service version", 0),
+    (
+        LOWEST_VERSION,
+        "Cluster lowest supported service version",
+        0,
+    ),
+    (
+        HIGHEST_VERSION,
+        "Cluster highest supported service version",
+        0,
+    ),
 ];
 
 /// The counter that is added after those of `LABELS` if standby snapshots are accepted.
@@ -247,9 +269,9 @@ impl ModuleCounters {
     }
 
     /// Sets the cluster control toggle if its value is `expected`. Returns whether it was set.
-    pub(crate) fn swap_toggle(&self, expected: Toggle, toggle: Toggle) -> bool {
+    pub(crate) fn swap_toggle(&self, expected: i64, toggle: Toggle) -> bool {
         let counter = self.counters.get(CounterIndex::Toggle as usize);
-        counter.is_some_and(|counter| counter.compare_and_set(expected as i64, toggle as i64))
+        counter.is_some_and(|counter| counter.compare_and_set(expected, toggle as i64))
     }
 
     pub(crate) fn set_toggle(&self, toggle: Toggle) {
@@ -303,6 +325,12 @@ impl ModuleCounters {
         self.add(CounterIndex::Differences);
     }
 
+    pub(crate) fn set_versions(&self, active: u16, supported: Supported) {
+        self.set(CounterIndex::LowestVersion, supported.lowest.into());
+        self.set(CounterIndex::HighestVersion, supported.highest.into());
+        self.set(CounterIndex::Version, active.into());
+    }
+
     pub(crate) fn set_lag(&self, bytes: i64) {
         self.set(CounterIndex::Lag, bytes);
     }
@@ -313,6 +341,7 @@ impl ModuleCounters {
             Area::Purges => CounterIndex::PurgeProblem,
             Area::Timers => CounterIndex::TimerProblem,
             Area::Members => CounterIndex::MemberProblem,
+            Area::History => CounterIndex::HistoryProblem,
         };
         self.set(which, problem.map_or(0, Problem::value));
     }

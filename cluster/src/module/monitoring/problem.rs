@@ -12,10 +12,17 @@ pub(crate) enum Area {
     Purges = 2_112,
     Timers = 2_113,
     Members = 2_114,
+    History = 2_117,
 }
 
 impl Area {
-    pub(crate) const ALL: [Self; 4] = [Self::Commits, Self::Purges, Self::Timers, Self::Members];
+    pub(crate) const ALL: [Self; 5] = [
+        Self::Commits,
+        Self::Purges,
+        Self::Timers,
+        Self::Members,
+        Self::History,
+    ];
 
     pub(crate) const fn type_id(self) -> i32 {
         self as i32
@@ -27,6 +34,7 @@ impl Area {
             Self::Purges => "purges",
             Self::Timers => "timers",
             Self::Members => "members",
+            Self::History => "history",
         }
     }
 }
@@ -62,10 +70,15 @@ pub(crate) enum Cause {
     ClusterTimeAhead = 41,
     /// The member's id.
     DuplicateMember = 60,
+    /// The log position by which the replay has differed. The member is unfit.
+    HistoryDiffers = 80,
+    /// The same for a difference that is only reported.
+    ReplayDiffers = 81,
+    ReplayUnchecked = 82,
 }
 
 /// Each cause, with its area and its label in the metrics.
-pub(crate) const CAUSES: [(Cause, Area, &str); 17] = {
+pub(crate) const CAUSES: [(Cause, Area, &str); 20] = {
     use {Area::*, Cause::*};
     [
         (MajoritySilent, Commits, "majority_silent"),
@@ -85,6 +98,9 @@ pub(crate) const CAUSES: [(Cause, Area, &str); 17] = {
         (ClockStepped, Timers, "clock_stepped"),
         (ClusterTimeAhead, Timers, "cluster_time_ahead"),
         (DuplicateMember, Members, "duplicate_member"),
+        (HistoryDiffers, History, "history_differs"),
+        (ReplayDiffers, History, "replay_differs"),
+        (ReplayUnchecked, History, "replay_unchecked"),
     ]
 };
 
@@ -116,6 +132,11 @@ impl Problem {
 
     pub(crate) const fn value(self) -> i64 {
         self.0
+    }
+
+    /// Returns whether this problem of [`Area::History`] keeps its member from being ready.
+    pub(crate) fn withholds_readiness(self) -> bool {
+        self.cause() != Some(Cause::ReplayDiffers)
     }
 
     /// Returns the cause, if this release knows it.
@@ -200,6 +221,19 @@ impl fmt::Display for Problem {
                 f,
                 "two nodes run as member {detail}; stop one, and check its cluster.member_id"
             ),
+            Cause::HistoryDiffers => write!(
+                f,
+                "this build treats the old log differently before position {detail}; run the \
+                 former build, and see `taranis cluster errors`"
+            ),
+            Cause::ReplayDiffers => write!(
+                f,
+                "the replay has differed from the recorded history before position {detail}; see \
+                 `taranis cluster errors`"
+            ),
+            Cause::ReplayUnchecked => {
+                f.write_str("the replay is still being compared with the recorded history")
+            }
         }
     }
 }

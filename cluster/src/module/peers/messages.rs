@@ -14,9 +14,10 @@ use crate::{
         roster::{self, Stamp},
     },
     module::{
-        commands::termination::TerminationMessage,
+        commands::{activation::VersionsMessage, termination::TerminationMessage},
         events::Event,
         membership::{change_requests::Request, roster::RosterEvent},
+        services::history::HistoryMessage,
     },
 };
 
@@ -134,6 +135,10 @@ pub(super) fn event_of(message: PeerMessage<'_>) -> Option<Event> {
         M::ChallengeResponse(response) => Event::Proof(Proof::of(&response)),
         M::BackupResponse(response) => Event::BackupInfo(BackupInfo::of(&response)),
         M::ServiceDigest(digest) => Event::Digest(digest),
+        M::CheckpointQuery(it) => Event::History(HistoryMessage::Query(it)),
+        M::CheckpointAnswer(it) => Event::History(it.into()),
+        M::VersionsQuery(it) => Event::Versions(VersionsMessage::Query(it)),
+        M::VersionsAnswer(it) => Event::Versions(VersionsMessage::Answer(it)),
         M::ReadIndex(it) => Event::Read(ReadMessage::ReadIndex(it)),
         M::Confirm(it) => Event::Read(ReadMessage::Confirm(it)),
         M::Echo(it) => Event::Read(ReadMessage::Echo(it)),

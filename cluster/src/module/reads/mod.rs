@@ -26,7 +26,7 @@ const RETRY_NS: i64 = 20_000_000;
 needs! {
     struct ReadsNeeds;
     mut: peers, sessions, rng, faults;
-    ref: context, own, services, now, election;
+    ref: context, own, services, now, election, finding;
 }
 
 impl<'a> ReadsNeeds<'a> {

@@ -53,7 +53,9 @@ impl Pipeline {
 
     pub(super) fn due(&self, needs: &ReadsNeeds<'_>) -> Due {
         if !self.ready.is_empty() {
-            return Due::Busy;
+            // The queries wait while the member's replay is being checked.
+            let is_held = !needs.finding.allows_queries();
+            return if is_held { Due::Pending } else { Due::Busy };
         }
         let oldest = self.unconfirmed.front();
         let expiry_ns = oldest.map(|(_, batch)| batch.arrived_ns.saturating_add(TIMEOUT_NS));
@@ -142,6 +144,9 @@ impl Pipeline {
 
     /// Offers the ready batches to the services, and returns how many the stream has taken.
     fn pass_on(&mut self, needs: &mut ReadsNeeds<'_>) -> Result<usize, ModuleError> {
+        if !needs.finding.allows_queries() {
+            return Ok(0);
+        }
         let control = needs.services.publication();
         let mut work = 0;
         while let Some(Batch { head, entries, .. }) = self.ready.front() {

@@ -26,6 +26,12 @@ pub(super) fn reason(batch: &Batch, needs: &ReadsNeeds<'_>) -> Option<(AnswerCod
         let detail = "the cluster has a Java member; queries need Taranis on all members";
         return Some((AnswerCode::Unsupported, detail.to_owned()));
     }
+    if needs.finding.unfit_from().is_some() {
+        let detail = format!(
+            "member {member} answers no queries, because its build treats the old log differently"
+        );
+        return Some((AnswerCode::Undeliverable, detail));
+    }
     let client = usize::try_from(service_id).ok();
     let Some(client) = client.and_then(|id| acks.clients().nth(id)) else {
         let last = acks.count().saturating_sub(1);

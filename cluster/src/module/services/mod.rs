@@ -5,14 +5,16 @@ pub(super) mod appends;
 mod awaited;
 pub(super) mod closings;
 pub(super) mod digests;
+pub(super) mod history;
 pub(super) mod replays;
+mod reports;
 pub(super) mod requests;
 mod unjoined;
 pub(super) mod watch;
 
 use std::collections::{BTreeMap, VecDeque};
 
-use taranis_runtime::sbe::{self, Decode as _, Message};
+use taranis_runtime::sbe::{self, Message};
 use taranis_transport::{
     client::{Adding, Aeron, ImageHandlers, Publication, Subscription},
     log::Action,
@@ -37,11 +39,13 @@ use crate::{
         },
         snapshot::SnapshotMarker,
     },
+    consensus::{checkpoint::Checkpoint, versions::ServiceVersions},
     service::ServiceFailure,
 };
 use acks::Acks;
 use awaited::{ServiceWait, Step, patience_ns};
 use replays::{positions, read_by};
+use reports::ServiceReports;
 use requests::ServiceRequests;
 use unjoined::Unjoined;
 
@@ -51,10 +55,6 @@ const FRAGMENT_LIMIT: usize = 25;
 const LOOK_NS: i64 = 500_000_000;
 /// The maximum number of queued membership queries from tools.
 const QUERIES_MAX: usize = 16;
-/// The maximum number of queued digests: the hashes by which members compare their services' output
-/// and state. Each service produces one per second of log time, and the queue is drained in each
-/// duty cycle of a running member.
-const DIGESTS_MAX: usize = 1_024;
 /// The maximum number of polls of the control stream when looking for the failure report of a
 /// service that is gone.
 const LAST_POLLS: usize = 10_000;
@@ -65,7 +65,7 @@ const MESSAGE_MAX: usize = 8192;
 
 sbe::dispatch! {
     schema CLUSTER;
-    /// A message from a service or a tool on the control stream. Only Taranis sends the last four.
+    /// A message from a service or a tool on the control stream. Only Taranis sends the last six.
     pub enum FromService<'a> {
         SessionMessage<'a>,
         CloseSession,
@@ -77,6 +77,8 @@ sbe::dispatch! {
         ServiceDigest,
         ServiceFailure<'a>,
         SnapshotMarker,
+        Checkpoint,
+        ServiceVersions,
     }
 }
 
@@ -105,8 +107,7 @@ pub(crate) struct Services {
     queries: VecDeque<ClusterMembersQuery>,
     /// The latest unanswered request to change the members. A tool repeats one that is dropped.
     change_request: Option<Request>,
-    /// The services' digests, to be sent to the other members.
-    digests: VecDeque<ServiceDigest>,
+    reports: ServiceReports,
     /// Why services have stopped, by service id.
     failures: BTreeMap<i32, String>,
     buffer: Vec<u8>,
@@ -156,7 +157,7 @@ impl Connecting {
                 closings: VecDeque::new(),
                 queries: VecDeque::new(),
                 change_request: None,
-                digests: VecDeque::new(),
+                reports: ServiceReports::of(context.service_count),
                 failures: BTreeMap::new(),
                 buffer: vec![0; MESSAGE_MAX],
             }),
@@ -179,8 +180,13 @@ impl Services {
         !self.closings.is_empty()
     }
 
-    pub(super) fn has_digests(&self) -> bool {
-        !self.digests.is_empty()
+    #[inline]
+    pub(super) const fn reports(&self) -> &ServiceReports {
+        &self.reports
+    }
+
+    const fn reports_mut(&mut self) -> &mut ServiceReports {
+        &mut self.reports
     }
 
     pub(super) fn has_queries(&self) -> bool {
@@ -201,10 +207,13 @@ impl Services {
         let polled = subscription.controlled_poll(FRAGMENT_LIMIT, |message| {
             match FromService::decode(message.payload) {
                 Ok(FromService::ServiceAck(ack)) => {
-                    if let Some(trailer) = message.payload.get(ack.encoded_len()..)
-                        && let Ok(failure) = ServiceFailure::decode(trailer)
-                    {
-                        keep_failure(&mut self.failures, &failure);
+                    let trailer = message.payload.get(ack.encoded_len()..).unwrap_or_default();
+                    match FromService::decode(trailer) {
+                        Ok(FromService::ServiceFailure(it)) => {
+                            keep_failure(&mut self.failures, &it)
+                        }
+                        Ok(FromService::ServiceVersions(it)) => self.reports.on_versions(it),
+                        _ => {}
                     }
                     faults.check(self.acks.queue(ack));
                     return Action::Break;
@@ -235,16 +244,15 @@ impl Services {
                     }
                     faults.check(requests.on_message(&message));
                 }
-                Ok(FromService::ServiceDigest(digest)) if self.digests.len() < DIGESTS_MAX => {
-                    self.digests.push_back(digest);
-                }
+                Ok(FromService::ServiceDigest(digest)) => self.reports.on_digest(digest),
+                Ok(FromService::Checkpoint(checkpoint)) => self.reports.on_checkpoint(checkpoint),
                 Ok(FromService::ServiceFailure(failure)) => {
                     keep_failure(&mut self.failures, &failure)
                 }
                 Ok(FromService::SnapshotMarker(marker)) => self.acks.on_begun(&marker),
                 Ok(
                     FromService::ClusterMembersQuery(_)
-                    | FromService::ServiceDigest(_)
+                    | FromService::ServiceVersions(_)
                     | FromService::Unknown(_),
                 ) => {}
                 Err(malformed) => faults.report(ModuleError::Malformed {
@@ -291,11 +299,6 @@ impl Services {
     /// Takes the next session that a service has asked to close.
     pub(super) fn next_closing(&mut self) -> Option<i64> {
         self.closings.pop_front()
-    }
-
-    /// Takes the next digest from a local service.
-    pub(super) fn next_digest(&mut self) -> Option<ServiceDigest> {
-        self.digests.pop_front()
     }
 
     /// Takes the next membership query from a tool.

@@ -142,8 +142,20 @@ impl LogPublisher {
         if self.has_begun {
             return Err(NotAppended::HasBegun { leadership_term_id });
         }
-        let log_session_id = self.session_id();
-        let position = self.claim(|log_position| NewLeadershipTermEvent {
+        let position = self.append_term_event(beginning)?;
+        self.has_begun = true;
+        Ok(position)
+    }
+
+    /// Repeats the term's first event, with an `app_version` that activates a service version.
+    pub(crate) fn append_activation(&mut self, term: &TermBeginning) -> Result<i64, NotAppended> {
+        self.ensure_begun()?;
+        self.append_term_event(term)
+    }
+
+    fn append_term_event(&mut self, beginning: &TermBeginning) -> Result<i64, NotAppended> {
+        let (leadership_term_id, log_session_id) = (self.leadership_term_id, self.session_id());
+        self.claim(|log_position| NewLeadershipTermEvent {
             leadership_term_id,
             log_position,
             timestamp: beginning.timestamp,
@@ -152,9 +164,7 @@ impl LogPublisher {
             log_session_id,
             time_unit: beginning.time_unit,
             app_version: beginning.app_version,
-        })?;
-        self.has_begun = true;
-        Ok(position)
+        })
     }
 
     /// Appends a client message, or a service message under its negative id (09 §9.1). The payload

@@ -14,6 +14,7 @@ use crate::{
     consensus::{
         codecs::{SnapshotMark, SnapshotRecord},
         time_unit::LogCompatibility,
+        versions::service_version,
     },
     module::{error::ModuleError, faults::Faults},
     storage::recording_log::{At, Part, SnapshotSet, layout::NO_SERVICE},
@@ -24,6 +25,16 @@ use crate::{
 pub(crate) struct LoadedSnapshot {
     pub(crate) set: SnapshotSet,
     pub(in crate::module) pieces: Vec<Vec<u8>>,
+}
+
+impl LoadedSnapshot {
+    /// Returns the service version of the snapshot, unless it is the first.
+    pub(crate) fn service_version(&self) -> Option<u16> {
+        match SnapshotRecord::decode(self.pieces.first()?) {
+            Ok(SnapshotRecord::SnapshotMarker(marker)) => service_version(marker.app_version),
+            _ => None,
+        }
+    }
 }
 
 /// Tries snapshots one by one, newest first. Each is read completely, including the services'
@@ -124,6 +135,7 @@ impl SnapshotLoader {
             recording_id: part.recording_id,
             type_id: MODULE_TYPE,
             app_version: self.convention.app_version,
+            validator: self.convention.validator,
             time_unit: Some(self.convention.time_unit),
         };
         loop {

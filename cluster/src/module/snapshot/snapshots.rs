@@ -18,7 +18,7 @@ needs! {
     struct SnapshotsNeeds;
     mut: archive, services, requests, log, recording_log, garbage, counters, control, faults,
         outbox;
-    ref: aeron, context, own, local_login, now, sessions, election;
+    ref: aeron, context, own, local_login, now, sessions, election, finding;
 }
 
 /// The snapshot in progress, and the one that waits for it to finish.

@@ -101,6 +101,10 @@ impl PendingSnapshot {
         needs: &mut SnapshotsNeeds<'_>,
         is_replay: bool,
     ) -> Result<SnapshotProgress, ModuleError> {
+        if needs.finding.unfit_from().is_some() {
+            let log_position = self.at.log_position;
+            return Err(ModuleError::SnapshotWithheld { log_position });
+        }
         if self.awaits_acks() && self.is_over(needs, is_replay) {
             return Err(self.given_up(needs));
         }
@@ -175,7 +179,7 @@ impl PendingSnapshot {
         {
             return false;
         }
-        let content = Content::of(self.at, needs.context.convention(), needs.sessions);
+        let content = Content::of(self.at, needs.log.convention(), needs.sessions);
         self.step = Step::Late(content);
         true
     }
@@ -186,7 +190,7 @@ impl PendingSnapshot {
         {
             return content.encode(&mut kept, needs.faults);
         }
-        let content = Content::of(self.at, needs.context.convention(), needs.sessions);
+        let content = Content::of(self.at, needs.log.convention(), needs.sessions);
         content.encode(needs.requests, needs.faults)
     }
 }

@@ -5,6 +5,7 @@ use taranis_runtime::config::Nanos;
 
 use crate::{
     archive_ops::{link::RecordingInfo, login::ArchiveLogin},
+    consensus::versions::Validator,
     module::{
         context::ModuleContext,
         error::ModuleError,
@@ -22,6 +23,7 @@ const SNAPSHOT_TIMEOUT: Nanos = Nanos(10_000_000_000);
 pub(super) fn load(
     files: &ModuleFiles,
     context: &ModuleContext,
+    validator: Validator,
     archive: &ArchiveLogin,
     log: Option<RecordingInfo>,
     faults: &mut Faults,
@@ -54,7 +56,11 @@ pub(super) fn load(
         message_timeout: SNAPSHOT_TIMEOUT,
         ..archive.context().clone()
     });
-    Box::new(SnapshotLoader::new(sets, archive, context.convention()))
+    Box::new(SnapshotLoader::new(
+        sets,
+        archive,
+        context.convention(validator),
+    ))
 }
 
 /// Fails unless the log continues from the position at which the node starts. A node that cannot

@@ -34,6 +34,7 @@ use crate::{
         proposed::TermProposed,
         quorum::Committed,
         roster::{Membership, Options},
+        versions::{FIRST_VERSION, Validator},
     },
     module::repair::RepairStart,
     module::{
@@ -54,7 +55,9 @@ use crate::{
             notices::Notices,
         },
         peers::{self, Peers},
-        services::{self, Services, replays::Replays, requests::ServiceRequests},
+        services::{
+            self, Services, history::ReplayFinding, replays::Replays, requests::ServiceRequests,
+        },
         sessions::{SessionSettings, Sessions},
         snapshot::{self, LoadedSnapshot, SnapshotLoader},
     },
@@ -85,6 +88,7 @@ pub(crate) struct Starting {
     /// The authentication and authorisation of client sessions.
     pub(crate) access_control: AccessControl,
     pub(crate) callers: CallerSettings,
+    pub(crate) validator: Validator,
     pub(crate) repair: RepairStart,
 }
 
@@ -152,6 +156,7 @@ impl Starting {
             archive_dir: PathBuf::from("its own directory"),
             access_control: AccessControl::default(),
             callers: CallerSettings::default(),
+            validator: Validator::default(),
             repair: RepairStart::default(),
         }
     }
@@ -310,9 +315,9 @@ impl Starting {
             return Err(ModuleError::AeronClosed);
         };
         let recording_id = files.log.recording_id();
-        let snapshots = snapshots?;
+        let (snapshots, context, validator) = (snapshots?, &self.context, self.validator);
         let restore = |files: &ModuleFiles, log: Option<RecordingInfo>, faults: &mut Faults| {
-            let loader = first_snapshot::load(files, &self.context, &snapshots, log, faults);
+            let loader = first_snapshot::load(files, context, validator, &snapshots, log, faults);
             Step::Restore(loader)
         };
         let archive = &mut recovering.archive;
@@ -498,10 +503,7 @@ impl Starting {
         if self.context.accept_standby_snapshots {
             sessions.accept_standby_snapshots();
         }
-        let log = Log::new(
-            &self.context,
-            recovering.restored.as_ref().map(|it| it.set.at),
-        );
+        let log = self.log_at(recovering.restored.as_ref());
         if let Some(LoadedSnapshot { set, pieces }) = recovering.restored {
             snapshot::load(&pieces, set.at, &mut sessions, &mut recovering.requests)?;
 
@@ -546,6 +548,7 @@ impl Starting {
             leader_log: LeaderLog::default(),
             log,
             replays: Replays::default(),
+            finding: ReplayFinding::new(self.context.stop_diverged),
             faults: Faults::default(),
             now,
             peers: recovering.peers,
@@ -562,6 +565,13 @@ impl Starting {
             all,
             mem::take(&mut self.faults),
         )))
+    }
+
+    fn log_at(&self, snapshot: Option<&LoadedSnapshot>) -> Log {
+        let mut convention = self.context.convention(self.validator);
+        let version = snapshot.and_then(LoadedSnapshot::service_version);
+        convention.service_version = version.unwrap_or(FIRST_VERSION);
+        Log::new(&self.context, convention, snapshot.map(|it| it.set.at))
     }
 
     fn session_settings(&self) -> SessionSettings {

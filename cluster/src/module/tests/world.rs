@@ -11,6 +11,7 @@ use crate::{
         codecs::service::ServiceAck,
         members::{Member, Members},
         quorum::Committed,
+        versions::Validator,
     },
     module::{
         context::ModuleContext,
@@ -110,7 +111,7 @@ impl World {
             bound: Committed::from_leader(0, recording.recorded()),
             recording,
             leader_log: LeaderLog::default(),
-            log: Log::new(&context, None),
+            log: Log::new(&context, context.convention(Validator::default()), None),
             context,
             replays: Replays::default(),
             faults: Faults::default(),

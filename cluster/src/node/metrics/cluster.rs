@@ -14,7 +14,7 @@ use crate::{
     module::{
         MemberRole,
         monitoring::{
-            counters::DIFFERENCES,
+            counters::{DIFFERENCES, SERVICE_VERSION},
             problem::{CAUSES, Problem},
             stages::{STAGE_BOUNDS_NS, STAGES, VALUES_PER_STAGE},
             statistics::{
@@ -31,7 +31,7 @@ use crate::{
 type Row = (&'static str, &'static str, i32, fn(i64) -> Value);
 
 /// The metrics with one series for the member itself.
-const OWN: [Row; 9] = [
+const OWN: [Row; 10] = [
     (
         "commit_position_bytes",
         "The log position up to which this member has committed.",
@@ -72,6 +72,12 @@ const OWN: [Row; 9] = [
         "roster_version",
         "The version of this member's roster, or 0 if it has none yet.",
         ROSTER_VERSION,
+        Value::Gauge,
+    ),
+    (
+        "service_version",
+        "The version of the services' logic that is in force.",
+        SERVICE_VERSION,
         Value::Gauge,
     ),
     (

@@ -83,6 +83,7 @@ pub struct NodeSettings {
     pub backup: BackupContext,
     pub(crate) added: AddedSections,
     pub(crate) callers: CallerSettings,
+    pub(crate) app_version_validator: crate::consensus::versions::Validator,
     origins: Origins,
     /// Whether `AERON_THREADING_MODE` is `INVOKER`, which runs as `SHARED`.
     is_invoker: bool,
@@ -97,6 +98,7 @@ impl PartialEq for NodeSettings {
             && self.backup == other.backup
             && self.added == other.added
             && self.callers == other.callers
+            && self.app_version_validator == other.app_version_validator
     }
 }
 

@@ -150,6 +150,21 @@ impl NodeSettings {
         self
     }
 
+    /// Replaces the rule that a log, a snapshot and a leader must have the major number of
+    /// `cluster.app_version`, as Aeron's `appVersionValidator` does. `accepts` gets this node's packed
+    /// version and the other one.
+    ///
+    /// ```
+    /// # use taranis_cluster::node::NodeSettings;
+    /// let settings = NodeSettings::default()
+    ///     .with_app_version_validator(|own, other| (own >> 16).abs_diff(other >> 16) <= 1);
+    /// ```
+    #[must_use]
+    pub fn with_app_version_validator(mut self, accepts: fn(i32, i32) -> bool) -> Self {
+        self.app_version_validator.0 = Some(accepts);
+        self
+    }
+
     /// Overrides these settings with the process's environment variables, as [`Self::from_env`]
     /// does. Setters that are called afterwards take precedence over the environment.
     ///

@@ -1,41 +1,61 @@
 //! Loading of the container's own section of a snapshot, which holds the open sessions. This
 //! happens before the service starts.
 
-use taranis_runtime::cycle::Cycle;
+use taranis_runtime::{clock::Now, cycle::Cycle};
 
 use super::SnapshotReader;
 use crate::{
     archive_ops::snapshot::{Expected, Next, SERVICE_TYPE, SnapshotError, SnapshotReplay},
-    consensus::codecs::{SnapshotMark, SnapshotRecord, log::SessionOpenEvent},
-    service::{
-        clustered_service::ClusteredService, repeats, running::Running, state::CallbackFailure,
+    consensus::{
+        codecs::{SnapshotMark, SnapshotRecord, log::SessionOpenEvent},
+        versions::{FIRST_VERSION, service_version},
     },
+    service::{repeats, running::Running, state::ServiceState},
 };
 
 /// The start-up stage in which a container loads a snapshot.
 pub(crate) struct Loading {
     pub(in crate::service) running: Running,
+    pub(in crate::service) stored: StoredState,
+}
+
+/// A service's part of a snapshot, while it is being read.
+pub(crate) struct StoredState {
     replay: SnapshotReplay,
     has_begun: bool,
 }
 
 impl Loading {
     pub(in crate::service) const fn new(running: Running, replay: SnapshotReplay) -> Self {
+        let stored = StoredState::new(replay);
+        Self { running, stored }
+    }
+
+    /// Reads the container's section. Returns `true` once only the service's state remains.
+    pub(in crate::service) fn poll(&mut self, cycle: &Cycle<'_>) -> Result<bool, SnapshotError> {
+        let (state, stored) = (&mut self.running.state, &mut self.stored);
+        Ok(stored.replay.poll(state.aeron(), cycle.now)?
+            && stored.read_section(state, cycle.now)?)
+    }
+}
+
+impl StoredState {
+    pub(in crate::service) const fn new(replay: SnapshotReplay) -> Self {
         Self {
-            running,
             replay,
             has_begun: false,
         }
     }
 
-    /// Reads the container's section. Returns `true` once only the service's state remains.
-    pub(in crate::service) fn poll(&mut self, cycle: &Cycle<'_>) -> Result<bool, SnapshotError> {
-        if !self.replay.poll(self.running.state.aeron(), cycle.now)? {
-            return Ok(false);
-        }
+    /// Reads what is available of the container's section, and returns whether it has ended.
+    pub(in crate::service) fn read_section(
+        &mut self,
+        state: &mut ServiceState,
+        now: Now,
+    ) -> Result<bool, SnapshotError> {
         loop {
-            match self.replay.next(cycle.now)? {
-                Next::Piece if self.take()? => return Ok(true),
+            match self.replay.next(now)? {
+                Next::Piece if self.take(state)? => return Ok(true),
                 Next::Piece => {}
                 Next::Nothing => return Ok(false),
                 Next::End => {
@@ -47,9 +67,8 @@ impl Loading {
     }
 
     /// Applies the current record, and returns whether it ends the container's section.
-    fn take(&mut self) -> Result<bool, SnapshotError> {
+    fn take(&mut self, state: &mut ServiceState) -> Result<bool, SnapshotError> {
         let recording_id = self.replay.recording_id();
-        let state = &mut self.running.state;
         let decoded = SnapshotRecord::decode(self.replay.piece());
         let unreadable = |malformed| SnapshotError::Malformed {
             recording_id,
@@ -60,6 +79,7 @@ impl Loading {
             recording_id,
             type_id: SERVICE_TYPE,
             app_version: state.context().app_version,
+            validator: state.convention().validator,
             time_unit: None,
         };
         match record {
@@ -69,6 +89,8 @@ impl Loading {
                     SnapshotMark::Begin if !self.has_begun => {
                         self.has_begun = true;
                         state.set_time_unit(marker.time_unit);
+                        let version = service_version(marker.app_version);
+                        state.set_version(version.unwrap_or(FIRST_VERSION));
                     }
                     SnapshotMark::End if self.has_begun => return Ok(true),
                     SnapshotMark::Section => {}
@@ -102,16 +124,10 @@ impl Loading {
         Ok(false)
     }
 
-    /// Lets the service read its state, by invoking `on_load_snapshot`.
-    pub(in crate::service) fn load(
-        &mut self,
-        service: &mut dyn ClusteredService,
-        cycle: &mut Cycle<'_>,
-    ) -> Result<(), CallbackFailure> {
-        let replay = &mut self.replay;
-        let state = &mut self.running.state;
-        state.call_without_sending(cycle, "on_load_snapshot", |cluster| {
-            service.on_load_snapshot(cluster, &mut SnapshotReader { replay })
-        })
+    /// Returns the reader of the service's own pieces, which follow the container's section.
+    pub(in crate::service) const fn reader(&mut self) -> SnapshotReader<'_> {
+        SnapshotReader {
+            replay: &mut self.replay,
+        }
     }
 }

@@ -8,7 +8,7 @@ mod taking;
 use super::{capture::Output, cluster::Cluster, clustered_service::ServiceError};
 use crate::archive_ops::snapshot::{Next, SnapshotRecording, SnapshotReplay};
 
-pub(super) use loading::Loading;
+pub(super) use loading::{Loading, StoredState};
 pub(super) use taking::Snapshots;
 
 /// How a service provides its state for a snapshot.
@@ -47,7 +47,7 @@ impl SnapshotWriter<'_> {
     /// return the error.
     pub fn write(&mut self, cluster: &mut Cluster<'_>, piece: &[u8]) -> Result<(), ServiceError> {
         if let Some(captured) = &mut cluster.state.digest().captured {
-            captured.push(Output::Piece(piece.to_vec()));
+            captured.push(Output::Message(piece.to_vec()));
         }
         while !self.recording.offer(piece)? {
             cluster.idle()?;

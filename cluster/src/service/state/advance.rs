@@ -1,18 +1,46 @@
-//! Advances a service through the log: its position, time, term and role, and the digests of the
-//! intervals that it passes.
+//! Advances a service through the log: its position, time, term and role, and the digests and
+//! checkpoints of the intervals that it passes.
 
 use std::mem;
 
-use super::ServiceState;
+use super::{CallbackFailure, ServiceState};
 use crate::{
-    consensus::codecs::{ClusterTimeUnit, digest::ServiceDigest, log::NewLeadershipTermEvent},
+    consensus::{
+        checkpoint::{Checkpoint, NO_RANGE},
+        codecs::{
+            ClusterTimeUnit,
+            digest::{DIGEST_VERSION_FACTOR, ServiceDigest},
+            log::NewLeadershipTermEvent,
+        },
+    },
     service::{
+        cluster::PeerRunner,
         clustered_service::{ClusteredService, Role},
+        dispatch::ensure_supported,
         module::{Join, joined_log},
+        snapshot::StoredState,
     },
 };
 
 impl ServiceState {
+    /// Invokes `on_start`, and then has the service load its part of the snapshot, if there is one.
+    pub(in crate::service) fn start(
+        &mut self,
+        service: &mut dyn ClusteredService,
+        snapshot: Option<&mut StoredState>,
+        peers: &mut dyn PeerRunner,
+    ) -> Result<(), CallbackFailure> {
+        if snapshot.is_some() {
+            ensure_supported(service, self.standing.version, self.standing.log_position)?;
+        }
+        self.call_without_sending(peers, "on_start", |cluster| service.on_start(cluster))?;
+        snapshot.map_or(Ok(()), |snapshot| {
+            self.call_without_sending(peers, "on_load_snapshot", |cluster| {
+                service.on_load_snapshot(cluster, &mut snapshot.reader())
+            })
+        })
+    }
+
     /// Advances the log position and cluster time to an event. `log_position` is the event's end.
     /// If the event begins a new digest interval (one second of cluster time), the previous
     /// interval's digests are sent first.
@@ -25,7 +53,10 @@ impl ServiceState {
     ) {
         if self.answers.is_interval_over(time) {
             self.publish_digest(log_position, time, service);
+        } else if self.checkpoints.is_requested() {
+            self.checkpoint(service);
         }
+        self.checkpoints.on_event(log_position);
         self.standing.log_position = log_position;
         self.standing.time = time;
     }
@@ -34,6 +65,10 @@ impl ServiceState {
     pub(in crate::service) const fn begin_term(&mut self, event: &NewLeadershipTermEvent) {
         self.standing.leadership_term_id = event.leadership_term_id;
         self.set_time_unit(event.time_unit);
+    }
+
+    pub(in crate::service) const fn set_version(&mut self, version: u16) {
+        self.standing.version = version;
     }
 
     pub(in crate::service) const fn set_time_unit(&mut self, time_unit: ClusterTimeUnit) {
@@ -45,32 +80,70 @@ impl ServiceState {
         self.standing.log_position = self.standing.log_position.max(log_position);
     }
 
-    /// Takes the member id of a log that the service has joined, and queues the ack.
-    pub(in crate::service) fn on_joined(&mut self, join: &Join) {
+    /// Takes the member id of a log that the service has joined, and queues the ack. A checkpoint
+    /// precedes the ack, so that a leader has checked its replay before it begins its term.
+    pub(in crate::service) fn on_joined(&mut self, join: &Join, service: &dyn ClusteredService) {
         self.standing.member_id = Some(join.member_id);
         self.answers.is_enabled = join.recording_id.is_some();
         if let Some(mark) = &self.mark {
             mark.set_member_id(join.member_id);
         }
+        self.checkpoint(service);
         self.ack(joined_log(&join.channel));
     }
 
     /// Sets the role, and returns whether it has changed.
     pub(in crate::service) fn set_role(&mut self, role: Role) -> bool {
+        self.has_clients = role == Role::Leader;
         mem::replace(&mut self.standing.role, role) != role
+    }
+
+    /// Like [`Self::set_role`], but even a leader's responses go nowhere.
+    pub(in crate::service) fn set_offline_role(&mut self, role: Role) -> bool {
+        self.standing.member_id = Some(0);
+        mem::replace(&mut self.standing.role, role) != role
+    }
+
+    /// Ends the digest interval at a snapshot.
+    pub(in crate::service) fn on_snapshot(&mut self, service: &dyn ClusteredService) {
+        self.checkpoint(service);
+        self.answers.end_interval();
+    }
+
+    /// Queues a checkpoint for the consensus module, unless the last event has one. Returns the state
+    /// digest if it has computed one.
+    #[cold]
+    pub(in crate::service) fn checkpoint(&mut self, service: &dyn ClusteredService) -> Option<u64> {
+        // A callback that was told to stop may have applied only a part of its event.
+        let is_wanted = self.answers.is_enabled && !self.was_stopped;
+        let position = self.checkpoints.take().filter(|_| is_wanted)?;
+        let (interval, state) = (self.answers.interval(), self.state_digest(service));
+        self.module.queue_checkpoint(Checkpoint {
+            from_position: interval.from.unwrap_or(NO_RANGE),
+            position,
+            timestamp: self.standing.time,
+            output: interval.digest.cast_signed(),
+            state: state.map(u64::cast_signed),
+            service_id: self.context.service_id,
+            digest_version: service.digest_version(),
+            has_responses: interval.has_responses.into(),
+        });
+        state
     }
 
     /// Sends the digests of the finished interval to the consensus module, for comparison with the
     /// other members.
     #[cold]
     fn publish_digest(&mut self, log_position: i64, time: i64, service: &dyn ClusteredService) {
+        let state = self.checkpoint(service);
         let stretch = self
             .answers
             .next(log_position, time, self.convention().time_unit);
         let Some(from_position) = stretch.from else {
             return;
         };
-        let state = self.state_digest(service);
+        let state = state.or_else(|| self.state_digest(service));
+        let version = i32::from(service.digest_version()).saturating_mul(DIGEST_VERSION_FACTOR);
         self.module.send_digest(&ServiceDigest {
             from_position,
             to_position: log_position,
@@ -78,7 +151,7 @@ impl ServiceState {
             answers: stretch.digest.cast_signed(),
             state: state.map(u64::cast_signed),
             member_id: self.standing.member_id.unwrap_or(-1),
-            service_id: self.context.service_id,
+            service_id: self.context.service_id.saturating_add(version),
         });
     }
 

@@ -16,9 +16,11 @@ use crate::{
         },
         exactly_once::KeptAnswers,
         time_unit::LogCompatibility,
+        versions::{FIRST_VERSION, Validator},
     },
     service::{
         answers::{Destination, OutputDigest},
+        checkpoints::CheckpointSchedule,
         cluster::{Cluster, PeerRunner},
         clustered_service::{Role, ServiceError},
         context::ServiceContext,
@@ -40,6 +42,10 @@ pub(crate) struct ServiceState {
     module: ModuleProxy,
     /// The digest of the service's output.
     answers: OutputDigest,
+    checkpoints: CheckpointSchedule,
+    validator: Validator,
+    /// Whether responses go to clients. They do on a leader, unless it is replayed offline.
+    has_clients: bool,
     /// The latest answers to exactly-once clients.
     kept: KeptAnswers,
     /// The name of the running callback, if that callback may not send.
@@ -63,6 +69,7 @@ pub(super) struct Standing {
     pub(super) log_position: i64,
     pub(super) time: i64,
     pub(super) time_unit: Option<ClusterTimeUnit>,
+    pub(super) version: u16,
 }
 
 /// What answering a session's queries needs.
@@ -79,6 +86,12 @@ pub(crate) enum CallbackFailure {
     Stopped,
     /// The service failed.
     Failed(ContainerError),
+}
+
+impl From<ContainerError> for CallbackFailure {
+    fn from(error: ContainerError) -> Self {
+        Self::Failed(error)
+    }
 }
 
 impl ServiceState {
@@ -103,12 +116,15 @@ impl ServiceState {
                 log_position: recovery.log_position,
                 time: recovery.timestamp,
                 time_unit: None,
+                version: FIRST_VERSION,
             },
             sessions: Sessions::default(),
             module,
             answers: OutputDigest::default(),
+            checkpoints: CheckpointSchedule::new(recovery.log_position, recovery.has_snapshot()),
+            validator: Validator::default(),
+            has_clients: false,
             kept: KeptAnswers::default(),
-
             no_send_callback: None,
             was_stopped: false,
             records_rejection_from_ns: i64::MIN,
@@ -156,6 +172,14 @@ impl ServiceState {
         &mut self.answers
     }
 
+    pub(super) const fn checkpoints(&mut self) -> &mut CheckpointSchedule {
+        &mut self.checkpoints
+    }
+
+    pub(super) const fn set_validator(&mut self, validator: Validator) {
+        self.validator = validator;
+    }
+
     pub(super) const fn mark(&mut self) -> &mut Option<ClusterMark> {
         &mut self.mark
     }
@@ -182,7 +206,7 @@ impl ServiceState {
 
     /// Returns whether an error or an ack is queued, or the Aeron client has closed.
     pub(super) fn has_work(&self) -> bool {
-        self.has_faults() || self.module.has_unsent_acks() || self.aeron.is_closed()
+        self.has_faults() || self.module.has_unsent() || self.aeron.is_closed()
     }
 
     /// Returns whether a callback has been told that the node is stopping.
@@ -202,11 +226,13 @@ impl ServiceState {
         }
     }
 
-    /// Returns the application version and time unit to write into snapshots. The unit is known by
+    /// Returns the versions and the time unit to write into snapshots. The unit is known by
     /// then, from a leadership term event or a loaded snapshot.
     pub(super) fn convention(&self) -> LogCompatibility {
         LogCompatibility {
             app_version: self.context.app_version,
+            validator: self.validator,
+            service_version: self.standing.version,
             time_unit: self.standing.time_unit.unwrap_or(ClusterTimeUnit::Millis),
         }
     }
@@ -253,7 +279,7 @@ impl ServiceState {
         let name = self.answers.on_offer(position, to, message);
         self.kept
             .on_offer(session_id, position, AnswerKind::Message, message);
-        if self.standing.role != Role::Leader {
+        if !self.has_clients {
             return Ok(MOCKED_OFFER);
         }
         let Some(session) = self.sessions.get_mut(session_id) else {
@@ -370,7 +396,7 @@ impl ServiceState {
 
     /// Returns whether this service sends its responses to clients now.
     pub(super) fn responds(&self) -> bool {
-        self.standing.role == Role::Leader && self.context.is_responder
+        self.has_clients && self.context.is_responder
     }
 
     /// Closes the egress publications of all sessions.

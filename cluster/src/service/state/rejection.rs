@@ -7,6 +7,7 @@ use taranis_runtime::cycle::Stopping;
 use crate::consensus::codecs::callers::AnswerKind;
 use crate::service::{
     answers::Destination,
+    capture::Output,
     cluster::{Cluster, PeerRunner},
     clustered_service::ServiceError,
     error::ContainerError,
@@ -93,6 +94,9 @@ impl ServiceState {
         };
         self.answers
             .on_offer(self.standing.log_position, Destination::Nobody, &[]);
+        if let Some(captured) = &mut self.answers.captured {
+            captured.push(Output::Rejection(reason.clone()));
+        }
         let now_ns = peers.now().mono_ns;
         if now_ns >= self.records_rejection_from_ns {
             self.records_rejection_from_ns = now_ns.saturating_add(RECORD_INTERVAL_NS);

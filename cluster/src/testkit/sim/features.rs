@@ -29,12 +29,14 @@ pub(crate) enum Feature {
     WrongDisk,
     /// The disks of all members damage their files.
     Damage,
+    /// The service is upgraded, and its second version is activated.
+    Upgrade,
 }
 
 impl Feature {
     /// The features, each with the percentage of the runs that draw it. New ones go last, so that a
     /// seed keeps its other features.
-    const ALL: [(Self, u8); 12] = [
+    const ALL: [(Self, u8); 13] = [
         (Self::Roster, 50),
         (Self::Encryption, 30),
         (Self::Learner, 40),
@@ -47,6 +49,7 @@ impl Feature {
         (Self::OverlappingCommands, 50),
         (Self::WrongDisk, 50),
         (Self::Damage, 70),
+        (Self::Upgrade, 40),
     ];
 
     const fn is_possible(self, members: usize, has_roster: bool) -> bool {
@@ -55,7 +58,7 @@ impl Feature {
             Self::Learner | Self::OverlappingCommands | Self::WrongDisk => {
                 members > 2 && has_roster
             }
-            Self::Hostnames | Self::Damage => members > 2,
+            Self::Hostnames | Self::Damage | Self::Upgrade => members > 2,
             Self::Roster
             | Self::Backup
             | Self::ExactlyOnce

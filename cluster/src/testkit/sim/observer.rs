@@ -212,7 +212,18 @@ impl Observer {
         done.is_some() && done == self.integrity(member, IntegrityCounter::ScrubRequests)
     }
 
-    fn order(&mut self, order: i64) -> Option<usize> {
+    /// Returns the value of a running member's counter.
+    pub(crate) fn counter(&self, member: usize, type_id: i32) -> Option<i64> {
+        let mut all = self.counters(member)?.iter();
+        Some(all.find(|it| it.type_id() == type_id)?.value())
+    }
+
+    pub(crate) fn counters(&self, member: usize) -> Option<&CountersReader> {
+        Some(&self.members.get(member)?.as_ref()?.counters)
+    }
+
+    /// Sets the leader's control toggle, and returns the leader if the toggle was free.
+    pub(crate) fn order(&mut self, order: i64) -> Option<usize> {
         let leader = self.leader()?;
         let counters = &self.members[leader].as_ref()?.counters;
         let mut toggles = counters.iter();

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{failure::FailureKind, recorder::SNAPSHOT_PIECES};
+use super::{failure::FailureKind, queries::Answer, recorder::SNAPSHOT_PIECES};
 use crate::service::Output;
 
 /// The number of bytes of a value that a report shows, and how many of them precede the difference.
@@ -13,6 +13,8 @@ const LEAD_IN: usize = 40;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Instance {
     pub(super) member: usize,
+    /// The number of its build. The test begins with build 0.
+    pub(super) build: usize,
     /// The log position of the snapshot from which it started, if any.
     pub(super) restored_at: Option<i64>,
 }
@@ -29,9 +31,11 @@ pub(super) struct Record {
     pub(super) outputs: Vec<Output>,
     pub(super) state: Option<String>,
     pub(super) digest: Option<u64>,
+    pub(super) digest_version: u16,
+    pub(super) answers: Vec<Answer>,
 }
 
-/// The first record of a leader and of a follower at each log position.
+/// The first record of each build as a leader and as a follower, at each log position.
 pub(super) struct Comparison {
     first: BTreeMap<(i64, &'static str), Vec<Record>>,
     compares_pieces: bool,
@@ -39,7 +43,7 @@ pub(super) struct Comparison {
 
 /// What differs between two records, with each side's value.
 struct Difference {
-    what: &'static str,
+    what: String,
     values: [String; 2],
 }
 
@@ -70,7 +74,8 @@ impl Comparison {
                 return Err(difference.explain([first, &record]));
             }
         }
-        if earlier.iter().all(|it| it.is_leader != record.is_leader) {
+        let kind = |it: &Record| (it.is_leader, it.instance.build, it.answers.len());
+        if earlier.iter().all(|it| kind(it) != kind(&record)) {
             earlier.push(record);
         }
         Ok(())
@@ -79,20 +84,46 @@ impl Comparison {
 
 impl Difference {
     fn between(one: &Record, other: &Record) -> Option<Self> {
+        // Another build may store the same state in another way.
+        let is_same_build = one.instance.build == other.instance.build;
+        if one.subject == SNAPSHOT_PIECES && !is_same_build {
+            return None;
+        }
         if let (Some(a), Some(b)) = (&one.state, &other.state)
             && a != b
         {
             let from = common_length(a.as_bytes(), b.as_bytes());
             return Some(Self {
-                what: "state",
+                what: "state".to_owned(),
                 values: [a, b].map(|state| quoted(state.as_bytes(), from)),
             });
         }
-        Self::of_outputs(one, other).or_else(|| {
+        let has_both = one.digest.is_some() && other.digest.is_some();
+        let has_same_digest =
+            is_same_build || has_both && one.digest_version == other.digest_version;
+        let visible = Self::of_outputs(one, other).or_else(|| Self::of_answers(one, other));
+        visible.or_else(|| {
             let show = |digest: Option<u64>| digest.map(|it| format!("{it:#018x}"));
-            (one.digest != other.digest).then(|| Self {
-                what: "digest",
+            (has_same_digest && one.digest != other.digest).then(|| Self {
+                what: "digest".to_owned(),
                 values: [one, other].map(|it| show(it.digest).unwrap_or_else(|| "none".to_owned())),
+            })
+        })
+    }
+
+    fn of_answers(one: &Record, other: &Record) -> Option<Self> {
+        // A new build may answer queries that the old one does not know.
+        if one.instance.build != other.instance.build {
+            return None;
+        }
+        one.answers.iter().find_map(|(question, a)| {
+            let (_, b) = other
+                .answers
+                .iter()
+                .find(|it| it.0 == *question && it.1 != *a)?;
+            Some(Self {
+                what: format!("answer to the query {}", quoted(&question.bytes, 0)),
+                values: [a, b].map(|answer| quoted(answer, common_length(a, b))),
             })
         })
     }
@@ -117,14 +148,23 @@ impl Difference {
         let absent = if at == 0 { "nothing" } else { "nothing more" };
         let is_snapshot = one.subject == SNAPSHOT_PIECES;
         Some(Self {
-            what: if is_snapshot { "snapshot" } else { "output" },
-            values: pair.map(|it| it.map_or_else(|| absent.to_owned(), |it| describe(it, from))),
+            what: if is_snapshot { "snapshot" } else { "output" }.to_owned(),
+            values: pair.map(|it| {
+                it.map_or_else(|| absent.to_owned(), |it| describe(it, from, is_snapshot))
+            }),
         })
     }
 
     fn explain(self, records: [&Record; 2]) -> (FailureKind, String) {
         let [one, other] = records;
-        let (kind, title, advice) = if one.instance.restored_at == other.instance.restored_at {
+        let (kind, title, advice) = if one.instance.build != other.instance.build {
+            (
+                FailureKind::Upgrade,
+                "a new build treats the log differently",
+                "Keep the old logic until Cluster::version says otherwise. If only digest has changed, \
+                 raise digest_version.",
+            )
+        } else if one.instance.restored_at == other.instance.restored_at {
             (
                 FailureKind::NonDeterminism,
                 "the service is not deterministic",
@@ -149,7 +189,13 @@ impl Difference {
                 None => "which has applied the whole log".to_owned(),
             };
             let member = record.instance.member;
-            lines.push(format!("  member {member}, {history}:\n      {value}"));
+            let build = match record.instance.build {
+                0 => String::new(),
+                build => format!(" with new build {build}"),
+            };
+            lines.push(format!(
+                "  member {member}{build}, {history}:\n      {value}"
+            ));
         }
         lines.push(advice.to_owned());
         if one.subject == SNAPSHOT_PIECES {
@@ -166,20 +212,18 @@ fn common_length<T: PartialEq>(a: &[T], b: &[T]) -> usize {
 
 fn bytes_of(output: &Output) -> &[u8] {
     match output {
-        Output::Response { message, .. } | Output::Message(message) | Output::Piece(message) => {
-            message
-        }
+        Output::Response { message, .. } | Output::Message(message) => message,
         Output::Rejection(reason) => reason.as_bytes(),
         Output::Timer { .. } => &[],
     }
 }
 
-fn describe(output: &Output, from: usize) -> String {
+pub(crate) fn describe(output: &Output, from: usize, is_piece: bool) -> String {
     let text = quoted(bytes_of(output), from);
     match output {
         Output::Response { session_id, .. } => format!("{text} to session {session_id}"),
+        Output::Message(_) if is_piece => format!("the piece {text}"),
         Output::Message(_) => format!("{text} to the cluster"),
-        Output::Piece(_) => format!("the piece {text}"),
         Output::Rejection(_) => format!("the rejection {text}"),
         Output::Timer { id, deadline } => match deadline {
             Some(deadline) => format!("timer {id} scheduled for {deadline}"),

@@ -25,6 +25,8 @@ pub enum FailureKind {
     Panic,
     /// The test used the kit wrongly, for example with an invalid setting or member id.
     Usage,
+    /// Two builds of the service treated an event differently, or an activation was refused.
+    Upgrade,
 }
 
 /// The reason why a test failed. `Debug` prints the same report as `Display`, so a test can return

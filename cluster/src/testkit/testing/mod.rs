@@ -50,13 +50,16 @@
 mod client_host;
 mod clients;
 mod cluster;
-mod comparison;
+pub(super) mod comparison;
 mod failure;
+mod queries;
 mod random;
 mod recorder;
+mod seed;
 mod service_test;
 mod settings;
 mod testbed;
+mod upgrades;
 
 pub use clients::TestClient;
 pub use cluster::TestCluster;

@@ -1,8 +1,11 @@
 //! The wrapper that runs the service under test, and reports what it does for each event.
 
-use std::{mem, sync::mpsc::Sender};
+use std::{mem, ops::RangeInclusive, sync::mpsc::Sender};
 
-use super::comparison::{Instance, Record, quoted};
+use super::{
+    comparison::{Instance, Record, quoted},
+    queries::{Question, Questions},
+};
 use crate::{
     consensus::codecs::{CloseReason, log::NewLeadershipTermEvent},
     service::{
@@ -19,18 +22,30 @@ pub(super) const SNAPSHOT_PIECES: &str = "snapshot pieces";
 /// What an instance of the service reports to the test.
 pub(super) enum Note {
     Record(Box<Record>),
+    /// A client has sent this query.
+    Query(Question),
     /// The service does not support snapshots.
     NoSnapshots,
     /// The service returned this error while it was saving a snapshot.
     SnapshotError(String),
 }
 
-/// Wraps one instance of the service under test.
-pub(super) struct Recorder<S> {
-    pub(super) service: S,
-    pub(super) describe: Option<fn(&S) -> String>,
+/// What connects one instance to its test.
+pub(super) struct Links {
     pub(super) instance: Instance,
     pub(super) notes: Sender<Note>,
+    pub(super) questions: Questions,
+}
+
+/// Wraps one instance of the service under test.
+pub(super) struct Recorder<S> {
+    service: S,
+    describe: Option<fn(&S) -> String>,
+    instance: Instance,
+    notes: Sender<Note>,
+    questions: Questions,
+    /// The log position and the time of the service's state, before a callback changes it.
+    state_at: (i64, i64),
 }
 
 /// Passes on a snapshot's pieces as the container asks for them, and reports them after the last.
@@ -41,6 +56,17 @@ struct RecordedPieces {
 }
 
 impl<S: ClusteredService> Recorder<S> {
+    pub(super) fn new(service: S, describe: Option<fn(&S) -> String>, links: Links) -> Self {
+        Self {
+            service,
+            describe,
+            instance: links.instance,
+            notes: links.notes,
+            questions: links.questions,
+            state_at: (0, 0),
+        }
+    }
+
     /// Runs the callback for an event of the log, and reports its effects.
     fn apply(
         &mut self,
@@ -48,6 +74,14 @@ impl<S: ClusteredService> Recorder<S> {
         (subject, event): (&'static str, String),
         callback: impl FnOnce(&mut S, &mut Cluster<'_>) -> Result<(), ServiceError>,
     ) -> Result<(), ServiceError> {
+        if self.questions.receive() {
+            // This event could overwrite what a new query has read.
+            let mut record = self.record(cluster, "queries", "the last event".to_owned());
+            record.position = self.state_at.0;
+            record.answers = self.questions.ask(&self.service, cluster, self.state_at);
+            report(&self.notes, Note::Record(record));
+        }
+        self.state_at = (cluster.log_position(), cluster.time());
         cluster.start_capture();
         let result = callback(&mut self.service, cluster);
         let rejection = result.as_ref().err();
@@ -56,7 +90,7 @@ impl<S: ClusteredService> Recorder<S> {
             && rejection.is_none_or(|error| error.is::<Rejection>())
         {
             outputs.extend(rejection.map(|error| Output::Rejection(error.to_string())));
-            let mut record = self.with_state(self.record(cluster, subject, event));
+            let mut record = self.with_state(cluster, self.record(cluster, subject, event));
             record.outputs = outputs;
             report(&self.notes, Note::Record(record));
         }
@@ -73,18 +107,22 @@ impl<S: ClusteredService> Recorder<S> {
             outputs: Vec::new(),
             state: None,
             digest: None,
+            digest_version: self.service.digest_version(),
+            answers: Vec::new(),
         })
     }
 
-    fn with_state(&self, mut record: Box<Record>) -> Box<Record> {
+    fn with_state(&self, cluster: &Cluster<'_>, mut record: Box<Record>) -> Box<Record> {
         record.state = self.describe.map(|describe| describe(&self.service));
         record.digest = self.service.digest();
+        let at = (cluster.log_position(), cluster.time());
+        record.answers = self.questions.ask(&self.service, cluster, at);
         record
     }
 
     fn report_state(&self, cluster: &Cluster<'_>, event: &str) {
         let record = self.record(cluster, SNAPSHOT_STATE, event.to_owned());
-        report(&self.notes, Note::Record(self.with_state(record)));
+        report(&self.notes, Note::Record(self.with_state(cluster, record)));
     }
 
     fn pieces_record(&self, cluster: &Cluster<'_>) -> Box<Record> {
@@ -159,7 +197,19 @@ impl<S: ClusteredService> ClusteredService for Recorder<S> {
         })
     }
 
+    fn on_version_change(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        previous: u16,
+    ) -> Result<(), ServiceError> {
+        let event = format!("the activation of version {}", cluster.version());
+        self.apply(cluster, ("version", event), |service, cluster| {
+            service.on_version_change(cluster, previous)
+        })
+    }
+
     fn on_take_snapshot(&mut self, cluster: &mut Cluster<'_>) -> Result<Snapshot, ServiceError> {
+        self.state_at = (cluster.log_position(), cluster.time());
         let taken = self.service.on_take_snapshot(cluster);
         match taken {
             Ok(Snapshot::InPieces(pieces)) => {
@@ -203,6 +253,7 @@ impl<S: ClusteredService> ClusteredService for Recorder<S> {
         snapshot: &mut SnapshotReader<'_>,
     ) -> Result<(), ServiceError> {
         self.service.on_load_snapshot(cluster, snapshot)?;
+        self.state_at = (cluster.log_position(), cluster.time());
         self.instance.restored_at = Some(cluster.log_position());
         self.report_state(cluster, "loading the snapshot");
         Ok(())
@@ -217,7 +268,20 @@ impl<S: ClusteredService> ClusteredService for Recorder<S> {
     }
 
     fn on_query(&self, query: &Query<'_>, answer: &mut Vec<u8>) -> Result<(), QueryError> {
+        let question = Question {
+            bytes: query.bytes.to_vec(),
+            session_id: Some(query.session_id),
+        };
+        report(&self.notes, Note::Query(question));
         self.service.on_query(query, answer)
+    }
+
+    fn digest_version(&self) -> u16 {
+        self.service.digest_version()
+    }
+
+    fn versions(&self) -> RangeInclusive<u16> {
+        self.service.versions()
     }
 
     fn digest(&self) -> Option<u64> {
@@ -235,7 +299,7 @@ impl Iterator for RecordedPieces {
     fn next(&mut self) -> Option<Vec<u8>> {
         let piece = self.pieces.next();
         match (&piece, &mut self.record) {
-            (Some(piece), Some(record)) => record.outputs.push(Output::Piece(piece.clone())),
+            (Some(piece), Some(record)) => record.outputs.push(Output::Message(piece.clone())),
             (None, record) => {
                 if let Some(record) = mem::take(record) {
                     report(&self.notes, Note::Record(record));

@@ -12,10 +12,16 @@ use super::{
     failure::{Failure, FailureKind, SEED_VARIABLE},
     random::RandomScript,
     recorder::Recorder,
+    seed::Seed,
     settings::{self, MEMBERS},
     testbed::Setup,
 };
-use crate::{node::NodeSettings, service::ClusteredService, testkit::sim::text_of_panic};
+use crate::{
+    node::NodeSettings,
+    service::ClusteredService,
+    testkit::sim::text_of_panic,
+    tools::recorded::{RecordedLog, ReplayError},
+};
 
 /// A test of a service. It runs once for each seed, each time on a new [`TestCluster`].
 ///
@@ -28,6 +34,8 @@ pub struct ServiceTest<S> {
     members: Vec<NodeSettings>,
     seeds: Vec<u64>,
     compares_pieces: bool,
+    queries: Option<Vec<Vec<u8>>>,
+    seed: Option<Rc<Seed>>,
 }
 
 impl<S: ClusteredService + 'static> ServiceTest<S> {
@@ -39,6 +47,8 @@ impl<S: ClusteredService + 'static> ServiceTest<S> {
             members: (0..MEMBERS).map(settings::member).collect(),
             seeds: vec![1],
             compares_pieces: true,
+            queries: Some(Vec::new()),
+            seed: None,
         }
     }
 
@@ -73,6 +83,32 @@ impl<S: ClusteredService + 'static> ServiceTest<S> {
         self
     }
 
+    /// Asks every instance these queries after each event, and compares the answers. The kit does
+    /// that by itself with the latest queries that clients send.
+    pub fn with_queries<Q: Into<Vec<u8>>>(mut self, queries: impl IntoIterator<Item = Q>) -> Self {
+        self.queries = Some(queries.into_iter().map(Into::into).collect());
+        self
+    }
+
+    /// Does not compare the answers to queries, for a service whose answers may differ between members.
+    pub fn ignore_query_answers(mut self) -> Self {
+        self.queries = None;
+        self
+    }
+
+    /// Starts the members from a real snapshot: the one that `log` names, or else its newest. The
+    /// cluster must have had one service.
+    ///
+    /// The test begins at the snapshot's time and version, with its timers. Its sessions have no clients,
+    /// and so time out.
+    ///
+    /// # Errors
+    /// Fails if there is no such snapshot, or if it is damaged.
+    pub fn with_snapshot(mut self, log: &RecordedLog) -> Result<Self, ReplayError> {
+        self.seed = Some(Rc::new(Seed::read(log)?));
+        Ok(self)
+    }
+
     /// Runs a script on a cluster that has just elected its first leader. Afterwards, the cluster
     /// is healed, so that all members apply the whole log.
     ///
@@ -92,6 +128,10 @@ impl<S: ClusteredService + 'static> ServiceTest<S> {
                 script(&mut cluster)?;
                 cluster.heal()?;
                 cluster.wait_for_clients()?;
+                if cluster.testbed.has_questions() {
+                    // All instances answer the last queries before this event.
+                    cluster.connect()?;
+                }
                 cluster.settle()
             }));
             outcome.unwrap_or_else(|panic| {
@@ -121,17 +161,18 @@ impl<S: ClusteredService + 'static> ServiceTest<S> {
 
     fn setup(&self) -> Setup {
         let (make_service, describe) = (Rc::clone(&self.make_service), self.describe);
+        let mut members = self.members.clone();
+        if let Some(seed) = &self.seed {
+            members.iter_mut().for_each(|member| seed.adapt(member));
+        }
         Setup {
-            make_service: Rc::new(move |instance, notes| {
-                Box::new(Recorder {
-                    service: make_service(),
-                    describe,
-                    instance,
-                    notes,
-                })
+            make_service: Rc::new(move |links| {
+                Box::new(Recorder::new(make_service(), describe, links))
             }),
-            members: self.members.clone(),
+            members,
             compares_pieces: self.compares_pieces,
+            queries: self.queries.clone(),
+            seed: self.seed.clone(),
         }
     }
 }

@@ -13,12 +13,15 @@ use super::{
     clients::Clients,
     comparison::{Comparison, Instance},
     failure::{Failure, FailureKind},
-    recorder::Note,
+    queries::{Question, Questions},
+    recorder::{Links, Note},
+    seed::Seed,
     settings::{self, MEMBERS},
 };
 use crate::{
     client::ClusterContext,
     node::{NodeSettings, ProcessRole},
+    operator::{Member, OperatorError, PendingActivation},
     service::ClusteredService,
     testkit::sim::{
         cluster::SimCluster,
@@ -35,8 +38,8 @@ const TIMEOUT_NS: u64 = 30_000_000_000;
 /// The number of most recent errors of the members that a report shows.
 const FAULTS_SHOWN: usize = 5;
 
-/// Makes an instance of the service under test, which reports to the given channel.
-pub(super) type MakeService = Rc<dyn Fn(Instance, Sender<Note>) -> Box<dyn ClusteredService>>;
+/// Makes an instance of the service under test.
+pub(super) type MakeService = Rc<dyn Fn(Links) -> Box<dyn ClusteredService>>;
 
 /// What all runs of a test share.
 #[derive(Clone)]
@@ -44,11 +47,18 @@ pub(super) struct Setup {
     pub(super) make_service: MakeService,
     pub(super) members: Vec<NodeSettings>,
     pub(super) compares_pieces: bool,
+    /// The queries to ask after each event, or `None` if no answers are compared.
+    pub(super) queries: Option<Vec<Vec<u8>>>,
+    pub(super) seed: Option<Rc<Seed>>,
 }
 
 pub(super) struct Testbed {
     setup: Setup,
     seed: u64,
+    /// The builds of the service, of which the first is that of `setup`.
+    builds: Vec<MakeService>,
+    /// The queries that clients have sent.
+    questions: Vec<Question>,
     cluster: SimCluster,
     members: [SimulatedMember; MEMBERS],
     client_machine: Machine,
@@ -66,6 +76,9 @@ pub(super) struct Testbed {
 #[derive(Default)]
 struct SimulatedMember {
     is_isolated: bool,
+    build: usize,
+    /// The way by which its service learns of new queries.
+    questions: Option<Sender<Question>>,
     /// The log position of the last event that its service has reported.
     applied: i64,
 }
@@ -79,7 +92,17 @@ impl Testbed {
             checked.map_err(|error| usage(error.to_string()))?;
         }
         let observer = Observer::of_any_service(MEMBERS);
-        let mut cluster = SimCluster::named("member", settings::world(seed), MEMBERS, observer);
+        let mut world = settings::world(seed);
+        world.epoch_ns = setup
+            .seed
+            .as_ref()
+            .map_or(world.epoch_ns, |it| it.epoch_ns());
+        let mut cluster = SimCluster::named("member", world, MEMBERS, observer);
+        for (machine, member) in cluster.machines.iter().zip(&setup.members) {
+            let write = |seed: &Rc<Seed>| seed.write(&mut cluster.simulation, machine.host, member);
+            let written = setup.seed.as_ref().map_or(Ok(()), write);
+            written.map_err(|error| usage(format!("the snapshot cannot be used: {error}")))?;
+        }
         let simulation = &mut cluster.simulation;
         let mut client_machine = Machine::new(simulation, "clients", CLIENT);
         let (driver, client_context) = settings::clients(&setup.members[0]);
@@ -89,6 +112,8 @@ impl Testbed {
         started.map_err(|error| usage(error.to_string()))?;
         Ok(Self {
             comparison: Comparison::new(setup.compares_pieces),
+            builds: vec![Rc::clone(&setup.make_service)],
+            questions: Vec::new(),
             setup,
             seed,
             cluster,
@@ -118,17 +143,59 @@ impl Testbed {
     }
 
     pub(super) fn start(&mut self, member: usize) -> Result<(), Failure> {
-        let instance = Instance {
-            member,
-            restored_at: None,
-        };
-        let service = (self.setup.make_service)(instance, self.notes.0.clone());
+        let (build, (sender, new)) = (self.members[member].build, channel());
+        // Sending cannot fail, because the receiver is here.
+        self.questions
+            .iter()
+            .for_each(|it| drop(sender.send(it.clone())));
+        self.members[member].questions = Some(sender);
+        let service = self.builds[build](Links {
+            instance: Instance {
+                member,
+                build,
+                restored_at: None,
+            },
+            notes: self.notes.0.clone(),
+            questions: Questions::new(self.setup.queries.as_deref().unwrap_or_default(), new),
+        });
         self.members[member].applied = 0;
         let settings = &self.setup.members[member];
         let started = self.cluster.try_start(member, settings, |builder| {
             add_member(builder, settings, service)
         });
         started.map_err(|error| self.failure(FailureKind::MemberStopped, error.to_string()))
+    }
+
+    /// Returns the number of a new build.
+    pub(super) fn add_build(&mut self, build: MakeService) -> usize {
+        self.builds.push(build);
+        self.builds.len() - 1
+    }
+
+    /// Sets the build with which a member starts from now on.
+    pub(super) fn set_build(&mut self, member: usize, build: usize) {
+        self.log(&format!("member {member} gets new build {build}"));
+        self.members[member].build = build;
+    }
+
+    /// Has the leader activate a version. The inner result is the leader's.
+    pub(super) fn activate(
+        &mut self,
+        leader: usize,
+        version: u16,
+    ) -> Result<Result<String, OperatorError>, Failure> {
+        let cluster_id = self.setup.members[leader].cluster.context.cluster_id;
+        let find = |it: &mut Self| Member::among(it.cluster.observer.counters(leader)?, cluster_id);
+        let leader = self.wait("the leader's counters", find)?;
+        match PendingActivation::begin(&leader, version) {
+            Ok(pending) => self.wait("the activation", |_| pending.poll(&leader).transpose()),
+            Err(refused) => Ok(Err(refused)),
+        }
+    }
+
+    /// Returns whether clients have sent queries, whose answers are compared at the next event.
+    pub(super) const fn has_questions(&self) -> bool {
+        !self.questions.is_empty()
     }
 
     /// Kills a member's process after it has run `steps` more simulation steps.
@@ -253,6 +320,7 @@ impl Testbed {
                     let checked = self.comparison.check(*record);
                     checked.map_err(|(kind, what)| self.failure(kind, what))?;
                 }
+                Note::Query(question) => self.on_query(question),
                 Note::NoSnapshots => self.lacks_snapshots = true,
                 Note::SnapshotError(error) => {
                     let what = format!("the service failed to save a snapshot: {error}");
@@ -277,6 +345,16 @@ impl Testbed {
             news = Err(format!("its process has stopped{}", self.faults()));
         }
         news.map_err(|error| self.failure(FailureKind::Client, format!("a client failed: {error}")))
+    }
+
+    fn on_query(&mut self, question: Question) {
+        if self.setup.queries.is_some() && !self.questions.contains(&question) {
+            for sender in self.members.iter().filter_map(|it| it.questions.as_ref()) {
+                // Sending fails if the member is down. It gets the query at its start.
+                let _ = sender.send(question.clone());
+            }
+            self.questions.push(question);
+        }
     }
 
     /// Returns the most recent errors that agents have reported, each on a line of its own.

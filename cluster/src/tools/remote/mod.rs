@@ -238,6 +238,16 @@ impl Remote {
         Ok(leader)
     }
 
+    /// Activates a version of the services' logic, as
+    /// [`Member::activate`](crate::operator::Member::activate) does.
+    ///
+    /// # Errors
+    /// As [`Self::order`].
+    pub fn activate(&mut self, version: u16, timeout: Duration) -> Result<String, NodeError> {
+        let (text, _) = self.command(Action::Activate(version), None, Wait::of(timeout))?;
+        Ok(text)
+    }
+
     /// Runs a command on the leader, unless `only_on` names another member. Returns the result, and
     /// the id of the member that leads afterwards.
     fn command(
@@ -300,7 +310,7 @@ impl Remote {
             command_id: self.command_id,
             timeout_ms: wait.left_ns().max(0) / MS,
             code: action.code(),
-            to: action.successor(),
+            to: action.argument(),
         };
         let result = Wait::of_ns(wait.left_ns().max(0).saturating_add(RESULT_NS));
         let (mut resend, mut written) = (Wait::of_ns(-1), None);

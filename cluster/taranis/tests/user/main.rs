@@ -11,3 +11,4 @@ mod settings_page;
 mod snippets;
 mod testing;
 mod tutorial;
+mod upgrades;

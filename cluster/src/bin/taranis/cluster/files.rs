@@ -86,7 +86,11 @@ impl Files {
 }
 
 impl WithArchive {
-    fn settings(&self) -> Result<NodeSettings, NodeError> {
+    pub(super) const fn is_json(&self) -> bool {
+        self.files.json
+    }
+
+    pub(super) fn settings(&self) -> Result<NodeSettings, NodeError> {
         Ok(self
             .archive_dir
             .iter()

@@ -4,6 +4,7 @@ mod change;
 mod files;
 mod help;
 mod init;
+mod log;
 mod look;
 mod new_nodes;
 mod order;
@@ -55,6 +56,8 @@ enum Sub {
     /// Transfer the leadership to another member, for example before stopping or upgrading this
     /// node.
     Transfer(transfer::Transfer),
+    /// Activate a version of the service's logic, once all members support it.
+    Activate(order::Activate),
     /// Take a snapshot on all nodes, and then stop them.
     Shutdown(order::LeaderTarget),
     /// Stop all nodes without taking a snapshot.
@@ -82,6 +85,10 @@ enum Sub {
     Move(change::Move),
     /// List the terms and snapshots of a running or stopped node.
     RecordingLog(files::Files),
+    /// Print the events in the log of a running or stopped node.
+    Log(log::Log),
+    /// List the contents of a snapshot, or extract the service's part.
+    ShowSnapshot(log::ShowSnapshot),
     /// Show the error logs of the consensus module, driver and services of a running or stopped
     /// node.
     Errors(files::Errors),
@@ -99,6 +106,8 @@ enum Sub {
     /// Repair a stopped node's recording log: invalidate the snapshots that are missing from its
     /// archive, and drop a partly written last entry.
     Repair(files::WithArchive),
+    /// Make a stopped node accept its next replay, although it differs from the recorded history.
+    AcceptHistory(files::Files),
     /// Make a stopped survivor the only member of a new cluster, after the loss of a majority.
     /// Whatever its log lacks is lost.
     Force(roster::Force),
@@ -165,6 +174,10 @@ impl Cluster {
             Sub::Seed(files) => files.change(StoppedNode::seed_from_snapshot),
             Sub::Sort(files) => files.change(StoppedNode::sort),
             Sub::Repair(files) => files.repair(),
+            Sub::Activate(activate) => activate.run(),
+            Sub::Log(log) => log.run(),
+            Sub::ShowSnapshot(snapshot) => snapshot.run(),
+            Sub::AcceptHistory(files) => files.change(StoppedNode::accept_history),
             Sub::Force(force) => force.run(),
             Sub::Static(node) => node.make_static(),
         }

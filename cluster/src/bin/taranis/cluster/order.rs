@@ -5,6 +5,7 @@ use std::{process::ExitCode, time::Duration};
 
 use clap::{ArgGroup, Args};
 use taranis_cluster::{
+    command_line::number,
     node::NodeError,
     operator::{AdminCommand, Cell, Member, OperatorError},
 };
@@ -29,6 +30,28 @@ pub(super) struct LeaderTarget {
     local: CommandTarget,
     #[command(flatten)]
     remote: RemoteFlags,
+}
+
+/// The flags of `taranis cluster activate`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example: taranis cluster activate 2 --endpoints 10.0.0.1:9002 --user ann")]
+pub(super) struct Activate {
+    /// The version. It cannot be lowered again.
+    #[arg(value_name = "VERSION", value_parser = number::<u16>(1..=65_535))]
+    service_version: u16,
+    #[command(flatten)]
+    leader: LeaderTarget,
+}
+
+impl Activate {
+    pub(super) fn run(self) -> Result<ExitCode, NodeError> {
+        let (version, LeaderTarget { local, remote }) = (self.service_version, self.leader);
+        if !remote.is_used(&local.node)? {
+            return local.give(|leader, timeout| leader.activate(version, timeout));
+        }
+        let mut remote = remote.connect(local.node.cluster_id)?;
+        local.print(&remote.activate(version, local.node.timeout())?)
+    }
 }
 
 impl LeaderTarget {

@@ -4,7 +4,11 @@
 
 use super::{Difference, DigestKind, Digests};
 use crate::{
-    consensus::{codecs::digest::ServiceDigest, diverged::StopDiverged, election::To},
+    consensus::{
+        codecs::digest::{DIGEST_VERSION_FACTOR, ServiceDigest},
+        diverged::StopDiverged,
+        election::To,
+    },
     module::{
         component::{Component, Due, needs},
         error::ModuleError,
@@ -15,7 +19,7 @@ use crate::{
 needs! {
     struct DigestExchangeNeeds;
     mut: services, peers, faults;
-    ref: context, own, members, counters;
+    ref: context, own, members, counters, finding;
 }
 
 /// The component that exchanges and compares the services' digests.
@@ -27,15 +31,21 @@ impl Component for DigestExchange {
 
     #[inline]
     fn due(&self, needs: &DigestExchangeNeeds<'_>) -> Due {
-        Due::busy_if(needs.services.has_digests())
+        Due::busy_if(needs.services.reports().has_digests())
     }
 
     /// Sends the local services' digests to the other members.
     fn poll(&mut self, needs: &mut DigestExchangeNeeds<'_>) -> Result<usize, ModuleError> {
         let mut work = 0;
-        while let Some(digest) = needs.services.next_digest() {
+        while let Some(digest) = needs.services.reports_mut().next_digest() {
+            work += 1;
+            if !needs.finding.votes() {
+                continue;
+            }
             let digest = ServiceDigest {
                 member_id: needs.own.id,
+                // A round in which a member has sent nothing compares no output.
+                sent: digest.sent * i64::from(needs.finding.votes_on_output()),
                 ..digest
             };
             if needs.context.rules.ours() {
@@ -43,7 +53,6 @@ impl Component for DigestExchange {
                 needs.peers.send_message(To::All, &digest)?;
             }
             self.compare(digest, needs);
-            work += 1;
         }
         Ok(work)
     }
@@ -89,7 +98,7 @@ fn error(difference: &Difference, stops: bool) -> ModuleError {
         what,
         digests: (digest, agreed),
     } = *difference;
-    let what = what.text();
+    let (what, service_id) = (what.text(), service_id % DIGEST_VERSION_FACTOR);
     match member_id {
         Some(member_id) => ModuleError::ServiceDiffers {
             member_id,

@@ -111,7 +111,7 @@ impl Component for ClientIngress {
         for request in sessions.take_snapshot_requests() {
             let is_taken = needs
                 .counters
-                .swap_toggle(Toggle::Neutral, Toggle::Snapshot);
+                .swap_toggle(Toggle::Neutral as i64, Toggle::Snapshot);
             sessions.answer_snapshot_request(request, is_taken);
         }
         Ok(work + changes + polled)

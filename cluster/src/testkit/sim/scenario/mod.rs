@@ -21,8 +21,8 @@ mod overruns;
 mod purges;
 mod replicas;
 mod requests;
-mod slow_purges;
 mod stalls;
+mod upgrades;
 mod wrong_disks;
 
 use std::{
@@ -47,7 +47,7 @@ pub(super) use self::{
 };
 use self::{
     blackouts::History, disks::SupervisedMember, kills::Kills, mistakes::Mistake,
-    nodes::ServiceProcess, overruns::Overrun, replicas::Replicas, slow_purges::SlowPurge,
+    nodes::ServiceProcess, overruns::Overrun, purges::slow::SlowPurge, replicas::Replicas,
 };
 use super::{
     bug::Bug,
@@ -143,6 +143,9 @@ fn run_scenario(mut scenario: Scenario<'_>) -> Result<Outcome, SimError> {
     if has_roster && members > 2 {
         member_changes::inject(&mut scenario, shares(1))?;
     }
+    if scenario.features.has(Feature::Upgrade) {
+        upgrades::inject(&mut scenario, shares(2))?;
+    }
     if let Some(trouble) = plan.trouble.filter(|_| members > 2) {
         trouble.inject(&mut scenario, shares(5))?;
     }
@@ -221,6 +224,8 @@ struct Scenario<'o> {
     sessions_lost: Vec<String>,
     tally: Option<TallyControl>,
     encrypted: Option<Encrypted>,
+    /// The highest version that the services support which start from now on.
+    highest_version: u16,
 }
 
 impl<'o> Scenario<'o> {
@@ -283,6 +288,7 @@ impl<'o> Scenario<'o> {
             sessions_lost: Vec::new(),
             tally: None,
             encrypted,
+            highest_version: 1,
         };
         if scenario.features.has(Feature::Roster) {
             let (host, random) = (scenario.cluster.host(0), options.seed ^ KILLS);

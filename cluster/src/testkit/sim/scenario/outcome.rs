@@ -60,6 +60,7 @@ pub(super) fn conclude(
         &states,
     );
     let mut broken = verdict.differences;
+    broken.extend(super::upgrades::differing(&scenario));
     if scenario.cluster.observer.has_unwatched() {
         broken.push(format!(
             "a member has more than {WATCHED} counters, so some were not observed"

@@ -81,6 +81,14 @@ fn start_learner(scenario: &mut Scenario<'_>) -> Result<(), SimError> {
     Ok(())
 }
 
+/// Kills the learner, if there is one, and starts it again.
+pub(super) fn restart_learner(scenario: &mut Scenario<'_>) -> Result<(), SimError> {
+    if let Some(process) = scenario.replicas.learner.as_ref().and_then(|it| it.process) {
+        scenario.cluster.simulation.act(Act::Kill(process));
+    }
+    start_learner(scenario)
+}
+
 fn start_backup(scenario: &mut Scenario<'_>) -> Result<(), SimError> {
     let Some(mut machine) = scenario.replicas.backup.take() else {
         return Ok(());

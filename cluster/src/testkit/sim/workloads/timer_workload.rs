@@ -3,7 +3,7 @@
 //! Each task, called an errand in counter labels and messages, is a timer followed by a message to
 //! the cluster. The wrapper checks that both arrive as expected.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, ops::RangeInclusive};
 
 use taranis_runtime::{
     idmap::IdMap,
@@ -50,6 +50,7 @@ pub struct TimerWorkload {
     counters: Vec<Counter>,
     extra_load: ExtraLoad,
     tally: Option<Tally>,
+    highest_version: u16,
 }
 
 /// Read-only handles to the counters of a member's timer workload.
@@ -80,6 +81,7 @@ impl TimerWorkload {
             counters: Vec::new(),
             extra_load: ExtraLoad::default(),
             tally: None,
+            highest_version: 1,
         }
     }
 
@@ -99,6 +101,12 @@ impl TimerWorkload {
     /// Makes the workload count the requests of an exactly-once client too.
     pub(crate) fn with_tally(mut self) -> Self {
         self.tally = Some(Tally::default());
+        self
+    }
+
+    /// Makes the workload support later versions, which compute another digest of their timers.
+    pub(crate) const fn up_to_version(mut self, highest: u16) -> Self {
+        self.highest_version = highest;
         self
     }
 
@@ -175,6 +183,24 @@ impl ClusteredService for TimerWorkload {
         self.service.digest()
     }
 
+    fn digest_version(&self) -> u16 {
+        self.service.digest_version()
+    }
+
+    fn versions(&self) -> RangeInclusive<u16> {
+        1..=self.highest_version
+    }
+
+    fn on_version_change(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        previous: u16,
+    ) -> Result<(), ServiceError> {
+        self.ledger
+            .mix([3, previous.into(), 0, cluster.log_position()]);
+        Ok(())
+    }
+
     fn on_take_snapshot(&mut self, cluster: &mut Cluster<'_>) -> Result<Snapshot, ServiceError> {
         let own = self.pieces();
         Ok(match self.service.on_take_snapshot(cluster)? {
@@ -246,6 +272,9 @@ impl ClusteredService for TimerWorkload {
         timestamp: i64,
     ) -> Result<(), ServiceError> {
         let position = cluster.log_position();
+        if cluster.version() > 1 {
+            self.ledger.mix([4, cluster.version().into(), 0, position]);
+        }
         let is_due = self
             .ledger
             .on_timer((correlation_id, timestamp), position)?;

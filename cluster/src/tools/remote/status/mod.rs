@@ -4,8 +4,11 @@ use taranis_transport::tools::stat::grouped;
 
 use crate::{
     admin::messages::{Peer, Report},
-    consensus::election::Code,
-    module::{MemberRole, monitoring::problem::Problem},
+    consensus::{election::Code, versions::Supported},
+    module::{
+        MemberRole,
+        monitoring::problem::{Cause, Problem},
+    },
     operator::{self, Cell, OperatorError, Table, ago, integrity::Integrity, size},
 };
 
@@ -25,7 +28,7 @@ const NARROWER_HEADS: [&[&str]; 3] = [
         "id", "endpoint", "role", "term", "commit", "lag", "contact", "health",
     ],
 ];
-const DATA_HEADS: [&str; 20] = [
+const DATA_HEADS: [&str; 23] = [
     "id",
     "endpoint",
     "answers",
@@ -46,6 +49,9 @@ const DATA_HEADS: [&str; 20] = [
     "found_bytes",
     "repaired_bytes",
     "scrub_age_ms",
+    "service_version",
+    "lowest_service_version",
+    "highest_service_version",
 ];
 
 /// What a tool has heard from one member.
@@ -83,6 +89,8 @@ struct MemberStatus {
     snapshot_bytes: Option<i64>,
     /// The member's version, if it answers.
     version: Option<String>,
+    /// The service version in force, and the lowest and the highest that the member supports.
+    versions: Option<[i64; 3]>,
     integrity: Option<Integrity>,
     health: Health,
 }
@@ -110,7 +118,8 @@ impl Health {
             report.timer_problem,
             report.purge_problem,
         ];
-        let problems = values.into_iter().filter_map(Problem::of);
+        let history = Problem::of(report.history_problem).filter(|it| !it.withholds_readiness());
+        let problems = values.into_iter().filter_map(Problem::of).chain(history);
         let damage = report.integrity().and_then(Integrity::problem);
         for problem in problems.map(|it| it.to_string()).chain(damage) {
             let separator = if self.detail.is_empty() { "" } else { "; " };
@@ -275,7 +284,25 @@ impl ClusterStatus {
             let shown = cells.filter_map(|(head, cell)| heads.contains(head).then_some(cell));
             table.add(shown.collect());
         }
-        table.to_text()
+        table.to_text() + &self.versions()
+    }
+
+    /// Describes the service versions, unless no member knows more than the first.
+    fn versions(&self) -> String {
+        let known = self
+            .members
+            .iter()
+            .filter_map(|it| Some((it.id, it.versions?)));
+        if known.clone().all(|(_, [.., highest])| highest <= 1) {
+            return String::new();
+        }
+        let active = known.clone().map(|(_, [active, ..])| active).max();
+        let lines = known.map(|(id, [_, lowest, highest])| {
+            let [lowest, highest] = [lowest, highest].map(|it| u16::try_from(it).unwrap_or(0));
+            format!("member {id} supports {}\n", Supported { lowest, highest })
+        });
+        let active = active.unwrap_or_default();
+        format!("\nservice version {active} is active\n") + &lines.collect::<String>()
     }
 
     /// Returns the status as a table of plain values, for programs.
@@ -305,6 +332,9 @@ impl ClusterStatus {
                 number(member.integrity.map(|it| it.found)),
                 number(member.integrity.map(|it| it.repaired)),
                 number(member.integrity.and_then(|it| it.scrub_age_ms)),
+                number(member.versions.map(|[active, ..]| active)),
+                number(member.versions.map(|[_, lowest, _]| lowest)),
+                number(member.versions.map(|[.., highest]| highest)),
             ]);
         }
         table
@@ -381,6 +411,8 @@ impl MemberStatus {
             snapshot_age_ms: report.and_then(|it| it.snapshot_age_ms),
             snapshot_bytes: report.and_then(|it| it.snapshot_bytes),
             version: report.map(|it| it.version.to_owned()),
+            versions: (report.filter(|it| it.service_version > 0))
+                .map(|it| [it.service_version, it.lowest_version, it.highest_version]),
             integrity: report.and_then(Report::integrity),
             health,
         }
@@ -402,7 +434,14 @@ fn health_of(report: &Report<'_>, leader: Option<i32>, target: Option<i64>) -> H
         .map(|it| format!("{} so far", size(it)));
     let state = operator::state_name(report.state);
     let stall = Problem::of(report.commit_problem).map(|it| it.to_string());
+    let history = Problem::of(report.history_problem).filter(|it| it.withholds_readiness());
     match election {
+        _ if history.is_some_and(|it| it.cause() == Some(Cause::HistoryDiffers)) => {
+            return Health::new(
+                "differs",
+                &history.map(|it| it.to_string()).unwrap_or_default(),
+            );
+        }
         Some(Code::Closed) => {}
         Some(Code::Init) if state == "INIT" => return Health::new("starting", ""),
         Some(Code::FollowerLogReplication) if so_far.is_some() => {
@@ -433,6 +472,7 @@ fn health_of(report: &Report<'_>, leader: Option<i32>, target: Option<i64>) -> H
         _ if has_lost_leader || leader.is_none() => Health::new("no leader", ""),
         _ if stall.is_some() => Health::new("stalled", &stall.unwrap_or_default()),
         _ if report.lag > 0 => Health::new("lagging", &format!("{} behind", size(report.lag))),
+        _ if history.is_some() => Health::new("catching up", "the replay is being checked"),
         "SUSPENDED" => Health::new("suspended", ""),
         _ if state == "SNAPSHOT" || so_far.is_some() => {
             Health::new("taking snapshot", &so_far.unwrap_or_default())

@@ -39,6 +39,10 @@ fn report<'a>(member_id: i32, election: Code, peers: &'a [Peer<'a>]) -> Report<'
         purge_problem: 0,
         timer_problem: 0,
         member_problem: 0,
+        history_problem: 0,
+        service_version: 1,
+        lowest_version: 1,
+        highest_version: 1,
         damaged_bytes: None,
         found_bytes: None,
         repaired_bytes: None,
@@ -139,8 +143,13 @@ fn a_stall_makes_the_cluster_unhealthy_and_a_warning_does_not() {
 
 #[test]
 fn a_report_of_the_previous_release_has_no_problems() {
-    let current = report(0, Code::Closed, &[]);
+    let mut current = report(0, Code::Closed, &[]);
     let mut old = current.to_vec();
+    old.drain(8 + 192..8 + 224);
+    (old[0], old[6]) = (192, 18);
+    current.service_version = 0;
+    (current.lowest_version, current.highest_version) = (0, 0);
+    assert_eq!(Report::decode(&old), Ok(current));
     old.drain(8 + 144..8 + 192);
     (old[0], old[6]) = (144, 17);
     assert_eq!(Report::decode(&old), Ok(current));

@@ -5,6 +5,7 @@ mod asking_services;
 mod callbacks;
 mod floods;
 #[cfg(test)]
+mod history;
 mod odd_service;
 #[cfg(test)]
 mod several_services;

@@ -1,6 +1,8 @@
 //! The part of the scenario in which members purge most of their log, and one member then rejoins
 //! with an empty disk (09 §19.4 S).
 
+pub(super) mod slow;
+
 use taranis_runtime::config::{Bytes, Nanos};
 
 use super::Scenario;

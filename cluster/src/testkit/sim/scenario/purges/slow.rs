@@ -23,21 +23,21 @@ const WINDOW_NS: u64 = 20_000_000;
 const WRITE_NS: Range<u64> = 1_000_000_000..3_000_000_000;
 
 /// A first purge that outlasts a follower's election.
-pub(super) struct SlowPurge {
+pub(crate) struct SlowPurge {
     /// The number of bids (client requests) that are answered before it.
     bids: usize,
 }
 
 impl SlowPurge {
     /// Returns this seed's slow purge, if it has one.
-    pub(super) fn of(options: &Options, plan: &Plan) -> Option<Self> {
+    pub(crate) fn of(options: &Options, plan: &Plan) -> Option<Self> {
         let bids = plan.slow_purge_at.filter(|_| options.members == 3)?;
         Some(Self { bids })
     }
 
     /// Makes a follower's election end during its first purge. No snapshot may have been taken
     /// before.
-    pub(super) fn inject(self, scenario: &mut Scenario<'_>) -> Result<(), SimError> {
+    pub(crate) fn inject(self, scenario: &mut Scenario<'_>) -> Result<(), SimError> {
         let allowed = scenario.allowed;
         scenario.serve("bids that fill a segment", self.bids)?;
         scenario.wait("all members to be idle", |scenario| {

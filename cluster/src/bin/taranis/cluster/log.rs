@@ -1,0 +1,263 @@
+//! The `taranis cluster` subcommands that decode a node's log and its snapshots.
+
+use std::{
+    fs::OpenOptions,
+    io::{self, BufWriter, Write},
+    path::{Path, PathBuf},
+    process::ExitCode,
+    thread,
+    time::Duration,
+};
+
+use clap::{Args, value_parser};
+use taranis_cluster::{
+    __private::{describe_snapshot, refused, time_unit_of, visit_service_pieces},
+    codecs::ClusterTimeUnit,
+    command_line::OutputError,
+    node::NodeError,
+    operator::{Cell, OperatorError},
+    replay::{Event, EventKind, RecordedLog, ReplayError},
+};
+use taranis_transport::tools::date;
+
+use super::{files::WithArchive, look::show};
+
+const FOLLOW_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The flags of `taranis cluster log`.
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Example: taranis cluster log --config node.toml --session 7 --since '2026-03-01 09:30:00'"
+)]
+pub(super) struct Log {
+    #[command(flatten)]
+    node: WithArchive,
+    /// Begin with the event at this log position. An event's position is that of its end.
+    #[arg(long, value_name = "POSITION", value_parser = value_parser!(i64).range(0..))]
+    from: Option<i64>,
+    /// End with the event at this log position.
+    #[arg(long, value_name = "POSITION", value_parser = value_parser!(i64).range(0..))]
+    to: Option<i64>,
+    /// Begin at this time: `YYYY-MM-DD HH:MM:SS[.mmm]` in UTC, or a number in the cluster's time unit.
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    since: Option<Time>,
+    /// End at this time.
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    until: Option<Time>,
+    /// Show only the events of this client session.
+    #[arg(long, value_name = "ID")]
+    session: Option<i64>,
+    /// Also show the end of the log that the files do not show to be committed.
+    #[arg(long)]
+    uncommitted: bool,
+    /// Wait for new events, until Ctrl-C.
+    #[arg(long)]
+    follow: bool,
+}
+
+/// The flags of `taranis cluster show-snapshot`.
+#[derive(Debug, Args)]
+pub(super) struct ShowSnapshot {
+    #[command(flatten)]
+    node: WithArchive,
+    /// The snapshot's log position, as `recording-log` lists it. Default: the newest snapshot.
+    #[arg(long, value_name = "POSITION")]
+    position: Option<i64>,
+    /// The service whose part is meant.
+    #[arg(long, value_name = "ID", default_value_t = 0, value_parser = value_parser!(i32).range(0..=9))]
+    service_id: i32,
+    /// Write the service's pieces to this new file. Each follows its length, in four little-endian bytes.
+    #[arg(long, value_name = "FILE")]
+    extract: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Time {
+    Cluster(i64),
+    EpochMs(i64),
+}
+
+fn time(text: &str) -> Result<Time, &'static str> {
+    let date = || date::__private::parse(text).map(Time::EpochMs);
+    let time = text.parse().ok().map(Time::Cluster).or_else(date);
+    time.ok_or("expected YYYY-MM-DD HH:MM:SS[.mmm] in UTC, or a number in the cluster's time unit")
+}
+
+impl Time {
+    /// Returns the first and the last cluster time that this stands for.
+    const fn range(self, unit: ClusterTimeUnit) -> (i64, i64) {
+        let per_ms = unit.of_nanos(1_000_000);
+        match self {
+            Self::Cluster(time) => (time, time),
+            Self::EpochMs(ms) => {
+                let first = ms.saturating_mul(per_ms);
+                (first, first.saturating_add(per_ms - 1))
+            }
+        }
+    }
+}
+
+/// The reason why a command ends early.
+enum Failure {
+    Log(ReplayError),
+    Output(io::Error),
+}
+
+impl From<ReplayError> for Failure {
+    fn from(error: ReplayError) -> Self {
+        Self::Log(error)
+    }
+}
+
+impl From<io::Error> for Failure {
+    fn from(error: io::Error) -> Self {
+        Self::Output(error)
+    }
+}
+
+fn open(node: &WithArchive) -> Result<RecordedLog, NodeError> {
+    let settings = node.settings()?;
+    let (cluster_dir, archive_dir) = (&settings.cluster.context.dir, &settings.archive.storage.dir);
+    RecordedLog::open(cluster_dir, archive_dir).map_err(failed)
+}
+
+fn failed(error: ReplayError) -> NodeError {
+    match error {
+        ReplayError::Files(error) => error.into(),
+        error => OperatorError::Recorded(error.into()).into(),
+    }
+}
+
+impl Log {
+    pub(super) fn run(self) -> Result<ExitCode, NodeError> {
+        if let Some((from, to)) = self.from.zip(self.to).filter(|(from, to)| from > to) {
+            return Err(refused(format!(
+                "--to {to} is invalid; expected at least --from {from}"
+            )));
+        }
+        let mut out = BufWriter::new(io::stdout().lock());
+        let printed = self.print(open(&self.node)?, &mut out);
+        let flushed = out.flush().map_err(Failure::from);
+        match printed.and(flushed) {
+            Err(Failure::Log(error)) => Err(failed(error)),
+            Err(Failure::Output(error)) if error.kind() != io::ErrorKind::BrokenPipe => {
+                Err(OutputError::from(error).into())
+            }
+            _ => Ok(ExitCode::SUCCESS),
+        }
+    }
+
+    fn print(&self, mut log: RecordedLog, out: &mut impl Write) -> Result<(), Failure> {
+        let unit = time_unit_of(&log)?;
+        let (from, since) = (
+            self.from.unwrap_or(0),
+            self.since.map(|it| it.range(unit).0),
+        );
+        if self.from.is_some() {
+            log.ensure_kept(from)?;
+        }
+        // A snapshot is a place at which reading can begin.
+        let is_usable = |at: &i64| *at < from && log.ensure_kept(*at).is_ok();
+        if let Some(snapshot) = log.snapshots().into_iter().rfind(is_usable) {
+            log = log.with_snapshot(snapshot);
+        }
+        log = log.until_position(self.to.unwrap_or(i64::MAX));
+        log = log.until_time(self.until.map_or(i64::MAX, |it| it.range(unit).1));
+        if self.uncommitted {
+            log = log.with_uncommitted();
+        }
+        let mut events = log.events()?;
+        loop {
+            while let Some(event) = events.read()? {
+                let is_its = self.session.is_none_or(|id| event.session_id == Some(id));
+                if is_its && event.position >= from && since.is_none_or(|it| event.time >= it) {
+                    out.write_all(self.line(event, unit).as_bytes())?;
+                }
+            }
+            out.flush()?;
+            if !self.follow {
+                break;
+            }
+            thread::park_timeout(FOLLOW_INTERVAL);
+            if !events.refresh()? {
+                return Ok(());
+            }
+        }
+        let left_out = log.uncommitted_length();
+        if left_out > 0 && !self.uncommitted && self.to.is_none() && self.until.is_none() {
+            crate::CLI.note(&format!(
+                "{left_out} more bytes are not known to be committed; --uncommitted shows them"
+            ));
+        }
+        Ok(())
+    }
+
+    fn line(&self, event: &Event, unit: ClusterTimeUnit) -> String {
+        if !self.node.is_json() {
+            let date = date::text(unit.to_millis(event.time));
+            return format!("{:>12}  {date}  {event}\n", event.position);
+        }
+        let mut fields = vec![
+            ("position", Cell::Number(event.position)),
+            ("time", Cell::Number(event.time)),
+            ("event", Cell::Text(event.kind.name().to_owned())),
+        ];
+        fields.extend(event.session_id.map(|id| ("session_id", Cell::Number(id))));
+        let payload = || Cell::Text(event.payload.escape_ascii().to_string());
+        let version = |version: u16| ("version", Cell::Number(version.into()));
+        match event.kind {
+            EventKind::Message => fields.push(("payload", payload())),
+            EventKind::Open => fields.push(("principal", payload())),
+            EventKind::Close(why) => fields.push(("reason", Cell::Text(format!("{why:?}")))),
+            EventKind::Timer(id) => fields.push(("timer_id", Cell::Number(id))),
+            EventKind::Version(activated) => fields.push(version(activated)),
+            EventKind::Term {
+                id,
+                leader,
+                version: first,
+                ..
+            } => {
+                fields.push(("leadership_term_id", Cell::Number(id)));
+                fields.push(("leader", Cell::Number(leader.into())));
+                fields.extend(first.map(version));
+            }
+            _ => {}
+        }
+        crate::json::line(&Cell::Fields(fields))
+    }
+}
+
+impl ShowSnapshot {
+    pub(super) fn run(self) -> Result<ExitCode, NodeError> {
+        let log = open(&self.node)?.with_service_id(self.service_id);
+        let newest = log.snapshots().last().copied();
+        let log = self
+            .position
+            .or(newest)
+            .into_iter()
+            .fold(log, RecordedLog::with_snapshot);
+        let table = describe_snapshot(&log).map_err(failed)?;
+        if let Some(path) = &self.extract {
+            extract(&log, path).map_err(|failure| match failure {
+                Failure::Log(error) => failed(error),
+                Failure::Output(cause) => {
+                    let (path, cause) = (path.clone(), cause.into());
+                    OperatorError::File { path, cause }.into()
+                }
+            })?;
+        }
+        show(&table, self.node.is_json())
+    }
+}
+
+fn extract(log: &RecordedLog, path: &Path) -> Result<(), Failure> {
+    let file = OpenOptions::new().write(true).create_new(true).open(path)?;
+    let (mut out, mut written) = (BufWriter::new(file), Ok(()));
+    visit_service_pieces(log, |piece| {
+        if written.is_ok() {
+            let length = (piece.len() as u32).to_le_bytes();
+            written = out.write_all(&length).and_then(|()| out.write_all(piece));
+        }
+    })?;
+    Ok(written.and_then(|()| out.flush())?)
+}

@@ -1,0 +1,188 @@
+//! The two versions that a log carries: Aeron's application version, and the version of the services'
+//! logic (09 §19.4 Y).
+//!
+//! The service version has no field of its own, because Aeron and earlier releases would skip one.
+//! From the second version on, it replaces the minor and patch numbers in the `appVersion` of a
+//! snapshot and of the event that activates it. The major number is changed too, so they refuse both.
+//!
+//! ```text
+//!   bit 24: set     bits 23 to 16: the major number XOR 128     bits 15 to 0: the service version
+//! ```
+
+use std::{borrow::Cow, fmt, ops::RangeInclusive, ptr};
+
+use taranis_runtime::sbe;
+
+use super::codecs::{CLUSTER, log::NewLeadershipTermEvent};
+
+/// The service version of a log in which none has been activated.
+pub(crate) const FIRST_VERSION: u16 = 1;
+
+const HAS_VERSION: i32 = 1 << 24;
+const MAJOR: i32 = 0xFF_00_00;
+const MAJOR_CHANGE: i32 = 0x80_00_00;
+const VERSION: i32 = 0xFF_FF;
+/// The position after the first event of a log.
+const FIRST_EVENT_END: i64 = 96;
+
+sbe::messages! {
+    schema CLUSTER;
+
+    /// The versions that a service supports. It is the trailer of the ack of a successful start.
+    ServiceVersions = 1063, block 8 {
+        service_id: i32,
+        lowest: u16,
+        highest: u16,
+    }
+
+    /// A leader's request for the versions that a member supports.
+    VersionsQuery = 1064, block 12 {
+        correlation_id: i64,
+        member_id: i32,
+    }
+
+    /// The answer to a [`VersionsQuery`].
+    VersionsAnswer = 1065, block 16 {
+        correlation_id: i64,
+        member_id: i32,
+        lowest: u16,
+        highest: u16,
+    }
+}
+
+/// Returns the `appVersion` that carries a service version.
+pub(crate) const fn with_service_version(app_version: i32, version: u16) -> i32 {
+    if version <= FIRST_VERSION {
+        return app_version;
+    }
+    HAS_VERSION | (app_version & MAJOR ^ MAJOR_CHANGE) | version as i32
+}
+
+/// Returns the service version that an `appVersion` carries, if any.
+pub(crate) const fn service_version(app_version: i32) -> Option<u16> {
+    if app_version >> 24 != HAS_VERSION >> 24 {
+        return None;
+    }
+    Some((app_version & VERSION) as u16)
+}
+
+/// Removes the service version from an `appVersion`. The minor and patch numbers come from `own`.
+pub(crate) const fn without_service_version(app_version: i32, own: i32) -> i32 {
+    match service_version(app_version) {
+        Some(_) => (app_version & MAJOR ^ MAJOR_CHANGE) | own & VERSION,
+        None => app_version,
+    }
+}
+
+/// Returns whether an event only activates a service version, in the middle of its term. The first
+/// event of a log can also carry a version, and begins a term as usual.
+pub(crate) const fn is_activation(event: &NewLeadershipTermEvent) -> bool {
+    service_version(event.app_version).is_some() && event.log_position > FIRST_EVENT_END
+}
+
+/// Converts `MAJOR.MINOR.PATCH` to the packed number, and leaves any other text as it is.
+pub(crate) fn packed(text: &str) -> Cow<'_, str> {
+    let parts = text.trim().split('.').map(|part| part.parse::<u8>().ok());
+    match parts.collect::<Option<Vec<_>>>().as_deref() {
+        Some(&[major, minor, patch]) => i32::from_be_bytes([0, major, minor, patch])
+            .to_string()
+            .into(),
+        _ => text.into(),
+    }
+}
+
+/// The rule by which a node accepts another application version than its own.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Validator(pub(crate) Option<fn(i32, i32) -> bool>);
+
+impl Validator {
+    /// Returns whether a node may use a log, a snapshot or a leader with the `appVersion` `other`.
+    pub(crate) fn accepts(self, own: i32, other: i32) -> bool {
+        let other = without_service_version(other, own);
+        self.0
+            .map_or(own >> 16 == other >> 16, |accepts| accepts(own, other))
+    }
+}
+
+impl PartialEq for Validator {
+    fn eq(&self, other: &Self) -> bool {
+        match (self.0, other.0) {
+            (Some(one), Some(other)) => ptr::fn_addr_eq(one, other),
+            (one, other) => one.is_none() && other.is_none(),
+        }
+    }
+}
+
+/// The service versions that a service or a member supports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Supported {
+    pub(crate) lowest: u16,
+    pub(crate) highest: u16,
+}
+
+impl Supported {
+    /// What a service supports that declares nothing.
+    pub(crate) const FIRST: Self = Self {
+        lowest: FIRST_VERSION,
+        highest: FIRST_VERSION,
+    };
+
+    pub(crate) const fn of(versions: &RangeInclusive<u16>) -> Self {
+        Self {
+            lowest: *versions.start(),
+            highest: *versions.end(),
+        }
+    }
+
+    pub(crate) const fn contains(self, version: u16) -> bool {
+        self.lowest <= version && version <= self.highest
+    }
+
+    /// Returns the versions that both support.
+    pub(crate) fn and(self, other: Self) -> Self {
+        Self {
+            lowest: self.lowest.max(other.lowest),
+            highest: self.highest.min(other.highest),
+        }
+    }
+}
+
+impl fmt::Display for Supported {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { lowest, highest } = *self;
+        match highest.checked_sub(lowest) {
+            None => f.write_str("no version"),
+            Some(0) => write!(f, "only version {lowest}"),
+            Some(_) => write!(f, "versions {lowest} to {highest}"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_service_version_survives_and_changes_the_major_number_that_others_compare() {
+        for own in [1, 0x01_02_03, 0x80_00_00, 0xFF_FF_FF] {
+            assert_eq!(with_service_version(own, FIRST_VERSION), own);
+            assert_eq!(service_version(own), None);
+            for version in [2, 256, u16::MAX] {
+                let written = with_service_version(own, version);
+                assert_eq!(service_version(written), Some(version));
+                assert_eq!(without_service_version(written, own), own);
+                assert_ne!(written & MAJOR, own & MAJOR);
+                assert!(Validator::default().accepts(own, written));
+                assert!(!Validator::default().accepts(own ^ 1 << 16, written));
+            }
+        }
+    }
+
+    #[test]
+    fn three_numbers_are_packed_and_other_text_is_left() {
+        assert_eq!(packed(" 1.2.3"), 0x01_02_03.to_string());
+        for text in ["66051", "1.2", "1.2.256", "1.2.3.4", "1.2.x"] {
+            assert_eq!(packed(text), text);
+        }
+    }
+}

@@ -1,0 +1,281 @@
+//! The admin command that activates a service version (09 §19.4 Y 5).
+//!
+//! The leader asks every member anew, because one may have been restarted with another build. It
+//! appends the activation only if all of them support the version.
+
+use taranis_runtime::clock::Now;
+use taranis_transport::client::{Adding, Counter};
+
+use super::toggles::Toggle;
+use crate::{
+    NOTICE,
+    consensus::{
+        election::To,
+        versions::{Supported, VersionsAnswer, VersionsQuery, with_service_version},
+    },
+    module::{
+        component::{Component, Create, Due, needs},
+        control::Activity,
+        error::ModuleError,
+        events::Event,
+        sessions::TermBeginning,
+    },
+};
+
+/// The type id of the counter whose label says why the last activation was refused. Its key is the
+/// cluster id.
+pub(crate) const ACTIVATION_REFUSAL: i32 = 2_121;
+/// The interval at which members are asked again, and how long they have to answer.
+const RETRY_NS: i64 = 100_000_000;
+const TIMEOUT_NS: i64 = 2_000_000_000;
+
+/// Returns the value of the control toggle that requests a version. Aeron's values are not negative.
+pub(crate) fn toggle_of(version: u16) -> i64 {
+    -i64::from(version)
+}
+
+needs! {
+    struct ActivationNeeds;
+    mut: leader_log, log, outbox;
+    ref: aeron, context, own, members, services, now, counters, control, election;
+}
+
+/// A message about versions from another member.
+#[derive(Debug)]
+pub(crate) enum VersionsMessage {
+    Query(VersionsQuery),
+    Answer(VersionsAnswer),
+}
+
+/// The component that activates versions, and publishes the one that is in force.
+#[derive(Debug)]
+pub(crate) struct Activation {
+    shown: u16,
+    /// The requested version, and how far the request has come.
+    request: Option<(u16, Step)>,
+    refusal: Option<Adding<Counter>>,
+}
+
+#[derive(Debug)]
+enum Step {
+    Ask(Round),
+    Append,
+    Commit,
+    /// The counter with the reason is being added.
+    Refuse,
+}
+
+/// One round of asking all members.
+#[derive(Debug)]
+struct Round {
+    correlation_id: i64,
+    answers: Vec<(i32, Supported)>,
+    retry_ns: i64,
+    until_ns: i64,
+}
+
+impl Create for Activation {
+    fn new(needs: &mut ActivationNeeds<'_>) -> Self {
+        let shown = needs.log.version();
+        needs.counters.set_versions(shown, needs.supported());
+        Self {
+            shown,
+            request: None,
+            refusal: None,
+        }
+    }
+}
+
+impl Component for Activation {
+    type Needs<'a> = ActivationNeeds<'a>;
+
+    #[inline]
+    fn due(&self, needs: &ActivationNeeds<'_>) -> Due {
+        Due::busy_if(self.request.is_some() || self.shown != needs.log.version())
+    }
+
+    #[inline]
+    fn has_input(&mut self, needs: &mut ActivationNeeds<'_>, _: Now) -> bool {
+        self.request.is_none() && needs.requested().is_some()
+    }
+
+    fn poll(&mut self, needs: &mut ActivationNeeds<'_>) -> Result<usize, ModuleError> {
+        let active = needs.log.version();
+        if std::mem::replace(&mut self.shown, active) != active {
+            needs.counters.set_versions(active, needs.supported());
+            let member = needs.own.id;
+            tracing::info!(target: NOTICE, "member {member} has reached service version {active}");
+        }
+        let (version, step) = match (self.request.take(), needs.requested()) {
+            (Some(request), _) => request,
+            (None, Some(version)) if version > active => (version, Step::Ask(Round::new(needs))),
+            (None, Some(version)) => (version, Step::Commit),
+            (None, None) => return Ok(0),
+        };
+        let next = self.advance(version, step, needs)?;
+        if next.is_none() {
+            let toggle = toggle_of(version);
+            needs.counters.swap_toggle(toggle, Toggle::Neutral);
+        }
+        self.request = next.map(|step| (version, step));
+        Ok(self.request.is_none().into())
+    }
+
+    /// The tool learns of the election, and can give the command again.
+    fn on_election(&mut self, _: i64, _: &mut ActivationNeeds<'_>) {
+        self.request = None;
+    }
+
+    fn on_event(
+        &mut self,
+        event: &Event,
+        needs: &mut ActivationNeeds<'_>,
+    ) -> Result<(), ModuleError> {
+        match (event, &mut self.request) {
+            (Event::Versions(VersionsMessage::Query(query)), _) => {
+                let Supported { lowest, highest } = needs.supported();
+                let answer = VersionsAnswer {
+                    correlation_id: query.correlation_id,
+                    member_id: needs.own.id,
+                    lowest,
+                    highest,
+                };
+                needs.outbox.send(To::Member(query.member_id), &answer);
+            }
+            (Event::Versions(VersionsMessage::Answer(answer)), Some((_, Step::Ask(round))))
+                if answer.correlation_id == round.correlation_id
+                    && needs.members.get(answer.member_id).is_some() =>
+            {
+                let (lowest, highest) = (answer.lowest, answer.highest);
+                round.answers.retain(|(id, _)| *id != answer.member_id);
+                round
+                    .answers
+                    .push((answer.member_id, Supported { lowest, highest }));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+impl Activation {
+    /// Returns the next step, or `None` if the request has ended.
+    fn advance(
+        &mut self,
+        version: u16,
+        step: Step,
+        needs: &mut ActivationNeeds<'_>,
+    ) -> Result<Option<Step>, ModuleError> {
+        Ok(match step {
+            Step::Ask(mut round) => Some(match round.poll(version, needs) {
+                None => Step::Ask(round),
+                Some(Ok(())) => Step::Append,
+                Some(Err(why)) => {
+                    tracing::warn!("service version {version} is not activated: {why}");
+                    let key = needs.context.cluster_id.to_le_bytes();
+                    // A label has limited room, and its end is the least important part.
+                    let label = why.get(..LABEL_MAX).unwrap_or(&why);
+                    let adding = needs
+                        .aeron
+                        .async_add_counter(ACTIVATION_REFUSAL, &key, label);
+                    self.refusal = adding.ok().map(Adding::Pending);
+                    Step::Refuse
+                }
+            }),
+            Step::Append if needs.append(version)? => Some(Step::Commit),
+            Step::Append => Some(step),
+            Step::Commit => (self.shown < version).then_some(step),
+            Step::Refuse => {
+                let polled = self.refusal.as_mut().map(Adding::poll_mut);
+                matches!(polled, Some(Ok(None))).then_some(step)
+            }
+        })
+    }
+}
+
+/// The maximum length of a counter's label.
+const LABEL_MAX: usize = 380;
+
+impl Round {
+    fn new(needs: &ActivationNeeds<'_>) -> Self {
+        Self {
+            correlation_id: needs.now.epoch_ns,
+            answers: vec![(needs.own.id, needs.supported())],
+            retry_ns: i64::MIN,
+            until_ns: needs.now.mono_ns + TIMEOUT_NS,
+        }
+    }
+
+    /// Returns whether all members support the version, or else which do not, once that is known.
+    fn poll(
+        &mut self,
+        version: u16,
+        needs: &mut ActivationNeeds<'_>,
+    ) -> Option<Result<(), String>> {
+        let answer_of = |id| self.answers.iter().find(|it| it.0 == id).map(|it| it.1);
+        let members = || {
+            needs
+                .members
+                .all()
+                .iter()
+                .map(|it| (it.id, answer_of(it.id)))
+        };
+        let now_ns = needs.now.mono_ns;
+        if now_ns < self.until_ns && members().any(|(_, answer)| answer.is_none()) {
+            if now_ns >= self.retry_ns {
+                self.retry_ns = now_ns + RETRY_NS;
+                let query = VersionsQuery {
+                    correlation_id: self.correlation_id,
+                    member_id: needs.own.id,
+                };
+                needs.outbox.send(To::All, &query);
+            }
+            return None;
+        }
+        let obstacles = members().filter_map(|(id, answer)| match answer {
+            Some(supported) if supported.contains(version) => None,
+            Some(supported) => Some(format!("member {id} supports {supported}")),
+            None => Some(format!(
+                "member {id} is down, or runs Java or an older release"
+            )),
+        });
+        let why = obstacles.collect::<Vec<_>>().join("; ");
+        Some(if why.is_empty() { Ok(()) } else { Err(why) })
+    }
+}
+
+impl ActivationNeeds<'_> {
+    fn supported(&self) -> Supported {
+        self.services.reports().supported()
+    }
+
+    #[inline]
+    fn requested(&self) -> Option<u16> {
+        let toggle = self.election.leads().then(|| self.counters.toggle())?;
+        u16::try_from(toggle.checked_neg()?)
+            .ok()
+            .filter(|it| *it > 0)
+    }
+
+    /// Appends the activation, and returns whether the log has taken it.
+    fn append(&mut self, version: u16) -> Result<bool, ModuleError> {
+        let may_append = self.control.is_active() && !self.control.has(Activity::Transfer);
+        let leading = self.election.leading().filter(|_| may_append);
+        let (Some(leading), Some(publisher)) = (leading, self.leader_log.publisher_mut()) else {
+            return Ok(false);
+        };
+        let term = TermBeginning {
+            timestamp: self.log.timestamp(*self.now),
+            term_base_log_position: leading.base,
+            leader_member_id: self.own.id,
+            time_unit: self.context.time_unit,
+            app_version: with_service_version(self.context.app_version, version),
+        };
+        match publisher.append_activation(&term) {
+            Ok(end) => self.log.on_activation(end, version),
+            Err(refused) if refused.is_temporary() => return Ok(false),
+            Err(_) => return Err(ModuleError::LogEnded),
+        }
+        Ok(true)
+    }
+}

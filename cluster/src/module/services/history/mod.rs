@@ -1,0 +1,312 @@
+//! Keeps the services' checkpoints, and compares a replay with them (09 §19.4 Y).
+//!
+//! ```text
+//!   service ── checkpoint ──► older than the newest stored one?  ── compare with checkpoints.dat
+//!                             applied by others before?          ── compare with the leader's, and store
+//!                             otherwise                          ── store
+//! ```
+//!
+//! Members that run the same wrong build agree with each other, so no vote could protect the log from
+//! them. The record of the first time can.
+
+mod finding;
+mod questions;
+
+use taranis_runtime::sbe::{Decode as _, Message as _};
+
+pub(crate) use self::finding::ReplayFinding;
+use self::questions::Questions;
+use super::digests::DigestKind;
+use crate::{
+    consensus::{
+        checkpoint::{Checkpoint, CheckpointAnswer, CheckpointQuery},
+        election::{ExecutorInput, To},
+    },
+    module::{
+        component::{Component, Create, Due, needs},
+        error::ModuleError,
+        events::Event,
+        monitoring::{alarm::Alarm, problem::Area},
+        tasks::EVENT_LENGTH,
+    },
+};
+
+/// The maximum number of polls of the control stream for the checkpoints of services that have stopped.
+const LAST_POLLS: usize = 40;
+
+needs! {
+    struct HistoryNeeds;
+    mut: services, requests, checkpoints, finding, recording_log, faults, outbox;
+    ref: context, own, members, log, now, counters, election;
+}
+
+/// A message about checkpoints from another member.
+#[derive(Debug)]
+pub(crate) enum HistoryMessage {
+    Query(CheckpointQuery),
+    Answer {
+        service_id: i32,
+        position: i64,
+        checkpoint: Option<Checkpoint>,
+    },
+}
+
+impl From<CheckpointAnswer<'_>> for HistoryMessage {
+    fn from(answer: CheckpointAnswer<'_>) -> Self {
+        Self::Answer {
+            service_id: answer.service_id,
+            position: answer.position,
+            checkpoint: Checkpoint::decode(answer.checkpoint).ok(),
+        }
+    }
+}
+
+/// How far the comparison of one service has come.
+#[derive(Debug)]
+struct Progress {
+    service_id: i32,
+    /// The last position at which its state has agreed, or the one from which it has started.
+    agreed: i64,
+    /// The timestamp and the position of its last checkpoint that is dealt with.
+    reached: (i64, i64),
+}
+
+/// The component that stores and compares checkpoints.
+#[derive(Debug)]
+pub(crate) struct History {
+    services: Vec<Progress>,
+    /// The log position from which this process has started.
+    start: i64,
+    /// The timestamp and the position of the log when this member first followed a leader. What comes
+    /// later is new to all members, and the vote covers it.
+    horizon: Option<(i64, i64)>,
+    asks_leader: bool,
+    questions: Questions,
+    alarm: Alarm,
+}
+
+impl Create for History {
+    fn new(needs: &mut HistoryNeeds<'_>) -> Self {
+        let start = needs.log.applied();
+        let ids: Vec<_> = needs.services.reports().checkpointing().collect();
+        for newest in ids.iter().filter_map(|id| needs.checkpoints.newest(*id)) {
+            let query = CheckpointQuery {
+                timestamp: newest.timestamp,
+                position: newest.position,
+                service_id: newest.service_id,
+                member_id: needs.own.id,
+            };
+            needs.faults.check(needs.services.send_message(&query));
+        }
+        let progress = |service_id| Progress {
+            service_id,
+            agreed: start,
+            reached: (i64::MIN, i64::MIN),
+        };
+        Self {
+            services: ids.into_iter().map(progress).collect(),
+            start,
+            horizon: None,
+            asks_leader: needs.context.rules.ours() && !needs.checkpoints.is_accepted(),
+            questions: Questions::default(),
+            alarm: Alarm::new(Area::History, needs.own.id),
+        }
+    }
+}
+
+impl Component for History {
+    type Needs<'a> = HistoryNeeds<'a>;
+
+    #[inline]
+    fn due(&self, needs: &HistoryNeeds<'_>) -> Due {
+        if needs.services.reports().has_checkpoints() || needs.must_step_down() {
+            Due::Busy
+        } else if self.questions.is_empty() || needs.election.following().is_none() {
+            Due::Idle
+        } else {
+            Due::By(self.questions.due_ns().max(needs.now.mono_ns))
+        }
+    }
+
+    fn poll(&mut self, needs: &mut HistoryNeeds<'_>) -> Result<usize, ModuleError> {
+        let mut work = 0;
+        while let Some(checkpoint) = needs.services.reports_mut().next_checkpoint() {
+            self.on_checkpoint(checkpoint, needs);
+            work += 1;
+        }
+        if !self.questions.is_empty() && needs.election.following().is_some() {
+            let leader = To::Member(needs.election.leader());
+            let send = |query: &_| needs.outbox.send(leader, query);
+            if !self.questions.ask(needs.own.id, needs.now.mono_ns, send) {
+                self.stop_asking(needs);
+            }
+        }
+        if needs.must_step_down() {
+            needs.outbox.submit(ExecutorInput::Unfit);
+        }
+        self.review(needs);
+        Ok(work)
+    }
+
+    /// Checkpoints cover only the committed log, so they stay valid.
+    fn on_election(&mut self, _: i64, _: &mut HistoryNeeds<'_>) {}
+
+    fn on_event(&mut self, event: &Event, needs: &mut HistoryNeeds<'_>) -> Result<(), ModuleError> {
+        match *event {
+            Event::Elected { leader, .. } => {
+                let horizon = (needs.log.latest_time(), needs.log.applied());
+                self.horizon.get_or_insert(horizon);
+                // A leader has nobody to ask, and a new log has no history.
+                if leader == needs.own.id || horizon.1 <= EVENT_LENGTH {
+                    self.stop_asking(needs);
+                    needs.finding.complete();
+                    needs.checkpoints.end_acceptance();
+                }
+            }
+            Event::History(HistoryMessage::Query(query)) => needs.answer(&query),
+            Event::History(HistoryMessage::Answer {
+                service_id,
+                position,
+                checkpoint,
+            }) => {
+                if let Some(own) = self.questions.pop_if_for(service_id, position) {
+                    self.settle(own, checkpoint, "the leader", needs);
+                }
+            }
+            Event::Closing => {
+                for _ in 0..LAST_POLLS {
+                    needs.services.poll(needs.requests, needs.faults);
+                }
+                self.poll(needs)?;
+            }
+            _ => return Ok(()),
+        }
+        self.review(needs);
+        Ok(())
+    }
+}
+
+impl History {
+    fn on_checkpoint(&mut self, own: Checkpoint, needs: &mut HistoryNeeds<'_>) {
+        let stored = needs.checkpoints.first_from(own.service_id, own.place());
+        if stored.is_none() && self.asks_leader && !needs.finding.has_left_history() {
+            self.questions.push(own);
+        } else {
+            self.settle(own, stored.copied(), "this member", needs);
+        }
+    }
+
+    /// Compares a checkpoint with the first one at or after it that `whose` has recorded, and stores it.
+    fn settle(
+        &mut self,
+        own: Checkpoint,
+        recorded: Option<Checkpoint>,
+        whose: &'static str,
+        needs: &mut HistoryNeeds<'_>,
+    ) {
+        let mut services = self.services.iter_mut();
+        let Some(service) = services.find(|it| it.service_id == own.service_id) else {
+            return;
+        };
+        // The service has paused inside an interval, whose end can be compared.
+        if recorded.is_some_and(|recorded| recorded.extends(&own)) {
+            return;
+        }
+        service.reached = own.place();
+        if let Some(agreement) = recorded.and_then(|recorded| own.compare(&recorded)) {
+            let was_fit = needs.finding.unfit_from().is_none();
+            match agreement.state {
+                Some(true) => service.agreed = own.position,
+                Some(false) => needs.report(DigestKind::State, service.agreed, &own, whose),
+                None => {}
+            }
+            if agreement.output == Some(false) && !needs.finding.has_left_history() {
+                needs.report(DigestKind::Answers, own.from_position, &own, whose);
+            }
+            if was_fit && needs.finding.unfit_from().is_some() {
+                needs.outbox.submit(ExecutorInput::Unfit);
+                needs.invalidate_snapshots_after(service.agreed, self.start);
+            }
+        }
+        if !needs.finding.has_left_history() {
+            needs.checkpoints.add(own);
+        }
+    }
+
+    /// Takes the waiting checkpoints as they are, because no leader will answer.
+    fn stop_asking(&mut self, needs: &mut HistoryNeeds<'_>) {
+        self.asks_leader = false;
+        while let Some(own) = self.questions.pop() {
+            self.settle(own, None, "nobody", needs);
+        }
+    }
+
+    /// Ends the comparison if all services have passed the horizon, and publishes the result.
+    fn review(&mut self, needs: &mut HistoryNeeds<'_>) {
+        if let Some((timestamp, position)) = self.horizon
+            && !needs.finding.is_complete()
+            && self.questions.is_empty()
+        {
+            // The log may end with entries that a service skips, or with an earlier time.
+            let has_passed = |it: &Progress| it.reached.0 >= timestamp || it.reached.1 >= position;
+            if self.services.iter().all(has_passed) {
+                self.asks_leader = false;
+                needs.finding.complete();
+                needs.checkpoints.end_acceptance();
+            }
+        }
+        // An election says enough about a member that is still starting.
+        let is_shown = self.horizon.is_some() || needs.finding.unfit_from().is_some();
+        let problem = needs.finding.problem().filter(|_| is_shown);
+        self.alarm.publish(problem, needs.counters);
+    }
+}
+
+impl HistoryNeeds<'_> {
+    #[inline]
+    fn must_step_down(&self) -> bool {
+        self.finding.unfit_from().is_some() && self.election.state().stands_or_leads()
+    }
+
+    fn answer(&mut self, query: &CheckpointQuery) {
+        if !self.election.leads() || self.members.get(query.member_id).is_none() {
+            return;
+        }
+        let place = (query.timestamp, query.position);
+        let stored = self.checkpoints.first_from(query.service_id, place);
+        let answer = CheckpointAnswer {
+            position: query.position,
+            service_id: query.service_id,
+            checkpoint: &stored.map(Checkpoint::to_vec).unwrap_or_default(),
+        };
+        self.outbox.send(To::Member(query.member_id), &answer);
+    }
+
+    fn report(&mut self, kind: DigestKind, from: i64, own: &Checkpoint, whose: &'static str) {
+        let is_of_state = kind == DigestKind::State;
+        if self.finding.on_difference(is_of_state, own.position) {
+            self.counters.on_difference();
+            self.faults.report(ModuleError::HistoryDiffers {
+                service_id: own.service_id,
+                from,
+                to: own.position,
+                what: if is_of_state { "state" } else { "output" },
+                whose,
+                is_unfit: self.finding.unfit_from().is_some(),
+            });
+        }
+    }
+
+    /// Invalidates the snapshots that the replay has taken again since its state last agreed. The former
+    /// build would otherwise start from this one's state.
+    fn invalidate_snapshots_after(&mut self, agreed: i64, start: i64) {
+        if self.election.common().log_start > start {
+            return;
+        }
+        for set in self.recording_log.snapshots(0) {
+            if set.at.log_position > agreed {
+                self.recording_log.invalidate_snapshot(set.at);
+            }
+        }
+    }
+}

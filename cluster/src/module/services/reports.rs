@@ -1,0 +1,84 @@
+//! What the services report about themselves: their digests, their checkpoints, and the versions that
+//! they support.
+
+use std::collections::VecDeque;
+
+use crate::consensus::{
+    checkpoint::Checkpoint,
+    codecs::digest::ServiceDigest,
+    versions::{ServiceVersions, Supported},
+};
+
+/// The maximum length of each queue. Both are drained in each duty cycle of a running member.
+const QUEUED_MAX: usize = 1_024;
+
+/// The reports that no component has taken yet.
+#[derive(Debug)]
+pub(crate) struct ServiceReports {
+    digests: VecDeque<ServiceDigest>,
+    checkpoints: VecDeque<Checkpoint>,
+    /// By service id. It is `None` for a container of Aeron or of an earlier release.
+    versions: Vec<Option<Supported>>,
+}
+
+impl ServiceReports {
+    pub(super) fn of(service_count: usize) -> Self {
+        Self {
+            digests: VecDeque::new(),
+            checkpoints: VecDeque::new(),
+            versions: vec![None; service_count],
+        }
+    }
+
+    pub(super) fn on_digest(&mut self, digest: ServiceDigest) {
+        if self.digests.len() < QUEUED_MAX {
+            self.digests.push_back(digest);
+        }
+    }
+
+    pub(super) fn on_checkpoint(&mut self, checkpoint: Checkpoint) {
+        if self.checkpoints.len() < QUEUED_MAX {
+            self.checkpoints.push_back(checkpoint);
+        }
+    }
+
+    pub(super) fn on_versions(&mut self, versions: ServiceVersions) {
+        let ServiceVersions {
+            lowest, highest, ..
+        } = versions;
+        if let Ok(id) = usize::try_from(versions.service_id)
+            && let Some(supported) = self.versions.get_mut(id)
+        {
+            *supported = Some(Supported { lowest, highest });
+        }
+    }
+
+    pub(super) fn has_digests(&self) -> bool {
+        !self.digests.is_empty()
+    }
+
+    pub(super) fn next_digest(&mut self) -> Option<ServiceDigest> {
+        self.digests.pop_front()
+    }
+
+    pub(super) fn has_checkpoints(&self) -> bool {
+        !self.checkpoints.is_empty()
+    }
+
+    pub(super) fn next_checkpoint(&mut self) -> Option<Checkpoint> {
+        self.checkpoints.pop_front()
+    }
+
+    /// Returns the ids of the services that take checkpoints.
+    pub(super) fn checkpointing(&self) -> impl Iterator<Item = i32> {
+        let services = (0..).zip(&self.versions);
+        services.filter_map(|(id, versions)| versions.map(|_| id))
+    }
+
+    /// Returns the versions that all services of this member support.
+    pub(crate) fn supported(&self) -> Supported {
+        let all = self.versions.iter();
+        let all = all.map(|versions| versions.unwrap_or(Supported::FIRST));
+        all.reduce(Supported::and).unwrap_or(Supported::FIRST)
+    }
+}

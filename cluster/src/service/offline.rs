@@ -1,0 +1,95 @@
+//! The container's part in an offline replay. It runs a service as a member would, but has no
+//! consensus module and no clients.
+
+use taranis_transport::client::Aeron;
+
+use super::{
+    capture::Output,
+    cluster::PeerRunner,
+    clustered_service::{ClusteredService, Role},
+    context::ServiceContext,
+    dispatch::Dispatch,
+    error::ContainerError,
+    module::ModuleProxy,
+    recovery::RecoveryState,
+    snapshot::{Snapshots, StoredState},
+    state::{CallbackFailure, ServiceState},
+};
+use crate::{
+    archive_ops::{login::ArchiveLogin, snapshot::SnapshotReplay},
+    consensus::versions::Validator,
+    storage::recording_log::At,
+};
+
+/// The state that a container would keep for a service that is replayed offline.
+pub(crate) struct OfflineContainer {
+    state: ServiceState,
+    /// It only receives the log's requests. No snapshot is taken.
+    snapshots: Snapshots,
+}
+
+impl OfflineContainer {
+    /// Starts a service, from a snapshot or else at the beginning of the log.
+    pub(crate) fn start(
+        aeron: Aeron,
+        context: &ServiceContext,
+        snapshot: Option<(At, SnapshotReplay)>,
+        role: Role,
+        service: &mut dyn ClusteredService,
+        peers: &mut dyn PeerRunner,
+    ) -> Result<Self, ContainerError> {
+        let recovery = RecoveryState::at(snapshot.as_ref().map(|it| it.0));
+        let module = ModuleProxy::offline(context.service_id);
+        let mut state = ServiceState::new(aeron, context, module, None, recovery);
+        state.set_validator(Validator(Some(|_, _| true)));
+        let mut stored = snapshot.map(|(_, replay)| StoredState::new(replay));
+        if let Some(stored) = &mut stored {
+            stored.read_section(&mut state, peers.now())?;
+        }
+        let started = state.start(service, stored.as_mut(), peers);
+        started.map_err(error_of)?;
+        if state.set_offline_role(role) {
+            let changed = state.call_without_sending(peers, "on_role_change", |cluster| {
+                service.on_role_change(cluster, role)
+            });
+            changed.map_err(error_of)?;
+        }
+        Ok(Self {
+            state,
+            snapshots: Snapshots::new(ArchiveLogin::default()),
+        })
+    }
+
+    /// Applies the log entry that ends at `position`, and replaces `outputs` with what the service
+    /// sends.
+    #[inline]
+    pub(crate) fn apply(
+        &mut self,
+        (entry, position): (&[u8], i64),
+        service: &mut dyn ClusteredService,
+        peers: &mut dyn PeerRunner,
+        outputs: &mut Vec<Output>,
+    ) -> Result<(), ContainerError> {
+        outputs.clear();
+        let digest = self.state.digest();
+        (digest.is_enabled, digest.captured) = (true, Some(std::mem::take(outputs)));
+        let mut dispatch = Dispatch {
+            state: &mut self.state,
+            service,
+            peers,
+            snapshots: &mut self.snapshots,
+        };
+        let applied = dispatch.on_event(entry, position);
+        *outputs = self.state.digest().captured.take().unwrap_or_default();
+        // A member would only log these errors.
+        while self.state.take_fault().is_some() {}
+        applied.map(drop).map_err(error_of)
+    }
+}
+
+fn error_of(failure: CallbackFailure) -> ContainerError {
+    match failure {
+        CallbackFailure::Failed(error) => error,
+        CallbackFailure::Stopped => ContainerError::AeronClosed,
+    }
+}
