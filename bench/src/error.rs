@@ -3,7 +3,9 @@
 use std::io;
 
 use taranis_archive::client::ArchiveError;
-use taranis_cluster::{client::ClusterError, command_line::OutputError, node::NodeError};
+use taranis_cluster::{
+    client::ClusterError, command_line::OutputError, node::NodeError, replay::ReplayError,
+};
 use taranis_runtime::{pin::CoreRefused, testing::peer::PeerError};
 use taranis_transport::client::{ClientError, Refused};
 
@@ -29,6 +31,9 @@ pub enum BenchError {
     /// The cluster client failed.
     #[error(transparent)]
     Cluster(#[from] ClusterError),
+    /// An offline replay failed.
+    #[error(transparent)]
+    Replay(#[from] ReplayError),
     /// An offer failed permanently.
     #[error("offer: {0}")]
     Offer(#[from] Refused),

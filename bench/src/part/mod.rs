@@ -82,6 +82,7 @@ pub fn take(part: &str, arguments: &[String]) -> Result<(), BenchError> {
         ("bidder", [aeron_dir, endpoints]) => {
             bidder::bidder(&site(aeron_dir, aeron_dir), endpoints)
         }
+        ("replay", [cluster_dir, archive_dir]) => servers::replay(cluster_dir, archive_dir),
         ("roster", [aeron_dir, disk]) => roster::client(&site(aeron_dir, disk)),
         ("bare-node", [file, member, endpoints, sync_level]) => {
             let member = member.parse().map_err(|_| refused())?;

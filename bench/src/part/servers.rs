@@ -1,10 +1,12 @@
-//! The server processes of a comparison: a Taranis driver, archive or cluster node. Each runs until
-//! its standard input closes.
+//! The server processes of a comparison: a Taranis driver, archive or cluster node, and the offline
+//! replay of a node. Each runs until its standard input closes.
 
 use std::io;
 
 use taranis_cluster::{
+    auction::Auction,
     node::{NodeBuilder, NodeSettings},
+    replay::{RecordedLog, Replay},
     service::ClusteredService,
 };
 
@@ -20,6 +22,18 @@ pub(super) fn driver(site: &Site) -> Result<(), BenchError> {
     let mut builder = NodeBuilder::without_signals();
     builder.add_driver(&settings)?;
     run(builder, &settings)
+}
+
+/// Replays the auction over a node's directories, and prints the numbers of events and of responses.
+pub(super) fn replay(cluster_dir: &str, archive_dir: &str) -> Result<(), BenchError> {
+    let log = RecordedLog::open(cluster_dir, archive_dir)?;
+    let (mut events, mut outputs) = (0_u64, 0);
+    Replay::new(&log, Auction::new())?.run(|step| {
+        events += 1;
+        outputs += step.outputs.len();
+    })?;
+    print_line(&format!("DONE events={events} outputs={outputs}"))?;
+    wait_for_end_of_input()
 }
 
 /// Runs a driver, and an archive that listens on `channel`.
