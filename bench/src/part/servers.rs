@@ -4,7 +4,7 @@
 use std::io;
 
 use taranis_cluster::{
-    auction::Auction,
+    __private::Echo,
     node::{NodeBuilder, NodeSettings},
     replay::{RecordedLog, Replay},
     service::ClusteredService,
@@ -24,11 +24,11 @@ pub(super) fn driver(site: &Site) -> Result<(), BenchError> {
     run(builder, &settings)
 }
 
-/// Replays the auction over a node's directories, and prints the numbers of events and of responses.
+/// Replays the echo service over a node's directories, and prints the numbers of events and of responses.
 pub(super) fn replay(cluster_dir: &str, archive_dir: &str) -> Result<(), BenchError> {
     let log = RecordedLog::open(cluster_dir, archive_dir)?;
     let (mut events, mut outputs) = (0_u64, 0);
-    Replay::new(&log, Auction::new())?.run(|step| {
+    Replay::new(&log, Echo)?.run(|step| {
         events += 1;
         outputs += step.outputs.len();
     })?;

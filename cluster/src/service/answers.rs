@@ -28,6 +28,8 @@ pub(crate) struct OutputDigest {
     refused_at: i64,
     /// The output itself, while it is captured.
     pub(super) captured: Option<Vec<Output>>,
+    /// The buffers of captured messages that are no longer needed.
+    pub(super) spare: Vec<Vec<u8>>,
 }
 
 /// The digest of the output during one interval of the log.
@@ -92,6 +94,7 @@ impl OutputDigest {
     #[inline]
     pub(super) fn on_offer(&mut self, log_position: i64, to: Destination, message: &[u8]) -> u64 {
         if !self.is_enabled {
+            self.capture(to, message);
             return 0;
         }
         let (kind, id) = match to {
@@ -105,13 +108,18 @@ impl OutputDigest {
         if self.is_retry(log_position, name) {
             return name;
         }
-        if let Some(captured) = &mut self.captured {
-            captured.extend(Output::of(to, message));
-        }
+        self.capture(to, message);
         self.stretch.has_responses |= matches!(to, Destination::Session(_));
         self.stretch.sent = self.stretch.sent.wrapping_add(1);
         self.stretch.digest = mix(self.stretch.digest, name);
         name
+    }
+
+    #[inline]
+    fn capture(&mut self, to: Destination, message: &[u8]) {
+        if let Some(captured) = &mut self.captured {
+            Output::add(captured, to, message, &mut self.spare);
+        }
     }
 
     fn is_retry(&mut self, log_position: i64, name: u64) -> bool {

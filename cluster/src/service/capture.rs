@@ -29,20 +29,33 @@ pub enum Output {
 }
 
 impl Output {
-    /// Decodes what was added to the output digest.
-    #[cold]
-    pub(super) fn of(to: Destination, message: &[u8]) -> Option<Self> {
-        match (to, message.as_chunks().0) {
-            (Destination::Session(session_id), _) => Some(Self::Response {
-                session_id,
-                message: message.to_vec(),
-            }),
-            (Destination::Cluster, _) => Some(Self::Message(message.to_vec())),
-            (Destination::Timers, &[id, deadline]) => Some(Self::Timer {
+    /// Decodes an offer, and appends it to `outputs`. A message is copied into one of the `spare` buffers.
+    #[inline(never)]
+    pub(super) fn add(
+        outputs: &mut Vec<Self>,
+        to: Destination,
+        bytes: &[u8],
+        spare: &mut Vec<Vec<u8>>,
+    ) {
+        let length = outputs.len().saturating_add(1);
+        let mut buffer = || spare.pop().unwrap_or_default();
+        // Unlike `push`, this builds the element in place.
+        match (to, bytes.as_chunks().0) {
+            (Destination::Session(session_id), _) => {
+                outputs.resize_with(length, || Self::Response {
+                    session_id,
+                    message: buffer(),
+                })
+            }
+            (Destination::Cluster, _) => outputs.resize_with(length, || Self::Message(buffer())),
+            (Destination::Timers, &[id, deadline]) => outputs.push(Self::Timer {
                 id: i64::from_le_bytes(id),
                 deadline: Some(i64::from_le_bytes(deadline)).filter(|it| *it != i64::MAX),
             }),
-            (Destination::Timers | Destination::Nobody, _) => None,
+            (Destination::Timers | Destination::Nobody, _) => return,
+        }
+        if let Some(Self::Response { message, .. } | Self::Message(message)) = outputs.last_mut() {
+            bytes.clone_into(message);
         }
     }
 }

@@ -54,25 +54,29 @@ impl OfflineContainer {
             });
             changed.map_err(error_of)?;
         }
+        // No offer is ever refused and retried, so capturing needs no digests.
+        let digest = state.digest();
+        (digest.is_enabled, digest.captured) = (false, Some(Vec::new()));
         Ok(Self {
             state,
             snapshots: Snapshots::new(ArchiveLogin::default()),
         })
     }
 
-    /// Applies the log entry that ends at `position`, and replaces `outputs` with what the service
-    /// sends.
+    /// Applies the log entry that ends at `position`.
     #[inline]
     pub(crate) fn apply(
         &mut self,
         (entry, position): (&[u8], i64),
         service: &mut dyn ClusteredService,
         peers: &mut dyn PeerRunner,
-        outputs: &mut Vec<Output>,
     ) -> Result<(), ContainerError> {
-        outputs.clear();
         let digest = self.state.digest();
-        (digest.is_enabled, digest.captured) = (true, Some(std::mem::take(outputs)));
+        while let Some(output) = digest.captured.as_mut().and_then(Vec::pop) {
+            if let Output::Response { message, .. } | Output::Message(message) = output {
+                digest.spare.push(message);
+            }
+        }
         let mut dispatch = Dispatch {
             state: &mut self.state,
             service,
@@ -80,10 +84,15 @@ impl OfflineContainer {
             snapshots: &mut self.snapshots,
         };
         let applied = dispatch.on_event(entry, position);
-        *outputs = self.state.digest().captured.take().unwrap_or_default();
         // A member would only log these errors.
         while self.state.take_fault().is_some() {}
         applied.map(drop).map_err(error_of)
+    }
+
+    /// Returns what the service has sent for the last entry.
+    #[inline]
+    pub(crate) fn outputs(&mut self) -> &[Output] {
+        self.state.digest().captured.as_deref().unwrap_or_default()
     }
 }
 

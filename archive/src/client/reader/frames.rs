@@ -35,7 +35,11 @@ pub(super) struct Frame<'a> {
 
 impl Segment {
     /// Returns the frame at `position`, or the problem with it. The frame must end by `limit`.
-    #[inline]
+    #[expect(
+        clippy::inline_always,
+        reason = "a call returns the frame through memory"
+    )]
+    #[inline(always)]
     pub(super) fn frame(
         &self,
         recording: &Recording,

@@ -266,15 +266,13 @@ impl Cursor {
         let mut count = 0;
         while count < fragment_limit && self.position < end {
             let begin = self.position;
-            let frame = segment.frame(&self.recording, begin, self.limit)?;
+            let mut frame = segment.frame(&self.recording, begin, self.limit)?;
             if frame.is_padding {
                 self.position = frame.fragment.header.position;
                 continue;
             }
             if !self.verifier.is_as_expected(&frame) {
-                let next = self.data_frame_after(segment, &frame);
-                let session_id = self.recording.session_id;
-                self.verifier.explain(&frame, next.as_ref(), session_id)?;
+                frame = self.explain(segment)?;
             }
             // As with an image, the fragment counts as consumed if the handler panics.
             self.position = frame.fragment.header.position;
@@ -293,6 +291,17 @@ impl Cursor {
             }
         }
         Ok(count)
+    }
+
+    /// Returns the frame at the position, if the verifier can explain why it is not as expected. It
+    /// reads the frame again, so that the caller's can stay in registers.
+    #[cold]
+    fn explain<'a>(&mut self, segment: &'a Segment) -> Result<Frame<'a>, String> {
+        let frame = segment.frame(&self.recording, self.position, self.limit)?;
+        let next = self.data_frame_after(segment, &frame);
+        let session_id = self.recording.session_id;
+        self.verifier.explain(&frame, next.as_ref(), session_id)?;
+        Ok(frame)
     }
 
     /// Returns the next data frame of the segment, if it is recorded and intact.

@@ -35,10 +35,11 @@ pub fn compare(
     loop {
         let digests = [old.service.digest(), new.service.digest()];
         let states_differ = matches!(digests, [Some(a), Some(b)] if a != b && has_same_digest);
-        if states_differ || old.outputs != new.outputs {
+        let outputs = [old.container.outputs(), new.container.outputs()];
+        if states_differ || outputs[0] != outputs[1] {
             return Ok(Some(Difference {
                 event,
-                outputs: [old.outputs, new.outputs],
+                outputs: outputs.map(<[_]>::to_vec),
                 digests,
             }));
         }

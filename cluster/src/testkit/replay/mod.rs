@@ -41,7 +41,6 @@ pub struct Replay<S> {
     container: OfflineContainer,
     sandbox: Sandbox,
     events: Events,
-    outputs: Vec<Output>,
     /// An event without content that stands for the start of the replay.
     start: Event,
 }
@@ -86,7 +85,6 @@ impl<S: ClusteredService> Replay<S> {
             container,
             sandbox,
             events,
-            outputs: Vec::new(),
             start: Event::at(position, time, EventKind::Snapshot),
         })
     }
@@ -131,9 +129,10 @@ impl<S: ClusteredService> Replay<S> {
         let Some((event, entry)) = self.events.read_before(position)? else {
             return Ok(None);
         };
-        let (service, outputs) = (&mut self.service, &mut self.outputs);
+        let (service, sandbox) = (&mut self.service, &mut self.sandbox);
         self.container
-            .apply((entry, event.position), service, &mut self.sandbox, outputs)?;
+            .apply((entry, event.position), service, sandbox)?;
+        let outputs = self.container.outputs();
         Ok(Some(Step { event, outputs }))
     }
 }

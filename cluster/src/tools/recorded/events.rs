@@ -2,11 +2,11 @@
 
 use std::ops::Range;
 
-use taranis_archive::client::RecordingReader;
-use taranis_transport::log::Action;
+use taranis_archive::client::{ReadError, RecordingReader};
 
 use super::{
     RecordedLog,
+    batch::Batch,
     error::ReplayError,
     event::{Event, EventKind},
 };
@@ -24,7 +24,9 @@ pub struct Events {
     /// The position up to which the checksums have been compared, and the damage that they show.
     verified: i64,
     damage: Option<Range<i64>>,
-    entry: Vec<u8>,
+    batch: Batch,
+    /// The error that follows the batch.
+    failure: Option<ReadError>,
     event: Event,
     /// Whether `event` has been read from the log, but not handed out.
     is_pending: bool,
@@ -38,7 +40,8 @@ impl Events {
             reader: None,
             verified: position,
             damage: None,
-            entry: Vec::new(),
+            batch: Batch::default(),
+            failure: None,
             event: Event::at(position, time, EventKind::Other),
             is_pending: false,
         };
@@ -63,7 +66,8 @@ impl Events {
     pub fn refresh(&mut self) -> Result<bool, ReplayError> {
         self.log.files = self.log.files.reread(self.position())?;
         self.attach()?;
-        Ok(!self.is_pending && self.position() < self.log.until_position)
+        let has_more = self.batch.has_next() || self.position() < self.log.until_position;
+        Ok(!self.is_pending && has_more)
     }
 
     /// Returns the next event with its encoded entry, if it ends before `position`.
@@ -79,7 +83,7 @@ impl Events {
         self.is_pending = event.position >= position
             || event.position > log.until_position
             || event.time > log.until_time;
-        Ok((!self.is_pending).then_some((event, &self.entry)))
+        Ok((!self.is_pending).then_some((event, self.batch.current())))
     }
 
     fn position(&self) -> i64 {
@@ -102,31 +106,37 @@ impl Events {
         reader.advance_limit(files.end).map_err(failed)
     }
 
-    /// Reads the next entry, and returns whether there is one.
+    /// Decodes the next entry, and returns whether there is one.
     #[inline]
     fn advance(&mut self) -> Result<bool, ReplayError> {
+        if !self.batch.has_next() && !self.fill()? {
+            return Ok(false);
+        }
+        let (begin, end) = (self.event.position, self.batch.next_position());
+        if end > self.verified {
+            self.verify(end)?;
+        }
+        let decoded = self.event.decode(self.batch.advance(), end);
+        let failed = |cause| self.log.files.damaged_log(begin, Some(end), cause);
+        decoded.map(|()| true).map_err(failed)
+    }
+
+    /// Reads the next batch of entries, and returns whether there is any.
+    #[inline(never)]
+    fn fill(&mut self) -> Result<bool, ReplayError> {
         let limit = self.log.limit();
         loop {
             let begin = self.position();
             let (Some(reader), true) = (&mut self.reader, begin < limit) else {
                 return Ok(false);
             };
-            let (entry, mut is_whole) = (&mut self.entry, false);
-            let polled = reader.bounded_controlled_poll(limit, 1, |message| {
-                entry.clear();
-                entry.extend_from_slice(message.payload);
-                is_whole = true;
-                Action::Continue
-            });
-            let end = reader.position();
-            if end > self.verified || polled.is_err() {
-                self.verify(end.max(begin + 1))?;
+            if let Some(cause) = self.failure.take() {
+                self.verify(begin + 1)?;
+                return Err(self.log.files.damaged_log(begin, None, cause));
             }
-            polled.map_err(|cause| self.log.files.damaged_log(begin, None, cause))?;
-            if is_whole {
-                let decoded = self.event.decode(&self.entry, end);
-                let failed = |cause| self.log.files.damaged_log(begin, Some(end), cause);
-                return decoded.map(|()| true).map_err(failed);
+            self.failure = self.batch.fill(reader, limit).err();
+            if self.batch.has_next() || self.failure.is_none() && reader.position() == begin {
+                return Ok(self.batch.has_next());
             }
         }
     }

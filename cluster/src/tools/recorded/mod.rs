@@ -1,5 +1,6 @@
 //! The log and the snapshots in the directories of a member or a backup, read in place (`RecordedLog`).
 
+mod batch;
 mod error;
 mod event;
 mod events;
