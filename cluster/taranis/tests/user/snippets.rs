@@ -1,7 +1,7 @@
 //! The manual's Rust blocks that are in no example. `excerpts.rs` compares the pages with this file.
 #![expect(dead_code, reason = "the snippets are only compiled")]
 
-use std::{collections::BTreeMap, error::Error, path::Path, time::Duration};
+use std::{collections::BTreeMap, error::Error, ops::RangeInclusive, path::Path, time::Duration};
 
 use taranis::{
     Now,
@@ -13,6 +13,7 @@ use taranis::{
     },
     config::system_environment,
     node::{NodeError, NodeSettings, Supervisor, run_member},
+    replay::{RecordedLog, Replay, compare},
     testing::{Failure, ServiceTest, TestCluster},
 };
 
@@ -140,4 +141,55 @@ fn own_client(cluster: &mut TestCluster) -> Result<(), Failure> {
         Ok(client.poll(aeron, now, |_| {})?.is_some())
     });
     cluster.wait_for_clients()
+}
+
+#[derive(Default)]
+struct Total(u64);
+
+impl ClusteredService for Total {
+    fn versions(&self) -> RangeInclusive<u16> {
+        1..=2
+    }
+
+    fn on_session_message(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        _session: Option<ClientSession>,
+        _timestamp: i64,
+        _message: &[u8],
+    ) -> Result<(), ServiceError> {
+        self.0 += if cluster.version() >= 2 { 2 } else { 1 };
+        Ok(())
+    }
+
+    fn digest(&self) -> Option<u64> {
+        Some(self.0)
+    }
+}
+
+fn debug_a_request() -> Result<(), Box<dyn Error>> {
+    let log = RecordedLog::open("copy/cluster", "copy/archive")?;
+    let mut replay = Replay::new(&log, Total::default())?;
+    replay.run_before(4_320)?;
+    let step = replay.step()?.ok_or("the log has ended")?; // Stop the debugger here.
+    println!("{}: {:?}", step.event, step.outputs);
+    println!("the total is {}", replay.service().0);
+    Ok(())
+}
+
+fn compare_builds(log: &RecordedLog, old: Total, new: Total) -> Result<(), Box<dyn Error>> {
+    if let Some(difference) = compare(log, old, new)? {
+        return Err(difference.to_string().into());
+    }
+    Ok(())
+}
+
+fn test_an_upgrade(old: fn() -> Total, new: fn() -> Total) -> Result<(), Failure> {
+    ServiceTest::new(old).run(|cluster| {
+        let client = cluster.connect()?;
+        cluster.send(client, "before")?;
+        cluster.upgrade(new)?;
+        cluster.activate(2)?;
+        cluster.send(client, "after")
+    })
 }
