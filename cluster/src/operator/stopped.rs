@@ -86,8 +86,8 @@ impl StoppedNode {
         self.write(&["changed", "seeds"], &[self.found(position)?])
     }
 
-    /// Makes the node accept its next replay of the log as the history, whatever its services make of
-    /// it. The old checkpoints are kept as `checkpoints.dat.bak`.
+    /// Makes the node accept its next replay of the log as the history, as long as its state agrees
+    /// with the leader's. The old checkpoints are kept as `checkpoints.dat.bak`.
     ///
     /// # Errors
     /// [`OperatorError::File`] if `checkpoints.dat` cannot be replaced.

@@ -36,9 +36,9 @@ pub(crate) struct Dispatch<'a> {
 }
 
 impl Dispatch<'_> {
-    /// Applies the log event that ends at `position`. A malformed event stops the node, because skipping it would let the
-    /// state diverge silently. Returns [`Action::Break`] if a snapshot request or an error must be
-    /// handled before the next event.
+    /// Applies the log event that ends at `position`. A malformed event stops the node, because
+    /// skipping it would let the state diverge silently. Returns [`Action::Break`] if a snapshot
+    /// request or an error must be handled before the next event.
     #[inline]
     pub(super) fn on_event(
         &mut self,

@@ -111,7 +111,7 @@ impl CheckpointFile {
         file
     }
 
-    /// Returns whether an operator has accepted this replay, whatever it gives.
+    /// Returns whether an operator has accepted this replay in the place of the stored history.
     pub(crate) const fn is_accepted(&self) -> bool {
         self.is_accepted
     }

@@ -5,8 +5,8 @@ use std::path::Path;
 /// What to do about a replay that differs from the recorded history.
 pub(super) const REMEDIES: &str = "Keep the directories. Run the former build again, and put new \
     logic behind a service version. If only digest() has changed, raise digest_version(). If the \
-    build is the same, the service is not deterministic. To accept the difference, stop the \
-    member and run `taranis cluster accept-history`";
+    build is the same, the service is not deterministic. To accept the difference, stop all \
+    members and run `taranis cluster accept-history` on each";
 
 /// Prefixes the cause with the file's path, unless it already begins with the path.
 pub(super) fn of_file(path: &Path, cause: &dyn std::error::Error) -> String {

@@ -53,11 +53,10 @@ pub fn compare(
 impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let event = &self.event;
-        write!(
-            f,
-            "the builds differ at log position {}: {event}",
-            event.position
-        )?;
+        match event.position {
+            0 => f.write_str("the builds differ at log position 0, before any event")?,
+            position => write!(f, "the builds differ at log position {position}: {event}")?,
+        }
         for ((build, outputs), digest) in ["old", "new"].iter().zip(&self.outputs).zip(self.digests)
         {
             let sent: Vec<_> = outputs.iter().map(|it| describe(it, 0, false)).collect();

@@ -106,6 +106,8 @@ impl Event {
                 let kind = match request.action {
                     ClusterAction::Snapshot => K::Snapshot,
                     ClusterAction::Suspend => K::Suspend,
+                    // A leader puts this action, which then changes nothing, after its own entries.
+                    ClusterAction::Resume if self.kind == K::Other => K::Other,
                     ClusterAction::Resume => K::Resume,
                 };
                 (kind, request.timestamp, None)

@@ -42,7 +42,7 @@ impl Events {
             damage: None,
             batch: Batch::default(),
             failure: None,
-            event: Event::at(position, time, EventKind::Other),
+            event: Event::at(position, time, EventKind::Snapshot),
             is_pending: false,
         };
         events.attach()?;

@@ -16,6 +16,8 @@ use taranis_cluster::{
 use taranis_transport::client::Counter;
 
 use crate::{
+    backup_node::BackupNode,
+    backups::members,
     bidder::Bidder,
     harness::{Nodes, SETTINGS, until},
     remote::{ANN, Users, await_status, has, run, tool},
@@ -329,17 +331,52 @@ fn the_same_change_with_versions_succeeds_under_load_with_a_kill_at_each_step() 
     offline::check_totals(&nodes, total);
 }
 
+fn activate_on_all(nodes: &Nodes) {
+    let mut activate = nodes.client_command();
+    activate.args(["cluster", "activate", "2", "--aeron-dir"]);
+    activate.arg(nodes.driver_dir(nodes.await_leader()));
+    run(nodes, activate, 0);
+    await_on_all(nodes, VERSION, 2);
+}
+
+#[test]
+fn an_old_build_stops_on_a_restored_backup_and_on_a_new_disk() {
+    let mut nodes = start_all("versions-backup", Build::Versioned, &[]);
+    let bidder = Bidder::start("versions-backup", &nodes, SIZES);
+    bidder.await_more(&nodes, SOME);
+    activate_on_all(&nodes);
+    bidder.hold_and_compare(&nodes);
+    take_snapshot(&nodes, &ALL, 0);
+    let mut backup = BackupNode::start("versions-backup", &members(&nodes), &[]);
+    backup.await_snapshots(1);
+    backup.terminate();
+    let leader = nodes.await_leader();
+    let (id, total) = ((leader + 1) % ALL.len(), nodes.counter(leader, TOTAL));
+    for is_restored in [true, false] {
+        nodes.terminate(id);
+        nodes.wipe(id);
+        if is_restored {
+            backup.restore((&nodes.archive_dir(id), &nodes.cluster_dir(id)));
+        }
+        let logged = nodes.log(id).len();
+        start(&mut nodes, id, Build::Old);
+        nodes.await_end(id);
+        let log = &nodes.log(id)[logged..];
+        has(log, "service version 2 is in force");
+        has(log, "supports only version 1");
+        start(&mut nodes, id, Build::Versioned);
+        await_health(&nodes, leader);
+        await_on_all(&nodes, TOTAL, total.unwrap());
+    }
+}
+
 /// Activates version 2, and starts member 0 with `start_other`: once before a snapshot, and once after
 /// it. Each time it must log a refusal, and apply nothing beyond the activation.
 fn assert_refused_by(test: &str, refusal: &str, start_other: impl Fn(&mut Nodes)) {
     let mut nodes = start_all(test, Build::Versioned, &[("cluster", "rules = \"mixed\"")]);
     let bidder = Bidder::start(test, &nodes, SIZES);
     bidder.await_more(&nodes, SOME);
-    let mut activate = nodes.client_command();
-    activate.args(["cluster", "activate", "2", "--aeron-dir"]);
-    activate.arg(nodes.driver_dir(nodes.await_leader()));
-    run(&nodes, activate, 0);
-    await_on_all(&nodes, VERSION, 2);
+    activate_on_all(&nodes);
     for has_snapshot in [false, true] {
         bidder.hold_and_compare(&nodes);
         if has_snapshot {

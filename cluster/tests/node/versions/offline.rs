@@ -5,7 +5,7 @@ use std::{
     io::{BufRead as _, BufReader},
     os::unix::fs::FileExt as _,
     path::{Path, PathBuf},
-    process::Stdio,
+    process::{Command, Stdio},
 };
 
 use serde_json::Value;
@@ -151,7 +151,11 @@ fn the_commands_decode_a_running_log_and_its_snapshot_and_a_replay_stops_at_a_re
     end_with_this_thread(&mut follow);
     let mut follow = follow.stdout(Stdio::piped()).spawn().unwrap();
     let bid = |last: &str| format!("{}{last}", "a".repeat(23));
-    run(&nodes, request(&nodes, &bid("1")), 0);
+    run(
+        &nodes,
+        request(&nodes, &format!("--exactly-once {}", bid("1"))),
+        0,
+    );
     take_snapshot(&nodes, &[0], 0);
     run(
         &nodes,
@@ -177,6 +181,10 @@ fn the_commands_decode_a_running_log_and_its_snapshot_and_a_replay_stops_at_a_re
     assert_eq!(
         [of("term").len(), of("snapshot").len(), of("message").len()],
         [1, 1, 3]
+    );
+    assert!(
+        !of("other").is_empty() && of("resume").is_empty(),
+        "{all:?}"
     );
     let (chosen, last) = (of("message")[1], of("message")[2]);
     let (position, time) = (&chosen["position"], &chosen["time"]);
@@ -298,6 +306,27 @@ fn a_purged_member_and_a_backup_of_an_earlier_release_are_replayed_from_a_snapsh
             let refused = Replay::new(&log, Auction::new()).err().unwrap().to_string();
             has(&refused, "the log from position 0 to 65536 has been purged");
             has(&refused, &newest.to_string());
+            // Nobody may conclude from an empty output that a request has never arrived.
+            let flags = [
+                ("--from=1,024", 1),
+                ("--to=640", 1),
+                ("--since=1", 1),
+                ("--until=1", 1),
+                ("--session=9999", 0),
+            ];
+            for (flag, code) in flags {
+                let mut command = Command::new(env!("CARGO_BIN_EXE_taranis"));
+                command
+                    .args(["cluster", "log", flag])
+                    .current_dir(unpacked.join(node));
+                command.args(["--cluster-dir=cluster", "--archive-dir=archive"]);
+                let output = command.output().unwrap();
+                assert_eq!(output.status.code(), Some(code), "{output:?}");
+                has(
+                    &String::from_utf8_lossy(&output.stderr),
+                    "to 65536 has been purged",
+                );
+            }
         }
     }
 }

@@ -33,10 +33,10 @@ pub(super) struct Log {
     #[command(flatten)]
     node: WithArchive,
     /// Begin with the event at this log position. An event's position is that of its end.
-    #[arg(long, value_name = "POSITION", value_parser = value_parser!(i64).range(0..))]
+    #[arg(long, value_name = "POSITION", value_parser = position)]
     from: Option<i64>,
     /// End with the event at this log position.
-    #[arg(long, value_name = "POSITION", value_parser = value_parser!(i64).range(0..))]
+    #[arg(long, value_name = "POSITION", value_parser = position)]
     to: Option<i64>,
     /// Begin at this time: `YYYY-MM-DD HH:MM:SS[.mmm]` in UTC, or a number in the cluster's time unit.
     #[arg(long, value_name = "TIME", value_parser = time)]
@@ -61,7 +61,7 @@ pub(super) struct ShowSnapshot {
     #[command(flatten)]
     node: WithArchive,
     /// The snapshot's log position, as `recording-log` lists it. Default: the newest snapshot.
-    #[arg(long, value_name = "POSITION")]
+    #[arg(long, value_name = "POSITION", value_parser = position)]
     position: Option<i64>,
     /// The service whose part is meant.
     #[arg(long, value_name = "ID", default_value_t = 0, value_parser = value_parser!(i32).range(0..=9))]
@@ -69,6 +69,14 @@ pub(super) struct ShowSnapshot {
     /// Write the service's pieces to this new file. Each follows its length, in four little-endian bytes.
     #[arg(long, value_name = "FILE")]
     extract: Option<PathBuf>,
+}
+
+/// Parses a position, also with the commas that `status` prints.
+fn position(text: &str) -> Result<i64, &'static str> {
+    let position = text.replace(',', "").parse().ok();
+    position
+        .filter(|it| *it >= 0)
+        .ok_or("expected a log position: a number from 0")
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -153,8 +161,14 @@ impl Log {
             self.from.unwrap_or(0),
             self.since.map(|it| it.range(unit).0),
         );
-        if self.from.is_some() {
-            log.ensure_kept(from)?;
+        if let Err(purged) = log.ensure_kept(from) {
+            let first = log.clone().with_uncommitted().events()?.read()?.cloned();
+            if self.names_a_place_before(first.as_ref(), unit) {
+                return Err(purged.into());
+            }
+            if since.is_none() {
+                crate::CLI.note(&purged.to_string());
+            }
         }
         // A snapshot is a place at which reading can begin.
         let is_usable = |at: &i64| *at < from && log.ensure_kept(*at).is_ok();
@@ -190,6 +204,15 @@ impl Log {
             ));
         }
         Ok(())
+    }
+
+    /// Returns whether a flag names a position or a time before the first event that is kept.
+    fn names_a_place_before(&self, first: Option<&Event>, unit: ClusterTimeUnit) -> bool {
+        let (position, time) = first.map_or((i64::MAX, i64::MAX), |it| (it.position, it.time));
+        let mut times = self.since.into_iter().chain(self.until);
+        self.from.is_some()
+            || self.to.is_some_and(|to| to < position)
+            || times.any(|it| it.range(unit).1 < time)
     }
 
     fn line(&self, event: &Event, unit: ClusterTimeUnit) -> String {

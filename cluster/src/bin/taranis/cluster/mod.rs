@@ -177,7 +177,12 @@ impl Cluster {
             Sub::Activate(activate) => activate.run(),
             Sub::Log(log) => log.run(),
             Sub::ShowSnapshot(snapshot) => snapshot.run(),
-            Sub::AcceptHistory(files) => files.change(StoppedNode::accept_history),
+            Sub::AcceptHistory(files) => files.change(StoppedNode::accept_history).inspect(|_| {
+                crate::CLI.note(
+                    "the node's next replay becomes its history, if its state agrees with the \
+                     leader's; the old checkpoints are in checkpoints.dat.bak",
+                );
+            }),
             Sub::Force(force) => force.run(),
             Sub::Static(node) => node.make_static(),
         }

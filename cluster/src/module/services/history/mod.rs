@@ -107,7 +107,7 @@ impl Create for History {
             services: ids.into_iter().map(progress).collect(),
             start,
             horizon: None,
-            asks_leader: needs.context.rules.ours() && !needs.checkpoints.is_accepted(),
+            asks_leader: needs.context.rules.ours(),
             questions: Questions::default(),
             alarm: Alarm::new(Area::History, needs.own.id),
         }
@@ -220,7 +220,9 @@ impl History {
                 Some(false) => needs.report(DigestKind::State, service.agreed, &own, whose),
                 None => {}
             }
-            if agreement.output == Some(false) && !needs.finding.has_left_history() {
+            // An operator can accept other output than the leader's, but no other state.
+            let is_excused = needs.finding.has_left_history() || needs.checkpoints.is_accepted();
+            if agreement.output == Some(false) && !is_excused {
                 needs.report(DigestKind::Answers, own.from_position, &own, whose);
             }
             if was_fit && needs.finding.unfit_from().is_some() {

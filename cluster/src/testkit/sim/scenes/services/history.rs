@@ -144,6 +144,18 @@ impl Scene {
         self.cluster.start(member, &settings, build.clone());
     }
 
+    /// Stops a member, and does what `taranis cluster accept-history` does.
+    fn accept(&mut self, member: usize) {
+        self.cluster.kill(member, 0);
+        let path = Path::new(DATA_DIR)
+            .join("cluster")
+            .join(checkpoints::FILE_NAME);
+        let (host, simulation) = (self.cluster.host(member), &mut self.cluster.simulation);
+        simulation
+            .write_file(host, &path, &checkpoints::accepting())
+            .unwrap();
+    }
+
     #[track_caller]
     fn until(&mut self, what: &str, is_so: impl Fn(&mut Self) -> bool) {
         let deadline_ns = self.cluster.now_ns() + 30 * SECOND_NS;
@@ -274,16 +286,9 @@ fn a_cluster_with_only_wrong_builds_has_no_leader_until_an_operator_accepts_them
         (0..size).for_each(|member| scene.cluster.kill(member, 0));
         (0..size).for_each(|member| scene.restart(member, &WRONG));
         scene.assert_no_leader();
-        let path = Path::new(DATA_DIR)
-            .join("cluster")
-            .join(checkpoints::FILE_NAME);
         for member in 0..size {
             assert_eq!(scene.problem(member), Some(Cause::HistoryDiffers));
-            scene.cluster.kill(member, 0);
-            let (host, simulation) = (scene.cluster.host(member), &mut scene.cluster.simulation);
-            simulation
-                .write_file(host, &path, &checkpoints::accepting())
-                .unwrap();
+            scene.accept(member);
         }
         (0..size).for_each(|member| scene.restart(member, &WRONG));
         (0..size).for_each(|member| scene.await_problem(member, None));
@@ -291,6 +296,21 @@ fn a_cluster_with_only_wrong_builds_has_no_leader_until_an_operator_accepts_them
         scene.cluster.run_for(SECOND_NS);
         scene.restart(0, &OLD);
         scene.await_problem(0, Some(Cause::HistoryDiffers));
+    }
+}
+
+#[test]
+fn an_acceptance_excuses_other_output_than_the_leaders_but_no_other_state() {
+    let slower = Build {
+        pace_ms: 2 * PACE_MS,
+        ..OLD
+    };
+    for (build, expected) in [(slower, None), (WRONG, Some(Cause::HistoryDiffers))] {
+        let mut scene = Scene::start(3, &OLD, |_| {});
+        let [_, member, _] = scene.roles();
+        scene.accept(member);
+        scene.restart(member, &build);
+        scene.await_problem(member, expected);
     }
 }
 
