@@ -2,14 +2,20 @@
 //! blocks (`docs/deviations.md`, D-58).
 
 use std::{
-    env,
+    env, fs,
     os::unix::fs::symlink,
     path::{Path, PathBuf},
-    process::Command,
+    process::{Command, Stdio},
+    sync::mpsc,
+    thread,
     time::{Duration, Instant},
 };
 
-use taranis_runtime::testing::{FreshDir, skip::left_out};
+use taranis_runtime::{
+    bus_error::WriteMapping,
+    mem::{FileRegions, Pages, RegionSource as _},
+    testing::{FreshDir, skip::left_out, waiting::wait_for},
+};
 
 use crate::{
     bidder::Bidder,
@@ -71,6 +77,7 @@ fn child_whose_disk_stands_still() {
     if let Err(refused) = mount(&image, disk.path()) {
         return left_out(&format!("no disk can be mounted: {refused}"));
     }
+    prefaults_without_the_mmap_lock(disk.path());
     // Appoint member 0 as the leader, because the test freezes the leader's disk and only this
     // member gets a disk of its own.
     let first = [("cluster", "appointed_leader_id = 0")];
@@ -89,6 +96,38 @@ fn child_whose_disk_stands_still() {
     bidder.hold_and_compare(&nodes);
 }
 
+/// Asserts that the process can map memory, as its allocator does, while a thread waits for the
+/// frozen disk to make the pages of a segment file writable.
+fn prefaults_without_the_mmap_lock(disk: &Path) {
+    let create = |path: &Path| FileRegions.create(path, 1 << 20, Pages::Sparse).unwrap();
+    let segment = WriteMapping::new(create(&disk.join("segment"))).unwrap();
+    let shared = FreshDir::in_shm("node-frozen-mapping");
+    // Starting a process maps memory too, so this one starts first. It thaws the disk when its
+    // input ends, or after a timeout that fails the test.
+    let script = r#"timeout 20 cat; status=$?; fsfreeze -u "$0"; exit $status"#;
+    let mut thaw = Command::new("sh");
+    thaw.args(["-c", script]).arg(disk).stdin(Stdio::piped());
+    let mut thaw = thaw.spawn().unwrap();
+    run("fsfreeze", &["-f".as_ref(), disk]).unwrap();
+    thread::scope(|scope| {
+        let (sender, task) = mpsc::channel();
+        scope.spawn(move || {
+            let task = fs::canonicalize("/proc/thread-self").unwrap();
+            sender.send(task).unwrap();
+            segment.region().prefault();
+        });
+        let status = task.recv().unwrap().join("status");
+        wait_for("the thread blocks on the disk", || {
+            fs::read_to_string(&status).map_or(true, |status| status.contains("State:\tD"))
+        });
+        create(&shared.join("other"));
+        assert!(
+            thaw.wait().unwrap().success(),
+            "mmap has waited for the disk"
+        );
+    });
+}
+
 /// Freezes the leader's disk for a while, and asserts that the followers start no election.
 fn outlives_a_pause(nodes: &Nodes, disk: &Path) {
     let elections = || (1..3).map(|id| nodes.log(id).matches("CLOSED -> INIT").count());
@@ -104,7 +143,7 @@ fn outlives_a_pause(nodes: &Nodes, disk: &Path) {
 fn a_leader_survives_a_frozen_file_system() {
     let fresh = FreshDir::in_shm("node-frozen-image");
     let image = fresh.join("disk");
-    let file = std::fs::File::create(&image).unwrap();
+    let file = fs::File::create(&image).unwrap();
     file.set_len(IMAGE_BYTES).unwrap();
     // A new mount namespace makes the child's mounts disappear when it exits.
     let mut command = Command::new("unshare");

@@ -1,8 +1,8 @@
 //! Guards, which let the process survive a SIGBUS in a range of a file mapping.
 //!
 //! The signal handler looks up the faulting address in a list of guarded ranges. If it finds the
-//! address, it marks the guard as faulted and replaces the rest of the range with anonymous zero
-//! pages. The access then succeeds, and the guard's owner reports an error afterwards.
+//! address, it marks its guards as faulted and replaces the rest of the range with anonymous zero
+//! pages. The access then succeeds, and each guard's owner reports an error afterwards.
 
 use std::{
     io, iter, ptr,
@@ -85,20 +85,31 @@ fn add_entry() -> &'static Entry {
     }
 }
 
-/// Makes a faulting address accessible if it is guarded, and returns whether it did. The signal
-/// handler calls this.
-pub(super) fn recover(address: usize) -> bool {
-    let found = entries().find_map(|entry| {
+/// Returns the entries whose ranges contain `address`, each with the end of its range.
+fn covering(address: usize) -> impl Iterator<Item = (&'static Entry, usize)> {
+    entries().filter_map(move |entry| {
         let version = entry.version.load(SeqCst);
         let range = entry.start.load(SeqCst)..entry.end.load(SeqCst);
         let is_valid = version % 2 == 1 && entry.version.load(SeqCst) == version;
         (is_valid && range.contains(&address)).then_some((entry, range.end))
+    })
+}
+
+pub(super) fn is_guarded(address: usize) -> bool {
+    covering(address).next().is_some()
+}
+
+/// Makes a faulting address accessible if it is guarded, and returns whether it did. The signal
+/// handler calls this.
+pub(super) fn recover(address: usize) -> bool {
+    // Set the flags first, so that a thread which reaches the new pages also sees its flag.
+    let ends = covering(address).map(|(entry, end)| {
+        entry.has_faulted.store(true, SeqCst);
+        end
     });
-    let Some((entry, end)) = found else {
+    let Some(end) = ends.max() else {
         return false;
     };
-    // Set the flag first, so that a thread which reaches the new pages also sees the flag.
-    entry.has_faulted.store(true, SeqCst);
     let page = address & !(PAGE_SIZE.load(SeqCst) - 1);
     let rights = libc::PROT_READ | libc::PROT_WRITE;
     let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_FIXED | libc::MAP_NORESERVE;

@@ -11,7 +11,7 @@ use std::{
 
 use memmap2::Mmap;
 
-use super::guard::Guard;
+use super::guard::{Guard, is_guarded};
 use crate::mem::{Region, Span};
 
 /// The number of leading bytes that [`WriteMapping::store`] stores last.
@@ -151,6 +151,18 @@ impl WriteMapping {
     }
 }
 
+/// Runs `access` if the region is part of a [`WriteMapping`], and returns whether it did. The
+/// protection lasts for the whole call, even if the mapping's owner drops it meanwhile.
+pub(crate) fn if_guarded(region: &Region, access: impl FnOnce()) -> bool {
+    if !is_guarded(region.as_ptr().addr()) {
+        return false;
+    }
+    // SAFETY: the borrowed region outlives the guard. The users of its pages tolerate zeros, because
+    // another guard covers them already.
+    let guard = unsafe { Guard::new(region.as_ptr(), region.len()) };
+    guard.map(|_guard| access()).is_ok()
+}
+
 #[cfg(test)]
 #[cfg(not(miri))]
 mod tests {
@@ -218,13 +230,28 @@ mod tests {
     }
 
     #[test]
+    fn a_touch_stays_guarded_after_its_mapping_is_dropped() {
+        let directory = FreshDir::on_disk("dropped-mapping");
+        let path = directory.join("file");
+        fs::write(&path, vec![0; 3 * PART]).unwrap();
+        let region = FileRegions.open(&path).unwrap();
+        assert!(!if_guarded(&region, || ()));
+        let mapping = WriteMapping::new(region.clone()).unwrap();
+        truncate(&path);
+        assert!(if_guarded(&region, || {
+            drop(mapping);
+            region.touch();
+        }));
+    }
+
+    #[test]
     fn a_fault_in_a_touch_fails_later_stores() {
         let directory = FreshDir::on_disk("touched-mapping");
         let path = directory.join("file");
         fs::write(&path, vec![0; 3 * PART]).unwrap();
         let mut mapping = WriteMapping::new(FileRegions.open(&path).unwrap()).unwrap();
         truncate(&path);
-        mapping.region().touch();
-        assert!(!mapping.store(2 * PART, &Region::heap(64).span(0, 64).unwrap()));
+        mapping.region().part(PART, PART).unwrap().prefault();
+        assert!(!mapping.store(PART, &Region::heap(64).span(0, 64).unwrap()));
     }
 }

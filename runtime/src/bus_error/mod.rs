@@ -10,6 +10,7 @@ mod mappings;
 
 use std::{io, mem, sync::OnceLock};
 
+pub(crate) use mappings::if_guarded;
 pub use mappings::{ReadMapping, WriteMapping};
 
 const MESSAGE: &[u8] = b"cannot access a page of a mapped file (SIGBUS): most likely there is no space left on the file system of the Aeron directory or of an archive directory\n";

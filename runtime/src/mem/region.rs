@@ -150,6 +150,16 @@ impl Region {
     /// Faults in this region's pages, like [`Self::touch`] but faster. Pages for which the file
     /// system has no room stay missing. This may block.
     pub fn prefault(&self) {
+        // A write fault in a file on disk can wait for the disk. `MADV_POPULATE_WRITE` would hold
+        // the process's mmap lock meanwhile, and so block every thread that maps memory or grows
+        // the heap. A store to a page that is present locks only its own mapping.
+        let store_to_present_pages = || {
+            let _ = self.advise(memmap2::Advice::PopulateRead);
+            self.touch();
+        };
+        if crate::bus_error::if_guarded(self, store_to_present_pages) {
+            return;
+        }
         let done = self.advise(memmap2::Advice::PopulateWrite);
         // Linux before 5.14 cannot populate a mapping.
         if done.is_err_and(|error| error.raw_os_error() == Some(libc::EINVAL)) {

@@ -1,6 +1,6 @@
 //! The admin command that activates a service version (09 §19.4 Y 5).
 //!
-//! The leader asks every member anew, because one may have been restarted with another build. It
+//! The leader asks every member each time, because one may have been restarted with another build. It
 //! appends the activation only if all of them support the version.
 
 use taranis_runtime::clock::Now;

@@ -1,6 +1,6 @@
 //! A real snapshot from which the simulated members begin their log, as after `taranis cluster seed`.
 //!
-//! The snapshot's pieces are framed anew, because the term buffers and segment files of a real cluster
+//! The snapshot's pieces get new frames, because the term buffers and segment files of a real cluster
 //! would make every run slow.
 
 use std::{io, path::Path};

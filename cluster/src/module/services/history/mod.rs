@@ -156,7 +156,7 @@ impl Component for History {
             Event::Elected { leader, .. } => {
                 let horizon = (needs.log.latest_time(), needs.log.applied());
                 self.horizon.get_or_insert(horizon);
-                // A leader has nobody to ask, and a new log has no history.
+                // A leader has no other leader to ask, and a new log has no history.
                 if leader == needs.own.id || horizon.1 <= EVENT_LENGTH {
                     self.stop_asking(needs);
                     needs.finding.complete();
