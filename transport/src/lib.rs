@@ -37,7 +37,11 @@ pub mod uri;
 #[doc(hidden)]
 pub mod __private {
     pub use crate::{
-        client::publication::facts::refusals, driver::encryption::announcement::Announcement,
+        client::{
+            aeron::{event_position, remote_waker},
+            publication::{facts::refusals, offer_with_reserved_value},
+        },
+        driver::encryption::announcement::Announcement,
         uri::protection::response_channel,
     };
 }

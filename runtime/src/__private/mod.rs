@@ -6,6 +6,7 @@ mod memory;
 mod readiness;
 mod refusals;
 
+pub use crate::wakers::descriptor::{WakeDescriptor, wake_listeners};
 pub use cycle_time::{CycleStatus, CycleTime};
 pub use file_damage::FileDamage;
 pub use memory::{lock_memory, locked_memory_limit, reserve_heap};

@@ -15,6 +15,7 @@
 //! | 0 | parked threads, one bit each | each thread sets and clears its bit; a waking client clears all | clients, relaxed |
 //! | 8 | parked threads that read what clients publish | as above | as above |
 //! | 16, 24, 32, 40 | the pipe's process, descriptor, device and inode | the driver, once | clients; with a wrong value they find no pipe |
+//! | 48 | whether a client waits for data ([`WakeDescriptor`](super::descriptor::WakeDescriptor)) | such clients; the receiver, when it wakes them | the receiver, relaxed |
 //! | 64 + 8 n | the id of a client that sends wake-ups, or 0 if the slot is free | the client; the conductor frees it if the client has died | the driver's conductor, relaxed |
 #![expect(
     clippy::disallowed_types,
@@ -46,6 +47,11 @@ const PIPE: &str = "taranis-bell";
 const PAGE: usize = 4_096;
 const READERS_AT: usize = 8;
 const PIPE_AT: [usize; 4] = [16, 24, 32, 40];
+const LISTENERS_AT: usize = 48;
+/// The values of the word at `LISTENERS_AT`. A driver of an older release leaves it 0.
+const NO_LISTENERS: i64 = 1;
+const LISTENERS_AWAKE: i64 = 2;
+const LISTENERS_WAITING: i64 = 3;
 const CLIENT_SLOTS_AT: usize = 64;
 /// The number of clients that can register as sending wake-ups. The driver polls for any others.
 const CLIENT_SLOTS_MAX: usize = 128;
@@ -55,6 +61,7 @@ const CLIENT_SLOTS_MAX: usize = 128;
 pub(super) struct Gate {
     waiting: Word64,
     readers: Word64,
+    listeners: Word64,
     client_slots: Vec<Word64>,
     pipe: Pipe,
 }
@@ -86,10 +93,12 @@ impl Gate {
         if !is_named {
             std::fs::remove_file(directory.join(PIPE))?;
         }
+        word(LISTENERS_AT)?.fetch_set(NO_LISTENERS);
         let client_slots = (0..CLIENT_SLOTS_MAX).map(|at| word(CLIENT_SLOTS_AT + 8 * at));
         Ok(Self {
             waiting: word(0)?,
             readers: word(READERS_AT)?,
+            listeners: word(LISTENERS_AT)?,
             client_slots: client_slots.collect::<io::Result<_>>()?,
             pipe,
         })
@@ -117,6 +126,21 @@ impl Gate {
     pub(super) fn withdraw(&self, who: u64) {
         self.readers.fetch_and(!who.cast_signed());
         self.waiting.fetch_and(!who.cast_signed());
+    }
+
+    /// Wakes the clients that wait for data. Call this after writing data into an image.
+    #[inline]
+    pub(super) fn wake_listeners(&self) {
+        if self.listeners.load_relaxed() == NO_LISTENERS {
+            return;
+        }
+        // SYNC listeners: follows the stores of the data; pairs with `RemoteWaker::listen`.
+        fence(Ordering::SeqCst);
+        if self.listeners.load_relaxed() == LISTENERS_WAITING
+            && self.listeners.fetch_set(LISTENERS_AWAKE) == LISTENERS_WAITING
+        {
+            self.pipe.signal();
+        }
     }
 
     /// Returns whether a client has registered as sending wake-ups.
@@ -221,6 +245,25 @@ impl RemoteWaker {
         } else {
             self.waiting.clone()
         }
+    }
+
+    /// Returns the pipe that the driver writes to after [`Self::listen`].
+    pub(super) fn descriptor(&self) -> RawFd {
+        self.pipe.file.as_raw_fd()
+    }
+
+    /// Asks the driver to write to the pipe when it next receives data, and returns whether it is
+    /// certain to. The caller must then check for data once more.
+    pub(super) fn listen(&self) -> bool {
+        let listeners = self.page.word64(LISTENERS_AT).ok();
+        let Some(listeners) = listeners.filter(|it| it.load_relaxed() != 0) else {
+            return false;
+        };
+        let before = listeners.fetch_set(LISTENERS_WAITING);
+        // SYNC listeners: precedes the final check for data; pairs with `Gate::wake_listeners`.
+        fence(Ordering::SeqCst);
+        // Until now, the driver has omitted its fence.
+        before != NO_LISTENERS
     }
 
     #[cold]

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use taranis_runtime::{
     clock::Now,
     mem::{RegionMapper, counters::CountersReader},
+    wakers::RemoteWaker,
 };
 
 use super::{
@@ -298,6 +299,16 @@ impl Aeron {
     fn link(&self) -> &Link {
         &self.0.0
     }
+}
+
+/// Returns the client's connection to a driver that can wake it.
+pub fn remote_waker(aeron: &Aeron) -> Option<&RemoteWaker> {
+    aeron.link().remote_waker.as_deref()
+}
+
+/// Returns a number that changes whenever the driver broadcasts an event, such as a new image.
+pub fn event_position(aeron: &Aeron) -> i64 {
+    aeron.link().event_tail.load_acquire()
 }
 
 fn stream(channel: &str, stream_id: i32) -> Result<Stream, ClientError> {

@@ -7,7 +7,10 @@ use std::{
 };
 
 use crossbeam_channel::{Receiver, Sender, TrySendError, bounded};
-use taranis_runtime::{mem::counters::CountersReader, wakers::RemoteWaker};
+use taranis_runtime::{
+    mem::{Word64, counters::CountersReader},
+    wakers::RemoteWaker,
+};
 
 use super::{
     alarm::ConductorWaker,
@@ -35,6 +38,8 @@ pub(crate) struct Link {
     pub(super) signals: Signals,
     /// Wakes a Taranis driver in another process.
     pub(super) remote_waker: Option<Arc<RemoteWaker>>,
+    /// The tail position of the driver's broadcast.
+    pub(super) event_tail: Word64,
     /// Wakes the conductor. It is set only if the conductor sleeps on a dedicated thread.
     pub(super) alarm: OnceLock<Arc<ConductorWaker>>,
     requests: Sender<Request>,
@@ -46,6 +51,7 @@ impl Link {
         cnc: Cnc,
         counters: CountersReader,
         remote_waker: Option<Arc<RemoteWaker>>,
+        event_tail: Word64,
     ) -> (Arc<Self>, Receiver<Request>) {
         let (requests, receiver) = bounded(REQUESTS_MAX);
         let link = Self {
@@ -54,6 +60,7 @@ impl Link {
             counters,
             signals: Signals::new(),
             remote_waker,
+            event_tail,
             alarm: OnceLock::new(),
             requests,
         };

@@ -21,7 +21,7 @@
 //! closed handle reports that it is closed, and never accesses unmapped memory.
 
 mod adding;
-mod aeron;
+pub(crate) mod aeron;
 mod alarm;
 mod application;
 mod conductor;

@@ -147,7 +147,7 @@ impl ClientConductor {
         let liveness = Liveness::new(limits, cnc.driver_heartbeat_ms(), now.mono_ns);
         let client_id = cnc.next_correlation_id();
         let remote_waker = RemoteWaker::find(names, &context.aeron_dir, client_id).map(Arc::new);
-        let (link, requests) = Link::new(client_id, cnc, counters, remote_waker);
+        let (link, requests) = Link::new(client_id, cnc, counters, remote_waker, events.tail());
         let mut listeners = CounterListeners::default();
         if let Some(listener) = handlers.counters.take() {
             listeners.add(NULL_ID, listener);

@@ -122,3 +122,19 @@ impl Deref for Publication {
         &self.facts
     }
 }
+
+/// Like [`Publication::offer_parts`], but gives each frame this reserved value.
+///
+/// # Errors
+/// As [`Publication::offer`].
+#[inline]
+pub fn offer_with_reserved_value(
+    publication: &Publication,
+    parts: &[&[u8]],
+    value: i64,
+) -> Result<i64, Refused> {
+    let Publication { facts, appender } = publication;
+    let offered = appender.offer_parts(parts, facts.open_limit()?, Some(&mut |_| value));
+    facts.wake_consumers();
+    offered
+}

@@ -3,6 +3,7 @@
 use std::mem;
 
 use taranis_runtime::{
+    __private::wake_listeners,
     cycle::Cycle,
     io::{Datagram, Run, Socket},
 };
@@ -55,6 +56,9 @@ impl Receiver {
         }
         (self.links, self.opened, self.stamped) = (links, scratch, stamped);
         self.system.bytes_received.add(bytes as i64);
+        if mem::take(&mut self.has_new_data) {
+            wake_listeners(cycle.waker_registry);
+        }
         received
     }
 
@@ -146,6 +150,8 @@ impl Receiver {
                         destination: source.destination,
                         control: source.control,
                     };
+                    // A heartbeat has no length.
+                    self.has_new_data |= header.frame_length != 0 || is_end;
                     image.receive(data, run, reply, &self.system, now_ns)
                 }
                 None => ReceiveOutcome::Taken,

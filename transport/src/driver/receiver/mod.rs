@@ -83,6 +83,8 @@ pub struct Receiver {
     /// The agent's encryption, if the driver has it, and the buffer into which it opens datagrams.
     pub(super) links: Option<Box<Links>>,
     pub(super) opened: Vec<u8>,
+    /// Whether an image has received data since the waiting clients were last woken.
+    has_new_data: bool,
     pub(super) arrivals: Option<crate::cnc::arrivals::ArrivalJournal>,
 }
 
@@ -123,6 +125,7 @@ impl Receiver {
             tap: Tap::default(),
             links: None,
             opened: Vec::new(),
+            has_new_data: false,
             arrivals: None,
         }
     }
