@@ -8,7 +8,7 @@ use crate::{
     catalog::{Catalog, Recording},
     client::{ArchiveError, Connect},
     conductor::{ArchiveSetup, SetupError},
-    sums::{IS_DAMAGED, scan},
+    sums::scan,
 };
 
 pub use crate::{
@@ -17,7 +17,7 @@ pub use crate::{
         link::{Damage, End, RepairLink, Report, Request},
         scrub::ScrubSettings,
     },
-    sums::{PAGE, SECTOR},
+    sums::{IS_DAMAGED, PAGE, SECTOR},
 };
 
 /// Makes an archive record sector checksums, and scrub its recordings. While the returned link

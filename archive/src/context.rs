@@ -185,6 +185,13 @@ pub(crate) fn is_snapshot(channel: &str) -> bool {
     ChannelUri::parse(channel).is_ok_and(|uri| uri.get(keys::ALIAS) == Some("snapshot"))
 }
 
+/// Returns the alias of a channel if it is that of a clustered service's output stream.
+pub(crate) fn output_alias(channel: &str) -> Option<String> {
+    let uri = ChannelUri::parse(channel).ok()?;
+    let alias = uri.get(keys::ALIAS)?;
+    (alias.starts_with("cluster-") && alias.ends_with("-output")).then(|| alias.to_owned())
+}
+
 fn durability(sync_level: u32) -> Durability {
     match sync_level {
         0 => Durability::Taken,

@@ -35,8 +35,6 @@
 //! `term_history` and [`module`].
 //!
 //! ```no_run
-//! use std::time::Duration;
-//!
 //! use taranis_cluster::{
 //!     node::{NodeSettings, run_member},
 //!     service::{ClientSession, Cluster, ClusteredService, ServiceError},
@@ -56,7 +54,7 @@
 //!     ) -> Result<(), ServiceError> {
 //!         self.0 += 1;
 //!         if let Some(client) = session {
-//!             client.offer_within(cluster, Duration::from_secs(1), &self.0.to_le_bytes())?;
+//!             client.send(cluster, &self.0.to_le_bytes())?;
 //!         }
 //!         Ok(())
 //!     }

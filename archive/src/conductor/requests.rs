@@ -19,6 +19,7 @@ use crate::{
         ControlRequest,
         control::{AuthConnectRequest, ReplicateRequest2},
     },
+    context::output_alias,
     control::ClientRequest,
     error::ErrorCode,
 };
@@ -308,7 +309,15 @@ impl ConductorState {
                 recorders.position(store.recording(one.recording_id)?.id)
             }
             ControlRequest::MaxRecordedPositionRequest(one) => {
-                recorders.max_position(store.recording(one.recording_id)?)
+                let recording = store.recording(one.recording_id)?;
+                if let Some(position) = recorders.position(recording.id)
+                    && output_alias(&recording.original_channel).is_some()
+                {
+                    let segments = &mut self.segments;
+                    segments.sync(client_request, recording, position, &self.services)?;
+                    return Ok(Reply::Delegated);
+                }
+                recorders.max_position(recording)
             }
             ControlRequest::ArchiveIdRequest(_) => Some(self.services.archive_id),
             other => {

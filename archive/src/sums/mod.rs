@@ -80,7 +80,7 @@ pub(crate) fn sectors(range: Range<i64>) -> impl Iterator<Item = (i64, usize)> {
 }
 
 /// The words by which a client recognises damage. Aeron's protocol has no error code for it.
-pub(crate) const IS_DAMAGED: &str = "is damaged from position";
+pub const IS_DAMAGED: &str = "is damaged from position";
 
 /// Describes damage for an operator.
 pub(crate) fn describe(directory: &Path, segment: SegmentName, range: &Range<i64>) -> String {

@@ -302,6 +302,10 @@ impl ArchiveLink {
         self.orders.may_write()
     }
 
+    pub(crate) fn into_session(self) -> Session {
+        self.session
+    }
+
     /// Asks the archive to stop all started operations, without waiting for the responses.
     pub(crate) fn close(&mut self) {
         self.orders.stop_all(&mut self.session);

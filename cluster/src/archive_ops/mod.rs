@@ -11,7 +11,7 @@ pub(crate) mod link;
 pub(crate) mod login;
 pub(crate) mod offer;
 pub(crate) mod orders;
-mod purging;
+pub(crate) mod purging;
 pub(crate) mod recording;
 pub(crate) mod replication;
 pub(crate) mod retention;

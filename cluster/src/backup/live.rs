@@ -55,13 +55,34 @@ pub(super) struct LocalState {
     pub(super) session_id: i32,
 }
 
-/// The clients, settings and current time that a live copy needs in each step.
-pub(super) struct LiveContext<'a> {
+/// The clients, settings and current time that a copy needs in each step.
+pub(super) struct CopyContext<'a> {
     pub(super) aeron: &'a Aeron,
     /// The local archive.
     pub(super) archive: &'a mut ArchiveLink,
     pub(super) contexts: &'a Contexts,
     pub(super) now: Now,
+}
+
+impl CopyContext<'_> {
+    /// Begins to connect to a member's archive.
+    pub(super) fn connect(&mut self, source: &Source) -> Result<Connect, BackupError> {
+        let origin = self
+            .contexts
+            .origin(&source.member, self.archive.routes())?;
+        let context = ArchiveContext {
+            control_channel: origin.control_channel,
+            control_stream_id: origin.login.context().control_stream_id,
+            control_response_channel: origin
+                .response_channel
+                .unwrap_or_else(|| self.contexts.any_port()),
+            message_timeout: self.contexts.backup.progress_timeout,
+            credentials: origin.login.context().credentials.clone(),
+            client_name: self.contexts.name(),
+            ..ArchiveContext::default()
+        };
+        Ok(origin.login.with(context).connect(self.aeron, self.now)?)
+    }
 }
 
 enum Step {
@@ -103,21 +124,9 @@ impl Live {
     pub(super) fn begin(
         source: Source,
         wanted: LocalState,
-        ctx: &mut LiveContext<'_>,
+        ctx: &mut CopyContext<'_>,
     ) -> Result<Self, BackupError> {
-        let origin = ctx.contexts.origin(&source.member, ctx.archive.routes())?;
-        let context = ArchiveContext {
-            control_channel: origin.control_channel,
-            control_stream_id: origin.login.context().control_stream_id,
-            control_response_channel: origin
-                .response_channel
-                .unwrap_or_else(|| ctx.contexts.any_port()),
-            message_timeout: ctx.contexts.backup.progress_timeout,
-            credentials: origin.login.context().credentials.clone(),
-            client_name: ctx.contexts.name(),
-            ..ArchiveContext::default()
-        };
-        let connect = origin.login.with(context).connect(ctx.aeron, ctx.now)?;
+        let connect = ctx.connect(&source)?;
         Ok(Self {
             source,
             wanted,
@@ -181,7 +190,7 @@ impl Live {
     }
 
     /// Runs one duty cycle and returns the number of fragments read.
-    pub(super) fn poll(&mut self, ctx: &mut LiveContext<'_>) -> Result<usize, BackupError> {
+    pub(super) fn poll(&mut self, ctx: &mut CopyContext<'_>) -> Result<usize, BackupError> {
         let before = mem::discriminant(&self.step);
         let step = mem::replace(&mut self.step, Step::Transition);
         self.step = self.advance(step, ctx)?;
@@ -212,7 +221,7 @@ impl Live {
         Ok(0)
     }
 
-    fn advance(&self, step: Step, ctx: &mut LiveContext<'_>) -> Result<Step, BackupError> {
+    fn advance(&self, step: Step, ctx: &mut CopyContext<'_>) -> Result<Step, BackupError> {
         Ok(match step {
             Step::Connect(mut connect) => match connect.poll(ctx.aeron, ctx.now)? {
                 Some(session) => {
@@ -326,7 +335,7 @@ impl Live {
         theirs: Box<ArchiveLink>,
         log_start: i64,
         own: Option<RecordingInfo>,
-        ctx: &LiveContext<'_>,
+        ctx: &CopyContext<'_>,
     ) -> Result<Step, BackupError> {
         let (recording_id, from) = self.begin_at(log_start, own, ctx.contexts)?;
         let tag = ctx.aeron.next_correlation_id();
@@ -399,7 +408,7 @@ impl Live {
         &self,
         theirs: &mut ArchiveLink,
         stream: &mut Stream,
-        ctx: &mut LiveContext<'_>,
+        ctx: &mut CopyContext<'_>,
     ) -> Result<bool, BackupError> {
         let (session_id, stream_id) = (self.wanted.session_id, ctx.contexts.module.log_stream_id);
         let Some(replayed_on) = stream.subscription.try_resolve_channel_endpoint_port() else {

@@ -18,6 +18,7 @@
 //! | `agent`, `start` | The agent, and its startup sequence |
 //! | `running` | The main state machine: query, copy a snapshot, follow the log, update the recording log |
 //! | `sources`, `response` | Backup queries to members, and validation of their responses |
+//! | `retrieval`, `output` | The copy of a snapshot, and of the output streams before it |
 //! | `live` | The live copy of the log |
 //! | `identity` | The check that responses come from the same cluster |
 //! | `known_members` | The members that the node has learned of |
@@ -30,7 +31,9 @@ mod error;
 mod identity;
 mod known_members;
 mod live;
+mod output;
 mod response;
+mod retrieval;
 mod running;
 mod sources;
 mod start;

@@ -10,14 +10,14 @@ use super::{
     counters::{BackupState, Counters},
     error::BackupError,
     identity::BackupIdentity,
-    live::{Live, LiveContext, LocalState},
+    live::{CopyContext, Live, LocalState},
     response::{Source, read},
+    retrieval::Retrieval,
     sources::Sources,
     start::{Contexts, Starting},
 };
 use crate::{
     archive_ops::{
-        copying::Copy,
         garbage::Garbage,
         link::ArchiveLink,
         offer::Offer,
@@ -25,7 +25,7 @@ use crate::{
     },
     consensus::{election::Ticket, term_history::Change},
     module::ModuleError,
-    storage::recording_log::{Part, RecordingLog, SnapshotSet, Stamp},
+    storage::recording_log::{RecordingLog, SnapshotSet, Stamp},
 };
 
 /// The polling interval while an operation is pending. `SLOW_TICK_NS` applies while the node only
@@ -55,6 +55,8 @@ pub(super) struct Backup {
     /// Whether the cluster's log has diverged from the copy. If so, the cluster's snapshot is
     /// copied whatever its position.
     is_other_log: bool,
+    /// How often in a row the output streams could not be copied.
+    output_failures: u32,
     /// Recordings to delete once the recording log on disk no longer refers to them.
     garbage: Garbage,
     retention: Retention,
@@ -77,14 +79,6 @@ enum Step {
     Rest,
     /// Backing off before the next query.
     Pause,
-}
-
-/// A snapshot that is being copied, one recording at a time.
-struct Retrieval {
-    source: Source,
-    offer: Offer,
-    parts: Vec<Part>,
-    copy: Copy,
 }
 
 impl Backup {
@@ -110,6 +104,7 @@ impl Backup {
             live: None,
             copied: None,
             is_other_log: false,
+            output_failures: 0,
             garbage: mem::take(&mut starting.garbage),
             retention: Retention::new(),
             backoff: RetryBackoff::forgiving(longest_ns / FIRST_PAUSE, longest_ns),
@@ -227,7 +222,7 @@ impl Backup {
             self.leave_log();
         }
         if let Step::Retrieve(retrieval) = mem::replace(&mut self.step, Step::Pause) {
-            self.forget_parts(&retrieval);
+            self.garbage.discard(retrieval.recording_ids());
         }
         Ok(())
     }
@@ -251,9 +246,9 @@ impl Backup {
             },
             Step::Retrieve(mut retrieval) => {
                 if self.retrieve(&mut retrieval)? {
-                    let (offer, parts) = (retrieval.offer, retrieval.parts);
-                    self.copied = Some(Offer { parts, ..offer });
-                    self.begin_log(retrieval.source, cycle)?
+                    let (source, copied) = retrieval.finish();
+                    self.copied = Some(copied);
+                    self.begin_log(source, cycle)?
                 } else {
                     Step::Retrieve(retrieval)
                 }
@@ -350,57 +345,33 @@ impl Backup {
         match offer.filter(|offer| offer.at.log_position > here) {
             Some(offer) => {
                 self.forget_copied();
-                let copy = self.copy(&source, &offer, 0)?;
-                Ok(Step::Retrieve(Box::new(Retrieval {
-                    source,
-                    offer,
-                    parts: Vec::new(),
-                    copy,
-                })))
+                let mut ctx = CopyContext {
+                    aeron: &self.aeron,
+                    archive: &mut self.archive,
+                    contexts: &self.contexts,
+                    now: self.now,
+                };
+                let retrieval = Retrieval::begin(source, offer, self.is_other_log, &mut ctx)?;
+                Ok(Step::Retrieve(Box::new(retrieval)))
             }
             None => self.begin_log(source, cycle),
         }
     }
 
-    fn copy(&mut self, source: &Source, offer: &Offer, part: usize) -> Result<Copy, BackupError> {
-        let part = offer.parts.get(part);
-        let recording_id = part.map_or(-1, |part| part.recording_id);
-        Ok(Copy::new(
-            self.archive.archive_id(),
-            self.contexts
-                .origin(&source.member, self.archive.routes())?,
-            (recording_id, None),
-            self.contexts.backup.progress_timeout.0,
-        ))
-    }
-
-    /// Advances the snapshot copy, and returns whether all of its recordings have been copied.
+    /// Advances the snapshot copy, and returns whether it is complete.
     fn retrieve(&mut self, retrieval: &mut Retrieval) -> Result<bool, BackupError> {
-        let counters = self.aeron.counters();
-        let polled = retrieval
-            .copy
-            .poll(&mut self.archive, counters, self.now.mono_ns);
-        self.garbage.hold(retrieval.copy.recording_id());
-        let copied = match polled {
-            Ok(None) => return Ok(false),
-            Ok(Some(copied)) => copied,
-            Err(error) => {
-                self.forget_parts(retrieval);
-                return Err(error.into());
-            }
+        let mut ctx = CopyContext {
+            aeron: &self.aeron,
+            archive: &mut self.archive,
+            contexts: &self.contexts,
+            now: self.now,
         };
-        let (offer, parts) = (&retrieval.offer, &mut retrieval.parts);
-        let service_id = offer.parts.get(parts.len()).map(|part| part.service_id);
-        parts.push(Part {
-            service_id: service_id.unwrap_or(-1),
-            recording_id: copied.id,
-            end: Some(copied.end),
-        });
-        if parts.len() < offer.parts.len() {
-            retrieval.copy = self.copy(&retrieval.source, offer, parts.len())?;
-            return Ok(false);
+        let polled = retrieval.poll(&mut ctx, &mut self.output_failures);
+        self.garbage.hold(retrieval.recording_ids().last());
+        if polled.is_err() {
+            self.garbage.discard(retrieval.recording_ids());
         }
-        Ok(true)
+        polled
     }
 
     /// Starts the live copy of a member's log, unless one is already running.
@@ -415,7 +386,7 @@ impl Backup {
             snapshot: self.copied.as_ref().map(|copied| copied.at.log_position),
             session_id: cycle.rng.i32(..),
         };
-        let mut ctx = LiveContext {
+        let mut ctx = CopyContext {
             aeron: &self.aeron,
             archive: &mut self.archive,
             contexts: &self.contexts,
@@ -430,7 +401,7 @@ impl Backup {
         let Some(live) = &mut self.live else {
             return Ok(0);
         };
-        let mut ctx = LiveContext {
+        let mut ctx = CopyContext {
             aeron: &self.aeron,
             archive: &mut self.archive,
             contexts: &self.contexts,
@@ -528,13 +499,6 @@ impl Backup {
         {
             self.garbage.discard(live.recording_id());
         }
-    }
-
-    /// Discards the recordings of a snapshot copy that will not be completed.
-    fn forget_parts(&mut self, retrieval: &Retrieval) {
-        let parts = retrieval.parts.iter().map(|part| part.recording_id);
-        self.garbage
-            .discard(parts.chain(retrieval.copy.recording_id()));
     }
 
     /// Discards the pending copied snapshot, which a newer one replaces.

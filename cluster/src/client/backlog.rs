@@ -33,6 +33,10 @@ enum Kept {
     },
     NewLeader(LeaderChange),
     Reconnected(Reconnection),
+    ResponsesLost {
+        first: u64,
+        last: u64,
+    },
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -50,7 +54,7 @@ impl Kept {
         match self {
             Self::Message { payload, .. } => Some(size_of::<Self>() + payload.len()),
             Self::Session { detail, .. } => Some(size_of::<Self>() + detail.len()),
-            Self::NewLeader(_) | Self::Reconnected(_) => None,
+            Self::NewLeader(_) | Self::Reconnected(_) | Self::ResponsesLost { .. } => None,
         }
     }
 
@@ -75,12 +79,13 @@ impl Kept {
                 may_have_lost: change.may_have_lost,
             },
             Self::Reconnected(ref reconnection) => ClientEvent::Reconnected(reconnection),
+            Self::ResponsesLost { first, last } => ClientEvent::ResponsesLost { first, last },
         }
     }
 }
 
 impl Backlog {
-    /// Keeps a reconnection or a leader change. `session_id` and `offered` describe the session on
+    /// Keeps any event but a message or a session event. `session_id` and `offered` describe the session on
     /// which the leader changed.
     pub(super) fn keep(&mut self, event: ClientEvent<'_>, session_id: i64, offered: u64) {
         match event {
@@ -109,6 +114,9 @@ impl Backlog {
                     session_id,
                     offered,
                 }));
+            }
+            ClientEvent::ResponsesLost { first, last } => {
+                self.events.push_back(Kept::ResponsesLost { first, last });
             }
             ClientEvent::Message { .. } | ClientEvent::Session { .. } => {}
         }

@@ -9,6 +9,7 @@ use taranis_transport::client::{
 };
 
 use super::{
+    CallerId,
     backlog::Backlog,
     context::ClusterContext,
     error::ClusterError,
@@ -108,6 +109,16 @@ impl BlockingClient {
     /// Returns the current session, or `None` while the client is reconnecting.
     pub fn session(&mut self) -> Option<&mut ClusterSession> {
         self.inner.session()
+    }
+
+    /// See [`ClusterClient::committed`].
+    pub fn committed(&self) -> Option<u64> {
+        self.inner.committed()
+    }
+
+    /// See [`ClusterClient::caller_id`].
+    pub fn caller_id(&self) -> Option<CallerId> {
+        self.inner.caller_id()
     }
 
     /// Sends a request and waits for its response, which is matched as in [`ClusterClient::poll`].

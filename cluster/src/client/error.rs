@@ -6,6 +6,8 @@ use taranis_transport::{
     uri::UriError,
 };
 
+use crate::consensus::output::Cursor;
+
 /// An error of the cluster client.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -102,7 +104,8 @@ pub enum ClusterError {
         endpoints: String,
     },
     /// The cluster has forgotten this exactly-once client, so it is unknown whether the pending
-    /// request was applied. It is not sent again. The next request works as usual.
+    /// request or an unconfirmed offer was applied. Neither is sent again. The next request works as
+    /// usual, but a client with a window has ended.
     #[error(
         "the cluster has forgotten this client; the request may have been applied, and is not sent again"
     )]
@@ -125,6 +128,7 @@ pub enum ClusterError {
     },
     /// The cluster has lost messages of this exactly-once client that it had confirmed, for example
     /// because it was restored from a backup. A pending request has ended without being applied.
+    /// A client with a window has ended.
     #[error(
         "the cluster has only {count} of the {confirmed} messages that it had confirmed to this client"
     )]
@@ -141,4 +145,38 @@ pub enum ClusterError {
     /// The cluster sent a malformed message.
     #[error("the cluster sent a malformed message: {0}")]
     Malformed(#[from] Malformed),
+    /// Another process has resumed this client's caller. This client has ended.
+    #[error("another process has resumed this client's caller, so this client sends nothing more")]
+    Superseded,
+    /// A text is no caller id or cursor.
+    #[error("`{}` is invalid; expected {expected}", text.escape_debug())]
+    #[non_exhaustive]
+    Invalid {
+        /// The text that was given.
+        text: String,
+        /// A description of the expected syntax.
+        expected: &'static str,
+    },
+    /// No member still has the output after a consumer's cursor.
+    #[error("no member has the output after cursor {cursor}; the oldest cursor is {oldest}")]
+    #[non_exhaustive]
+    OutputPurged {
+        /// The consumer's cursor.
+        cursor: Cursor,
+        /// The oldest cursor from which a member has the output.
+        oldest: Cursor,
+    },
+    /// A consumer's cursor is no place in the output stream.
+    #[error(
+        "cursor {cursor} is not in the output stream of member {member_id}; it is from another \
+         cluster or service, or from output that a restore, a forced membership change or a power \
+         failure has undone, or a member has diverged"
+    )]
+    #[non_exhaustive]
+    UnknownCursor {
+        /// The consumer's cursor.
+        cursor: Cursor,
+        /// The id of a member that has refused it.
+        member_id: i32,
+    },
 }

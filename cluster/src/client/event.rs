@@ -39,6 +39,15 @@ pub enum ClientEvent<'a> {
     },
     /// The session has ended, and the client has opened another one.
     Reconnected(&'a Reconnection),
+    /// Offers of a client [with a window](super::ClusterClient::with_window) were applied, but the
+    /// service's responses to them are lost. A client's first offer has the number 1.
+    #[non_exhaustive]
+    ResponsesLost {
+        /// The number of the first such offer. Some or all of its responses may have arrived.
+        first: u64,
+        /// The number of the last one.
+        last: u64,
+    },
 }
 
 impl<'a> ClientEvent<'a> {
@@ -63,7 +72,7 @@ impl<'a> ClientEvent<'a> {
                 leadership_term_id,
                 leader_member_id,
             },
-            Self::Reconnected(_) => return None,
+            Self::Reconnected(_) | Self::ResponsesLost { .. } => return None,
         })
     }
 
@@ -71,7 +80,7 @@ impl<'a> ClientEvent<'a> {
     /// responded to, may have been lost.
     pub fn may_have_lost(&self) -> bool {
         match self {
-            Self::Message { .. } | Self::Session { .. } => false,
+            Self::Message { .. } | Self::Session { .. } | Self::ResponsesLost { .. } => false,
             Self::NewLeader { may_have_lost, .. } => *may_have_lost,
             Self::Reconnected(reconnection) => reconnection.offered > 0,
         }

@@ -15,15 +15,17 @@
 //! when the leader changes may be lost. A request is resent automatically, so it may be applied
 //! twice, unless the client is [exactly-once](ClusterClient::exactly_once). An application that
 //! calls `offer` must resend the message itself, except after a leadership transfer with
-//! [`ClusterContext::carry_over`] set.
+//! [`ClusterContext::carry_over`] set, or if the client [has a window](ClusterClient::with_window).
 //!
-//! A [query](BlockingClient::query) reads a service's state without writing to the log.
+//! A [query](BlockingClient::query) reads a service's state without writing to the log. A
+//! [`Consumer`] reads its output stream.
 
 mod admin;
 mod aeron_cluster;
 mod backlog;
 mod blocking;
 mod connect;
+mod consumer;
 mod context;
 mod egress;
 mod endpoints;
@@ -38,14 +40,18 @@ mod queries;
 mod reopening;
 mod requester;
 mod session;
+mod texts;
+mod waiting;
 
 #[doc(hidden)]
 pub use crate::compat::client::*;
+pub use crate::consensus::{codecs::callers::CallerId, output::Cursor};
 pub use admin::AdminResponse;
 pub use aeron_cluster::AeronCluster;
 pub use blocking::BlockingClient;
 pub use connect::Connect;
 pub(crate) use connect::PROTOCOL_VERSION;
+pub use consumer::Consumer;
 pub use context::ClusterContext;
 pub use egress::Egress;
 pub use endpoints::Endpoints;

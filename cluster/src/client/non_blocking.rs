@@ -13,9 +13,13 @@ use super::{
     opener::{Failure, Opener, may_pass},
     queries::{Querier, QueryAnswer, QueryOptions},
     requester::{Matcher, Requester},
-    session::{ClusterSession, State},
+    session::{ClusterSession, State, numbering::Numbering},
+    waiting::Waiter,
 };
-use crate::{archive_ops::login::Credentials, consensus::codecs::EventCode};
+use crate::{
+    archive_ops::login::Credentials,
+    consensus::codecs::{EventCode, callers::CallerId},
+};
 
 /// The non-blocking cluster client. It connects, follows the leader, keeps its session alive, and
 /// opens a new one whenever the session has ended. [`BlockingClient`](super::BlockingClient) is its
@@ -47,6 +51,8 @@ pub struct ClusterClient {
     credentials: Option<Credentials>,
     /// If set, the first `Requester` is kept, and opens the later sessions itself.
     is_exactly_once: bool,
+    /// The state of a client with a window, until its first session takes it.
+    windowed: Option<Box<Numbering>>,
     reconnects: bool,
     querier: Querier,
     opener: Opener,
@@ -61,6 +67,7 @@ pub struct ClusterClient {
     ended: Option<Reconnection>,
     /// Why the last attempt to connect failed.
     last_failure: Option<ClusterError>,
+    pub(super) waiter: Waiter,
 }
 
 impl ClusterClient {
@@ -76,6 +83,7 @@ impl ClusterClient {
             learned: Endpoints::default(),
             credentials: None,
             is_exactly_once: false,
+            windowed: None,
             reconnects: true,
             opener: Opener::default(),
             requester: None,
@@ -84,6 +92,7 @@ impl ClusterClient {
             close_detail: None,
             ended: None,
             last_failure: None,
+            waiter: Waiter::default(),
         })
     }
 
@@ -127,12 +136,61 @@ impl ClusterClient {
         self
     }
 
+    /// Makes sure that every [offer](Self::offer) is applied exactly once and in order, with up to
+    /// `window` of them in flight. Call it before the first poll.
+    ///
+    /// The client keeps each offer until it is [committed](Self::committed), and a full window is back
+    /// pressure. After a change of leader or session, it sends again exactly those that were not
+    /// applied. [`ClientEvent::ResponsesLost`] names those whose responses will not arrive.
+    ///
+    /// Such a client sends offers and queries, but no requests. It ends for good with
+    /// [`ClusterError::Expired`], [`ClusterError::RolledBack`] or [`ClusterError::Superseded`]. The
+    /// members and the service must run Taranis, with `cluster.rules = "strict"`.
+    #[must_use]
+    pub fn with_window(self, window: usize) -> Self {
+        self.windowed(Numbering::with_window(window, None))
+    }
+
+    /// Like [`Self::with_window`], but continues the client of another process, which has stored its
+    /// [`Self::caller_id`]. That process can never send again. Poll until [`Self::committed`] is known,
+    /// and go on with the message after that count.
+    #[must_use]
+    pub fn resume(self, caller_id: CallerId, window: usize) -> Self {
+        self.windowed(Numbering::with_window(window, Some(caller_id)))
+    }
+
+    fn windowed(mut self, numbering: Numbering) -> Self {
+        // The window itself sends again what a transfer has lost.
+        self.context.carry_over = false;
+        (self.requester, self.windowed) = (None, Some(Box::new(numbering)));
+        self.exactly_once()
+    }
+
+    /// Returns how many offers of a client with a window are committed, including those of the
+    /// processes that it has resumed. It is `None` until the cluster has accepted the client.
+    pub fn committed(&self) -> Option<u64> {
+        let window = self.numbering()?.window.as_ref()?;
+        window.committed().map(i64::cast_unsigned)
+    }
+
+    /// Returns the id for [`Self::resume`], once [`Self::committed`] is known. Store it before the
+    /// first offer.
+    pub fn caller_id(&self) -> Option<CallerId> {
+        self.committed().and(self.numbering()?.caller.id())
+    }
+
+    fn numbering(&self) -> Option<&Numbering> {
+        let current = self.requester.as_ref().map(|it| &it.session.numbering);
+        current.unwrap_or(&self.windowed).as_deref()
+    }
+
     /// Returns the current session, or `None` while the client is connecting.
     pub fn session(&mut self) -> Option<&mut ClusterSession> {
         open_session(self.requester.as_deref_mut())
     }
 
-    /// Sends a message, as [`ClusterSession::offer`] does. It is never resent on a later session.
+    /// Sends a message, as [`ClusterSession::offer`] does. It is never resent on a later session,
+    /// unless the client [has a window](Self::with_window).
     ///
     /// # Errors
     /// Returns [`Refused`]. The refusal is permanent only if the message is too long, or if the
@@ -140,7 +198,11 @@ impl ClusterClient {
     pub fn offer(&mut self, message: &[u8], now: Now) -> Result<i64, Refused> {
         self.check_open().map_err(|_| Refused::Closed)?;
         let session = self.session().ok_or(Refused::NotConnected)?;
-        match session.offer(message, now) {
+        let offered = session.offer(message, now);
+        if offered.is_err() && !session.window().is_some_and(|it| it.is_full()) {
+            self.waiter.on_refused_offer();
+        }
+        match offered {
             Err(Refused::Closed | Refused::MaxPositionExceeded) => Err(Refused::NotConnected),
             offered => offered,
         }
@@ -153,7 +215,9 @@ impl ClusterClient {
         request.clone_into(&mut self.request);
         let timeout_ns = self.context.request_timeout.0;
         self.request_deadline_ns = Some(now.mono_ns.saturating_add(timeout_ns));
-        if let Some(requester) = &mut self.requester {
+        if !self.has_window()
+            && let Some(requester) = &mut self.requester
+        {
             requester.begin(request, now);
         }
     }
@@ -254,6 +318,10 @@ impl ClusterClient {
             }
             handler(ClientEvent::Reconnected(&reconnection));
         }
+        if let Some(lost) = requester.session.window().and_then(|it| it.lost.take()) {
+            let [first, last] = [*lost.start(), *lost.end()].map(i64::cast_unsigned);
+            handler(ClientEvent::ResponsesLost { first, last });
+        }
         match polled {
             Err(error @ ClusterError::Closed { .. }) if !self.reconnects => {
                 self.abandon();
@@ -278,6 +346,12 @@ impl ClusterClient {
         let Some(deadline_ns) = self.request_deadline_ns.take() else {
             return Ok(false);
         };
+        if self.has_window() {
+            return Err(ClusterError::ExactlyOnceUnavailable {
+                why: "a client with a window sends only offers and queries",
+                may_be_applied: false,
+            });
+        }
         if let Some(requester) = &mut self.requester
             && requester.conclude(now)?
         {
@@ -314,8 +388,23 @@ impl ClusterClient {
         self.querier.answer()
     }
 
-    /// Fails if the session has ended, and no other is to replace it.
+    fn has_window(&self) -> bool {
+        self.numbering().is_some_and(|it| it.window.is_some())
+    }
+
+    /// Returns the time until which only a message from the cluster can give the client work, or
+    /// `None` if it must be polled.
+    pub(super) fn idle_until_ns(&mut self) -> Option<i64> {
+        let requester = self.requester.as_deref_mut()?;
+        let request_ns = self.request_deadline_ns.unwrap_or(i64::MAX);
+        let query_ns = self.querier.idle_until_ns(&requester.session)?;
+        Some(requester.idle_until_ns()?.min(request_ns).min(query_ns))
+    }
+
+    /// Fails if the client has ended, or if its session has and no other is to replace it.
+    #[inline]
     fn check_open(&self) -> Result<(), ClusterError> {
+        self.numbering().map_or(Ok(()), Numbering::check_final)?;
         if let (false, Some(requester)) = (self.reconnects, &self.requester)
             && let State::Closed { why } = requester.session.state()
         {
@@ -387,7 +476,9 @@ impl ClusterClient {
             tracing::warn!("{reconnection}");
             handler(ClientEvent::Reconnected(&reconnection));
         }
+        let has_request = has_request && !self.has_window();
         let mut requester = Box::new(Requester::from(session));
+        requester.session.numbering = self.windowed.take();
         if self.is_exactly_once {
             *requester = requester.exactly_once();
         }

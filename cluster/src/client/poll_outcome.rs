@@ -85,7 +85,14 @@ impl PollOutcome {
             Ok(egress @ ToClient::NewLeaderEvent(_)) if numbering.is_some() => {
                 dispatch(&egress, (known, image_id), self, &mut |_, _| {});
             }
-            Ok(egress) => dispatch(&egress, (known, image_id), self, handler),
+            Ok(egress) => {
+                if let (ToClient::SessionMessage(it), Some(numbering)) = (&egress, numbering)
+                    && it.header.cluster_session_id == known.cluster_session_id
+                {
+                    numbering.on_response(message.header.reserved_value);
+                }
+                dispatch(&egress, (known, image_id), self, handler);
+            }
             Err(error) => self.malformed = Some(error),
         }
         Action::Continue

@@ -165,6 +165,13 @@ impl Requester {
         self.answers.stage = Stage::Idle;
     }
 
+    /// See [`ClusterSession::is_settled`]. Returns the time of the next keep-alive.
+    pub(super) fn idle_until_ns(&self) -> Option<i64> {
+        let is_idle = matches!(self.answers.stage, Stage::Idle)
+            || self.is_in_flight() && self.answers.term == self.session.leadership_term_id();
+        (is_idle && self.session.is_settled()).then_some(self.keep_alive_ns)
+    }
+
     pub(super) fn answer(&self) -> &[u8] {
         &self.answers.last
     }

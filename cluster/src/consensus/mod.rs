@@ -1,8 +1,8 @@
 //! The protocol: its messages, and its rules as state machines without clock, socket or file.
 //!
 //! Start with `rules`, and then read `election` and `term_history`. `identity` and `roster` decide
-//! whose messages reach the election. `read_index` and `exactly_once` serve clients. `recorded`,
-//! `proposed` and `quorum` hold the proof types on which safety depends.
+//! whose messages reach the election. `read_index`, `exactly_once` and `output` serve clients.
+//! `recorded`, `proposed` and `quorum` hold the proof types on which safety depends.
 
 pub(crate) mod checkpoint;
 pub mod codecs;
@@ -15,6 +15,8 @@ pub mod evidence;
 pub(crate) mod exactly_once;
 pub(crate) mod identity;
 pub mod members;
+pub(crate) mod message_queue;
+pub(crate) mod output;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod proposed;
 #[cfg_attr(not(clippy), doc(hidden))]

@@ -10,7 +10,7 @@ use super::{
     },
     membership::{change_requests::Request, roster::RosterEvent},
     peers::backups::Proof,
-    repair::Supplied,
+    repair::{OutputMessage, Supplied},
     services::history::HistoryMessage,
     sessions::NodeRequest,
 };
@@ -105,6 +105,8 @@ pub(crate) enum Event {
     LogQuery(LogQuery),
     /// Another member has answered this one's query for a range of the log.
     LogBytes(Supplied),
+    /// Another member asks for a range of an output stream, or supplies one.
+    OutputRepair(OutputMessage),
     /// These ranges of the log are damaged, and no member supplies them.
     Unreadable(Vec<Range<i64>>),
     /// An operator has told this leader to stop the cluster.

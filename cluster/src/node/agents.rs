@@ -337,6 +337,7 @@ pub(crate) fn service(
     let relay = mark.relay();
     let container = ServiceContainer::new(aeron, context, Some(mark), service)?
         .with_validator(settings.app_version_validator)
+        .with_output(settings.added.output.clone())
         .with_halt(start.halt)
         .with_archive_credentials(start.credentials.to_archives.clone())
         .with_archive(archive_client(settings))?;

@@ -1,15 +1,16 @@
 //! A running digest of a service's output, which members compare to detect divergence.
 //!
-//! The digest covers messages to clients, messages to the cluster, timer requests and rejected
-//! events. There is one digest per second of cluster time. A deterministic service produces the
+//! The digest covers messages to clients, messages to the cluster, the output stream, timer requests
+//! and rejected events. There is one digest per second of cluster time. A deterministic service produces the
 //! same digest on every member, including followers, whose messages to clients are not actually
 //! sent.
 
 use super::capture::Output;
-use crate::consensus::codecs::ClusterTimeUnit;
+use crate::consensus::{
+    codecs::ClusterTimeUnit,
+    output::{hash, mix},
+};
 
-/// The hash multiplier: an odd number whose bits are well mixed.
-const FACTOR: u128 = 0x9E37_79B9_7F4A_7C15;
 /// The length of a digest interval. Members compare only intervals with the same start and end
 /// positions, so they need not agree on this value.
 const INTERVAL_NS: i64 = 1_000_000_000;
@@ -49,6 +50,8 @@ pub(crate) enum Destination {
     Session(i64),
     Cluster,
     Timers,
+    /// The output stream.
+    Stream,
     /// There is no destination, because the output is the service's rejection of an event.
     Nobody,
 }
@@ -102,9 +105,10 @@ impl OutputDigest {
             Destination::Cluster => (2, 0),
             Destination::Timers => (3, 0),
             Destination::Nobody => (4, 0),
+            Destination::Stream => (5, 0),
         };
         let begun = mix(mix(kind, id.cast_unsigned()), log_position.cast_unsigned());
-        let name = digest(begun, message);
+        let name = hash(begun, message);
         if self.is_retry(log_position, name) {
             return name;
         }
@@ -138,25 +142,6 @@ impl OutputDigest {
             self.refused.push(name);
         }
     }
-}
-
-fn digest(begun: u64, bytes: &[u8]) -> u64 {
-    let (words, rest) = bytes.as_chunks::<8>();
-    let digest = words
-        .iter()
-        .fold(begun, |digest, word| mix(digest, u64::from_le_bytes(*word)));
-    let mut last = [0; 8];
-    for (to, from) in last.iter_mut().zip(rest) {
-        *to = *from;
-    }
-    let length = u64::try_from(bytes.len()).unwrap_or(u64::MAX);
-    mix(mix(digest, u64::from_le_bytes(last)), length)
-}
-
-#[inline]
-const fn mix(digest: u64, word: u64) -> u64 {
-    let product = ((digest.rotate_left(23) ^ word) as u128 | 1 << 64).wrapping_mul(FACTOR);
-    (product as u64) ^ (product >> 64) as u64
 }
 
 #[cfg(test)]

@@ -26,6 +26,8 @@ pub enum Output {
     },
     /// The text of the [`Rejection`](super::Rejection) with which the service has refused the event.
     Rejection(String),
+    /// A message in the [output stream](Cluster::publish).
+    Published(Vec<u8>),
 }
 
 impl Output {
@@ -48,13 +50,17 @@ impl Output {
                 })
             }
             (Destination::Cluster, _) => outputs.resize_with(length, || Self::Message(buffer())),
+            (Destination::Stream, _) => outputs.resize_with(length, || Self::Published(buffer())),
             (Destination::Timers, &[id, deadline]) => outputs.push(Self::Timer {
                 id: i64::from_le_bytes(id),
                 deadline: Some(i64::from_le_bytes(deadline)).filter(|it| *it != i64::MAX),
             }),
             (Destination::Timers | Destination::Nobody, _) => return,
         }
-        if let Some(Self::Response { message, .. } | Self::Message(message)) = outputs.last_mut() {
+        if let Some(
+            Self::Response { message, .. } | Self::Message(message) | Self::Published(message),
+        ) = outputs.last_mut()
+        {
             bytes.clone_into(message);
         }
     }

@@ -16,6 +16,7 @@ use crate::consensus::codecs::{
     ClusterTimeUnit,
     service::{CancelTimer, ScheduleTimer},
 };
+use crate::consensus::output::Cursor;
 
 /// A service's handle to the cluster, valid for the duration of one callback.
 ///
@@ -119,6 +120,20 @@ impl<'a> Cluster<'a> {
     pub fn offer(&mut self, message: &[u8]) -> Result<i64, NotSent> {
         self.state.ensure_may_send()?;
         self.send_to_module(|state| state.send_to_cluster(message))
+    }
+
+    /// Appends a message to this service's output stream, and returns the cursor after it. It never
+    /// waits.
+    ///
+    /// Every member records the stream, and a [`Consumer`](crate::client::Consumer) reads it from any of
+    /// them. The service must make this call on every member, whatever the member's role.
+    ///
+    /// # Errors
+    /// Returns [`Refused::MessageTooLong`] for more than 128 KiB, and [`NotSent::NotAllowed`] in a callback
+    /// that does not apply an event of the log. The result is the same on all members.
+    #[inline]
+    pub fn publish(&mut self, message: &[u8]) -> Result<Cursor, NotSent> {
+        self.state.publish(message)
     }
 
     /// Schedules a timer. [`ClusteredService::on_timer_event`] is called on all members once the

@@ -193,6 +193,12 @@ pub trait ClusteredService: Send {
         Ok(())
     }
 
+    /// Returns whether a client with this principal may consume the [output stream](Cluster::publish).
+    /// It is called several times per second for each consumer, on that consumer's member.
+    fn may_consume(&self, _encoded_principal: &[u8]) -> bool {
+        true
+    }
+
     /// Returns a digest of the replicated state, if the service maintains one.
     ///
     /// Members compare digests about once per second of cluster time, and report a member that

@@ -17,6 +17,7 @@ use super::{
     error::ContainerError,
     log::commit::CommitPosition,
     module::{Connecting, ControlAdapter, ModuleProxy},
+    output::OutputSettings,
     recovery::RecoveryState,
     running::{End, Running},
     snapshot::Loading,
@@ -64,13 +65,7 @@ const POLL_INTERVAL_NS: i64 = 1_000_000;
 ///         message: &[u8],
 ///     ) -> Result<(), ServiceError> {
 ///         let Some(session) = session else { return Ok(()) };
-///         while let Err(not_sent) = session.offer(cluster, message) {
-///             if !not_sent.is_retryable() {
-///                 break;
-///             }
-///             cluster.idle()?;
-///         }
-///         Ok(())
+///         Ok(session.send(cluster, message)?)
 ///     }
 /// }
 ///
@@ -93,6 +88,7 @@ pub struct ServiceContainer {
     on_termination: Option<Halt>,
     archive: ArchiveLogin,
     validator: Validator,
+    output: OutputSettings,
 }
 
 enum Stage {
@@ -147,6 +143,7 @@ impl ServiceContainer {
             on_termination: None,
             archive: ArchiveLogin::default(),
             validator: Validator::default(),
+            output: OutputSettings::default(),
         })
     }
 
@@ -185,6 +182,11 @@ impl ServiceContainer {
     /// Sets the rule by which the application version of the log and of a snapshot is accepted.
     pub(crate) const fn with_validator(mut self, validator: Validator) -> Self {
         self.validator = validator;
+        self
+    }
+
+    pub(crate) const fn with_output(mut self, settings: OutputSettings) -> Self {
+        self.output = settings;
         self
     }
 
@@ -286,6 +288,7 @@ impl ServiceContainer {
             recovery,
         );
         state.set_validator(self.validator);
+        state.set_settings(self.output.clone());
         let archive = self.archive_context();
         let mut running = Running::new(state, recovering.control, commit, archive.clone());
         if !recovery.has_snapshot() {
@@ -477,15 +480,17 @@ impl Agent for ServiceContainer {
             counters.on_duty_cycle(cycle.now.mono_ns);
         }
         self.next_fault(cycle)?;
-        let is_reading = matches!(&self.stage, Stage::Running(running) if running.only_reads());
-        if is_reading {
+        let worked = self.work(cycle);
+        if let Stage::Running(running) = &mut self.stage
+            && running.may_sleep()
+        {
             wake_when_idle(cycle.wake, cycle.now);
         } else {
             cycle
                 .wake
                 .at(cycle.now.mono_ns.saturating_add(POLL_INTERVAL_NS));
         }
-        match self.work(cycle) {
+        match worked {
             Ok(work) => {
                 self.count_snapshot();
                 Ok(WorkStatus::Worked(work))

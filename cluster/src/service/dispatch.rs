@@ -69,8 +69,7 @@ impl Dispatch<'_> {
         let timestamp = message.header.timestamp;
         state.enter(position, timestamp, self.service);
         let id = message.header.cluster_session_id;
-        state.kept_answers().on_message(id, position);
-        let session = state.sessions().get(id).map(|_| ClientSession::of(id));
+        let session = state.on_message(id).then(|| ClientSession::of(id));
         state.apply(self.peers, "on_session_message", session, |cluster| {
             self.service
                 .on_session_message(cluster, session, timestamp, message.payload)

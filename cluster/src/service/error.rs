@@ -249,4 +249,23 @@ pub enum ContainerError {
          next start"
     )]
     DigestPanicked,
+    /// A client has fallen too far behind the messages that the service sends it.
+    #[error(
+        "clusterSessionId={id} is closed, because its client does not read its messages and \
+         output.{setting} is exceeded"
+    )]
+    #[non_exhaustive]
+    QueueOverflow {
+        /// The cluster session id.
+        id: i64,
+        /// The key of the limit.
+        setting: &'static str,
+    },
+    /// The archive does not record the output stream. The container retries.
+    #[error("cannot record the output stream, will retry: {detail}")]
+    #[non_exhaustive]
+    Output {
+        /// The cause.
+        detail: String,
+    },
 }

@@ -6,7 +6,7 @@
 //!   log image, up to the commit position ─────────────────► ServiceContainer
 //!                                                                  │ callbacks
 //!                                                                  ▼
-//!   clients ◄── egress ── ClientSession::offer ──────────── ClusteredService
+//!   clients ◄── egress ── ClientSession::send ───────────── ClusteredService
 //! ```
 //!
 //! Start with [`ClusteredService`], the trait that an application implements, and then read
@@ -14,12 +14,13 @@
 //!
 //! | File | Contents |
 //! |---|---|
-//! | `clustered_service`, `cluster`, `session` | The API for applications |
+//! | `clustered_service`, `cluster`, `session/` | The API for applications |
 //! | `container`, `running` | The agent: its start-up stages and its duty cycle |
 //! | `log/`, `dispatch` | Joining a log, replaying a missed range, reading the commit position, and dispatching events |
 //! | `answers` | The digest of the service's output, which members compare |
 //! | `checkpoints` | When the digests are kept, so that a replay can be compared with them |
 //! | `query`, `queries/` | Queries, which the service answers between the events of the log |
+//! | `output/` | The output stream: its recording, and its consumers |
 //! | `repeats` | The answers that are repeated to exactly-once clients |
 //! | `capture` | The output itself, which the test kit compares |
 //! | `offline` | Running a service over a recorded log, without a node |
@@ -48,6 +49,7 @@ mod failure;
 mod log;
 mod module;
 mod offline;
+mod output;
 mod panics;
 mod queries;
 mod recovery;
@@ -68,6 +70,7 @@ pub use error::{ContainerError, NotSent};
 pub(crate) use failure::ServiceFailure;
 pub(crate) use module::joined_log;
 pub(crate) use offline::OfflineContainer;
+pub(crate) use output::OutputSettings;
 pub use queries::api::{Query, QueryError};
 pub use session::{ClientSession, MOCKED_OFFER};
 pub use snapshot::{Snapshot, SnapshotReader, SnapshotWriter};

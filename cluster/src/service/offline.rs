@@ -42,6 +42,7 @@ impl OfflineContainer {
         let module = ModuleProxy::offline(context.service_id);
         let mut state = ServiceState::new(aeron, context, module, None, recovery);
         state.set_validator(Validator(Some(|_, _| true)));
+        state.output().is_discarded = true;
         let mut stored = snapshot.map(|(_, replay)| StoredState::new(replay));
         if let Some(stored) = &mut stored {
             stored.read_section(&mut state, peers.now())?;
@@ -73,7 +74,10 @@ impl OfflineContainer {
     ) -> Result<(), ContainerError> {
         let digest = self.state.digest();
         while let Some(output) = digest.captured.as_mut().and_then(Vec::pop) {
-            if let Output::Response { message, .. } | Output::Message(message) = output {
+            if let Output::Response { message, .. }
+            | Output::Message(message)
+            | Output::Published(message) = output
+            {
                 digest.spare.push(message);
             }
         }

@@ -30,7 +30,7 @@ pub(super) fn on_entry(
 ) -> Result<(), CallbackFailure> {
     match CallerEntry::decode(entry) {
         Ok(CallerEntry::CallerBound(bound)) => {
-            state.kept_answers().on_bound(&bound);
+            state.on_bound(&bound);
             if bound.has_wanted() && state.responds() {
                 repeat(state, peers, &bound).map_err(|Stopping| CallbackFailure::Stopped)?;
             }

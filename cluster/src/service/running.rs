@@ -10,6 +10,7 @@ use super::{
     error::ContainerError,
     log::{JoinedLog, Joining, burst::Burst, commit::CommitPosition},
     module::{ControlAdapter, ControlCommand, Join, Termination},
+    output::Publisher,
     queries::Queries,
     snapshot::Snapshots,
     state::{CallbackFailure, ServiceState},
@@ -29,6 +30,7 @@ pub(crate) struct Running {
     assembler: ImageAssembler,
     burst: Burst,
     queries: Queries,
+    publisher: Publisher,
     /// The latest join request, which waits until the current log has been read.
     next_join: Option<Join>,
     termination: Option<Termination>,
@@ -93,13 +95,20 @@ impl Running {
             requested_ack: None,
             acked_end: None,
             snapshots: Snapshots::new(archive.clone()),
+            publisher: Publisher::new(archive.clone()),
             archive,
         }
     }
 
-    /// Returns whether the container is only reading the live log, so that it can sleep until it is
-    /// woken instead of polling.
-    pub(super) fn only_reads(&self) -> bool {
+    /// Returns whether the container can sleep until it is woken, instead of polling.
+    pub(super) fn may_sleep(&mut self) -> bool {
+        self.only_reads()
+            && !self.state.sessions().has_backlog()
+            && !self.publisher.needs_polling(self.state.output())
+    }
+
+    /// Returns whether the container reads the live log, and neither takes a snapshot nor holds queries.
+    fn only_reads(&self) -> bool {
         let is_reading = matches!(&self.log, Log::Joined(log) if !log.is_part());
         is_reading && !self.snapshots.is_taking() && self.queries.is_empty()
     }
@@ -118,6 +127,7 @@ impl Running {
             || self.requested_ack.is_some()
             || self.snapshots.hold_log()
             || self.state.has_work()
+            || self.publisher.has_work(self.state.output(), now_ns)
             || self.state.checkpoints().is_idle(now_ns);
         if !has_work {
             // The idle time that follows must not count as the duration of the last callbacks.
@@ -168,6 +178,8 @@ impl Running {
         if !self.queries.is_empty() {
             work = work.saturating_add(self.answer_queries(service, cycle));
         }
+        work = work.saturating_add(self.state.flush_sessions(cycle.now.mono_ns));
+        work = work.saturating_add(self.publisher.work(&mut self.state, cycle.now));
         self.ack_on_request();
         if let Some(termination) = self.termination
             && self.state.standing().log_position >= termination.log_position
@@ -268,8 +280,13 @@ impl Running {
             Log::Joined(log) => log.position(),
             Log::None | Log::Joining(_) => self.state.standing().log_position,
         };
-        self.queries
-            .answer(&mut self.state, service, position, cycle.now.mono_ns)
+        self.queries.answer(
+            &mut self.state,
+            service,
+            &mut self.publisher,
+            position,
+            cycle.now.mono_ns,
+        )
     }
 
     fn ack_on_request(&mut self) {
@@ -318,6 +335,7 @@ impl Running {
                     Ok(0)
                 }
             },
+            Log::Joined(_) if self.publisher.holds_log(self.state.output()) => Ok(0),
             Log::Joined(_) => self.read_log(committed, service, cycle),
         }
     }

@@ -1,5 +1,5 @@
 // A single-member echo cluster. The consensus module runs on this program's main thread.
-use std::{error::Error, time::Duration};
+use std::error::Error;
 
 use taranis::cluster::{ClientSession, Cluster, ClusteredService, ServiceError};
 use taranis::node::{NodeSettings, Supervisor};
@@ -17,7 +17,7 @@ impl ClusteredService for Echo {
         message: &[u8],
     ) -> Result<(), ServiceError> {
         if let Some(session) = session {
-            session.offer_within(cluster, Duration::from_secs(1), message)?;
+            session.send(cluster, message)?;
         }
         Ok(())
     }

@@ -1,6 +1,6 @@
 // A single-member echo cluster whose whole data path spins on the main thread, pinned to a core.
 // For the lowest latency, isolate that core from the kernel's scheduler and from interrupts.
-use std::{error::Error, time::Duration};
+use std::error::Error;
 
 use taranis::cluster::{ClientSession, Cluster, ClusteredService, ServiceError};
 use taranis::node::{NodeSettings, Supervisor};
@@ -19,7 +19,7 @@ impl ClusteredService for Echo {
         message: &[u8],
     ) -> Result<(), ServiceError> {
         if let Some(session) = session {
-            session.offer_within(cluster, Duration::from_secs(1), message)?;
+            session.send(cluster, message)?;
         }
         Ok(())
     }

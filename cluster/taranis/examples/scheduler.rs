@@ -1,5 +1,5 @@
 // A single-member echo cluster on one thread, with a scheduler that favours the consensus module.
-use std::{error::Error, time::Duration};
+use std::error::Error;
 
 use taranis::cluster::{ClientSession, Cluster, ClusteredService, ServiceError};
 use taranis::node::{NodeSettings, Supervisor, ThreadingMode};
@@ -18,7 +18,7 @@ impl ClusteredService for Echo {
         message: &[u8],
     ) -> Result<(), ServiceError> {
         if let Some(session) = session {
-            session.offer_within(cluster, Duration::from_secs(1), message)?;
+            session.send(cluster, message)?;
         }
         Ok(())
     }

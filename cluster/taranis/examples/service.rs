@@ -1,5 +1,5 @@
 // A single-member cluster that numbers messages. After Ctrl-C and a restart, the count continues.
-use std::{error::Error, time::Duration};
+use std::error::Error;
 
 use taranis::cluster::{ClientSession, Cluster, ClusteredService, ServiceError};
 use taranis::node::{NodeSettings, run_member};
@@ -19,7 +19,7 @@ impl ClusteredService for Count {
         self.0 += 1;
         if let Some(session) = session {
             let answer = format!("{} is number {}", message.escape_ascii(), self.0);
-            session.offer_within(cluster, Duration::from_secs(1), answer.as_bytes())?;
+            session.send(cluster, answer.as_bytes())?;
         }
         Ok(())
     }

@@ -46,7 +46,8 @@ impl Hosts {
             on_bridge(&[
                 "add", &port, "type", "veth", "peer", "name", "eth0", "netns", name,
             ]);
-            on_bridge(&["set", &port, "master", "bridge", "up"]);
+            on_bridge(&["set", &port, "up"]);
+            hosts.set_connected(at, true);
             must(&["-n", name, "link", "set", "eth0", "up"]);
             hosts.give_address(at);
         }
@@ -69,6 +70,17 @@ impl Hosts {
         self.addresses[host] = format!("10.83.0.{}", host + 101);
         self.give_address(host);
         self.write_hosts_files();
+    }
+
+    /// Cuts a host off from all others, or connects it again.
+    pub(crate) fn set_connected(&self, host: usize, is_connected: bool) {
+        let port = format!("port{host}");
+        let master: &[&str] = if is_connected {
+            &["master", "bridge"]
+        } else {
+            &["nomaster"]
+        };
+        must(&[&["-n", &self.bridge, "link", "set", &port], master].concat());
     }
 
     fn write_hosts_files(&self) {

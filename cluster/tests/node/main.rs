@@ -32,6 +32,7 @@ mod kept;
 mod kills;
 mod logins;
 mod multicast_ingress;
+mod output;
 mod pauses;
 mod placements;
 mod purged_logs;

@@ -7,7 +7,7 @@ use crate::{
     catalog::{Catalog, Recording, recover::run_tag},
     checksum::Checksum,
     conductor::{recordings::recorders::Recorders, segments::Segments},
-    context::{Context, WriteMode},
+    context::{Context, WriteMode, output_alias},
     sums::{CHUNK, PAGE, SECTOR, SumAtomics},
 };
 
@@ -68,11 +68,23 @@ impl Files<'_> {
     /// Returns whether a recording has a part of a range, in a format that another copy asks for.
     pub(super) fn can_supply(&self, id: i64, range: Range<i64>, format: i32) -> bool {
         let extent = self.extent(id).filter(|it| it.clip(range).is_some());
-        extent.is_some_and(|it| {
-            [None, self.context.record_checksum]
-                .map(|checksum| format_of(it.recording, checksum))
-                .contains(&format)
+        extent.is_some_and(|it| self.has_format(it.recording, format))
+    }
+
+    /// Returns the id of the output stream with this format that is being recorded. A service has not
+    /// yet compared a stopped one with its snapshot.
+    pub(super) fn active_output(&self, format: i32) -> Option<i64> {
+        self.recorders.recording_ids().find(|id| {
+            self.catalog.get(*id).is_some_and(|it| {
+                output_alias(&it.original_channel).is_some() && self.has_format(it, format)
+            })
         })
+    }
+
+    fn has_format(&self, recording: &Recording, format: i32) -> bool {
+        [None, self.context.record_checksum]
+            .map(|checksum| format_of(recording, checksum))
+            .contains(&format)
     }
 
     /// Describes what a recording has of a range.
@@ -84,6 +96,7 @@ impl Files<'_> {
             range: extent.clip(range)?,
             run: run_tag(recording),
             format: format_of(recording, self.context.replay_checksum),
+            is_output: output_alias(&recording.original_channel).is_some(),
         })
     }
 }
@@ -106,7 +119,7 @@ impl Extent<'_> {
 }
 
 /// Hashes what the frames of two copies must have in common. Their session id fields may differ,
-/// unless a replay expects Aeron's `checksum` there.
+/// unless a replay expects Aeron's `checksum` there. The alias tells output streams apart.
 fn format_of(recording: &Recording, checksum: Option<Checksum>) -> i32 {
     let (shape, checksum) = (
         recording.geometry.shape(),
@@ -118,5 +131,9 @@ fn format_of(recording: &Recording, checksum: Option<Checksum>) -> i32 {
         recording.stream_id,
         checksum,
     ];
-    crc32fast::hash(format.map(i32::to_le_bytes).as_flattened()).cast_signed()
+    let mut hasher = crc32fast::Hasher::new();
+    hasher.update(format.map(i32::to_le_bytes).as_flattened());
+    let alias = output_alias(&recording.original_channel);
+    hasher.update(alias.unwrap_or_default().as_bytes());
+    hasher.finalize().cast_signed()
 }

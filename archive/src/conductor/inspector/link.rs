@@ -20,6 +20,8 @@ pub struct Damage {
     pub run: i64,
     /// A hash of what two copies must have in common for one to take bytes from the other.
     pub format: i32,
+    /// Whether the recording is a clustered service's output stream.
+    pub is_output: bool,
 }
 
 /// A request to the archive. Its range lies within one page.
@@ -29,8 +31,8 @@ pub enum Request {
     Read {
         /// A value that the answer repeats.
         token: i64,
-        /// The recording id.
-        recording_id: i64,
+        /// The recording id, or `None` for the active output stream with that format.
+        recording_id: Option<i64>,
         /// The positions.
         range: Range<i64>,
         /// The [format](Damage::format) of the other copy.

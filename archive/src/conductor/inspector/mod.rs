@@ -253,16 +253,21 @@ impl Inspector {
                 range,
                 format,
             }) => {
-                if !files.can_supply(recording_id, range.clone(), format) {
+                let id = recording_id.or_else(|| files.active_output(format));
+                let Some(recording_id) =
+                    id.filter(|id| files.can_supply(*id, range.clone(), format))
+                else {
                     // The range may only lack its entries, which the next request will then find.
-                    files.is_readable(recording_id, range.end);
+                    if let Some(id) = id {
+                        files.is_readable(id, range.end);
+                    }
                     self.link.send(Report::Read {
                         token,
                         position: range.start,
                         bytes: Vec::new(),
                     });
                     return true;
-                }
+                };
                 (recording_id, range, Purpose::Serve { token })
             }
             Some(Request::Write(damage, bytes)) => {

@@ -181,6 +181,10 @@ impl Recorders {
         self.find(recording_id).is_some()
     }
 
+    pub(crate) fn recording_ids(&self) -> impl Iterator<Item = i64> {
+        self.active.iter().map(|one| one.recording_id)
+    }
+
     /// Returns the values that the recorder shares for an active recording.
     pub(crate) fn atomics(&self, recording_id: i64) -> Option<&RecordingAtomics> {
         self.find(recording_id).map(|one| &one.words)

@@ -7,6 +7,7 @@
 mod attachment;
 mod migration;
 pub(super) mod removal;
+mod syncs;
 mod truncation;
 
 use std::path::Path;
@@ -18,6 +19,7 @@ use taranis_runtime::{
 };
 use taranis_transport::client::Image;
 
+use self::syncs::Syncs;
 use super::{
     recordings::{recorders::Recorders, sealing::Sealer, subscriptions::Subscriptions},
     refusal::Refusal,
@@ -49,6 +51,7 @@ pub(crate) struct Segments {
     attachments: Attachments,
     migrations: Migrations,
     sealer: Sealer,
+    syncs: Syncs,
 }
 
 impl Segments {
@@ -59,6 +62,7 @@ impl Segments {
             attachments: Attachments::default(),
             migrations: Migrations::default(),
             sealer: Sealer::new(directory.to_owned()),
+            syncs: Syncs::default(),
         }
     }
 
@@ -298,6 +302,18 @@ impl Segments {
         self.sealer.add(id, &services.store, services.now.mono_ns);
     }
 
+    /// Syncs an active recording up to `position`, and then responds with that position.
+    pub(super) fn sync(
+        &mut self,
+        client_request: ClientRequest,
+        recording: &Recording,
+        position: i64,
+        services: &Services,
+    ) -> Result<(), Refusal> {
+        self.syncs
+            .add(client_request, recording, position, services)
+    }
+
     /// Handles a sync that failed after its recording had ended. It is unknown which recording that
     /// was, so none of the recently stopped ones may be sealed.
     pub(super) fn forbid_pending_seals(&self, store: &mut CatalogStore) {
@@ -336,6 +352,7 @@ impl Segments {
         let left = self.removals.ended(left)?;
         let left = self.migrations.ended(left)?;
         let left = self.attachments.ended(left, files)?;
+        let left = self.syncs.ended(left, files)?;
         self.sealer.ended(left, files)
     }
 
@@ -358,7 +375,7 @@ impl Segments {
         let (removals, migrations) = (&mut self.removals, &mut self.migrations);
         let sealer = &mut self.sealer;
         work += removals.turn(services, sealer, inspected, cycle);
-        work += self.attachments.turn(services, cycle);
+        work += self.attachments.turn(services, cycle) + self.syncs.turn(services, cycle);
         if !inspected.is_some_and(|id| migrations.involve(id)) {
             work += migrations.turn(services, removals, sealer, replays, cycle);
         }
@@ -410,7 +427,8 @@ fn check_detach(
 
 impl Readiness for Segments {
     fn add_deadlines(&self, schedule: &mut Schedule) {
-        let is_busy = self.is_changing_files() || self.attachments.are_busy();
+        let is_busy =
+            self.is_changing_files() || self.attachments.are_busy() || self.syncs.are_busy();
         schedule.add(Due::busy_if(is_busy || self.sealer.is_busy()));
         schedule.add(Due::At(self.sealer.deadline_ns()));
     }

@@ -95,6 +95,7 @@ enum Sub {
     #[command(name = "pub")]
     Publish(messages::Publish),
     Request(messages::Request),
+    Consume(messages::Consume),
     Sim(sim::Sim),
     Stat(stat::Stat),
     Streams(streams::Streams),
@@ -136,6 +137,7 @@ fn main() -> ExitCode {
         Sub::Node(node) => node.run(),
         Sub::Publish(publish) => publish.run(),
         Sub::Request(request) => request.run(),
+        Sub::Consume(consume) => consume.run(),
         Sub::Sim(sim) => sim.run(),
         Sub::Stat(stat) => stat.run(),
         Sub::Streams(streams) => streams.run(),

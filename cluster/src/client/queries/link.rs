@@ -93,6 +93,10 @@ impl Link {
         Ok(true)
     }
 
+    pub(super) const fn has_unsent(&self) -> bool {
+        !self.held.is_empty()
+    }
+
     pub(super) fn on_poll(&mut self, session: &mut ClusterSession, now: Now) {
         self.flush(session, now);
         self.has_sent = false;
@@ -150,11 +154,8 @@ impl Link {
 }
 
 impl Follower {
-    /// A session learns of new members only from a new leader, so the configured ones count too.
     fn new(member_id: i32, session: &ClusterSession) -> Result<Self, ClusterError> {
-        // The list was checked when the session was opened.
-        let configured = Endpoints::parse(&session.context().ingress_endpoints).unwrap_or_default();
-        let endpoints = session.endpoints.extended(&configured);
+        let endpoints = known_members(session);
         if !endpoints.ids().any(|id| id == member_id) {
             let endpoints = endpoints.to_string();
             return Err(ClusterError::UnknownMember {
@@ -189,4 +190,12 @@ impl Follower {
         self.publication = self.publication.take().or_else(|| self.pending.take());
         Ok(None)
     }
+}
+
+/// Returns the members that a session can query. It learns of new members only from a new leader, so
+/// the configured ones count too.
+pub(in crate::client) fn known_members(session: &ClusterSession) -> Endpoints {
+    // The list was checked when the session was opened.
+    let configured = Endpoints::parse(&session.context().ingress_endpoints).unwrap_or_default();
+    session.endpoints.extended(&configured)
 }

@@ -11,6 +11,7 @@ mod querier;
 use taranis_runtime::clock::Now;
 use taranis_transport::client::ExclusivePublication;
 
+pub(super) use link::known_members;
 pub use options::{Level, QueryAnswer, QueryOptions};
 pub use querier::Querier;
 
@@ -74,6 +75,11 @@ impl QueryState {
         };
         active.unsupported_term = active.unsupported_term.max(term);
         true
+    }
+
+    pub(super) fn has_unsent(&self) -> bool {
+        let mut links = self.active.iter().flat_map(|active| &active.links);
+        links.any(Link::has_unsent)
     }
 
     /// Sends the queries that were held back to share a message.

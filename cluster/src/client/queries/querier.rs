@@ -112,6 +112,15 @@ impl Querier {
         Ok(false)
     }
 
+    /// Returns the time of the next repetition or the timeout, or `None` if the query is unsent.
+    pub(in crate::client) fn idle_until_ns(&self, session: &ClusterSession) -> Option<i64> {
+        let Some(deadline_ns) = self.deadline_ns else {
+            return Some(i64::MAX);
+        };
+        let current = (session.cluster_session_id(), session.leadership_term_id());
+        (self.sent_in == Some(current)).then_some(deadline_ns.min(self.repeat_ns))
+    }
+
     pub(in crate::client) fn answer(&self) -> QueryAnswer<'_> {
         QueryAnswer {
             bytes: &self.answer,

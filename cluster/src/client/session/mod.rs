@@ -35,6 +35,7 @@ use crate::consensus::codecs::{
     resumption::AnswersPending,
     transfer::{HandingOver, Invitation},
 };
+use crate::consensus::exactly_once::Window;
 use numbering::Numbering;
 use resumption::Resumption;
 use transfer::{NOT_CARRIED, Transfer};
@@ -238,7 +239,7 @@ impl ClusterSession {
     }
 
     /// Resends (carries over) the messages that the previous leader did not accept during a
-    /// leadership transfer.
+    /// leadership transfer, and the lost offers of a window.
     #[inline]
     fn carry_over(&mut self, now: Now) -> Result<(), Refused> {
         while let Some(message) = self.transfer.untaken.pop_front() {
@@ -247,7 +248,12 @@ impl ClusterSession {
                 return Err(refused);
             }
         }
-        Ok(())
+        numbering::resend(self, now)
+    }
+
+    #[inline]
+    pub(super) fn window(&mut self) -> Option<&mut Window> {
+        self.numbering.as_mut()?.window.as_mut()
     }
 
     #[inline]
@@ -268,7 +274,7 @@ impl ClusterSession {
         let position = self.send(&[&bytes, message], now)?;
         self.numbering
             .iter_mut()
-            .for_each(|it| it.on_sent(is_request));
+            .for_each(|it| it.on_sent(message, is_request));
         Ok(position)
     }
 
@@ -322,6 +328,18 @@ impl ClusterSession {
         Queries(self)
     }
 
+    /// Returns whether the session waits only for messages on its egress.
+    pub(super) fn is_settled(&self) -> bool {
+        matches!(self.link, Link::Connected)
+            && self.transfer.is_idle()
+            && self.numbering.as_ref().is_none_or(|it| it.is_settled())
+            && !self.queries.has_unsent()
+    }
+
+    pub(super) const fn egress(&mut self) -> &mut Subscription {
+        &mut self.egress
+    }
+
     pub(super) fn context(&self) -> &ClusterContext {
         &self.context
     }
@@ -341,7 +359,8 @@ impl ClusterSession {
         self.numbering.as_mut().map_or(Ok(()), |it| it.check())?;
         // A new leader's messages arrive on a new image, so wake up for client events too.
         self.aeron.wake_for_events();
-        let (mut polled, mut poll_outcome) = self.read(self.context.carry_over, &mut handler);
+        let defers_new_leader = self.context.carry_over || self.window().is_some();
+        let (mut polled, mut poll_outcome) = self.read(defers_new_leader, &mut handler);
         if poll_outcome.has_deferred
             && poll_outcome.change.is_none()
             && self.is_previous_leader_drained(now)
@@ -479,8 +498,8 @@ impl ClusterSession {
         message: &impl Message,
         now: Now,
     ) -> Result<i64, Refused> {
-        let mut bytes = [0; 64];
-        let length = message.encode(&mut bytes).expect("it has at most 64 bytes");
+        let mut bytes = [0; 96];
+        let length = message.encode(&mut bytes).expect("it has at most 96 bytes");
         self.send(&[&bytes[..length]], now)
     }
 

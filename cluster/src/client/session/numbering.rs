@@ -8,8 +8,8 @@ use super::{ClusterSession, SessionInfo};
 use crate::{
     client::{egress::Egress, error::ClusterError},
     consensus::{
-        codecs::callers::{AnswerKind, BindCode, Bound, ToCaller},
-        exactly_once::{Caller, Fate, RolledBack},
+        codecs::callers::{AnswerKind, Applied, BindCode, Bound, CallerId, Stamp, ToCaller},
+        exactly_once::{Caller, Fate, RolledBack, Window},
     },
 };
 
@@ -19,6 +19,8 @@ const REPEAT_NS: i64 = 1_000_000_000;
 
 const SILENT: &str = "the leader does not respond to the request for them; it runs Aeron or an \
     older release of Taranis, or the cluster is suspended";
+const NO_REPORT: &str = "the leader's service does not report to a client with a window; it runs in \
+    Aeron's Java container or an older release of Taranis, or it does not respond to clients";
 const FULL: &str = "the cluster has as many such clients as its cluster.max_callers allows";
 const NOT_STRICT: &str = "they need cluster.rules = \"strict\" on the members";
 
@@ -44,22 +46,42 @@ pub(crate) struct Numbering {
     pub(crate) fate: Option<Fate>,
     /// The repeated answers to the pending request, until the `Requester` takes them.
     pub(crate) repeated: Vec<(AnswerKind, Vec<u8>)>,
+    /// Set if the client sends its offers again.
+    pub(crate) window: Option<Window>,
+    /// With a window, the leader's consent, until a service has reported in the same attempt.
+    consent: Option<Bound>,
+    /// The latest attempt in which a service has reported.
+    reported_attempt: Option<i64>,
 }
 
-/// An error that the next poll returns.
+/// An error that the next poll returns. With a window, all but `Unavailable` are final.
 #[derive(Clone, Copy, Debug)]
 enum Trouble {
     Unavailable(&'static str),
     RolledBack(RolledBack),
+    Expired,
+    Superseded,
 }
 
 impl Numbering {
+    /// Returns the state of a client with a window, which takes over `caller` if that is given.
+    pub(crate) fn with_window(capacity: usize, caller: Option<CallerId>) -> Self {
+        Self {
+            caller: caller.map(Caller::resuming).unwrap_or_default(),
+            window: Some(Window::new(capacity)),
+            ..Self::default()
+        }
+    }
+
     /// Returns the value for the timestamp in the next message's header: its number, which is
     /// negated for a request, because the session must not carry a request over.
     #[inline]
     pub(super) fn stamp(&self, length: usize, is_request: bool) -> Result<i64, Refused> {
         let (number, max) = (self.caller.next_number(), self.max_length);
         let number = number.ok_or(Refused::BackPressured)?;
+        if self.window.as_ref().is_some_and(Window::is_full) {
+            return Err(Refused::BackPressured);
+        }
         if length > max {
             return Err(Refused::MessageTooLong { length, max });
         }
@@ -71,7 +93,10 @@ impl Numbering {
     }
 
     #[inline]
-    pub(super) const fn on_sent(&mut self, is_request: bool) {
+    pub(super) fn on_sent(&mut self, message: &[u8], is_request: bool) {
+        if let Some(window) = &mut self.window {
+            window.on_sent(message);
+        }
         if is_request {
             self.caller.on_request();
         } else {
@@ -88,7 +113,22 @@ impl Numbering {
     /// Returns whether an offer was lost in the latest change of leader or session. Until the
     /// leader has said so, it returns whether one may have been.
     pub(crate) const fn may_have_lost(&self) -> bool {
-        self.has_lost || !self.caller.is_bound() && self.caller.has_unconfirmed_offers()
+        self.window.is_none()
+            && (self.has_lost || !self.caller.is_bound() && self.caller.has_unconfirmed_offers())
+    }
+
+    /// Returns whether nothing waits to be sent or reported.
+    pub(super) fn is_settled(&self) -> bool {
+        let has_unsent = self.window.as_ref().is_some_and(|it| !it.unsent.is_empty());
+        self.caller.is_bound() && self.trouble.is_none() && !has_unsent
+    }
+
+    /// Takes the reserved value of a response's frame.
+    #[inline]
+    pub(crate) fn on_response(&mut self, reserved_value: i64) {
+        if let Some(window) = &mut self.window {
+            window.on_response(Stamp::decode(reserved_value));
+        }
     }
 
     /// Notes a new leader. `carried` is the number of offers that the session will send again, if
@@ -113,22 +153,69 @@ impl Numbering {
         self.has_lost |= carried.is_none() && self.carried > 0;
         self.carried = carried.unwrap_or(0);
         self.caller.unbind();
-        (self.requested_ns, self.ask_again_ns) = (None, None);
+        (self.requested_ns, self.ask_again_ns, self.consent) = (None, None, None);
     }
 
     /// Takes a message from the egress that the session itself does not know.
-    #[cold]
     pub(crate) fn on_message(&mut self, message: &[u8], session: i64) -> Result<(), Malformed> {
         match ToCaller::decode(message)? {
-            ToCaller::Bound(bound) if bound.cluster_session_id == session => self.on_bound(&bound),
+            ToCaller::Bound(bound) if bound.cluster_session_id == session => {
+                if self.window.is_some() {
+                    self.on_bound_with_window(&bound);
+                } else {
+                    self.on_bound(&bound);
+                }
+            }
+            ToCaller::Applied(it) if it.cluster_session_id == session => self.on_applied(&it),
             ToCaller::Repeated(it)
                 if it.cluster_session_id == session && self.caller.wants(it.attempt) =>
             {
                 self.repeated.push((it.kind, it.answer.to_vec()));
             }
-            ToCaller::Bound(_) | ToCaller::Repeated(_) | ToCaller::Unknown(_) => {}
+            ToCaller::Bound(_)
+            | ToCaller::Repeated(_)
+            | ToCaller::Applied(_)
+            | ToCaller::Unknown(_) => {}
         }
         Ok(())
+    }
+
+    fn on_applied(&mut self, report: &Applied) {
+        let Some(window) = &mut self.window else {
+            return;
+        };
+        if self.caller.is_bound() || report.attempt != self.caller.attempt() {
+            return window.on_applied(report.service_id, report.count);
+        }
+        window.on_service(report.service_id, report.count);
+        self.reported_attempt = Some(report.attempt);
+        if let Some(consent) = self.consent.take() {
+            self.on_bound_with_window(&consent);
+        }
+    }
+
+    fn on_bound_with_window(&mut self, bound: &Bound) {
+        let is_current = !self.caller.is_bound() && bound.attempt == self.caller.attempt();
+        let has_ended = self.check_final().is_err();
+        let Some(window) = self.window.as_mut().filter(|_| is_current && !has_ended) else {
+            return;
+        };
+        let (count, confirmed) = (bound.count, window.committed().unwrap_or(0));
+        match bound.code {
+            BindCode::Ok if count < confirmed => {
+                self.trouble = Some(Trouble::RolledBack(RolledBack { count, confirmed }));
+            }
+            BindCode::Ok if self.reported_attempt != Some(bound.attempt) => {
+                self.consent = Some(*bound);
+            }
+            BindCode::Ok => {
+                window.settle(count);
+                self.on_bound(bound);
+            }
+            BindCode::Expired | BindCode::OtherPrincipal => self.trouble = Some(Trouble::Expired),
+            BindCode::Superseded => self.trouble = Some(Trouble::Superseded),
+            BindCode::TooManyCallers | BindCode::NotStrict => self.on_bound(bound),
+        }
     }
 
     fn on_bound(&mut self, bound: &Bound) {
@@ -141,7 +228,7 @@ impl Numbering {
         self.fate = self.fate.or(settlement.request);
         self.trouble = match bound.code {
             BindCode::Ok => settlement.rolled_back.map(Trouble::RolledBack),
-            BindCode::Expired | BindCode::OtherPrincipal => {
+            BindCode::Expired | BindCode::OtherPrincipal | BindCode::Superseded => {
                 self.ask_again_ns = None;
                 None
             }
@@ -150,15 +237,32 @@ impl Numbering {
         };
     }
 
-    /// Returns the error that an earlier poll has found, once.
+    /// Returns the error that an earlier poll has found, once unless it is final.
     #[inline]
     pub(super) fn check(&mut self) -> Result<(), ClusterError> {
-        match self.trouble.take() {
-            None => Ok(()),
-            Some(Trouble::Unavailable(why)) => Err(self.unavailable(why)),
-            Some(Trouble::RolledBack(RolledBack { count, confirmed })) => {
-                Err(ClusterError::RolledBack { count, confirmed })
+        self.check_final()?;
+        self.trouble.take().map_or(Ok(()), |it| Err(self.error(it)))
+    }
+
+    /// Fails if a client with a window can never send again.
+    #[inline]
+    pub(crate) fn check_final(&self) -> Result<(), ClusterError> {
+        match self.trouble {
+            None | Some(Trouble::Unavailable(_)) => Ok(()),
+            Some(_) if self.window.is_none() => Ok(()),
+            Some(trouble) => Err(self.error(trouble)),
+        }
+    }
+
+    #[cold]
+    const fn error(&self, trouble: Trouble) -> ClusterError {
+        match trouble {
+            Trouble::Unavailable(why) => self.unavailable(why),
+            Trouble::RolledBack(RolledBack { count, confirmed }) => {
+                ClusterError::RolledBack { count, confirmed }
             }
+            Trouble::Expired => ClusterError::Expired,
+            Trouble::Superseded => ClusterError::Superseded,
         }
     }
 
@@ -206,10 +310,14 @@ pub(crate) fn advance(
 #[cold]
 fn ask(session: &mut ClusterSession, now: Now) {
     let (term, id) = (session.leadership_term_id(), session.cluster_session_id());
-    let is_due = |it: &&Numbering| it.ask_again_ns <= Some(now.mono_ns);
-    let Some(numbering) = session.numbering.as_deref().filter(is_due) else {
+    let is_due =
+        |it: &&mut Numbering| it.ask_again_ns <= Some(now.mono_ns) && it.check_final().is_ok();
+    let Some(numbering) = session.numbering.as_deref_mut().filter(is_due) else {
         return;
     };
+    if numbering.window.is_some() {
+        numbering.caller.owner.get_or_insert(id);
+    }
     let bind = numbering.caller.bind(term, id);
     if session.send_control(&bind, now).is_err() {
         return;
@@ -224,6 +332,21 @@ fn ask(session: &mut ClusterSession, now: Now) {
     let requested_ns = numbering.requested_ns.get_or_insert(now.mono_ns);
     if now.mono_ns.saturating_sub(*requested_ns) >= patience_ns {
         *requested_ns = now.mono_ns;
-        numbering.trouble = Some(Trouble::Unavailable(SILENT));
+        let why = numbering.consent.map_or(SILENT, |_| NO_REPORT);
+        numbering.trouble = Some(Trouble::Unavailable(why));
     }
+}
+
+/// Sends the offers of a window again that an earlier leader or session has lost.
+#[inline]
+pub(super) fn resend(session: &mut ClusterSession, now: Now) -> Result<(), Refused> {
+    while let Some(message) = session.window().and_then(|it| it.unsent.pop_front()) {
+        if let Err(refused) = session.send_message(&message, 0, now) {
+            if let Some(window) = session.window() {
+                window.unsent.push_front(message);
+            }
+            return Err(refused);
+        }
+    }
+    Ok(())
 }

@@ -92,6 +92,10 @@ impl Transfer {
         });
     }
 
+    pub(super) fn is_idle(&self) -> bool {
+        self.awaited_until_ns.is_none() && self.invited.is_none() && self.untaken.is_empty()
+    }
+
     #[inline]
     pub(super) const fn has_former(&self) -> bool {
         matches!(self.former, PreviousIngress::Retained(_))

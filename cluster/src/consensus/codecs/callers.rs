@@ -5,10 +5,39 @@ use taranis_runtime::sbe::{self, Field, Malformed, Nullable, Reader, TooSmall, W
 
 use super::CLUSTER;
 
-/// The id of a client that outlives its sessions. A leader draws it at random, and it is a secret
-/// between the client and the cluster. Neither half is SBE's null value.
+/// The id of an exactly-once client, with which another process can
+/// [resume](crate::client::ClusterClient::resume) it. Its text has 32 hexadecimal digits.
+///
+/// A leader draws it at random. Keep it as secret as the client's credentials.
+// Neither half is SBE's null value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct CallerId(pub(crate) i64, pub(crate) i64);
+pub struct CallerId(pub(crate) i64, pub(crate) i64);
+
+/// What the reserved value in the frames of a response tells a caller that has a window.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Stamp {
+    pub(crate) service_id: i32,
+    /// The number of the caller's messages that the service has begun to apply.
+    pub(crate) count: i64,
+}
+
+impl Stamp {
+    const SERVICE_BITS: u32 = 4;
+    pub(crate) const SERVICES: usize = 1 << Self::SERVICE_BITS;
+
+    #[inline]
+    pub(crate) const fn encode(self) -> i64 {
+        self.count << Self::SERVICE_BITS | self.service_id as i64
+    }
+
+    #[inline]
+    pub(crate) const fn decode(reserved_value: i64) -> Self {
+        Self {
+            service_id: (reserved_value & !(-1 << Self::SERVICE_BITS)) as i32,
+            count: reserved_value >> Self::SERVICE_BITS,
+        }
+    }
+}
 
 impl Field for CallerId {
     const LENGTH: usize = 16;
@@ -52,6 +81,8 @@ sbe::enums! {
         TooManyCallers = 3,
         /// The leader's `cluster.rules` is not `strict`.
         NotStrict = 4,
+        /// Another process has resumed the caller.
+        Superseded = 5,
     }
 
     /// What a `Repeated` message holds.
@@ -69,7 +100,7 @@ sbe::messages! {
     schema CLUSTER;
 
     /// A client's request to bind its session to a caller, on the ingress.
-    Bind = 1020, block 48 {
+    Bind = 1020 version 17, block 60 {
         leadership_term_id: i64,
         cluster_session_id: i64,
         /// The client's number for this request, which the responses repeat.
@@ -78,6 +109,20 @@ sbe::messages! {
         caller: Option<CallerId>,
         /// The number of the message whose answer the client lacks, or 0.
         wanted: i64,
+        /// Set if the client has a window. It is the id of the first session of the client's process.
+        owner: Option<i64> = since 17 or None,
+        /// Whether the client takes the caller over from another owner.
+        resumes: bool = since 17 or false,
+    }
+
+    /// A container's report to a caller that has a window, on the egress. It follows the service's
+    /// responses to the counted messages.
+    Applied = 1029, block 28 {
+        cluster_session_id: i64,
+        /// The attempt of the latest `CallerBound` entry.
+        attempt: i64,
+        count: i64,
+        service_id: i32,
     }
 
     /// An answer that a service gave earlier to the `wanted` message of a `Bind`, on the egress.
@@ -96,11 +141,12 @@ sbe::messages! {
     }
 
     /// A caller in the consensus module's snapshot.
-    CallerRecord<'a> = 1025, block 32 {
+    CallerRecord<'a> = 1025 version 17, block 40 {
         /// The caller's latest session, which may be closed.
         cluster_session_id: i64,
         caller: CallerId,
         count: i64,
+        owner: Option<i64> = since 17 or None,
         ;
         encoded_principal: &'a [u8],
     }
@@ -116,13 +162,14 @@ sbe::messages! {
     }
 
     /// The log entry from which the messages of a session count for a caller.
-    CallerBound<'a> = 1027, block 48 {
+    CallerBound<'a> = 1027 version 17, block 56 {
         cluster_session_id: i64,
         caller: CallerId,
         /// The number of the caller's messages in the log before this entry.
         count: i64,
         attempt: i64,
         wanted: i64,
+        owner: Option<i64> = since 17 or None,
         ;
         encoded_principal: &'a [u8],
     }
@@ -163,6 +210,7 @@ sbe::dispatch! {
     pub enum ToCaller<'a> {
         Bound,
         Repeated<'a>,
+        Applied,
     }
 }
 

@@ -138,6 +138,19 @@ impl Answer<'_> {
         };
         head(&empty, self.entries.len())
     }
+
+    /// Encodes everything before the `length` bytes of a single answer. `entries` must be empty.
+    pub(crate) fn head_of_one(&self, code: AnswerCode, length: usize) -> [u8; ANSWER_OVERHEAD] {
+        let entry_length = length.saturating_add(1);
+        let head: [u8; ANSWER_HEAD] = head(self, entry_length.saturating_add(LENGTH_FIELD));
+        let mut bytes = [code as u8; ANSWER_OVERHEAD];
+        let (first, rest) = bytes.split_at_mut(ANSWER_HEAD);
+        first.copy_from_slice(&head);
+        rest.split_at_mut(LENGTH_FIELD)
+            .0
+            .copy_from_slice(&length_field(entry_length));
+        bytes
+    }
 }
 
 fn head<const N: usize>(empty: &impl Message, entries_length: usize) -> [u8; N] {

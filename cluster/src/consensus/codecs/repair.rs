@@ -35,4 +35,21 @@ sbe::messages! {
     SnapshotWanted = 1052, block 8 {
         log_position: i64,
     }
+
+    /// A request for a range of a service's output stream, which lies within one page.
+    OutputQuery = 1053, block 20 {
+        position: i64,
+        length: i32,
+        /// As in [`LogQuery`]. It also identifies the service.
+        format: i32,
+        member_id: i32,
+    }
+
+    /// The first part of a requested range of an output stream that the sender has verified.
+    OutputBytes<'a> = 1054, block 12 {
+        position: i64,
+        format: i32,
+        ;
+        bytes: &'a [u8],
+    }
 }

@@ -8,6 +8,10 @@ use crate::consensus::codecs::callers::{Bind, BindCode, Bound, CallerId};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Caller {
     id: Option<CallerId>,
+    /// The id of this process, if it has a window.
+    pub(crate) owner: Option<i64>,
+    /// Whether the caller belongs to another process until it is bound.
+    resumes: bool,
     /// The number of the current `Bind`. Responses to others are stale.
     attempt: i64,
     is_bound: bool,
@@ -58,6 +62,24 @@ pub(crate) struct Settlement {
 }
 
 impl Caller {
+    /// Returns a caller that takes over from another process.
+    pub(crate) fn resuming(id: CallerId) -> Self {
+        Self {
+            id: Some(id),
+            resumes: true,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) const fn id(&self) -> Option<CallerId> {
+        self.id
+    }
+
+    #[inline]
+    pub(crate) const fn attempt(&self) -> i64 {
+        self.attempt
+    }
+
     #[inline]
     pub(crate) const fn is_bound(&self) -> bool {
         self.is_bound
@@ -80,6 +102,8 @@ impl Caller {
             attempt: self.attempt,
             caller: self.id,
             wanted: self.request.map_or(0, |request| request.number),
+            owner: self.owner,
+            resumes: self.resumes,
         }
     }
 
@@ -157,7 +181,9 @@ impl Caller {
         }
         Some(match bound.code {
             BindCode::Ok => self.settle(bound.caller?, bound.count),
-            BindCode::Expired | BindCode::OtherPrincipal => self.start_again(),
+            BindCode::Expired | BindCode::OtherPrincipal | BindCode::Superseded => {
+                self.start_again()
+            }
             BindCode::TooManyCallers | BindCode::NotStrict => {
                 self.unbind();
                 Settlement::default()
@@ -174,7 +200,7 @@ impl Caller {
             has_lost_offers: self.last_offer > count,
             rolled_back,
         };
-        (self.id, self.is_bound) = (Some(id), true);
+        (self.id, self.is_bound, self.resumes) = (Some(id), true, false);
         (self.sent, self.confirmed, self.last_offer) = (count, count, 0);
         settlement
     }

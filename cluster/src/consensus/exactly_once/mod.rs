@@ -14,18 +14,21 @@
 //! | File | State machine | Driven by |
 //! |---|---|---|
 //! | `caller` | [`Caller`], the client's side | `client/numbering.rs` |
+//! | `window` | [`Window`], the offers that a client sends again | `client/numbering.rs` |
 //! | `table` | [`Table`], the counts | `module/sessions/callers` |
 //! | `kept` | [`KeptAnswers`], the latest answers of a service | `service/repeats.rs` |
 //!
-//! `model_test/callers` drives all three through random faults.
+//! `model_test/callers` drives `caller`, `table` and `kept` through random faults.
 
 mod caller;
 mod directory;
 mod kept;
 mod settings;
 mod table;
+mod window;
 
 pub(crate) use caller::{Caller, Fate, RolledBack};
 pub(crate) use kept::KeptAnswers;
 pub(crate) use settings::CallerSettings;
 pub(crate) use table::{Change, Table, TornEntry};
+pub(crate) use window::Window;

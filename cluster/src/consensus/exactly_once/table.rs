@@ -6,8 +6,15 @@ use std::{collections::VecDeque, ops::Range};
 use super::directory::{Directory, Entry};
 use crate::consensus::codecs::callers::{Bind, BindCode, CallerBound, CallerId, CallerRecord};
 
-/// The callers, each with its principal.
-type Callers = Directory<Box<[u8]>>;
+type Callers = Directory<Holder>;
+
+/// Who may use a caller.
+#[derive(Clone, Debug)]
+struct Holder {
+    principal: Box<[u8]>,
+    /// The process that holds a caller with a window.
+    owner: Option<i64>,
+}
 
 /// What an entry of the log does to the table.
 #[derive(Clone, Debug)]
@@ -24,7 +31,7 @@ pub(crate) struct Binding {
     session: i64,
     caller: CallerId,
     count: i64,
-    principal: Box<[u8]>,
+    holder: Holder,
 }
 
 /// A leader's consent to a `Bind`.
@@ -86,7 +93,10 @@ impl Change {
             session: entry.cluster_session_id,
             caller: entry.caller,
             count: entry.count,
-            principal: entry.encoded_principal.into(),
+            holder: Holder {
+                principal: entry.encoded_principal.into(),
+                owner: entry.owner,
+            },
         }))
     }
 
@@ -108,10 +118,14 @@ impl Binding {
     /// The binding holds all there is to know, so a member that lacked the caller learns it here.
     #[cold]
     fn apply_to(&self, callers: &mut Callers) {
+        let mut holder = self.holder.clone();
+        // A leader of an older release omits the owner.
+        let known = callers.of_id(self.caller).and_then(|(_, it)| it.data.owner);
+        holder.owner = holder.owner.or(known);
         let entry = Entry {
             id: self.caller,
             count: self.count,
-            data: self.principal.clone(),
+            data: holder,
         };
         callers.bind(self.session, entry);
     }
@@ -126,7 +140,8 @@ impl Grant {
             count: self.binding.count,
             attempt: bind.attempt,
             wanted: bind.wanted,
-            encoded_principal: &self.binding.principal,
+            owner: self.binding.holder.owner,
+            encoded_principal: &self.binding.holder.principal,
         }
     }
 }
@@ -149,6 +164,12 @@ impl Table {
     /// Returns the caller whose latest session this is.
     pub(crate) fn caller_of(&self, session: i64) -> Option<CallerId> {
         self.latest().of_session(session).map(|caller| caller.id)
+    }
+
+    /// Returns whether the caller of a session ends with it, because no process can resume it.
+    pub(crate) fn ends_with(&self, session: i64) -> bool {
+        let caller = self.latest().of_session(session);
+        caller.is_some_and(|caller| caller.data.owner.is_none())
     }
 
     /// Returns the number that a session's next message must have, if the session is bound.
@@ -179,8 +200,11 @@ impl Table {
             None if callers.len() >= max_callers => return Err(BindCode::TooManyCallers),
             None => (draw(), 0, principal),
             // A session that was loaded from a snapshot has lost its principal.
-            Some((latest, it)) if latest == session => (it.id, it.count, &*it.data),
-            Some((_, it)) if it.data.is_empty() || *it.data == *principal => {
+            Some((latest, it)) if latest == session => (it.id, it.count, &*it.data.principal),
+            Some((_, it)) if it.data.principal.is_empty() || *it.data.principal == *principal => {
+                if !bind.resumes && it.data.owner.is_some_and(|it| Some(it) != bind.owner) {
+                    return Err(BindCode::Superseded);
+                }
                 (it.id, it.count, principal)
             }
             Some(_) => return Err(BindCode::OtherPrincipal),
@@ -191,7 +215,10 @@ impl Table {
                 session,
                 caller,
                 count,
-                principal: principal.into(),
+                holder: Holder {
+                    principal: principal.into(),
+                    owner: bind.owner,
+                },
             },
         })
     }
@@ -259,7 +286,8 @@ impl Table {
             cluster_session_id: session,
             caller: caller.id,
             count: caller.count,
-            encoded_principal: &caller.data,
+            owner: caller.data.owner,
+            encoded_principal: &caller.data.principal,
         })
     }
 
@@ -267,7 +295,10 @@ impl Table {
         let entry = Entry {
             id: record.caller,
             count: record.count,
-            data: record.encoded_principal.into(),
+            data: Holder {
+                principal: record.encoded_principal.into(),
+                owner: record.owner,
+            },
         };
         self.applied.bind(record.cluster_session_id, entry);
     }
@@ -286,6 +317,8 @@ mod tests {
             attempt: 1,
             caller,
             wanted: 0,
+            owner: None,
+            resumes: false,
         }
     }
 
@@ -311,7 +344,26 @@ mod tests {
     fn a_session_from_a_snapshot_keeps_its_callers_principal() {
         let grant = table().judge(&bind(1, Some(ID)), b"", 1, || ID).unwrap();
         assert_eq!(grant.former_session, None);
-        assert_eq!(*grant.binding.principal, *b"ann");
+        assert_eq!(*grant.binding.holder.principal, *b"ann");
+    }
+
+    #[test]
+    fn a_resumed_caller_refuses_its_former_owner_also_after_a_snapshot() {
+        let mut table = table();
+        let of = |session, owner, resumes| Bind {
+            owner: Some(owner),
+            resumes,
+            ..bind(session, Some(ID))
+        };
+        for bind in [of(2, 2, false), of(3, 3, true), of(4, 3, false)] {
+            let grant = table.judge(&bind, b"ann", 1, || ID).unwrap();
+            table.apply(&Change::bound(&grant.entry(&bind)));
+        }
+        let mut loaded = Table::default();
+        table.snapshot().for_each(|record| loaded.load(&record));
+        let refused = loaded.judge(&of(5, 2, false), b"ann", 1, || ID);
+        assert_eq!(refused.unwrap_err(), BindCode::Superseded);
+        assert!(!loaded.ends_with(4));
     }
 
     #[test]

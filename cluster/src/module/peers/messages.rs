@@ -17,6 +17,7 @@ use crate::{
         commands::{activation::VersionsMessage, termination::TerminationMessage},
         events::Event,
         membership::{change_requests::Request, roster::RosterEvent},
+        repair::OutputMessage,
         services::history::HistoryMessage,
     },
 };
@@ -145,6 +146,8 @@ pub(super) fn event_of(message: PeerMessage<'_>) -> Option<Event> {
         M::Grant(it) => Event::Read(ReadMessage::Grant(it)),
         M::LogQuery(query) => Event::LogQuery(query),
         M::LogBytes(bytes) => Event::LogBytes(bytes.into()),
+        M::OutputQuery(query) => Event::OutputRepair(OutputMessage::Query(query)),
+        M::OutputBytes(bytes) => Event::OutputRepair(bytes.into()),
         M::SnapshotWanted(it) => Event::SnapshotWanted {
             log_position: it.log_position,
         },

@@ -6,6 +6,7 @@ use super::ReadsNeeds;
 use crate::{
     consensus::{
         codecs::query::{AnswerCode, Entries, QUERY_HEAD, QUERY_OVERHEAD},
+        output::SERVICE_ID_OFFSET,
         rules::Rules,
     },
     module::sessions::Batch,
@@ -14,6 +15,8 @@ use crate::{
 /// Returns the code and the text with which this member refuses a batch, if it does.
 pub(super) fn reason(batch: &Batch, needs: &ReadsNeeds<'_>) -> Option<(AnswerCode, String)> {
     let (member, service_id, acks) = (needs.own.id, batch.head.service_id, needs.services.acks());
+    let of_output = service_id.checked_sub(SERVICE_ID_OFFSET);
+    let service_id = of_output.filter(|id| *id >= 0).unwrap_or(service_id);
     if needs.context.rules != Rules::Strict {
         let rules = needs.context.rules.show();
         let detail = format!(

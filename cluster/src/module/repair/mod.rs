@@ -4,12 +4,15 @@
 //! | Damage | Remedy |
 //! |---|---|
 //! | In the log | [`log`]: the same range from any member that has it in the same term |
-//! | In a snapshot, or in a range that no member supplies | [`snapshot`]: a member's snapshot from that position on, or else a new one |
+//! | In a service's output stream | [`output`]: the same range from any member that has it |
+//! | In a snapshot, or in a range of the log that no member supplies | [`snapshot`]: a member's snapshot from that position on, or else a new one |
 //!
 //! A member that cannot replay its log stays out of elections, so that the others can elect one of
 //! themselves. It keeps its log, and goes on answering their queries.
 
 mod log;
+mod output;
+mod ranges;
 mod snapshot;
 mod validation;
 
@@ -18,7 +21,10 @@ use std::ops::Range;
 use taranis_archive::__private::{RepairLink, Report};
 use taranis_runtime::clock::Now;
 
-use self::{log::LogRepair, snapshot::SnapshotRepair, validation::Validation};
+pub(crate) use self::output::OutputMessage;
+use self::{
+    log::LogRepair, output::OutputRepair, snapshot::SnapshotRepair, validation::Validation,
+};
 use super::{
     component::{Component, Create, Due, needs},
     control::Activity,
@@ -123,6 +129,7 @@ struct Term {
 #[derive(Debug)]
 pub(crate) struct Repair {
     log: LogRepair,
+    output: OutputRepair,
     snapshot: SnapshotRepair,
     validation: Validation,
     /// The damaged ranges of the log that no member has supplied in time.
@@ -136,6 +143,7 @@ impl Create for Repair {
             .set(Activity::Abstaining, needs.repair_start.lacks_state);
         Self {
             log: LogRepair::default(),
+            output: OutputRepair::default(),
             snapshot: SnapshotRepair::new(needs.repair_start.unloadable.clone(), needs.now.mono_ns),
             unreadable: Vec::new(),
             validation: Validation::default(),
@@ -150,7 +158,8 @@ impl Component for Repair {
     fn due(&self, needs: &RepairNeeds<'_>) -> Due {
         if self.snapshot.is_copying() || self.validation.is_busy() {
             Due::Busy
-        } else if self.log.has_damage()
+        } else if !self.log.damage.is_empty()
+            || self.output.has_damage()
             || self.snapshot.has_losses()
             || needs.repair_start.lacks_state
         {
@@ -183,19 +192,28 @@ impl Component for Repair {
                 token,
                 position,
                 bytes,
-            }) => self.log.supply(token, position, &bytes, needs),
+            }) => {
+                if OutputRepair::owns(token) {
+                    OutputRepair::supply(token, position, &bytes, needs);
+                } else {
+                    self.log.supply(token, position, &bytes, needs);
+                }
+            }
             Some(Report::Damage(mut damage)) => {
+                let in_output: Vec<_> = damage.extract_if(.., |it| it.is_output).collect();
+                self.output.set_damage(&in_output, now_ns);
                 for other in
                     damage.extract_if(.., |it| Some(it.recording_id) != needs.recording.id())
                 {
                     self.snapshot.on_damage(other.recording_id, needs);
                 }
-                self.log.set_damage(damage, now_ns);
+                self.log.damage.set(damage, now_ns);
             }
             Some(Report::Recovered(_)) | None => {}
         }
         self.log.query(needs);
-        let unreadable = self.log.unreadable(now_ns);
+        self.output.query(needs);
+        let unreadable = self.log.damage.unreadable(now_ns);
         if unreadable != self.unreadable {
             let is_new = |new: &&Range<i64>| self.unreadable.iter().all(|it| it.start != new.start);
             if let Some(range) = unreadable.iter().find(is_new) {
@@ -234,6 +252,7 @@ impl Component for Repair {
             Event::Elected { .. } => self.validation.on_elected(needs),
             Event::LogQuery(query) => self.log.on_query(query, needs),
             Event::LogBytes(supplied) => self.log.on_bytes(supplied, needs),
+            Event::OutputRepair(message) => self.output.on_message(message, needs),
             Event::BackupInfo(response) => self.snapshot.on_response(response),
             _ => {}
         }

@@ -65,5 +65,6 @@ added_sections! {
     membership: crate::module::membership::settings::MembershipSettings,
     encryption: crate::node::encryption::EncryptionSection,
     integrity: super::integrity::IntegritySettings,
+    output: crate::service::OutputSettings,
     tuning: super::tuning::TuningSettings,
 }

@@ -2,6 +2,8 @@
 
 use std::fmt::Display;
 
+use crate::consensus::output::Cursor;
+
 /// A client's query, and the place in the log at which it is answered.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
@@ -17,6 +19,8 @@ pub struct Query<'a> {
     /// The cluster time of the last event that the service has applied. It stands still while the
     /// log is idle.
     pub time: i64,
+    /// The end of the service's output stream. A consumer that starts there gets what follows this state.
+    pub output_cursor: Cursor,
 }
 
 impl<'a> Query<'a> {
@@ -28,6 +32,7 @@ impl<'a> Query<'a> {
             encoded_principal: &[],
             log_position: 0,
             time: 0,
+            output_cursor: Cursor::START,
         }
     }
 }

@@ -16,13 +16,14 @@ mod responder;
 use std::{collections::VecDeque, mem};
 
 pub(super) use outlet::Outlet;
+pub(super) use responder::Sink;
 
 use self::responder::{Progress, Responder, Turn};
 use super::{
     buffer_pool::BufferPool, clustered_service::ClusteredService, log::burst::Burst,
-    state::ServiceState,
+    output::Publisher, state::ServiceState,
 };
-use crate::consensus::codecs::query;
+use crate::consensus::{codecs::query, output::SERVICE_ID_OFFSET};
 
 /// The number of batches that may wait. A further one displaces the oldest.
 const BATCHES_MAX: usize = 2_048;
@@ -74,7 +75,7 @@ impl Queries {
 
     /// Queues a message from the control stream, unless it is for another service.
     pub(super) fn on_message(&mut self, message: &query::Query<'_>) {
-        if message.service_id != self.service_id {
+        if ![self.service_id, self.service_id + SERVICE_ID_OFFSET].contains(&message.service_id) {
             return;
         }
         if self.waiting.len() == BATCHES_MAX
@@ -101,6 +102,7 @@ impl Queries {
         &mut self,
         state: &mut ServiceState,
         service: &dyn ClusteredService,
+        publisher: &mut Publisher,
         log_position: i64,
         now_ns: i64,
     ) -> usize {
@@ -118,7 +120,12 @@ impl Queries {
         self.waiting.retain_mut(|batch| {
             let since_ns = *batch.since_ns.get_or_insert(now_ns);
             let is_due = turn.budget > 0 && batch.head.log_position <= log_position;
-            let is_done = is_due && self.responder.answer(batch, &mut turn) == Progress::Done;
+            let is_done = if is_due && batch.head.service_id != self.service_id {
+                subscribe(batch, &turn, publisher);
+                true
+            } else {
+                is_due && self.responder.answer(batch, &mut turn) == Progress::Done
+            };
             let stays = !is_done && now_ns - since_ns < TIMEOUT_NS;
             if !stays {
                 self.pool.give_back(mem::take(&mut batch.entries));
@@ -128,5 +135,14 @@ impl Queries {
         let answered = share - turn.budget;
         self.burst.end(now_ns, answered);
         answered.max(before - self.waiting.len())
+    }
+}
+
+/// Passes a consumer's query on, if its session is open.
+fn subscribe(batch: &Batch, turn: &Turn<'_>, publisher: &mut Publisher) {
+    if let Some(session) = turn.state.sessions().get(batch.head.cluster_session_id) {
+        let is_allowed = turn.service.may_consume(&session.encoded_principal);
+        let request = query::Entries(&batch.entries).next().unwrap_or_default();
+        publisher.on_query(&batch.head, is_allowed.then_some(request), turn.now_ns);
     }
 }

@@ -46,7 +46,7 @@ pub(super) struct Responder {
 }
 
 /// A publication to a client.
-enum Sink<'a> {
+pub(in crate::service) enum Sink<'a> {
     Egress(&'a Publication),
     Outlet(&'a mut ExclusivePublication),
 }
@@ -64,6 +64,7 @@ impl Responder {
     /// Answers as many of the batch's queries as the budget and the client allow.
     pub(super) fn answer(&mut self, batch: &mut Batch, turn: &mut Turn<'_>) -> Progress {
         let (id, standing) = (batch.head.cluster_session_id, *turn.state.standing());
+        let output_cursor = turn.state.output_cursor();
         let Some(QueryingSession {
             session,
             aeron,
@@ -89,6 +90,7 @@ impl Responder {
                     encoded_principal: &self.principal,
                     log_position: turn.log_position,
                     time: standing.time,
+                    output_cursor,
                 },
                 standing,
                 budget: &mut turn.budget,
@@ -213,13 +215,16 @@ fn explain(result: Result<(), QueryError>, answer: &mut Vec<u8>, answer_max: usi
 
 impl<'a> Sink<'a> {
     /// Returns the publication to a session's client, if it has room for a message.
-    fn of(
+    pub(in crate::service) fn of(
         id: i64,
         session: &'a mut Session,
         aeron: &Aeron,
         now_ns: i64,
         faults: &mut Vec<ContainerError>,
     ) -> Option<Self> {
+        if session.has_queue() {
+            return None;
+        }
         if session.has_egress() {
             session.outlet.close();
             let egress = session.egress(id, aeron, |error| faults.push(error)).ok()?;
@@ -235,14 +240,14 @@ impl<'a> Sink<'a> {
     }
 
     /// Returns the longest message that fits into one frame, and the longest of all.
-    fn limits(&self) -> (usize, usize) {
+    pub(in crate::service) fn limits(&self) -> (usize, usize) {
         match self {
             Self::Egress(it) => (it.max_payload_length(), it.max_message_length()),
             Self::Outlet(it) => (it.max_payload_length(), it.max_message_length()),
         }
     }
 
-    fn offer(&mut self, parts: &[&[u8]]) -> bool {
+    pub(in crate::service) fn offer(&mut self, parts: &[&[u8]]) -> bool {
         let mut offer = || match self {
             Self::Egress(it) => it.offer_parts(parts),
             Self::Outlet(it) => it.offer_parts(parts),

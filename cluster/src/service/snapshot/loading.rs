@@ -1,13 +1,18 @@
 //! Loading of the container's own section of a snapshot, which holds the open sessions. This
 //! happens before the service starts.
 
-use taranis_runtime::{clock::Now, cycle::Cycle};
+use taranis_runtime::{
+    clock::Now,
+    cycle::Cycle,
+    sbe::{Decode as _, Message as _},
+};
 
 use super::SnapshotReader;
 use crate::{
     archive_ops::snapshot::{Expected, Next, SERVICE_TYPE, SnapshotError, SnapshotReplay},
     consensus::{
         codecs::{SnapshotMark, SnapshotRecord, log::SessionOpenEvent},
+        output::OutputState,
         versions::{FIRST_VERSION, service_version},
     },
     service::{repeats, running::Running, state::ServiceState},
@@ -114,6 +119,10 @@ impl StoredState {
                     response_channel: session.response_channel,
                     encoded_principal: session.encoded_principal,
                 });
+            }
+            SnapshotRecord::Unknown(header) if header.template_id == OutputState::TEMPLATE_ID => {
+                let record = OutputState::decode(self.replay.piece());
+                state.output().load(&record.map_err(unreadable)?);
             }
             SnapshotRecord::Unknown(_) => {
                 repeats::load(state, self.replay.piece()).map_err(unreadable)?;

@@ -24,6 +24,7 @@ use crate::{
 const PIECES_MAX: usize = 64;
 /// The error text for a snapshot that is skipped during log replay because of an earlier panic.
 const PANICKED: &str = "the service panicked in this snapshot or a later one before its restart";
+const UNSYNCED: &str = "the output stream before it could not be written to disk";
 const OVERTAKEN: &str = "the service was asked to join a new log before the snapshot was complete";
 
 type Pieces = Box<dyn Iterator<Item = Vec<u8>> + Send>;
@@ -138,7 +139,7 @@ impl Snapshots {
         cycle: &mut Cycle<'_>,
     ) -> Result<(), CallbackFailure> {
         let mut given = Snapshot::NotSupported;
-        let called = state.call(cycle, "on_take_snapshot", |cluster| {
+        let called = state.call_for_snapshot(cycle, "on_take_snapshot", |cluster| {
             given = service.on_take_snapshot(cluster)?;
             Ok(())
         });
@@ -238,7 +239,7 @@ impl ActiveSnapshot {
         }
         if self.is_at_once {
             let recording = &mut self.recording;
-            let called = state.call(cycle, "write_snapshot", |cluster| {
+            let called = state.call_for_snapshot(cycle, "write_snapshot", |cluster| {
                 service.write_snapshot(cluster, &mut SnapshotWriter { recording })
             });
             match called {
@@ -246,6 +247,9 @@ impl ActiveSnapshot {
                 Err(CallbackFailure::Failed(error)) => return Err(error.into()),
                 Err(CallbackFailure::Stopped) => return Err(Stop::Stopping),
             }
+        }
+        if !state.output().is_synced().ok_or(UNSYNCED)? {
+            return Ok(Step::InProgress(written));
         }
         let recorded = self.recording.recorded(cycle.now)?;
         Ok(recorded.map_or(Step::InProgress(written), Step::Recorded))
@@ -263,7 +267,8 @@ fn fail(state: &mut ServiceState, at: At, source: ServiceError) {
     });
 }
 
-/// Encodes the container's section of a snapshot, which holds the open sessions.
+/// Encodes the container's section of a snapshot, which holds the open sessions, the kept answers and
+/// the end of the output stream.
 fn section(state: &mut ServiceState, at: At) -> Vec<Vec<u8>> {
     let convention = state.convention();
     let mark = |mark| at.mark(SERVICE_TYPE, mark, convention);
@@ -271,6 +276,7 @@ fn section(state: &mut ServiceState, at: At) -> Vec<Vec<u8>> {
     pieces.extend(state.sessions().snapshot().map(|session| session.to_vec()));
     let kept = state.kept_answers().snapshot();
     pieces.extend(kept.map(|answers| answers.to_vec()));
+    pieces.extend(state.output().on_snapshot());
     pieces.push(mark(SnapshotMark::End));
     pieces
 }

@@ -12,9 +12,12 @@ use taranis_transport::client::{Aeron, Refused};
 use crate::{
     consensus::{
         codecs::{
-            ClusterTimeUnit, SessionMessageHeader, callers::AnswerKind, log::SessionOpenEvent,
+            ClusterTimeUnit, SessionMessageHeader,
+            callers::{AnswerKind, CallerBound},
+            log::SessionOpenEvent,
         },
         exactly_once::KeptAnswers,
+        output::{Cursor, MESSAGE_MAX},
         time_unit::LogCompatibility,
         versions::{FIRST_VERSION, Validator},
     },
@@ -26,9 +29,10 @@ use crate::{
         context::ServiceContext,
         error::{ContainerError, NotSent},
         module::ModuleProxy,
+        output::{OutputSettings, OutputStream},
         panics::Panics,
         recovery::RecoveryState,
-        session::{MOCKED_OFFER, Session, Sessions, encoded},
+        session::{MOCKED_OFFER, Sending, Session, Sessions, encoded},
     },
     storage::mark::ClusterMark,
 };
@@ -50,6 +54,10 @@ pub(crate) struct ServiceState {
     kept: KeptAnswers,
     /// The name of the running callback, if that callback may not send.
     no_send_callback: Option<&'static str>,
+    /// The name of the running callback, if it takes a snapshot.
+    snapshot_callback: Option<&'static str>,
+    output: OutputStream,
+    settings: OutputSettings,
     /// Whether a callback has been told that the node is stopping.
     was_stopped: bool,
     /// The earliest monotonic time at which another rejected event may be written to the error log.
@@ -77,6 +85,17 @@ pub(super) struct QueryingSession<'a> {
     pub(super) session: &'a mut Session,
     pub(super) aeron: &'a Aeron,
     pub(super) faults: &'a mut Vec<ContainerError>,
+}
+
+/// What recording the output stream and sending it to consumers need.
+pub(super) struct Publishing<'a> {
+    pub(super) stream: &'a mut OutputStream,
+    pub(super) sessions: &'a mut Sessions,
+    pub(super) aeron: &'a Aeron,
+    pub(super) faults: &'a mut Vec<ContainerError>,
+    pub(super) context: &'a ServiceContext,
+    pub(super) settings: &'a OutputSettings,
+    pub(super) standing: &'a Standing,
 }
 
 /// The reason why a callback did not complete.
@@ -126,6 +145,9 @@ impl ServiceState {
             has_clients: false,
             kept: KeptAnswers::default(),
             no_send_callback: None,
+            snapshot_callback: None,
+            output: OutputStream::default(),
+            settings: OutputSettings::default(),
             was_stopped: false,
             records_rejection_from_ns: i64::MIN,
             panics,
@@ -180,6 +202,32 @@ impl ServiceState {
         self.validator = validator;
     }
 
+    pub(super) fn set_settings(&mut self, settings: OutputSettings) {
+        self.settings = settings;
+    }
+
+    #[inline]
+    pub(super) const fn output(&mut self) -> &mut OutputStream {
+        &mut self.output
+    }
+
+    pub(super) const fn output_cursor(&self) -> Cursor {
+        self.output.end()
+    }
+
+    #[inline]
+    pub(super) const fn publishing(&mut self) -> Publishing<'_> {
+        Publishing {
+            stream: &mut self.output,
+            sessions: &mut self.sessions,
+            aeron: &self.aeron,
+            faults: &mut self.faults,
+            context: &self.context,
+            settings: &self.settings,
+            standing: &self.standing,
+        }
+    }
+
     pub(super) const fn mark(&mut self) -> &mut Option<ClusterMark> {
         &mut self.mark
     }
@@ -204,9 +252,12 @@ impl ServiceState {
         mem::take(&mut self.faults)
     }
 
-    /// Returns whether an error or an ack is queued, or the Aeron client has closed.
+    /// Returns whether an error, an ack or a message to a client can be sent, or the Aeron client has closed.
     pub(super) fn has_work(&self) -> bool {
-        self.has_faults() || self.module.has_unsent() || self.aeron.is_closed()
+        self.has_faults()
+            || self.module.has_unsent()
+            || self.aeron.is_closed()
+            || self.sessions.can_flush()
     }
 
     /// Returns whether a callback has been told that the node is stopping.
@@ -260,6 +311,19 @@ impl ServiceState {
         result
     }
 
+    /// Runs a callback that takes a snapshot. It may not publish, because members skip such callbacks.
+    pub(super) fn call_for_snapshot(
+        &mut self,
+        peers: &mut dyn PeerRunner,
+        callback: &'static str,
+        run: impl FnOnce(&mut Cluster<'_>) -> Result<(), ServiceError>,
+    ) -> Result<(), CallbackFailure> {
+        self.snapshot_callback = Some(callback);
+        let result = self.call(peers, callback, run);
+        self.snapshot_callback = None;
+        result
+    }
+
     /// Updates the activity timestamp in the mark file, if that is due.
     pub(super) fn beat(&mut self, now: Now) {
         if let Some(mark) = &mut self.mark {
@@ -273,26 +337,107 @@ impl ServiceState {
             .ack(self.standing.log_position, self.standing.time, relevant_id);
     }
 
+    /// Appends a message to the output stream, and returns the cursor after it.
     #[inline]
-    pub(super) fn send_to(&mut self, session_id: i64, message: &[u8]) -> Result<i64, NotSent> {
+    pub(super) fn publish(&mut self, message: &[u8]) -> Result<Cursor, NotSent> {
+        if let Some(callback) = self.no_send_callback.or(self.snapshot_callback) {
+            return Err(NotSent::NotAllowed { callback });
+        }
+        let (length, max) = (message.len(), MESSAGE_MAX);
+        if length > max {
+            return Err(Refused::MessageTooLong { length, max }.into());
+        }
+        let position = self.standing.log_position;
+        self.answers
+            .on_offer(position, Destination::Stream, message);
+        Ok(self.output.append(message))
+    }
+
+    /// Counts a response in the digest and in the kept answers, and returns its hash.
+    #[inline]
+    fn count_response(&mut self, session_id: i64, message: &[u8]) -> u64 {
         let (position, to) = (self.standing.log_position, Destination::Session(session_id));
-        let name = self.answers.on_offer(position, to, message);
         self.kept
             .on_offer(session_id, position, AnswerKind::Message, message);
+        self.answers.on_offer(position, to, message)
+    }
+
+    #[inline]
+    fn header(&self, cluster_session_id: i64) -> SessionMessageHeader {
+        SessionMessageHeader {
+            leadership_term_id: self.standing.leadership_term_id,
+            cluster_session_id,
+            timestamp: self.standing.time,
+        }
+    }
+
+    #[inline]
+    const fn sending(&mut self) -> (&mut Sessions, Sending<'_>, &ModuleProxy) {
+        let sending = Sending {
+            aeron: &self.aeron,
+            faults: &mut self.faults,
+            standing: &self.standing,
+            settings: &self.settings,
+            service_id: self.context.service_id,
+        };
+        (&mut self.sessions, sending, &self.module)
+    }
+
+    #[inline]
+    pub(super) fn queue_to(&mut self, session_id: i64, message: &[u8]) {
+        self.count_response(session_id, message);
+        if self.has_clients {
+            let header = encoded(&self.header(session_id));
+            self.queue_encoded(session_id, &[&header, message]);
+        }
+    }
+
+    #[inline]
+    pub(super) fn queue_encoded(&mut self, session_id: i64, parts: &[&[u8]]) {
+        let (sessions, mut sending, _) = self.sending();
+        sessions.enqueue(session_id, parts, &mut sending);
+    }
+
+    /// Sends what is queued for clients, and returns the work count.
+    #[inline]
+    pub(super) fn flush_sessions(&mut self, now_ns: i64) -> usize {
+        if !self.sessions.has_backlog() {
+            return 0;
+        }
+        let (sessions, mut sending, module) = self.sending();
+        sessions.flush(&mut sending, module, now_ns)
+    }
+
+    /// Counts a message of a session before the service handles it, and returns whether the session is
+    /// open.
+    #[inline]
+    pub(super) fn on_message(&mut self, session_id: i64) -> bool {
+        self.kept.on_message(session_id, self.standing.log_position);
+        self.sessions.on_message(session_id, self.responds())
+    }
+
+    /// Notes that a session is bound to its caller.
+    pub(super) fn on_bound(&mut self, entry: &CallerBound<'_>) {
+        self.kept.on_bound(entry);
+        if entry.owner.is_some() {
+            let (id, responds) = (entry.cluster_session_id, self.responds());
+            self.sessions
+                .report_from(id, entry.attempt, entry.count, responds);
+        }
+    }
+
+    #[inline]
+    pub(super) fn send_to(&mut self, session_id: i64, message: &[u8]) -> Result<i64, NotSent> {
+        let name = self.count_response(session_id, message);
         if !self.has_clients {
             return Ok(MOCKED_OFFER);
         }
-        let Some(session) = self.sessions.get_mut(session_id) else {
+        let header = encoded(&self.header(session_id));
+        let (sessions, mut sending, _) = self.sending();
+        let Some(session) = sessions.get_mut(session_id) else {
             return Err(NotSent::UnknownSession { id: session_id });
         };
-        let header = SessionMessageHeader {
-            leadership_term_id: self.standing.leadership_term_id,
-            cluster_session_id: session_id,
-            timestamp: self.standing.time,
-        };
-        let report = |error| self.faults.push(error);
-        let parts: &[&[u8]] = &[&encoded(&header), message];
-        let sent = session.send(session_id, parts, &self.aeron, report);
+        let sent = session.send(session_id, &[&header, message], &mut sending);
         if sent.is_err_and(Refused::is_temporary) {
             self.kept.on_refused();
         }
@@ -312,13 +457,13 @@ impl ServiceState {
     }
 
     pub(super) fn close_session(&mut self, session_id: i64) -> Result<(), NotSent> {
+        let is_delayed = self.sessions.close_after_queue(session_id);
         let Some(session) = self.sessions.get_mut(session_id) else {
             return Err(NotSent::UnknownSession { id: session_id });
         };
-        if session.is_closing {
-            return Ok(());
+        if !session.is_closing && !is_delayed {
+            self.module.close_session(session_id)?;
         }
-        self.module.close_session(session_id)?;
         session.is_closing = true;
         Ok(())
     }
@@ -327,11 +472,7 @@ impl ServiceState {
         let name = self
             .answers
             .on_offer(self.standing.log_position, Destination::Cluster, message);
-        let header = SessionMessageHeader {
-            leadership_term_id: self.standing.leadership_term_id,
-            cluster_session_id: i64::from(self.context.service_id),
-            timestamp: self.standing.time,
-        };
+        let header = self.header(self.context.service_id.into());
         let sent = self.module.send_message(&header, message);
         self.offered(name, sent)
     }
@@ -354,11 +495,9 @@ impl ServiceState {
 
     /// Sends a message of the container's own, which is not part of the service's output.
     pub(super) fn send_encoded(&mut self, id: i64, message: &[u8]) -> Result<i64, NotSent> {
-        let session = self
-            .sessions
-            .get_mut(id)
-            .ok_or(NotSent::UnknownSession { id })?;
-        Ok(session.send(id, &[message], &self.aeron, |error| self.faults.push(error))?)
+        let (sessions, mut sending, _) = self.sending();
+        let session = sessions.get_mut(id).ok_or(NotSent::UnknownSession { id })?;
+        Ok(session.send(id, &[message], &mut sending)?)
     }
 
     /// Reports an error of a session, unless one has been reported for it.

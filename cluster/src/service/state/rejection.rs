@@ -1,9 +1,5 @@
 //! An error by which a callback says that it has left the replicated state unchanged.
 
-use std::time::Duration;
-
-use taranis_runtime::cycle::Stopping;
-
 use crate::consensus::codecs::callers::AnswerKind;
 use crate::service::{
     answers::Destination,
@@ -11,12 +7,10 @@ use crate::service::{
     cluster::{Cluster, PeerRunner},
     clustered_service::ServiceError,
     error::ContainerError,
-    session::ClientSession,
+    session::{ClientSession, error_event},
     state::{CallbackFailure, ServiceState},
 };
 
-/// How long a client has to accept the error before its session is closed.
-const TIMEOUT: Duration = Duration::from_secs(1);
 /// The least time between two rejections in the error log, which a client could otherwise fill.
 const RECORD_INTERVAL_NS: i64 = 10_000_000_000;
 /// The longest reason that a client is sent, in characters. It fits the smallest egress term.
@@ -108,8 +102,8 @@ impl ServiceState {
         let (position, kind) = (self.standing.log_position, AnswerKind::Rejection);
         self.kept
             .on_offer(sender.id(), position, kind, reason.as_bytes());
-        sender
-            .send_error(&mut Cluster::new(self, peers), TIMEOUT, &reason)
-            .map_err(|Stopping| CallbackFailure::Stopped)
+        let event = error_event(sender.id(), &self.standing, &reason);
+        self.queue_encoded(sender.id(), &[&event]);
+        Ok(())
     }
 }

@@ -14,8 +14,6 @@ mod remembered;
 pub(crate) mod rounds;
 mod snapshot;
 
-use std::time::Duration;
-
 use bid::{Answer, Bid, digest};
 use remembered::RecentBids;
 use taranis_transport::client::Counter;
@@ -25,9 +23,6 @@ use crate::service::{
     SnapshotReader,
 };
 
-/// How long the service blocks on a client that does not read its responses. The client's session
-/// is then closed.
-const TIMEOUT: Duration = Duration::from_secs(1);
 /// The type id of the counter of applied bids. This counter and the next two are equal on all
 /// members that have applied the same log.
 pub const COUNT_TYPE: i32 = 1_201;
@@ -162,7 +157,7 @@ impl ClusteredService for Auction {
         };
         answer.encode_into(&mut self.answer, message.len());
         if let Some(session) = session {
-            session.offer_within(cluster, TIMEOUT, &self.answer)?;
+            session.send(cluster, &self.answer)?;
         }
         Ok(())
     }

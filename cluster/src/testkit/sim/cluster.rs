@@ -63,6 +63,21 @@ impl SimCluster {
 /// The steps of the scenes, which panic if one fails.
 #[cfg(test)]
 impl SimCluster {
+    /// Gives a stopped machine a copy of another's directories in place of its own.
+    pub(crate) fn copy_disk(&mut self, from: usize, to: usize) {
+        self.wipe(to);
+        let (from, to) = (self.host(from), self.host(to));
+        for directory in ["archive", "cluster"] {
+            let directory = std::path::Path::new(super::configs::DATA_DIR).join(directory);
+            for file in self.simulation.list(from, &directory).unwrap_or_default() {
+                let path = directory.join(file.name);
+                if let Ok(bytes) = self.simulation.read_file(from, &path) {
+                    self.simulation.write_file(to, &path, &bytes).unwrap();
+                }
+            }
+        }
+    }
+
     /// Creates `count` machines for members of the counting service.
     pub(crate) fn new(world: Settings, count: usize) -> Self {
         let observer = Observer::new(count, super::scenes::TYPES);

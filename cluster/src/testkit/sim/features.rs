@@ -31,12 +31,14 @@ pub(crate) enum Feature {
     Damage,
     /// The service is upgraded, and its second version is activated.
     Upgrade,
+    /// A client has a window of orders, and a consumer reads the service's output stream.
+    Gateway,
 }
 
 impl Feature {
     /// The features, each with the percentage of the runs that draw it. New ones go last, so that a
     /// seed keeps its other features.
-    const ALL: [(Self, u8); 13] = [
+    const ALL: [(Self, u8); 14] = [
         (Self::Roster, 50),
         (Self::Encryption, 30),
         (Self::Learner, 40),
@@ -50,6 +52,7 @@ impl Feature {
         (Self::WrongDisk, 50),
         (Self::Damage, 70),
         (Self::Upgrade, 40),
+        (Self::Gateway, 60),
     ];
 
     const fn is_possible(self, members: usize, has_roster: bool) -> bool {
@@ -64,7 +67,8 @@ impl Feature {
             | Self::ExactlyOnce
             | Self::ServiceProcesses
             | Self::SmallMtu
-            | Self::ClockStep => true,
+            | Self::ClockStep
+            | Self::Gateway => true,
         }
     }
 }

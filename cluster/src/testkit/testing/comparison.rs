@@ -212,7 +212,9 @@ fn common_length<T: PartialEq>(a: &[T], b: &[T]) -> usize {
 
 fn bytes_of(output: &Output) -> &[u8] {
     match output {
-        Output::Response { message, .. } | Output::Message(message) => message,
+        Output::Response { message, .. }
+        | Output::Message(message)
+        | Output::Published(message) => message,
         Output::Rejection(reason) => reason.as_bytes(),
         Output::Timer { .. } => &[],
     }
@@ -224,6 +226,7 @@ pub(crate) fn describe(output: &Output, from: usize, is_piece: bool) -> String {
         Output::Response { session_id, .. } => format!("{text} to session {session_id}"),
         Output::Message(_) if is_piece => format!("the piece {text}"),
         Output::Message(_) => format!("{text} to the cluster"),
+        Output::Published(_) => format!("{text} in the output stream"),
         Output::Rejection(_) => format!("the rejection {text}"),
         Output::Timer { id, deadline } => match deadline {
             Some(deadline) => format!("timer {id} scheduled for {deadline}"),

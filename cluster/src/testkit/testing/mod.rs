@@ -9,8 +9,6 @@
 //! restore the same state. The service needs no extra methods for that.
 //!
 //! ```
-//! use std::time::Duration;
-//!
 //! use taranis_cluster::service::{ClientSession, Cluster, ClusteredService, ServiceError};
 //! use taranis_cluster::testing::ServiceTest;
 //!
@@ -27,7 +25,7 @@
 //!     ) -> Result<(), ServiceError> {
 //!         self.0 += 1;
 //!         if let Some(session) = session {
-//!             session.offer_within(cluster, Duration::from_secs(1), &[self.0])?;
+//!             session.send(cluster, &[self.0])?;
 //!         }
 //!         Ok(())
 //!     }

@@ -276,6 +276,10 @@ impl<S: ClusteredService> ClusteredService for Recorder<S> {
         self.service.on_query(query, answer)
     }
 
+    fn may_consume(&self, encoded_principal: &[u8]) -> bool {
+        self.service.may_consume(encoded_principal)
+    }
+
     fn digest_version(&self) -> u16 {
         self.service.digest_version()
     }

@@ -101,7 +101,7 @@ impl SessionFlags {
         }
         if needs_ids {
             return Err(refused(format!(
-                "the endpoints `{}` lack member ids, which --exactly-once and --member need; expected ID=HOST:PORT,…",
+                "the endpoints `{}` lack member ids, which consume, --exactly-once and --member need; expected ID=HOST:PORT,…",
                 endpoints.escape_debug()
             )));
         }
@@ -119,15 +119,26 @@ impl SessionPlan<'_> {
         is_exactly_once: bool,
         converse: impl FnOnce(&mut Requester, &mut Connection) -> Result<(), NodeError>,
     ) -> Result<ExitCode, NodeError> {
+        self.with_connection(|connection| {
+            let mut requester = self.connect(connection)?;
+            if is_exactly_once {
+                requester = requester.exactly_once();
+            }
+            let done = converse(&mut requester, connection);
+            requester.close(Now::read());
+            done
+        })
+    }
+
+    /// Connects to a driver for `converse`, which opens and closes a session itself.
+    pub fn with_connection(
+        &self,
+        converse: impl FnOnce(&mut Connection) -> Result<(), NodeError>,
+    ) -> Result<ExitCode, NodeError> {
         let is_ipc = self.context.ingress_channel.starts_with("aeron:ipc");
         let keys = Some(&self.flags.cluster).filter(|it| it.has_key());
         let mut connection = Connection::open_with_keys(&self.flags.driver, is_ipc, keys)?;
-        let mut requester = self.connect(&mut connection)?;
-        if is_exactly_once {
-            requester = requester.exactly_once();
-        }
-        let done = converse(&mut requester, &mut connection);
-        requester.close(Now::read());
+        let done = converse(&mut connection);
         // A cluster has few sessions. Without the close, it would keep this one until its timeout.
         connection.finish_sending();
         done.map(|()| ExitCode::SUCCESS)

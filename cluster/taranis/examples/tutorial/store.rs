@@ -1,6 +1,6 @@
 //! The replicated service: a key-value store.
 
-use std::{collections::BTreeMap, iter, time::Duration};
+use std::{collections::BTreeMap, iter};
 
 use taranis::cluster::{
     ClientSession, Cluster, ClusteredService, NewLeadershipTermEvent, Rejection, ServiceError,
@@ -37,7 +37,7 @@ impl ClusteredService for Store {
             None => self.entries.get(request).map_or("not set", String::as_str),
         };
         if let Some(session) = session {
-            session.offer_within(cluster, Duration::from_secs(1), response.as_bytes())?;
+            session.send(cluster, response.as_bytes())?;
         }
         Ok(())
     }

@@ -70,6 +70,7 @@ fn every_rust_block_is_an_excerpt_of_compiled_code() {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut sources = files(&package.join("examples"), "rs");
     sources.extend(files(&package.join("examples/tutorial"), "rs"));
+    sources.extend(files(&package.join("examples/exchange"), "rs"));
     sources.push(package.join("tests/user/snippets.rs"));
     let sources: Vec<_> = sources
         .iter()

@@ -2,6 +2,7 @@
 
 mod clients;
 mod excerpts;
+mod exchange;
 mod programs;
 mod reconnecting;
 mod released_paths;

@@ -1,5 +1,7 @@
-//! The `taranis pub`, `sub` and `request` commands, which send and receive messages from a shell.
+//! The `taranis pub`, `sub`, `request` and `consume` commands, which send and receive messages from a
+//! shell.
 
+mod consume;
 mod input;
 mod output;
 mod publish;
@@ -9,6 +11,7 @@ mod subscribe;
 use std::fmt::Display;
 
 use clap::Args;
+pub(crate) use consume::Consume;
 pub(crate) use publish::Publish;
 pub(crate) use request::Request;
 pub(crate) use subscribe::Subscribe;

@@ -23,6 +23,12 @@ impl Output {
         }
     }
 
+    /// Writes `label` and a space before the next message.
+    pub(super) fn begin_line(&mut self, label: impl std::fmt::Display) {
+        // Writing into a vector cannot fail.
+        let _ = write!(self.buffer, "{label} ");
+    }
+
     pub(super) fn push(&mut self, message: &[u8]) {
         if self.format.hex {
             for byte in message {

@@ -54,9 +54,10 @@ impl Callers {
         self.binds.insert(bind.cluster_session_id, bind);
     }
 
-    /// Notes that a client has closed its session, and with that has given up its caller.
+    /// Notes that a client has closed its session, and with that has given up a caller that has no
+    /// window.
     pub(super) fn on_client_close(&mut self, session: i64) {
-        if self.table.caller_of(session).is_some() {
+        if self.table.ends_with(session) {
             self.gone.push_back(session);
         }
     }

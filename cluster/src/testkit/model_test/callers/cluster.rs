@@ -180,6 +180,7 @@ impl Cluster {
         }
         let granted = grant.entry(bind);
         let entry = CallerBound {
+            owner: None,
             cluster_session_id: granted.cluster_session_id,
             caller: granted.caller,
             count: granted.count,

@@ -11,8 +11,9 @@ use taranis_runtime::{__private::FileDamage, cycle::Rng, sim::Act};
 
 use super::Scenario;
 use crate::{
+    consensus::output::TERM_LENGTH,
     storage::recording_log::layout::{self, Kind},
-    testkit::sim::{Bug, SimError, configs::DATA_DIR},
+    testkit::sim::{Bug, SimError, cluster::SimCluster, configs::DATA_DIR},
 };
 
 /// A member is killed again within this time after it has started, while it may be repairing.
@@ -23,7 +24,7 @@ const KILL_WITHIN_NS: u64 = 300_000_000;
 enum Share {
     /// Every file, at any place.
     Everything,
-    /// Snapshots, and the even pages of the log.
+    /// Snapshots, and the even pages of the log. The output stream is spared.
     EvenPages,
     /// The odd pages of the log.
     OddPages,
@@ -117,6 +118,27 @@ fn scrub(scenario: &mut Scenario<'_>) -> Result<(), SimError> {
     })
 }
 
+/// Returns the first segment of a member's output stream, and the position at which its data begins.
+/// Only that stream has such long segments.
+pub(crate) fn output_start(cluster: &SimCluster, member: usize) -> Option<(SegmentName, i64)> {
+    let (host, directory) = (cluster.host(member), Path::new(DATA_DIR).join("archive"));
+    let files = cluster.simulation.list(host, &directory).ok()?;
+    let long = files
+        .iter()
+        .filter(|it| it.len >= TERM_LENGTH.cast_unsigned());
+    let segments = long.filter_map(|it| SegmentName::parse(&it.name).ok().flatten());
+    let first = segments.min_by_key(|it| it.base)?;
+    let bytes = cluster
+        .simulation
+        .read_file(host, &first.path_in(&directory))
+        .ok()?;
+    let offset = bytes
+        .iter()
+        .position(|byte| *byte != 0)
+        .unwrap_or(bytes.len());
+    Some((first, first.base + offset as i64))
+}
+
 /// Damages one place in a member's files. Returns the file's name unless it is a recording's.
 fn damage_one(
     scenario: &mut Scenario<'_>,
@@ -125,6 +147,14 @@ fn damage_one(
     is_stopped: bool,
     rng: &mut Rng,
 ) -> Option<String> {
+    // A member that has installed a snapshot cannot supply the output before it.
+    let others = (0..scenario.options.members).filter(|it| *it != member);
+    let supplied = others
+        .filter_map(|it| Some(output_start(&scenario.cluster, it)?.1))
+        .min();
+    let spared = output_start(&scenario.cluster, member)
+        .filter(|(_, start)| share != Share::Everything || supplied.is_none_or(|it| it > *start))
+        .map(|(first, _)| format!("{}-", first.recording_id));
     let (host, simulation) = (
         scenario.cluster.host(member),
         &mut scenario.cluster.simulation,
@@ -150,6 +180,7 @@ fn damage_one(
             let segment = SegmentName::parse(&name).ok().flatten();
             let in_log = segment.filter(|it| Some(it.recording_id) == log_id);
             let may_be_damaged = match share {
+                _ if spared.as_ref().is_some_and(|it| name.starts_with(it)) => false,
                 // A running member does not read its small files.
                 Share::Everything => is_stopped || segment.is_some() || name.ends_with(".sum"),
                 Share::EvenPages => segment.is_some(),

@@ -9,8 +9,9 @@ mod addresses;
 mod blackouts;
 mod clocks;
 mod cuts;
-mod damage;
+pub(super) mod damage;
 mod disks;
+mod gateways;
 mod installs;
 mod kills;
 mod member_changes;
@@ -46,8 +47,9 @@ pub(super) use self::{
     blackouts::Blackout, cuts::Cut, disks::DiskFaultKind, installs::SlowInstall,
 };
 use self::{
-    blackouts::History, disks::SupervisedMember, kills::Kills, mistakes::Mistake,
-    nodes::ServiceProcess, overruns::Overrun, purges::slow::SlowPurge, replicas::Replicas,
+    blackouts::History, disks::SupervisedMember, gateways::Gateways, kills::Kills,
+    mistakes::Mistake, nodes::ServiceProcess, overruns::Overrun, purges::slow::SlowPurge,
+    replicas::Replicas,
 };
 use super::{
     bug::Bug,
@@ -64,6 +66,7 @@ use super::{
     stray,
     workloads::{
         bidder::{Bidder, ClientCommand, ClientEvent},
+        gateway::Gateway,
         tally_client::{TallyClient, TallyControl},
     },
 };
@@ -178,6 +181,7 @@ fn run_scenario(mut scenario: Scenario<'_>) -> Result<Outcome, SimError> {
         scenario.done.is_some()
     })?;
     requests::conclude(&mut scenario)?;
+    gateways::conclude(&mut scenario)?;
     scenario.wait_for_all("all members to have all bids")?;
     scenario.wait("all errands of the services to be done", |scenario| {
         scenario.all(|shown| shown.timer_workload.left == 0)
@@ -223,6 +227,7 @@ struct Scenario<'o> {
     are_reads_done: bool,
     sessions_lost: Vec<String>,
     tally: Option<TallyControl>,
+    gateway: Option<Gateways>,
     encrypted: Option<Encrypted>,
     /// The highest version that the services support which start from now on.
     highest_version: u16,
@@ -287,6 +292,7 @@ impl<'o> Scenario<'o> {
             are_reads_done: false,
             sessions_lost: Vec::new(),
             tally: None,
+            gateway: None,
             encrypted,
             highest_version: 1,
         };
@@ -302,13 +308,24 @@ impl<'o> Scenario<'o> {
         for member in 0..options.members {
             scenario.start(member)?;
         }
-        let context = configs::client(&scenario.members);
+        scenario.start_clients(report_sender, ordered)?;
+        Ok(scenario)
+    }
+
+    fn start_clients(
+        &mut self,
+        report_sender: Sender<ClientEvent>,
+        ordered: Receiver<ClientCommand>,
+    ) -> Result<(), SimError> {
+        let (options, bug, workload) = (self.options, self.bug, self.workload);
+        let context = configs::client(&self.members);
         let mut settings = configs::driver();
-        nodes::fit_network(&scenario, &mut settings);
-        let (client, tally) = (options.members, requests::options(&scenario));
-        scenario.let_send(plan.sent_before[0]);
-        scenario.cluster.machines[client].start(
-            &mut scenario.cluster.simulation,
+        nodes::fit_network(self, &mut settings);
+        let (client, tally) = (options.members, requests::options(self));
+        let gateway = gateways::is_wanted(self).then(|| requests::may_lose_data(self));
+        self.let_send(self.plan.sent_before[0]);
+        self.cluster.machines[client].start(
+            &mut self.cluster.simulation,
             &settings,
             |builder| {
                 builder.add_driver(&settings)?;
@@ -317,7 +334,13 @@ impl<'o> Scenario<'o> {
                     let (tally, control) =
                         TallyClient::new(aeron.clone(), context.clone(), conduct);
                     builder.add("bidder", Box::new(tally));
-                    scenario.tally = Some(control);
+                    self.tally = Some(control);
+                }
+                if let Some(may_lose_data) = gateway {
+                    let (agent, control) =
+                        Gateway::new(aeron.clone(), context.clone(), may_lose_data);
+                    builder.add("bidder", Box::new(agent));
+                    self.gateway = Some(Gateways::new(control, may_lose_data));
                 }
                 let mut bidder =
                     Bidder::new(aeron, context, options, workload, report_sender, ordered);
@@ -330,7 +353,7 @@ impl<'o> Scenario<'o> {
                 Ok(())
             },
         )?;
-        Ok(scenario)
+        Ok(())
     }
 
     fn start(&mut self, member: usize) -> Result<(), SimError> {
@@ -472,6 +495,7 @@ impl<'o> Scenario<'o> {
         loop {
             self.poll_client_events();
             requests::poll(self)?;
+            gateways::poll(self)?;
             if let Some(encrypted) = &mut self.encrypted {
                 encrypted.poll(&mut self.cluster.simulation)?;
             }

@@ -92,7 +92,9 @@ pub(super) fn fit_network(scenario: &Scenario<'_>, settings: &mut NodeSettings) 
 
 pub(super) fn service(scenario: &Scenario<'_>) -> Box<dyn ClusteredService> {
     let timer_workload = TimerWorkload::around((scenario.options.service)()).with_tally();
-    let timer_workload = timer_workload.up_to_version(scenario.highest_version);
+    let timer_workload = timer_workload
+        .with_orders(super::gateways::is_wanted(scenario))
+        .up_to_version(scenario.highest_version);
     Box::new(timer_workload.with_extra_load(scenario.plan.extra_load))
 }
 

@@ -13,11 +13,16 @@ const BIDS_PER_REQUEST: usize = 2;
 pub(super) fn options(scenario: &Scenario<'_>) -> Option<TallyOptions> {
     let Scenario { plan, bug, .. } = scenario;
     let has_client = scenario.features.has(Feature::ExactlyOnce) && plan.slow_purge_at.is_none();
-    let has_blackout = plan.blackout.is_some() || scenario.features.has(Feature::WrongDisk);
     has_client.then_some(TallyOptions {
         is_exactly_once: bug.is_none(),
-        may_lose_data: has_blackout && plan.sync_level() == 0,
+        may_lose_data: may_lose_data(scenario),
     })
+}
+
+/// Returns whether a power failure in this run may lose committed messages.
+pub(super) fn may_lose_data(scenario: &Scenario<'_>) -> bool {
+    let Scenario { plan, features, .. } = scenario;
+    (plan.blackout.is_some() || features.has(Feature::WrongDisk)) && plan.sync_level() == 0
 }
 
 /// Paces the client by the bids, and fails if it has found a violation.

@@ -8,6 +8,7 @@ mod duty_cycles;
 mod encryption;
 mod exactly_once;
 mod fixtures;
+mod gateways;
 mod health;
 mod leadership;
 mod logins;

@@ -2,6 +2,8 @@
 
 pub(super) mod bidder;
 pub(super) mod extra_load;
+pub(super) mod gateway;
+pub(super) mod orders;
 mod reader;
 pub(super) mod tally;
 pub(super) mod tally_client;

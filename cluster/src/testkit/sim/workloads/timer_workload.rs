@@ -11,7 +11,7 @@ use taranis_runtime::{
 };
 use taranis_transport::client::Counter;
 
-use super::{extra_load::ExtraLoad, tally::Tally};
+use super::{extra_load::ExtraLoad, orders::Orders, tally::Tally};
 use crate::service::{
     ClientSession, Cluster, ClusteredService, Query, QueryError, ServiceError, Snapshot,
     SnapshotReader, SnapshotWriter,
@@ -50,6 +50,7 @@ pub struct TimerWorkload {
     counters: Vec<Counter>,
     extra_load: ExtraLoad,
     tally: Option<Tally>,
+    orders: Option<Orders>,
     highest_version: u16,
 }
 
@@ -81,6 +82,7 @@ impl TimerWorkload {
             counters: Vec::new(),
             extra_load: ExtraLoad::default(),
             tally: None,
+            orders: None,
             highest_version: 1,
         }
     }
@@ -101,6 +103,12 @@ impl TimerWorkload {
     /// Makes the workload count the requests of an exactly-once client too.
     pub(crate) fn with_tally(mut self) -> Self {
         self.tally = Some(Tally::default());
+        self
+    }
+
+    /// Makes the workload apply the orders of a gateway too, if `has_gateway` is set.
+    pub(crate) fn with_orders(mut self, has_gateway: bool) -> Self {
+        self.orders = has_gateway.then(Orders::default);
         self
     }
 
@@ -125,8 +133,11 @@ impl TimerWorkload {
 
     fn pieces(&self) -> impl Iterator<Item = Vec<u8>> + Send + use<> {
         let ledger = self.ledger.to_pieces();
-        let tally = self.tally.map(Tally::encode);
-        (ledger.into_iter().chain(self.extra_load.padding())).chain(tally)
+        let tally = [
+            self.tally.map(Tally::encode),
+            self.orders.map(Orders::encode),
+        ];
+        (ledger.into_iter().chain(self.extra_load.padding())).chain(tally.into_iter().flatten())
     }
 
     fn show(&self) {
@@ -183,6 +194,10 @@ impl ClusteredService for TimerWorkload {
         self.service.digest()
     }
 
+    fn may_consume(&self, encoded_principal: &[u8]) -> bool {
+        self.service.may_consume(encoded_principal)
+    }
+
     fn digest_version(&self) -> u16 {
         self.service.digest_version()
     }
@@ -233,6 +248,9 @@ impl ClusteredService for TimerWorkload {
         if let Some(tally) = &mut self.tally {
             tally.on_load_snapshot(cluster, snapshot)?;
         }
+        if let Some(orders) = &mut self.orders {
+            orders.on_load_snapshot(cluster, snapshot)?;
+        }
         self.show();
         self.service.on_load_snapshot(cluster, snapshot)
     }
@@ -253,6 +271,9 @@ impl ClusteredService for TimerWorkload {
         }
         if let Some(tally) = self.tally.as_mut().filter(|_| Tally::is_request(message)) {
             return tally.on_session_message(cluster, session, timestamp, message);
+        }
+        if let Some(orders) = self.orders.as_mut().filter(|_| Orders::is_order(message)) {
+            return orders.on_session_message(cluster, session, timestamp, message);
         }
         self.service
             .on_session_message(cluster, session, timestamp, message)?;

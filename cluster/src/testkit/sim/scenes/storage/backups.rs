@@ -219,25 +219,7 @@ impl World {
     /// Starts a single-member cluster on another machine from a copy of the backup's files, and
     /// returns its commit position.
     fn restore(&mut self) -> i64 {
-        self.cluster.wipe(RESTORED);
-        let (from, to) = (self.cluster.host(BACKUP), self.cluster.host(RESTORED));
-        for directory in ["archive", "cluster"] {
-            let directory = Path::new(DATA_DIR).join(directory);
-            for file in self
-                .cluster
-                .simulation
-                .list(from, &directory)
-                .unwrap_or_default()
-            {
-                let path = directory.join(file.name);
-                if let Ok(bytes) = self.cluster.simulation.read_file(from, &path) {
-                    self.cluster
-                        .simulation
-                        .write_file(to, &path, &bytes)
-                        .unwrap();
-                }
-            }
-        }
+        self.cluster.copy_disk(BACKUP, RESTORED);
         self.start_alone();
         self.until("who is started from the backup leads", |observer| {
             observer

@@ -1,25 +1,25 @@
-//! Client sessions: the handle that a service uses, and the container's table of open sessions
-//! (08 §5.3).
+//! Client sessions (08 §5.3). This file has the handle that a service uses.
 
-use std::{collections::BTreeMap, time::Duration};
+mod queue;
+mod table;
+
+use std::time::Duration;
 
 use taranis_runtime::{config::Nanos, cycle::Stopping, sbe::Message as _};
-use taranis_transport::{
-    client::{Aeron, ClientError, Pending, Publication, Refused},
-    command::ErrorCode,
-};
+use taranis_transport::client::Refused;
 
+pub(super) use self::{
+    queue::Sending,
+    table::{Session, Sessions},
+};
 use super::{
     cluster::Cluster,
     error::{ContainerError, NotSent},
-    queries::Outlet,
     state::Standing,
 };
 use crate::{
     client::PROTOCOL_VERSION,
-    consensus::codecs::{
-        EventCode, SessionMessageHeader, egress::SessionEvent, log::SessionOpenEvent, snapshot,
-    },
+    consensus::codecs::{EventCode, SessionMessageHeader, egress::SessionEvent},
 };
 
 /// The value that an offer to a client returns on a member that is not the leader. Nothing was
@@ -45,6 +45,26 @@ impl ClientSession {
         self.id
     }
 
+    /// Sends a message to the client, and never waits. Use this to respond.
+    ///
+    /// Only the leader sends. It queues the messages that the client cannot accept yet, and keeps their
+    /// order. If a queue exceeds `output.session_queue_length`, or all exceed
+    /// `output.total_queue_length`, it closes the session that is furthest behind. A leader that steps
+    /// down drops its queues.
+    ///
+    /// A message to a closed session is dropped. In place of one that is too long for its egress
+    /// channel, the client receives an error with the length and the limit.
+    ///
+    /// # Errors
+    /// Returns [`NotSent::NotAllowed`] in a callback that may not send. The result is the same on all
+    /// members.
+    #[inline]
+    pub fn send(self, cluster: &mut Cluster<'_>, message: &[u8]) -> Result<(), NotSent> {
+        cluster.state.ensure_may_send()?;
+        cluster.state.queue_to(self.id, message);
+        Ok(())
+    }
+
     /// Sends a message to the client without waiting or allocating, and returns the new position of
     /// the egress publication.
     ///
@@ -53,7 +73,7 @@ impl ClientSession {
     /// # Errors
     /// Returns [`NotSent`]. If [`NotSent::is_retryable`] is true, call [`Cluster::idle`] and retry.
     /// The egress publication is added asynchronously when the session opens, and offers are back
-    /// pressured until it is ready.
+    /// pressured until it is ready. They are also while [`Self::send`] has queued messages.
     pub fn offer(self, cluster: &mut Cluster<'_>, message: &[u8]) -> Result<i64, NotSent> {
         cluster.state.ensure_may_send()?;
         cluster.state.send_to(self.id, message)
@@ -62,7 +82,7 @@ impl ClientSession {
     /// Sends a message to the client, idling and retrying for up to `timeout` while it is back
     /// pressured. Returns whether the message was sent.
     ///
-    /// While a callback waits, all clients wait. The session of a client that does not accept the
+    /// While a callback waits, all clients wait, so prefer [`Self::send`]. The session of a client that does not accept the
     /// message in time is therefore closed, and a session that is already closing is not waited
     /// for. Followers send nothing and return `true`, so the replicated state must not depend on
     /// the result.
@@ -126,18 +146,7 @@ impl ClientSession {
     ) -> Result<(), Stopping> {
         let detail = error.to_string();
         cluster.state.report_once(self.id, error);
-        self.send_error(cluster, timeout, &detail)
-    }
-
-    /// Sends the client a session event with the code `ERROR`, if this member has an egress
-    /// publication to it.
-    pub(super) fn send_error(
-        self,
-        cluster: &mut Cluster<'_>,
-        timeout: Duration,
-        detail: &str,
-    ) -> Result<(), Stopping> {
-        let event = error_event(self.id, cluster.state.standing(), detail);
+        let event = error_event(self.id, cluster.state.standing(), &detail);
         // Ignore a failure to send the error: the client has then disconnected, or its session was
         // closed.
         self.send_encoded(cluster, timeout, &event).map(drop)
@@ -181,7 +190,8 @@ impl ClientSession {
     }
 
     /// Asks the consensus module to close the session. The session ends when its close event
-    /// appears in the log. While the consensus module is busy, the call idles and retries.
+    /// appears in the log. While the consensus module is busy, the call idles and retries. If
+    /// [`Self::send`] has queued messages, the request follows them, or waits for at most 5 s.
     ///
     /// # Errors
     /// Returns [`NotSent::UnknownSession`] if the session is already closed, `NotSent::NotAllowed`
@@ -211,184 +221,6 @@ impl ClientSession {
 
     fn entry<'c>(self, cluster: &'c Cluster<'_>) -> Option<&'c Session> {
         cluster.state.sessions().get(self.id)
-    }
-}
-
-/// The open sessions, by id.
-#[derive(Debug, Default)]
-pub(crate) struct Sessions {
-    by_id: BTreeMap<i64, Session>,
-}
-
-#[derive(Debug)]
-pub(crate) struct Session {
-    pub(super) response_stream_id: i32,
-    pub(super) response_channel: Box<str>,
-    pub(super) encoded_principal: Box<[u8]>,
-    /// The publication for answers to queries, while the session has no egress.
-    pub(super) outlet: Outlet,
-    pub(super) is_closing: bool,
-    /// Whether an oversized response to this session has been recorded in the error log.
-    pub(super) was_reported: bool,
-    egress: Egress,
-}
-
-/// The state of the egress publication to a client.
-#[derive(Debug)]
-enum Egress {
-    /// There is no publication: this member is not the leader, its service is set not to respond to
-    /// clients, or adding the publication has failed.
-    None,
-    /// The publication is requested with the first message, because the Aeron client's request
-    /// queue was full. A new leader can have more sessions than that queue holds.
-    Ask,
-    Adding(Pending<Publication>),
-    Open(Box<Publication>),
-}
-
-impl Sessions {
-    pub(super) fn get(&self, id: i64) -> Option<&Session> {
-        self.by_id.get(&id)
-    }
-
-    pub(super) fn get_mut(&mut self, id: i64) -> Option<&mut Session> {
-        self.by_id.get_mut(&id)
-    }
-
-    pub(super) fn ids(&self) -> impl Iterator<Item = i64> + '_ {
-        self.by_id.keys().copied()
-    }
-
-    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (i64, &mut Session)> {
-        self.by_id.iter_mut().map(|(id, session)| (*id, session))
-    }
-
-    /// Returns the snapshot record of each open session.
-    pub(super) fn snapshot(&self) -> impl Iterator<Item = snapshot::ClientSession<'_>> {
-        self.by_id
-            .iter()
-            .map(|(id, session)| snapshot::ClientSession {
-                cluster_session_id: *id,
-                response_stream_id: session.response_stream_id,
-                response_channel: &session.response_channel,
-                encoded_principal: &session.encoded_principal,
-            })
-    }
-
-    /// Opens a session. Returns `None` if a session with that id is already open.
-    pub(super) fn open(&mut self, event: &SessionOpenEvent<'_>) -> Option<&mut Session> {
-        let std::collections::btree_map::Entry::Vacant(entry) =
-            self.by_id.entry(event.cluster_session_id)
-        else {
-            return None;
-        };
-        Some(entry.insert(Session {
-            response_stream_id: event.response_stream_id,
-            response_channel: event.response_channel.into(),
-            encoded_principal: event.encoded_principal.into(),
-            outlet: Outlet::default(),
-            is_closing: false,
-            was_reported: false,
-            egress: Egress::None,
-        }))
-    }
-
-    /// Removes a session. Dropping it closes its egress publication.
-    pub(super) fn remove(&mut self, id: i64) -> Option<Session> {
-        self.by_id.remove(&id)
-    }
-
-    /// Closes the egress publications of all sessions.
-    pub(super) fn disconnect(&mut self) {
-        for session in self.by_id.values_mut() {
-            session.egress = Egress::None;
-        }
-    }
-}
-
-impl Session {
-    /// Starts to add the egress publication.
-    pub(super) fn connect(&mut self, id: i64, aeron: &Aeron) -> Result<(), ContainerError> {
-        let pending = aeron.async_add_publication(&self.response_channel, self.response_stream_id);
-        self.egress = match pending {
-            Ok(pending) => Egress::Adding(pending),
-            Err(ClientError::Busy { .. }) => Egress::Ask,
-            Err(source) => {
-                self.egress = Egress::None;
-                return Err(ContainerError::Response { id, source });
-            }
-        };
-        Ok(())
-    }
-
-    /// Sends `parts` as one message. A failure to add the publication is reported once.
-    #[inline]
-    pub(super) fn send(
-        &mut self,
-        id: i64,
-        parts: &[&[u8]],
-        aeron: &Aeron,
-        report: impl FnOnce(ContainerError),
-    ) -> Result<i64, Refused> {
-        let publication = self.egress(id, aeron, report)?;
-        match publication.offer_parts(parts) {
-            // The publication has rotated to its next term buffer, so retry at once.
-            Err(Refused::AdminAction) => publication.offer_parts(parts),
-            offered => offered,
-        }
-    }
-
-    /// Returns whether the egress publication exists or is being added.
-    pub(super) const fn has_egress(&self) -> bool {
-        !matches!(self.egress, Egress::None)
-    }
-
-    /// Returns the egress publication once it has been added.
-    #[inline]
-    pub(super) fn egress(
-        &mut self,
-        id: i64,
-        aeron: &Aeron,
-        report: impl FnOnce(ContainerError),
-    ) -> Result<&Publication, Refused> {
-        if let Egress::Ask = self.egress
-            && let Err(error) = self.connect(id, aeron)
-        {
-            report(error);
-            return Err(Refused::NotConnected);
-        }
-        if let Egress::Adding(pending) = &mut self.egress {
-            match pending.poll() {
-                Ok(Some(publication)) => self.egress = Egress::Open(Box::new(publication)),
-                Ok(None) => return Err(Refused::BackPressured),
-                Err(source) => return Err(self.on_refused(id, source, aeron, report)),
-            }
-        }
-        match &self.egress {
-            Egress::Open(publication) => Ok(publication),
-            Egress::Ask | Egress::Adding(_) => Err(Refused::BackPressured),
-            Egress::None => Err(Refused::NotConnected),
-        }
-    }
-
-    #[cold]
-    fn on_refused(
-        &mut self,
-        id: i64,
-        source: ClientError,
-        aeron: &Aeron,
-        report: impl FnOnce(ContainerError),
-    ) -> Refused {
-        self.egress = Egress::None;
-        if source.code() == Some(ErrorCode::ResourceTemporarilyUnavailable) {
-            match self.connect(id, aeron) {
-                Ok(()) => return Refused::BackPressured,
-                Err(error) => report(error),
-            }
-        } else {
-            report(ContainerError::Response { id, source });
-        }
-        Refused::NotConnected
     }
 }
 

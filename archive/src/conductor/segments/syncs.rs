@@ -1,0 +1,155 @@
+//! Syncs active recordings on request. A clustered service needs its output stream on disk before a
+//! snapshot (`docs/deviations.md`, D-238).
+
+use std::{collections::VecDeque, io::ErrorKind, path::PathBuf};
+
+use taranis_runtime::{
+    cycle::Cycle,
+    io::{BlockingOp, Completion, File, FileAccess, FileOps, IoFailure, Opening, Outcome, Ticket},
+};
+
+use crate::{
+    catalog::{Mark, Recording, layout::FILE_NAME},
+    conductor::{refusal::Refusal, services::Services},
+    control::ClientRequest,
+    io_failure::failure_of,
+    recorder::{UNSYNCED_SEGMENTS, ahead},
+    segment::SegmentName,
+    sums,
+};
+
+/// The most requests that wait.
+const JOBS_MAX: usize = 64;
+
+/// The requested syncs, of which the first is in progress.
+#[derive(Debug, Default)]
+pub(super) struct Syncs(VecDeque<Job>);
+
+#[derive(Debug)]
+struct Job {
+    client_request: ClientRequest,
+    position: i64,
+    /// The catalog write that the job waits for.
+    mark: Mark,
+    /// The remaining files, which are taken from the end.
+    paths: Vec<PathBuf>,
+    step: Step,
+    ticket: Option<Ticket>,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Step {
+    SyncDirectory,
+    Open,
+    Sync(File),
+    Failed(IoFailure),
+}
+
+impl Syncs {
+    pub(super) fn add(
+        &mut self,
+        client_request: ClientRequest,
+        recording: &Recording,
+        position: i64,
+        services: &Services,
+    ) -> Result<(), Refusal> {
+        if self.0.len() == JOBS_MAX {
+            return Err(Refusal::generic(format!("{JOBS_MAX} syncs are waiting")));
+        }
+        let (geometry, start) = (&recording.geometry, recording.start_position);
+        let unsynced = i64::from(geometry.segment_length()) * UNSYNCED_SEGMENTS as i64;
+        let (directory, recording_id) = (&services.context.dir, recording.id);
+        let mut paths = vec![directory.join(FILE_NAME)];
+        for base in geometry.bases(start, start.max(position - unsynced), position) {
+            let segment = SegmentName { recording_id, base };
+            // A file that was created ahead may be renamed meanwhile, so that name is tried first.
+            paths.extend([
+                sums::path_of(directory, segment),
+                segment.path_in(directory),
+                ahead::path_of(directory, segment),
+            ]);
+        }
+        self.0.push_back(Job {
+            client_request,
+            position,
+            mark: services.store.mark(),
+            paths,
+            step: Step::SyncDirectory,
+            ticket: None,
+        });
+        Ok(())
+    }
+
+    pub(super) fn are_busy(&self) -> bool {
+        !self.0.is_empty()
+    }
+
+    /// Handles the result of an I/O operation if the current job submitted it, and otherwise returns it
+    /// to the caller.
+    pub(super) fn ended(
+        &mut self,
+        completion: Completion,
+        files: &mut FileOps,
+    ) -> Option<Completion> {
+        let is_its = |job: &&mut Job| job.ticket == Some(completion.ticket);
+        let Some(job) = self.0.front_mut().filter(is_its) else {
+            return Some(completion);
+        };
+        job.ticket = None;
+        if let Step::Sync(file) = job.step {
+            files.release(file);
+        }
+        job.step = match (job.step, completion.outcome) {
+            (Step::SyncDirectory, Outcome::Done) => Step::Open,
+            // If the table of files is full, the file is opened again.
+            (Step::Open, Outcome::File(token)) => files.adopt(token).map_or(Step::Open, Step::Sync),
+            (Step::Sync(_), Outcome::Done) => job.next_file(),
+            (Step::Open, Outcome::Failed(it)) if it.kind() == ErrorKind::NotFound => {
+                job.next_file()
+            }
+            (_, other) => Step::Failed(failure_of(&other)),
+        };
+        None
+    }
+
+    /// Submits the current job's next step or responds to it, and returns the work count.
+    pub(super) fn turn(&mut self, services: &mut Services, cycle: &mut Cycle<'_>) -> usize {
+        let is_due = |job: &&mut Job| job.ticket.is_none() && services.store.is_written(job.mark);
+        let Some(job) = self.0.front_mut().filter(is_due) else {
+            return 0;
+        };
+        let submitted = match (job.step, job.paths.last()) {
+            (_, None) => {
+                services.sessions.ok(job.client_request, job.position);
+                self.0.pop_front();
+                return 1;
+            }
+            (Step::Failed(failure), Some(path)) => {
+                let refusal =
+                    Refusal::generic(format!("cannot sync {}: {failure}", path.display()));
+                services.sessions.refuse(job.client_request, &refusal);
+                self.0.pop_front();
+                return 1;
+            }
+            (Step::SyncDirectory, Some(_)) => {
+                let catalog = services.context.dir.join(FILE_NAME);
+                cycle.chores.ask(BlockingOp::sync_name(catalog))
+            }
+            (Step::Open, Some(path)) => cycle.chores.ask(BlockingOp::OpenFile {
+                path: path.clone(),
+                access: FileAccess::Buffered,
+                opening: Opening::Existing,
+            }),
+            (Step::Sync(file), Some(_)) => cycle.files.sync(file),
+        };
+        job.ticket = submitted.ok();
+        usize::from(job.ticket.is_some())
+    }
+}
+
+impl Job {
+    fn next_file(&mut self) -> Step {
+        self.paths.pop();
+        Step::Open
+    }
+}

@@ -1,0 +1,83 @@
+//! A queue of messages in one ring buffer, which allocates only while it grows.
+
+use std::collections::VecDeque;
+
+/// Messages in the order of their arrival, each with a number of its owner's choice.
+#[derive(Debug, Default)]
+pub(crate) struct MessageQueue {
+    bytes: VecDeque<u8>,
+    /// The length and the tag of each message.
+    messages: VecDeque<(usize, i64)>,
+}
+
+impl MessageQueue {
+    #[inline]
+    pub(crate) fn len(&self) -> usize {
+        self.messages.len()
+    }
+
+    #[inline]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.messages.is_empty()
+    }
+
+    /// Returns the total length of the messages.
+    #[inline]
+    pub(crate) fn byte_len(&self) -> usize {
+        self.bytes.len()
+    }
+
+    /// Appends the message that consists of `parts`.
+    #[inline]
+    pub(crate) fn push(&mut self, tag: i64, parts: &[&[u8]]) {
+        let before = self.bytes.len();
+        parts.iter().for_each(|part| self.bytes.extend(*part));
+        self.messages.push_back((self.bytes.len() - before, tag));
+    }
+
+    /// Returns the oldest message's tag, and its bytes in two parts.
+    #[inline]
+    pub(crate) fn front(&self) -> Option<(i64, [&[u8]; 2])> {
+        let &(length, tag) = self.messages.front()?;
+        let (first, second) = self.bytes.as_slices();
+        let first = &first[..length.min(first.len())];
+        Some((tag, [first, &second[..length - first.len()]]))
+    }
+
+    /// Removes up to `count` of the oldest messages.
+    #[inline]
+    pub(crate) fn remove(&mut self, count: usize) {
+        let removed = self.messages.drain(..count.min(self.messages.len()));
+        let length: usize = removed.map(|(length, _)| length).sum();
+        self.bytes.drain(..length);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_stay_whole_across_the_end_of_the_ring_and_nothing_is_allocated() {
+        let mut queue = MessageQueue::default();
+        let mut split = 0;
+        let mut run = |numbers: std::ops::Range<i64>| {
+            for number in numbers {
+                let (head, rest) = ([7], [number as u8; 40]);
+                queue.push(number, &[&head, &rest[..number as usize % 41]]);
+                if queue.len() > 5 {
+                    let (tag, [first, second]) = queue.front().unwrap();
+                    let expected = [7].into_iter().chain((0..tag % 41).map(|_| tag as u8));
+                    assert!(first.iter().chain(second).copied().eq(expected));
+                    assert_eq!(tag, number - 5);
+                    split += usize::from(!second.is_empty());
+                    queue.remove(1);
+                }
+            }
+        };
+        run(0..100);
+        let allocations = taranis_runtime::testing::allocations(|| run(100..1_000));
+        assert_eq!(allocations.here, 0);
+        assert!(split > 0);
+    }
+}

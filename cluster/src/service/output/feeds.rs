@@ -1,0 +1,380 @@
+//! Sends the output stream to consumers. Each has a *feed*, which its queries start and renew.
+//!
+//! A feed only holds a place in the stream. It reads the tail if it can, and else a replay. A consumer
+//! that stops reading therefore costs no more than its publication, and nothing waits for it.
+
+use std::mem;
+
+use taranis_runtime::sbe::{Decode as _, Message as _};
+
+use super::{
+    Failure,
+    reader::{Reader, Recording},
+    tail::Tail,
+};
+use crate::{
+    consensus::{
+        codecs::query::{ANSWER_OVERHEAD, Answer, AnswerCode, Query},
+        output::{
+            CHUNK_HEAD, ChunkCode, Cursor, OutputChunk, OutputRequest, Record, follows,
+            position_after,
+        },
+    },
+    service::{
+        queries::Sink,
+        state::{Publishing, ServiceState},
+    },
+};
+
+/// How long a feed lasts without a query.
+const LEASE_NS: i64 = 3_000_000_000;
+/// The most bytes of records that a feed sends in one duty cycle, and reads from a replay at once.
+const CHUNK_MAX: usize = 32 << 10;
+/// The most replays at a time. The archive also needs some for the members.
+const READERS_MAX: usize = 4;
+/// How long a feed keeps its replay while others wait for one, or while its consumer accepts nothing.
+const READER_TURN_NS: i64 = 1_000_000_000;
+/// A consumer that has accepted nothing for this long is tried only once in that time.
+const BLOCKED_NS: i64 = 2_000_000;
+
+#[derive(Debug, Default)]
+pub(super) struct Feeds(Vec<Feed>);
+
+#[derive(Debug)]
+struct Feed {
+    session_id: i64,
+    /// The id of the latest query, which all answers carry.
+    query_id: i64,
+    expires_ns: i64,
+    /// Whether that query has no answer yet.
+    owes_answer: bool,
+    /// The position before the next record, and how many of its bytes have been sent.
+    position: i64,
+    offset: usize,
+    source: Source,
+    /// Since when the consumer has accepted nothing, and when it is tried again.
+    blocked: Option<(i64, i64)>,
+}
+
+#[derive(Debug)]
+enum Source {
+    /// The place of the position has yet to be found. The hash is the consumer's, if it is known.
+    Unknown(Option<i64>),
+    /// The tail's index of the next record.
+    Tail(u64),
+    Archive(Box<Replayed>),
+    /// The feed ends with this answer.
+    Refusal(ChunkCode, Cursor),
+    Failure(AnswerCode, String),
+}
+
+#[derive(Debug, Default)]
+struct Replayed {
+    /// The replay, and when it began.
+    reader: Option<(Reader, i64)>,
+    /// Records that were read, of which the first `sent` bytes have been sent.
+    records: Vec<u8>,
+    sent: usize,
+}
+
+/// What the feeds of one duty cycle share.
+struct Turn<'a, 'b> {
+    parts: Publishing<'a>,
+    recording: Option<Recording<'b>>,
+    now_ns: i64,
+    /// The number of replays that may still begin, and whether any feed waits for one.
+    free_readers: usize,
+    is_contended: bool,
+}
+
+impl Feeds {
+    #[inline]
+    pub(super) const fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    #[inline]
+    pub(super) fn are_behind(&self, tail: &Tail) -> bool {
+        self.0.iter().any(|feed| feed.is_behind(tail))
+    }
+
+    #[inline]
+    pub(super) fn have_work(&self, tail: &Tail, now_ns: i64) -> bool {
+        self.0.iter().any(|feed| feed.is_due(tail, now_ns))
+    }
+
+    pub(super) fn drop_readers(&mut self) {
+        for feed in &mut self.0 {
+            if let Source::Archive(_) = feed.source {
+                feed.source = Source::Unknown(None);
+            }
+        }
+    }
+
+    pub(super) fn on_query(&mut self, head: &Query<'_>, entry: Option<&[u8]>, now_ns: i64) {
+        let request = entry.map(OutputRequest::decode);
+        let is_its = |feed: &Feed| feed.session_id == head.cluster_session_id;
+        if let Some(Ok(OutputRequest {
+            restarts: false, ..
+        })) = request
+            && let Some(feed) = self.0.iter_mut().find(|feed| is_its(feed))
+        {
+            (feed.query_id, feed.expires_ns) = (head.first_id, now_ns + LEASE_NS);
+            feed.owes_answer = true;
+            return;
+        }
+        let rejected = |why: String| (0, Source::Failure(AnswerCode::Rejected, why));
+        let (position, source) = match request {
+            Some(Ok(request)) => (request.position, Source::Unknown(Some(request.hash))),
+            Some(Err(malformed)) => rejected(malformed.to_string()),
+            None => rejected("this client may not consume the output stream".to_owned()),
+        };
+        self.0.retain(|feed| !is_its(feed));
+        self.0.push(Feed {
+            session_id: head.cluster_session_id,
+            query_id: head.first_id,
+            expires_ns: now_ns + LEASE_NS,
+            owes_answer: true,
+            position,
+            offset: 0,
+            source,
+            blocked: None,
+        });
+    }
+
+    /// Sends each consumer its next chunk, and returns the work count.
+    pub(super) fn work(
+        &mut self,
+        state: &mut ServiceState,
+        recording: Option<Recording<'_>>,
+        now_ns: i64,
+    ) -> usize {
+        let (mut readers, mut waiting) = (0, 0);
+        for feed in &self.0 {
+            if let Source::Archive(replayed) = &feed.source {
+                readers += usize::from(replayed.reader.is_some());
+                waiting += usize::from(replayed.reader.is_none() && feed.blocked.is_none());
+            }
+        }
+        let mut turn = Turn {
+            parts: state.publishing(),
+            recording,
+            now_ns,
+            free_readers: READERS_MAX.saturating_sub(readers),
+            is_contended: readers + waiting > READERS_MAX,
+        };
+        let mut work = 0;
+        self.0.retain_mut(|feed| {
+            if !feed.is_due(&turn.parts.stream.tail, now_ns) {
+                return true;
+            }
+            let worked = feed.work(&mut turn);
+            work += worked.unwrap_or(1);
+            worked.is_some()
+        });
+        // The next free replay goes to another feed.
+        if turn.is_contended && self.0.len() > 1 {
+            self.0.rotate_left(1);
+        }
+        work
+    }
+}
+
+impl Feed {
+    #[inline]
+    const fn is_behind(&self, tail: &Tail) -> bool {
+        self.owes_answer || !matches!(self.source, Source::Tail(index) if index == tail.end_index())
+    }
+
+    #[inline]
+    fn is_due(&self, tail: &Tail, now_ns: i64) -> bool {
+        let is_paused = self.blocked.is_some_and(|(_, retry_ns)| now_ns < retry_ns);
+        self.is_behind(tail) && !is_paused || now_ns >= self.expires_ns
+    }
+
+    /// Sends the next chunk. Returns the work count, or `None` if the feed has ended.
+    fn work(&mut self, turn: &mut Turn<'_, '_>) -> Option<usize> {
+        let (sessions, now_ns) = (&mut *turn.parts.sessions, turn.now_ns);
+        let session = sessions
+            .get_mut(self.session_id)
+            .filter(|_| now_ns < self.expires_ns)?;
+        let (aeron, tail) = (turn.parts.aeron, &turn.parts.stream.tail);
+        let Some(mut sink) = Sink::of(self.session_id, session, aeron, now_ns, turn.parts.faults)
+        else {
+            self.on_blocked(now_ns);
+            return Some(0);
+        };
+        self.locate(tail);
+        let mut work = 0;
+        if let Source::Archive(replayed) = &mut self.source
+            && replayed.sent == replayed.records.len()
+            && let Some(recording) = &mut turn.recording
+        {
+            let turn_is_over = |it: &mut (_, i64)| now_ns - it.1 > READER_TURN_NS;
+            if turn.is_contended && replayed.reader.take_if(turn_is_over).is_some() {
+                return Some(1);
+            }
+            if replayed.reader.is_none() && turn.free_readers > 0 {
+                turn.free_readers -= 1;
+                replayed.reader = Some((Reader::around(self.position, recording, now_ns), now_ns));
+            }
+            let (oldest, position) = (tail.start().0, self.position);
+            if position < recording.start_position && oldest.position <= recording.start_position {
+                self.source = Source::Refusal(ChunkCode::Purged, oldest);
+            } else {
+                match replayed.read(position, recording, aeron, now_ns) {
+                    Ok((read, None)) => work = read,
+                    Ok((_, Some(refusal))) => self.source = refusal,
+                    Err(Failure(why)) => {
+                        let why = format!("the member cannot replay its output stream: {why}");
+                        self.source = Source::Failure(AnswerCode::Undeliverable, why);
+                    }
+                }
+            }
+        }
+        self.send(&mut sink, tail, now_ns).map(|sent| work + sent)
+    }
+
+    fn on_blocked(&mut self, now_ns: i64) {
+        let since_ns = self.blocked.map_or(now_ns, |(since_ns, _)| since_ns);
+        let pause_ns = if now_ns - since_ns < BLOCKED_NS {
+            0
+        } else {
+            BLOCKED_NS
+        };
+        self.blocked = Some((since_ns, now_ns + pause_ns));
+        if matches!(self.source, Source::Archive(_)) && now_ns - since_ns > READER_TURN_NS {
+            self.source = Source::Unknown(None);
+        }
+    }
+
+    /// Changes between the tail and the archive if the feed's position requires it.
+    #[inline]
+    fn locate(&mut self, tail: &Tail) {
+        let (start, start_index) = tail.start();
+        let hash = match &self.source {
+            Source::Unknown(hash) => *hash,
+            Source::Tail(index) if *index < start_index => None,
+            Source::Archive(_) if self.position >= start.position => None,
+            _ => return,
+        };
+        let (position, end) = (self.position, tail.end());
+        // Before the end, the consumer itself compares its hash with that of the next record.
+        let is_foreign = position == end.position && hash.is_some_and(|hash| hash != end.hash);
+        self.source = match tail.find(position) {
+            _ if (0..start.position).contains(&position) => Source::Archive(Box::default()),
+            Some(index) if !is_foreign => Source::Tail(index),
+            _ => Source::Refusal(ChunkCode::UnknownCursor, end),
+        };
+    }
+
+    /// Sends what the source has, and returns like [`Self::work`].
+    fn send(&mut self, sink: &mut Sink<'_>, tail: &Tail, now_ns: i64) -> Option<usize> {
+        let mut chunk = OutputChunk {
+            position: self.position,
+            hash: 0,
+            offset: self.offset as i32,
+            code: ChunkCode::Records,
+        };
+        let records = match &self.source {
+            Source::Tail(index) if *index == tail.end_index() => {
+                chunk.code = ChunkCode::AtEnd;
+                &[]
+            }
+            Source::Tail(index) => tail.records(*index),
+            Source::Archive(replayed) => replayed.records.split_at(replayed.sent).1,
+            Source::Unknown(_) => &[],
+            &Source::Refusal(code, Cursor { position, hash }) => {
+                (chunk.code, chunk.position, chunk.hash) = (code, position, hash);
+                return (!self.offer_chunk(sink, &chunk, &[])).then_some(0);
+            }
+            Source::Failure(code, why) => {
+                return (!self.offer(sink, *code, &[], why.as_bytes())).then_some(0);
+            }
+        };
+        if records.is_empty() && !self.owes_answer {
+            self.blocked = None;
+            return Some(0);
+        }
+        let room = CHUNK_MAX.min(sink.limits().1.saturating_sub(ANSWER_OVERHEAD + CHUNK_HEAD));
+        let end = records.len().min(self.offset + room);
+        let (sent, _) = records.split_at(end);
+        if !self.offer_chunk(sink, &chunk, sent.get(self.offset..).unwrap_or_default()) {
+            self.on_blocked(now_ns);
+            return Some(0);
+        }
+        let mut whole = 0;
+        while let Some(record) = Record::first_of(sent.split_at(whole).1) {
+            self.position = position_after(self.position, record.message.len());
+            whole += record.encoded_len();
+        }
+        if !records.is_empty() {
+            self.offset = end - whole;
+        }
+        match &mut self.source {
+            Source::Tail(index) => *index += whole as u64,
+            Source::Archive(replayed) => replayed.sent += whole,
+            _ => {}
+        }
+        (self.owes_answer, self.blocked) = (false, None);
+        Some(1)
+    }
+
+    fn offer_chunk(&self, sink: &mut Sink<'_>, chunk: &OutputChunk, records: &[u8]) -> bool {
+        let mut head = [0; CHUNK_HEAD];
+        chunk
+            .encode(&mut head)
+            .expect("a chunk's head has 32 bytes");
+        self.offer(sink, AnswerCode::Answered, &head, records)
+    }
+
+    fn offer(&self, sink: &mut Sink<'_>, code: AnswerCode, head: &[u8], rest: &[u8]) -> bool {
+        let answer = Answer {
+            cluster_session_id: self.session_id,
+            first_id: self.query_id,
+            log_position: 0,
+            entries: &[],
+        };
+        sink.offer(&[
+            &answer.head_of_one(code, head.len() + rest.len()),
+            head,
+            rest,
+        ])
+    }
+}
+
+impl Replayed {
+    /// Reads the next records after `position`. Returns the work count, and the refusal if the recording
+    /// has no message there.
+    fn read(
+        &mut self,
+        position: i64,
+        recording: &mut Recording<'_>,
+        aeron: &taranis_transport::client::Aeron,
+        now_ns: i64,
+    ) -> Result<(usize, Option<Source>), Failure> {
+        let Some((reader, _)) = &mut self.reader else {
+            return Ok((0, None));
+        };
+        let (mut records, mut refusal) = (mem::take(&mut self.records), None);
+        records.clear();
+        let read = reader.poll(recording, aeron, now_ns, |record, [previous, end]| {
+            if end <= position {
+                return true;
+            }
+            if records.is_empty() && !follows(position, previous, end) {
+                let code = match position < previous {
+                    true => ChunkCode::Purged,
+                    false => ChunkCode::UnknownCursor,
+                };
+                let (position, hash) = (previous, record.hash);
+                refusal = Some(Source::Refusal(code, Cursor { position, hash }));
+                return false;
+            }
+            record.append_to(&mut records);
+            records.len() < CHUNK_MAX
+        });
+        (self.records, self.sent) = (records, 0);
+        Ok((read?, refusal))
+    }
+}

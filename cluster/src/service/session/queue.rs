@@ -1,0 +1,372 @@
+//! The messages that a leader holds for clients which cannot accept them yet (09 §19.4 Z 1).
+
+use std::mem;
+
+use taranis_runtime::sbe::Message as _;
+use taranis_transport::{
+    __private::offer_with_reserved_value,
+    client::{Aeron, Publication, Refused},
+};
+
+use super::{
+    error_event,
+    table::{Session, Sessions},
+};
+use crate::{
+    consensus::{
+        codecs::{
+            SessionMessageHeader,
+            callers::{Applied, Stamp},
+        },
+        message_queue::MessageQueue,
+    },
+    service::{
+        error::ContainerError, module::ModuleProxy, output::OutputSettings, state::Standing,
+    },
+};
+
+/// The most queued messages that one session sends at a time.
+const BURST_MAX: usize = 512;
+/// How long a session that its service closes may take to accept its queued messages.
+const CLOSE_TIMEOUT_NS: i64 = 5_000_000_000;
+/// A queue that has held more than this gives its memory back when it is empty.
+const KEPT_LENGTH: usize = 256 << 10;
+/// What a queued message costs beyond its bytes.
+const OVERHEAD: usize = 16;
+
+/// What sending to a client needs.
+pub(in crate::service) struct Sending<'a> {
+    pub(in crate::service) aeron: &'a Aeron,
+    pub(in crate::service) faults: &'a mut Vec<ContainerError>,
+    pub(in crate::service) standing: &'a Standing,
+    pub(in crate::service) settings: &'a OutputSettings,
+    pub(in crate::service) service_id: i32,
+}
+
+/// One session's queue.
+#[derive(Debug, Default)]
+pub(super) struct Queue {
+    messages: MessageQueue,
+    longest: usize,
+    ending: Option<Ending>,
+    /// Whether the session is in [`Backlog::sessions`].
+    is_listed: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Ending {
+    /// The session is closed once its queue is empty, or else at this time.
+    AfterQueue(Option<i64>),
+    /// Messages were dropped, so no later one may be sent. The session is to be closed.
+    Overflowed,
+    /// Like `Overflowed`, but the consensus module has been asked.
+    Closing,
+}
+
+/// How far a service has got with the messages of an exactly-once client that has a window.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::service) struct Progress {
+    pub(in crate::service) attempt: i64,
+    pub(in crate::service) count: i64,
+    pub(in crate::service) is_reported: bool,
+}
+
+/// The sessions that have something to send.
+#[derive(Debug, Default)]
+pub(super) struct Backlog {
+    sessions: Vec<i64>,
+    /// At least the length of all queues.
+    length: usize,
+    /// The sessions whose progress is to be reported.
+    unreported: Vec<i64>,
+}
+
+impl Queue {
+    fn length(&self) -> usize {
+        let overhead = self.messages.len().saturating_mul(OVERHEAD);
+        self.messages.byte_len().saturating_add(overhead)
+    }
+
+    /// Returns whether a message that is sent now would overtake a queued one, or follow a gap.
+    #[inline]
+    pub(super) fn is_blocking(&self) -> bool {
+        !self.messages.is_empty() || self.is_cut_off()
+    }
+
+    #[inline]
+    const fn is_cut_off(&self) -> bool {
+        matches!(self.ending, Some(Ending::Overflowed | Ending::Closing))
+    }
+
+    fn cut_off(&mut self) {
+        (self.messages, self.ending) = (MessageQueue::default(), Some(Ending::Overflowed));
+    }
+}
+
+impl Session {
+    /// Sends `parts` as one message, after all that is queued.
+    #[inline]
+    pub(in crate::service) fn send(
+        &mut self,
+        id: i64,
+        parts: &[&[u8]],
+        sending: &mut Sending<'_>,
+    ) -> Result<i64, Refused> {
+        if self.queue.is_blocking() {
+            self.drain(id, sending)?;
+        }
+        let stamp = self.stamp(sending.service_id);
+        let report = |error| sending.faults.push(error);
+        offer(self.egress(id, sending.aeron, report)?, parts, stamp)
+    }
+
+    #[inline]
+    fn stamp(&self, service_id: i32) -> i64 {
+        let stamp = |Progress { count, .. }| Stamp { service_id, count }.encode();
+        self.progress.map_or(0, stamp)
+    }
+
+    /// Sends queued messages, and fails if any are left.
+    #[cold]
+    fn drain(&mut self, id: i64, sending: &mut Sending<'_>) -> Result<(), Refused> {
+        if self.queue.is_cut_off() {
+            return Err(Refused::NotConnected);
+        }
+        let mut messages = mem::take(&mut self.queue.messages);
+        let mut was_reported = self.was_reported;
+        let egress = self.egress(id, sending.aeron, |error| sending.faults.push(error));
+        let drained = egress.and_then(|publication| {
+            for _ in 0..BURST_MAX {
+                let Some((stamp, parts)) = messages.front() else {
+                    return Ok(());
+                };
+                if !publication.is_connected() {
+                    return Err(Refused::NotConnected);
+                } else if publication.available_window() <= Some(0) {
+                    break;
+                }
+                let offered = offer(publication, &parts, stamp);
+                if let Err(Refused::MessageTooLong { length, max }) = offered {
+                    let [length, max] =
+                        [length, max].map(|it| it.saturating_sub(SessionMessageHeader::LENGTH));
+                    let error = ContainerError::AnswerTooLong { id, length, max };
+                    let event = error_event(id, sending.standing, &error.to_string());
+                    offer(publication, &[&event], 0)?;
+                    sending
+                        .faults
+                        .extend((!mem::replace(&mut was_reported, true)).then_some(error));
+                } else {
+                    offered?;
+                }
+                messages.remove(1);
+            }
+            messages
+                .is_empty()
+                .then_some(())
+                .ok_or(Refused::BackPressured)
+        });
+        self.was_reported = was_reported;
+        if !messages.is_empty() || self.queue.longest <= KEPT_LENGTH {
+            self.queue.messages = messages;
+        } else {
+            self.queue.longest = 0;
+        }
+        drained
+    }
+
+    /// Sends what is queued, and asks for the close if that is due. Returns whether anything is left.
+    fn flush(
+        &mut self,
+        id: i64,
+        sending: &mut Sending<'_>,
+        module: &ModuleProxy,
+        now_ns: i64,
+    ) -> bool {
+        let drained = self.drain(id, sending);
+        if !self.queue.is_cut_off()
+            && drained.is_err_and(|it| !it.is_temporary() || !self.has_egress())
+        {
+            self.queue.cut_off();
+        }
+        let queue = &mut self.queue;
+        if let Some(Ending::AfterQueue(deadline_ns)) = &mut queue.ending {
+            let deadline_ns = *deadline_ns.get_or_insert(now_ns.saturating_add(CLOSE_TIMEOUT_NS));
+            if drained.is_ok() || now_ns >= deadline_ns {
+                queue.cut_off();
+            }
+        }
+        if queue.ending == Some(Ending::Overflowed) && module.close_session(id).is_ok() {
+            queue.ending = Some(Ending::Closing);
+        }
+        queue.is_listed = !queue.messages.is_empty() || queue.ending == Some(Ending::Overflowed);
+        queue.is_listed
+    }
+}
+
+#[inline]
+fn offer(publication: &Publication, parts: &[&[u8]], stamp: i64) -> Result<i64, Refused> {
+    let offer = || match stamp {
+        0 => publication.offer_parts(parts),
+        _ => offer_with_reserved_value(publication, parts, stamp),
+    };
+    match offer() {
+        // The publication has rotated to its next term buffer, so retry at once.
+        Err(Refused::AdminAction) => offer(),
+        offered => offered,
+    }
+}
+
+impl Sessions {
+    /// Sends or queues a message, if this member has an egress to the session.
+    #[inline]
+    pub(in crate::service) fn enqueue(
+        &mut self,
+        id: i64,
+        parts: &[&[u8]],
+        sending: &mut Sending<'_>,
+    ) {
+        if let Some(session) = self.by_id.get_mut(&id)
+            && session.send(id, parts, sending).is_err()
+        {
+            self.keep(id, parts, sending);
+        }
+    }
+
+    #[cold]
+    fn keep(&mut self, id: i64, parts: &[&[u8]], sending: &mut Sending<'_>) {
+        let can_queue = |it: &&mut Session| it.has_egress() && !it.queue.is_cut_off();
+        let Some(session) = self.by_id.get_mut(&id).filter(can_queue) else {
+            return;
+        };
+        let (stamp, queue) = (session.stamp(sending.service_id), &mut session.queue);
+        if !mem::replace(&mut queue.is_listed, true) {
+            self.backlog.sessions.push(id);
+        }
+        let before = queue.length();
+        queue.messages.push(stamp, parts);
+        queue.longest = queue.longest.max(queue.length());
+        let added = queue.length().saturating_sub(before);
+        self.backlog.length = self.backlog.length.saturating_add(added);
+        let (own_max, total_max) = (
+            sending.settings.session_queue_length,
+            sending.settings.total_queue_length,
+        );
+        if queue.length() as u64 > own_max.0 {
+            self.overflow(id, "session_queue_length", sending);
+        }
+        while self.backlog.length as u64 > total_max.0 {
+            self.backlog.length = self.lengths().map(|(length, _)| length).sum();
+            if let Some((_, longest)) = self.lengths().max()
+                && self.backlog.length as u64 > total_max.0
+            {
+                self.overflow(longest, "total_queue_length", sending);
+            }
+        }
+    }
+
+    /// Returns the length of each queue in use, with its session's id.
+    fn lengths(&self) -> impl Iterator<Item = (usize, i64)> {
+        let ids = self.backlog.sessions.iter();
+        ids.filter_map(|id| Some((self.by_id.get(id)?.queue.length(), *id)))
+    }
+
+    fn overflow(&mut self, id: i64, setting: &'static str, sending: &mut Sending<'_>) {
+        if let Some(session) = self.by_id.get_mut(&id) {
+            session.queue.cut_off();
+            sending
+                .faults
+                .push(ContainerError::QueueOverflow { id, setting });
+        }
+    }
+
+    /// Delays the close of a session until its queue is empty, and returns whether it has a queue.
+    pub(in crate::service) fn close_after_queue(&mut self, id: i64) -> bool {
+        let queue = self.by_id.get_mut(&id).map(|session| &mut session.queue);
+        let queue = queue.filter(|queue| queue.is_blocking());
+        queue
+            .map(|it| it.ending.get_or_insert(Ending::AfterQueue(None)))
+            .is_some()
+    }
+
+    /// Counts a message of a session, and returns whether that session is open.
+    #[inline]
+    pub(in crate::service) fn on_message(&mut self, id: i64, responds: bool) -> bool {
+        let Some(session) = self.by_id.get_mut(&id) else {
+            return false;
+        };
+        if let Some(progress) = &mut session.progress {
+            progress.count = progress.count.wrapping_add(1);
+            if responds && mem::take(&mut progress.is_reported) {
+                self.backlog.unreported.push(id);
+            }
+        }
+        true
+    }
+
+    /// Begins to report to a session whose caller has a window.
+    pub(in crate::service) fn report_from(
+        &mut self,
+        id: i64,
+        attempt: i64,
+        count: i64,
+        responds: bool,
+    ) {
+        if let Some(session) = self.by_id.get_mut(&id) {
+            session.progress = Some(Progress {
+                attempt,
+                count,
+                is_reported: !responds,
+            });
+            self.backlog.unreported.extend(responds.then_some(id));
+        }
+    }
+
+    #[inline]
+    pub(in crate::service) const fn has_backlog(&self) -> bool {
+        !self.backlog.sessions.is_empty() || !self.backlog.unreported.is_empty()
+    }
+
+    /// Returns whether [`Self::flush`] may have work.
+    #[inline]
+    pub(in crate::service) fn can_flush(&self) -> bool {
+        let is_stuck = |it: &Session| it.queue.ending.is_none() && it.is_back_pressured();
+        let mut backlogged = self.backlog.sessions.iter();
+        !self.backlog.unreported.is_empty()
+            || !backlogged.all(|id| self.get(*id).is_some_and(is_stuck))
+    }
+
+    /// Reports progress, sends queued messages and closes sessions. Returns the work count.
+    pub(in crate::service) fn flush(
+        &mut self,
+        sending: &mut Sending<'_>,
+        module: &ModuleProxy,
+        now_ns: i64,
+    ) -> usize {
+        let mut work = self.backlog.unreported.len();
+        while let Some(id) = self.backlog.unreported.pop() {
+            let Some(progress) = self.get_mut(id).and_then(|it| it.progress.as_mut()) else {
+                continue;
+            };
+            progress.is_reported = true;
+            let report = Applied {
+                cluster_session_id: id,
+                attempt: progress.attempt,
+                count: progress.count,
+                service_id: sending.service_id,
+            };
+            let mut bytes = [0; 36];
+            report.encode(&mut bytes).expect("a report has 36 bytes");
+            self.enqueue(id, &[&bytes], sending);
+        }
+        self.backlog.sessions.retain(|id| {
+            self.by_id.get_mut(id).is_some_and(|session| {
+                let before = session.queue.messages.len();
+                let is_left = session.flush(*id, sending, module, now_ns);
+                let sent = before.saturating_sub(session.queue.messages.len());
+                work = work.saturating_add(sent);
+                is_left
+            })
+        });
+        work
+    }
+}

@@ -1,0 +1,259 @@
+//! A client that stops reading delays no other, and gets its messages in order or loses its session.
+
+use std::sync::mpsc::{Receiver, Sender, channel};
+
+use taranis_runtime::{
+    agent::{Agent, Fault, WorkStatus},
+    config::{Bytes, Nanos},
+    cycle::Cycle,
+};
+use taranis_transport::client::Aeron;
+
+use super::MS;
+use crate::{
+    client::{ClientEvent, ClusterClient, ClusterContext},
+    node::NodeSettings,
+    service::{ClientSession, Cluster, ClusteredService, ServiceError},
+    testkit::sim::{configs, scenes::fixtures::stage::Stage},
+};
+
+/// A request: the number of responses of 1 KiB, and what follows them.
+type Request = (u16, Then);
+
+#[derive(Clone, Copy, Debug)]
+enum Then {
+    Nothing,
+    Close,
+    TooLong,
+    Offer,
+}
+
+/// Numbers the responses to each request from 0.
+struct Flooding;
+
+impl ClusteredService for Flooding {
+    fn on_session_message(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        session: Option<ClientSession>,
+        _timestamp: i64,
+        message: &[u8],
+    ) -> Result<(), ServiceError> {
+        let (session, count) = (
+            session.unwrap(),
+            u16::from_le_bytes([message[0], message[1]]),
+        );
+        let response = |number: u16| number.to_le_bytes().repeat(512);
+        (0..count).try_for_each(|number| session.send(cluster, &response(number)))?;
+        match [Then::Nothing, Then::Close, Then::TooLong, Then::Offer][usize::from(message[2])] {
+            Then::Nothing => {}
+            Then::Close => session.close(cluster)?,
+            Then::TooLong => {
+                session.send(cluster, &[0; 100_000])?;
+                session.send(cluster, &response(count))?;
+            }
+            Then::Offer => {
+                let timeout = std::time::Duration::from_secs(5);
+                session.offer_within(cluster, timeout, &response(count))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Heard {
+    Response(u16),
+    Event(String),
+    Ended,
+}
+
+enum Command {
+    Send(Request),
+    Read(bool),
+}
+
+/// Two clients, which keep their sessions alive even while they do not read.
+struct Clients {
+    aeron: Aeron,
+    clients: [(ClusterClient, bool); 2],
+    commands: Receiver<(usize, Command)>,
+    heard: Sender<(usize, Heard)>,
+}
+
+impl Agent for Clients {
+    fn name(&self) -> &str {
+        "clients"
+    }
+
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
+        let (now, mut work) = (cycle.now, 0);
+        cycle.wake.at(now.mono_ns + MS as i64);
+        let is_ready = self.clients.iter_mut().all(|it| it.0.session().is_some());
+        for (at, command) in self.commands.try_iter().take(usize::from(is_ready)) {
+            let (client, reads) = &mut self.clients[at];
+            match command {
+                Command::Send((count, then)) => {
+                    let [low, high] = count.to_le_bytes();
+                    client.offer(&[low, high, then as u8], now).unwrap();
+                }
+                Command::Read(wanted) => *reads = wanted,
+            }
+        }
+        for (at, (client, reads)) in self.clients.iter_mut().enumerate().filter(|it| it.1.1) {
+            let mut tell = |heard| {
+                self.heard.send((at, heard)).unwrap();
+                work += 1;
+            };
+            let polled = client.poll(&self.aeron, now, |event| match event {
+                ClientEvent::Message { payload, .. } => {
+                    tell(Heard::Response(u16::from_le_bytes([
+                        payload[0], payload[1],
+                    ])));
+                }
+                ClientEvent::Session { detail, .. } => tell(Heard::Event(detail.to_owned())),
+                _ => {}
+            });
+            if polled.is_err() {
+                tell(Heard::Ended);
+                *reads = false;
+            }
+        }
+        Ok(WorkStatus::Worked(work))
+    }
+}
+
+struct Scene {
+    stage: Stage,
+    commands: Sender<(usize, Command)>,
+    receiver: Receiver<(usize, Heard)>,
+    heard: [Vec<Heard>; 2],
+}
+
+impl Scene {
+    fn start(set: fn(&mut NodeSettings)) -> Self {
+        let mut stage = Stage::new(1);
+        stage.service = |_| Box::new(Flooding);
+        stage.set = set;
+        stage.set_client = |it| it.driver.image_liveness_timeout = Nanos(1_000_000_000);
+        stage.start_all();
+        let (context, commands, heard) = (configs::client(&stage.members), channel(), channel());
+        let clients = [201, 202].map(|egress_stream_id| {
+            let context = ClusterContext {
+                egress_stream_id,
+                new_leader_timeout: Some(Nanos(500_000_000)),
+                ..context.clone()
+            };
+            (
+                ClusterClient::new(context).unwrap().without_reconnection(),
+                true,
+            )
+        });
+        stage.start_client(context, |aeron, _| Clients {
+            aeron,
+            clients,
+            commands: commands.1,
+            heard: heard.0,
+        });
+        Self {
+            stage,
+            commands: commands.0,
+            receiver: heard.1,
+            heard: Default::default(),
+        }
+    }
+
+    /// Has a client stop reading, and then send a request.
+    fn stall(&mut self, at: usize, request: Request) {
+        self.commands.send((at, Command::Read(false))).unwrap();
+        self.commands.send((at, Command::Send(request))).unwrap();
+        self.stage.cluster.run_for(200 * MS);
+    }
+
+    /// Lets a client read until it has heard `last`, and returns all that it has heard.
+    #[track_caller]
+    fn read_until(&mut self, at: usize, last: &Heard) -> Vec<Heard> {
+        self.commands.send((at, Command::Read(true))).unwrap();
+        self.stage.until("it has heard all", |_| {
+            self.receiver
+                .try_iter()
+                .for_each(|(at, it)| self.heard[at].push(it));
+            self.heard[at].contains(last)
+        });
+        std::mem::take(&mut self.heard[at])
+    }
+
+    /// Asserts that the second client is answered within 20 ms.
+    #[track_caller]
+    fn assert_served(&mut self) {
+        let since_ns = self.stage.cluster.now_ns();
+        self.commands
+            .send((1, Command::Send((3, Then::Nothing))))
+            .unwrap();
+        assert_eq!(self.read_until(1, &Heard::Response(2)), responses(3));
+        assert!(self.stage.cluster.now_ns() - since_ns < 20 * MS);
+    }
+
+    /// Asserts that a client hears some of its responses without a gap, and then loses its session.
+    #[track_caller]
+    fn assert_cut_off(&mut self, at: usize, of: u16) {
+        let mut heard = self.read_until(at, &Heard::Ended);
+        heard.retain(|it| matches!(it, Heard::Response(_)));
+        assert!(heard.len() < usize::from(of));
+        assert_eq!(heard, responses(heard.len() as u16));
+    }
+}
+
+fn responses(count: u16) -> Vec<Heard> {
+    (0..count).map(Heard::Response).collect()
+}
+
+#[test]
+fn a_client_that_does_not_read_delays_no_other_and_later_gets_everything_in_order() {
+    let mut scene = Scene::start(|_| {});
+    scene.stall(0, (1_000, Then::TooLong));
+    scene.assert_served();
+    let mut heard = scene.read_until(0, &Heard::Response(1_000));
+    let error = heard.remove(1_000);
+    assert!(
+        matches!(&error, Heard::Event(it) if it.contains("100000 bytes")),
+        "{error:?}"
+    );
+    assert_eq!(heard, responses(1_001));
+}
+
+#[test]
+fn neither_an_offer_nor_the_close_of_the_session_overtakes_the_queue() {
+    let mut scene = Scene::start(|_| {});
+    scene
+        .commands
+        .send((0, Command::Send((1_000, Then::Offer))))
+        .unwrap();
+    assert_eq!(
+        scene.read_until(0, &Heard::Response(1_000)),
+        responses(1_001)
+    );
+    scene.stall(0, (1_000, Then::Close));
+    assert_eq!(
+        scene.read_until(0, &Heard::Ended)[..1_000],
+        responses(1_000)
+    );
+}
+
+#[test]
+fn only_the_session_whose_queue_overflows_is_closed() {
+    let mut scene = Scene::start(|it| it.added.output.session_queue_length = Bytes(512 << 10));
+    scene.stall(0, (1_000, Then::Nothing));
+    scene.assert_served();
+    scene.assert_cut_off(0, 1_000);
+    scene.stage.settle();
+}
+
+#[test]
+fn beyond_the_total_the_longest_queue_is_dropped_and_not_the_one_that_grows() {
+    let mut scene = Scene::start(|it| it.added.output.total_queue_length = Bytes(1 << 20));
+    scene.stall(0, (900, Then::Nothing));
+    scene.stall(1, (400, Then::Nothing));
+    assert_eq!(scene.read_until(1, &Heard::Response(399)), responses(400));
+    scene.assert_cut_off(0, 900);
+}

@@ -1,0 +1,304 @@
+//! A consumer gets every message once, or an error.
+
+use std::path::Path;
+
+use taranis_archive::__private::IntegrityCounter;
+use taranis_runtime::{
+    __private::FileDamage,
+    config::{Bytes, Nanos},
+    sim::Act,
+};
+use taranis_transport::security::{AccessControl, Authenticator, Verdict};
+
+use super::{Exchange, MS};
+use crate::{
+    client::Cursor,
+    testkit::sim::{
+        configs::DATA_DIR,
+        scenario::damage::output_start,
+        scenes::{
+            fixtures::stage::{ALL, BACKUP},
+            storage::backups::backed_up,
+        },
+        workloads::{
+            gateway::{Command, Refusal, Report},
+            orders::OUTSIDER,
+        },
+    },
+};
+
+/// The longest message. About 2 MiB, which is the length of the tail, take 256 orders.
+const LONGEST: usize = 128 << 10;
+
+impl Exchange {
+    /// Has a new consumer read from `cursor` at this member, up to the end or an error.
+    #[track_caller]
+    fn read(&mut self, cursor: Cursor, member: usize) -> Report {
+        self.gateway.consume(cursor, Some(member as i32));
+        let last_id = self.last_id;
+        self.until("it has read all", |it| {
+            it.refusal.is_some() || it.fills.is_some_and(|(_, last)| last == last_id)
+        })
+    }
+
+    /// Asserts that each member has the whole stream itself.
+    #[track_caller]
+    fn assert_whole_everywhere(&mut self) {
+        for member in ALL {
+            let report = self.read(Cursor::START, member);
+            let expected = (Some((1, self.last_id)), Some(member as i32));
+            assert_eq!((report.fills, report.member_id), expected, "{report:?}");
+        }
+    }
+
+    fn segments(&self, member: usize) -> usize {
+        let cluster = &self.stage.cluster;
+        let files = cluster
+            .simulation
+            .list(cluster.host(member), &Path::new(DATA_DIR).join("archive"));
+        let is_long =
+            |it: &taranis_runtime::io::Entry| it.name.ends_with(".rec") && it.len >= 1 << 20;
+        files.unwrap().iter().filter(|it| is_long(it)).count()
+    }
+}
+
+#[test]
+fn every_member_serves_the_whole_stream_after_restarts_with_and_without_a_snapshot() {
+    let mut exchange = Exchange::start(|stage| {
+        stage.set_client = |it| it.driver.image_liveness_timeout = Nanos(1_000_000_000);
+        stage.set = |settings| {
+            let id = settings.cluster.context.member_id as u64;
+            settings.driver.ipc_term_buffer_length = Bytes(128 << 10 << id);
+            settings.driver.ipc_mtu_length = Bytes(1_408 + 1_024 * id);
+        };
+    });
+    let middle = exchange.trade(200, LONGEST).cursor;
+    exchange.trade(200, LONGEST);
+    exchange.assert_whole_everywhere();
+    exchange.stage.kill(0);
+    exchange.stage.start(0);
+    exchange.stage.settle();
+    exchange.stage.snapshot(&ALL);
+    exchange.trade(50, 3_000);
+    exchange.stage.kill(1);
+    exchange.stage.start(1);
+    exchange.stage.settle();
+    exchange.trade(50, 0);
+    exchange.assert_whole_everywhere();
+    assert_eq!(exchange.read(middle, 1).fills, Some((201, 500)));
+}
+
+#[test]
+fn a_consumer_that_stops_reading_delays_no_order_and_catches_up_from_the_archive() {
+    let mut exchange = Exchange::start(|_| {});
+    exchange.trade(10, 0);
+    exchange.gateway.command(Command::PauseConsumer(true));
+    exchange.allow(600, LONGEST);
+    assert_eq!(exchange.await_responses().fills, Some((1, 10)));
+    exchange.gateway.command(Command::PauseConsumer(false));
+    assert_eq!(exchange.await_fills().fills, Some((1, 610)));
+}
+
+#[test]
+fn a_consumer_leaves_a_follower_that_is_killed_or_cut_off_from_the_others() {
+    let mut exchange = Exchange::start(|_| {});
+    exchange.trade(10, 0);
+    let leader = exchange.stage.settle();
+    let (killed, cut) = ((leader + 1) % 3, (leader + 2) % 3);
+    assert_eq!(
+        exchange.read(Cursor::START, killed).member_id,
+        Some(killed as i32)
+    );
+    exchange.begin_burst();
+    exchange.stage.kill(killed);
+    exchange.await_fills();
+    exchange.stage.start(killed);
+    exchange.stage.settle();
+
+    assert_eq!(
+        exchange.read(Cursor::START, cut).member_id,
+        Some(cut as i32)
+    );
+    let cluster = &mut exchange.stage.cluster;
+    for other in [leader, killed] {
+        cluster
+            .simulation
+            .act(Act::Cut(cluster.host(other), cluster.host(cut)));
+    }
+    assert_ne!(exchange.trade(100, 0).member_id, Some(cut as i32));
+}
+
+/// Only the snapshot makes the archive sync the output, because the sync level is 0.
+#[test]
+fn the_output_before_a_snapshot_survives_a_power_failure() {
+    let mut exchange = Exchange::start(|_| {});
+    exchange.trade(100, 20_000);
+    let member = (exchange.stage.settle() + 1) % 3;
+    exchange.stage.snapshot(&ALL);
+    exchange.stage.cluster.run_for(100 * MS);
+    exchange.trade(20, 0);
+    let cluster = &mut exchange.stage.cluster;
+    cluster.simulation.act(Act::CutPower(cluster.host(member)));
+    cluster.observer.on_kill(member);
+    exchange.stage.start(member);
+    exchange.stage.settle();
+    assert_ne!(exchange.stage.snapshots(member), []);
+    exchange.assert_whole_everywhere();
+}
+
+#[test]
+fn a_member_that_has_installed_a_snapshot_sends_an_early_consumer_to_another() {
+    let mut exchange = Exchange::start(|_| {});
+    exchange.trade(2_000, 0);
+    (0..3).for_each(|_| exchange.stage.snapshot(&ALL));
+    let installed = (exchange.stage.settle() + 1) % 3;
+    exchange.stage.replace_disk(installed);
+    exchange.stage.settle();
+    let later = exchange.trade(10, 0).cursor;
+    exchange.trade(10, 0);
+    let report = exchange.read(Cursor::START, installed);
+    assert_eq!(report.fills, Some((1, 2_020)));
+    assert_ne!(report.member_id, Some(installed as i32));
+    let report = exchange.read(later, installed);
+    assert_eq!(
+        (report.fills, report.member_id),
+        (Some((2_011, 2_020)), Some(installed as i32))
+    );
+}
+
+#[test]
+fn a_cluster_that_is_restored_from_a_backup_has_the_whole_stream() {
+    let mut exchange = Exchange::start(|_| {});
+    // The second backup extends the copy of the first.
+    for _ in 0..2 {
+        exchange.trade(200, LONGEST);
+        exchange.stage.snapshot(&ALL);
+        exchange.trade(20, 0);
+        exchange.stage.back_up();
+        exchange.stage.until("it has the whole log", |stage| {
+            let committed = stage.cluster.observer.shown(0).map(|it| it.commit_position);
+            backed_up(&stage.cluster.simulation, stage.cluster.host(BACKUP)) >= committed
+        });
+        exchange.stage.kill(BACKUP);
+    }
+    ALL.into_iter()
+        .for_each(|member| exchange.stage.kill(member));
+    ALL.into_iter()
+        .for_each(|member| exchange.stage.cluster.copy_disk(BACKUP, member));
+    exchange.stage.start_all();
+    exchange.trade(10, 0);
+    exchange.assert_whole_everywhere();
+}
+
+#[test]
+fn a_cursor_of_another_history_is_refused_wherever_it_points() {
+    let mut exchange = Exchange::start(|_| {});
+    let archived = exchange.trade(20, 0).cursor;
+    let in_tail = exchange.trade(400, LONGEST).cursor;
+    let end = exchange.trade(20, 0).cursor;
+    for Cursor { position, hash } in [archived, in_tail, end] {
+        for (position, hash) in [
+            (position, hash ^ 1),
+            (position + 32, hash),
+            (-position, hash),
+        ] {
+            let report = exchange.read(Cursor { position, hash }, 0);
+            assert_eq!(
+                (report.refusal, report.fills),
+                (Some(Refusal::UnknownCursor), None)
+            );
+        }
+    }
+}
+
+fn assert_purged(exchange: &mut Exchange) {
+    exchange.trade(800, LONGEST);
+    exchange.stage.cluster.run_for(3_000 * MS);
+    assert!(ALL.iter().all(|member| exchange.segments(*member) <= 4));
+    let Some(Refusal::Purged(oldest)) = exchange.read(Cursor::START, 0).refusal else {
+        panic!("{:?}", exchange.gateway.report());
+    };
+    for member in ALL {
+        let (first, last) = exchange.read(oldest, member).fills.unwrap();
+        assert!(first > 300 && last == 800, "{first} to {last}");
+    }
+}
+
+#[test]
+fn a_consumer_behind_the_retained_size_is_told_the_oldest_cursor() {
+    assert_purged(&mut Exchange::start(|stage| {
+        stage.set = |settings| settings.added.output.retention_size = Bytes(2 << 20);
+    }));
+}
+
+#[test]
+fn a_consumer_behind_the_retained_age_is_told_the_oldest_cursor() {
+    assert_purged(&mut Exchange::start(|stage| {
+        stage.set = |settings| settings.added.output.retention_age = Nanos(1_000_000_000);
+    }));
+}
+
+#[test]
+fn damaged_output_is_repaired_from_the_other_members() {
+    let mut exchange = Exchange::start(|_| {});
+    exchange.trade(400, LONGEST);
+    let cluster = &mut exchange.stage.cluster;
+    for member in ALL {
+        let (segment, _) = output_start(cluster, member).unwrap();
+        let path = segment.path_in(&Path::new(DATA_DIR).join("archive"));
+        let (host, at) = (cluster.host(member), 8_192 * member as u64);
+        let damage = FileDamage::Bytes(&[7; 5_000]);
+        damage
+            .apply(&mut cluster.simulation, host, &path, at)
+            .unwrap();
+    }
+    // The consumer's replays find the damage.
+    assert_eq!(exchange.read(Cursor::START, 0).fills, Some((1, 400)));
+    for member in ALL {
+        exchange.stage.cluster.observer.request_scrub(member);
+    }
+    exchange
+        .stage
+        .until("all members have repaired it", |stage| {
+            ALL.into_iter().all(|member| {
+                let counter = |counter| stage.cluster.observer.integrity(member, counter);
+                counter(IntegrityCounter::RepairedBytes) >= Some(5_000)
+                    && counter(IntegrityCounter::DamagedBytes) == Some(0)
+            })
+        });
+    exchange.assert_whole_everywhere();
+}
+
+/// Gives every session the principal that the service refuses.
+struct Outsiders;
+
+impl Authenticator for Outsiders {
+    fn on_connect_request(&mut self, _: i64, _: &[u8], _: i64) {}
+
+    fn on_connected_session(&mut self, _: i64, _: i64) -> Verdict {
+        Verdict::Authenticated(OUTSIDER.to_vec())
+    }
+
+    fn on_challenge_response(&mut self, _: i64, _: &[u8], _: i64) {}
+
+    fn on_challenged_session(&mut self, _: i64, _: i64) -> Verdict {
+        Verdict::Rejected
+    }
+}
+
+#[test]
+fn a_service_refuses_a_consumer_by_its_principal() {
+    let mut exchange = Exchange::start(|stage| {
+        stage.prepare = |builder| {
+            builder.set_cluster_access_control(AccessControl {
+                authenticator: Some(Box::new(Outsiders)),
+                ..AccessControl::default()
+            });
+        };
+    });
+    exchange.allow(10, 0);
+    exchange.await_responses();
+    let report = exchange.until("it is refused", |it| it.refusal.is_some());
+    assert!(matches!(report.refusal, Some(Refusal::Other(why)) if why.contains("may not consume")));
+    assert_eq!(report.fills, None);
+}

@@ -1,0 +1,327 @@
+//! A simulated gateway with a window of [`Orders`], and a consumer of their fills. They check that every
+//! order is applied once and in order, and that each response and each fill is accounted for.
+
+use std::sync::mpsc::{Receiver, Sender, channel};
+
+use taranis_runtime::{
+    agent::{Agent, Fault, WorkStatus},
+    clock::Now,
+    config::Nanos,
+    cycle::Cycle,
+};
+use taranis_transport::client::Aeron;
+
+use super::orders::{Fill, Orders};
+use crate::client::{ClientEvent, ClusterClient, ClusterContext, ClusterError, Consumer, Cursor};
+
+const WINDOW: usize = 64;
+/// The clients give up their sessions sooner than some faults end.
+const SESSION_PATIENCE: Nanos = Nanos(2_000_000_000);
+/// One in this many fills is long.
+const LONG_EVERY: u64 = 16;
+
+/// What a scenario tells the gateway to do.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Command {
+    /// Send orders up to this id. The long ones among their fills have this length.
+    Send(u64, usize),
+    /// Go on as a new process would. The former client keeps running.
+    Resume,
+    /// Replace the consumer with one that starts at this cursor and this member.
+    Consume(Cursor, Option<i32>),
+    /// Stop or continue to poll the consumer.
+    #[cfg(test)]
+    PauseConsumer(bool),
+}
+
+/// What the gateway and the consumer have seen so far.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Report {
+    pub(crate) committed: u64,
+    /// The id of the last order that is answered or whose response is reported as lost.
+    pub(crate) answered: u64,
+    pub(crate) lost_responses: u64,
+    /// The number of former clients that were shut out.
+    pub(crate) superseded: u64,
+    /// The ids of the first and the last fill of the current consumer.
+    pub(crate) fills: Option<(u64, u64)>,
+    pub(crate) cursor: Cursor,
+    pub(crate) member_id: Option<i32>,
+    /// The consumer's error, after which it waits for a command.
+    pub(crate) refusal: Option<Refusal>,
+    pub(crate) violation: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Refusal {
+    Purged(Cursor),
+    UnknownCursor,
+    Other(String),
+}
+
+/// A scenario's handle to the gateway.
+pub(crate) struct GatewayControl {
+    commands: Sender<Command>,
+    reports: Receiver<Report>,
+    report: Report,
+}
+
+pub(crate) struct Gateway {
+    aeron: Aeron,
+    context: ClusterContext,
+    /// Whether a power failure may lose committed messages.
+    may_lose_data: bool,
+    client: ClusterClient,
+    former: Option<ClusterClient>,
+    /// The id of the last order that was offered, once the client knows where to begin.
+    offered: Option<u64>,
+    allowed: (u64, usize),
+    consumer: Consumer,
+    is_paused: bool,
+    /// The number of clients so far. Each has an egress stream of its own.
+    clients: i32,
+    commands: Receiver<Command>,
+    reports: Sender<Report>,
+    report: Report,
+}
+
+impl GatewayControl {
+    pub(crate) fn command(&self, command: Command) {
+        // Sending fails only if the gateway's process has ended, which is reported as such.
+        let _ = self.commands.send(command);
+    }
+
+    /// Replaces the consumer, and forgets what the former one has reported.
+    pub(crate) fn consume(&mut self, cursor: Cursor, member_id: Option<i32>) {
+        self.report();
+        (self.report.fills, self.report.refusal) = (None, None);
+        self.command(Command::Consume(cursor, member_id));
+    }
+
+    pub(crate) fn report(&mut self) -> &Report {
+        if let Some(latest) = self.reports.try_iter().last() {
+            self.report = latest;
+        }
+        &self.report
+    }
+}
+
+fn client(context: &ClusterContext, number: i32) -> ClusterClient {
+    let context = ClusterContext {
+        message_timeout: SESSION_PATIENCE,
+        new_leader_timeout: Some(SESSION_PATIENCE),
+        egress_stream_id: 200 + number,
+        client_name: "gateway".to_owned(),
+        ..context.clone()
+    };
+    ClusterClient::new(context).expect("the simulated channels are valid")
+}
+
+impl Gateway {
+    pub(crate) fn new(
+        aeron: Aeron,
+        context: ClusterContext,
+        may_lose_data: bool,
+    ) -> (Self, GatewayControl) {
+        let (commands, reports) = (channel(), channel());
+        let gateway = Self {
+            aeron,
+            may_lose_data,
+            client: client(&context, 0).with_window(WINDOW),
+            former: None,
+            offered: None,
+            allowed: (0, 0),
+            consumer: Consumer::new(client(&context, 1), Cursor::START),
+            is_paused: false,
+            clients: 2,
+            context,
+            commands: commands.1,
+            reports: reports.0,
+            report: Report::default(),
+        };
+        let control = GatewayControl {
+            commands: commands.0,
+            reports: reports.1,
+            report: Report::default(),
+        };
+        (gateway, control)
+    }
+
+    fn next_client(&mut self) -> ClusterClient {
+        self.clients += 1;
+        client(&self.context, self.clients)
+    }
+
+    /// Replaces the client with one that resumes it or begins again, and returns the former one.
+    fn replace_client(&mut self, resumes: bool) -> ClusterClient {
+        let next = match self.client.caller_id().filter(|_| resumes) {
+            Some(id) => self.next_client().resume(id, WINDOW),
+            None => self.next_client().with_window(WINDOW),
+        };
+        self.offered = None;
+        std::mem::replace(&mut self.client, next)
+    }
+
+    fn on_command(&mut self, command: Command, now: Now) {
+        match command {
+            Command::Send(last_id, length) => self.allowed = (last_id, length),
+            Command::Resume if self.offered.is_some() => {
+                self.former = Some(self.replace_client(true))
+            }
+            Command::Resume => {}
+            Command::Consume(cursor, member_id) => {
+                let mut next = Consumer::new(self.next_client(), cursor);
+                if let Some(member_id) = member_id {
+                    next = next.with_member(member_id);
+                }
+                std::mem::replace(&mut self.consumer, next).close(now);
+                (self.report.fills, self.report.refusal) = (None, None);
+            }
+            #[cfg(test)]
+            Command::PauseConsumer(is_paused) => self.is_paused = is_paused,
+        }
+    }
+
+    fn poll_client(&mut self, now: Now) -> Result<usize, String> {
+        let (report, mut checked) = (&mut self.report, Ok(()));
+        let polled = self.client.poll(&self.aeron, now, |event| {
+            checked = checked.clone().and_then(|()| report.on_event(event));
+        });
+        checked?;
+        match polled.map(drop) {
+            Ok(()) | Err(ClusterError::ExactlyOnceUnavailable { .. }) => {}
+            Err(error @ (ClusterError::RolledBack { .. } | ClusterError::Expired))
+                if self.may_lose_data =>
+            {
+                self.replace_client(!matches!(error, ClusterError::Expired))
+                    .close(now);
+            }
+            Err(error) => return Err(format!("the gateway has failed: {error}")),
+        }
+        let Some(committed) = self.client.committed() else {
+            return Ok(0);
+        };
+        if self.offered.is_none() {
+            self.report.answered = committed;
+        }
+        self.report.committed = committed;
+        let (offered, (last_id, long)) = (self.offered.get_or_insert(committed), self.allowed);
+        let before = *offered;
+        while *offered < last_id {
+            let id = *offered + 1;
+            let order = Orders::order(id, if id % LONG_EVERY == 0 { long } else { 0 });
+            if self.client.offer(&order, now).is_err() {
+                break;
+            }
+            *offered = id;
+        }
+        Ok((*offered - before) as usize)
+    }
+
+    fn poll_former(&mut self, now: Now) -> Result<(), String> {
+        let polled = self
+            .former
+            .as_mut()
+            .map(|it| it.poll(&self.aeron, now, |_| {}).map(drop));
+        match polled {
+            None | Some(Ok(()) | Err(ClusterError::ExactlyOnceUnavailable { .. })) => return Ok(()),
+            Some(Err(ClusterError::Superseded)) => self.report.superseded += 1,
+            Some(Err(ClusterError::RolledBack { .. } | ClusterError::Expired))
+                if self.may_lose_data => {}
+            Some(Err(error)) => return Err(format!("a former gateway has failed: {error}")),
+        }
+        self.former.take().into_iter().for_each(|it| it.close(now));
+        Ok(())
+    }
+
+    fn poll_consumer(&mut self, now: Now) -> Result<usize, String> {
+        if self.is_paused || self.report.refusal.is_some() {
+            return Ok(0);
+        }
+        let (report, mut checked) = (&mut self.report, Ok(()));
+        let is_first = self.consumer.cursor() == Cursor::START;
+        let polled = self.consumer.poll(&self.aeron, now, |message, _| {
+            checked = checked
+                .clone()
+                .and_then(|()| report.on_fill(message, is_first));
+        });
+        (report.cursor, report.member_id) = (self.consumer.cursor(), self.consumer.member_id());
+        report.refusal = polled.as_ref().err().map(|error| match error {
+            ClusterError::OutputPurged { oldest, .. } => Refusal::Purged(*oldest),
+            ClusterError::UnknownCursor { .. } => Refusal::UnknownCursor,
+            error => Refusal::Other(error.to_string()),
+        });
+        checked.map(|()| polled.unwrap_or(1))
+    }
+}
+
+impl Report {
+    fn on_event(&mut self, event: ClientEvent<'_>) -> Result<(), String> {
+        let next = self.answered + 1;
+        match event {
+            // A former leader may still send a response that was reported as lost.
+            ClientEvent::Message { payload, .. } => match Fill::decode(payload) {
+                Some(Fill { id, count }) if id == count && id <= next => {
+                    self.answered = self.answered.max(id);
+                }
+                fill => return Err(format!("order {next} has the response {fill:?}")),
+            },
+            // Only the first of these orders may have been answered.
+            ClientEvent::ResponsesLost { first, last } if (next - 1..=next).contains(&first) => {
+                self.lost_responses += last.saturating_sub(self.answered);
+                self.answered = last;
+            }
+            ClientEvent::ResponsesLost { first, last } => {
+                return Err(format!(
+                    "the responses {first} to {last} are lost; expected from {next}"
+                ));
+            }
+            _ if event.may_have_lost() => return Err(format!("{event:?} may have lost orders")),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// `is_first` is whether the consumer was at the start of the stream when its poll began.
+    fn on_fill(&mut self, message: &[u8], is_first: bool) -> Result<(), String> {
+        let fill = Fill::decode(message);
+        let next = self
+            .fills
+            .map(|(_, last)| last + 1)
+            .or_else(|| is_first.then_some(1));
+        match fill {
+            Some(Fill { id, count }) if id == count && next.is_none_or(|next| next == id) => {
+                self.fills = Some((self.fills.map_or(id, |(first, _)| first), id));
+                Ok(())
+            }
+            _ => Err(format!(
+                "the consumer has got {fill:?}; expected fill {next:?}"
+            )),
+        }
+    }
+}
+
+impl Agent for Gateway {
+    fn name(&self) -> &str {
+        "gateway"
+    }
+
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
+        let (now, before) = (cycle.now, self.report.clone());
+        while let Ok(command) = self.commands.try_recv() {
+            self.on_command(command, now);
+        }
+        let polled = self.poll_former(now).and_then(|()| self.poll_client(now));
+        let work = polled.and_then(|work| Ok(work + self.poll_consumer(now)?));
+        let violation = self.report.violation.take();
+        self.report.violation = violation.or_else(|| work.clone().err());
+        let has_news = self.report != before;
+        if has_news {
+            // The scenario may already have ended and dropped the receiver.
+            let _ = self.reports.send(self.report.clone());
+        }
+        Ok(WorkStatus::Worked(
+            work.unwrap_or(0) + usize::from(has_news),
+        ))
+    }
+}
