@@ -13,6 +13,7 @@
 
 mod contender;
 mod encryption_rows;
+mod gateway_rows;
 mod latency_rows;
 mod launch;
 mod memory;

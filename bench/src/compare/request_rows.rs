@@ -8,8 +8,8 @@ use super::{
     target::{Against::The, Bound::AtMost, Figure::P50, Target},
 };
 
-const WRITES_1000: &str = "rtt rate=1000 size=32 steady_ms=2000";
-const WRITE_FLOOD: &str = "throughput size=32 steady_ms=1000";
+pub(super) const WRITES_1000: &str = "rtt rate=1000 size=32 steady_ms=2000";
+pub(super) const WRITE_FLOOD: &str = "throughput size=32 steady_ms=1000";
 
 pub(super) const READS_1000: Row = at_1000(
     "reads-1000",

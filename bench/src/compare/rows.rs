@@ -1,7 +1,7 @@
 //! The scenarios of the comparison, one for each row of its table.
 
 use super::{
-    encryption_rows as encryption, latency_rows as latency,
+    encryption_rows as encryption, gateway_rows as gateways, latency_rows as latency,
     outcome::Column::{self, Baseline, Machine, Reference},
     request_rows as requests, roster_rows as rosters,
     system::Entrant,
@@ -180,7 +180,7 @@ const NO_OTHER_SESSION: &[Entrant] = &[Entrant {
 pub(super) const SPINNING: &str = "invoked, spinning";
 
 /// All scenarios.
-pub(super) static ROWS: [Row; 62] = [
+pub(super) static ROWS: [Row; 68] = [
     Row::new(
         "udp-1344",
         "UDP, 1,344 B",
@@ -458,6 +458,12 @@ pub(super) static ROWS: [Row; 62] = [
     requests::READS_FLOOD,
     requests::EXACTLY_ONCE_1000,
     requests::EXACTLY_ONCE_FLOOD,
+    gateways::WINDOW_FLOOD,
+    gateways::SLOW_CLIENT,
+    gateways::OUTPUT_FLOOD,
+    gateways::OUTPUT_LIVE,
+    gateways::OUTPUT_CATCH_UP,
+    gateways::OUTPUT_CONSUMERS,
     Row::new(
         "cluster-cpu-idle",
         "CPU of a node without messages",

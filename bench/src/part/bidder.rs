@@ -21,6 +21,7 @@ use taranis_transport::client::Client;
 
 use super::{
     command::{Access, Command, Program, TimedPlan},
+    gateways::Gateways,
     invoked, node_cycles, print_line,
     reads::Reads,
     site::Site,
@@ -78,6 +79,8 @@ pub(super) struct ClusterBenchmark {
     cycles_file: PathBuf,
     /// The state of a measurement whose messages are queries.
     reads: Option<Reads>,
+    /// The clients that send in place of the session, if the measurement has its own.
+    gateways: Option<Gateways>,
     // Field order matters: the client must close while its driver still exists.
     client: Client,
     driver: Invoked,
@@ -122,12 +125,8 @@ fn lines() -> Result<Receiver<String>, BenchError> {
     Ok(lines)
 }
 
-fn open_session(
-    client: &Client,
-    driver: &mut Invoked,
-    endpoints: &str,
-) -> Result<Requester, BenchError> {
-    let context = ClusterContext {
+fn context(endpoints: &str) -> ClusterContext {
+    ClusterContext {
         ingress_channel: "aeron:udp?term-length=1m".to_owned(),
         ingress_endpoints: endpoints.to_owned(),
         egress_channel: "aeron:udp?endpoint=127.0.0.1:0|term-length=1m".to_owned(),
@@ -135,8 +134,15 @@ fn open_session(
         new_leader_timeout: Some(TIMEOUT),
         client_name: "bench".to_owned(),
         ..ClusterContext::default()
-    };
-    let mut connect = Connect::new(context, Now::read())?;
+    }
+}
+
+fn open_session(
+    client: &Client,
+    driver: &mut Invoked,
+    endpoints: &str,
+) -> Result<Requester, BenchError> {
+    let mut connect = Connect::new(context(endpoints), Now::read())?;
     loop {
         let polled = invoked::until("opening a session", slice::from_mut(driver), || {
             Ok(connect.poll(client.aeron(), Now::read())?)
@@ -161,6 +167,7 @@ impl ClusterBenchmark {
             next: 0,
             cycles_file: node_cycles::cycles_file(&site.aeron_dir),
             reads: None,
+            gateways: None,
             client,
             driver,
         })
@@ -192,6 +199,9 @@ impl ClusterBenchmark {
                 take(payload);
             }
         })?;
+        if let Some(gateways) = &mut self.gateways {
+            return Ok(polled + gateways.receive(self.client.aeron(), self.now, take)?);
+        }
         if let Some(reads) = &mut self.reads {
             reads.take_answers(self.requester.session(), take)?;
         }
@@ -205,6 +215,11 @@ impl ClusterBenchmark {
     /// Offers the next message, and returns whether it was accepted.
     fn offer(&mut self, message: &mut Message, plan: TimedPlan) -> bool {
         let message = &message.write(self.next, 0)[..plan.size(self.next)];
+        if let Some(gateways) = &mut self.gateways {
+            let is_taken = gateways.offer(message, self.now);
+            self.next += u64::from(is_taken);
+            return is_taken;
+        }
         let is_taken = match &mut self.reads {
             Some(reads) => reads.offer(self.requester.session(), message, self.now),
             None => self.requester.session().offer(message, self.now).is_ok(),
@@ -232,6 +247,7 @@ impl ClusterBenchmark {
         self.reads = (command.access == Access::Read).then(Reads::default);
         self.set_exactly_once(command.access == Access::ExactlyOnce)?;
         match command.program {
+            _ if command.access == Access::Gateway => self.measure_gateways(command),
             Program::Throughput => self.flood(command.plan),
             Program::Outage if command.case == "idle" => self.idle_outage(command.plan),
             Program::Outage => self.outage(command.plan, || true),
@@ -241,6 +257,49 @@ impl ClusterBenchmark {
             }
             _ => self.round_trips(command.plan),
         }
+    }
+
+    fn measure_gateways(&mut self, command: &Command) -> Result<String, BenchError> {
+        let clock = Stopwatch::new();
+        self.gateways = Some(Gateways::new(&command.case, context(&self.endpoints))?);
+        while !self.gateways.as_mut().is_some_and(Gateways::is_ready) {
+            check_timeout(clock.ns(), 0)?;
+            self.keep_session()?;
+        }
+        let taken = self.responses();
+        let mut result = match command.program {
+            Program::Throughput => self.flood(command.plan)?,
+            _ => self.round_trips(command.plan)?,
+        };
+        if command.case == "catch-up" {
+            result = self.catch_up(taken, command.plan)?;
+        }
+        self.gateways
+            .take()
+            .into_iter()
+            .for_each(|it| it.close(self.now));
+        Ok(result)
+    }
+
+    /// Measures the rate at which a new consumer reads what a flood has published, from its first
+    /// message on.
+    fn catch_up(&mut self, mut taken: Responses, plan: TimedPlan) -> Result<String, BenchError> {
+        let (clock, first, mut began_ns) = (Stopwatch::new(), taken.next, 0);
+        let term = self.requester.session().leadership_term_id();
+        self.gateways.iter_mut().for_each(Gateways::begin_catch_up);
+        while taken.next < self.next {
+            self.check_progress(term, &taken, clock.ns(), 0)?;
+            if taken.next == first {
+                began_ns = clock.ns();
+            }
+            self.poll(PAUSE_NS, |message| taken.take(message))?;
+            while self.receive(|message| taken.take(message))? > 0 {}
+        }
+        let (messages, elapsed_ns) = (self.next - first, clock.ns() - began_ns);
+        let bytes = messages * plan.longest() as u64;
+        Ok(format!(
+            "messages={messages} bytes={bytes} elapsed_ns={elapsed_ns} total={messages}"
+        ))
     }
 
     fn print_steady(&mut self) -> Result<(), BenchError> {

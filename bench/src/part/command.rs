@@ -144,6 +144,8 @@ pub(super) enum Access {
     Read,
     /// Through the log, as the messages of an exactly-once client.
     ExactlyOnce,
+    /// Through the log, from the clients that the command's case names.
+    Gateway,
 }
 
 /// The message sizes, duration and rate of a fixed-duration measurement.
@@ -247,6 +249,7 @@ impl Command {
             "seal" if value == "true" => self.treatment = Treatment::Sealed,
             "access" if value == "read" => self.access = Access::Read,
             "access" if value == "exactly-once" => self.access = Access::ExactlyOnce,
+            "access" if value == "gateway" => self.access = Access::Gateway,
             "spin" => self.spins = value.parse().ok()?,
             "stream" => self.stream = value.parse().ok()?,
             "window" => self.window = value.parse().ok().filter(|window| *window >= 4_096)?,

@@ -17,6 +17,7 @@ mod bidder;
 mod client;
 mod command;
 mod gaps;
+mod gateways;
 mod invoked;
 mod long_link;
 mod members;
@@ -34,9 +35,7 @@ use std::io;
 
 use command::Command;
 use site::{Membership, Site};
-use taranis_cluster::{
-    __private::Echo, auction::Auction, command_line::write_and_flush, service::ClusteredService,
-};
+use taranis_cluster::{auction::Auction, command_line::write_and_flush, service::ClusteredService};
 
 use crate::error::BenchError;
 
@@ -74,7 +73,7 @@ pub fn take(part: &str, arguments: &[String]) -> Result<(), BenchError> {
                 sync_level: sync_level.parse().map_err(|_| refused())?,
             };
             let service: Box<dyn ClusteredService> = match part {
-                "node" => Box::new(Echo),
+                "node" => Box::new(gateways::MarkedEcho),
                 _ => Box::new(Auction::new()),
             };
             servers::node(&site(aeron_dir, dir), membership, service)

@@ -115,6 +115,15 @@ fn clusters_are_measured_at_a_fixed_rate_under_a_flood_and_after_a_kill() {
         3,
         "{json}"
     );
+    let rows = [
+        "window-flood",
+        "slow-client",
+        "output-live",
+        "output-catch-up",
+        "output-consumers",
+    ];
+    let (_, json) = compared(&fresh, &[&rows[..], &timeouts].concat(), false);
+    assert_eq!(json.matches("\"taranis\":{").count(), rows.len(), "{json}");
     let (_, json) = compared(&fresh, &["cluster-outage"], false);
     assert_eq!(json.matches("\"taranis\":{").count(), 1, "{json}");
 }

@@ -1,0 +1,102 @@
+//! The scenarios with a window of exactly-once offers, with a slow client, and with an output stream.
+
+use super::{
+    outcome::Column::Reference,
+    request_rows::WRITE_FLOOD,
+    rows::{Row, Setup, Stage::Cluster},
+    system::Entrant,
+    target::{
+        Against::The,
+        Bound::{AtLeast, AtMost},
+        Figure::{P50, P99, Rate},
+        Target,
+    },
+};
+
+const FLOOD: &[Entrant] = &[reference("taranis with plain writes", WRITE_FLOOD)];
+const RESPONSES: &[Entrant] = &[reference(
+    "taranis with responses only",
+    "rtt access=gateway case=send rate=1000 size=32 steady_ms=2000",
+)];
+/// The p99 of `cluster-1000` has a spread of 28% (`bench/paired scrub`).
+const WITHIN_SPREAD: &[Target] = &[Target(P99, AtMost(1.28), The(Reference))];
+
+pub(super) const WINDOW_FLOOD: Row = row(
+    "window-flood",
+    "cluster, 32 B, flood, exactly once with a window",
+    "throughput access=gateway case=window size=32 steady_ms=1000",
+    FLOOD,
+)
+.with_targets("with_window", &[Target(Rate, AtLeast(0.9), The(Reference))]);
+
+pub(super) const SLOW_CLIENT: Row = row(
+    "slow-client",
+    "cluster, 32 B, 1,000/s, beside a client that does not read",
+    "rtt access=gateway case=slow-client rate=1000 size=32 steady_ms=2000",
+    RESPONSES,
+)
+.with_targets("send", WITHIN_SPREAD);
+
+pub(super) const OUTPUT_FLOOD: Row = row(
+    "output-flood",
+    "cluster, 32 B, flood, one output message each",
+    "throughput access=gateway case=publish size=32 steady_ms=1000",
+    FLOOD,
+)
+.with_targets("publish", &[Target(Rate, AtLeast(0.7), The(Reference))]);
+
+pub(super) const OUTPUT_LIVE: Row = row(
+    "output-live",
+    "from an offer to a consumer at the leader, 32 B, 1,000/s",
+    "rtt access=gateway case=consumer rate=1000 size=32 steady_ms=2000",
+    RESPONSES,
+)
+.with_targets("publish", &[Target(P50, AtMost(1.25), The(Reference))]);
+
+pub(super) const OUTPUT_CATCH_UP: Row = row(
+    "output-catch-up",
+    "a consumer that catches up, 32 B",
+    "throughput access=gateway case=catch-up size=32 steady_ms=1000",
+    FLOOD,
+)
+.with_targets("publish", &[Target(Rate, AtLeast(5.0), The(Reference))]);
+
+pub(super) const OUTPUT_CONSUMERS: Row = Row {
+    setup: Setup {
+        settings: &["cluster.max_sessions=200"],
+        ..Setup::COMMON
+    },
+    ..row(
+        "output-consumers",
+        "cluster, 32 B, 1,000/s, 50 consumers of which 10 do not read",
+        "rtt access=gateway case=consumers rate=1000 size=32 steady_ms=2000",
+        &[reference(
+            "taranis without consumers",
+            "rtt access=gateway case=publish rate=1000 size=32 steady_ms=2000",
+        )],
+    )
+}
+.with_targets("publish", WITHIN_SPREAD);
+
+const fn reference(label: &'static str, command: &'static str) -> Entrant {
+    Entrant {
+        column: Reference,
+        label,
+        command,
+    }
+}
+
+/// Aeron and older builds have none of these features, so they run the reference's plain form.
+const fn row(
+    name: &'static str,
+    title: &'static str,
+    command: &'static str,
+    reference: &'static [Entrant],
+) -> Row {
+    let plain = match command.as_bytes() {
+        [b'r', ..] => super::request_rows::WRITES_1000,
+        _ => WRITE_FLOOD,
+    };
+    let row = Row::new(name, title, Cluster(0), command);
+    row.for_others(plain).with_further(reference).alone()
+}

@@ -1,0 +1,234 @@
+//! The service and the clients of the measurements with a window, with queued responses, and with an
+//! output stream.
+
+use taranis_cluster::{
+    __private::Echo,
+    client::{ClientEvent, ClusterClient, ClusterContext, Consumer, Cursor, QueryOptions},
+    service::{
+        ClientSession, Cluster, ClusteredService, Query, QueryError, ServiceError, Snapshot,
+        SnapshotReader, SnapshotWriter,
+    },
+};
+use taranis_runtime::clock::Now;
+use taranis_transport::client::Aeron;
+
+use crate::error::BenchError;
+
+/// The offset of the byte that says what the service does with a message. Other values than these
+/// bits ask for a plain echo.
+const KIND_AT: usize = 16;
+const MARK: u8 = 0xF0;
+const SEND: u8 = 1;
+const PUBLISH: u8 = 2;
+/// The query for the end of the output stream.
+const END: &[u8] = b"end";
+/// More than a flood keeps in flight.
+const WINDOW: usize = 1 << 16;
+/// The length of the requests of a client that does not read.
+const STALLED_LENGTH: usize = 256;
+
+/// [`Echo`], which also queues or publishes the messages that ask for it.
+pub(super) struct MarkedEcho;
+
+impl ClusteredService for MarkedEcho {
+    #[inline]
+    fn on_session_message(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        session: Option<ClientSession>,
+        timestamp: i64,
+        message: &[u8],
+    ) -> Result<(), ServiceError> {
+        let Some(kind) = message.get(KIND_AT).filter(|kind| *kind & MARK == MARK) else {
+            return Echo.on_session_message(cluster, session, timestamp, message);
+        };
+        if let Some(session) = session.filter(|_| kind & SEND != 0) {
+            session.send(cluster, message)?;
+        }
+        if kind & PUBLISH != 0 {
+            cluster.publish(message)?;
+        }
+        Ok(())
+    }
+
+    fn on_query(&self, query: &Query<'_>, answer: &mut Vec<u8>) -> Result<(), QueryError> {
+        if query.bytes != END {
+            return Echo.on_query(query, answer);
+        }
+        answer.extend(query.output_cursor.to_string().bytes());
+        Ok(())
+    }
+
+    fn on_take_snapshot(&mut self, cluster: &mut Cluster<'_>) -> Result<Snapshot, ServiceError> {
+        Echo.on_take_snapshot(cluster)
+    }
+
+    fn write_snapshot(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        snapshot: &mut SnapshotWriter<'_>,
+    ) -> Result<(), ServiceError> {
+        Echo.write_snapshot(cluster, snapshot)
+    }
+
+    fn on_load_snapshot(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        snapshot: &mut SnapshotReader<'_>,
+    ) -> Result<(), ServiceError> {
+        Echo.on_load_snapshot(cluster, snapshot)
+    }
+}
+
+/// The clients of one measurement.
+pub(super) struct Gateways {
+    context: ClusterContext,
+    /// The byte at `KIND_AT`.
+    kind: u8,
+    sender: ClusterClient,
+    /// A client that sends a request beside each of the sender's, and reads nothing.
+    stalled: Option<ClusterClient>,
+    /// The end of the output stream when the measurement began.
+    start: Option<Cursor>,
+    consumers: Vec<Consumer>,
+    /// The number of consumers that are wanted, and of those among them that go on reading.
+    counts: (usize, usize),
+    /// Whether the first consumer's messages count as the responses.
+    is_consumed: bool,
+    is_ready: bool,
+    message: Vec<u8>,
+}
+
+impl Gateways {
+    pub(super) fn new(case: &str, context: ClusterContext) -> Result<Self, BenchError> {
+        let (kind, counts) = match case {
+            "window" => (0, (0, 0)),
+            "send" | "slow-client" => (MARK | SEND, (0, 0)),
+            "publish" | "catch-up" => (MARK | SEND | PUBLISH, (0, 0)),
+            "consumer" => (MARK | PUBLISH, (1, 1)),
+            "consumers" => (MARK | SEND | PUBLISH, (50, 40)),
+            _ => return Err(BenchError::Settings(format!("unknown case {case:?}"))),
+        };
+        let mut sender = client(&context, 0, false)?;
+        if case == "window" {
+            sender = sender.with_window(WINDOW);
+        }
+        sender.begin_query(QueryOptions::default(), END, Now::read());
+        Ok(Self {
+            kind,
+            sender,
+            stalled: (case == "slow-client")
+                .then(|| client(&context, 1, true))
+                .transpose()?,
+            start: None,
+            consumers: Vec::new(),
+            counts,
+            is_consumed: case == "consumer",
+            is_ready: false,
+            message: Vec::new(),
+            context,
+        })
+    }
+
+    /// Returns whether all clients are connected. From then on, the stalled ones are not polled.
+    pub(super) fn is_ready(&mut self) -> bool {
+        self.is_ready = self.start.is_some()
+            && self.consumers.len() == self.counts.0
+            && self.consumers.iter().all(|it| it.member_id().is_some())
+            && self
+                .stalled
+                .as_mut()
+                .is_none_or(|it| it.session().is_some());
+        self.is_ready
+    }
+
+    /// Adds a consumer of all that the measurement has published, whose messages count as responses.
+    pub(super) fn begin_catch_up(&mut self) {
+        (self.counts, self.is_consumed) = ((1, 1), true);
+    }
+
+    pub(super) fn offer(&mut self, message: &[u8], now: Now) -> bool {
+        let mut offered = message;
+        if self.kind != 0 {
+            message.clone_into(&mut self.message);
+            self.message.resize(message.len().max(KIND_AT + 1), 0);
+            self.message[KIND_AT] = self.kind;
+            offered = &self.message;
+        }
+        let is_taken = self.sender.offer(offered, now).is_ok();
+        if let Some(stalled) = self.stalled.as_mut().filter(|_| is_taken) {
+            // Its ingress has room, because the leader reads it.
+            let _ = stalled.offer(&[MARK | SEND; STALLED_LENGTH], now);
+        }
+        is_taken
+    }
+
+    /// Polls the clients, and passes the responses to `take`. Returns the work count.
+    pub(super) fn receive(
+        &mut self,
+        aeron: &Aeron,
+        now: Now,
+        mut take: impl FnMut(&[u8]),
+    ) -> Result<usize, BenchError> {
+        let mut work = 0;
+        self.sender.poll(aeron, now, |event| {
+            if let ClientEvent::Message { payload, .. } = event {
+                take(payload);
+                work += 1;
+            }
+        })?;
+        if let Some(answer) = self.sender.poll_query(now)? {
+            self.start = Some(String::from_utf8_lossy(answer.bytes).parse()?);
+        }
+        if let Some(stalled) = self.stalled.as_mut().filter(|_| !self.is_ready) {
+            stalled.poll(aeron, now, |_| {})?;
+        }
+        let count = self.consumers.len();
+        if let Some(start) = self.start.filter(|_| count < self.counts.0)
+            && self
+                .consumers
+                .last()
+                .is_none_or(|it| it.member_id().is_some())
+        {
+            let client = client(&self.context, 2 + count, !self.is_consumed)?;
+            self.consumers.push(Consumer::new(client, start));
+        }
+        let reading = if self.is_ready {
+            self.counts.1
+        } else {
+            usize::MAX
+        };
+        for consumer in self.consumers.iter_mut().take(reading) {
+            work += consumer.poll(aeron, now, |message, _| {
+                if self.is_consumed {
+                    take(message);
+                }
+            })?;
+        }
+        Ok(work)
+    }
+
+    pub(super) fn close(self, now: Now) {
+        self.stalled
+            .into_iter()
+            .chain([self.sender])
+            .for_each(|it| it.close(now));
+        self.consumers.into_iter().for_each(|it| it.close(now));
+    }
+}
+
+/// Creates a client with an egress stream of its own. `is_small` gives it a window that soon fills.
+fn client(
+    context: &ClusterContext,
+    number: usize,
+    is_small: bool,
+) -> Result<ClusterClient, BenchError> {
+    let mut context = context.clone();
+    context.egress_stream_id = 200 + number as i32;
+    context.ingress_channel += &format!("|alias=gateway-{number}");
+    if is_small {
+        context.egress_channel = context.egress_channel.replace("length=1m", "length=64k");
+        context.ingress_channel = context.ingress_channel.replace("length=1m", "length=64k");
+    }
+    Ok(ClusterClient::new(context)?)
+}
