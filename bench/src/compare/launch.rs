@@ -222,7 +222,10 @@ impl<'a> Launch<'a> {
             System::Taranis => {
                 // `taranis node` has no echo service, so beside it this build runs its service too.
                 let part = baseline.map_or("node", |_| "auction-node");
-                let settings = [more, &self.settings].concat();
+                // The auction queues its responses, and a flood has no window that would bound them.
+                let queue = ["output.session_queue_length=256m".to_owned()];
+                let queue = if part == "node" { &[][..] } else { &queue };
+                let settings = [more, queue, &self.settings].concat();
                 Ok(Some(self.programs.own(part, &arguments, &settings)))
             }
             System::Baseline => Ok(baseline),

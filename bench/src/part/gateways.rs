@@ -20,6 +20,8 @@ const KIND_AT: usize = 16;
 const MARK: u8 = 0xF0;
 const SEND: u8 = 1;
 const PUBLISH: u8 = 2;
+/// Responds as the plain flood does. That flood has no window, so it would overflow a queue.
+const ECHO: u8 = 4;
 /// The query for the end of the output stream.
 const END: &[u8] = b"end";
 /// More than a flood keeps in flight.
@@ -47,6 +49,9 @@ impl ClusteredService for MarkedEcho {
         }
         if kind & PUBLISH != 0 {
             cluster.publish(message)?;
+        }
+        if kind & ECHO != 0 {
+            Echo.on_session_message(cluster, session, timestamp, message)?;
         }
         Ok(())
     }
@@ -104,9 +109,9 @@ impl Gateways {
         let (kind, counts) = match case {
             "window" => (0, (0, 0)),
             "send" | "slow-client" => (MARK | SEND, (0, 0)),
-            "publish" | "catch-up" => (MARK | SEND | PUBLISH, (0, 0)),
+            "publish" | "catch-up" => (MARK | ECHO | PUBLISH, (0, 0)),
             "consumer" => (MARK | PUBLISH, (1, 1)),
-            "consumers" => (MARK | SEND | PUBLISH, (50, 40)),
+            "consumers" => (MARK | ECHO | PUBLISH, (50, 40)),
             _ => return Err(BenchError::Settings(format!("unknown case {case:?}"))),
         };
         let mut sender = client(&context, 0, false)?;

@@ -70,6 +70,8 @@ struct Subscription {
 #[derive(Debug)]
 struct Refusals {
     member_ids: Vec<i32>,
+    /// The members that have not answered since the first refusal.
+    silent_ids: Vec<i32>,
     error: ClusterError,
     since_ns: i64,
 }
@@ -126,8 +128,9 @@ impl Consumer {
     /// # Errors
     /// The consumer stays at its cursor, and may be polled again after any error. It waits without one
     /// while no member answers.
-    /// - [`ClusterError::OutputPurged`] or [`ClusterError::UnknownCursor`], once all members have refused
-    ///   the cursor, or after `request_timeout` if some do not answer.
+    /// - [`ClusterError::UnknownCursor`], once each member has refused the cursor or has not answered.
+    /// - [`ClusterError::OutputPurged`], once all members have refused the cursor, or after
+    ///   `request_timeout` if some do not answer.
     /// - [`ClusterError::QueryRejected`] if the service refuses this client.
     /// - The errors of [`ClusterClient::poll`] and [`ClusterClient::poll_query`], except for timeouts.
     pub fn poll(
@@ -168,6 +171,7 @@ impl Consumer {
             .waiting_ns
             .is_some_and(|it| now.mono_ns - it >= PATIENCE_NS)
         {
+            subscription.on_silence(member_id);
             subscription.move_on(session, member_id, now.mono_ns)?;
             return Ok(work + 1);
         }
@@ -299,6 +303,7 @@ impl Subscription {
         let Some(refusals) = &mut self.refusals else {
             self.refusals = Some(Refusals {
                 member_ids: vec![member_id],
+                silent_ids: Vec::new(),
                 error,
                 since_ns: now_ns,
             });
@@ -309,6 +314,19 @@ impl Subscription {
         }
         if rank(&error) > rank(&refusals.error) {
             refusals.error = error;
+        }
+    }
+
+    fn on_silence(&mut self, member_id: i32) {
+        if let Some(refusals) = &mut self.refusals
+            && !refusals.silent_ids.contains(&member_id)
+        {
+            refusals.silent_ids.push(member_id);
+            if let ClusterError::OutputPurged { cursor, .. } = refusals.error {
+                tracing::warn!(
+                    "waiting for member {member_id}, which may still have the output after cursor {cursor}"
+                );
+            }
         }
     }
 
@@ -325,8 +343,11 @@ impl Subscription {
         self.restart();
         let timeout_ns = session.context().request_timeout.0;
         let is_final = |it: &mut Refusals| {
-            members.ids().all(|id| it.member_ids.contains(&id))
-                || now_ns - it.since_ns >= timeout_ns
+            // A member that returns may have older output, but not another history.
+            let is_foreign = matches!(it.error, ClusterError::UnknownCursor { .. });
+            let has_refused =
+                |id| it.member_ids.contains(&id) || is_foreign && it.silent_ids.contains(&id);
+            members.ids().all(has_refused) || now_ns - it.since_ns >= timeout_ns
         };
         self.refusals
             .take_if(is_final)

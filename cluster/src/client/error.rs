@@ -107,7 +107,8 @@ pub enum ClusterError {
     /// request or an unconfirmed offer was applied. Neither is sent again. The next request works as
     /// usual, but a client with a window has ended.
     #[error(
-        "the cluster has forgotten this client; the request may have been applied, and is not sent again"
+        "the cluster has forgotten this client, or has never known it under this principal; \
+         unconfirmed messages may have been applied, and are not sent again"
     )]
     Expired,
     /// An exactly-once request was applied, but its response is lost. The service is Aeron's, or it
@@ -168,9 +169,9 @@ pub enum ClusterError {
     },
     /// A consumer's cursor is no place in the output stream.
     #[error(
-        "cursor {cursor} is not in the output stream of member {member_id}; it is from another \
-         cluster or service, or from output that a restore, a forced membership change or a power \
-         failure has undone, or a member has diverged"
+        "cursor {cursor} is not in the output stream of member {member_id}; it is mistyped, from \
+         another cluster or service, or from output that a restore, a forced membership change or a \
+         power failure has undone, or a member has diverged"
     )]
     #[non_exhaustive]
     UnknownCursor {

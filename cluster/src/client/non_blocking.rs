@@ -137,7 +137,7 @@ impl ClusterClient {
     }
 
     /// Makes sure that every [offer](Self::offer) is applied exactly once and in order, with up to
-    /// `window` of them in flight. Call it before the first poll.
+    /// `window` of them in flight, and at least one. Call it before the first poll.
     ///
     /// The client keeps each offer until it is [committed](Self::committed), and a full window is back
     /// pressure. After a change of leader or session, it sends again exactly those that were not

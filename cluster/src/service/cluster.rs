@@ -129,8 +129,8 @@ impl<'a> Cluster<'a> {
     /// them. The service must make this call on every member, whatever the member's role.
     ///
     /// # Errors
-    /// Returns [`Refused::MessageTooLong`] for more than 128 KiB, and [`NotSent::NotAllowed`] in a callback
-    /// that does not apply an event of the log. The result is the same on all members.
+    /// Returns [`Refused::MessageTooLong`] for more than 128 KiB, and [`NotSent::PublishNotAllowed`] in a
+    /// callback that does not apply an event of the log. The result is the same on all members.
     #[inline]
     pub fn publish(&mut self, message: &[u8]) -> Result<Cursor, NotSent> {
         self.state.publish(message)

@@ -40,6 +40,13 @@ pub enum NotSent {
         /// The name of the callback.
         callback: &'static str,
     },
+    /// The current callback may not publish, because it applies no event of the log.
+    #[error("publishing to the output stream is not allowed from {callback}")]
+    #[non_exhaustive]
+    PublishNotAllowed {
+        /// The name of the callback.
+        callback: &'static str,
+    },
 }
 
 impl NotSent {

@@ -20,7 +20,8 @@ pub(crate) struct SettingsFlags {
     #[arg(long = "aeron-dir", visible_alias = "dir", value_name = "DIR")]
     dir: Option<String>,
     /// A TOML file with the sections `process`, `driver`, `archive`, `cluster`, `backup`, `admin`,
-    /// `membership`, `encryption`, `integrity` and `tuning`. Later files override earlier ones.
+    /// `membership`, `encryption`, `integrity`, `output` and `tuning`. Later files override earlier
+    /// ones.
     #[arg(long, value_name = "FILE")]
     config: Vec<PathBuf>,
     /// Set any setting, such as driver.mtu_length=8k or process.threading_mode=SHARED.

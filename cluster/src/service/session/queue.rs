@@ -1,4 +1,4 @@
-//! The messages that a leader holds for clients which cannot accept them yet (09 §19.4 Z 1).
+//! The messages that a leader holds for clients which cannot accept them yet (`docs/deviations.md`, D-237).
 
 use std::mem;
 
@@ -29,6 +29,9 @@ use crate::{
 const BURST_MAX: usize = 512;
 /// How long a session that its service closes may take to accept its queued messages.
 const CLOSE_TIMEOUT_NS: i64 = 5_000_000_000;
+/// How long the close of a session waits for room on its egress. A client that misses the event takes
+/// the close for the loss of the leader, and waits for a new one.
+const ROOM_TIMEOUT_NS: i64 = 1_000_000_000;
 /// A queue that has held more than this gives its memory back when it is empty.
 const KEPT_LENGTH: usize = 256 << 10;
 /// What a queued message costs beyond its bytes.
@@ -57,8 +60,9 @@ pub(super) struct Queue {
 enum Ending {
     /// The session is closed once its queue is empty, or else at this time.
     AfterQueue(Option<i64>),
-    /// Messages were dropped, so no later one may be sent. The session is to be closed.
-    Overflowed,
+    /// Messages were dropped, so no later one may be sent. The session is closed once the client has
+    /// room for the event that says so, or else at this time.
+    Overflowed(Option<i64>),
     /// Like `Overflowed`, but the consensus module has been asked.
     Closing,
 }
@@ -95,11 +99,11 @@ impl Queue {
 
     #[inline]
     const fn is_cut_off(&self) -> bool {
-        matches!(self.ending, Some(Ending::Overflowed | Ending::Closing))
+        matches!(self.ending, Some(Ending::Overflowed(_) | Ending::Closing))
     }
 
     fn cut_off(&mut self) {
-        (self.messages, self.ending) = (MessageQueue::default(), Some(Ending::Overflowed));
+        (self.messages, self.ending) = (MessageQueue::default(), Some(Ending::Overflowed(None)));
     }
 }
 
@@ -188,17 +192,22 @@ impl Session {
         {
             self.queue.cut_off();
         }
-        let queue = &mut self.queue;
+        let (has_room, queue) = (!self.is_back_pressured(), &mut self.queue);
         if let Some(Ending::AfterQueue(deadline_ns)) = &mut queue.ending {
             let deadline_ns = *deadline_ns.get_or_insert(now_ns.saturating_add(CLOSE_TIMEOUT_NS));
             if drained.is_ok() || now_ns >= deadline_ns {
                 queue.cut_off();
             }
         }
-        if queue.ending == Some(Ending::Overflowed) && module.close_session(id).is_ok() {
+        if let Some(Ending::Overflowed(deadline_ns)) = &mut queue.ending
+            && (has_room
+                || now_ns >= *deadline_ns.get_or_insert(now_ns.saturating_add(ROOM_TIMEOUT_NS)))
+            && module.close_session(id).is_ok()
+        {
             queue.ending = Some(Ending::Closing);
         }
-        queue.is_listed = !queue.messages.is_empty() || queue.ending == Some(Ending::Overflowed);
+        queue.is_listed =
+            !queue.messages.is_empty() || matches!(queue.ending, Some(Ending::Overflowed(_)));
         queue.is_listed
     }
 }

@@ -12,6 +12,7 @@ use crate::{
             digest::{DIGEST_VERSION_FACTOR, ServiceDigest},
             log::NewLeadershipTermEvent,
         },
+        output::{Cursor, mix},
     },
     service::{
         cluster::PeerRunner,
@@ -113,7 +114,10 @@ impl ServiceState {
     /// Queues a checkpoint for the consensus module, unless the last event has one. Returns the state
     /// digest if it has computed one.
     #[cold]
-    pub(in crate::service) fn checkpoint(&mut self, service: &dyn ClusteredService) -> Option<u64> {
+    pub(in crate::service) fn checkpoint(
+        &mut self,
+        service: &dyn ClusteredService,
+    ) -> Option<StateDigest> {
         // A callback that was told to stop may have applied only a part of its event.
         let is_wanted = self.answers.is_enabled && !self.was_stopped;
         let position = self.checkpoints.take().filter(|_| is_wanted)?;
@@ -123,12 +127,12 @@ impl ServiceState {
             position,
             timestamp: self.standing.time,
             output: interval.digest.cast_signed(),
-            state: state.map(u64::cast_signed),
+            state: state.value,
             service_id: self.context.service_id,
-            digest_version: service.digest_version(),
+            digest_version: state.version,
             has_responses: interval.has_responses.into(),
         });
-        state
+        Some(state)
     }
 
     /// Sends the digests of the finished interval to the consensus module, for comparison with the
@@ -142,24 +146,43 @@ impl ServiceState {
         let Some(from_position) = stretch.from else {
             return;
         };
-        let state = state.or_else(|| self.state_digest(service));
-        let version = i32::from(service.digest_version()).saturating_mul(DIGEST_VERSION_FACTOR);
+        let state = state.unwrap_or_else(|| self.state_digest(service));
+        let version = i32::from(state.version).saturating_mul(DIGEST_VERSION_FACTOR);
         self.module.send_digest(&ServiceDigest {
             from_position,
             to_position: log_position,
             sent: stretch.sent,
             answers: stretch.digest.cast_signed(),
-            state: state.map(u64::cast_signed),
+            state: state.value,
             member_id: self.standing.member_id.unwrap_or(-1),
             service_id: self.context.service_id.saturating_add(version),
         });
     }
 
-    fn state_digest(&self, service: &dyn ClusteredService) -> Option<u64> {
-        if self.panics.should_skip_digest() {
-            return None;
-        }
-        let _guard = self.panics.guard_digest();
-        service.digest()
+    /// The output stream counts as state, because a difference in it never heals.
+    fn state_digest(&self, service: &dyn ClusteredService) -> StateDigest {
+        let own = (!self.panics.should_skip_digest()).then(|| {
+            let _guard = self.panics.guard_digest();
+            service.digest()
+        });
+        let (end, version) = (self.output.end(), service.digest_version());
+        let (value, version) = match own.flatten() {
+            own if end == Cursor::START => (own, version),
+            Some(own) => (Some(mix(own, end.hash.cast_unsigned())), version),
+            None => (Some(end.hash.cast_unsigned()), STREAM_ONLY),
+        };
+        let value = value.map(u64::cast_signed);
+        StateDigest { value, version }
     }
+}
+
+/// The version of a state digest that covers only the output stream. A later build can therefore add
+/// a `digest` function without a difference.
+const STREAM_ONLY: u16 = u16::MAX;
+
+/// A digest of the state, which is compared only with those of the same version.
+#[derive(Clone, Copy)]
+pub(in crate::service) struct StateDigest {
+    value: Option<i64>,
+    version: u16,
 }

@@ -341,7 +341,7 @@ impl ServiceState {
     #[inline]
     pub(super) fn publish(&mut self, message: &[u8]) -> Result<Cursor, NotSent> {
         if let Some(callback) = self.no_send_callback.or(self.snapshot_callback) {
-            return Err(NotSent::NotAllowed { callback });
+            return Err(NotSent::PublishNotAllowed { callback });
         }
         let (length, max) = (message.len(), MESSAGE_MAX);
         if length > max {

@@ -13,10 +13,13 @@ use taranis_runtime::clock::Now;
 
 use super::{Format, output::Output};
 
+/// How long the members have to say where their output begins.
+const OLDEST_TIMEOUT_NS: i64 = 2_000_000_000;
+
 /// Print a clustered service's output stream, one message per line, until Ctrl-C.
 ///
-/// It catches up, continues live, and moves to another member if one fails. Without endpoints, the
-/// cluster is 0=localhost:9002.
+/// It catches up, continues live, and moves to another member if one fails. The endpoints need
+/// their IDs. Without any, the cluster is 0=localhost:9002.
 ///
 /// A pipe or a file gets the bytes unchanged. On a terminal, unprintable bytes are escaped.
 #[derive(Debug, Args)]
@@ -46,14 +49,23 @@ pub(crate) struct Consume {
 impl Consume {
     pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
         let plan = self.session.plan(true)?;
-        let client = ClusterClient::new(plan.context.clone()).map_err(|it| plan.fault(it))?;
+        let mut context = plan.context.clone();
+        // Without a cursor, nothing is missed if a member that is down has older output.
+        if self.from.is_none() {
+            context.request_timeout.0 = context.request_timeout.0.min(OLDEST_TIMEOUT_NS);
+        }
+        let client = ClusterClient::new(context).map_err(|it| plan.fault(it))?;
         let mut consumer = Consumer::new(client, self.from.unwrap_or(Cursor::START));
         if let Some(member_id) = self.member {
             consumer = consumer.with_member(member_id);
         }
         let mut consumer = consumer.with_service(self.service);
         plan.with_connection(|connection| {
-            let timeout_ns = plan.context.request_timeout.0;
+            let timeout_ns = plan
+                .context
+                .request_timeout
+                .0
+                .saturating_add(OLDEST_TIMEOUT_NS);
             let printed = self.print(&mut consumer, connection, timeout_ns, &|it| plan.fault(it));
             consumer.close(Now::read());
             printed

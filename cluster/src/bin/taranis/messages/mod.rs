@@ -28,7 +28,7 @@ struct Format {
     /// Each message is a line of hexadecimal digits.
     #[arg(long)]
     hex: bool,
-    /// Messages have no separator: all of the input is one message, and the output has no newlines.
+    /// Messages have no separator: the output has no newlines, and any input is one message.
     #[arg(long, conflicts_with = "hex")]
     raw: bool,
 }

@@ -250,6 +250,18 @@ fn only_the_session_whose_queue_overflows_is_closed() {
 }
 
 #[test]
+fn a_client_whose_queue_overflows_in_a_burst_learns_that_its_session_is_closed() {
+    let mut scene = Scene::start(|it| it.added.output.session_queue_length = Bytes(512 << 10));
+    scene.stall(0, (1_000, Then::Nothing));
+    let heard = scene.read_until(0, &Heard::Ended);
+    assert!(
+        heard.contains(&Heard::Event("SERVICE_ACTION".to_owned())),
+        "{:?}",
+        heard.iter().rev().nth(1)
+    );
+}
+
+#[test]
 fn beyond_the_total_the_longest_queue_is_dropped_and_not_the_one_that_grows() {
     let mut scene = Scene::start(|it| it.added.output.total_queue_length = Bytes(1 << 20));
     scene.stall(0, (900, Then::Nothing));

@@ -13,6 +13,7 @@ use taranis_transport::security::{AccessControl, Authenticator, Verdict};
 use super::{Exchange, MS};
 use crate::{
     client::Cursor,
+    service::{ClientSession, Cluster, ClusteredService, Role, ServiceError},
     testkit::sim::{
         configs::DATA_DIR,
         scenario::damage::output_start,
@@ -22,7 +23,7 @@ use crate::{
         },
         workloads::{
             gateway::{Command, Refusal, Report},
-            orders::OUTSIDER,
+            orders::{OUTSIDER, Orders},
         },
     },
 };
@@ -267,6 +268,56 @@ fn damaged_output_is_repaired_from_the_other_members() {
             })
         });
     exchange.assert_whole_everywhere();
+}
+
+/// Publishes one more message while it leads, and has no digest.
+#[derive(Default)]
+struct Forking(Orders);
+
+impl ClusteredService for Forking {
+    fn on_session_message(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        session: Option<ClientSession>,
+        timestamp: i64,
+        message: &[u8],
+    ) -> Result<(), ServiceError> {
+        self.0
+            .on_session_message(cluster, session, timestamp, message)?;
+        if cluster.role() == Role::Leader {
+            cluster.publish(b"only here")?;
+        }
+        Ok(())
+    }
+}
+
+#[test]
+fn a_member_whose_stream_differs_exits() {
+    let mut exchange = Exchange::start(|stage| stage.service = |_| Box::new(Forking::default()));
+    exchange.gateway.command(Command::PauseConsumer(true));
+    let leader = exchange.stage.settle();
+    for _ in 0..4 {
+        exchange.allow(1, 0);
+        exchange.stage.cluster.run_for(1_000 * MS);
+    }
+    let alive = ALL.map(|member| exchange.stage.cluster.is_alive(member));
+    assert_eq!(alive, ALL.map(|member| member != leader));
+}
+
+#[test]
+fn a_cursor_of_another_history_is_refused_without_waiting_for_a_member_that_is_down() {
+    let mut exchange = Exchange::start(|_| {});
+    let Cursor { position, hash } = exchange.trade(20, 0).cursor;
+    let follower = (exchange.stage.settle() + 1) % 3;
+    exchange.stage.kill(follower);
+    let report = exchange.read(
+        Cursor {
+            position,
+            hash: !hash,
+        },
+        follower,
+    );
+    assert_eq!(report.refusal, Some(Refusal::UnknownCursor));
 }
 
 /// Gives every session the principal that the service refuses.
