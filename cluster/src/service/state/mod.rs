@@ -418,8 +418,11 @@ impl ServiceState {
 
     /// Notes that a session is bound to its caller.
     pub(super) fn on_bound(&mut self, entry: &CallerBound<'_>) {
-        self.kept.on_bound(entry);
-        if entry.owner.is_some() {
+        if entry.owner.is_none() {
+            self.kept.on_bound(entry);
+        } else {
+            // A client with a window never asks for an answer again.
+            self.kept.on_gone(entry.caller);
             let (id, responds) = (entry.cluster_session_id, self.responds());
             self.sessions
                 .report_from(id, entry.attempt, entry.count, responds);
