@@ -6,7 +6,7 @@ use std::{error::Error, fs::OpenOptions, io::Read as _, io::Write as _, path::Pa
 use taranis::cluster::{ClusterClient, Consumer, Cursor};
 use taranis::{Now, client::SharedClient};
 
-use super::wait;
+use super::{check_driver, wait};
 
 /// Copies the stream until the process is ended.
 pub fn run(
@@ -33,6 +33,7 @@ pub fn run(
             lines += &format!("{cursor} {}\n", message.escape_ascii());
         })?;
         file.write_all(lines.as_bytes())?;
+        check_driver(aeron)?;
         let timeout = consumer.prepare_to_wait(aeron, Now::read());
         wait(consumer.descriptor()?, timeout)?;
     }

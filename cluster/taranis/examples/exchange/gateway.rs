@@ -5,7 +5,7 @@ use std::{error::Error, fs, io::ErrorKind, io::Write as _, path::Path, time::Dur
 use taranis::cluster::{ClientEvent, ClusterClient, ClusterError};
 use taranis::{Now, client::SharedClient};
 
-use super::{book::Order, wait};
+use super::{book::Order, check_driver, wait};
 
 const WINDOW: usize = 1_024;
 /// The example's orders arrive at this interval.
@@ -54,6 +54,7 @@ pub fn run(
                 (*offered, due_ns) = (*offered + 1, due_ns + INTERVAL.as_nanos() as i64);
             }
         }
+        check_driver(aeron)?;
         let timeout = client.prepare_to_wait(aeron, now);
         wait(client.descriptor()?, timeout.min(5 * INTERVAL))?;
     }

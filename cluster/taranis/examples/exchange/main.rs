@@ -8,7 +8,7 @@ mod gateway;
 use std::{env, error::Error, os::fd::BorrowedFd, path::Path, time::Duration};
 
 use rustix::event::{PollFd, PollFlags, poll};
-use taranis::client::SharedClient;
+use taranis::client::{Aeron, SharedClient};
 use taranis::cluster::{ClusterClient, ClusterContext};
 use taranis::node::{NodeBuilder, NodeSettings, run_member};
 
@@ -40,6 +40,14 @@ pub fn run(arguments: &[&str]) -> Result<(), Box<dyn Error>> {
         ["gateway", file, orders] => gateway::run(client()?, Path::new(file), orders.parse()?)?,
         ["drop-copy", file] => drop_copy::run(client()?, Path::new(file))?,
         _ => return Err(USAGE.into()),
+    }
+    Ok(())
+}
+
+/// Fails once the media driver is gone. A cluster client would wait to be polled with a new Aeron client.
+fn check_driver(aeron: &Aeron) -> Result<(), Box<dyn Error>> {
+    if aeron.is_closed() {
+        return Err("the media driver is gone".into());
     }
     Ok(())
 }
