@@ -86,7 +86,7 @@ const fn reference(label: &'static str, command: &'static str) -> Entrant {
     }
 }
 
-/// Aeron and older builds have none of these features, so they run the reference's plain form.
+/// Aeron and older builds have none of these features, so they and the floor run the plain form.
 const fn row(
     name: &'static str,
     title: &'static str,
@@ -98,5 +98,8 @@ const fn row(
         _ => WRITE_FLOOD,
     };
     let row = Row::new(name, title, Cluster(0), command);
-    row.for_others(plain).with_further(reference).alone()
+    row.for_others(plain)
+        .with_floor(plain)
+        .with_further(reference)
+        .alone()
 }

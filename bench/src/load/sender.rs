@@ -29,6 +29,7 @@ pub(super) struct Sender<'a> {
     size: usize,
     /// The number of the next message.
     next: u64,
+    is_answered: bool,
     last_send_ns: i64,
     idle: IdleStrategy,
     timeout: Nanos,
@@ -51,6 +52,7 @@ impl<'a> Sender<'a> {
             message: Message::of(size),
             size,
             next: 0,
+            is_answered: false,
             last_send_ns: Now::read().mono_ns,
             idle,
             timeout,
@@ -117,6 +119,9 @@ impl<'a> Sender<'a> {
                 }
             };
             while self.poll(now, &mut take)? > 0 {}
+            if responses > 0 && !std::mem::replace(&mut self.is_answered, true) {
+                self.cli.note("the service responds");
+            }
             if responses > 0 && std::mem::replace(&mut term, term_before) != term_before {
                 leader_changes.extend(now_ns.checked_sub(schedule.warmup_ns));
                 let leader = self.session.leader_member_id();

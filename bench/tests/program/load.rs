@@ -238,6 +238,8 @@ fn a_failover_shows_in_an_interrupted_run_from_another_host() {
     };
     let leader = line_with("sending 200 messages per second to member ");
     let leader: usize = leader.rsplit(' ').next().unwrap().parse().unwrap();
+    // A leader accepts a session before that is committed, so its successor may not know it yet.
+    line_with("the service responds");
     nodes.remove(leader).kill().unwrap();
     line_with("responds as the new leader");
     let interrupted = Command::new("sh")
