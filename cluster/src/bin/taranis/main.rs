@@ -79,6 +79,7 @@ enum Sub {
     Backup(backup::Backup),
     Cluster(cluster::Cluster),
     Completions(manual::Completions),
+    Consume(messages::Consume),
     DebugBundle(debug_bundle::DebugBundle),
     Demo(demo::Demo),
     Dev(dev::Dev),
@@ -95,7 +96,6 @@ enum Sub {
     #[command(name = "pub")]
     Publish(messages::Publish),
     Request(messages::Request),
-    Consume(messages::Consume),
     Sim(sim::Sim),
     Stat(stat::Stat),
     Streams(streams::Streams),
