@@ -24,10 +24,12 @@ const PUBLISH: u8 = 2;
 const ECHO: u8 = 4;
 /// The query for the end of the output stream.
 const END: &[u8] = b"end";
+const MEMBERS: i32 = 3;
 /// More than a flood keeps in flight.
 const WINDOW: usize = 1 << 16;
-/// The length of the requests of a client that does not read.
-const STALLED_LENGTH: usize = 256;
+/// The first requests of a client that does not read. Their responses fill its window during the warm-up.
+const FILLING: [u8; 1_024] = [MARK | SEND; 1_024];
+const FILLING_COUNT: usize = 64;
 
 /// [`Echo`], which also queues or publishes the messages that ask for it.
 pub(super) struct MarkedEcho;
@@ -93,8 +95,11 @@ pub(super) struct Gateways {
     sender: ClusterClient,
     /// A client that sends a request beside each of the sender's, and reads nothing.
     stalled: Option<ClusterClient>,
+    stalled_requests: usize,
     /// The end of the output stream when the measurement began.
     start: Option<Cursor>,
+    /// The number of members that must still answer a query before a consumer is added.
+    unsettled: i32,
     consumers: Vec<Consumer>,
     /// The number of consumers that are wanted, and of those among them that go on reading.
     counts: (usize, usize),
@@ -125,7 +130,9 @@ impl Gateways {
             stalled: (case == "slow-client")
                 .then(|| client(&context, 1, true))
                 .transpose()?,
+            stalled_requests: 0,
             start: None,
+            unsettled: 0,
             consumers: Vec::new(),
             counts,
             is_consumed: case == "consumer",
@@ -148,8 +155,17 @@ impl Gateways {
     }
 
     /// Adds a consumer of all that the measurement has published, whose messages count as responses.
+    /// It begins when all members have applied the flood, because a late follower would take its core.
     pub(super) fn begin_catch_up(&mut self) {
-        (self.counts, self.is_consumed) = ((1, 1), true);
+        (self.counts, self.is_consumed, self.unsettled) = ((1, 1), true, MEMBERS);
+        self.ask_unsettled(Now::read());
+    }
+
+    fn ask_unsettled(&mut self, now: Now) {
+        if self.unsettled > 0 {
+            let options = QueryOptions::default().with_member(self.unsettled - 1);
+            self.sender.begin_query(options, END, now);
+        }
     }
 
     pub(super) fn offer(&mut self, message: &[u8], now: Now) -> bool {
@@ -162,8 +178,9 @@ impl Gateways {
         }
         let is_taken = self.sender.offer(offered, now).is_ok();
         if let Some(stalled) = self.stalled.as_mut().filter(|_| is_taken) {
-            // Its ingress has room, because the leader reads it.
-            let _ = stalled.offer(&[MARK | SEND; STALLED_LENGTH], now);
+            let is_full = self.stalled_requests >= FILLING_COUNT;
+            let request = if is_full { offered } else { &FILLING };
+            self.stalled_requests += usize::from(stalled.offer(request, now).is_ok());
         }
         is_taken
     }
@@ -183,13 +200,18 @@ impl Gateways {
             }
         })?;
         if let Some(answer) = self.sender.poll_query(now)? {
-            self.start = Some(String::from_utf8_lossy(answer.bytes).parse()?);
+            let end = String::from_utf8_lossy(answer.bytes).parse()?;
+            self.start.get_or_insert(end);
+            self.unsettled = (self.unsettled - 1).max(0);
+            self.ask_unsettled(now);
         }
         if let Some(stalled) = self.stalled.as_mut().filter(|_| !self.is_ready) {
             stalled.poll(aeron, now, |_| {})?;
         }
         let count = self.consumers.len();
-        if let Some(start) = self.start.filter(|_| count < self.counts.0)
+        if let Some(start) = self
+            .start
+            .filter(|_| count < self.counts.0 && self.unsettled == 0)
             && self
                 .consumers
                 .last()
