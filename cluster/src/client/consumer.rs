@@ -17,8 +17,10 @@ use crate::consensus::output::{
     SERVICE_ID_OFFSET,
 };
 
-/// The interval between the queries that keep a subscription alive.
+/// The interval between the queries that keep a subscription alive, and show that its member is.
 const RENEW_NS: i64 = 200_000_000;
+/// The same while messages arrive, which show that too.
+const BUSY_RENEW_NS: i64 = 1_000_000_000;
 /// How long a member may leave them unanswered before the consumer moves to the next one.
 const PATIENCE_NS: i64 = 1_000_000_000;
 
@@ -60,6 +62,8 @@ struct Subscription {
     first_id: Option<i64>,
     /// Whether the member has answered since then.
     is_answered: bool,
+    /// When the latest query was sent, and when the next one is due.
+    renewed_ns: i64,
     renew_ns: Option<i64>,
     /// Since when an answer has been awaited.
     waiting_ns: Option<i64>,
@@ -150,6 +154,7 @@ impl Consumer {
         let member_id = *subscription
             .member_id
             .get_or_insert_with(|| session.leader_member_id());
+        let before = subscription.cursor;
         while let Some((id, answer)) = session.queries().take_answer() {
             if subscription.first_id.is_none_or(|first_id| id < first_id) {
                 continue;
@@ -166,6 +171,11 @@ impl Consumer {
                     return Ok(work + 1);
                 }
             }
+        }
+        if subscription.cursor != before
+            && let Some(renew_ns) = &mut subscription.renew_ns
+        {
+            *renew_ns = (now.mono_ns + RENEW_NS).min(subscription.renewed_ns + BUSY_RENEW_NS);
         }
         if subscription
             .waiting_ns
@@ -232,7 +242,7 @@ impl Subscription {
         match session.queries().offer(options, &bytes, now) {
             Ok(Some(id)) => {
                 self.first_id.get_or_insert(id);
-                self.renew_ns = Some(now.mono_ns + RENEW_NS);
+                (self.renewed_ns, self.renew_ns) = (now.mono_ns, Some(now.mono_ns + RENEW_NS));
                 Ok(1)
             }
             // The next poll opens another session, or reports this one as closed.

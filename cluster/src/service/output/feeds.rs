@@ -21,6 +21,7 @@ use crate::{
         },
     },
     service::{
+        Role,
         queries::Sink,
         state::{Publishing, ServiceState},
     },
@@ -36,9 +37,19 @@ const READERS_MAX: usize = 4;
 const READER_TURN_NS: i64 = 1_000_000_000;
 /// A consumer that has accepted nothing for this long is tried only once in that time.
 const BLOCKED_NS: i64 = 2_000_000;
+/// Each chunk costs a datagram, which delays the leader's responses. A leader with more feeds than this
+/// therefore sends only this many short chunks in each round, and the feeds take turns.
+const ROUND_FEEDS: usize = 4;
+const ROUND_NS: i64 = 1_000_000;
+/// A feed that is this many bytes behind does not wait for its turn, so rounds limit no throughput.
+const BATCH_LENGTH: u64 = 4 << 10;
 
 #[derive(Debug, Default)]
-pub(super) struct Feeds(Vec<Feed>);
+pub(super) struct Feeds {
+    feeds: Vec<Feed>,
+    /// The time before which no short chunk is sent.
+    next_round_ns: i64,
+}
 
 #[derive(Debug)]
 struct Feed {
@@ -90,21 +101,24 @@ struct Turn<'a, 'b> {
 impl Feeds {
     #[inline]
     pub(super) const fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.feeds.is_empty()
     }
 
     #[inline]
     pub(super) fn are_behind(&self, tail: &Tail) -> bool {
-        self.0.iter().any(|feed| feed.is_behind(tail))
+        self.feeds.iter().any(|feed| feed.is_behind(tail))
     }
 
     #[inline]
     pub(super) fn have_work(&self, tail: &Tail, now_ns: i64) -> bool {
-        self.0.iter().any(|feed| feed.is_due(tail, now_ns))
+        let is_round = now_ns >= self.next_round_ns;
+        self.feeds
+            .iter()
+            .any(|feed| feed.is_due(tail, now_ns, is_round))
     }
 
     pub(super) fn drop_readers(&mut self) {
-        for feed in &mut self.0 {
+        for feed in &mut self.feeds {
             if let Source::Archive(_) = feed.source {
                 feed.source = Source::Unknown(None);
             }
@@ -117,7 +131,7 @@ impl Feeds {
         if let Some(Ok(OutputRequest {
             restarts: false, ..
         })) = request
-            && let Some(feed) = self.0.iter_mut().find(|feed| is_its(feed))
+            && let Some(feed) = self.feeds.iter_mut().find(|feed| is_its(feed))
         {
             (feed.query_id, feed.expires_ns) = (head.first_id, now_ns + LEASE_NS);
             feed.owes_answer = true;
@@ -129,8 +143,8 @@ impl Feeds {
             Some(Err(malformed)) => rejected(malformed.to_string()),
             None => rejected("this client may not consume the output stream".to_owned()),
         };
-        self.0.retain(|feed| !is_its(feed));
-        self.0.push(Feed {
+        self.feeds.retain(|feed| !is_its(feed));
+        self.feeds.push(Feed {
             session_id: head.cluster_session_id,
             query_id: head.first_id,
             expires_ns: now_ns + LEASE_NS,
@@ -150,7 +164,7 @@ impl Feeds {
         now_ns: i64,
     ) -> usize {
         let (mut readers, mut waiting) = (0, 0);
-        for feed in &self.0 {
+        for feed in &self.feeds {
             if let Source::Archive(replayed) = &feed.source {
                 readers += usize::from(replayed.reader.is_some());
                 waiting += usize::from(replayed.reader.is_none() && feed.blocked.is_none());
@@ -163,19 +177,29 @@ impl Feeds {
             free_readers: READERS_MAX.saturating_sub(readers),
             is_contended: readers + waiting > READERS_MAX,
         };
-        let mut work = 0;
-        self.0.retain_mut(|feed| {
-            if !feed.is_due(&turn.parts.stream.tail, now_ns) {
-                return true;
+        let has_rounds = turn.parts.standing.role == Role::Leader && self.feeds.len() > ROUND_FEEDS;
+        let is_round = now_ns >= self.next_round_ns;
+        let (mut work, mut kept, mut short_chunks) = (0, 0, 0);
+        // The next free replay goes to another feed, and the next round begins after this one.
+        let mut next_first = usize::from(turn.is_contended);
+        self.feeds.retain_mut(|feed| {
+            let tail = &turn.parts.stream.tail;
+            let is_short = has_rounds && feed.is_short(tail);
+            let worked = match feed.is_due(tail, now_ns, is_round && short_chunks < ROUND_FEEDS) {
+                true => feed.work(&mut turn),
+                false => Some(0),
+            };
+            kept += usize::from(worked.is_some());
+            if is_short && worked > Some(0) {
+                (short_chunks, next_first) = (short_chunks + 1, kept);
             }
-            let worked = feed.work(&mut turn);
             work += worked.unwrap_or(1);
             worked.is_some()
         });
-        // The next free replay goes to another feed.
-        if turn.is_contended && self.0.len() > 1 {
-            self.0.rotate_left(1);
+        if short_chunks > 0 {
+            self.next_round_ns = now_ns + ROUND_NS;
         }
+        self.feeds.rotate_left(next_first.min(kept));
         work
     }
 }
@@ -186,9 +210,17 @@ impl Feed {
         self.owes_answer || !matches!(self.source, Source::Tail(index) if index == tail.end_index())
     }
 
+    /// Returns whether the feed has no more to send than a few live messages.
     #[inline]
-    fn is_due(&self, tail: &Tail, now_ns: i64) -> bool {
-        let is_paused = self.blocked.is_some_and(|(_, retry_ns)| now_ns < retry_ns);
+    const fn is_short(&self, tail: &Tail) -> bool {
+        !self.owes_answer
+            && matches!(self.source, Source::Tail(index) if tail.end_index() < index + BATCH_LENGTH)
+    }
+
+    #[inline]
+    fn is_due(&self, tail: &Tail, now_ns: i64, allows_short: bool) -> bool {
+        let is_paused = self.blocked.is_some_and(|(_, retry_ns)| now_ns < retry_ns)
+            || !allows_short && self.is_short(tail);
         self.is_behind(tail) && !is_paused || now_ns >= self.expires_ns
     }
 

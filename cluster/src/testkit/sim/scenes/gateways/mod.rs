@@ -1,5 +1,6 @@
 //! Tests of a client's window, of the queues to clients, and of the output stream (09 §19.4 O 8, Z).
 
+mod crowd;
 mod queues;
 mod stream;
 mod window;
