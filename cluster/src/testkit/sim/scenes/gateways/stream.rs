@@ -129,9 +129,26 @@ fn a_consumer_leaves_a_follower_that_is_killed_or_cut_off_from_the_others() {
     assert_ne!(exchange.trade(100, 0).member_id, Some(cut as i32));
 }
 
-/// Only the snapshot makes the archive sync the output, because the sync level is 0.
+/// Only the snapshot makes the archive sync the output, because the sync level is 0. No member can
+/// repair another's stream if all have lost theirs.
 #[test]
-fn the_output_before_a_snapshot_survives_a_power_failure() {
+fn the_output_before_a_snapshot_survives_a_power_failure_of_all_members() {
+    let mut exchange = Exchange::start(|_| {});
+    exchange.trade(100, 100_000);
+    exchange.stage.settle();
+    exchange.stage.snapshot(&ALL);
+    exchange.stage.cluster.run_for(100 * MS);
+    for member in ALL {
+        let cluster = &mut exchange.stage.cluster;
+        cluster.simulation.act(Act::CutPower(cluster.host(member)));
+        cluster.observer.on_kill(member);
+    }
+    exchange.stage.start_all();
+    exchange.assert_whole_everywhere();
+}
+
+#[test]
+fn a_member_has_the_whole_stream_after_its_power_failure() {
     let mut exchange = Exchange::start(|_| {});
     exchange.trade(100, 20_000);
     let member = (exchange.stage.settle() + 1) % 3;
