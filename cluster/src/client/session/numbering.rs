@@ -316,7 +316,7 @@ fn ask(session: &mut ClusterSession, now: Now) {
         return;
     };
     if numbering.window.is_some() {
-        numbering.caller.owner.get_or_insert(id);
+        numbering.caller.own_from(id);
     }
     let bind = numbering.caller.bind(term, id);
     if session.send_control(&bind, now).is_err() {

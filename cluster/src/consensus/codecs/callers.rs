@@ -73,7 +73,7 @@ sbe::enums! {
     pub enum BindCode {
         /// The session is bound.
         Ok = 0,
-        /// The leader does not know the caller.
+        /// The leader does not know the caller, or that this owner has resumed it.
         Expired = 1,
         /// The caller belongs to another principal.
         OtherPrincipal = 2,

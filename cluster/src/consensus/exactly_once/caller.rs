@@ -9,7 +9,7 @@ use crate::consensus::codecs::callers::{Bind, BindCode, Bound, CallerId};
 pub(crate) struct Caller {
     id: Option<CallerId>,
     /// The id of this process, if it has a window.
-    pub(crate) owner: Option<i64>,
+    owner: Option<i64>,
     /// Whether the caller belongs to another process until it is bound.
     resumes: bool,
     /// The number of the current `Bind`. Responses to others are stale.
@@ -68,6 +68,14 @@ impl Caller {
             id: Some(id),
             resumes: true,
             ..Self::default()
+        }
+    }
+
+    /// Names the process of a caller with a window after its first session. Until the caller is its own,
+    /// a lower session id replaces that, because it shows that the cluster has lost the first one.
+    pub(crate) fn own_from(&mut self, session: i64) {
+        if self.owner.is_none() || self.id.is_none() || self.resumes {
+            self.owner = Some(self.owner.map_or(session, |it| it.min(session)));
         }
     }
 
@@ -235,6 +243,15 @@ mod tests {
             count,
             ..Bound::refusing(&caller.bind(0, 1), BindCode::Ok)
         }
+    }
+
+    #[test]
+    fn a_lower_session_replaces_the_owner_only_until_the_caller_is_resumed() {
+        let mut caller = Caller::resuming(CallerId(1, 1));
+        [7, 9, 5].into_iter().for_each(|it| caller.own_from(it));
+        caller.on_bound(&bound(&caller, 0));
+        caller.own_from(3);
+        assert_eq!(caller.bind(0, 3).owner, Some(5));
     }
 
     #[test]

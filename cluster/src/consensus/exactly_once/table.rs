@@ -16,6 +16,21 @@ struct Holder {
     owner: Option<i64>,
 }
 
+impl Holder {
+    /// Fails unless the process that sent `bind` holds the caller, or may take it over. Owners are session
+    /// ids, so a later process has a higher one.
+    fn check_owner(&self, bind: &Bind) -> Result<(), BindCode> {
+        if bind.owner < self.owner {
+            Err(BindCode::Superseded)
+        } else if self.owner.is_some() && bind.owner > self.owner && !bind.resumes {
+            // The process has resumed the caller in a part of the log that is lost.
+            Err(BindCode::Expired)
+        } else {
+            Ok(())
+        }
+    }
+}
+
 /// What an entry of the log does to the table.
 #[derive(Clone, Debug)]
 pub(crate) enum Change {
@@ -202,9 +217,7 @@ impl Table {
             // A session that was loaded from a snapshot has lost its principal.
             Some((latest, it)) if latest == session => (it.id, it.count, &*it.data.principal),
             Some((_, it)) if it.data.principal.is_empty() || *it.data.principal == *principal => {
-                if !bind.resumes && it.data.owner.is_some_and(|it| Some(it) != bind.owner) {
-                    return Err(BindCode::Superseded);
-                }
+                it.data.check_owner(bind)?;
                 (it.id, it.count, principal)
             }
             Some(_) => return Err(BindCode::OtherPrincipal),
@@ -347,14 +360,38 @@ mod tests {
         assert_eq!(*grant.binding.holder.principal, *b"ann");
     }
 
-    #[test]
-    fn a_resumed_caller_refuses_its_former_owner_also_after_a_snapshot() {
-        let mut table = table();
-        let of = |session, owner, resumes| Bind {
+    fn of(session: i64, owner: i64, resumes: bool) -> Bind {
+        Bind {
             owner: Some(owner),
             resumes,
             ..bind(session, Some(ID))
-        };
+        }
+    }
+
+    /// Returns a table whose caller was resumed by the process with the first session 3.
+    fn resumed() -> Table {
+        let (mut table, bind) = (table(), of(3, 3, true));
+        let grant = table.judge(&bind, b"ann", 1, || ID).unwrap();
+        table.apply(&Change::bound(&grant.entry(&bind)));
+        table
+    }
+
+    /// It goes on asking to resume if it has missed the response.
+    #[test]
+    fn a_former_owner_cannot_resume_the_caller_again() {
+        let refused = resumed().judge(&of(4, 2, true), b"ann", 1, || ID);
+        assert_eq!(refused.unwrap_err(), BindCode::Superseded);
+    }
+
+    #[test]
+    fn an_owner_whose_resume_the_cluster_has_lost_is_not_told_of_another_process() {
+        let refused = resumed().judge(&of(4, 5, false), b"ann", 1, || ID);
+        assert_eq!(refused.unwrap_err(), BindCode::Expired);
+    }
+
+    #[test]
+    fn a_resumed_caller_refuses_its_former_owner_also_after_a_snapshot() {
+        let mut table = table();
         for bind in [of(2, 2, false), of(3, 3, true), of(4, 3, false)] {
             let grant = table.judge(&bind, b"ann", 1, || ID).unwrap();
             table.apply(&Change::bound(&grant.entry(&bind)));

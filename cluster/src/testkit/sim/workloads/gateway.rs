@@ -193,8 +193,9 @@ impl Gateway {
             Err(error @ (ClusterError::RolledBack { .. } | ClusterError::Expired))
                 if self.may_lose_data =>
             {
-                self.replace_client(!matches!(error, ClusterError::Expired))
-                    .close(now);
+                // After `Expired`, the cluster may have lost only this client's resume.
+                let is_unknown = matches!(error, ClusterError::Expired) && self.offered.is_none();
+                self.replace_client(!is_unknown).close(now);
             }
             Err(error) => return Err(format!("the gateway has failed: {error}")),
         }
