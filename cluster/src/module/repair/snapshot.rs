@@ -246,6 +246,14 @@ impl SnapshotRepair {
             // The next offer is taken, once the recording log has been written.
             return Ok(());
         }
+        if is_in_log {
+            // The copy takes the entries of an invalid snapshot at its position.
+            let position = at.log_position;
+            let replaced = needs
+                .recording_log
+                .recordings_within(&(position..position + 1));
+            needs.garbage.prepare_removal(&replaced);
+        }
         // An election waits for the archive to stop copying, and the search for orphans would find the copy.
         let is_held = needs.control.has(Activity::Abstaining) && needs.election.is_checking();
         let may_copy = (is_held || needs.election.is_closed())

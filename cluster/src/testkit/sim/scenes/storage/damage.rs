@@ -362,22 +362,39 @@ fn two_members_without_a_sound_snapshot_copy_one_while_there_is_no_leader() {
     scene.assert_healed();
 }
 
-/// An installed snapshot is older than the log's recording, so no search for orphans finds it.
+/// An installed snapshot is older than the log's recording, so no search for orphans finds it. The copy
+/// is either of the same snapshot, or of a later one. The member is killed as soon as it has the copy.
 #[test]
 fn a_member_that_restarts_from_a_copied_snapshot_deletes_its_damaged_installed_one() {
-    let mut scene = Scene::new(1);
-    scene.purge(&ALL);
-    let member = scene.followers[0];
-    scene.stage.replace_disk(member);
-    scene.assert_complete();
-    scene.send(1);
-    scene.stage.snapshot(&ALL);
-    scene.pass(1);
-    assert_eq!(scene.stage.snapshots(member).len(), 2);
-    scene.stage.kill(member);
-    scene.damage_snapshots(member);
-    scene.stage.start(member);
-    scene.assert_healed();
+    for snapshots in [1, 2] {
+        let mut scene = Scene::new(1);
+        scene.purge(&ALL);
+        let member = scene.followers[0];
+        scene.stage.replace_disk(member);
+        scene.assert_complete();
+        scene.send(1);
+        (1..snapshots).for_each(|_| scene.stage.snapshot(&ALL));
+        scene.pass(1);
+        assert_eq!(scene.stage.snapshots(member).len(), snapshots);
+        scene.stage.kill(member);
+        scene.damage_snapshots(member);
+        let newest = |stage: &Stage| {
+            let entries = stage.entries(member).into_iter();
+            let valid = entries.filter(|it| it.is_valid_snapshot());
+            valid.map(|it| it.recording_id).max()
+        };
+        let damaged = newest(&scene.stage);
+        scene.stage.start(member);
+        while newest(&scene.stage) <= damaged {
+            scene.stage.cluster.run_for(20_000);
+            if !scene.stage.cluster.is_alive(member) {
+                scene.stage.start(member);
+            }
+        }
+        scene.stage.kill(member);
+        scene.stage.start(member);
+        scene.assert_healed();
+    }
 }
 
 #[test]
