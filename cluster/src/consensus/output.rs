@@ -9,7 +9,8 @@ use super::codecs::CLUSTER;
 
 pub(crate) const STREAM_ID: i32 = 109;
 pub(crate) const TERM_LENGTH: i64 = 1 << 20;
-pub(crate) const MTU: i64 = 1_408;
+/// A backup's copy has datagrams of this length. They fit IPv6's least MTU of 1,280, also with encryption.
+pub(crate) const MTU: i64 = 1_184;
 /// The length of the longest message, which is an eighth of a term as in any Aeron stream.
 pub(crate) const MESSAGE_MAX: usize = 128 << 10;
 /// What is added to a service's id in a `Query`, in order to ask for its output.

@@ -43,6 +43,10 @@ pub(crate) fn world(seed: u64) -> Settings {
     settings
 }
 
+/// The longest UDP payload on a network with an MTU of 1,280 bytes, and the drivers' MTU for it.
+pub(super) const SMALL_DATAGRAM: usize = 1_252;
+pub(super) const SMALL_MTU: Bytes = Bytes(1_184);
+
 /// Returns the fate of a datagram on a network that drops those longer than `longest`.
 pub(super) fn fate_within(longest: usize, datagram: &OnWire<'_>) -> Fate {
     if datagram.bytes.len() > longest && datagram.from.ip() != datagram.to.ip() {

@@ -1,9 +1,6 @@
 //! The network, the settings and the processes of a run's members.
 
-use taranis_runtime::{
-    config::Bytes,
-    sim::{Act, Simulation},
-};
+use taranis_runtime::sim::{Act, Simulation};
 
 use super::{DiskFaultKind, Scenario, addresses, overruns::Overrun, purges};
 use crate::{
@@ -22,10 +19,6 @@ use crate::{
     },
 };
 
-/// The longest UDP payload on a network with an MTU of 1,280 bytes, and the drivers' MTU for it.
-const SMALL_DATAGRAM: usize = 1_252;
-const SMALL_MTU: Bytes = Bytes(1_184);
-
 /// Limits the length of datagrams, and gives keys to the machines, if the run has these features.
 /// The last machine is the client's.
 pub(super) fn set_up_network(
@@ -35,7 +28,9 @@ pub(super) fn set_up_network(
     seed: u64,
     bug: Option<Bug>,
 ) -> Result<Option<Encrypted>, SimError> {
-    let longest = features.has(Feature::SmallMtu).then_some(SMALL_DATAGRAM);
+    let longest = features
+        .has(Feature::SmallMtu)
+        .then_some(configs::SMALL_DATAGRAM);
     if features.has(Feature::Encryption) {
         let attacker = Attacker::listen(simulation, seed, longest.unwrap_or(usize::MAX));
         return Encrypted::set_up(simulation, &mut machines, attacker, bug).map(Some);
@@ -83,7 +78,7 @@ pub(super) fn settings(scenario: &Scenario<'_>, members: &Members, at: usize) ->
 /// Sets what every driver of a run needs.
 pub(super) fn fit_network(scenario: &Scenario<'_>, settings: &mut NodeSettings) {
     if scenario.features.has(Feature::SmallMtu) {
-        settings.driver.mtu_length = SMALL_MTU;
+        settings.driver.mtu_length = configs::SMALL_MTU;
     }
     if let Some(encrypted) = &scenario.encrypted {
         encrypted.require(settings);

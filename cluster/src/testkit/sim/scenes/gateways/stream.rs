@@ -15,7 +15,7 @@ use crate::{
     client::Cursor,
     service::{ClientSession, Cluster, ClusteredService, Role, ServiceError},
     testkit::sim::{
-        configs::DATA_DIR,
+        configs::{DATA_DIR, SMALL_DATAGRAM, SMALL_MTU, fate_within},
         scenario::damage::output_start,
         scenes::{
             fixtures::stage::{ALL, BACKUP},
@@ -184,9 +184,15 @@ fn a_member_that_has_installed_a_snapshot_sends_an_early_consumer_to_another() {
     );
 }
 
+/// The copy's datagrams are as long as the stream's frames, and must pass a narrow network.
 #[test]
 fn a_cluster_that_is_restored_from_a_backup_has_the_whole_stream() {
-    let mut exchange = Exchange::start(|_| {});
+    let mut exchange = Exchange::start(|stage| {
+        stage.set = |settings| settings.driver.mtu_length = SMALL_MTU;
+        stage.set_client = |settings| settings.driver.mtu_length = SMALL_MTU;
+        let simulation = &mut stage.cluster.simulation;
+        simulation.set_wire(Some(Box::new(|it| fate_within(SMALL_DATAGRAM, it))));
+    });
     // The second backup extends the copy of the first.
     for _ in 0..2 {
         exchange.trade(200, LONGEST);
