@@ -64,7 +64,9 @@ impl RunningMember {
             // This ends the previous election attempt or term. A task does the longer steps.
             Effect::Prepare { log_position, .. } => {
                 all.counters.set_role(Role::Follower);
-                self.components.on_election(all, log_position);
+                // The election's position is one too low while the log is held for a snapshot.
+                let applied = log_position.max(all.log.applied());
+                self.components.on_election(all, applied);
                 all.outbox.publish(Event::Effect(effect));
             }
             Effect::Replicate { .. } | Effect::TakeSnapshot { .. } => {

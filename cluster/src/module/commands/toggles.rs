@@ -119,8 +119,7 @@ impl Component for Commands {
     /// Rolls back the actions that may be lost.
     fn on_election(&mut self, log_position: i64, needs: &mut CommandsNeeds<'_>) {
         (self.ordered, self.is_wanted) = (None, false);
-        let kept = log_position.max(needs.log.applied());
-        if let Some((_, state)) = self.before.drain(..).find(|(at, _)| *at > kept) {
+        if let Some((_, state)) = self.before.drain(..).find(|(at, _)| *at > log_position) {
             needs.control.enter(state, needs.counters);
         }
         needs.counters.set_toggle(Toggle::Inactive);

@@ -74,9 +74,7 @@ impl Component for CallerBinding {
     /// Clients bind again in the next term, and a caller that was not forgotten times out.
     fn on_election(&mut self, log_position: i64, needs: &mut CallerBindingNeeds<'_>) {
         let callers = &mut needs.sessions.callers;
-        callers
-            .table
-            .roll_back(log_position.max(needs.log.applied()));
+        callers.table.roll_back(log_position);
         callers.binds.clear();
         callers.gone.clear();
         (self.replies, self.last_entry_end) = (Replies::default(), None);
