@@ -2,7 +2,7 @@
 
 use taranis_runtime::{
     config::Nanos,
-    sim::{Act, Fate, HostId},
+    sim::{Act, Fate},
 };
 
 use super::puppet::{MS, Puppet, context, lose_egress, stage};
@@ -28,14 +28,6 @@ fn go_on(stage: &mut Stage, client: &mut TallyControl) {
         client.allow(progress.ended + 20);
         progress.answered >= enough
     });
-}
-
-fn isolate(stage: &mut Stage, member: usize, act: fn(HostId, HostId) -> Act) {
-    for other in ALL.into_iter().filter(|other| *other != member) {
-        let (one, other) = (stage.cluster.host(member), stage.cluster.host(other));
-        stage.cluster.simulation.act(act(one, other));
-        stage.cluster.simulation.act(act(other, one));
-    }
 }
 
 fn lose_datagrams_to(stage: &mut Stage, port: u16) {
@@ -78,9 +70,9 @@ fn a_counter_equals_its_requests_under_kills_cuts_lost_sessions_and_snapshots() 
     // The deposed leader has counted a request that it cannot commit, and then leads again.
     let deposed = stage.settle();
     go_on(&mut stage, client);
-    isolate(&mut stage, deposed, Act::Cut);
+    stage.set_links(deposed, Act::Cut);
     go_on(&mut stage, client);
-    isolate(&mut stage, deposed, Act::Heal);
+    stage.set_links(deposed, Act::Heal);
     stage.settle();
     go_on(&mut stage, client);
     stage

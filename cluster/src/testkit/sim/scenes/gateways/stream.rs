@@ -139,9 +139,7 @@ fn the_output_before_a_snapshot_survives_a_power_failure_of_all_members() {
     exchange.stage.snapshot(&ALL);
     exchange.stage.cluster.run_for(100 * MS);
     for member in ALL {
-        let cluster = &mut exchange.stage.cluster;
-        cluster.simulation.act(Act::CutPower(cluster.host(member)));
-        cluster.observer.on_kill(member);
+        exchange.stage.cut_power(member);
     }
     exchange.stage.start_all();
     exchange.assert_whole_everywhere();
@@ -155,9 +153,7 @@ fn a_member_has_the_whole_stream_after_its_power_failure() {
     exchange.stage.snapshot(&ALL);
     exchange.stage.cluster.run_for(100 * MS);
     exchange.trade(20, 0);
-    let cluster = &mut exchange.stage.cluster;
-    cluster.simulation.act(Act::CutPower(cluster.host(member)));
-    cluster.observer.on_kill(member);
+    exchange.stage.cut_power(member);
     exchange.stage.start(member);
     exchange.stage.settle();
     assert_ne!(exchange.stage.snapshots(member), []);

@@ -25,18 +25,9 @@ fn orders_in_flight_survive_a_kill_a_partition_a_transfer_and_a_restart_of_all_m
 
     let deposed = exchange.stage.settle();
     exchange.begin_burst();
-    let cluster = &mut exchange.stage.cluster;
-    let pairs = ALL.map(|other| (cluster.host(deposed), cluster.host(other)));
-    let pairs = pairs.into_iter().flat_map(|(a, b)| [(a, b), (b, a)]);
-    let pairs: Vec<_> = pairs.filter(|(a, b)| a != b).collect();
-    pairs
-        .iter()
-        .for_each(|&(a, b)| cluster.simulation.act(Act::Cut(a, b)));
+    exchange.stage.set_links(deposed, Act::Cut);
     exchange.await_fills();
-    let cluster = &mut exchange.stage.cluster;
-    pairs
-        .iter()
-        .for_each(|&(a, b)| cluster.simulation.act(Act::Heal(a, b)));
+    exchange.stage.set_links(deposed, Act::Heal);
 
     exchange.stage.settle();
     exchange.begin_burst();

@@ -14,22 +14,14 @@ fn the_entry_before_a_snapshot_that_was_never_committed_stays_in_force() {
     let former = stage.start_all();
     let unsent = stage.start_streamer();
     stage.cluster.run_for(500 * MS);
-    let set_links = |stage: &mut Stage, act: fn(_, _) -> Act| {
-        let cluster = &mut stage.cluster;
-        for other in ALL.into_iter().filter(|it| *it != former) {
-            let (own, other) = (cluster.host(former), cluster.host(other));
-            cluster.simulation.act(act(own, other));
-            cluster.simulation.act(act(other, own));
-        }
-    };
-    set_links(&mut stage, Act::Cut);
+    stage.set_links(former, Act::Cut);
     assert_eq!(stage.cluster.observer.order_snapshot(), Some(former));
     stage.until("only another member leads", |stage| {
         let observer = &mut stage.cluster.observer;
         let mut leads = |member| observer.shown(member).is_some_and(|it| it.is_leader());
         !leads(former) && ALL.into_iter().any(leads)
     });
-    set_links(&mut stage, Act::Heal);
+    stage.set_links(former, Act::Heal);
     stage.settle();
     stage.cluster.observer.order_transfer(Some(former as i32));
     stage.cluster.run_for(500 * MS);

@@ -2,8 +2,6 @@
 
 use std::path::{Path, PathBuf};
 
-use taranis_runtime::sim::Act;
-
 use crate::{
     storage::node_state::{self, CleanStop},
     testkit::sim::{configs::DATA_DIR, scenes::fixtures::stage::Stage},
@@ -23,17 +21,9 @@ fn record_stop(stage: &mut Stage, member: usize) {
     clean_stop.unwrap().record(&mut *place.disk());
 }
 
-fn cut_power(stage: &mut Stage, member: usize) {
-    stage
-        .cluster
-        .simulation
-        .act(Act::CutPower(stage.cluster.host(member)));
-    stage.cluster.observer.on_kill(member);
-}
-
 /// Cuts the power, starts the member, and returns whether it trusts its data.
 fn is_whole_after_power_cut(stage: &mut Stage, member: usize) -> bool {
-    cut_power(stage, member);
+    stage.cut_power(member);
     stage.start(member);
     let place = stage
         .cluster
