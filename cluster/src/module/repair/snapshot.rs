@@ -82,9 +82,7 @@ impl SnapshotRepair {
             .filter(|at| !is_known && !is_among(&self.unloadable, *at))
         {
             let position = at.log_position;
-            let recordings = needs
-                .recording_log
-                .recordings_within(&(position..position + 1));
+            let recordings = needs.recording_log.recordings_at(position);
             needs.garbage.prepare_removal(&recordings);
             self.losses.push((position, recordings));
             needs.recording_log.invalidate_snapshot(at);
@@ -248,10 +246,7 @@ impl SnapshotRepair {
         }
         if is_in_log {
             // The copy takes the entries of an invalid snapshot at its position.
-            let position = at.log_position;
-            let replaced = needs
-                .recording_log
-                .recordings_within(&(position..position + 1));
+            let replaced = needs.recording_log.recordings_at(at.log_position);
             needs.garbage.prepare_removal(&replaced);
         }
         // An election waits for the archive to stop copying, and the search for orphans would find the copy.

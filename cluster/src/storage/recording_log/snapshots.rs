@@ -133,7 +133,7 @@ impl RecordingLog {
     /// same term and position is overwritten, since both hold the same state.
     /// Returns the recordings of that earlier snapshot.
     pub(crate) fn write_snapshot(&mut self, set: &SnapshotSet) -> Vec<i64> {
-        let replaced = self.recordings_within(&(set.at.log_position..set.at.log_position + 1));
+        let replaced = self.recordings_at(set.at.log_position);
         let steps = self.steps_of_snapshot(set);
         self.snapshots_under_way += 1;
         self.stage(steps, Some(PendingWrite::Snapshot));
@@ -254,6 +254,11 @@ impl RecordingLog {
     /// except those that another entry still refers to.
     pub(crate) fn recordings_before(&self, log_position: i64) -> Vec<i64> {
         self.recordings_within(&(i64::MIN..log_position))
+    }
+
+    /// Like `recordings_before`, but for the snapshots at one log position.
+    pub(crate) fn recordings_at(&self, log_position: i64) -> Vec<i64> {
+        self.recordings_within(&(log_position..log_position + 1))
     }
 
     /// Like `recordings_before`, but for the snapshots within a range of log positions.
