@@ -98,6 +98,25 @@ struct Turn<'a, 'b> {
     is_contended: bool,
 }
 
+/// Counts the short chunks of one duty cycle.
+#[derive(Default)]
+struct Round {
+    has_begun: bool,
+    short_chunks: usize,
+    /// The index of the feed after the last one that sent a short chunk.
+    next_first: usize,
+}
+
+impl Round {
+    const fn allows_short(&self) -> bool {
+        self.has_begun && self.short_chunks < ROUND_FEEDS
+    }
+
+    const fn on_short_chunk(&mut self, next_index: usize) {
+        (self.short_chunks, self.next_first) = (self.short_chunks + 1, next_index);
+    }
+}
+
 impl Feeds {
     #[inline]
     pub(super) const fn is_empty(&self) -> bool {
@@ -178,27 +197,30 @@ impl Feeds {
             is_contended: readers + waiting > READERS_MAX,
         };
         let has_rounds = turn.parts.standing.role == Role::Leader && self.feeds.len() > ROUND_FEEDS;
-        let is_round = now_ns >= self.next_round_ns;
-        let (mut work, mut kept, mut short_chunks) = (0, 0, 0);
-        // The next free replay goes to another feed, and the next round begins after this one.
-        let mut next_first = usize::from(turn.is_contended);
+        let mut round = Round {
+            has_begun: now_ns >= self.next_round_ns,
+            ..Round::default()
+        };
+        let (mut work, mut kept) = (0, 0);
         self.feeds.retain_mut(|feed| {
             let tail = &turn.parts.stream.tail;
             let is_short = has_rounds && feed.is_short(tail);
-            let worked = match feed.is_due(tail, now_ns, is_round && short_chunks < ROUND_FEEDS) {
+            let worked = match feed.is_due(tail, now_ns, round.allows_short()) {
                 true => feed.work(&mut turn),
                 false => Some(0),
             };
             kept += usize::from(worked.is_some());
             if is_short && worked > Some(0) {
-                (short_chunks, next_first) = (short_chunks + 1, kept);
+                round.on_short_chunk(kept);
             }
             work += worked.unwrap_or(1);
             worked.is_some()
         });
-        if short_chunks > 0 {
+        if round.short_chunks > 0 {
             self.next_round_ns = now_ns + ROUND_NS;
         }
+        // The next round begins after this one, and the next free replay goes to another feed.
+        let next_first = round.next_first.max(usize::from(turn.is_contended));
         self.feeds.rotate_left(next_first.min(kept));
         work
     }
