@@ -385,7 +385,9 @@ fn a_member_that_restarts_from_a_copied_snapshot_deletes_its_damaged_installed_o
         };
         let damaged = newest(&scene.stage);
         scene.stage.start(member);
+        let until_ns = scene.stage.cluster.now_ns() + 8 * SECOND_NS;
         while newest(&scene.stage) <= damaged {
+            assert!(scene.stage.cluster.now_ns() < until_ns, "it has no copy");
             scene.stage.cluster.run_for(20_000);
             if !scene.stage.cluster.is_alive(member) {
                 scene.stage.start(member);
