@@ -1,6 +1,7 @@
 //! Tests of applications that depend only on the `taranis` crate.
 
 mod clients;
+mod consumers;
 mod excerpts;
 mod exchange;
 mod programs;

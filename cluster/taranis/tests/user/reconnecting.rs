@@ -32,7 +32,7 @@ impl Drop for Node {
 }
 
 /// Starts the client's own driver, which notices a dead leader after a second.
-fn start_driver(place: &Fixture) -> Running {
+pub fn start_driver(place: &Fixture) -> Running {
     let flags = [
         "driver.publication_connection_timeout=1s",
         "driver.term_buffer_length=1m",
