@@ -10,11 +10,17 @@ use std::{
     process::{Command, Output},
 };
 
-use taranis_runtime::testing::{
-    FreshDir, TIMEOUT, free_ports,
-    peer::{Java, Peer},
-    skip::skipped,
+use taranis_runtime::{
+    clock::Now,
+    mem::RegionMapper,
+    testing::{
+        FreshDir, TIMEOUT, free_ports,
+        peer::{Java, Peer},
+        skip::skipped,
+        wait_for,
+    },
 };
+use taranis_transport::{counters::type_id::ELECTION_STATE, tools::stat::Stat};
 
 use self::hosts::Hosts;
 use crate::{bench, text};
@@ -22,6 +28,9 @@ use crate::{bench, text};
 const PROGRAM: &str = env!("CARGO_BIN_EXE_taranis-bench");
 const HDR_HISTOGRAM: &str =
     ".m2/repository/org/hdrhistogram/HdrHistogram/2.2.2/HdrHistogram-2.2.2.jar";
+const ELECTION_CLOSED: i64 = 17;
+/// The type of the counter that is 1 while a member is impaired.
+const IMPAIRED: i32 = 2_131;
 
 /// Returns the arguments with which a Taranis or Java program runs a member.
 fn member(fresh: &FreshDir, id: usize, members: &str) -> [String; 5] {
@@ -39,6 +48,15 @@ fn ready(command: Command) -> Peer {
     let mut node = Peer::start("node", command).unwrap();
     node.ready(TIMEOUT).unwrap();
     node
+}
+
+/// Returns whether a member has joined the leader and counts towards a majority.
+fn is_whole(fresh: &FreshDir, id: usize) -> bool {
+    let aeron_dir = fresh.join(format!("driver{id}"));
+    let stat = Stat::open(&RegionMapper::of_files(), &aeron_dir).unwrap();
+    let sample = stat.sample(Now::read());
+    let shows = |type_id, value| sample.of_type(type_id).any(|it| it.value == value);
+    shows(ELECTION_STATE, ELECTION_CLOSED) && shows(IMPAIRED, 0)
 }
 
 /// Starts a cluster of one member with `command`, and returns it with its ingress endpoint.
@@ -240,6 +258,10 @@ fn a_failover_shows_in_an_interrupted_run_from_another_host() {
     let leader: usize = leader.rsplit(' ').next().unwrap().parse().unwrap();
     // A leader accepts a session before that is committed, so its successor may not know it yet.
     line_with("the service responds");
+    // Two members can respond, but a third that has never caught up elects no successor.
+    wait_for("all members are whole", || {
+        (0..3).all(|id| is_whole(&fresh, id))
+    });
     nodes.remove(leader).kill().unwrap();
     line_with("responds as the new leader");
     let interrupted = Command::new("sh")
