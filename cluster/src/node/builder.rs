@@ -19,6 +19,7 @@ use taranis_runtime::{
     signals::{SignalAgent, Signals},
 };
 use taranis_transport::{
+    __private::omit_remote_waker,
     client::{Aeron, Connect, Handlers},
     cnc::DriverHeartbeat,
     driver::directory::Takeover,
@@ -30,11 +31,12 @@ use super::{
     checks::shared_driver::DriverClaims,
     directories::{LockedDirectory, Role, hold},
     encryption::check_driver,
-    environment::Environment,
+    environment::{Environment, Network},
     error::NodeError,
     metrics::Component,
     security::Security,
     settings::{NodeSettings, ProcessRole, cluster::ModuleChoice},
+    wakers::EarlyWakers,
 };
 use crate::{
     archive_ops::login::Credentials,
@@ -62,6 +64,7 @@ pub struct NodeBuilder {
     pub(super) blocking_ops: BlockingOpCounter,
     /// The driver's directory, and whether to delete it after the driver has stopped.
     pub(super) driver_directory: Option<(PathBuf, bool)>,
+    pub(super) wakers: Option<EarlyWakers>,
     /// The archive's directory, if this process runs an archive.
     archive_directory: Option<PathBuf>,
     /// The link to that archive, until a consensus module takes it.
@@ -160,6 +163,7 @@ impl NodeBuilder {
             ],
             blocking_ops,
             driver_directory: None,
+            wakers: None,
             archive_directory: None,
             repair: None,
             components: Vec::new(),
@@ -201,6 +205,9 @@ impl NodeBuilder {
         let prepared = time.until(|now| takeover.poll_on(&names, &mut **disk, now))?;
         if let Some(saved) = prepared.saved_errors {
             tracing::warn!("existing errors saved to: {}", saved.display());
+        }
+        if self.environment.network != Network::Simulated {
+            self.wakers = Some(EarlyWakers::new(&settings.process, &directory));
         }
 
         let (made, driver_heartbeat) =
@@ -581,7 +588,12 @@ impl NodeBuilder {
             // the driver timeout.
             driver_heartbeat.beat(time.now().epoch_ms());
         }
+        let own_driver = self.driver_directory.as_ref().map(|it| &it.0);
+        let is_own = own_driver == Some(&context.aeron_dir);
         let mut connect = Connect::new(context, Handlers::default(), time.now())?;
+        if is_own {
+            omit_remote_waker(&mut connect);
+        }
         Ok(time.until(|now| connect.poll(now, &names))?)
     }
 

@@ -2,8 +2,12 @@
 
 use std::{cell::Cell, rc::Rc};
 
-use taranis_runtime::{clock::Now, halt::Halt, testing::FreshDir};
-use taranis_transport::security::{AccessControl, Authenticator, Verdict};
+use taranis_runtime::{__private::WakeDescriptor, clock::Now, halt::Halt, testing::FreshDir};
+use taranis_transport::{
+    __private::remote_waker,
+    client::{Client, Context, Handlers},
+    security::{AccessControl, Authenticator, Verdict},
+};
 
 use super::{NodeBuilder, NodeSettings, environment::Environment};
 
@@ -71,4 +75,48 @@ fn the_admin_agent_does_not_refuse_settings_that_work_without_it() {
     settings.cluster.context.ingress_stream_id = 7;
     settings.added.admin.stream_id = 7;
     assert_eq!(count_agents(&settings, none()), None);
+}
+
+/// Connects a client to a driver that has not been started yet, and starts the driver with or without
+/// wakers. Returns whether the client can then rely on a wake-up.
+fn an_early_client_is_woken(test: &str, has_wakers: bool) -> bool {
+    let fresh = FreshDir::in_shm(test);
+    let mut settings = NodeSettings::default();
+    settings.driver.dir = Some(fresh.join("driver"));
+    let mut builder = NodeBuilder::without_signals();
+    builder.add_driver(&settings).unwrap();
+    let client = Client::invoked(Context::new(fresh.join("driver")), Handlers::default()).unwrap();
+    settings.process.bells = has_wakers;
+    let node = builder.run(&settings.process).unwrap();
+
+    let (descriptor, driver) = (WakeDescriptor::new().unwrap(), remote_waker(client.aeron()));
+    // The first request for a wake-up is never certain.
+    descriptor.arm(driver);
+    let is_armed = descriptor.arm(driver);
+    node.stop().unwrap();
+    is_armed
+}
+
+#[test]
+fn a_client_that_connects_before_the_driver_runs_finds_its_waker() {
+    assert!(an_early_client_is_woken("parts-early", true));
+}
+
+#[test]
+fn an_early_client_does_not_rely_on_a_driver_that_is_started_without_wakers() {
+    assert!(!an_early_client_is_woken("parts-no-wakers", false));
+}
+
+#[test]
+fn a_client_on_its_drivers_threads_has_no_remote_waker() {
+    let fresh = FreshDir::in_shm("parts-own-client");
+    let mut settings = NodeSettings::default();
+    settings.driver.dir = Some(fresh.join("driver"));
+    let mut builder = NodeBuilder::without_signals();
+    builder.add_driver(&settings).unwrap();
+    let (own, _conductor) = builder.connect(&settings, "own").unwrap();
+    assert!(remote_waker(&own).is_none());
+    let other_node = NodeBuilder::without_signals();
+    let (other, _conductor) = other_node.connect(&settings, "other").unwrap();
+    assert!(remote_waker(&other).is_some());
 }

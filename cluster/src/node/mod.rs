@@ -39,6 +39,7 @@ mod security;
 pub(crate) mod settings;
 mod stat;
 mod supervisor;
+mod wakers;
 
 pub use crate::compat::node::*;
 pub use crate::consensus::members::{BadMembers, Member, Members};

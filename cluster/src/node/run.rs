@@ -36,6 +36,7 @@ use super::{
     invoked::{self, Invoked},
     low_latency, metrics, resolvers,
     settings::process::{AgentGroup, Process},
+    wakers,
 };
 use crate::module::{Departure, NEEDS_RESTART};
 
@@ -212,21 +213,11 @@ impl NodeBuilder {
         if self.driver_directory.is_some() {
             resolvers::add_spares(&mut groups, &self.blocking_ops, process.spare_resolvers);
         }
-        let wakers = if process.bells {
-            Wakers::new()
-        } else {
-            Wakers::none()
-        };
-        if let Some((directory, _)) = &self.driver_directory
-            && let Err(error) = wakers.open_gate_with(directory, process.named_bell)
-        {
-            tracing::warn!(
-                "{}: {error}; clients in other processes cannot wake the driver, which adds latency",
-                directory.display()
-            );
-        }
-        let metrics = match &self.driver_directory {
-            Some((directory, _)) => metrics::serve(process, directory, &self.components)?,
+        let directory = self.driver_directory.as_ref().map(|it| it.0.as_path());
+        let early = self.wakers.and_then(|it| it.into_wakers(process));
+        let wakers = early.unwrap_or_else(|| wakers::create(process, directory));
+        let metrics = match directory {
+            Some(directory) => metrics::serve(process, directory, &self.components)?,
             None => None,
         };
         let mut running = Running {

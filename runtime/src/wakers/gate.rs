@@ -48,7 +48,7 @@ const PAGE: usize = 4_096;
 const READERS_AT: usize = 8;
 const PIPE_AT: [usize; 4] = [16, 24, 32, 40];
 const LISTENERS_AT: usize = 48;
-/// The values of the word at `LISTENERS_AT`. A driver of an older release leaves it 0.
+/// The values of the word at `LISTENERS_AT`. It is 0 if no driver will signal, as in an older release.
 const NO_LISTENERS: i64 = 1;
 const LISTENERS_AWAKE: i64 = 2;
 const LISTENERS_WAITING: i64 = 3;
@@ -168,6 +168,12 @@ impl Gate {
     /// Returns whether `remote_waker` writes to this gate's pipe.
     pub(super) fn is_target_of(&self, remote_waker: &RemoteWaker) -> bool {
         self.pipe.id == remote_waker.pipe.id
+    }
+}
+
+impl Drop for Gate {
+    fn drop(&mut self) {
+        self.listeners.fetch_set(0);
     }
 }
 

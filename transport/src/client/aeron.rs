@@ -37,6 +37,7 @@ const SESSION_ID_PROTOCOL: SemanticVersion = SemanticVersion::new(1, 0, 0);
 pub struct Connect {
     attach: Attach,
     parts: Option<(Context, Handlers)>,
+    wakes_driver: bool,
 }
 
 impl Connect {
@@ -53,6 +54,7 @@ impl Connect {
                 now.mono_ns,
             ),
             parts: Some((context, handlers)),
+            wakes_driver: true,
         })
     }
 
@@ -76,6 +78,7 @@ impl Connect {
         let Some((context, handlers)) = self.parts.take() else {
             return Err(ClientError::Closed);
         };
+        let names = self.wakes_driver.then_some(names);
         let (conductor, link) = ClientConductor::new(context, handlers, cnc, (now, names))?;
         Ok(Some((Aeron(Arc::new(Owner(link))), conductor)))
     }
@@ -299,6 +302,12 @@ impl Aeron {
     fn link(&self) -> &Link {
         &self.0.0
     }
+}
+
+/// Makes a client connect without a `RemoteWaker`, because it will run on its driver's threads, which
+/// wake each other.
+pub const fn omit_remote_waker(connect: &mut Connect) {
+    connect.wakes_driver = false;
 }
 
 /// Returns the client's connection to a driver that can wake it.

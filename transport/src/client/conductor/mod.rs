@@ -121,12 +121,12 @@ enum Phase {
 
 impl ClientConductor {
     /// Creates a conductor for an attached CnC file, and the `Link`, the shared state through which
-    /// the client's handles submit requests to it.
+    /// the client's handles submit requests to it. With `names`, it looks for the driver's waker.
     pub(super) fn new(
         context: Context,
         mut handlers: Handlers,
         cnc: Cnc,
-        (now, names): (Now, &RegionMapper),
+        (now, names): (Now, Option<&RegionMapper>),
     ) -> Result<(Self, Arc<Link>), ClientError> {
         context.check_against(cnc.client_liveness_timeout_ns())?;
         let ring = mpsc::Producer::open(cnc.to_driver().clone())
@@ -146,7 +146,8 @@ impl ClientConductor {
         };
         let liveness = Liveness::new(limits, cnc.driver_heartbeat_ms(), now.mono_ns);
         let client_id = cnc.next_correlation_id();
-        let remote_waker = RemoteWaker::find(names, &context.aeron_dir, client_id).map(Arc::new);
+        let find = |names| RemoteWaker::find(names, &context.aeron_dir, client_id);
+        let remote_waker = names.and_then(find).map(Arc::new);
         let (link, requests) = Link::new(client_id, cnc, counters, remote_waker, events.tail());
         let mut listeners = CounterListeners::default();
         if let Some(listener) = handlers.counters.take() {
