@@ -25,6 +25,9 @@ use crate::{
 /// How long a port may stay in use. The kernel closes a killed process's sockets with a delay.
 const PORT_RELEASE_TIMEOUT_NS: i64 = 1_000_000_000;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// How often the kernel's list of sockets is read. The kernel returns it in pieces, and skips an entry
+/// if an earlier socket is closed between two of them.
+const READINGS: usize = 3;
 
 /// An endpoint that the driver binds for a component.
 pub(crate) struct Listener {
@@ -201,13 +204,18 @@ fn check_address(address: SocketAddr) -> io::Result<()> {
 /// A port that the kernel does not list is not bound. The probe's socket could keep the port from
 /// the driver, because a child that another thread is spawning holds a copy until it calls `exec`.
 fn conflict(address: SocketAddr) -> Option<io::Error> {
-    let port = format!(":{:04X} ", address.port());
-    let lists = |table| fs::read_to_string(table).is_ok_and(|sockets| sockets.contains(&port));
-    let tables = ["/proc/thread-self/net/udp", "/proc/thread-self/net/udp6"];
-    if address.port() == 0 || !tables.into_iter().any(lists) {
+    if address.port() == 0 || !is_listed(address.port(), fs::read_to_string) {
         return None;
     }
     bind(address).err()
+}
+
+/// Returns whether a UDP socket has `port`, by the kernel's tables that `read` returns.
+fn is_listed(port: u16, mut read: impl FnMut(&'static str) -> io::Result<String>) -> bool {
+    let port = format!(":{port:04X} ");
+    let tables = ["/proc/thread-self/net/udp", "/proc/thread-self/net/udp6"];
+    let mut readings = [tables; READINGS].into_iter().flatten();
+    readings.any(|table| read(table).is_ok_and(|sockets| sockets.contains(&port)))
 }
 
 #[expect(
@@ -216,4 +224,23 @@ fn conflict(address: SocketAddr) -> Option<io::Error> {
 )]
 fn bind(address: SocketAddr) -> io::Result<()> {
     std::net::UdpSocket::bind(address).map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_port_is_found_although_two_readings_skip_it() {
+        let (other, wanted) = ("1: 0100007F:2329 00000000:0000", "2: 0100007F:232A 0");
+        let is_found = |port| {
+            let mut readings = [other, other, wanted].into_iter();
+            is_listed(port, |table| match table {
+                "/proc/thread-self/net/udp" => Ok(readings.next().unwrap().to_owned()),
+                _ => Err(ErrorKind::NotFound.into()),
+            })
+        };
+        assert!(is_found(9_002));
+        assert!(!is_found(9_003));
+    }
 }
