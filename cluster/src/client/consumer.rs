@@ -57,6 +57,8 @@ struct Subscription {
     /// The beginning of the record after the cursor.
     partial: Vec<u8>,
     member_id: Option<i32>,
+    /// Whether the application has chosen the member, and its id is yet to be found valid.
+    is_unchecked: bool,
     session_id: Option<i64>,
     /// The first query since the last restart. Answers to earlier ones are stale.
     first_id: Option<i64>,
@@ -99,6 +101,7 @@ impl Consumer {
     #[must_use]
     pub const fn with_member(mut self, member_id: i32) -> Self {
         self.subscription.member_id = Some(member_id);
+        self.subscription.is_unchecked = true;
         self
     }
 
@@ -136,7 +139,8 @@ impl Consumer {
     /// - [`ClusterError::OutputPurged`], once all members have refused the cursor, or after
     ///   `request_timeout` if some do not answer.
     /// - [`ClusterError::QueryRejected`] if the service refuses this client.
-    /// - The errors of [`ClusterClient::poll`] and [`ClusterClient::poll_query`], except for timeouts.
+    /// - The errors of [`ClusterClient::poll`] and [`ClusterClient::poll_query`], except for timeouts
+    ///   and for members that have been removed or have lost their hostnames.
     pub fn poll(
         &mut self,
         aeron: &Aeron,
@@ -239,7 +243,10 @@ impl Subscription {
         };
         let mut bytes = [0; REQUEST_LENGTH];
         request.encode(&mut bytes).expect("a request has 28 bytes");
-        match session.queries().offer(options, &bytes, now) {
+        let offered = session.queries().offer(options, &bytes, now);
+        let is_unknown = matches!(offered, Err(ClusterError::UnknownMember { .. }));
+        self.is_unchecked &= is_unknown;
+        match offered {
             Ok(Some(id)) => {
                 self.first_id.get_or_insert(id);
                 (self.renewed_ns, self.renew_ns) = (now.mono_ns, Some(now.mono_ns + RENEW_NS));
@@ -247,6 +254,12 @@ impl Subscription {
             }
             // The next poll opens another session, or reports this one as closed.
             Ok(None) | Err(ClusterError::Closed { .. }) => Ok(0),
+            // A member that has been removed, or whose name has gone with it, is a silent one.
+            Err(error) if error.is_unknown_host() || is_unknown && !self.is_unchecked => {
+                tracing::warn!("the consumer cannot reach its member: {error}");
+                self.renew_ns = Some(now.mono_ns + PATIENCE_NS);
+                Ok(0)
+            }
             Err(error) => Err(error),
         }
     }

@@ -2,7 +2,7 @@
 
 use taranis_runtime::{config::Nanos, sbe::Malformed};
 use taranis_transport::{
-    client::{ClientError, Refused},
+    client::{ClientError, ErrorCode, Refused},
     uri::UriError,
 };
 
@@ -180,4 +180,16 @@ pub enum ClusterError {
         /// The id of a member that has refused it.
         member_id: i32,
     },
+}
+
+impl ClusterError {
+    /// Returns whether the media driver could not resolve a hostname. The name of a container is
+    /// unknown while it is down, so to a client that has had a session this is an absent member.
+    pub(super) fn is_unknown_host(&self) -> bool {
+        let Self::Client(ClientError::Registration { code, text, .. }) = self else {
+            return false;
+        };
+        // Aeron's Java driver reports an invalid channel.
+        *code == ErrorCode::UnknownHost || text.contains("UnknownHostException")
+    }
 }

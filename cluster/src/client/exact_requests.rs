@@ -118,6 +118,10 @@ impl Requester {
             }
             // The request goes on if the session is given another Aeron client.
             Err(error @ ClusterError::Closed { .. }) => Err(error),
+            Err(error) if error.is_unknown_host() => {
+                tracing::warn!("waiting for a member that has no address: {error}");
+                Ok(0)
+            }
             Err(error) => {
                 self.abandon();
                 Err(error)

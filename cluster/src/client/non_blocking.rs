@@ -232,8 +232,8 @@ impl ClusterClient {
     /// [`ClusterError::Unanswered`] (a timeout), [`ClusterError::Unanswerable`] (the cluster cannot
     /// answer) and [`ClusterError::NotTaken`] (too long) end the request. Connecting fails if the
     /// cluster rejects the credentials or the media driver refuses a channel. Its timeout, a full
-    /// cluster and a closed Aeron client are not errors. The client may be polled again after any
-    /// error.
+    /// cluster and a closed Aeron client are not errors, and neither is an unknown hostname once the
+    /// client has had a session. The client may be polled again after any error.
     pub fn poll(
         &mut self,
         aeron: &Aeron,
@@ -333,6 +333,11 @@ impl ClusterClient {
                 self.on_closed(why);
                 Ok(1)
             }
+            // Another leader announces itself, or the session times out and is replaced.
+            Err(error) if self.reconnects && error.is_unknown_host() => {
+                tracing::warn!("waiting for a member that has no address: {error}");
+                Ok(0)
+            }
             Err(error) if !requester.is_pending() => {
                 self.request_deadline_ns = None;
                 Err(error)
@@ -418,6 +423,7 @@ impl ClusterClient {
         let waiting_for = match self.last_failure.take() {
             Some(ClusterError::Timeout { waiting_for, .. }) => waiting_for,
             Some(refused @ ClusterError::Refused { .. }) => return refused,
+            Some(error) if error.is_unknown_host() => return error,
             _ => waiting_for,
         };
         ClusterError::Timeout {
@@ -461,7 +467,8 @@ impl ClusterClient {
             Ok(Some(session)) => session,
             Ok(None) => return Ok(0),
             Err(Failure { error, .. }) => {
-                if !may_pass(&error) {
+                let is_absent = self.ended.is_some() && error.is_unknown_host();
+                if !is_absent && !may_pass(&error) {
                     return Err(error);
                 }
                 self.last_failure = Some(error);

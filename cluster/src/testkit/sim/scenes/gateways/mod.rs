@@ -1,5 +1,6 @@
 //! Tests of a client's window, of the queues to clients, and of the output stream (09 §19.4 O 8, Z).
 
+mod absent_members;
 mod crowd;
 mod queues;
 mod stream;
@@ -33,11 +34,11 @@ impl Exchange {
     fn start(prepare: impl FnOnce(&mut Stage)) -> Self {
         let mut stage = Stage::new(1);
         stage.service = |_| Box::new(Orders::default());
+        prepare(&mut stage);
         let context = ClusterContext {
             keep_alive_interval: Nanos(100_000_000),
             ..configs::client(&stage.members)
         };
-        prepare(&mut stage);
         stage.start_all();
         let mut control = None;
         stage.start_client(context.clone(), |aeron, _| {
