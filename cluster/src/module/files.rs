@@ -99,19 +99,19 @@ impl ModuleFiles {
             return Self::open_as(disk, directories, file_sync_level, Format::Static);
         }
         let mut files = Self::open_as(disk, directories, file_sync_level, Format::Roster)?;
-        let (directory, format) = (directories.0, files.state.format_found());
+        let directory = directories.0;
+        let found = Stored::read(disk, directory)?;
+        let format = files.state.format_found(found.is_some());
         let has_log = files.log.term_history().last().is_some();
         let drawn = Incarnation::drawn(random(disk));
-        let stored = Stored::at_start(Stored::read(disk, directory)?, format, has_log, drawn);
+        let stored = Stored::at_start(found, format, has_log, drawn);
         files.check_identity(&stored, settings, directory)?;
         // The old incarnation must be gone before a new `node-state.dat` can vouch for it.
         files.roster = Some(RosterFile::open(disk, directory, &stored)?);
-        if format == Some(Format::Static) {
-            (Format::Roster.store(disk, directory)).map_err(|error| ModuleError::File {
-                path: directory.join(node_state::FILE_NAME),
-                cause: error.into(),
-            })?;
-        }
+        (files.state.raise_format(disk, directory)).map_err(|error| ModuleError::File {
+            path: directory.join(node_state::FILE_NAME),
+            cause: error.into(),
+        })?;
         files.membership = Some((stored, settings.clone()));
         Ok(files)
     }

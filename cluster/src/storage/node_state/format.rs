@@ -4,7 +4,7 @@ use std::{io, path::Path};
 
 use taranis_runtime::io::Disk;
 
-use super::{FILE_NAME, repair, sector_with};
+use super::{FILE_NAME, NodeState, SECTOR, repair, sector_with, write_again};
 
 /// Why a node with static members refuses the files of a node that has used a roster.
 pub(crate) const NEEDS_ROSTER: &str = "this node has used a roster; expected \
@@ -35,7 +35,8 @@ impl Format {
             .find(|format| format.version() >> 16 == version >> 16)
     }
 
-    /// Changes the format of the existing file in a cluster directory. This function blocks.
+    /// Changes the format of the existing file of a stopped node. An open [`NodeState`] would undo
+    /// that with its next write. This function blocks.
     pub(crate) fn store(self, disk: &mut dyn Disk, directory: &Path) -> io::Result<()> {
         let path = directory.join(FILE_NAME);
         let has_other_writer = repair(disk, directory)?;
@@ -46,5 +47,36 @@ impl Format {
         }
         disk.write_at(&path, 0, &bytes)?;
         disk.sync(&path)
+    }
+}
+
+impl NodeState {
+    /// Returns the format in which the file counts at startup, or `None` if there was no file.
+    ///
+    /// The release `957d1fb2` left a static version beside `roster.dat` when the roster was turned
+    /// on. No release that writes the checksum runs with static members beside that file, so the
+    /// votes in a file with a valid checksum are those of the roster's incarnation.
+    pub(crate) const fn format_found(&self, has_roster_file: bool) -> Option<Format> {
+        match self.format_found {
+            Some(Format::Static) if has_roster_file && !self.has_other_writer => {
+                Some(Format::Roster)
+            }
+            found => found,
+        }
+    }
+
+    /// Rewrites a static file in the format in which it was opened, and syncs it. Call this before
+    /// any other write. This function blocks.
+    pub(crate) fn raise_format(&mut self, disk: &mut dyn Disk, directory: &Path) -> io::Result<()> {
+        let is_raised = self.format_found == Some(self.format);
+        let Some(sector) = self.sector.as_mut().filter(|_| !is_raised) else {
+            return Ok(());
+        };
+        *sector = sector_with(sector, 0, &self.format.version().to_le_bytes());
+        let path = directory.join(FILE_NAME);
+        let mut file = disk.read(&path)?;
+        file.resize(file.len().max(SECTOR), 0);
+        file[..SECTOR].copy_from_slice(sector);
+        write_again(disk, &path, &file)
     }
 }

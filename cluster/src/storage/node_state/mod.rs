@@ -27,7 +27,7 @@ use std::{
 
 use taranis_runtime::io::{BlockingOps, Completion, Disk, Durability, FileOps};
 
-use self::checksum::{SECTOR, sector_with};
+use self::checksum::{Finding, SECTOR, check, sector_with};
 pub(crate) use self::{
     cache::PageCache,
     checksum::repair,
@@ -102,6 +102,8 @@ pub(crate) struct NodeState {
     format: Format,
     /// The format of the file at startup.
     format_found: Option<Format>,
+    /// Whether Aeron or an older release had written the file last at startup.
+    has_other_writer: bool,
     /// The candidate term as it will be once all queued writes have completed.
     candidate: Candidate,
     entry: Option<NodeStateEntry>,
@@ -131,7 +133,7 @@ impl NodeState {
     /// A node that does not sync its writes is also impaired unless `cache` is the page cache that
     /// it used before, or its last stop was clean. It may have lost votes and log data that other
     /// members rely on. In the `Roster` format, this file is synced whatever the `durability` of
-    /// the log.
+    /// the log, and a static file is left as it is until [`Self::raise_format`].
     pub(crate) fn open_as(
         format: Format,
         disk: &mut dyn Disk,
@@ -152,6 +154,7 @@ impl NodeState {
         };
         let mut read = file.as_deref().map(decode).transpose().map_err(bad)?;
         let format_found = file.as_deref().and_then(|it| Format::of(i32_at(it, 0)?));
+        let finding = file.as_deref().map(|file| check(disk, directory, file));
         let log_durability = durability;
         let durability = match (format, format_found) {
             (Format::Static, Some(Format::Roster)) => return Err(bad((0, NEEDS_ROSTER))),
@@ -177,6 +180,8 @@ impl NodeState {
             file.resize(file.len().max(SECTOR), 0);
             file[..SECTOR].copy_from_slice(sector);
             match durability {
+                // A new checksum would hide another writer from the next start, if this one fails.
+                _ if format_found != Some(format) => {}
                 Durability::Taken => disk.write_at(&path, 0, sector).map_err(io)?,
                 // Rewrite and sync the whole file. A killed process may have left unsynced data in
                 // it, which this process is about to rely on.
@@ -193,6 +198,7 @@ impl NodeState {
             durability,
             format,
             format_found,
+            has_other_writer: finding == Some(Finding::OtherWriter),
             candidate,
             entry,
             cache,
@@ -211,11 +217,6 @@ impl NodeState {
     ) -> Result<Self, NodeStateError> {
         let before = (cache, LastStop::Unknown);
         Self::open_as(Format::Static, disk, directory, durability, before)
-    }
-
-    /// Returns the format that the file had at startup, or `None` if there was no file.
-    pub(crate) const fn format_found(&self) -> Option<Format> {
-        self.format_found
     }
 
     /// Returns the state that was read at startup, or `None` if there was no file.
