@@ -45,6 +45,17 @@ sbe_tool() {
         "${properties[@]}" -cp "$tool:$agrona" uk.co.real_logic.sbe.SbeTool "${schemas[@]}"
 }
 
+# Exports the variables with which drivers of the binary $1 require encryption, unless
+# TARANIS_ENCRYPTION names another mode. Their key is created in the folder $2. With `off` they get
+# none, because a driver warns of an unused key, and any warning fails Aeron's system tests.
+export_encryption() {
+    export TARANIS_ENCRYPTION=${TARANIS_ENCRYPTION:-require}
+    unset TARANIS_ENCRYPTION_KEY TARANIS_ENCRYPTION_TRUSTED
+    [[ $TARANIS_ENCRYPTION != off ]] || return 0
+    "$1" keys new --out "$2/key" --name driver > "$2/trusted"
+    export TARANIS_ENCRYPTION_KEY=$2/key TARANIS_ENCRYPTION_TRUSTED=$2/trusted
+}
+
 # Prints the folder with the sources of commit $1 or of the latest release, and unpacks them if needed.
 released_sources() {
     local commit=${1:-${TARANIS_RELEASED:-7131d61c}}

@@ -1,7 +1,7 @@
 //! Tests of the command as a replacement for `aeronmd`: its name, arguments, properties and
 //! variables (spec 04 §4).
 
-use std::{fs, os::unix::process::CommandExt};
+use std::{fs, os::unix::process::CommandExt, process::Command};
 
 use taranis_cluster::node::NodeSettings;
 use taranis_runtime::{
@@ -179,6 +179,49 @@ fn with_the_properties_of_aerons_tests_the_driver_has_their_labels_and_prints_no
     let (status, out, err) = driver.ended();
     assert_eq!((status.code(), err.as_str()), (Some(0), ""));
     assert!(out.contains("\n    mtu_length=1408\n"), "{out}");
+}
+
+/// Returns what a driver writes to standard error with the variables of `.ci/system-tests`.
+fn errors_in_system_tests(mode: &str, more: &[&str]) -> String {
+    let test = format!("bin-system-tests-{mode}");
+    let keys = FreshDir::on_disk(&test);
+    let script = r#"source "$0" && export_encryption "$1" "$2" && env"#;
+    let common = concat!(env!("CARGO_MANIFEST_DIR"), "/../.ci/common.sh");
+    let mut shell = Command::new("bash");
+    shell.args(["-c", script, common, env!("CARGO_BIN_EXE_taranis")]);
+    let exported = shell.arg(keys.path()).env("TARANIS_ENCRYPTION", mode);
+    let exported = exported.output().unwrap();
+    assert!(exported.status.success(), "{exported:?}");
+    let flags: Vec<_> = text(&exported.stdout)
+        .lines()
+        .filter_map(|line| line.strip_prefix("TARANIS_ENCRYPTION")?.split_once('='))
+        .map(|(name, value)| {
+            let key = name.strip_prefix('_').unwrap_or("mode").to_lowercase();
+            format!("--set=encryption.{key}={value}")
+        })
+        .collect();
+    let mut arguments = vec![
+        "-Daeron.driver.termination.validator=allow",
+        "--set=process.io=plain",
+    ];
+    arguments.extend(flags.iter().map(String::as_str));
+    arguments.extend(more);
+    let mut driver = DriverProcess::start(&test, &arguments);
+    assert!(request_driver_termination(&RegionMapper::of_files(), &driver.dir, b"").unwrap());
+    let (status, _, err) = driver.ended();
+    assert!(status.success(), "{status}: {err}");
+    err
+}
+
+/// Aeron's system tests fail if a driver writes anything to standard error (04 §4.5).
+#[test]
+fn the_driver_of_the_system_tests_prints_no_error_with_and_without_encryption() {
+    assert_eq!(errors_in_system_tests("off", &[]), "");
+    if cfg!(feature = "encryption") {
+        assert_eq!(errors_in_system_tests("require", &[]), "");
+    }
+    let warning = errors_in_system_tests("off", &["--set=encryption.key=unused"]);
+    assert!(warning.contains("have no effect"), "{warning}");
 }
 
 #[test]
