@@ -2,6 +2,8 @@
 
 SBE_TOOL=uk.co.real-logic:sbe-tool:1.38.1
 AGRONA=org.agrona:agrona:2.6.0
+# The last release whose Helm chart has static members.
+STATIC_CHART=7131d61c
 
 # Installs Debian packages for the commands that are missing. Each argument is COMMAND:PACKAGE.
 require_commands() {
@@ -58,7 +60,7 @@ export_encryption() {
 
 # Prints the folder with the sources of commit $1 or of the latest release, and unpacks them if needed.
 released_sources() {
-    local commit=${1:-${TARANIS_RELEASED:-7131d61c}}
+    local commit=${1:-${TARANIS_RELEASED:-957d1fb2}}
     local folder=$PWD/target/released/$commit
     if [[ ! -d $folder ]]; then
         git cat-file -e "$commit^{commit}" ||

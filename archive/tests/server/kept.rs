@@ -3,6 +3,8 @@
 use std::{env, fs};
 
 use taranis_archive::{
+    __private::{ScrubSettings, enable_checksums, first_damage},
+    catalog::{Catalog, layout},
     client::{Archive, Replay},
     conductor::ArchiveSettings,
     context::Context as Storage,
@@ -14,7 +16,7 @@ use taranis_runtime::{
 use taranis_transport::driver::DriverSettings;
 
 use crate::{
-    harness::{plain, run_archive, run_driver, until},
+    harness::{plain, run_archive, run_driver, run_setup, set_up, until},
     killed::{client, context},
 };
 
@@ -76,6 +78,71 @@ fn an_archive_of_the_first_release_is_opened_whole() {
     assert_eq!(there, expected);
     for recording in RECORDINGS {
         replay(&mut archive, recording);
+    }
+}
+
+/// The archive directory of `node0` in `cluster/tests/kept/0.1.0-957d1fb2.cluster`. It has a log, an
+/// output stream and the two parts of a snapshot, all with checksums.
+const FORMAT_4: &[u8] = include_bytes!("../kept/0.1.0-957d1fb2.archive");
+/// The recording id, stream id and stop position of each of those.
+const FORMAT_4_RECORDINGS: [(i64, i32, i64); 4] = [
+    (0, 100, 4_736),
+    (1, 109, 1_920),
+    (2, 106, 736),
+    (3, 107, 352),
+];
+
+#[test]
+fn an_archive_of_957d1fb2_is_opened_whole_and_its_checksums_find_damage() {
+    let (disk, shm) = (FreshDir::on_disk("kept-4"), FreshDir::in_shm("kept-4"));
+    kept::unpack(FORMAT_4, disk.path()).unwrap();
+    let storage = Storage {
+        dir: disk.path().to_owned(),
+        segment_file_length: Bytes(64 << 10),
+        ..Storage::default()
+    };
+    let _driver = run_driver(shm.path(), DriverSettings::default());
+    let mut setup = set_up(shm.path(), (storage, ArchiveSettings::default()), false).unwrap();
+    let (interval_ns, rate) = (0, 1 << 20);
+    enable_checksums(&mut setup, ScrubSettings { interval_ns, rate });
+    let _archive = run_setup(setup, plain());
+    let mut client = client(shm.path());
+    let mut archive = Archive::connect(&mut client, context()).unwrap();
+    let there = archive.list_recordings(0, 10).unwrap();
+    let there: Vec<_> = there
+        .iter()
+        .map(|one| (one.recording_id, one.stream_id, one.stop_position))
+        .collect();
+    assert_eq!(there, FORMAT_4_RECORDINGS);
+
+    let catalog = fs::read(disk.join(layout::FILE_NAME)).unwrap();
+    let catalog = Catalog::decode(&catalog, None).unwrap();
+    for (id, _, end) in FORMAT_4_RECORDINGS {
+        let replay = Replay {
+            recording_id: id,
+            position: 0,
+            length: end,
+            channel: "aeron:ipc",
+            stream_id: 1_000 + id as i32,
+            limit_counter_id: None,
+        };
+        let mut subscription = archive.replay(&replay).unwrap();
+        let (path, mut length) = (disk.join(format!("{id}-0.rec")), 0);
+        let mut segment = fs::read(&path).unwrap();
+        until("all of it is replayed", || {
+            subscription.poll(64, |replayed| {
+                assert!(segment[length + 32..].starts_with(replayed.payload), "{id}");
+                length += (32 + replayed.payload.len()).next_multiple_of(32);
+            });
+            (length as i64 == end).then_some(())
+        });
+
+        let recording = catalog.get(id).unwrap();
+        let damage = || first_damage(&catalog, disk.path(), recording, 0..end).unwrap();
+        assert_eq!(damage(), None);
+        segment[40] ^= 1;
+        fs::write(&path, segment).unwrap();
+        assert_eq!(damage().map(|range| range.start), Some(0));
     }
 }
 

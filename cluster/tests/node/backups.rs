@@ -12,6 +12,7 @@ use crate::{
     harness::{LONG_TIMEOUTS, Nodes},
     logins::USERS,
     purged_logs,
+    restart::restart_all,
     snapshots::{run_admin_command, take_snapshot, taken},
 };
 
@@ -73,6 +74,7 @@ fn a_cluster_that_has_lost_everything_is_restored_from_its_backup() {
         let log = nodes.log(id);
         assert!(log.contains("starts from a snapshot"), "{log}");
     }
+    restart_all(&mut nodes);
 }
 
 /// A backup that is killed at any point keeps the data it had completed, and resumes from there.
@@ -106,6 +108,7 @@ fn a_member_starts_from_a_backup_that_was_killed_again_and_again() {
     }
     bidder.hold(&nodes);
     backup.await_position(committed(&nodes));
+    restart_all(&mut nodes);
 }
 
 /// If the members purge log that a stopped backup still needs, the backup starts over from their
@@ -163,6 +166,7 @@ fn a_backup_that_is_behind_a_purge_starts_over_and_follows_the_current_leader() 
     bidder.resume();
     bidder.await_more(&nodes, SOME);
     bidder.hold_and_compare(&nodes);
+    restart_all(&mut nodes);
 }
 
 #[test]
@@ -203,6 +207,7 @@ fn only_an_authenticated_backup_can_copy_members_that_have_users() {
     nodes.await_first_leader();
     let log = nodes.log(0);
     assert!(log.contains("starts from a snapshot"), "{log}");
+    restart_all(&mut nodes);
 }
 
 /// A cluster may be restored from an older backup than the latest one. The running backup must
@@ -262,4 +267,5 @@ fn a_backup_starts_over_if_its_cluster_was_restored_from_an_older_backup() {
     bidder.resume();
     bidder.await_more(&nodes, SOME);
     bidder.hold_and_compare(&nodes);
+    restart_all(&mut nodes);
 }

@@ -12,6 +12,7 @@ use crate::{
     backups::{committed, members},
     bidder::Bidder,
     harness::{Nodes, TIMEOUT},
+    restart::restart_all,
     snapshots::{take_snapshot, taken},
     with_a_java_client::{BIDS, await_line},
     with_a_java_service::{await_own, service_on},
@@ -73,6 +74,7 @@ fn our_cluster_is_restored_from_a_backup_that_aeron_has_taken() {
     bidder.resume();
     bidder.await_more(&nodes, SOME);
     bidder.hold_and_compare(&nodes);
+    restart_all(&mut nodes);
 }
 
 /// Runs Aeron's Java client to send bids, and returns the rest of its `DONE` line.

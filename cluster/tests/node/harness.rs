@@ -52,6 +52,8 @@ struct Node {
     config: PathBuf,
     driver_dir: PathBuf,
     process: LocalNode,
+    /// The command that has started the process last.
+    command: Option<Command>,
 }
 
 impl Node {
@@ -125,6 +127,7 @@ impl Nodes {
                 process: LocalNode::new(config.with_extension("log")),
                 config,
                 driver_dir,
+                command: None,
             }
         });
         Self {
@@ -147,8 +150,19 @@ impl Nodes {
 
     /// Starts `command` as node `id`. Its standard error is appended to the node's log.
     pub(crate) fn spawn(&mut self, id: usize, mut command: Command) {
-        let process = &mut self.nodes[id].process;
-        process.start(command.stdout(Stdio::null())).unwrap();
+        command.stdout(Stdio::null());
+        self.nodes[id].command = Some(command);
+        self.respawn(id);
+    }
+
+    /// Starts a stopped node with the same command as before.
+    pub(crate) fn respawn(&mut self, id: usize) {
+        let node = &mut self.nodes[id];
+        node.process.start(node.command.as_mut().unwrap()).unwrap();
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.nodes.len()
     }
 
     /// Returns a command that runs `taranis` on the clients' host.
@@ -167,7 +181,6 @@ impl Nodes {
     }
 
     /// Returns the hosts of nodes that run in network namespaces.
-    #[cfg(feature = "encryption")]
     pub(crate) fn hosts(&self) -> &Hosts {
         self.hosts.as_ref().unwrap()
     }

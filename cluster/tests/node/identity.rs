@@ -8,6 +8,7 @@ use taranis_runtime::testing::until;
 use crate::{
     backup_node::{BackupNode, restore},
     harness::Nodes,
+    restart::restart_all,
 };
 
 /// Returns the identity in a directory's `cluster-identity.txt`, once the file marks it as
@@ -82,6 +83,7 @@ fn a_member_of_another_cluster_is_named_by_both_sides_and_a_wiped_one_joins() {
     nodes.until("the member has joined", || {
         nodes.has_settled(stranger).then_some(())
     });
+    restart_all(&mut nodes);
 }
 
 fn swap(one: &Path, other: &Path) {
@@ -147,4 +149,5 @@ fn a_backup_refuses_another_cluster_and_restores_the_identity_of_its_own() {
     nodes.start_node(0);
     nodes.await_first_leader();
     assert_eq!(await_identity(&nodes, &[0]), identity);
+    restart_all(&mut nodes);
 }

@@ -1,16 +1,25 @@
 //! Checks that a cluster recovers its state from directories that an earlier release wrote. The
 //! cluster runs the example auction service, whose client messages are called bids.
 
-use std::{fs, path::Path};
+use std::{env, fs, path::Path, process::Command};
 
-use taranis_cluster::recording_log::layout;
+use taranis_cluster::{
+    auction,
+    node::{NodeSettings, run_member},
+    recording_log::layout,
+};
 use taranis_runtime::testing::kept;
 
 use crate::{
     backup_node::restore,
+    bid::{Bid, digest},
     bidder::Bidder,
-    harness::{Auction, Nodes},
+    harness::{Auction, Nodes, SETTINGS},
+    hosts::Hosts,
+    kept_service::PublishingAuction,
     purged_logs::log_start_in,
+    remote::run,
+    restart::restart_all,
     timer_service::{TimerCounts, TimerProcess},
 };
 
@@ -48,6 +57,7 @@ fn a_cluster_of_the_first_release_recovers_all_of_its_bids() {
         nodes.start_node(id);
     }
     assert_eq!(nodes.await_bids(BIDS.count), [BIDS; 3]);
+    restart_all(&mut nodes);
 }
 
 /// The directories `node0` to `node2` and `backup`, written by an unchanged build of the released
@@ -152,4 +162,135 @@ fn check_released_files(nodes: &Nodes, archive: &Path, cluster: &Path) {
     verify.args(["archive", "verify", "--all-segments", "--dry-run"]);
     let output = verify.arg(archive).output().unwrap();
     assert!(output.status.success(), "{output:?}");
+}
+
+/// The directories `node0` to `node2` in format 4, written by the unchanged libraries of the released
+/// commit `957d1fb2`.
+///
+/// Three static members ran [`PublishingAuction`] at 10.83.0.1 to 10.83.0.3. They applied the bids 1
+/// to 10, activated version 2, applied 11 to 20, took a snapshot, and applied 21 to 25. They then
+/// turned the roster on, transferred the leadership, and applied 26 to 30 before `taranis cluster
+/// abort` stopped them. That release left each `node-state.dat` in the static format.
+const FORMAT_4: &[u8] = include_bytes!("../kept/0.1.0-957d1fb2.cluster");
+
+#[test]
+#[ignore = "run by the test below, in a process of its own"]
+fn child_that_is_a_member() {
+    let config = env::var(SETTINGS).unwrap();
+    let settings = NodeSettings::load(&[config.into()], |_| None, &[]).unwrap();
+    run_member(&settings, || PublishingAuction(auction::Auction::new())).unwrap();
+}
+
+#[test]
+fn members_keep_the_roster_the_version_and_the_output_of_957d1fb2() {
+    // A roster holds the members' addresses, which are those of these hosts.
+    let Some(hosts) = Hosts::make("kept", 4) else {
+        return;
+    };
+    let mut nodes = Nodes::configure("node-kept-4", Some(hosts), 3, &RELEASED_SETTINGS[..2]);
+    let unpacked = nodes.config(0).with_file_name("kept");
+    kept::unpack(FORMAT_4, &unpacked).unwrap();
+    let read = |nodes: &Nodes, id, name| fs::read(nodes.cluster_dir(id).join(name)).unwrap();
+    let incarnation = |nodes: &Nodes, id| {
+        let roster = String::from_utf8(read(nodes, id, "roster.dat")).unwrap();
+        roster.lines().nth(1).unwrap().to_owned()
+    };
+    let major_version = |nodes: &Nodes, id| read(nodes, id, "node-state.dat")[2];
+    let members = [0, 1, 2].map(|id| {
+        let endpoints = (9002..=9006).map(|port| format!(",10.83.0.{}:{port}", id + 1));
+        format!("{id}{}", endpoints.collect::<String>())
+    });
+    let incarnations = [0, 1, 2].map(|id| {
+        let from = unpacked.join(format!("node{id}"));
+        let to = (nodes.archive_dir(id), nodes.cluster_dir(id));
+        restore(
+            (&from.join("archive"), &from.join("cluster")),
+            (&to.0, &to.1),
+        );
+        assert_eq!(major_version(&nodes, id), 0);
+        let before = incarnation(&nodes, id);
+
+        let config = fs::read_to_string(nodes.config(id)).unwrap();
+        let line = format!("members = \"{}\"", members.join("|"));
+        let config = config.replace(
+            config
+                .lines()
+                .find(|it| it.starts_with("members = "))
+                .unwrap(),
+            &line,
+        );
+        fs::write(
+            nodes.config(id),
+            config + "[membership]\nmode = \"roster\"\n",
+        )
+        .unwrap();
+        let mut member = nodes
+            .hosts()
+            .command(id, env::current_exe().unwrap().to_str().unwrap());
+        member.args([
+            "--exact",
+            "kept::child_that_is_a_member",
+            "--ignored",
+            "--nocapture",
+        ]);
+        member.env(SETTINGS, nodes.config(id));
+        nodes.spawn(id, member);
+        before
+    });
+
+    let expected = (1..=30).fold(0, |before, number| {
+        let bid = Bid {
+            id: (1 << 61) + number,
+            customer_id: 1,
+            price: number,
+        };
+        digest(before, number, bid.id, &bid.encode(0))
+    });
+    for auction in nodes.await_bids(30) {
+        assert_eq!(
+            (auction.count, auction.digest),
+            (30, expected.cast_signed())
+        );
+    }
+    let on = |id: usize, words: &str| -> Command {
+        let mut command = nodes.command(id);
+        command.args(words.split(' '));
+        command
+    };
+    // A member whose replay differs from its checkpoints is not healthy.
+    let status = on(
+        0,
+        "cluster status --wait --timeout 60 --endpoints 10.83.0.1:9002",
+    );
+    assert!(
+        run(&nodes, status, 0)
+            .0
+            .contains("service version 2 is active")
+    );
+    let version_of = |bid| if bid <= 10 { 1 } else { 2 };
+    let output = (1..=30).map(|bid| format!("{bid} in version {}\n", version_of(bid)));
+    let output: String = output.collect();
+    for id in 0..3 {
+        assert_eq!(incarnation(&nodes, id), incarnations[id]);
+        assert_eq!(major_version(&nodes, id), 1);
+        let endpoints = "0=10.83.0.1:9002,1=10.83.0.2:9002,2=10.83.0.3:9002";
+        let mut consume = on(
+            id,
+            &format!("consume --count 30 --member {id} --endpoints {endpoints}"),
+        );
+        consume.arg("--aeron-dir").arg(nodes.driver_dir(id));
+        assert_eq!(run(&nodes, consume, 0).0, output);
+        // The start moves a file that it finds damaged aside.
+        let files =
+            [nodes.cluster_dir(id), nodes.archive_dir(id)].map(|it| fs::read_dir(it).unwrap());
+        let mut names = files
+            .into_iter()
+            .flatten()
+            .map(|it| it.unwrap().file_name());
+        assert_eq!(
+            names.find(|it| it.to_string_lossy().contains(".kept")),
+            None
+        );
+    }
+    restart_all(&mut nodes);
 }

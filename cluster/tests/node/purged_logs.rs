@@ -6,6 +6,7 @@ use std::{fs, path::Path};
 use crate::{
     bidder::Bidder,
     harness::Nodes,
+    restart::restart_all,
     snapshots::{take_snapshot, taken},
 };
 
@@ -103,4 +104,6 @@ fn a_node_that_is_wiped_after_a_purge_recovers_from_the_snapshot_and_the_log_tai
         nodes.until("it has settled", || nodes.has_settled(id).then_some(()));
         bidder.resume();
     }
+    bidder.hold_and_compare(&nodes);
+    restart_all(&mut nodes);
 }

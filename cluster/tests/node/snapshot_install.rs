@@ -1,7 +1,10 @@
 //! Tests of members that lost their disk or were down for a long time (09 §12, §13, §19.4 D).
 //! Client messages are bids to the example auction service.
 
-use crate::{bidder::Bidder, harness::Nodes};
+use crate::{
+    restart::restart_all,
+    {bidder::Bidder, harness::Nodes},
+};
 
 const SOME: usize = 300;
 /// Log segments of one 1 MiB term, so that these tests write many segments. Shorter terms would
@@ -43,6 +46,7 @@ fn a_member_whose_disk_was_wiped_heals_by_itself() {
     bidder.await_more(&nodes, SOME);
     nodes.start_node(steady);
     bidder.hold_and_compare(&nodes);
+    restart_all(&mut nodes);
 }
 
 #[test]

@@ -8,6 +8,7 @@ use crate::{
     bidder::Bidder,
     harness::{Auction, Nodes},
     pauses::signal,
+    restart,
 };
 
 const SOME: usize = 400;
@@ -237,6 +238,7 @@ fn a_cluster_that_was_shut_down_starts_from_its_end() {
     bidder.resume();
     bidder.await_more(&nodes, SOME);
     bidder.hold_and_compare(&nodes);
+    restart::restart_all(&mut nodes);
 }
 
 /// An isolated leader appends a suspend action to its log and is deposed. The next leader's log

@@ -13,6 +13,7 @@ use taranis_transport::counters::type_id;
 use crate::{
     bidder::Bidder,
     harness::{LONG_TIMEOUTS, Nodes, TIMEOUT},
+    restart::restart_all,
     snapshots::{take_snapshot, taken},
 };
 
@@ -223,6 +224,7 @@ fn a_seeded_cluster_keeps_its_state_in_a_log_of_another_term_length() {
     nodes.start_node(follower);
     bidder.hold_and_compare(&nodes);
     has(&nodes.log(follower), "its snapshot is copied");
+    restart_all(&mut nodes);
 }
 
 /// A follower whose snapshot was deleted must notice that, and be able to copy one from a standby

@@ -10,6 +10,7 @@ use crate::{
     bid::{Answer, BID_LENGTH, Bid},
     bidder::{Bidder, ClientDriver, context},
     harness::{LONG_TIMEOUTS, Nodes, TIMEOUT},
+    restart::restart_all,
 };
 
 /// The number of bids that are answered between two transfers.
@@ -30,7 +31,7 @@ pub(crate) fn transfer(nodes: &Nodes, at: usize, to: &str) -> (bool, String) {
 
 #[test]
 fn repeated_leadership_transfers_under_load_lose_no_answered_bid() {
-    let nodes = Nodes::start("node-transfers", 3, &[]);
+    let mut nodes = Nodes::start("node-transfers", 3, &[]);
     nodes.await_first_leader();
     let bidder = Bidder::start("node-transfers", &nodes, SIZES);
     bidder.await_more(&nodes, SOME);
@@ -63,6 +64,7 @@ fn repeated_leadership_transfers_under_load_lose_no_answered_bid() {
         assert!(!is_done && output_text.contains(why), "{output_text}");
     }
     bidder.hold_and_compare(&nodes);
+    restart_all(&mut nodes);
 }
 
 /// The absent target cannot catch up, so the leader stays and reports which member it waited for.

@@ -14,14 +14,17 @@ use crate::{
     exactly_once::ExactBidder,
     harness::{LONG_TIMEOUTS, Nodes},
     identity::await_identity,
+    restart::restart_all,
     snapshots::{run_admin_command, taken},
     transfers::transfer,
 };
 
 /// The environment variable that holds the path of the latest released `taranis` binary.
 const RELEASED_BINARY: &str = "TARANIS_RELEASED_BINARY";
-/// The same for `bb080b1`, which has no roster and no exactly-once requests.
+/// The same for the release before it.
 const FORMER_BINARY: &str = "TARANIS_FORMER_BINARY";
+/// The same for `bb080b1`, which has no roster and no exactly-once requests.
+const OLDEST_BINARY: &str = "TARANIS_OLDEST_BINARY";
 /// The number of bids that the cluster must answer in each phase of the upgrade.
 const BIDS_PER_PHASE: usize = 400;
 const SIZES: (usize, usize) = (32, 288);
@@ -35,6 +38,10 @@ pub(crate) fn released_binary() -> PathBuf {
 
 pub(crate) fn former_binary() -> PathBuf {
     binary_in(FORMER_BINARY)
+}
+
+pub(crate) fn oldest_binary() -> PathBuf {
+    binary_in(OLDEST_BINARY)
 }
 
 fn binary_in(variable: &str) -> PathBuf {
@@ -130,6 +137,12 @@ fn a_rolling_upgrade_that_skips_a_release_loses_no_bid() {
     upgrade_under_load("node-upgrade-former", former_binary());
 }
 
+#[test]
+#[ignore = "needs TARANIS_OLDEST_BINARY; `.ci/run full` builds that binary and runs this test"]
+fn a_rolling_upgrade_from_a_release_without_an_identity_loses_no_bid() {
+    upgrade_under_load("node-upgrade-oldest", oldest_binary());
+}
+
 /// Follows the procedure in `docs/upgrading.md`: one member at a time, and the leader last.
 fn upgrade_under_load(test: &str, released: PathBuf) {
     let current = current_binary();
@@ -168,13 +181,14 @@ fn upgrade_under_load(test: &str, released: PathBuf) {
     bidder.hold_and_compare(&nodes);
     let (bids, sessions) = (bidder.answered(), bidder.sessions());
     println!("the cluster answered {bids} bids over {sessions} sessions");
+    restart_all(&mut nodes);
 }
 
 /// Members of `bb080b1` skip the entries about callers, and write snapshots without them.
 #[test]
-#[ignore = "needs TARANIS_FORMER_BINARY; `.ci/run full` builds that binary and runs this test"]
+#[ignore = "needs TARANIS_OLDEST_BINARY; `.ci/run full` builds that binary and runs this test"]
 fn no_exactly_once_bid_is_applied_twice_during_a_rolling_upgrade() {
-    let released = former_binary();
+    let released = oldest_binary();
     let mut nodes = Nodes::configure("node-upgrade-once", None, 3, &LONG_TIMEOUTS);
     nodes.start_node(0);
     start_released(&mut nodes, 1, &released);
@@ -213,4 +227,5 @@ fn no_exactly_once_bid_is_applied_twice_during_a_rolling_upgrade() {
     for id in ALL {
         assert!(!nodes.log(id).contains("differ"), "{}", nodes.log(id));
     }
+    restart_all(&mut nodes);
 }

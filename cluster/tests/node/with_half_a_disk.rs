@@ -2,7 +2,10 @@
 
 use std::fs;
 
-use crate::{bidder::Bidder, harness::Nodes};
+use crate::{
+    restart::restart_all,
+    {bidder::Bidder, harness::Nodes},
+};
 
 const SOME: usize = 300;
 
@@ -55,4 +58,5 @@ fn a_member_that_lost_only_its_archive_or_only_its_own_files_says_so_and_heals()
         fs::remove_dir_all(&archive).unwrap();
     });
     lose(&mut nodes, &bidder, id, || {});
+    restart_all(&mut nodes);
 }

@@ -10,6 +10,7 @@ use taranis_runtime::testing::peer::Java;
 use crate::{
     bidder::Bidder,
     harness::Nodes,
+    restart::restart_all,
     snapshots::{run_admin_command, take_snapshot},
     timer_workload::{be_a_service, start_service, timer_workload_done},
 };
@@ -280,5 +281,7 @@ fn a_java_cluster_migrates_to_taranis_under_load_and_back() {
         bidder.hold_and_compare(&cluster.nodes);
         bidder.resume();
     }
+    bidder.hold_and_compare(&cluster.nodes);
     row(&bidder, test);
+    restart_all(&mut cluster.nodes);
 }

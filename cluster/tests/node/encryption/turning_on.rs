@@ -15,6 +15,7 @@ use crate::{
     harness::{LONG_TIMEOUTS, Nodes},
     hosts::Hosts,
     logins::USERS,
+    restart::restart_all,
     transfers::transfer,
 };
 
@@ -153,4 +154,5 @@ fn a_cluster_turns_encryption_on_under_load_and_then_reveals_no_bid_and_no_passw
         let forged = cluster.nodes.counter(id, type_id::AUTHENTICATION_FAILURES);
         assert_eq!(forged, Some(0));
     }
+    restart_all(&mut cluster.nodes);
 }

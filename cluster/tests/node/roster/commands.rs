@@ -8,7 +8,10 @@ use std::{
 };
 
 use super::{Cluster, ROSTER, rows};
-use crate::harness::{LONG_TIMEOUTS, free_ports};
+use crate::{
+    harness::{LONG_TIMEOUTS, free_ports},
+    restart::restart_all,
+};
 
 /// Returns the response to an HTTP request.
 fn get(port: u16, path: &str) -> Option<String> {
@@ -99,6 +102,7 @@ fn a_learner_is_added_shown_promoted_demoted_and_removed_through_a_local_member(
     );
     assert!(!text.contains("revoke"), "{text}");
     cluster.bid(0, 5);
+    restart_all(&mut cluster.nodes);
 }
 
 #[test]
@@ -125,6 +129,7 @@ fn a_waiting_replacement_ends_when_it_is_cancelled_and_its_old_member_stays() {
         assert!(text.contains("member_id = 1"), "{text}");
         cluster.await_roles(&[0], &[]);
     }
+    restart_all(&mut cluster.nodes);
 }
 
 #[test]
@@ -194,6 +199,7 @@ fn an_admin_replaces_the_leader_and_moves_a_learner_from_another_machine() {
             let is_there = rows.len() == 2 && rows[1]["endpoint"] == cluster.ingress(2);
             (is_there && rows[1]["health"] == "ok" && rows[1]["votes"] == false).then_some(())
         });
+    restart_all(&mut cluster.nodes);
 }
 
 #[test]

@@ -17,7 +17,11 @@ use taranis_runtime::{
 };
 
 use super::Ran;
-use crate::logins::USERS;
+use crate::{
+    backup_node::counter_of,
+    logins::USERS,
+    restart::{Members, restart_all},
+};
 
 const PAGE: &str = include_str!("../../../../docs/membership.md");
 /// The page's addresses, without their last number.
@@ -62,6 +66,8 @@ struct Site {
     exports: String,
     /// The running nodes, by the last number of their address.
     nodes: BTreeMap<u8, Child>,
+    /// The last number of the address at which each member was started last.
+    hosts: BTreeMap<usize, u8>,
     shm: FreshDir,
     disk: FreshDir,
 }
@@ -74,6 +80,7 @@ impl Site {
             network: format!("127.{}.{}.", 1 + number * 120 + pid / 256 % 120, pid % 256),
             exports: String::new(),
             nodes: BTreeMap::new(),
+            hosts: BTreeMap::new(),
             shm: FreshDir::in_shm(&name),
             disk: FreshDir::on_disk(&name),
         }
@@ -146,7 +153,9 @@ impl Site {
             let host = place.map(|(_, rest)| rest.split(',').next().unwrap().parse().unwrap());
             if line.starts_with("export ") {
                 self.exports += &format!("{line}\n");
-            } else if line.starts_with("taranis node ") {
+            } else if let Some(rest) = line.strip_prefix("taranis node --config node-") {
+                let id = rest.split_once('.').unwrap().0.parse().unwrap();
+                self.hosts.insert(id, host.unwrap());
                 let node = self.spawn(host, &format!("exec {line}"), "log");
                 assert!(self.nodes.insert(host.unwrap(), node).is_none());
             } else if line.contains("--endpoints") {
@@ -215,6 +224,43 @@ impl Site {
     }
 }
 
+impl Members for Site {
+    fn running(&self) -> Vec<usize> {
+        let hosts = self.hosts.iter();
+        let running = hosts.filter(|(_, host)| self.nodes.contains_key(host));
+        running.map(|(id, _)| *id).collect()
+    }
+
+    fn counter(&self, id: usize, type_id: i32) -> Option<i64> {
+        let host = self.hosts[&id];
+        let driver = self.shm.join(host.to_string());
+        counter_of(&driver, self.nodes[&host].id(), type_id)
+    }
+
+    fn cluster_dir(&self, id: usize) -> PathBuf {
+        let home = self.home(Some(self.hosts[&id]));
+        home.join(format!("node-{id}/cluster"))
+    }
+
+    fn stop(&mut self, id: usize) {
+        self.stop(self.hosts[&id]);
+    }
+
+    fn start_again(&mut self, id: usize) {
+        self.start(id, self.hosts[&id]);
+    }
+
+    fn request(&self, id: usize, hex: &str) -> bool {
+        let endpoint = format!("{id}={NETWORK}{}:9002", self.hosts[&id]);
+        let line = format!("taranis request --endpoints {endpoint} --hex {hex}");
+        self.execute(None, &line).status == Some(0)
+    }
+
+    fn until<T>(&self, what: &str, condition: impl FnMut() -> Option<T>) -> T {
+        until(what, condition)
+    }
+}
+
 impl Drop for Site {
     fn drop(&mut self) {
         for (host, mut node) in std::mem::take(&mut self.nodes) {
@@ -276,6 +322,7 @@ fn a_cluster_is_founded_changed_and_recovered_as_the_page_says() {
     site.run(moving);
     site.await_voters(6, &[0, 2, 3]);
     site.serve_by(2, 6);
+    restart_all(&mut site);
 
     site.lose_disk(0, 1);
     site.lose_disk(2, 6);
@@ -285,6 +332,7 @@ fn a_cluster_is_founded_changed_and_recovered_as_the_page_says() {
     }
     site.await_voters(4, &[0, 2, 3]);
     site.serve_by(0, 1);
+    restart_all(&mut site);
 }
 
 #[test]
@@ -317,6 +365,7 @@ fn the_roster_is_turned_on_and_off_as_the_page_says() {
         NODES.iter().all(has_one).then_some(())
     });
     site.serve_by(2, 3);
+    restart_all(&mut site);
 
     NODES.iter().for_each(|(_, host)| site.stop(*host));
     let [back] = steps(SECTION);
@@ -327,4 +376,5 @@ fn the_roster_is_turned_on_and_off_as_the_page_says() {
     }
     site.await_voters(1, &[0, 1, 2]);
     site.serve_by(1, 2);
+    restart_all(&mut site);
 }

@@ -9,7 +9,8 @@ use crate::{
     backup_node::BackupNode,
     harness::LONG_TIMEOUTS,
     identity::await_identity,
-    upgrade::{former_binary, start_released},
+    restart::restart_all,
+    upgrade::{oldest_binary, start_released},
 };
 
 /// Returns the files of a node that offline commands write.
@@ -61,6 +62,7 @@ fn the_roster_is_turned_on_in_a_static_cluster_and_off_again() {
     restart(&mut cluster, 1 - follower);
     cluster.await_roles(&BOTH, &[]);
     assert_eq!(await_identity(&cluster.nodes, &BOTH), identity);
+    restart_all(&mut cluster.nodes);
     cluster.eventually(cluster.local(0, "add #2"), 0, "learners [2]");
     cluster.nodes.start_node(2);
     cluster.await_roles(&BOTH, &[2]);
@@ -96,9 +98,10 @@ fn the_roster_is_turned_on_in_a_static_cluster_and_off_again() {
     }
     cluster.bid(0, 5);
     for id in BOTH {
-        cluster.await_bids(id, 10);
+        cluster.await_bids(id, 11);
     }
     assert_eq!(await_identity(&cluster.nodes, &BOTH), identity);
+    restart_all(&mut cluster.nodes);
 }
 
 #[test]
@@ -170,6 +173,7 @@ fn a_learner_is_forced_and_an_old_voter_that_returns_is_named_and_not_counted() 
     cluster.await_roles(&[1], &[0]);
     cluster.await_bids(0, kept.count);
     assert_eq!(cluster.nodes.auction(0), Some(kept));
+    restart_all(&mut cluster.nodes);
 }
 
 #[test]
@@ -197,6 +201,7 @@ fn a_cluster_with_a_roster_is_seeded_and_is_restored_from_its_backup() {
     cluster.await_roles(&[0], &[]);
     cluster.await_bids(0, kept.count);
     assert_eq!(cluster.nodes.auction(0), Some(kept));
+    restart_all(&mut cluster.nodes);
 }
 
 #[test]
@@ -210,6 +215,7 @@ fn a_forgotten_init_is_reported_and_can_be_run_later_and_a_founder_lists_missing
     cluster.await_line(0, &["founds its cluster once the members [1] run"]);
     cluster.nodes.start_node(1);
     cluster.await_roles(&[0, 1], &[]);
+    restart_all(&mut cluster.nodes);
 
     // A node that has only lost its roster still has a cluster, and makes itself blank.
     (0..2).for_each(|id| cluster.nodes.kill(id));
@@ -243,10 +249,10 @@ fn init_config_writes_settings_with_which_a_cluster_is_founded() {
 }
 
 #[test]
-#[ignore = "needs TARANIS_FORMER_BINARY; `.ci/run full` builds that binary and runs this test"]
+#[ignore = "needs TARANIS_OLDEST_BINARY; `.ci/run full` builds that binary and runs this test"]
 fn a_release_without_rosters_prevents_a_roster_and_refuses_its_files() {
     const BOTH: [usize; 2] = [0, 1];
-    let released = former_binary();
+    let released = oldest_binary();
     let mut cluster = Cluster::configure("roster-released", None, 3, &BOTH, &LONG_TIMEOUTS);
     let start_old = |cluster: &mut Cluster, id: usize| {
         let config = fs::read_to_string(cluster.nodes.config(id)).unwrap();
@@ -286,6 +292,7 @@ fn a_release_without_rosters_prevents_a_roster_and_refuses_its_files() {
     );
     upgrade(&mut cluster, 0);
     cluster.await_roles(&BOTH, &[]);
+    restart_all(&mut cluster.nodes);
 
     cluster.nodes.kill(0);
     cluster.nodes.kill(1);
@@ -300,5 +307,6 @@ fn a_release_without_rosters_prevents_a_roster_and_refuses_its_files() {
         start_old(&mut cluster, id);
     }
     cluster.bid(0, 5);
-    cluster.await_bids(1, 10);
+    cluster.await_bids(1, 11);
+    restart_all(&mut cluster.nodes);
 }

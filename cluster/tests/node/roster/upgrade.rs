@@ -6,6 +6,7 @@ use super::Cluster;
 use crate::{
     exactly_once::ExactBidder,
     harness::LONG_TIMEOUTS,
+    restart::restart_all,
     upgrade::{make_leader, released_binary, start_released},
 };
 
@@ -52,4 +53,5 @@ fn members_change_and_requests_apply_once_while_both_releases_run() {
     let auctions = cluster.nodes.await_bids(last);
     assert_eq!(auctions, [auctions[0]; 4]);
     assert_eq!(auctions[0].count, last);
+    restart_all(&mut cluster.nodes);
 }

@@ -21,8 +21,9 @@ use crate::{
     bidder::Bidder,
     harness::{Nodes, SETTINGS, until},
     remote::{ANN, Users, await_status, has, run, tool},
+    restart::restart_all,
     snapshots::{run_admin_command, take_snapshot},
-    upgrade::{released_binary, start_released},
+    upgrade::{former_binary, released_binary, start_released},
     with_java_members::{forget_marks, program, start_java},
 };
 
@@ -230,6 +231,7 @@ fn a_build_with_other_logic_is_refused_at_the_first_member_and_loses_nothing() {
     await_health(&nodes, leader);
     bidder.hold_and_compare(&nodes);
     await_on_all(&nodes, TOTAL, nodes.counter(leader, TOTAL).unwrap());
+    restart_all(&mut nodes);
 }
 
 #[test]
@@ -259,6 +261,7 @@ fn a_difference_that_an_operator_accepts_becomes_the_history() {
     start(&mut nodes, 0, Build::Careless);
     await_health(&nodes, 0);
     assert_eq!(nodes.counter(0, TOTAL), Some(2 * total));
+    restart_all(&mut nodes);
 }
 
 #[test]
@@ -324,6 +327,7 @@ fn the_same_change_with_versions_succeeds_under_load_with_a_kill_at_each_step() 
     run(&nodes, tool(&nodes, 0, ANN, "snapshot"), 0);
     kill_leader(&mut nodes, builds);
     bidder.hold_and_compare(&nodes);
+    restart_all(&mut nodes);
     await_on_all(&nodes, VERSION, 2);
     let total = nodes.counter(nodes.await_leader(), TOTAL).unwrap();
     await_on_all(&nodes, TOTAL, total);
@@ -368,6 +372,7 @@ fn an_old_build_stops_on_a_restored_backup_and_on_a_new_disk() {
         await_health(&nodes, leader);
         await_on_all(&nodes, TOTAL, total.unwrap());
     }
+    restart_all(&mut nodes);
 }
 
 /// Activates version 2, and starts member 0 with `start_other`: once before a snapshot, and once after
@@ -397,6 +402,8 @@ fn assert_refused_by(test: &str, refusal: &str, start_other: impl Fn(&mut Nodes)
         bidder.await_more(&nodes, SOME);
         await_health(&nodes, 0);
     }
+    bidder.hold_and_compare(&nodes);
+    restart_all(&mut nodes);
 }
 
 #[test]
@@ -412,7 +419,17 @@ fn a_java_member_refuses_an_activation_and_a_later_snapshot() {
 #[ignore = "needs TARANIS_RELEASED_BINARY"]
 fn the_release_refuses_an_activation_and_a_later_snapshot() {
     let released = released_binary();
-    assert_refused_by("versions-released", "incompatible", |nodes| {
+    assert_refused_by("versions-released", "supports only version 1", |nodes| {
         start_released(nodes, 0, &released);
+    });
+}
+
+/// The release `7131d61c` knows no service versions.
+#[test]
+#[ignore = "needs TARANIS_FORMER_BINARY"]
+fn the_former_release_refuses_an_activation_and_a_later_snapshot() {
+    let former = former_binary();
+    assert_refused_by("versions-former", "incompatible", |nodes| {
+        start_released(nodes, 0, &former);
     });
 }
