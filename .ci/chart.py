@@ -13,6 +13,7 @@ from pathlib import Path
 
 CHART = "cluster/deploy/helm/taranis"
 RELEASED, WORK = Path(sys.argv[1], CHART), Path(sys.argv[2])
+STATIC = Path(sys.argv[3], CHART)
 TIMEOUT = 120
 # The pods that are not ready.
 down = set()
@@ -113,8 +114,8 @@ def finish(release, script):
     expect(script.returncode == 0, "the restart succeeds")
 
 
-def upgrade_released(release):
-    run(f"helm install {release} {RELEASED}")
+def upgrade_released(release, chart):
+    run(f"helm install {release} {chart}")
     # A server-side apply cannot remove the default settings of a rolling update.
     flags = "--server-side=false"
     settle(release, 3)
@@ -168,6 +169,7 @@ def install(release):
 
 
 start_control_plane()
-upgrade_released("taranis-old")
+upgrade_released("taranis-old", STATIC)
 scale("taranis-old")
+upgrade_released("taranis-last", RELEASED)
 install("taranis-new")

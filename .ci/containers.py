@@ -414,6 +414,7 @@ def main():
         ("Helm chart", chart_specs("chart.yaml"), exercise),
         ("Helm chart with encryption", chart_specs("encrypted.yaml"), exercise),
         ("Released Helm chart", chart_specs("released.yaml"), upgrade_and_scale),
+        ("Helm chart with static members", chart_specs("static.yaml"), upgrade_and_scale),
     ):
         print(f"{title}:", flush=True)
         nodes = [Container(spec) for spec in specs]
