@@ -181,6 +181,39 @@ fn child_that_is_a_member() {
     run_member(&settings, || PublishingAuction(auction::Auction::new())).unwrap();
 }
 
+/// Starts a member with the endpoints that the roster of [`FORMAT_4`] has.
+fn start_with_roster(nodes: &mut Nodes, id: usize) {
+    let members = [0, 1, 2].map(|id| {
+        let endpoints = (9002..=9006).map(|port| format!(",10.83.0.{}:{port}", id + 1));
+        format!("{id}{}", endpoints.collect::<String>())
+    });
+    let config = fs::read_to_string(nodes.config(id)).unwrap();
+    let line = format!("members = \"{}\"", members.join("|"));
+    let config = config.replace(
+        config
+            .lines()
+            .find(|it| it.starts_with("members = "))
+            .unwrap(),
+        &line,
+    );
+    fs::write(
+        nodes.config(id),
+        config + "[membership]\nmode = \"roster\"\n",
+    )
+    .unwrap();
+    let mut member = nodes
+        .hosts()
+        .command(id, env::current_exe().unwrap().to_str().unwrap());
+    member.args([
+        "--exact",
+        "kept::child_that_is_a_member",
+        "--ignored",
+        "--nocapture",
+    ]);
+    member.env(SETTINGS, nodes.config(id));
+    nodes.spawn(id, member);
+}
+
 #[test]
 fn members_keep_the_roster_the_version_and_the_output_of_957d1fb2() {
     // A roster holds the members' addresses, which are those of these hosts.
@@ -196,10 +229,6 @@ fn members_keep_the_roster_the_version_and_the_output_of_957d1fb2() {
         roster.lines().nth(1).unwrap().to_owned()
     };
     let major_version = |nodes: &Nodes, id| read(nodes, id, "node-state.dat")[2];
-    let members = [0, 1, 2].map(|id| {
-        let endpoints = (9002..=9006).map(|port| format!(",10.83.0.{}:{port}", id + 1));
-        format!("{id}{}", endpoints.collect::<String>())
-    });
     let incarnations = [0, 1, 2].map(|id| {
         let from = unpacked.join(format!("node{id}"));
         let to = (nodes.archive_dir(id), nodes.cluster_dir(id));
@@ -210,31 +239,7 @@ fn members_keep_the_roster_the_version_and_the_output_of_957d1fb2() {
         assert_eq!(major_version(&nodes, id), 0);
         let before = incarnation(&nodes, id);
 
-        let config = fs::read_to_string(nodes.config(id)).unwrap();
-        let line = format!("members = \"{}\"", members.join("|"));
-        let config = config.replace(
-            config
-                .lines()
-                .find(|it| it.starts_with("members = "))
-                .unwrap(),
-            &line,
-        );
-        fs::write(
-            nodes.config(id),
-            config + "[membership]\nmode = \"roster\"\n",
-        )
-        .unwrap();
-        let mut member = nodes
-            .hosts()
-            .command(id, env::current_exe().unwrap().to_str().unwrap());
-        member.args([
-            "--exact",
-            "kept::child_that_is_a_member",
-            "--ignored",
-            "--nocapture",
-        ]);
-        member.env(SETTINGS, nodes.config(id));
-        nodes.spawn(id, member);
+        start_with_roster(&mut nodes, id);
         before
     });
 
@@ -270,8 +275,8 @@ fn members_keep_the_roster_the_version_and_the_output_of_957d1fb2() {
     let version_of = |bid| if bid <= 10 { 1 } else { 2 };
     let output = (1..=30).map(|bid| format!("{bid} in version {}\n", version_of(bid)));
     let output: String = output.collect();
-    for id in 0..3 {
-        assert_eq!(incarnation(&nodes, id), incarnations[id]);
+    for (id, before) in incarnations.into_iter().enumerate() {
+        assert_eq!(incarnation(&nodes, id), before);
         assert_eq!(major_version(&nodes, id), 1);
         let endpoints = "0=10.83.0.1:9002,1=10.83.0.2:9002,2=10.83.0.3:9002";
         let mut consume = on(
