@@ -5,7 +5,9 @@ mod file_damage;
 mod memory;
 mod readiness;
 mod refusals;
+mod sim_action;
 
+pub use crate::sim::invariants::checks_all_invariants;
 pub use crate::wakers::descriptor::{WakeDescriptor, wake_listeners};
 pub use cycle_time::{CycleStatus, CycleTime};
 pub use file_damage::FileDamage;
@@ -15,3 +17,4 @@ pub use readiness::{
     wake_others, wake_when_idle,
 };
 pub use refusals::{forge_refusal, refused_sockets, report_refusals};
+pub use sim_action::SimAction;

@@ -13,12 +13,15 @@ use std::{
     },
 };
 
-use memmap2::MmapRaw;
+use memmap2::{MmapMut, MmapRaw};
 
 pub use super::span::{OutOfRegion, Span};
 
 /// The size of the words in which byte strings are accessed.
 const WORD: usize = size_of::<AtomicI32>();
+
+/// A heap region of at least this length gets its pages only when they are used.
+const LAZY_FROM: usize = 1 << 20;
 
 /// Alignment of a heap region: a page, so that its spans may be written with `O_DIRECT`.
 pub const REGION_ALIGNMENT: usize = 4096;
@@ -48,6 +51,15 @@ impl Region {
     /// If `len` is 0 or exceeds `isize::MAX` minus a page. Callers must validate external lengths.
     pub fn heap(len: usize) -> Self {
         assert!(len > 0, "a region's length is at least 1");
+        // The allocator would write zeros to every page of an aligned block, and most are never used.
+        if len >= LAZY_FROM
+            && !cfg!(miri)
+            && let Ok(map) = MmapMut::map_anon(len).map(MmapRaw::from)
+            && let Some(base) = NonNull::new(map.as_mut_ptr())
+        {
+            let backing = Arc::new(Backing::Anonymous { _map: map });
+            return Self { base, len, backing };
+        }
         // Round up to whole words, as in a mapping, because even the last bytes are accessed 32
         // bits at a time.
         let layout = len
@@ -206,7 +218,7 @@ impl Region {
     pub fn flush(&self) -> io::Result<()> {
         match &*self.backing {
             Backing::Mapped { map } => map.flush(),
-            Backing::Heap { .. } => Ok(()),
+            Backing::Heap { .. } | Backing::Anonymous { .. } => Ok(()),
             Backing::Copy { file, .. } => {
                 self.write_out()?;
                 file.sync_data()
@@ -374,6 +386,9 @@ unsafe impl<A: Sync> Sync for Pinned<A> {}
 enum Backing {
     Mapped {
         map: MmapRaw,
+    },
+    Anonymous {
+        _map: MmapRaw,
     },
     Heap {
         base: NonNull<u8>,

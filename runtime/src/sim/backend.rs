@@ -33,11 +33,9 @@ impl SimBackend {
         schedule: Weak<OneThread<Schedule>>,
         names: RegionMapper,
         process: ProcessId,
-        thread: u32,
+        (thread, number): (u32, u32),
     ) -> Self {
         let host = world.with(|world| {
-            let number = world.process(process).threads;
-            world.process_mut(process).threads += 1;
             let host = world.process(process).host;
             if world.process(process).is_alive {
                 let io = Box::new(ThreadIo::new(process, number));
@@ -127,7 +125,7 @@ impl Backend for SimBackend {
     }
 
     fn audits_skipped_agents(&self) -> bool {
-        true
+        self.world.with(|world| world.audits)
     }
 
     fn run_others(&mut self) -> usize {

@@ -67,6 +67,7 @@ mod backend;
 mod disk;
 mod hash;
 mod host_disk;
+pub(crate) mod invariants;
 mod names;
 mod network;
 mod numbered;

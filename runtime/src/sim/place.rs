@@ -93,8 +93,8 @@ impl Place {
     pub fn backend(&self) -> BackendMaker {
         let (world, schedule) = (self.world.clone(), self.schedule.clone());
         let (names, process) = (self.names(), self.process);
-        let thread = world.with(|world| world.new_thread());
-        Box::new(move || Box::new(SimBackend::new(world, schedule, names, process, thread)))
+        let ids = world.with(|world| world.new_thread(process));
+        Box::new(move || Box::new(SimBackend::new(world, schedule, names, process, ids)))
     }
 
     /// Returns a random number generator for a new thread. It depends on the seed, the process's

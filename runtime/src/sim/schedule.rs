@@ -28,6 +28,8 @@ pub(super) struct Schedule {
 struct Thread {
     key: u64,
     process: ProcessId,
+    /// The thread's index within its process.
+    number: u32,
     /// `None` while the thread is running. This bounds nesting and prevents re-entering an agent.
     invoker: Option<Box<Invoker>>,
     /// The latest virtual time at which the thread wants its next duty cycle.
@@ -49,17 +51,22 @@ impl Thread {
         invoker.is_some_and(|invoker| self.waits_until_ns.is_some() && invoker.is_woken())
     }
 
+    fn is_parked(&self, now_ns: u64) -> bool {
+        self.waits_until_ns > Some(now_ns) && !self.is_awake()
+    }
+
     fn is_stalled(&self, world: &World) -> bool {
-        world.with(|world| world.process(self.process).stalled_until_ns > world.now_ns)
+        world.with(|world| world.process(self.process).resumes_ns(self.number) > world.now_ns)
     }
 }
 
 impl Schedule {
     pub(super) fn add(&mut self, process: ProcessId, invokers: Vec<Invoker>) {
-        for invoker in invokers {
+        for (number, invoker) in (0..).zip(invokers) {
             self.threads.push(Thread {
                 key: self.started,
                 process,
+                number,
                 invoker: Some(Box::new(invoker)),
                 wake_ns: None,
                 waits_until_ns: None,
@@ -81,7 +88,7 @@ impl Schedule {
     fn next_wake_ns(&self, world: &WorldState) -> Option<u64> {
         let waiting = self.threads.iter().filter(|it| it.invoker.is_some());
         let wakes = waiting.filter_map(|thread| {
-            let stalled = world.process(thread.process).stalled_until_ns;
+            let stalled = world.process(thread.process).resumes_ns(thread.number);
             Some(thread.wake_ns?.max(stalled))
         });
         wakes.min()
@@ -104,11 +111,19 @@ impl Schedule {
 /// Runs one duty cycle of every thread that is not already running, and returns the work count. If
 /// there was no work, time jumps to the next event or wake-up, but not beyond `until_ns`.
 pub(super) fn step(world: &World, schedule: &Arc<OneThread<Schedule>>, until_ns: u64) -> usize {
-    let mut keys: Vec<u64> = schedule.with(|it| it.threads.iter().map(|it| it.key).collect());
+    let mut keys: Vec<_> =
+        schedule.with(|it| it.threads.iter().map(|it| it.key).zip(0..).collect());
     world.with(|world| world.random.schedule.shuffle(&mut keys));
-    let mut work = 0;
-    for key in keys {
-        work += turn(world, schedule, key);
+    let (mut work, now_ns) = (0, || world.with(|world| world.now_ns));
+    for (key, index) in keys {
+        // Most threads are parked, and still have their index.
+        let is_parked = schedule.with(|it| {
+            let thread = it.threads.get(index);
+            thread.is_some_and(|it: &Thread| it.key == key && it.is_parked(now_ns()))
+        });
+        if !is_parked {
+            work += turn(world, schedule, key);
+        }
     }
     sweep(world, schedule);
     schedule.with(|schedule| {
@@ -211,8 +226,7 @@ fn take(
     schedule.with(|schedule| {
         let at = schedule.index_of(key)?;
         let thread = &mut schedule.threads[at];
-        let is_parked = thread.waits_until_ns > Some(world.with(|world| world.now_ns));
-        if is_parked && !thread.is_awake() || thread.is_stalled(world) {
+        if thread.is_parked(world.with(|world| world.now_ns)) || thread.is_stalled(world) {
             return None;
         }
         let invoker = thread.invoker.take()?;

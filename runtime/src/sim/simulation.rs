@@ -13,6 +13,7 @@ use super::{
     act::Act,
     agenda::Event,
     disk::DiskFaults,
+    invariants::Counted,
     names::HostRegions,
     network::{CutBug, Wire},
     one_thread::OneThread,
@@ -24,7 +25,7 @@ use super::{
     world::{Watch, World},
 };
 use crate::{
-    __private::FileDamage,
+    __private::{FileDamage, SimAction},
     clock::Now,
     invoker::Invoker,
     io::{Entry, IoFailure, Opening},
@@ -44,6 +45,7 @@ pub struct Simulation {
     world: World,
     schedule: Arc<OneThread<Schedule>>,
     seed: u64,
+    _counted: Counted,
 }
 
 /// An error for a condition that did not become true within its time limit.
@@ -72,6 +74,7 @@ impl Simulation {
             world: World::new(settings),
             schedule: Arc::new(OneThread::new(Schedule::default())),
             seed,
+            _counted: Counted::new(),
         }
     }
 
@@ -234,6 +237,31 @@ impl Simulation {
             for packet in world.network.injected(from, to, bytes) {
                 world.agenda.plan(at, Event::Arrive(packet));
             }
+        });
+    }
+
+    pub(crate) fn apply(&mut self, action: SimAction<'_>) {
+        self.world.with(|world| match action {
+            SimAction::Audit(audits) => world.audits = audits,
+            SimAction::LimitRefusals(limits) => world.network.limit_refusals(limits),
+            SimAction::LimitDatagrams(from, to, longest) => {
+                world.network.limit_datagrams(from, to, longest);
+            }
+            SimAction::StallThread(process, thread, ns) => {
+                let until_ns = world.now_ns.saturating_add(ns);
+                world.process_mut(process).stalled_thread = (thread, until_ns);
+            }
+            SimAction::FailWrites(host, path) => {
+                if let Ok(file) = world
+                    .host_mut(host)
+                    .tree
+                    .open_file(path, Opening::Existing, 0)
+                {
+                    file.with(|inode| inode.fails_writes = true);
+                }
+            }
+            SimAction::MendWrites(host) => world.host_mut(host).tree.mend_writes(),
+            SimAction::WriteBack(host) => world.host_mut(host).tree.write_back(),
         });
     }
 

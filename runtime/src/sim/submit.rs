@@ -72,6 +72,7 @@ impl WorldState {
         let Some(mut io) = self.threads.remove(thread) else {
             return;
         };
+        io.quiet_at.set(None);
         let count = io.agents.len();
         for step in 0..count {
             let at = (io.first + step) % count;
@@ -85,15 +86,24 @@ impl WorldState {
     /// waiting.
     pub(super) fn has_mail(&self) -> bool {
         self.threads.values().any(|io| {
-            let is_stalled = self.process(io.process).stalled_until_ns > self.now_ns;
-            !is_stalled && io.agents.iter().any(|agent| self.has_input_for(agent))
+            let is_stalled = self.process(io.process).resumes_ns(io.number) > self.now_ns;
+            !is_stalled && self.has_input(io)
         })
     }
 
     /// Returns whether a thread has completions or datagrams waiting, including in socket buffers.
     pub(super) fn has_input_on(&self, thread: u32) -> bool {
-        let io = self.threads.get(thread);
-        io.is_some_and(|io| io.agents.iter().any(|agent| self.has_input_for(agent)))
+        self.threads
+            .get(thread)
+            .is_some_and(|io| self.has_input(io))
+    }
+
+    fn has_input(&self, io: &ThreadIo) -> bool {
+        let arrivals = Some(self.host(self.process(io.process).host).arrivals);
+        let has_input = io.quiet_at.get() != arrivals
+            && io.agents.iter().any(|agent| self.has_input_for(agent));
+        io.quiet_at.set(arrivals.filter(|_| !has_input));
+        has_input
     }
 
     fn has_input_for(&self, agent: &AgentIo) -> bool {

@@ -1,6 +1,8 @@
 //! The simulator's I/O state for one thread: the sockets, files and pending completions of its
 //! agents.
 
+use std::cell::Cell;
+
 use super::{ProcessId, disk::SimFile, network::SocketId};
 use crate::io::{
     AgentId, CompletionQueue, File, FileAccess, Interest, IoQueues, IoWork, Outcome, Socket,
@@ -17,6 +19,9 @@ pub(super) struct ThreadIo {
     /// The completion time of the last blocking operation submitted. They complete in order.
     pub(super) blocking_ops_until_ns: u64,
     pub(super) lookups: LookupQueue,
+    /// The number of arrivals at its host when the thread last had no input. Anything else that may
+    /// give it input clears this.
+    pub(super) quiet_at: Cell<Option<u64>>,
     pub(super) first: usize,
 }
 
@@ -56,6 +61,7 @@ impl ThreadIo {
             agents: Vec::new(),
             blocking_ops_until_ns: 0,
             lookups: LookupQueue::default(),
+            quiet_at: Cell::new(None),
             first: 0,
         }
     }
@@ -67,6 +73,7 @@ impl ThreadIo {
 
     /// Puts an outcome into its agent's inbox; an agent that is gone gets none.
     pub(super) fn post(&mut self, ticket: Ticket, outcome: Outcome, is_blocking_op: bool) {
+        self.quiet_at.set(None);
         let agent = self.agents.iter_mut().find(|io| io.agent == ticket.agent());
         if let Some(io) = agent {
             io.inbox.push_completion(ticket, outcome);
@@ -99,6 +106,7 @@ impl ThreadIo {
     }
 
     pub(super) fn agent(&mut self, agent: AgentId) -> &mut AgentIo {
+        self.quiet_at.set(None);
         let at = self.agents.iter().position(|io| io.agent == agent);
         let at = at.unwrap_or_else(|| {
             self.agents.push(AgentIo {

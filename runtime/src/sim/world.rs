@@ -65,6 +65,8 @@ pub(super) struct WorldState {
     pub(super) names: BTreeMap<String, Vec<IpAddr>>,
     pub(super) watch: Option<Watch>,
     pub(super) memory: Option<Memory>,
+    /// Whether new threads also run the agents that report no work.
+    pub(super) audits: bool,
     /// Virtual nanoseconds since the start.
     pub(super) now_ns: u64,
     /// The faults that agents have reported and the test has not yet taken.
@@ -82,6 +84,8 @@ pub(super) struct Host {
     pub(super) name: String,
     pub(super) tree: Tree,
     pub(super) device: Device,
+    /// The number of datagrams that have arrived.
+    pub(super) arrivals: u64,
     /// The number of power failures so far, including file system failures.
     pub(super) boots: u64,
     /// How many of `boots` were file system failures, which do not change the boot id.
@@ -103,8 +107,20 @@ pub(super) struct Process {
     pub(super) steps_left: Option<u64>,
     /// The virtual time until which the process does not run.
     pub(super) stalled_until_ns: u64,
+    /// The index of one thread, and the virtual time until which that does not run.
+    pub(super) stalled_thread: (u32, u64),
     /// The number of threads that the process has started, used to number them in the trace.
     pub(super) threads: u32,
+}
+
+impl Process {
+    /// Returns the virtual time until which the thread with this index does not run.
+    pub(super) fn resumes_ns(&self, thread: u32) -> u64 {
+        match self.stalled_thread {
+            (stalled, until_ns) if stalled == thread => until_ns.max(self.stalled_until_ns),
+            _ => self.stalled_until_ns,
+        }
+    }
 }
 
 /// The range of a host's initial uptime: from 1 second to 30 days.
@@ -123,6 +139,7 @@ impl WorldState {
             names: BTreeMap::from([("localhost".to_owned(), localhost)]),
             watch: None,
             memory: None,
+            audits: true,
             now_ns: 0,
             faults: Vec::new(),
             next_thread: 0,
@@ -144,6 +161,7 @@ impl WorldState {
             name: name.to_owned(),
             tree: Tree::default(),
             device: Device::default(),
+            arrivals: 0,
             boots: 0,
             remounts: 0,
             mono_base_ns: rng.i64(UPTIME_NS),
@@ -175,17 +193,19 @@ impl WorldState {
             is_alive: true,
             steps_left: None,
             stalled_until_ns: 0,
+            stalled_thread: (0, 0),
             threads: 0,
         });
         self.note(id, "start", u64::from(host.0));
         id
     }
 
-    /// Allocates a unique thread number.
-    pub(super) fn new_thread(&mut self) -> u32 {
-        let number = self.next_thread;
+    /// Allocates a unique thread number, and the thread's index within its process.
+    pub(super) fn new_thread(&mut self, process: ProcessId) -> (u32, u32) {
+        let ids = (self.next_thread, self.process(process).threads);
         self.next_thread += 1;
-        number
+        self.process_mut(process).threads += 1;
+        ids
     }
 
     /// Returns how many times a process with this name has been started.
@@ -410,7 +430,8 @@ impl WorldState {
     fn arrive(&mut self, packet: Packet) {
         let (to, len) = (packet.to, packet.bytes.len());
         let host = packet.to_host;
-        let (event, number) = match self.network.arrive(packet) {
+        self.host_mut(host).arrivals += 1;
+        let (event, number) = match self.network.arrive(packet, self.now_ns) {
             Arrival::Queued(sockets) => ("arrive", sockets as u64),
             Arrival::Overflowed => ("overflow", 0),
             Arrival::NoSocket(back) => {

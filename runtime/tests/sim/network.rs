@@ -4,6 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use crossbeam_channel::{Receiver, Sender, unbounded};
 use taranis_runtime::{
+    __private::SimAction,
     agent::{Agent, WorkStatus},
     cycle::Cycle,
     io::{BlockingOp, Interest, Multicast, Outcome, Socket, SocketOptions},
@@ -251,9 +252,10 @@ fn a_connected_socket_receives_only_from_its_peer() {
     assert_eq!(all(&here), [SocketEvent::Got(at(2, 7), vec![3])]);
 }
 
-#[test]
-fn a_send_to_a_closed_port_fails_the_next_send_of_a_connected_socket() {
+/// Returns the error numbers of sends to a closed port, one in each millisecond.
+fn errors_of_refused_sends(is_limited: bool, for_ns: u64) -> Vec<i32> {
     let mut net = Net::new(|_| {});
+    SimAction::LimitRefusals(is_limited).apply(&mut net.simulation);
     let options = SocketOptions {
         connect: Some(at(2, 7)),
         ..SocketOptions::UNICAST
@@ -284,9 +286,20 @@ fn a_send_to_a_closed_port_fails_the_next_send_of_a_connected_socket() {
         Ok(WorkStatus::Worked(0))
     });
     start(&mut net.simulation, "connected", net.hosts[0], vec![agent]);
-    net.simulation.run_for(3_500_000);
-    let errors: Vec<i32> = rx.try_iter().collect();
+    net.simulation.run_for(for_ns);
+    rx.try_iter().collect()
+}
+
+#[test]
+fn a_send_to_a_closed_port_fails_the_next_send_of_a_connected_socket() {
+    let errors = errors_of_refused_sends(false, 3_500_000);
     assert_eq!(errors[..3], [0, libc::ECONNREFUSED, 0]);
+}
+
+#[test]
+fn limited_refusals_come_in_a_burst_of_six_and_then_once_per_second() {
+    let errors = errors_of_refused_sends(true, 2_500_000_000);
+    assert_eq!(errors.iter().filter(|it| **it != 0).count(), 6 + 2);
 }
 
 #[test]

@@ -61,6 +61,8 @@ pub(in crate::sim) struct Inode {
     grown_ns: u64,
     /// The pages that the device cannot read until they are written whole.
     unreadable: BTreeSet<u64>,
+    /// Whether all writes fail.
+    pub(in crate::sim) fails_writes: bool,
 }
 
 impl Inode {
@@ -97,6 +99,9 @@ impl Inode {
 
     /// Makes the pages readable that a write covers whole. It fails if it must read any other.
     pub(in crate::sim) fn prepare_write(&mut self, at: u64, len: usize) -> Result<(), IoFailure> {
+        if self.fails_writes {
+            return Err(IoFailure { errno: libc::EIO });
+        }
         let (size, end) = (PAGE_BYTES as u64, self.seen.len);
         self.unreadable
             .retain(|page| page * size < at || end.min((page + 1) * size) > at + len as u64);

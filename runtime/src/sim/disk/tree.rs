@@ -164,13 +164,35 @@ impl Tree {
         }
     }
 
+    fn files(&self) -> impl Iterator<Item = (&PathBuf, &SimFile)> {
+        self.nodes.iter().filter_map(|(name, node)| match node {
+            Node::File(file) => Some((name, file)),
+            Node::Directory | Node::Shared(_) => None,
+        })
+    }
+
+    pub(in crate::sim) fn mend_writes(&mut self) {
+        for file in self.files().map(|it| it.1).chain(self.synced.values()) {
+            file.with(|inode| inode.fails_writes = false);
+        }
+    }
+
+    /// Makes all files and their directory entries durable.
+    pub(in crate::sim) fn write_back(&mut self) {
+        self.synced = self
+            .files()
+            .map(|(name, file)| (name.clone(), file.clone()))
+            .collect();
+        for file in self.synced.values() {
+            file.with(|inode| inode.synced(&inode.dirty(), inode.len()));
+        }
+    }
+
     /// Returns the total length of all durable files.
     pub(in crate::sim) fn used_bytes(&self) -> u64 {
-        let files = self.nodes.values().filter_map(|node| match node {
-            Node::File(file) => Some(file.with(|inode| inode.len())),
-            Node::Directory | Node::Shared(_) => None,
-        });
-        files.sum()
+        self.files()
+            .map(|(_, file)| file.with(|inode| inode.len()))
+            .sum()
     }
 
     /// Returns the current time together with this disk's writeback delay.

@@ -8,6 +8,10 @@ use fastrand::Rng;
 use super::{Fate, Network, OnWire, OutgoingDatagram, Packet, ScheduledPacket, SocketId};
 use crate::sim::{HostId, random::happens, settings::Link};
 
+/// Linux sends one ICMP error per second to each other host, after a burst of six.
+const REFUSAL_NS: u64 = 1_000_000_000;
+const REFUSAL_BURST: u64 = 6;
+
 /// The result of a datagram's arrival at its destination host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::sim) enum Arrival {
@@ -84,7 +88,7 @@ impl Network {
     }
 
     /// Delivers a datagram to the matching sockets on its destination host.
-    pub(in crate::sim) fn arrive(&mut self, packet: Packet) -> Arrival {
+    pub(in crate::sim) fn arrive(&mut self, packet: Packet, now_ns: u64) -> Arrival {
         self.close_dropped();
         if packet.to.ip().is_multicast() {
             return self.arrive_at_group(&packet);
@@ -103,7 +107,7 @@ impl Network {
             fits.then_some(((connected, exact, *id), *id))
         });
         let Some((_, id)) = fitting.max() else {
-            return Arrival::NoSocket(self.return_path(&packet));
+            return Arrival::NoSocket(self.return_path(&packet, now_ns));
         };
         let socket = self.sockets.get_mut(id);
         let socket = socket.expect("a socket in the port table is in the socket table");
@@ -128,9 +132,17 @@ impl Network {
         Arrival::Queued(queued)
     }
 
-    fn return_path(&self, packet: &Packet) -> Option<(SocketId, u64)> {
+    fn return_path(&mut self, packet: &Packet, now_ns: u64) -> Option<(SocketId, u64)> {
         let sender = self.sockets.get(packet.sender)?;
         let back = (packet.to_host, sender.host);
+        // An error counts against the allowance also if its socket ignores it.
+        if let Some(allowances) = self.allowances.as_mut().filter(|_| back.0 != back.1) {
+            let whole_ns = allowances.entry(back).or_default();
+            if *whole_ns > now_ns + (REFUSAL_BURST - 1) * REFUSAL_NS {
+                return None;
+            }
+            *whole_ns = now_ns.max(*whole_ns) + REFUSAL_NS;
+        }
         if sender.peer.is_none() && !sender.reports_refusals || self.cut.contains(&back) {
             return None;
         }
@@ -158,7 +170,8 @@ impl Network {
         due: &mut Vec<ScheduledPacket>,
     ) {
         let way = (host, packet.to_host);
-        if self.cut.contains(&way) {
+        let is_too_long = |longest: &usize| packet.bytes.len() > *longest;
+        if self.cut.contains(&way) || self.longest.get(&way).is_some_and(is_too_long) {
             return;
         }
         let link = self.link(way).clone();

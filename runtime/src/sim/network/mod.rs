@@ -41,6 +41,10 @@ pub(super) struct Network {
     next_id: u64,
     links: BTreeMap<(HostId, HostId), Link>,
     cut: BTreeSet<(HostId, HostId)>,
+    /// The longest datagram that each link carries, if it has a limit.
+    longest: BTreeMap<(HostId, HostId), usize>,
+    /// If ICMP errors are limited, the time at which each link has its whole allowance again.
+    allowances: Option<BTreeMap<(HostId, HostId), u64>>,
     pub(super) cut_bug: Option<CutBug>,
     /// The arrival time of the last in-order datagram, for each pair of source and destination
     /// host.
@@ -125,6 +129,8 @@ impl Network {
             next_id: 0,
             links: BTreeMap::new(),
             cut: BTreeSet::new(),
+            longest: BTreeMap::new(),
+            allowances: None,
             cut_bug: None,
             last_arrival: BTreeMap::new(),
             default_link: settings.link.clone(),
@@ -183,6 +189,17 @@ impl Network {
         } else if self.cut_bug != Some(CutBug::Lasts) {
             self.cut.remove(&(from, to));
         }
+    }
+
+    pub(super) fn limit_datagrams(&mut self, from: HostId, to: HostId, longest: Option<usize>) {
+        match longest {
+            Some(longest) => self.longest.insert((from, to), longest),
+            None => self.longest.remove(&(from, to)),
+        };
+    }
+
+    pub(super) fn limit_refusals(&mut self, limits: bool) {
+        self.allowances = limits.then(BTreeMap::new);
     }
 
     pub(super) fn set_wire(&mut self, wire: Option<Wire>) {

@@ -1,0 +1,33 @@
+//! The actions on a simulation that only the simulated cluster needs.
+
+use std::path::Path;
+
+use crate::sim::{HostId, ProcessId, Simulation};
+
+/// An external action on a simulation, beside those of [`crate::sim::Act`].
+#[derive(Clone, Copy, Debug)]
+pub enum SimAction<'a> {
+    /// Sets whether the threads that start from now on also run the agents that report no work, and stop
+    /// if those find some. They do by default.
+    Audit(bool),
+    /// Sets whether a host sends ICMP errors to another only as often as Linux does.
+    LimitRefusals(bool),
+    /// Sets the longest datagram that the link from the first host to the second carries.
+    LimitDatagrams(HostId, HostId, Option<usize>),
+    /// Keeps a process's thread with this index from running for this many nanoseconds from now on. It
+    /// ends an earlier stall of one of that process's threads.
+    StallThread(ProcessId, u32, u64),
+    /// Makes the writes to a file fail with `EIO`, if it exists.
+    FailWrites(HostId, &'a Path),
+    /// Lets the writes to all files of a host succeed again.
+    MendWrites(HostId),
+    /// Writes a host's dirty pages and directory entries to its disk.
+    WriteBack(HostId),
+}
+
+impl SimAction<'_> {
+    /// Applies the action now.
+    pub fn apply(self, simulation: &mut Simulation) {
+        simulation.apply(self);
+    }
+}
