@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use taranis_runtime::{
-    __private::{Schedule, await_earlier_agents, wake_others},
+    __private::{Schedule, await_earlier_agents, checks_all_invariants, wake_others},
     clock::Now,
     cycle::Cycle,
     scheduler::{Depth, Probe},
@@ -143,7 +143,7 @@ impl RunningMember {
         if !cycle.mail.is_empty() || !self.may_be_brief(cycle.now) {
             return None;
         }
-        let before = cfg!(debug_assertions).then(|| LogPositions::of(&self.all));
+        let before = checks_all_invariants().then(|| LogPositions::of(&self.all));
         let log_end = self.all.leader_log.position();
         self.needs_full_turn = false;
         self.all.election.set_brief(true);
@@ -209,7 +209,7 @@ impl RunningMember {
     /// # Errors
     /// Any error means that the node must stop.
     pub(crate) fn work(&mut self, cycle: &mut Cycle<'_>) -> Result<usize, ModuleError> {
-        let before = cfg!(debug_assertions).then(|| LogPositions::of(&self.all));
+        let before = checks_all_invariants().then(|| LogPositions::of(&self.all));
         if let Some(error) = self.fatal.take() {
             return Err(error);
         }

@@ -1,7 +1,9 @@
-//! The rules of 09 §19.4 that every step must keep. They are asserted in debug builds.
+//! The rules of 09 §19.4 that every step must keep. Simulations and debug builds assert them.
 //!
 //! They concern only this node's own state. A peer or a file can supply any value, so a rule that
 //! depends on such values is asserted only if it held before the step.
+
+use taranis_runtime::__private::checks_all_invariants;
 
 use super::{
     common::Common,
@@ -25,14 +27,14 @@ struct Before {
     are_bases_ordered: bool,
 }
 
-/// Runs a step, and in debug builds asserts the invariants after it.
+/// Runs a step, and in a simulation or a debug build asserts the invariants after it.
 #[inline(always)]
 pub(super) fn checked(
     common: &mut Common,
     facts: &StepInputs<'_>,
     step: impl FnOnce(&mut Common) -> State,
 ) -> State {
-    let before = cfg!(debug_assertions).then(|| Before::of(common));
+    let before = checks_all_invariants().then(|| Before::of(common));
     let state = step(common);
     if let Some(before) = before {
         common.check_invariants(before, &state, facts.settings.rules);

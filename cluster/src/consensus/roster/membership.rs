@@ -4,6 +4,8 @@
 use std::collections::VecDeque;
 
 pub(crate) use super::options::Options;
+use taranis_runtime::__private::checks_all_invariants;
+
 use super::{
     Answer, Change, Contact, Incarnation, Roster, Sender, Stamp, Standing, Stored,
     first::{StaticCluster, Unready},
@@ -134,7 +136,7 @@ impl Membership {
 
     /// Takes the next action. The node calls this after every step, until there is none.
     pub(crate) fn next_action(&mut self) -> Option<Action> {
-        if cfg!(debug_assertions) && self.actions.is_empty() {
+        if checks_all_invariants() && self.actions.is_empty() {
             self.check_invariants();
         }
         self.actions.pop_front()

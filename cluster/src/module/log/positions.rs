@@ -1,4 +1,4 @@
-//! What debug builds assert about a member's log positions after each duty cycle.
+//! What simulations and debug builds assert about a member's log positions after each duty cycle.
 
 use crate::{consensus::election::State, module::component::Resources};
 

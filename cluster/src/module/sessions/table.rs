@@ -328,7 +328,8 @@ impl Sessions {
         }
     }
 
-    /// Asserts that the table's parts agree. Debug builds call this after each duty cycle.
+    /// Asserts that the table's parts agree. Simulations and debug builds call this after each duty
+    /// cycle.
     pub(in crate::module) fn check_invariants(&self) {
         let (next, committed) = (self.ids.next(), self.ids.next_committed());
         assert!(

@@ -1,4 +1,4 @@
-//! What debug builds assert about the recording log before they write it.
+//! What simulations and debug builds assert about the recording log before they write it.
 
 use super::{layout::Content, term_entry};
 use crate::consensus::term_history::PlannedHistory;

@@ -21,6 +21,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use taranis_runtime::__private::checks_all_invariants;
 use taranis_runtime::io::{BlockingOps, Completion, Disk, Durability, FileOps};
 
 use super::{
@@ -259,7 +260,7 @@ impl RecordingLog {
         files: &mut FileOps,
         blocking_ops: &mut BlockingOps,
     ) -> Result<usize, WriteFailed> {
-        if cfg!(debug_assertions) && !self.is_idle() {
+        if checks_all_invariants() && !self.is_idle() {
             invariants::check_invariants(&self.content, &self.planned);
         }
         let mut work = self.writer.work(files, blocking_ops)?;
