@@ -6,6 +6,7 @@ use std::{
     sync::mpsc::{Receiver, Sender, channel},
 };
 
+use taranis_runtime::__private::SimAction;
 use taranis_runtime::sim::Act;
 
 use super::{
@@ -98,6 +99,7 @@ impl Testbed {
             .as_ref()
             .map_or(world.epoch_ns, |it| it.epoch_ns());
         let mut cluster = SimCluster::named("member", world, MEMBERS, observer);
+        SimAction::Audit(false).apply(&mut cluster.simulation);
         for (machine, member) in cluster.machines.iter().zip(&setup.members) {
             let write = |seed: &Rc<Seed>| seed.write(&mut cluster.simulation, machine.host, member);
             let written = setup.seed.as_ref().map_or(Ok(()), write);
