@@ -134,6 +134,11 @@ pub mod __private {
         secret_ids::{SECRET_SESSION_IDS, hide_session_ids},
         settings::toml_text::to_reusable_toml,
     };
+    pub use crate::testkit::sim::{
+        coverage::Coverage,
+        plan::{Constraints, Plan, shrink_plan},
+        scenario::run_plan,
+    };
     pub use crate::testkit::{auction::rounds::bid_through, echo::Echo, local_node::LocalNode};
     #[cfg(feature = "cli")]
     pub use crate::tools::client::*;

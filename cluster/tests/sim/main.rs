@@ -1,11 +1,11 @@
 //! Tests of the whole-cluster simulation (09 §20): every seed must pass, and must be reproducible.
 //!
-//! These tests run a few short seeds; `taranis sim --seeds A..B` runs seeds of full length. A test
-//! that needs one particular sequence of faults is a scripted scenario in `src/sim/scenes`.
+//! These tests run a few seeds and the saved plans. `taranis sim --seeds A..B` runs many seeds.
 
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
 mod planted;
+mod saved;
 #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
 mod sealed;
 
@@ -15,6 +15,7 @@ use std::{
 };
 
 use taranis_cluster::auction::{self, application};
+use tempfile::NamedTempFile;
 
 fn taranis_sim(arguments: &str) -> Output {
     Command::new(env!("CARGO_BIN_EXE_taranis"))
@@ -32,6 +33,28 @@ fn sim_output(arguments: &str) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
+fn saved(plan: &str) -> NamedTempFile {
+    let file = NamedTempFile::new().unwrap();
+    std::fs::write(&file, plan).unwrap();
+    file
+}
+
+/// Runs a plan, asserts that it passes, and returns the summary and the report.
+fn report_of(plan: &str) -> String {
+    let file = saved(plan);
+    sim_output(&format!(
+        "--plan {} --quiet --report",
+        file.path().display()
+    ))
+}
+
+/// Returns whether a report says that its run has reached a branch.
+fn has_reached(report: &str, branch: &str) -> bool {
+    report
+        .lines()
+        .any(|line| line.split_whitespace().eq([branch, "1"]))
+}
+
 /// Extracts the hash of each run from the output, in order.
 fn hashes(sim_output: &str) -> Vec<&str> {
     let lines = sim_output.lines();
@@ -43,7 +66,7 @@ fn hashes(sim_output: &str) -> Vec<&str> {
 #[test]
 fn a_seed_has_one_hash_in_all_processes_and_other_seeds_or_bytes_another() {
     let run = "--members 1 --bids 60 --seeds 1..4";
-    let (first, second) = (sim_output(run), sim_output(run));
+    let (first, second) = (sim_output(run), sim_output(&format!("{run} --jobs 3")));
     assert_eq!(first, second);
     let mut seen: BTreeSet<_> = hashes(&first).into_iter().collect();
     assert_eq!(seen.len(), 4);
@@ -53,8 +76,9 @@ fn a_seed_has_one_hash_in_all_processes_and_other_seeds_or_bytes_another() {
 
 #[test]
 fn the_trace_has_columns_and_ends_with_the_hash_which_it_does_not_change() {
-    let run = "--members 1 --bids 30 --seed 5";
-    let (plain, traced) = (sim_output(&format!("{run} --quiet")), sim_output(run));
+    let plan = saved("voters 1\nbids 30\nfeatures audit");
+    let run = format!("--plan {}", plan.path().display());
+    let (plain, traced) = (sim_output(&format!("{run} --quiet")), sim_output(&run));
     assert!(traced.ends_with(&plain), "{plain}");
     let events = traced.lines().count() - plain.lines().count();
     assert!(plain.contains(&format!(" {events} events\n")), "{events}");
@@ -67,43 +91,56 @@ fn the_trace_has_columns_and_ends_with_the_hash_which_it_does_not_change() {
     }
 }
 
-/// Runs two seeds: one puts all agents of a member on one thread, and the other uses Aeron's
-/// dedicated threads.
 #[test]
-fn three_members_elect_lose_their_leader_and_a_follower_and_agree() {
-    let sim_output = sim_output("--bids 240 --seeds 0..1");
-    assert_eq!(hashes(&sim_output).len(), 2);
-    assert!(
-        sim_output.matches("240 bids answered").count() == 2,
-        "{sim_output}"
+fn a_printed_plan_runs_as_its_seed_does_and_a_passing_range_prints_no_warning() {
+    let output = taranis_sim("--bids 240 --members 3 --seeds 0..1");
+    let (seeds, complaint) = [output.stdout, output.stderr]
+        .map(|it| String::from_utf8(it).unwrap())
+        .into();
+    assert_eq!(
+        seeds.matches("240 bids answered").count(),
+        2,
+        "{seeds}{complaint}"
     );
+    assert!(!complaint.contains("WARN"), "{complaint}");
+    let plan = sim_output("--bids 240 --members 3 --seed 1 --print-plan");
+    assert_eq!(hashes(&report_of(&plan)), hashes(&seeds)[1..]);
 }
 
 /// Members purge their logs and a follower loses its disk. The log that this follower needs no
 /// longer exists, so it must take the leader's snapshot (09 §19.4 S).
 #[test]
 fn a_member_that_is_wiped_after_a_purge_takes_the_leaders_snapshot() {
-    let sim_output = sim_output("--bids 1600 --seed 2");
-    assert!(sim_output.contains("1600 bids answered"));
-    let lines = sim_output.lines();
-    let starts = lines.filter(|line| line.get(39..50).map(str::trim) == Some("start"));
-    let of_members = starts.filter(|line| line.contains("node")).count();
-    // There are three initial starts and three restarts after kills. The member that installs the
-    // snapshot must restart once more.
-    assert!(
-        of_members > 3 + 3,
-        "{of_members} lives: nobody has begun anew"
-    );
+    let plan = "bid-length 6000\nsync-level 1\nfeatures purges\n\
+                at 200ms snapshot\nat 400ms snapshot\nat 600ms snapshot\nat 800ms wipe leader+1";
+    let report = report_of(plan);
+    assert!(has_reached(&report, "snapshot-installed"), "{report}");
 }
 
-/// With this seed the client stops reading responses for a while. The service must see back
-/// pressure, and the run must still finish.
+/// The service must see back pressure, and the run must still finish.
 #[test]
-fn a_seed_with_dedicated_threads_and_a_client_that_stops_reading_finishes() {
-    let sim_output = sim_output("--members 1 --bids 700 --seed 5 --quiet");
-    let held_up = sim_output.split_once(" sent again, ").unwrap().1;
-    let held_up = held_up.split_once(" answers held up").unwrap().0;
-    assert_ne!(held_up, "0", "{sim_output}");
+fn a_run_with_dedicated_threads_and_a_client_that_stops_reading_finishes() {
+    let plan = "voters 1\nbids 1000\nthreading-mode dedicated\nat 100ms deaf-client for 500ms";
+    let report = report_of(plan);
+    assert!(has_reached(&report, "egress-back-pressured"), "{report}");
+}
+
+#[test]
+fn a_failing_plan_shrinks_to_the_fault_that_matters() {
+    let plan = saved(
+        "features backup\nplant leaky-cuts\nat 0 snapshot\nat 50ms kill leader+1 for 20ms\n\
+         at 500ms cut-off leader for 300ms\nat 2s pause leader+2 for 10ms",
+    );
+    let output = taranis_sim(&format!("--plan {} --shrink", plan.path().display()));
+    let shrunk = String::from_utf8(output.stdout).unwrap();
+    assert_eq!(output.status.code(), Some(1), "{shrunk}");
+    let (failure, _) = shrunk.split_once('\n').unwrap();
+    assert!(
+        failure.starts_with('#') && failure.contains("after it was cut off"),
+        "{shrunk}"
+    );
+    let end = "link-faults-ppm 0\nplant leaky-cuts\nat 500ms cut-off leader for 300ms\n";
+    assert!(shrunk.ends_with(end), "{shrunk}");
 }
 
 #[test]

@@ -2,6 +2,7 @@
 //! simulated cluster runs the example auction service, whose client messages are called bids.
 
 use taranis_cluster::{
+    __private::{Plan, run_plan},
     service::{
         ClientSession, Cluster, ClusteredService, Role, ServiceError, Snapshot, SnapshotReader,
     },
@@ -96,19 +97,11 @@ fn usurp(cluster: &Cluster<'_>, terms: i64) {
     }
 }
 
-fn options(members: usize, service: fn() -> Box<dyn ClusteredService>) -> Options {
-    Options {
-        seed: 2,
-        bids: 60,
-        members,
-        flipped: None,
-        application: auction(),
-        service,
-    }
-}
-
+/// Returns the failure of a plan with 60 bids, in which no member restarts before the end.
 fn found(members: usize, service: fn() -> Box<dyn ClusteredService>) -> SimError {
-    sim::run(&options(members, service), None).unwrap_err()
+    let text = format!("voters {members}\nbids 60\nat 500ms clock-step for 300ms");
+    let plan = Plan::parse("plan", &text).unwrap();
+    run_plan(&plan, auction(), service, None).0.unwrap_err()
 }
 
 /// Asserts that the run reports an invariant violation that contains `expected`.
@@ -122,15 +115,19 @@ fn breaks(members: usize, service: fn() -> Box<dyn ClusteredService>, expected: 
 }
 
 /// Asserts that a simulation run with the injected `bug` reports an error that contains `expected`.
-/// Any change in message timing changes which seeds expose a bug, so this tries up to 16 seeds,
+/// Any change in message timing changes which seeds expose a bug, so this tries up to 100 seeds,
 /// beginning with `first_seed`.
 fn found_in_the_world(bug: Bug, first_seed: u64, expected: &str) {
     assert_eq!(bug.to_string().parse(), Ok(bug));
     let mut others = Vec::new();
-    for seed in first_seed..first_seed + 16 {
+    for seed in first_seed..first_seed + 100 {
         let options = Options {
             seed,
-            ..options(3, || Box::new(Auction::new()))
+            bids: 120,
+            members: 3,
+            flipped: None,
+            application: auction(),
+            service: || Box::new(Auction::new()),
         };
         match sim::run_planted(&options, Some(bug), None) {
             Err(found) if found.to_string().contains(expected) => return,
@@ -140,107 +137,115 @@ fn found_in_the_world(bug: Bug, first_seed: u64, expected: &str) {
     panic!("no seed reported `{expected}`; they reported {others:?}");
 }
 
-#[test]
-fn a_request_that_is_applied_twice_is_found() {
-    let options = Options {
-        seed: 1,
-        bids: 100,
-        ..options(1, || Box::new(Auction::new()))
+/// Asserts that one of the plans that `text` returns for the numbers 1 to 30 fails with `expected`. It
+/// is for the bugs that few seeds expose.
+fn found_with_plan(text: impl Fn(u64) -> String, expected: &str) {
+    let finds = |number| {
+        let plan = Plan::parse("plan", &text(number)).unwrap();
+        let (outcome, _) = run_plan(&plan, auction(), || Box::new(Auction::new()), None);
+        outcome.is_err_and(|it| it.to_string().contains(expected))
     };
-    assert_eq!("blind-resends".parse(), Ok(Bug::BlindResends));
-    let found = sim::run_planted(&options, Some(Bug::BlindResends), None).unwrap_err();
-    assert!(found.to_string().contains("was applied twice"), "{found}");
+    assert!((1..=30).any(finds), "no plan reported `{expected}`");
 }
 
-/// The injected bug makes the disks acknowledge fsyncs without performing them, and these seeds cut
-/// the power at file sync level 1. The run must report a violation. Unsynced data may survive by
-/// chance, so the test tries several seeds.
+#[test]
+fn a_request_that_is_applied_twice_is_found() {
+    found_in_the_world(Bug::BlindResends, 1, "was applied twice");
+}
+
+/// The disks acknowledge fsyncs without performing them, which a power failure of a majority reveals.
+/// Unsynced data may survive by chance, so the test tries several seeds.
 #[test]
 fn disks_that_do_not_sync_are_found() {
-    let finds = |seed| {
-        let options = Options {
-            seed,
-            bids: 600,
-            ..options(3, || Box::new(Auction::new()))
-        };
-        let found = sim::run_planted(&options, Some(Bug::LyingDisks), None);
-        matches!(found, Err(SimError::Broken(_)))
-    };
-    assert!((16..24).rev().chain(40..48).any(finds));
+    let cuts = [0, 1, 2].map(|node| format!("at 1500ms power-cut node{node} for 10ms\n"));
+    let plan = format!("sync-level 1\nplant lying-disks\n{}", cuts.concat());
+    found_with_plan(
+        |number| format!("seed {}\n{plan}", 11 + number),
+        "was committed",
+    );
 }
 
 #[test]
 fn damage_that_reaches_a_service_is_found() {
-    found_in_the_world(Bug::UnverifiedDisks, 1, "where another had");
+    let plan = "plant unverified-disks\nat 300ms damage-log leader+1 detail";
+    found_with_plan(|number| format!("{plan} {number}"), "where another had");
 }
 
 #[test]
 fn a_leader_that_hides_a_stall_is_found() {
-    found_in_the_world(Bug::HiddenStalls, 10, "and does not say so");
+    let plan = "threading-mode dedicated\nplant hidden-stalls\nat 100ms slow-disk leader for 7s";
+    found_with_plan(|seed| format!("seed {seed}\n{plan}"), "and does not say so");
 }
 
 #[test]
 fn a_network_that_changes_bids_is_found() {
-    found_in_the_world(Bug::FlippedBits, 4, "where another had");
+    found_in_the_world(Bug::FlippedBits, 1, "where another had");
 }
 
 #[test]
 fn a_network_that_changes_bids_for_all_members_is_found() {
-    found_in_the_world(Bug::FlippedBids, 2, "but the responses give");
+    found_in_the_world(Bug::FlippedBids, 1, "but the responses give");
 }
 
 #[test]
 fn a_network_that_changes_the_timer_workload_is_found() {
-    found_in_the_world(Bug::FlippedTimers, 2, "twice or too early");
-    found_in_the_world(Bug::FlippedTimes, 2, "errands, where another had");
-    found_in_the_world(Bug::FlippedErrands, 2, "the message of errand");
+    found_in_the_world(Bug::FlippedTimers, 1, "twice or too early");
+    found_in_the_world(Bug::FlippedTimes, 1, "errands, where another had");
+    found_in_the_world(Bug::FlippedErrands, 1, "the message of errand");
 }
 
 #[test]
 fn a_network_that_deposes_a_healthy_leader_is_found() {
-    found_in_the_world(Bug::MutedFollowers, 2, "and was healthy");
+    found_in_the_world(Bug::MutedFollowers, 3, "and was healthy");
 }
 
 #[test]
 fn memory_that_loses_terms_or_positions_is_found() {
-    found_in_the_world(Bug::StuckTerms, 2, "both led term");
-    found_in_the_world(Bug::WipedCommits, 2, "the commit position went back");
-    found_in_the_world(Bug::LostCommits, 2, "its service is at position");
+    found_in_the_world(Bug::StuckTerms, 1, "both led term");
+    found_in_the_world(Bug::WipedCommits, 1, "the commit position went back");
+    found_in_the_world(Bug::LostCommits, 1, "its service is at position");
 }
 
 #[test]
 fn an_answer_of_a_deposed_leader_is_found() {
-    found_in_the_world(Bug::LeakyCuts, 3, "after it was cut off");
+    found_in_the_world(Bug::LeakyCuts, 10, "after it was cut off");
 }
 
-/// The injected bug keeps network links cut after they should be restored. Not every seed exposes
-/// it, because a follower whose messages do not reach the leader keeps up until it loses a
-/// datagram.
+/// The injected bug keeps network links cut after they should be restored.
 #[test]
 fn a_member_that_never_comes_back_is_found() {
-    found_in_the_world(Bug::LastingCuts, 1, "to be back after links were cut");
+    found_in_the_world(Bug::LastingCuts, 1, "all members to be back");
+}
+
+#[test]
+fn a_sound_majority_that_does_not_serve_is_found() {
+    let plan = "voters 1\nplant lasting-cuts\nat 100ms isolate for 300ms";
+    found_with_plan(
+        |seed| format!("seed {seed}\n{plan}"),
+        "a sound majority has not answered",
+    );
 }
 
 #[test]
 fn a_leaked_recording_is_found() {
-    found_in_the_world(Bug::StrayRecordings, 2, "has leaked recording");
+    found_in_the_world(Bug::StrayRecordings, 1, "has leaked recording");
 }
 
 #[test]
 fn a_history_that_is_not_linearizable_is_found() {
-    found_in_the_world(Bug::StaleAnswers, 2, "not linearizable");
+    found_in_the_world(Bug::StaleAnswers, 1, "not linearizable");
 }
 
 #[test]
 fn a_stale_read_is_found() {
-    found_in_the_world(Bug::StaleReads, 2, "a read is stale");
+    found_in_the_world(Bug::StaleReads, 1, "a read is stale");
 }
 
 #[cfg(feature = "encryption")]
 #[test]
 fn a_repeated_nonce_and_an_unencrypted_datagram_are_found() {
-    found_in_the_world(Bug::ClonedMachines, 2, "a nonce was used twice");
-    found_in_the_world(Bug::PlainLog, 2, "has sent an unencrypted datagram");
+    found_in_the_world(Bug::ClonedMachines, 1, "a nonce was used twice");
+    found_in_the_world(Bug::PlainLog, 1, "has sent an unencrypted datagram");
 }
 
 #[test]
@@ -332,8 +337,8 @@ fn a_leader_that_lacks_what_was_committed_is_found() {
     breaks(3, service, "was committed");
 }
 
-/// A follower falsely claims to lead a later term at bid 45. By then the first leader has been
-/// killed, and the run requires its successor to stay leader.
+/// A follower falsely claims to lead a later term at bid 45. By then the leader has been in place for
+/// long enough that it must stay.
 #[test]
 fn a_member_that_deposes_a_healthy_leader_is_found() {
     let service = || {

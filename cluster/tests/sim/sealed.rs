@@ -8,7 +8,6 @@ use taranis_runtime::testing::sealed::{leave, seal};
 
 use crate::{application::auction, auction::Auction};
 
-/// These seeds cover every threading mode, and a client that pauses reading answers.
 const SEEDS: std::ops::RangeInclusive<u64> = 1..=5;
 
 #[test]

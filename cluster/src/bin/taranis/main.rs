@@ -110,7 +110,11 @@ fn main() -> ExitCode {
         Err(error) => return CLI.report_usage_error(&error),
     };
     // Omit the notices about elections in a simulation, because they are meant for operators.
-    let quiet = matches!(command.subcommand, Sub::Sim(_)).then_some(LevelFilter::WARN);
+    let quiet = match &command.subcommand {
+        Sub::Sim(sim) if sim.has_many_runs() => Some(LevelFilter::OFF),
+        Sub::Sim(_) => Some(LevelFilter::WARN),
+        _ => None,
+    };
     let log = log::begin(command.log_level.or(quiet));
     let done = match command.subcommand {
         Sub::Archive(archive) => archive.run(),

@@ -1,28 +1,41 @@
 //! The `taranis sim` command, which runs the deterministic cluster simulation.
 
 use std::{
+    collections::BTreeMap,
+    fs,
     io::{self, BufWriter, Write},
+    ops::RangeInclusive,
+    path::PathBuf,
     process::ExitCode,
+    sync::mpsc::channel,
+    thread,
 };
 
 use clap::Args;
 use taranis_cluster::{
-    command_line::number,
+    __private::{Constraints, Coverage, Plan, run_plan, shrink_plan},
+    command_line::{Progress, number},
     node::NodeError,
-    sim::{self, Bug, Options, Outcome, SimError},
+    sim::{Bug, Outcome, SimError},
 };
-use taranis_runtime::{config::ConfigError, sim::Sink};
+use taranis_runtime::{
+    clock::Now,
+    config::{ConfigError, Nanos},
+    cycle::Rng,
+    sim::Sink,
+};
 
 use crate::{CLI, application::auction, auction::Auction};
 
-const BIDS: u32 = 2_000;
+type Run = (Result<Outcome, SimError>, Coverage);
 
-/// Simulate a three-node cluster and a client deterministically, in virtual time.
+/// Simulate a cluster and its clients deterministically, in virtual time.
 ///
-/// A run elects a leader, sends bids, kills and restarts a node, and verifies the result. It prints
-/// one line per event (virtual time in ns, process, thread/agent, event, detail), then a summary,
-/// and finally a hash over every delivered byte, completion and counter store. The same seed gives
-/// the same hash.
+/// A seed draws a plan: the shape of a cluster, its features, and faults that overlap. A run injects
+/// the faults under load, heals them, restarts all members, and verifies the result. A single run
+/// prints one line per event (virtual time in ns, process, thread/agent, event, detail), then a
+/// summary, and finally a hash over every delivered byte and completion. The same plan gives the same
+/// hash.
 ///
 /// A failure or panic is reported on standard error, with the command that reproduces it, and the
 /// remaining seeds still run. The exit status is 0 if all runs pass, 1 if any fails, and 2 for
@@ -30,24 +43,48 @@ const BIDS: u32 = 2_000;
 #[derive(Debug, Args)]
 #[command(
     verbatim_doc_comment,
-    after_help = "Examples:\n  taranis sim --seed 7 | grep node1\n  taranis sim --seeds 1..20"
+    after_help = "Examples:\n  taranis sim --seed 7 | grep node1\n  taranis sim --seeds 1..20\n  \
+                  taranis sim --fresh 1000 --jobs 4 --time-limit 600s --report\n  \
+                  taranis sim --seed 7 --shrink > 7.plan\n  taranis sim --plan 7.plan --quiet"
 )]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(crate) struct Sim {
     /// The seed of a single run, which prints its event trace.
-    #[arg(long, value_name = "N", default_value_t = 1, conflicts_with = "seeds")]
+    #[arg(long, value_name = "N", default_value_t = 1, conflicts_with = "many")]
     seed: u64,
     /// Run an inclusive range of seeds, without event traces.
-    #[arg(long, value_name = "A..B", value_parser = seeds)]
+    #[arg(long, value_name = "A..B", value_parser = seeds, group = "many")]
     seeds: Option<(u64, u64)>,
+    /// Run this many seeds, from a random one on.
+    #[arg(long, value_name = "N", value_parser = number::<u64>(1..=1_000_000_000), group = "many")]
+    fresh: Option<u64>,
+    /// Run the plan in this file.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["seed", "many", "bids", "members", "flip", "plant", "known_faults"])]
+    plan: Option<PathBuf>,
+    /// Print the plan instead of running it.
+    #[arg(long, conflicts_with_all = ["many", "shrink", "report"])]
+    print_plan: bool,
+    /// Reduce a failing plan to the faults and features that matter, and print it.
+    #[arg(long, conflicts_with_all = ["many", "report"])]
+    shrink: bool,
+    /// The number of seeds that run at once.
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = number::<usize>(1..=1_024))]
+    jobs: usize,
+    /// Begin no further seed after this time, such as 600s.
+    #[arg(long, value_name = "TIME", value_parser = time_limit, requires = "many")]
+    time_limit: Option<Nanos>,
+    /// End with a report of the faults and the rare branches that the runs have reached.
+    #[arg(long)]
+    report: bool,
     /// Do not print the event trace.
     #[arg(long, short)]
     quiet: bool,
-    /// The number of bids to send.
-    #[arg(long, value_name = "N", default_value_t = BIDS, value_parser = number::<u32>(10..=100_000))]
-    bids: u32,
-    /// The number of members: 1 or 3.
-    #[arg(long, value_name = "N", default_value_t = 3, value_parser = members)]
-    members: usize,
+    /// The number of bids to send. By default, the seed draws it.
+    #[arg(long, value_name = "N", value_parser = number::<usize>(10..=100_000))]
+    bids: Option<usize>,
+    /// The number of voters, from 1 to 5. By default, the seed draws it.
+    #[arg(long, value_name = "N", value_parser = number::<usize>(1..=5))]
+    members: Option<usize>,
     /// Flip one bit in the payload of the bid with this zero-based index.
     #[arg(long, value_name = "INDEX")]
     flip: Option<usize>,
@@ -55,67 +92,210 @@ pub(crate) struct Sim {
     /// unknown name lists all bugs.
     #[arg(long, value_name = "BUG")]
     plant: Option<Bug>,
+    /// Do not avoid the faults of Taranis that are known and not fixed yet.
+    #[arg(long)]
+    known_faults: bool,
 }
 
 impl Sim {
+    /// Returns whether the command makes more than one run, whose warnings nobody could tell apart.
+    pub(crate) const fn has_many_runs(&self) -> bool {
+        self.seeds.is_some() || self.fresh.is_some() || self.shrink
+    }
+
     pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
-        if let Some(index) = self.flip.filter(|index| *index >= self.bids as usize) {
+        let bids = self.bids.unwrap_or(100_000);
+        if let Some(index) = self.flip.filter(|index| *index >= bids) {
             return Err(NodeError::Settings(vec![ConfigError::BadValue {
                 place: "--flip".to_owned(),
                 value: format!("`{index}`"),
-                allowed: format!("0 to {}, with --bids {}", self.bids - 1, self.bids),
+                allowed: format!("0 to {}, with --bids {bids}", bids - 1),
             }]));
         }
-        self.run_all(|options, trace| sim::run_planted(options, self.plant, trace))
-    }
-
-    /// Runs all seeds, continuing after failures.
-    fn run_all(
-        &self,
-        run: impl Fn(&Options, Option<Sink>) -> Result<Outcome, SimError>,
-    ) -> Result<ExitCode, NodeError> {
-        let (first, last) = self.seeds.unwrap_or((self.seed, self.seed));
-        let is_traced = self.seeds.is_none() && !self.quiet;
-        let mut bad = Vec::new();
-        for seed in first..=last {
-            match run(&self.options(seed), is_traced.then(sink)) {
-                Ok(outcome) => CLI.print(&text(&outcome))?,
-                Err(error) => {
-                    let again = self.again(seed);
-                    CLI.print_error(&format!("seed {seed}: {error}\ntry: taranis {again}"));
-                    bad.push(seed);
-                }
-            }
+        if let Some(count) = self.fresh {
+            let first = Rng::with_seed(Now::read().epoch_ns.cast_unsigned()).u64(1 << 20..1 << 40);
+            CLI.print(&format!("seeds {first}..{}\n", first + count - 1))?;
+            return self.run_many(first..=first + count - 1, |plan| run(plan, None));
         }
-        if bad.is_empty() {
+        if let Some((first, last)) = self.seeds {
+            return self.run_many(first..=last, |plan| run(plan, None));
+        }
+        let plan = self
+            .single_plan()
+            .map_err(|it| NodeError::Settings(vec![it]))?;
+        if self.print_plan {
+            CLI.print(&plan.to_string())?;
             return Ok(ExitCode::SUCCESS);
         }
-        if first < last {
-            CLI.print_error(&format!("failed seeds: {bad:?}"));
+        if self.shrink {
+            return shrink(plan);
         }
-        Ok(ExitCode::FAILURE)
+        let (outcome, coverage) = run(&plan, (!self.quiet).then(sink));
+        let has_passed = self.print_outcome(self.seed, outcome)?;
+        self.conclude(&coverage, has_passed)
     }
 
-    fn options(&self, seed: u64) -> Options {
-        Options {
-            seed,
-            bids: self.bids as usize,
-            members: self.members,
-            flipped: self.flip,
-            application: auction(),
-            service: || Box::new(Auction::new()),
+    fn single_plan(&self) -> Result<Plan, ConfigError> {
+        let Some(path) = &self.plan else {
+            return Ok(self.draw(self.seed));
+        };
+        let file = path.display().to_string();
+        match fs::read_to_string(path) {
+            Ok(text) => Plan::parse(&file, &text),
+            Err(error) => Err(ConfigError::Syntax {
+                file,
+                problem: format!("can't be read: {error}; expected a plan in UTF-8"),
+            }),
         }
+    }
+
+    fn draw(&self, seed: u64) -> Plan {
+        let constraints = Constraints {
+            voters: self.members,
+            bids: self.bids,
+            flipped: self.flip,
+            bug: self.plant,
+            meets_known_faults: self.known_faults,
+        };
+        Plan::draw(seed, &constraints)
+    }
+
+    /// Runs seeds on several threads, continuing after failures, and prints their results in order.
+    fn run_many(
+        &self,
+        mut seeds: RangeInclusive<u64>,
+        run: impl Fn(&Plan) -> Run + Sync,
+    ) -> Result<ExitCode, NodeError> {
+        let (first, last) = (*seeds.start(), *seeds.end());
+        let limit_ns = self.time_limit.map_or(i64::MAX, |it| it.0);
+        let (end_ns, mut progress) = (
+            Now::read().mono_ns.saturating_add(limit_ns),
+            Progress::start(),
+        );
+        let (mut waiting, mut coverage, mut bad) =
+            (BTreeMap::new(), Coverage::default(), Vec::new());
+        let ((results, finished), run, mut printed) = (channel(), &run, 0);
+        thread::scope(|scope| {
+            let mut begin = || {
+                let is_first = *seeds.start() == first;
+                let seed = seeds
+                    .next()
+                    .filter(|_| is_first || Now::read().mono_ns < end_ns)?;
+                let results = results.clone();
+                // The send fails only if the command is ending because its output has failed.
+                Some(scope.spawn(move || drop(results.send((seed, run(&self.draw(seed)))))))
+            };
+            let mut running = (0..self.jobs).map_while(|_| begin()).count();
+            while running > 0
+                && let Ok((seed, (outcome, reached))) = finished.recv()
+            {
+                running -= usize::from(begin().is_none());
+                coverage.add(reached);
+                waiting.insert(seed - first, outcome);
+                while let Some(outcome) = waiting.remove(&printed) {
+                    if !self.print_outcome(first + printed, outcome)? {
+                        bad.push(first + printed);
+                    }
+                    printed += 1;
+                }
+                progress
+                    .update(|| format!("{printed} seeds of {first}..{last}, {} failed", bad.len()));
+            }
+            Ok::<_, NodeError>(())
+        })?;
+        drop(progress);
+        if printed <= last - first {
+            CLI.note(&format!(
+                "the time limit ended the run after {printed} seeds"
+            ));
+        }
+        if !bad.is_empty() && first < last {
+            CLI.print_error(&format!("failed seeds: {bad:?}"));
+        }
+        self.conclude(&coverage, bad.is_empty())
+    }
+
+    /// Prints the result of a run, and returns whether it has passed.
+    fn print_outcome(
+        &self,
+        seed: u64,
+        outcome: Result<Outcome, SimError>,
+    ) -> Result<bool, NodeError> {
+        match (&outcome, &self.plan) {
+            (Ok(outcome), _) => CLI.print(&text(outcome))?,
+            (Err(error), Some(path)) => CLI.print_error(&format!("{}: {error}", path.display())),
+            (Err(error), None) => {
+                CLI.print_error(&format!(
+                    "seed {seed}: {error}\ntry: taranis {}",
+                    self.again(seed)
+                ));
+            }
+        }
+        Ok(outcome.is_ok())
+    }
+
+    fn conclude(&self, coverage: &Coverage, has_passed: bool) -> Result<ExitCode, NodeError> {
+        if self.report {
+            CLI.print(&format!("\n{coverage}"))?;
+        }
+        Ok(if has_passed {
+            ExitCode::SUCCESS
+        } else {
+            ExitCode::FAILURE
+        })
     }
 
     /// Returns the arguments that rerun one seed with its event trace.
     fn again(&self, seed: u64) -> String {
-        let (bids, members) = (self.bids, self.members);
-        let flip = self.flip.map(|index| format!(" --flip {index}"));
-        let flip = flip.unwrap_or_default();
-        let plant = self.plant.map(|bug| format!(" --plant {bug}"));
-        let plant = plant.unwrap_or_default();
-        format!("sim --seed {seed} --bids {bids} --members {members}{flip}{plant}")
+        let flags = [
+            self.bids.map(|bids| format!(" --bids {bids}")),
+            self.members.map(|members| format!(" --members {members}")),
+            self.flip.map(|index| format!(" --flip {index}")),
+            self.plant.map(|bug| format!(" --plant {bug}")),
+            self.known_faults.then(|| " --known-faults".to_owned()),
+        ];
+        format!(
+            "sim --seed {seed}{}",
+            flags.into_iter().flatten().collect::<String>()
+        )
     }
+}
+
+fn run(plan: &Plan, trace: Option<Sink>) -> Run {
+    run_plan(plan, auction(), || Box::new(Auction::new()), trace)
+}
+
+/// Prints the smallest plan that fails as this one does, with the failure as a comment.
+fn shrink(plan: Plan) -> Result<ExitCode, NodeError> {
+    let Err(mut error) = run(&plan, None).0 else {
+        CLI.note("the plan passes, so there is nothing to shrink");
+        return Ok(ExitCode::SUCCESS);
+    };
+    let (expected, mut progress, mut runs) = (gist(&error), Progress::start(), 0);
+    let shrunk = shrink_plan(plan, |smaller| {
+        runs += 1;
+        progress.update(|| format!("{runs} runs"));
+        let same = run(smaller, None).0.err().filter(|it| gist(it) == expected);
+        same.map(|same| error = same).is_some()
+    });
+    drop(progress);
+    let error = error.to_string();
+    let failure: String = error
+        .chars()
+        .take_while(|it| !";\n".contains(*it))
+        .take(200)
+        .collect();
+    CLI.print(&format!("# {failure}\n{shrunk}"))?;
+    Ok(ExitCode::FAILURE)
+}
+
+/// Returns the first words of a failure without their numbers, which tell it from other failures.
+fn gist(error: &SimError) -> Vec<String> {
+    let text = error.to_string();
+    let words = text
+        .split_whitespace()
+        .filter(|it| !it.contains(|it: char| it.is_ascii_digit()));
+    words.take(8).map(str::to_owned).collect()
 }
 
 /// Returns a trace sink that writes to standard output. It is flushed when the simulation ends.
@@ -158,18 +338,16 @@ fn seeds(text: &str) -> Result<(u64, u64), String> {
     (range.0 <= range.1).then_some(range).ok_or_else(allowed)
 }
 
-fn members(text: &str) -> Result<usize, String> {
-    match text {
-        "1" => Ok(1),
-        "3" => Ok(3),
-        _ => Err("expected 1 or 3".to_owned()),
-    }
+fn time_limit(text: &str) -> Result<Nanos, String> {
+    let limit = text
+        .parse()
+        .ok()
+        .filter(|_| text.ends_with(char::is_alphabetic));
+    limit.ok_or_else(|| "expected a time with its unit, such as 600s".to_owned())
 }
 
 #[cfg(test)]
 mod tests {
-    use std::cell::RefCell;
-
     use clap::Parser;
 
     use super::*;
@@ -184,28 +362,42 @@ mod tests {
         Command::parse_from(arguments.split(' ')).sim
     }
 
-    #[test]
-    fn a_bad_seed_does_not_keep_the_others_from_running() {
-        let ran = RefCell::new(Vec::new());
-        let run = |options: &Options, _: Option<Sink>| {
-            ran.borrow_mut().push(options.seed);
-            Err(SimError::Panicked("planted".to_owned()))
+    /// Returns the plans that the command runs for the seeds 3 to 9, if each fails.
+    fn failing_plans(command: &Sim) -> Vec<Plan> {
+        let (sender, ran) = channel();
+        let run = |plan: &Plan| {
+            sender.send(plan.clone()).unwrap();
+            (
+                Err(SimError::Panicked("planted".to_owned())),
+                Coverage::default(),
+            )
         };
-        let status = sim("sim --seeds 3..5").run_all(run).unwrap();
-        assert_eq!(status, ExitCode::FAILURE);
-        assert_eq!(*ran.borrow(), [3, 4, 5]);
+        assert_eq!(command.run_many(3..=9, run).unwrap(), ExitCode::FAILURE);
+        ran.try_iter().collect()
     }
 
     #[test]
-    fn the_command_to_repeat_a_seed_has_the_same_options() {
-        let many = sim("sim --seeds 1..9 --bids 70 --members 1 --flip 5 --plant leaky-cuts");
-        let again = sim(&many.again(7));
-        assert!(again.seeds.is_none() && !again.quiet);
-        assert_eq!(again.plant, Some(Bug::LeakyCuts));
-        let (one, other) = (many.options(7), again.options(again.seed));
-        assert_eq!(
-            (one.seed, one.bids, one.members, one.flipped),
-            (other.seed, other.bids, other.members, other.flipped)
-        );
+    fn a_bad_seed_does_not_keep_the_others_from_running() {
+        for command in ["sim --seeds 3..9", "sim --seeds 3..9 --jobs 3"].map(sim) {
+            let plans = failing_plans(&command);
+            assert_eq!(plans.len(), 7);
+            assert!((3..=9).all(|seed| plans.contains(&command.draw(seed))));
+        }
+    }
+
+    #[test]
+    fn no_seed_begins_after_the_time_limit() {
+        let command = sim("sim --seeds 3..9 --jobs 2 --time-limit 0s");
+        assert_eq!(failing_plans(&command), [command.draw(3)]);
+    }
+
+    #[test]
+    fn the_command_to_repeat_a_seed_draws_the_same_plan() {
+        let flags = " --bids 70 --members 1 --flip 5 --plant leaky-cuts --known-faults";
+        for many in [flags, ""].map(|flags| sim(&format!("sim --seeds 1..9{flags}"))) {
+            let again = sim(&many.again(7));
+            assert!(!again.has_many_runs() && !again.quiet);
+            assert_eq!(again.single_plan().unwrap(), many.draw(7));
+        }
     }
 }

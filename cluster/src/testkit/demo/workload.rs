@@ -28,6 +28,10 @@ impl Workload {
         }
     }
 
+    pub(crate) const fn application(&self) -> Application {
+        self.application
+    }
+
     /// Returns a workload that flips one bit in the last byte of the bid with this index.
     pub(crate) fn flipping(mut self, index: Option<usize>) -> Self {
         self.flipped = index;

@@ -7,9 +7,10 @@ use std::{
     sync::mpsc::{Receiver, channel},
 };
 
-use taranis_runtime::{cycle::Rng, sim::Simulation};
-
-use super::configs::fate_within;
+use taranis_runtime::{
+    cycle::Rng,
+    sim::{Fate, Simulation},
+};
 
 /// Mixed into the seed so that the attacker's random numbers differ from the simulator's.
 const ATTACKS: u64 = 0x5EED_BAD0;
@@ -35,8 +36,8 @@ pub(crate) struct Attacker {
 }
 
 impl Attacker {
-    /// Starts to record the network's datagrams. The network drops those longer than `longest`.
-    pub(super) fn listen(simulation: &mut Simulation, seed: u64, longest: usize) -> Self {
+    /// Starts to record the network's datagrams.
+    pub(super) fn listen(simulation: &mut Simulation, seed: u64) -> Self {
         let ((recorder, recorded), mut rng) = (channel(), Rng::with_seed(seed ^ ATTACKS));
         let mut chooser = rng.fork();
         simulation.set_wire(Some(Box::new(move |datagram| {
@@ -44,7 +45,7 @@ impl Attacker {
                 // The send fails only after the run has ended.
                 let _ = recorder.send(((datagram.from, datagram.to), datagram.bytes.to_vec()));
             }
-            fate_within(longest, datagram)
+            Fate::Pass
         })));
         Self {
             rng,

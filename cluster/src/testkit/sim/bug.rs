@@ -132,6 +132,14 @@ impl Bug {
         (Self::UnverifiedDisks, "unverified-disks"),
     ];
 
+    /// Returns whether the bug changes the stores to counters, which the simulator must then watch.
+    pub(super) const fn is_in_memory(self) -> bool {
+        matches!(
+            self,
+            Self::StuckTerms | Self::WipedCommits | Self::LostCommits | Self::HiddenStalls
+        )
+    }
+
     pub(super) fn plant(self, world: &mut Simulation, members: &[Machine]) {
         let flip_timer = |at: usize| wire(LOG_PORT, TIMER_EVENT, move |event| event[at] ^= 1);
         match self {

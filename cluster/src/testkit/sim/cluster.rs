@@ -42,10 +42,6 @@ impl SimCluster {
         self.machines[at].host
     }
 
-    pub(crate) fn is_alive(&self, at: usize) -> bool {
-        self.machines[at].is_alive(&self.simulation)
-    }
-
     /// Empties a stopped member's directories.
     pub(crate) fn wipe(&mut self, at: usize) {
         self.machines[at].wipe(&mut self.simulation);
@@ -63,6 +59,10 @@ impl SimCluster {
 /// The steps of the scenes, which panic if one fails.
 #[cfg(test)]
 impl SimCluster {
+    pub(crate) fn is_alive(&self, at: usize) -> bool {
+        self.machines[at].is_alive(&self.simulation)
+    }
+
     /// Gives a stopped machine a copy of another's directories in place of its own.
     pub(crate) fn copy_disk(&mut self, from: usize, to: usize) {
         self.wipe(to);

@@ -2,9 +2,11 @@
 
 use std::path::PathBuf;
 
+#[cfg(test)]
+use taranis_runtime::sim::{Fate, OnWire};
 use taranis_runtime::{
     config::{Bytes, Nanos},
-    sim::{Fate, OnWire, Settings},
+    sim::Settings,
 };
 use taranis_transport::cnc::Lengths;
 
@@ -17,7 +19,7 @@ use crate::{
 pub(super) const AERON_DIR: &str = "/dev/shm/aeron";
 /// The directory for each machine's persistent data.
 pub(super) const DATA_DIR: &str = "/data";
-/// The number of the client's machine. The members' machines are 1, 2 and 3.
+/// The number of the client's machine. The nodes' machines count from 1.
 pub(crate) const CLIENT: u8 = 9;
 /// The port on which members receive ingress from clients.
 pub(super) const INGRESS_PORT: u16 = 20_110;
@@ -48,6 +50,7 @@ pub(super) const SMALL_DATAGRAM: usize = 1_252;
 pub(super) const SMALL_MTU: Bytes = Bytes(1_184);
 
 /// Returns the fate of a datagram on a network that drops those longer than `longest`.
+#[cfg(test)]
 pub(super) fn fate_within(longest: usize, datagram: &OnWire<'_>) -> Fate {
     if datagram.bytes.len() > longest && datagram.from.ip() != datagram.to.ip() {
         return Fate::Lose;

@@ -4,6 +4,7 @@
 use std::{convert::identity, path::Path};
 
 use taranis_runtime::{
+    __private::SimAction,
     agent::Agent,
     halt::Halt,
     invoker::Invoker,
@@ -17,6 +18,7 @@ use super::{
     error::SimError,
 };
 use crate::{
+    module::Departure,
     node::{
         NodeBuilder, NodeError, NodeSettings,
         directories::LockedDirectory,
@@ -39,8 +41,9 @@ pub(crate) struct Machine {
     lives: u32,
     /// Changes the environment of each process before it starts.
     pub(super) adjust: Box<dyn Fn(&mut Environment)>,
-    #[cfg(test)]
-    pub(super) departure: crate::module::Departure,
+    pub(super) departure: Departure,
+    /// The index of the process's thread that runs the service.
+    service_thread: u32,
 }
 
 impl Machine {
@@ -53,8 +56,8 @@ impl Machine {
             halt: None,
             lives: 0,
             adjust: Box::new(|_| {}),
-            #[cfg(test)]
-            departure: crate::module::Departure::default(),
+            departure: Departure::default(),
+            service_thread: 0,
         }
     }
 
@@ -68,8 +71,8 @@ impl Machine {
             halt: None,
             lives: 0,
             adjust: Box::new(|_| {}),
-            #[cfg(test)]
-            departure: crate::module::Departure::default(),
+            departure: Departure::default(),
+            service_thread: 0,
         }
     }
 
@@ -93,13 +96,12 @@ impl Machine {
             let mut environment = environment(place, me, before);
             (self.adjust)(&mut environment);
             let mut builder = NodeBuilder::within(environment, place.halt());
-            #[cfg(test)]
             self.departure.clone_from(&builder.departure);
             let threads = add(&mut builder).and_then(|()| threads(place, builder, settings));
-            threads.unwrap_or_else(|cause| {
-                refused = Some(cause);
-                Vec::new()
-            })
+            let threads = threads.map_err(|cause| refused = Some(cause));
+            let (invokers, service_thread) = threads.unwrap_or_default();
+            self.service_thread = service_thread;
+            invokers
         });
         (self.process, self.halt) = (Some(process), halt);
         match refused {
@@ -139,8 +141,36 @@ impl Machine {
         reason.is_some_and(needs_restart)
     }
 
+    /// Describes why the process has ended by itself.
+    pub(super) fn exit_error(&self) -> SimError {
+        let reason = self.halt.as_ref().and_then(Halt::reason);
+        SimError::Ended {
+            process: self.name.clone(),
+            faults: reason.map_or_else(String::new, |it| format!("{}: {}", it.by, it.why)),
+        }
+    }
+
+    /// Does what SIGTERM does. A leader first hands over, so the caller repeats this until the end.
+    pub(super) fn shut_down(&self, simulation: &Simulation) {
+        if self.departure.request(simulation.now_of(self.host).mono_ns) {
+            self.terminate();
+        }
+    }
+
+    pub(super) fn kill(&mut self, simulation: &mut Simulation) {
+        if let Some(process) = self.process.take() {
+            simulation.act(Act::Kill(process));
+        }
+    }
+
+    /// Keeps the thread that runs the service from running for this long from now on.
+    pub(super) fn stall_service(&self, simulation: &mut Simulation, ns: u64) {
+        if let Some(process) = self.process {
+            SimAction::StallThread(process, self.service_thread, ns).apply(simulation);
+        }
+    }
+
     /// Asks the process to shut down.
-    #[cfg(test)]
     pub(super) fn terminate(&self) {
         if let Some(halt) = &self.halt {
             halt.request("test", "ends");
@@ -157,11 +187,6 @@ impl Machine {
                 let _ = simulation.remove_file(self.host, &directory.join(file.name));
             }
         }
-    }
-
-    /// Schedules a power failure of the machine in `ns` nanoseconds.
-    pub(super) fn lose_power_after(&self, simulation: &mut Simulation, ns: u64) {
-        simulation.plan(ns, Act::CutPower(self.host));
     }
 
     /// Kills the process after it has run `steps` more simulation steps.
@@ -228,18 +253,22 @@ fn environment(place: &mut Place, me: Owner, before: Option<Owner>) -> Environme
     }
 }
 
+/// Returns the threads of a process, and the index of the one that runs its service.
 fn threads(
     place: &mut Place,
     builder: NodeBuilder,
     settings: &NodeSettings,
-) -> Result<Vec<Invoker>, NodeError> {
+) -> Result<(Vec<Invoker>, u32), NodeError> {
     let groups = settings.process.place(builder.into_agents(), &[])?;
+    let service = groups
+        .iter()
+        .position(|it| it.agents.iter().any(|(role, _)| *role == "service"));
     let thread = groups.into_iter().map(|group| {
         let agents = group.agents.into_iter().map(|(_, agent)| agent).collect();
         let (backend, rng) = (place.backend(), place.rng());
         Invoker::new(agents, backend, rng, place.halt(), place.fault_handler())
     });
-    Ok(thread.collect())
+    Ok((thread.collect(), service.unwrap_or(0) as u32))
 }
 
 #[cfg(test)]

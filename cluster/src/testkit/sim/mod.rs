@@ -1,38 +1,37 @@
-//! The deterministic simulation behind `taranis sim`. It runs a complete three-node cluster and a
-//! client on one thread, in virtual time, from one seed (09 §20).
+//! The deterministic simulation behind `taranis sim`. It runs a complete cluster and its clients on one
+//! thread, in virtual time, from one seed (09 §20).
 //!
 //! ```text
-//!   Scenario ─ starts, kills, restarts ► 3 members: driver, archive, consensus module, service
-//!     ▲                                  1 client: driver, Bidder
-//!     ├── ClientEvent: events from the Bidder
-//!     └── Observer: reads all members' counters after each round ──► Rules (invariants)
+//!   seed ─► Plan ─► Scenario ─ faults ─► nodes: driver, archive, consensus module, service
+//!                     ▲                  clients: Bidder, exactly-once client, gateway, consumer
+//!                     ├── ClientEvent: events from the Bidder
+//!                     └── Observer: reads all members' counters after each round ──► Rules
 //! ```
 //!
-//! `Scenario` drives a run: it injects the faults and waits for the cluster to recover.
+//! A seed draws a plan: the shape of the cluster, its features, and faults that overlap. The scenario
+//! injects them, heals everything, restarts all members, and checks that they agree.
 //!
 //! The processes are built from the same components as `taranis node`. Each member's service is
 //! wrapped in [`TimerWorkload`], a workload in which client messages also cause timers and
 //! messages from the services to the cluster.
 //!
-//! The seed determines delays, packet loss, the order of duty cycles, the layout of agents on
-//! threads, the client's send rate and when it stops reading responses, the exact moment of each
-//! kill, and the fate of writes in flight. The simulation uses no real sockets, files or clocks.
-//! Start with [`run`].
+//! The seed also determines delays, packet loss, the order of duty cycles, and the fate of writes in
+//! flight. The simulation uses no real sockets, files or clocks. Start with [`run`].
 
 mod attacker;
 mod bug;
 mod checks;
 pub(crate) mod cluster;
 pub(crate) mod configs;
+pub(crate) mod coverage;
 mod encryption;
 mod error;
-mod features;
 pub(crate) mod machine;
 pub(crate) mod observer;
 mod options;
-mod plan;
+pub(crate) mod plan;
 mod roster;
-mod scenario;
+pub(crate) mod scenario;
 #[cfg(test)]
 mod scenes;
 mod stray;

@@ -34,6 +34,8 @@ pub(super) const WATCHED: usize = 1_024;
 pub(crate) struct Observer {
     types: CounterTypes,
     members: Vec<Option<MemberCounters>>,
+    /// What the members showed at the last look.
+    seen: Vec<Option<MemberState>>,
     pub(super) rules: Rules,
 }
 
@@ -59,7 +61,7 @@ struct Handles {
 }
 
 /// The values of a member's counters at one moment.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct MemberState {
     role: i64,
     election: i64,
@@ -76,6 +78,7 @@ impl Observer {
         Self {
             types,
             members: (0..members).map(|_| None).collect(),
+            seen: vec![None; members],
             rules: Rules::new(members),
         }
     }
@@ -104,15 +107,21 @@ impl Observer {
 
     /// Stops observing a member that was killed. Its counters still exist but are stale.
     pub(crate) fn on_kill(&mut self, member: usize) {
-        self.members[member] = None;
+        if let Some(counters) = self.members.get_mut(member) {
+            *counters = None;
+        }
     }
 
     /// Reads the counters of all members and checks them against the invariants.
     pub(super) fn look(&mut self) {
-        let all: Vec<_> = (0..self.members.len())
-            .map(|member| self.shown(member))
-            .collect();
-        self.rules.look(&all);
+        let mut has_changed = false;
+        for member in 0..self.members.len() {
+            let shown = self.shown(member);
+            has_changed |= std::mem::replace(&mut self.seen[member], shown) != shown;
+        }
+        if has_changed {
+            self.rules.look(&self.seen);
+        }
     }
 
     /// Checks that a leader whose log does not commit reports that.

@@ -9,7 +9,7 @@ pub struct Options {
     pub seed: u64,
     /// The number of bids (client messages) to send. Must be at least 10.
     pub bids: usize,
-    /// The number of members, 1 or 3. With one member, the leader and follower kills are skipped.
+    /// The number of members, from 1 to 5. A learner and a backup may be added to them.
     pub members: usize,
     /// The zero-based index of a bid in which one payload bit is flipped, if any.
     pub flipped: Option<usize>,

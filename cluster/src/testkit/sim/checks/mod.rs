@@ -3,4 +3,5 @@
 pub(super) mod leaks;
 pub(super) mod linearizability;
 pub(super) mod rules;
+pub(super) mod serving;
 pub(super) mod stall_check;

@@ -33,8 +33,8 @@ pub(crate) struct Rules {
     timer_workload: BTreeMap<i64, i64>,
     /// The member that must remain leader, and its term.
     kept: Option<(usize, i64)>,
-    /// The isolated leader, and the index of the first bid sent after it was isolated.
-    deposed: Option<(usize, usize)>,
+    /// The isolated members, each with the index of the first bid sent after it was isolated.
+    deposed: BTreeMap<usize, usize>,
     broken: Vec<String>,
 }
 
@@ -54,7 +54,7 @@ impl Rules {
             applied: BTreeMap::new(),
             timer_workload: BTreeMap::new(),
             kept: None,
-            deposed: None,
+            deposed: BTreeMap::new(),
             broken: Vec::new(),
         }
     }
@@ -67,7 +67,9 @@ impl Rules {
     /// Requires the current leader to remain leader from now on, even if other members restart.
     pub(crate) fn keep_leader(&mut self) {
         let last = self.leaders.last_key_value();
-        self.kept = last.map(|(term, leader)| (*leader, *term));
+        self.kept = self
+            .kept
+            .or_else(|| last.map(|(term, leader)| (*leader, *term)));
     }
 
     /// Allows the leader to change again.
@@ -75,18 +77,20 @@ impl Rules {
         self.kept = None;
     }
 
-    /// Records that a leader is isolated from its quorum, and the index of the first bid that it
-    /// must not answer. `None` clears the record.
-    pub(crate) fn depose(&mut self, member_and_bid: Option<(usize, usize)>) {
-        self.deposed = member_and_bid;
+    /// Records that a member is isolated from its quorum, and the index of the first bid that it
+    /// must not answer.
+    pub(crate) fn depose(&mut self, member: usize, bid: usize) {
+        self.deposed.insert(member, bid);
+    }
+
+    /// Allows a member to answer again.
+    pub(crate) fn reinstate(&mut self, member: usize) {
+        self.deposed.remove(&member);
     }
 
     /// Checks that an answer to the client did not come from an isolated leader.
     pub(crate) fn on_answer(&mut self, bid: usize, leader: usize) {
-        if self
-            .deposed
-            .is_some_and(|(member, first)| member == leader && bid >= first)
-        {
+        if self.deposed.get(&leader).is_some_and(|first| bid >= *first) {
             self.broken.push(format!(
                 "member {leader} answered bid {bid}, which was sent after it was cut off from the others"
             ));
@@ -128,6 +132,11 @@ impl Rules {
         }
         let positions = shown().map(|(_, shown)| shown.commit_position);
         self.committed = positions.fold(self.committed, i64::max);
+    }
+
+    /// Returns the greatest commit position that any member has shown.
+    pub(crate) const fn committed(&self) -> i64 {
+        self.committed
     }
 
     /// Returns the leader of each observed term.

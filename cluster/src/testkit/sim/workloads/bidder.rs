@@ -1,7 +1,10 @@
 //! The simulated client. This agent opens a session, sends bids (the numbered requests of the
 //! simulated workload), follows leader changes and resends unanswered bids.
 
-use std::sync::mpsc::{Receiver, Sender};
+use std::{
+    collections::VecDeque,
+    sync::mpsc::{Receiver, Sender},
+};
 
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
@@ -15,13 +18,12 @@ use crate::{
     client::{ClusterContext, ClusterError, ClusterSession, Connect, Egress, State},
     testkit::{
         demo::{Application, bids::Bids, schedule::Schedule, workload::Workload},
-        sim::{
-            checks::linearizability::RealTimeOrder,
-            {options::Options, plan::Plan},
-        },
+        sim::checks::linearizability::RealTimeOrder,
     },
 };
 
+/// The most bids per second.
+const RATE: u32 = 20_000;
 /// The maximum number of bids offered in one duty cycle.
 const BURST: usize = 8;
 /// After this time without progress, the client resends all unanswered bids.
@@ -53,8 +55,10 @@ pub(crate) enum ClientEvent {
 
 /// A command from the scenario to the client.
 pub(crate) enum ClientCommand {
-    /// The client may send bids up to this total.
-    Send(usize),
+    /// From this monotonic time on, the client may send bids up to this total.
+    Send(i64, usize),
+    /// The client reads no answers for this many nanoseconds.
+    PauseReading(i64),
     /// The cluster may have lost the session and all but this many bids. The client reconnects and
     /// resends the other bids.
     KeepOnly(i64),
@@ -67,7 +71,8 @@ pub(crate) struct Bidder {
     application: Application,
     workload: Workload,
     count: usize,
-    plan: Plan,
+    /// The commands to send whose time has not come.
+    load: VecDeque<(i64, usize)>,
     orders: Receiver<ClientCommand>,
     /// The client reads no answers until this time.
     deaf_until_ns: Option<i64>,
@@ -93,12 +98,12 @@ impl Bidder {
     pub(crate) fn new(
         aeron: Aeron,
         context: ClusterContext,
-        options: &Options,
         workload: Workload,
+        count: usize,
         events: Sender<ClientEvent>,
         orders: Receiver<ClientCommand>,
     ) -> Self {
-        let (application, count) = (options.application, options.bids);
+        let application = workload.application();
         Self {
             reader: Reader::new(application, 0),
             aeron,
@@ -106,7 +111,7 @@ impl Bidder {
             application,
             workload,
             count,
-            plan: Plan::of(options.seed, count),
+            load: VecDeque::new(),
             orders,
             deaf_until_ns: None,
             link: Link::Idle,
@@ -129,12 +134,13 @@ impl Bidder {
         let _ = self.events.send(heard);
     }
 
-    fn apply_commands(&mut self) {
+    fn apply_commands(&mut self, now: Now) {
         while let Some(bids) = &mut self.bids
             && let Ok(order) = self.orders.try_recv()
         {
             match order {
-                ClientCommand::Send(count) => bids.hold_from(count),
+                ClientCommand::Send(at_ns, count) => self.load.push_back((at_ns, count)),
+                ClientCommand::PauseReading(ns) => self.deaf_until_ns = Some(now.mono_ns + ns),
                 ClientCommand::KeepOnly(count) => {
                     bids.forget_above(count);
                     self.order.forget_above(count);
@@ -144,10 +150,16 @@ impl Bidder {
                 }
             }
         }
+        while let Some(bids) = &mut self.bids
+            && let Some(&(_, count)) = self.load.front().filter(|it| it.0 <= now.mono_ns)
+        {
+            self.load.pop_front();
+            bids.hold_from(count);
+        }
     }
 
     fn work(&mut self, now: Now) -> Result<usize, ClusterError> {
-        self.apply_commands();
+        self.apply_commands(now);
         match std::mem::replace(&mut self.link, Link::Idle) {
             Link::Idle => {
                 let connect = Connect::new(self.context.clone(), now)?;
@@ -187,27 +199,22 @@ impl Bidder {
         if let Some(bids) = &mut self.bids {
             bids.send_again();
         } else if !std::mem::replace(&mut self.has_begun, true) {
-            let schedule = Schedule::new(now.mono_ns, self.plan.rate);
-            self.bids = Some(Box::new(Bids::new(self.count, schedule)));
+            let mut bids = Bids::new(self.count, Schedule::new(now.mono_ns, RATE));
+            bids.hold_from(0);
+            self.bids = Some(Box::new(bids));
         }
     }
 
-    /// Returns whether the client has paused reading answers. It pauses at most once, after the
-    /// number of answers that the plan specifies.
+    /// Returns whether the client has paused reading answers.
     fn is_deaf(&mut self, now: Now) -> bool {
-        if let Some(until_ns) = self.deaf_until_ns {
-            if now.mono_ns < until_ns {
-                return true;
-            }
-            self.deaf_until_ns = None;
+        if self
+            .deaf_until_ns
+            .take_if(|it| now.mono_ns >= *it)
+            .is_some()
+        {
             self.report(ClientEvent::ResumedReading);
         }
-        let answered = self.bids.as_ref().map_or(0, |bids| bids.acknowledged());
-        let Some((_, for_ns)) = self.plan.deaf.take_if(|(from, _)| answered > *from) else {
-            return false;
-        };
-        self.deaf_until_ns = Some(now.mono_ns + for_ns);
-        true
+        self.deaf_until_ns.is_some()
     }
 
     fn poll_session(
@@ -300,6 +307,9 @@ impl Agent for Bidder {
         // can wait until the thread next polls.
         if let Some(due_ns) = self.bids.as_ref().and_then(|bids| bids.next_due_ns()) {
             cycle.wake.at(due_ns.max(now.mono_ns + WAKE_NS));
+        }
+        if let Some((at_ns, _)) = self.load.front() {
+            cycle.wake.at(*at_ns.max(&(now.mono_ns + 1)));
         }
         match self.work(now) {
             Ok(work) => Ok(WorkStatus::Worked(work)),

@@ -2,10 +2,15 @@
 
 use std::iter;
 
-use crate::service::{Cluster, ServiceError, SnapshotReader};
+use crate::{
+    service::{Cluster, ServiceError, SnapshotReader},
+    testkit::sim::plan::{Feature, Plan},
+};
 
 /// The length of one piece of snapshot padding. It fits in one message at the smallest term length.
 const PIECE_LENGTH: usize = 4_096;
+/// A large snapshot has this many pieces of padding.
+const PADDING: usize = 128;
 /// The number of timers that a service schedules at once in a flood. Their requests exceed one term
 /// buffer of the channel to the consensus module.
 const FLOOD_TIMERS: usize = 2_500;
@@ -31,6 +36,21 @@ pub(crate) struct Flood {
 }
 
 impl ExtraLoad {
+    pub(crate) fn of(plan: &Plan) -> Self {
+        let flood = Flood {
+            after_errand: (1 + plan.seed % plan.shape.bids as u64).cast_signed(),
+            late_member: (plan.seed % plan.shape.voters as u64) as i32,
+        };
+        Self {
+            padding: if plan.has(Feature::LargeSnapshots) {
+                PADDING
+            } else {
+                0
+            },
+            flood: plan.has(Feature::TimerFlood).then_some(flood),
+        }
+    }
+
     pub(crate) fn padding(self) -> impl Iterator<Item = Vec<u8>> + Send {
         iter::repeat_n(vec![0xA5; PIECE_LENGTH], self.padding)
     }

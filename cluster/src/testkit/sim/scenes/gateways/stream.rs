@@ -16,7 +16,7 @@ use crate::{
     service::{ClientSession, Cluster, ClusteredService, Role, ServiceError},
     testkit::sim::{
         configs::{DATA_DIR, SMALL_DATAGRAM, SMALL_MTU, fate_within},
-        scenario::damage::output_start,
+        scenario::files::{Stream, segments},
         scenes::{
             fixtures::stage::{ALL, BACKUP},
             storage::backups::backed_up,
@@ -264,7 +264,7 @@ fn damaged_output_is_repaired_from_the_other_members() {
     exchange.trade(400, LONGEST);
     let cluster = &mut exchange.stage.cluster;
     for member in ALL {
-        let (segment, _) = output_start(cluster, member).unwrap();
+        let segment = segments(cluster, member, Stream::Output, None)[0];
         let path = segment.path_in(&Path::new(DATA_DIR).join("archive"));
         let (host, at) = (cluster.host(member), 8_192 * member as u64);
         let damage = FileDamage::Bytes(&[7; 5_000]);

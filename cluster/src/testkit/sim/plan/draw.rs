@@ -1,0 +1,278 @@
+//! How a seed draws a plan.
+//!
+//! Each plan takes its faults from a few kinds only, so that rare combinations become common. Faults
+//! begin at independent times, or at the moment at which another begins or ends.
+
+use taranis_runtime::{
+    config::{Bytes, Nanos},
+    cycle::Rng,
+};
+
+use super::{Fault, Feature, Kind, Known, Plan, Shape, Target};
+use crate::{node::ThreadingMode, testkit::sim::bug::Bug};
+
+/// Mixed into the seed so that the plan's random numbers differ from the simulator's.
+const PLAN: u64 = 0x5EED_0F57;
+const MS: u64 = 1_000_000;
+pub(super) const MODES: [ThreadingMode; 4] = [
+    ThreadingMode::OneCore,
+    ThreadingMode::Shared,
+    ThreadingMode::SharedNetwork,
+    ThreadingMode::Dedicated,
+];
+/// The kinds that most plans may use, because most other faults matter only together with them.
+const COMMON: [Kind; 3] = [Kind::Kill, Kind::PowerCut, Kind::Snapshot];
+
+/// What the caller fixes in a drawn plan. The default is nothing.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Constraints {
+    /// The number of voters, from 1 to 5.
+    pub voters: Option<usize>,
+    /// The number of bids, at least 10.
+    pub bids: Option<usize>,
+    /// The index of a bid in which one bit is flipped.
+    pub flipped: Option<usize>,
+    /// A bug that the run's checks should find.
+    pub bug: Option<Bug>,
+    /// Whether the plan may meet the faults of Taranis that are known.
+    pub meets_known_faults: bool,
+}
+
+/// How many voters a drawn fault hits.
+#[derive(Clone, Copy)]
+enum Spread {
+    One,
+    /// This many at once, each for its own time.
+    Together(usize),
+    /// Every voter, one after another.
+    InTurn,
+}
+
+impl Plan {
+    /// Returns the plan of a seed.
+    pub fn draw(seed: u64, constraints: &Constraints) -> Self {
+        let mut rng = Rng::with_seed(seed ^ PLAN);
+        let mut plan = Self {
+            seed,
+            shape: shape(&mut rng, constraints),
+            features: Vec::new(),
+            avoided: Known::ALL.to_vec(),
+            bug: constraints.bug,
+            flipped: constraints.flipped,
+            faults: Vec::new(),
+        };
+        plan.avoided.retain(|_| !constraints.meets_known_faults);
+        for &feature in Feature::ALL {
+            let is_drawn = rng.u8(..100) < percent_with(feature);
+            let is_wanted = plan.bug.and_then(|bug| is_needed(feature, bug));
+            if is_wanted.unwrap_or(is_drawn) && plan.obstacle_to(feature).is_none() {
+                plan.features.push(feature);
+            }
+        }
+        let kinds = kinds(&mut rng, &plan);
+        let span_ns = plan.heartbeat_timeout_ns() * rng.u64(2..8);
+        let count = rng.usize(4..10);
+        while plan.faults.len() < count {
+            let kind = match pick(&mut rng, &kinds) {
+                Kind::OldBuild if !plan.has_fault(&[Kind::NewBuild]) => Kind::NewBuild,
+                kind => kind,
+            };
+            plan.add(kind, span_ns, &mut rng);
+        }
+        plan.faults.sort_by_key(|it| it.at_ns);
+        plan
+    }
+
+    /// Adds a fault of this kind on one voter or several, and the actions that go with it.
+    fn add(&mut self, kind: Kind, span_ns: u64, rng: &mut Rng) {
+        let (voters, timeout_ns) = (self.shape.voters, self.heartbeat_timeout_ns());
+        let earlier = rng.choice(&self.faults).copied();
+        let at_ns = match earlier.filter(|_| rng.u8(..5) < 2) {
+            Some(it) => it.at_ns + it.lasts_ns * rng.u64(..3) / 2 + rng.u64(..3) * MS,
+            None => rng.u64(..span_ns / MS) * MS,
+        };
+        let fault = |rng: &mut Rng, kind: Kind, at_ns, target| Fault {
+            at_ns,
+            lasts_ns: duration(rng, kind, timeout_ns),
+            kind,
+            target,
+            detail: rng.u16(..),
+            until_served: kind.may_be_extended() && rng.u8(..3) == 0,
+        };
+        let leader = Target::FromLeader(0);
+        if kind != Kind::Snapshot && rng.u8(..5) == 0 {
+            let before_ns = at_ns.saturating_sub(rng.u64(..3) * MS);
+            self.faults
+                .push(fault(rng, Kind::Snapshot, before_ns, leader));
+        }
+        let first = rng.usize(..voters);
+        let voter = |index: usize| Target::Node((first + index) % voters);
+        match self.spread(kind, rng) {
+            Spread::One => {
+                let target = self.target(kind, earlier, rng);
+                self.faults.push(fault(rng, kind, at_ns, target));
+            }
+            Spread::Together(count) => {
+                let all = (0..count).map(|index| fault(rng, kind, at_ns, voter(index)));
+                self.faults.extend(all);
+            }
+            Spread::InTurn => {
+                let mut next_ns = at_ns;
+                for index in 0..voters {
+                    let one = fault(rng, kind, next_ns, voter(index));
+                    next_ns += one.lasts_ns.min(2 * timeout_ns) + rng.u64(..timeout_ns / MS) * MS;
+                    self.faults.push(one);
+                    if kind == Kind::NewBuild && index + 2 >= voters {
+                        self.faults
+                            .push(fault(rng, Kind::Activate, next_ns, leader));
+                        next_ns += rng.u64(..20) * MS;
+                    }
+                }
+            }
+        }
+    }
+
+    fn spread(&self, kind: Kind, rng: &mut Rng) -> Spread {
+        let voters = self.shape.voters;
+        let is_damage = matches!(kind, Kind::DamageLog | Kind::DamageOutput);
+        match rng.u8(..10) {
+            _ if matches!(kind, Kind::NewBuild | Kind::TurnOn) => Spread::InTurn,
+            0..6 if is_damage => Spread::Together(voters),
+            _ if kind.is_instant() || kind == Kind::DeafClient => Spread::One,
+            0 | 1 => Spread::InTurn,
+            _ if kind.loses_copy() => Spread::One,
+            2 => Spread::Together(self.majority()),
+            3 => Spread::Together(voters),
+            4 if kind.keeps_down() => Spread::Together(voters),
+            _ => Spread::One,
+        }
+    }
+
+    fn target(&self, kind: Kind, earlier: Option<Fault>, rng: &mut Rng) -> Target {
+        let voters = self.shape.voters;
+        let nodes = self
+            .nodes()
+            .filter(|it| *it < voters || kind.may_hit_replicas());
+        let nodes: Vec<_> = nodes.collect();
+        match (rng.u8(..6), earlier.map(|it| it.target)) {
+            (0, Some(Target::Node(node))) if nodes.contains(&node) => Target::Node(node),
+            (0..3, _) => Target::FromLeader(0),
+            (3, _) => Target::FromLeader(rng.usize(1..voters.max(2)) % voters),
+            _ => Target::Node(pick(rng, &nodes)),
+        }
+    }
+}
+
+fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
+    choices[rng.usize(..choices.len())]
+}
+
+fn shape(rng: &mut Rng, constraints: &Constraints) -> Shape {
+    let (voters, bids) = (
+        pick(rng, &[1, 2, 3, 3, 3, 3, 3, 3, 4, 5]),
+        rng.usize(60..240),
+    );
+    let flipped = constraints.flipped.map_or(0, |it| it + 1);
+    let bid_length = pick(rng, &[288, 1_500, 6_000]);
+    let term_length = pick(rng, &[64 << 10, 64 << 10, 256 << 10]);
+    Shape {
+        voters: constraints.voters.unwrap_or(voters),
+        bids: constraints.bids.unwrap_or_else(|| bids.max(flipped)),
+        // The planted bugs look for whole messages.
+        bid_length: constraints.bug.map_or(bid_length, |_| 288),
+        threading_mode: pick(rng, &MODES),
+        sync_level: pick(rng, &[0, 0, 0, 1, 1, 2]),
+        heartbeat_timeout: Nanos(pick(rng, &[300, 300, 500, 1_000]) * MS.cast_signed()),
+        term_length: Bytes(term_length),
+        segment_length: Bytes(term_length * pick(rng, &[1, 1, 2])),
+        link_faults_ppm: pick(rng, &[0, 2_000, 20_000, 20_000]),
+    }
+}
+
+/// Returns the percentage of the plans that have a feature, if it is possible in them.
+const fn percent_with(feature: Feature) -> u8 {
+    use Feature::*;
+    match feature {
+        Roster | ExactlyOnce | Gateway | Purges | LimitedIcmp => 50,
+        Learner | AutomaticSnapshots => 35,
+        Backup | Encryption | ServiceProcesses | Hostnames | SmallMtu => 25,
+        LateRoster | ShortWrites => 20,
+        LargeSnapshots | LateChecksums | LatePurges | Audit => 12,
+        TimerFlood => 4,
+    }
+}
+
+/// Returns whether a run with a planted bug has a feature, unless the seed may decide that. Most bugs
+/// read the traffic, or pick their messages by length.
+fn is_needed(feature: Feature, bug: Bug) -> Option<bool> {
+    match feature {
+        Feature::Encryption => Some(matches!(bug, Bug::ClonedMachines | Bug::PlainLog)),
+        Feature::ExactlyOnce => Some(bug == Bug::BlindResends),
+        Feature::Gateway | Feature::LateChecksums => Some(false),
+        _ => None,
+    }
+}
+
+/// Returns the kinds from which a plan takes its faults.
+fn kinds(rng: &mut Rng, plan: &Plan) -> Vec<Kind> {
+    let is_drawn = |it: &Kind| *it != Kind::Activate && it.obstacle_in(plan).is_none();
+    let mut kinds: Vec<_> = Kind::ALL.iter().copied().filter(is_drawn).collect();
+    rng.shuffle(&mut kinds);
+    kinds.truncate(rng.usize(2..=6));
+    kinds.extend(COMMON.into_iter().filter(|_| rng.bool()));
+    // What few plans can have is likely in those.
+    let special = [Kind::TurnOn, Kind::SwapAddresses, Kind::KillService];
+    kinds.extend(
+        special
+            .into_iter()
+            .filter(|it| is_drawn(it) && rng.u8(..3) == 0),
+    );
+    kinds
+}
+
+/// Most faults are about as long as the heartbeat timeout. A few outlast the drivers' timeouts.
+fn duration(rng: &mut Rng, kind: Kind, timeout_ns: u64) -> u64 {
+    let timeout_ms = timeout_ns / MS;
+    MS * match rng.u8(..40) {
+        _ if kind.is_instant() => 0,
+        // A service waits for a client for a second.
+        _ if kind == Kind::DeafClient => rng.u64(200..600),
+        0 => rng.u64(5_000..14_000),
+        1..5 if kind.sickens() => rng.u64(5_000..8_000),
+        1..10 => rng.u64(1..timeout_ms / 4),
+        10..28 => rng.u64(1..2 * timeout_ms),
+        _ => rng.u64(timeout_ms..5 * timeout_ms),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn plans() -> impl Iterator<Item = Plan> {
+        (1..=500).map(|seed| Plan::draw(seed, &Constraints::default()))
+    }
+
+    #[test]
+    fn drawn_plans_are_valid_and_have_five_faults_on_average() {
+        assert_eq!(plans().find_map(|it| it.contradiction()), None);
+        let faults = plans().flat_map(|it| it.faults);
+        assert!(faults.filter(|it| it.kind != Kind::Snapshot).count() > 5 * 500);
+    }
+
+    #[test]
+    fn every_kind_and_feature_is_drawn_in_every_threading_mode() {
+        for mode in MODES {
+            let in_mode: Vec<_> = plans()
+                .filter(|it| it.shape.threading_mode == mode)
+                .collect();
+            for kind in Kind::ALL {
+                assert!(in_mode.iter().any(|it| it.has_fault(&[*kind])), "{kind}");
+            }
+            for feature in Feature::ALL {
+                let has = |it: &Plan| it.has(*feature) || !cfg!(feature = "encryption");
+                assert!(in_mode.iter().any(has), "{feature}");
+            }
+        }
+    }
+}

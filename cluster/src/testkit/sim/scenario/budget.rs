@@ -1,0 +1,204 @@
+//! The account of what the faults have left of each voter's data. It keeps a run within the promises of
+//! `docs/durability.md`, and tells the checks what must survive a power failure.
+
+use std::{collections::VecDeque, ops::Range};
+
+use super::{faults::Active, files::Stream, nodes::Nodes, settings::disk_faults};
+use crate::testkit::sim::{
+    observer::MemberState,
+    plan::{Kind, Known, Plan},
+};
+
+/// All positions of a recording.
+pub(super) const EVERYWHERE: Range<i64> = 0..i64::MAX;
+
+pub(super) struct Budget<'p> {
+    plan: &'p Plan,
+    copies: Vec<Data>,
+}
+
+/// What a cluster must still have after a majority has lost its page cache.
+pub(super) struct Kept {
+    pub(super) state: Option<MemberState>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Harm {
+    None,
+    /// The voter may have lost what it had not synced.
+    Unsynced,
+    /// It may have lost anything, or its vote.
+    Lost,
+}
+
+/// One voter's copy of the cluster's data.
+struct Data {
+    /// This lasts until the voter has caught up with `goal`, and votes.
+    harm: Harm,
+    goal: i64,
+    /// The most advanced state that the copy is known to hold.
+    held: Option<MemberState>,
+    /// The same for what the kernel has had time to write back, and the states since.
+    written: Option<MemberState>,
+    unwritten: VecDeque<(u64, MemberState)>,
+    writeback_ns: u64,
+    /// The places that were damaged. They count until the end of the faults.
+    damage: Vec<(Stream, Range<i64>)>,
+}
+
+impl<'p> Budget<'p> {
+    pub(super) fn new(plan: &'p Plan) -> Self {
+        let copy = |voter| Data {
+            // A member that has never followed a leader does not vote (09 §19.4 D).
+            harm: Harm::Lost,
+            goal: 0,
+            held: None,
+            written: None,
+            unwritten: VecDeque::new(),
+            writeback_ns: disk_faults(plan, voter).writeback_ns,
+            damage: Vec::new(),
+        };
+        let copies = (0..plan.shape.voters).map(copy).collect();
+        Self { plan, copies }
+    }
+
+    /// Notes what each voter has, and which have recovered.
+    pub(super) fn observe(&mut self, nodes: &mut Nodes<'_>, active: &[Active]) {
+        let (now_ns, committed) = (
+            nodes.cluster.now_ns(),
+            nodes.cluster.observer.rules.committed(),
+        );
+        for (voter, copy) in self.copies.iter_mut().enumerate() {
+            let is_harming = |it: &Active| it.node == voter && it.fault.kind.loses_copy();
+            let shown = nodes
+                .shown(voter)
+                .filter(|_| !active.iter().any(is_harming));
+            if copy.harm == Harm::None {
+                copy.goal = committed;
+            } else if let Some(shown) = shown {
+                if shown.commit_position >= copy.goal.min(committed) && nodes.is_voting(voter) {
+                    copy.harm = Harm::None;
+                } else {
+                    // A member that recovers may truncate its log, and copy it again.
+                    copy.forget();
+                }
+            }
+            copy.note(now_ns, shown.filter(|_| copy.harm == Harm::None));
+        }
+    }
+
+    /// Returns whether a voter has all its data.
+    pub(super) fn is_whole(&self, voter: usize) -> bool {
+        let copy = &self.copies[voter];
+        copy.harm == Harm::None && copy.damage.iter().all(|it| it.0 == Stream::Output)
+    }
+
+    /// Returns whether the promises cover one more fault, and then accounts for it.
+    pub(super) fn admit(&mut self, kind: Kind, node: usize) -> bool {
+        let others = || {
+            (0..)
+                .zip(&self.copies)
+                .filter(|it| it.0 != node)
+                .map(|it| it.1)
+        };
+        let harmed = 1 + others().filter(|it| it.harm != Harm::None).count();
+        let is_minority = harmed <= self.copies.len() - self.plan.majority();
+        match self.copies.get(node) {
+            None => true,
+            Some(_) if kind.loses_copy() => {
+                let is_allowed = is_minority && others().all(|it| it.damage.is_empty());
+                if is_allowed {
+                    self.copies[node].harm = Harm::Lost;
+                    self.copies[node].forget();
+                }
+                is_allowed
+            }
+            Some(copy) if kind.loses_page_cache() && self.plan.shape.sync_level == 0 => {
+                let is_damaged = copy.damage.iter().any(|it| it.0 == Stream::Log);
+                let is_avoided = is_damaged && self.plan.avoids(Known::SyncedLogIsCut);
+                let is_any_lost = self.copies.iter().any(|it| it.harm == Harm::Lost);
+                !is_avoided && (is_minority || !is_any_lost)
+            }
+            Some(_) => true,
+        }
+    }
+
+    /// Returns what must survive, if committed messages may be lost.
+    pub(super) fn on_lost_page_cache(&mut self, node: usize, leader: usize) -> Option<Kept> {
+        let copy = self.copies.get_mut(node);
+        let copy = copy.filter(|_| self.plan.shape.sync_level == 0)?;
+        copy.harm = copy.harm.max(Harm::Unsynced);
+        copy.held = copy.written;
+        copy.unwritten.clear();
+        let harmed = self.copies.iter().filter(|it| it.harm != Harm::None);
+        let is_safe =
+            harmed.count() < self.plan.majority() || self.copies[leader].harm == Harm::None;
+        let held = self.copies.iter().filter_map(|it| it.held);
+        (!is_safe).then(|| Kept {
+            state: held.max_by_key(|it| it.commit_position),
+        })
+    }
+
+    /// Notes that the kernel has written back everything on a voter's machine.
+    pub(super) fn on_write_back(&mut self, voter: usize) {
+        let copy = &mut self.copies[voter];
+        copy.written = copy.held;
+        copy.unwritten.clear();
+    }
+
+    /// Returns the position up to which a voter's log is known to be committed.
+    pub(super) fn committed(&self, voter: usize) -> i64 {
+        self.copies[voter].held.map_or(0, |it| it.commit_position)
+    }
+
+    /// Returns whether the faults have left these positions of a voter's recording alone.
+    pub(super) fn is_intact(&self, voter: usize, stream: Stream, range: &Range<i64>) -> bool {
+        let overlaps = |(its, damaged): &(Stream, Range<i64>)| {
+            *its == stream && damaged.start < range.end && range.start < damaged.end
+        };
+        let copy = &self.copies[voter];
+        copy.harm == Harm::None && !copy.damage.iter().any(overlaps)
+    }
+
+    /// Returns whether damage to a voter's recording would meet a known fault that the plan avoids.
+    pub(super) fn is_avoided(&self, voter: usize, stream: Stream) -> bool {
+        let mut others = (0..self.copies.len()).filter(|it| *it != voter);
+        match stream {
+            Stream::Log => {
+                self.plan.avoids(Known::SyncedLogIsCut) && self.copies[voter].harm != Harm::None
+            }
+            Stream::Output => {
+                self.plan.avoids(Known::DamageDropsOutput)
+                    && others.any(|it| !self.is_intact(it, stream, &EVERYWHERE))
+            }
+            Stream::Snapshot => false,
+        }
+    }
+
+    pub(super) fn on_damage(&mut self, voter: usize, stream: Stream, range: Range<i64>) {
+        self.copies[voter].damage.push((stream, range));
+    }
+}
+
+impl Data {
+    fn forget(&mut self) {
+        (self.held, self.written) = (None, None);
+        self.unwritten.clear();
+    }
+
+    fn note(&mut self, now_ns: u64, shown: Option<MemberState>) {
+        let progress = |it: MemberState| (it.commit_position, it.service.count);
+        if let Some(shown) = shown.filter(MemberState::is_settled)
+            && Some(progress(shown)) > self.held.map(progress)
+        {
+            self.held = Some(shown);
+            self.unwritten.push_back((now_ns, shown));
+        }
+        while let Some(&(at_ns, shown)) = self.unwritten.front()
+            && at_ns + self.writeback_ns < now_ns
+        {
+            self.unwritten.pop_front();
+            self.written = Some(shown);
+        }
+    }
+}

@@ -1,0 +1,357 @@
+//! The faults of single files (09 §19.4 V).
+
+use std::{
+    ops::Range,
+    path::{Path, PathBuf},
+};
+
+use taranis_archive::{
+    __private::{PAGE, SECTOR},
+    catalog::{self, Catalog},
+    checksum::Checksum,
+    segment::SegmentName,
+};
+use taranis_runtime::{
+    __private::{FileDamage, SimAction},
+    cycle::Rng,
+};
+
+use super::{Scenario, budget::EVERYWHERE, nodes::Nodes, settings};
+use crate::{
+    consensus::output,
+    module::ModuleContext,
+    storage::{
+        identity_files, node_state,
+        recording_log::layout::{self, NO_SERVICE},
+        roster_file,
+    },
+    testkit::sim::{
+        cluster::SimCluster,
+        configs::DATA_DIR,
+        plan::{Kind, Known},
+    },
+};
+
+/// What a recording holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stream {
+    Log,
+    Output,
+    Snapshot,
+}
+
+/// The files of a disk, or some of them, as they were at one time.
+pub(super) struct Copies(Vec<(PathBuf, Vec<u8>)>);
+
+impl Copies {
+    /// Copies all files of a node but its mark files.
+    pub(super) fn of_all(cluster: &SimCluster, node: usize) -> Self {
+        let copy = |path: PathBuf| Some((path.clone(), read(cluster, node, &path)?));
+        Self(paths(cluster, node).into_iter().filter_map(copy).collect())
+    }
+
+    /// Kills a node, and puts the files in place of those that it has.
+    pub(super) fn restore(self, nodes: &mut Nodes<'_>, node: usize) {
+        nodes.kill(node);
+        let host = nodes.cluster.host(node);
+        for (path, bytes) in self.0 {
+            let written = nodes.cluster.simulation.write_file(host, &path, &bytes);
+            written.expect("the disk has held these files before");
+        }
+    }
+}
+
+fn path_of(directory: &str, name: &str) -> PathBuf {
+    Path::new(DATA_DIR).join(directory).join(name)
+}
+
+fn name_of(path: &Path) -> &str {
+    path.file_name().and_then(|it| it.to_str()).unwrap_or("")
+}
+
+fn read(cluster: &SimCluster, node: usize, path: &Path) -> Option<Vec<u8>> {
+    cluster.simulation.read_file(cluster.host(node), path).ok()
+}
+
+/// Returns the paths of a node's files, without the mark files.
+pub(super) fn paths(cluster: &SimCluster, node: usize) -> Vec<PathBuf> {
+    let list = |directory: &'static str| {
+        let files = cluster
+            .simulation
+            .list(cluster.host(node), &path_of(directory, ""));
+        let names = files.unwrap_or_default().into_iter().map(|it| it.name);
+        names
+            .filter(|it| !it.contains("-mark"))
+            .map(move |it| path_of(directory, &it))
+    };
+    ["archive", "cluster"].into_iter().flat_map(list).collect()
+}
+
+pub(super) fn has_identity(cluster: &SimCluster, node: usize) -> bool {
+    read(
+        cluster,
+        node,
+        &path_of("cluster", identity_files::FILE_NAME),
+    )
+    .is_some()
+}
+
+/// Returns the log position of a node's latest snapshot.
+pub(super) fn latest_snapshot(cluster: &SimCluster, node: usize) -> Option<i64> {
+    let entries = layout::entries(&read(
+        cluster,
+        node,
+        &path_of("cluster", layout::FILE_NAME),
+    )?);
+    let snapshots = entries.ok()?.into_iter();
+    let snapshots = snapshots.filter(|it| it.is_valid_snapshot() && it.service_id == NO_SERVICE);
+    snapshots.map(|it| it.log_position).max()
+}
+
+/// Returns the segment files of a node's recordings of one kind, in ascending order.
+pub(crate) fn segments(
+    cluster: &SimCluster,
+    node: usize,
+    stream: Stream,
+    checksum: Option<Checksum>,
+) -> Vec<SegmentName> {
+    let catalog = read(
+        cluster,
+        node,
+        &path_of("archive", catalog::layout::FILE_NAME),
+    );
+    let Some(Ok(catalog)) = catalog.map(|bytes| Catalog::decode(&bytes, checksum)) else {
+        return Vec::new();
+    };
+    let log_stream_id = ModuleContext::default().log_stream_id;
+    let is_wanted = |segment: &SegmentName| {
+        let recording = catalog.from(0).find(|it| it.id == segment.recording_id);
+        recording.is_some_and(|it| match it.stream_id {
+            output::STREAM_ID => stream == Stream::Output,
+            id if id == log_stream_id => stream == Stream::Log,
+            _ => stream == Stream::Snapshot,
+        })
+    };
+    let all = paths(cluster, node).into_iter();
+    let all = all.filter_map(|it| SegmentName::parse(name_of(&it)).ok().flatten());
+    let mut wanted: Vec<_> = all.filter(is_wanted).collect();
+    wanted.sort_by_key(|it| (it.recording_id, it.base));
+    wanted
+}
+
+/// Returns the offsets from a file's first byte that is not zero to its last one.
+fn used(bytes: &[u8]) -> Option<Range<usize>> {
+    Some(bytes.iter().position(|it| *it != 0)?..bytes.iter().rposition(|it| *it != 0)? + 1)
+}
+
+/// Returns the path and the bytes of a voter's segment, and the positions in it that hold data. Those of
+/// the log are committed.
+fn data_of(
+    scenario: &Scenario<'_>,
+    (voter, stream): (usize, Stream),
+    segment: SegmentName,
+) -> Option<(PathBuf, Vec<u8>, Range<i64>)> {
+    let path = segment.path_in(&path_of("archive", ""));
+    let bytes = read(&scenario.nodes.cluster, voter, &path)?;
+    let used = used(&bytes)?;
+    let mut positions = segment.base + used.start as i64..segment.base + used.end as i64;
+    if stream == Stream::Log {
+        positions.end = positions.end.min(scenario.budget.committed(voter));
+    }
+    (!positions.is_empty()).then_some((path, bytes, positions))
+}
+
+fn segments_of(scenario: &Scenario<'_>, voter: usize, stream: Stream) -> Vec<SegmentName> {
+    let checksum = settings::checksum(scenario.plan, voter);
+    segments(&scenario.nodes.cluster, voter, stream, checksum)
+}
+
+/// Damages one page of a voter's recording, if another voter has a good copy of that page.
+pub(super) fn damage_recording(
+    scenario: &mut Scenario<'_>,
+    voter: usize,
+    stream: Stream,
+    rng: &mut Rng,
+) -> Option<()> {
+    let segment = rng.choice(segments_of(scenario, voter, stream))?;
+    let (path, bytes, data) = data_of(scenario, (voter, stream), segment)?;
+    let position = place_in(&data, rng);
+    let page = position - position % PAGE;
+    let hit = page.max(data.start)..data.end.min(page + PAGE);
+    let has_copy = |other: &usize| match stream {
+        _ if *other == voter => false,
+        Stream::Snapshot => {
+            let latest = |node| latest_snapshot(&scenario.nodes.cluster, node);
+            scenario.budget.is_intact(*other, stream, &EVERYWHERE)
+                && latest(*other) >= latest(voter).max(Some(0))
+        }
+        Stream::Log | Stream::Output => {
+            let theirs = segments_of(scenario, *other, stream).into_iter();
+            let mut theirs = theirs.filter(|it| it.base == segment.base);
+            let covers = |it: Range<i64>| it.start <= hit.start && hit.end <= it.end;
+            scenario.budget.is_intact(*other, stream, &hit)
+                && theirs.any(|it| {
+                    data_of(scenario, (*other, stream), it).is_some_and(|it| covers(it.2))
+                })
+        }
+    };
+    let keeper = (0..scenario.plan.shape.voters).find(has_copy)?;
+    if scenario.budget.is_avoided(voter, stream) {
+        return None;
+    }
+    // Only what is on a disk can rot, and the good copy must survive a power failure too.
+    for node in [voter, keeper] {
+        scenario.nodes.apply(node, SimAction::WriteBack);
+        scenario.budget.on_write_back(node);
+    }
+    scenario.budget.on_damage(voter, stream, hit.clone());
+    // The page that a process is writing is in the page cache.
+    let may_be_unreadable = !scenario.nodes.is_up(voter) || hit.end < data.end;
+    let offset = |position: i64| (position - segment.base) as usize;
+    let place = Place {
+        path: &path,
+        bytes: &bytes[..offset(data.end)],
+        at: offset(position),
+    };
+    place.damage(&mut scenario.nodes.cluster, voter, may_be_unreadable, rng)
+}
+
+/// Returns a random place. Many are at the end, which recovery could take for a torn tail.
+fn place_in(data: &Range<i64>, rng: &mut Rng) -> i64 {
+    let last_sector = data.start.max(data.end - SECTOR);
+    let first = if rng.u8(..4) == 0 {
+        last_sector
+    } else {
+        data.start
+    };
+    rng.i64(first..data.end)
+}
+
+/// A place in a file.
+struct Place<'a> {
+    path: &'a Path,
+    /// The file's bytes, up to the end of what may be damaged.
+    bytes: &'a [u8],
+    at: usize,
+}
+
+impl Place<'_> {
+    fn damage(
+        self,
+        cluster: &mut SimCluster,
+        node: usize,
+        may_be_unreadable: bool,
+        rng: &mut Rng,
+    ) -> Option<()> {
+        let Self { path, bytes, at } = self;
+        let sector = |at: usize| {
+            let start = at - at % SECTOR as usize;
+            start..bytes.len().min(start + SECTOR as usize)
+        };
+        let (own, other) = (sector(at), sector(rng.usize(..bytes.len())));
+        let (kind, at, new) = match rng.u8(..5) {
+            0 => ("a zeroed sector", own.start, vec![0; own.len()]),
+            1 => ("a lost write", at & !31, vec![0; own.end - (at & !31)]),
+            2 => {
+                let misdirected = bytes[other].iter().copied().take(own.len());
+                ("a misdirected write", own.start, misdirected.collect())
+            }
+            3 if may_be_unreadable => ("an unreadable page", at, Vec::new()),
+            _ => ("a flipped bit", at, vec![bytes[at] ^ 1 << rng.u8(..8)]),
+        };
+        tracing::warn!("node{node} gets {kind} at offset {at} of {}", name_of(path));
+        let damage = if new.is_empty() {
+            FileDamage::Unreadable
+        } else {
+            FileDamage::Bytes(&new)
+        };
+        let host = cluster.host(node);
+        damage
+            .apply(&mut cluster.simulation, host, path, at as u64)
+            .ok()
+    }
+}
+
+/// Makes the writes to one of a node's files fail.
+pub(super) fn fail_writes(scenario: &mut Scenario<'_>, node: usize, rng: &mut Rng) -> Option<()> {
+    let nodes = &mut scenario.nodes;
+    let path = rng.choice(paths(&nodes.cluster, node))?;
+    if name_of(&path).ends_with(".sum") && scenario.plan.avoids(Known::ChecksumsAreDropped) {
+        return None;
+    }
+    tracing::warn!("node{node} cannot write {}", name_of(&path));
+    nodes.apply(node, |host| SimAction::FailWrites(host, &path));
+    Some(())
+}
+
+/// Damages, deletes or truncates one file of a voter, or returns the copy that will be stale.
+pub(super) fn harm_file(
+    scenario: &mut Scenario<'_>,
+    voter: usize,
+    kind: Kind,
+    rng: &mut Rng,
+) -> Option<Copies> {
+    let is_of_recording = |path: &Path| {
+        path.extension()
+            .is_some_and(|it| it == "rec" || it == "sum")
+    };
+    let is_avoided = |path: &Path| {
+        let hides_loss =
+            kind == Kind::StaleFile || kind != Kind::DamageFile && is_of_recording(path);
+        hides_loss && scenario.plan.avoids(Known::LostFilesVote)
+    };
+    // The manual says that a member cannot tell an older version of these from the current one.
+    let undetected = [
+        node_state::FILE_NAME,
+        roster_file::FILE_NAME,
+        layout::FILE_NAME,
+    ];
+    let is_promised = |path: &Path| kind != Kind::StaleFile || !undetected.contains(&name_of(path));
+    let last = segments_of(scenario, voter, Stream::Log)
+        .pop()
+        .filter(|_| rng.bool());
+    let last = last
+        .map(|it| it.path_in(&path_of("archive", "")))
+        .filter(|it| !is_avoided(it));
+    let mut all = paths(&scenario.nodes.cluster, voter);
+    all.retain(|it| is_promised(it) && !is_avoided(it));
+    let path = last.or_else(|| rng.choice(all))?;
+    let nodes = &mut scenario.nodes;
+    if kind != Kind::StaleFile {
+        nodes.kill(voter);
+    }
+    let (bytes, host) = (
+        read(&nodes.cluster, voter, &path)?,
+        nodes.cluster.host(voter),
+    );
+    let data = used(&bytes)?;
+    let at = place_in(&(0..data.end as i64), rng) as usize;
+    if is_of_recording(&path) {
+        for stream in [Stream::Log, Stream::Output, Stream::Snapshot] {
+            scenario.budget.on_damage(voter, stream, EVERYWHERE);
+        }
+    } else {
+        nodes.all[voter]
+            .damaged_files
+            .push(name_of(&path).to_owned());
+    }
+    tracing::warn!("{kind} of node{voter} hits {}", name_of(&path));
+    let simulation = &mut nodes.cluster.simulation;
+    match kind {
+        Kind::StaleFile => return Some(Copies(vec![(path, bytes)])),
+        Kind::TruncateFile => simulation.write_file(host, &path, &bytes[..at]).ok()?,
+        Kind::DeleteFile => {
+            simulation.remove_file(host, &path).ok()?;
+            if is_of_recording(&path) && rng.bool() {
+                // The segment may have no checksums yet.
+                let _ = simulation.remove_file(host, &path.with_extension("sum"));
+            }
+        }
+        _ => {
+            let (path, bytes) = (&*path, &bytes[..data.end]);
+            Place { path, bytes, at }.damage(&mut nodes.cluster, voter, true, rng)?;
+        }
+    }
+    nodes.apply(voter, SimAction::WriteBack);
+    Some(Copies(Vec::new()))
+}

@@ -1,0 +1,146 @@
+//! The settings that a plan gives to the simulated world and to its nodes.
+
+use taranis_archive::checksum::Checksum;
+use taranis_runtime::{
+    config::{Bytes, Nanos},
+    sim::{Delay, DiskFaults, Settings},
+};
+
+use crate::{
+    module::membership::settings::Mode,
+    node::{Member, Members, NodeSettings},
+    testkit::sim::{
+        bug::Bug,
+        configs::{self, machine_of},
+        plan::{Feature, Kind, Known, Plan},
+    },
+};
+
+/// The lookup of an unknown name takes up to this long, as with a name server that does not answer.
+const LOOKUP_NS: u64 = 10_000_000_000;
+/// The longest time for which a thread parks.
+const IDLE_NS: u64 = 40_000_000;
+/// The time in which the kernels of a short run write back, and a purge delay that exceeds it.
+const WRITEBACK_NS: u64 = 200_000_000;
+const PURGE_DELAY: Nanos = Nanos(300_000_000);
+const BACKUP_INTERVAL: Nanos = Nanos(300_000_000);
+
+pub(super) fn world(plan: &Plan) -> Settings {
+    let mut world = configs::world(plan.seed);
+    world.unknown_name = Delay::between(0, LOOKUP_NS);
+    // Only the threads of one process wake each other.
+    if !plan.has(Feature::ServiceProcesses) {
+        world.longest_idle_ns = IDLE_NS;
+    }
+    if plan.has(Feature::ShortWrites) {
+        world.disk.short_ppm = 50_000;
+    }
+    world
+}
+
+/// Returns how a node's disk behaves when its machine loses power.
+pub(super) fn disk_faults(plan: &Plan, node: usize) -> DiskFaults {
+    let mut faults = DiskFaults::seeded(plan.seed.wrapping_add(node as u64));
+    let purges = plan.has(Feature::Purges) || plan.has(Feature::LatePurges);
+    if purges && plan.shape.sync_level == 0 || faults.writeback_ns == 5_000_000_000 {
+        faults.writeback_ns = WRITEBACK_NS;
+    }
+    if plan.may_lose_data() && plan.avoids(Known::TornFrameIsKept) {
+        faults.torn_ppm = 0;
+    }
+    faults
+}
+
+/// Returns the checksum for a node's archive, which a disk that tears blocks needs.
+pub(super) fn checksum(plan: &Plan, node: usize) -> Option<Checksum> {
+    let is_torn = disk_faults(plan, node).torn_ppm > 0;
+    (is_torn && plan.has_fault(&[Kind::PowerCut, Kind::Remount])).then_some(Checksum::Crc32c)
+}
+
+/// Returns the list of the first `count` members.
+pub(super) fn members(plan: &Plan, count: usize) -> Members {
+    if plan.has(Feature::Hostnames) {
+        return configs::named_members(count);
+    }
+    configs::members(count)
+}
+
+/// Returns the settings of a voter or the learner. `is_turned_on` is whether it has the late features.
+pub(super) fn member(plan: &Plan, node: usize, is_turned_on: bool) -> NodeSettings {
+    let members = members(plan, plan.shape.voters.max(node + 1));
+    let mut settings = with_shape(plan, &members, node);
+    let has = |always, late| plan.has(always) || plan.has(late) && is_turned_on;
+    if plan.has(Feature::Hostnames) {
+        let channel = format!("aeron:udp?endpoint=node{node}:0");
+        settings
+            .archive
+            .server
+            .replication_channel
+            .clone_from(&channel);
+        settings.cluster.context.replication_channel = channel;
+    }
+    if has(Feature::Roster, Feature::LateRoster) {
+        settings.added.membership.mode = Mode::Roster;
+    }
+    if plan.bug == Some(Bug::UnverifiedDisks) || plan.has(Feature::LateChecksums) && !is_turned_on {
+        settings.added.integrity.checksums = Some(false);
+    }
+    let cluster = &mut settings.cluster.context;
+    if has(Feature::Purges, Feature::LatePurges) {
+        cluster.snapshots_kept = 2;
+        cluster.purge_delay = if plan.shape.sync_level == 0 {
+            PURGE_DELAY
+        } else {
+            Nanos(0)
+        };
+    }
+    if plan.has(Feature::AutomaticSnapshots) {
+        cluster.snapshot_log_length = Bytes(64 << 10);
+    }
+    settings
+}
+
+pub(super) fn backup(plan: &Plan) -> NodeSettings {
+    let mut settings = with_shape(plan, &members(plan, plan.shape.voters), plan.backup());
+    let backup = &mut settings.backup;
+    backup.endpoint = format!("10.0.0.{}:0", machine_of(plan.backup()));
+    (backup.interval, backup.cool_down_interval) = (BACKUP_INTERVAL, BACKUP_INTERVAL);
+    settings.fill_for_backup();
+    settings
+}
+
+/// Returns the settings of another cluster, whose only member is on a voter's machine and uses ports
+/// that the other voters do not know.
+pub(super) fn alone(plan: &Plan, node: usize) -> NodeSettings {
+    let endpoint = |port: u16| format!("127.0.0.1:{port}");
+    let alone = Member {
+        id: i32::from(machine_of(node)) - 1,
+        ingress: endpoint(21_001),
+        consensus: endpoint(21_002),
+        log: endpoint(21_003),
+        catchup: endpoint(0),
+        archive: endpoint(21_004),
+        archive_response: None,
+        egress_response: None,
+    };
+    let members = Members::new(vec![alone]).expect("the endpoints have ports");
+    with_shape(plan, &members, node)
+}
+
+fn with_shape(plan: &Plan, members: &Members, node: usize) -> NodeSettings {
+    let (shape, timeout) = (&plan.shape, plan.shape.heartbeat_timeout.0);
+    let mut settings = configs::node(members, node, shape.threading_mode);
+    let storage = &mut settings.archive.storage;
+    storage.segment_file_length = shape.segment_length;
+    (storage.file_sync_level, storage.catalog_file_sync_level) =
+        (shape.sync_level, shape.sync_level);
+    storage.record_checksum = checksum(plan, node);
+    let cluster = &mut settings.cluster.context;
+    cluster.log_channel = format!("aeron:udp?term-length={}", shape.term_length);
+    cluster.leader_heartbeat_timeout = Nanos(timeout);
+    cluster.leader_heartbeat_interval = Nanos(timeout / 5);
+    cluster.election_timeout = Nanos(timeout / 2);
+    cluster.election_status_interval = Nanos(timeout / 10);
+    cluster.startup_canvass_timeout = Nanos(2 * timeout);
+    settings
+}
