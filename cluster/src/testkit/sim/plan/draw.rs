@@ -73,10 +73,11 @@ impl Plan {
         let span_ns = plan.heartbeat_timeout_ns() * rng.u64(2..8);
         let count = rng.usize(4..10);
         while plan.faults.len() < count {
-            let kind = match pick(&mut rng, &kinds) {
-                Kind::OldBuild if !plan.has_fault(&[Kind::NewBuild]) => Kind::NewBuild,
-                kind => kind,
-            };
+            let kind = pick(&mut rng, &kinds);
+            // The first build is a wrong one only during or after an upgrade.
+            if kind == Kind::OldBuild && !plan.has_fault(&[Kind::NewBuild]) {
+                plan.add(Kind::NewBuild, span_ns, &mut rng);
+            }
             plan.add(kind, span_ns, &mut rng);
         }
         plan.faults.sort_by_key(|it| it.at_ns);
