@@ -251,14 +251,14 @@ mod tests {
     use super::*;
 
     fn plans() -> impl Iterator<Item = Plan> {
-        (1..=500).map(|seed| Plan::draw(seed, &Constraints::default()))
+        (1..=1_000).map(|seed| Plan::draw(seed, &Constraints::default()))
     }
 
     #[test]
     fn drawn_plans_are_valid_and_have_five_faults_on_average() {
         assert_eq!(plans().find_map(|it| it.contradiction()), None);
         let faults = plans().flat_map(|it| it.faults);
-        assert!(faults.filter(|it| it.kind != Kind::Snapshot).count() > 5 * 500);
+        assert!(faults.filter(|it| it.kind != Kind::Snapshot).count() > 5 * 1_000);
     }
 
     #[test]
