@@ -35,6 +35,24 @@ fn message(stream_id: i32, number: usize) -> Vec<u8> {
     vec![stream_id as u8 ^ number as u8 | 1; 3_000 + number * 977 % 9_000]
 }
 
+/// Unpacks an archive directory, and returns the settings that open it.
+fn unpack(packed: &[u8], disk: &FreshDir, segment_file_length: Bytes) -> Storage {
+    kept::unpack(packed, disk.path()).unwrap();
+    Storage {
+        dir: disk.path().to_owned(),
+        segment_file_length,
+        ..Storage::default()
+    }
+}
+
+/// Returns the recording id, stream id and stop position of each recording.
+fn listed(archive: &mut Archive<'_>) -> Vec<(i64, i32, i64)> {
+    let all = archive.list_recordings(0, 10).unwrap();
+    all.iter()
+        .map(|one| (one.recording_id, one.stream_id, one.stop_position))
+        .collect()
+}
+
 fn replay(archive: &mut Archive<'_>, (id, stream_id, messages, end): (i64, i32, usize, i64)) {
     let replay = Replay {
         recording_id: id,
@@ -58,24 +76,14 @@ fn replay(archive: &mut Archive<'_>, (id, stream_id, messages, end): (i64, i32, 
 #[test]
 fn an_archive_of_the_first_release_is_opened_whole() {
     let (disk, shm) = (FreshDir::on_disk("kept"), FreshDir::in_shm("kept"));
-    kept::unpack(FIRST, disk.path()).unwrap();
-    let storage = Storage {
-        dir: disk.path().to_owned(),
-        segment_file_length: Bytes(256 << 10),
-        ..Storage::default()
-    };
+    let storage = unpack(FIRST, &disk, Bytes(256 << 10));
     let _driver = run_driver(shm.path(), DriverSettings::default());
     let settings = (storage, ArchiveSettings::default());
     let _archive = run_archive(shm.path(), settings, plain());
     let mut client = client(shm.path());
     let mut archive = Archive::connect(&mut client, context()).unwrap();
-    let there = archive.list_recordings(0, 10).unwrap();
-    let there: Vec<_> = there
-        .iter()
-        .map(|one| (one.recording_id, one.stream_id, one.stop_position))
-        .collect();
     let expected = RECORDINGS.map(|(id, stream_id, _, end)| (id, stream_id, end));
-    assert_eq!(there, expected);
+    assert_eq!(listed(&mut archive), expected);
     for recording in RECORDINGS {
         replay(&mut archive, recording);
     }
@@ -95,12 +103,7 @@ const FORMAT_4_RECORDINGS: [(i64, i32, i64); 4] = [
 #[test]
 fn an_archive_of_957d1fb2_is_opened_whole_and_its_checksums_find_damage() {
     let (disk, shm) = (FreshDir::on_disk("kept-4"), FreshDir::in_shm("kept-4"));
-    kept::unpack(FORMAT_4, disk.path()).unwrap();
-    let storage = Storage {
-        dir: disk.path().to_owned(),
-        segment_file_length: Bytes(64 << 10),
-        ..Storage::default()
-    };
+    let storage = unpack(FORMAT_4, &disk, Bytes(64 << 10));
     let _driver = run_driver(shm.path(), DriverSettings::default());
     let mut setup = set_up(shm.path(), (storage, ArchiveSettings::default()), false).unwrap();
     let (interval_ns, rate) = (0, 1 << 20);
@@ -108,12 +111,7 @@ fn an_archive_of_957d1fb2_is_opened_whole_and_its_checksums_find_damage() {
     let _archive = run_setup(setup, plain());
     let mut client = client(shm.path());
     let mut archive = Archive::connect(&mut client, context()).unwrap();
-    let there = archive.list_recordings(0, 10).unwrap();
-    let there: Vec<_> = there
-        .iter()
-        .map(|one| (one.recording_id, one.stream_id, one.stop_position))
-        .collect();
-    assert_eq!(there, FORMAT_4_RECORDINGS);
+    assert_eq!(listed(&mut archive), FORMAT_4_RECORDINGS);
 
     let catalog = fs::read(disk.join(layout::FILE_NAME)).unwrap();
     let catalog = Catalog::decode(&catalog, None).unwrap();

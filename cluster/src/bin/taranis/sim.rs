@@ -98,7 +98,7 @@ pub(crate) struct Sim {
 }
 
 impl Sim {
-    /// Returns whether the command makes more than one run, whose warnings nobody could tell apart.
+    /// Returns whether the command makes more than one run, so that their warnings would be mixed.
     pub(crate) const fn has_many_runs(&self) -> bool {
         self.seeds.is_some() || self.fresh.is_some() || self.shrink
     }

@@ -1,5 +1,5 @@
-//! The invariants that a sound majority serves while the other faults go on, and that nobody deposes
-//! its leader if that is sound too.
+//! The invariants that a sound majority serves while the other faults go on, and that it keeps a
+//! leader that is sound too.
 
 use crate::testkit::sim::observer::MemberState;
 

@@ -20,8 +20,8 @@ listed! {
         /// A member that has lost the end of its log with a file votes as if it were whole. No segment
         /// is deleted or truncated, and no file is stale.
         LostFilesVote,
-        /// A snapshot install drops the member's output stream, and nobody fetches it again. Old output
-        /// may be missing once every voter has installed a snapshot or lost its disk.
+        /// A snapshot install drops the member's output stream, and the member does not fetch it
+        /// again. Old output may be missing once every voter has installed a snapshot or lost its disk.
         InstallDropsOutput,
         /// A service that starts deletes its output stream if damage in it is not repaired at once. Only
         /// one voter's output is damaged.

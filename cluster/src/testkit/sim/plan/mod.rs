@@ -175,9 +175,14 @@ impl Plan {
 
     /// Returns the indexes of the nodes that the run has.
     pub(super) fn nodes(&self) -> impl Iterator<Item = usize> + use<> {
-        let learner = self.has(Feature::Learner).then_some(self.learner());
         let backup = self.has(Feature::Backup).then_some(self.backup());
-        (0..self.shape.voters).chain(learner).chain(backup)
+        self.members().chain(backup)
+    }
+
+    /// Returns the indexes of the voters and the learner.
+    pub(super) fn members(&self) -> impl Iterator<Item = usize> + use<> {
+        let learner = self.has(Feature::Learner).then_some(self.learner());
+        (0..self.shape.voters).chain(learner)
     }
 
     pub(super) const fn heartbeat_timeout_ns(&self) -> u64 {

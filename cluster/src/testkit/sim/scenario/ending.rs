@@ -190,53 +190,44 @@ fn answer_last_request(scenario: &mut Scenario<'_>) -> Result<(), SimError> {
 /// Waits for one more order's response and fill, and then has another consumer read all fills, beginning
 /// at this member.
 fn consume_all(scenario: &mut Scenario<'_>, member: usize) -> Result<(), SimError> {
-    let (plan, last_id) = (scenario.plan, scenario.clients.orders + 1);
-    scenario.clients.allow_orders(last_id);
+    scenario.clients.allow_orders(scenario.clients.orders + 1);
+    await_last_fill(scenario, "the last order's response and fill")?;
+    if let Some(gateway) = &mut scenario.clients.gateway {
+        gateway.consume(Cursor::START, Some(member as i32));
+    }
+    await_last_fill(scenario, "a late consumer to catch up")
+}
+
+/// Waits until the last order is answered, and the current consumer has its fill.
+fn await_last_fill(scenario: &mut Scenario<'_>, what: &'static str) -> Result<(), SimError> {
+    let (plan, last_id) = (scenario.plan, scenario.clients.orders);
     let voters = &scenario.nodes.all[..plan.shape.voters];
     let may_lack_output =
         plan.avoids(Known::InstallDropsOutput) && voters.iter().all(|it| it.has_lost_output);
-    for what in [
-        "the last order's response and fill",
-        "a late consumer to catch up",
-    ] {
-        // The first refusal may be from a time when the members that have the output were down.
-        let mut refusals = 0;
-        scenario.wait(what, |it| {
-            let Some(gateway) = &mut it.clients.gateway else {
-                return true;
-            };
-            let report = gateway.report().clone();
-            if report.lost_responses > 0 {
-                it.coverage.on_branch(Branch::ResponsesLost);
-            }
-            if let Some(Refusal::Purged(oldest)) = report.refusal {
-                refusals += 1;
-                gateway.consume(
-                    if may_lack_output {
-                        oldest
-                    } else {
-                        report.cursor
-                    },
-                    None,
-                );
-                if refusals > 1 && !may_lack_output {
+    // The first refusal may be from a time when the members that have the output were down.
+    let mut was_refused = false;
+    scenario.wait(what, |it| {
+        let Some(gateway) = &mut it.clients.gateway else {
+            return true;
+        };
+        let report = gateway.report().clone();
+        if report.lost_responses > 0 {
+            it.coverage.on_branch(Branch::ResponsesLost);
+        }
+        match report.refusal {
+            Some(Refusal::Purged(oldest)) if may_lack_output => gateway.consume(oldest, None),
+            Some(Refusal::Purged(oldest)) => {
+                gateway.consume(report.cursor, None);
+                if std::mem::replace(&mut was_refused, true) {
                     let lost = format!("the output before position {} is lost", oldest.position());
                     it.nodes.cluster.observer.rules.on_violation(lost);
                 }
             }
-            let consumed = report.fills.map(|(_, last)| last);
-            (report.committed, report.answered, consumed) == (last_id, last_id, Some(last_id))
-        })?;
-        if let Some(gateway) = scenario
-            .clients
-            .gateway
-            .as_mut()
-            .filter(|_| what.contains("last"))
-        {
-            gateway.consume(Cursor::START, Some(member as i32));
+            _ => {}
         }
-    }
-    Ok(())
+        let consumed = report.fills.map(|(_, last)| last);
+        (report.committed, report.answered, consumed) == (last_id, last_id, Some(last_id))
+    })
 }
 
 /// Waits until the archives contain only recordings that their members' recording logs name. A service may
@@ -286,8 +277,10 @@ fn compare(scenario: Scenario<'_>, election_ns: u64) -> Result<Outcome, SimError
         coverage,
         ..
     } = scenario;
-    let members = || plan.nodes().filter(|it| *it != plan.backup());
-    let states: Vec<_> = members().map(|it| Some(nodes.shown(it)?.service)).collect();
+    let states: Vec<_> = plan
+        .members()
+        .map(|it| Some(nodes.shown(it)?.service))
+        .collect();
     let (bids, cluster) = (clients.done.expect("it was waited for"), &nodes.cluster);
     let mut broken = verify(
         &bids,
@@ -295,7 +288,7 @@ fn compare(scenario: Scenario<'_>, election_ns: u64) -> Result<Outcome, SimError
         &states,
     )
     .differences;
-    broken.extend(members().filter_map(|member| {
+    broken.extend(plan.members().filter_map(|member| {
         let problem = Problem::of(cluster.observer.counter(member, Area::History.type_id())?)?;
         (problem != Cause::ReplayUnchecked.into()).then(|| format!("member {member}: {problem}"))
     }));
@@ -307,7 +300,7 @@ fn compare(scenario: Scenario<'_>, election_ns: u64) -> Result<Outcome, SimError
     if !broken.is_empty() {
         return Err(SimError::Broken(broken));
     }
-    for path in members().flat_map(|it| files::paths(cluster, it)) {
+    for path in plan.members().flat_map(|it| files::paths(cluster, it)) {
         for (part, branch) in [
             ("/cut-", Branch::RecordingCut),
             (".kept-", Branch::FileSetAside),

@@ -180,7 +180,10 @@ fn begin(scenario: &mut Scenario<'_>, active: &mut Active) -> Option<()> {
         }
         Kind::Isolate | Kind::CutOff | Kind::Deafen | Kind::Mute | Kind::Split => {}
         Kind::CutLink | Kind::CutOneWay | Kind::CutLong | Kind::BadLinks | Kind::SlowLinks => {}
-        Kind::SwapAddresses => [node, active.peer].map(|it| take_address(nodes, it, rng))[0],
+        Kind::SwapAddresses => {
+            take_address(nodes, node, rng);
+            take_address(nodes, active.peer, rng);
+        }
         Kind::SlowDisk => simulation.stall_disk(host, lasts_ns),
         Kind::HungDisk => simulation.stall_disk(host, FOR_GOOD_NS),
         Kind::FullDisk => simulation.set_disk_full(host, true),
@@ -344,7 +347,7 @@ fn check_activation(scenario: &mut Scenario<'_>) {
     }
     nodes.is_activated = true;
     scenario.coverage.on_branch(Branch::VersionActivated);
-    for node in plan.nodes().filter(|it| *it != plan.backup()) {
+    for node in plan.members() {
         if std::mem::replace(&mut nodes.all[node].highest_version, NEW_VERSION) == NEW_VERSION {
             continue;
         }

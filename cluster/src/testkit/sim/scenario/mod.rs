@@ -160,8 +160,7 @@ impl<'p> Scenario<'p> {
     fn wait_for_all(&mut self, what: &'static str) -> Result<(), SimError> {
         let goal = self.clients.answered as i64;
         self.wait(what, |it| {
-            let mut members = it.plan.nodes().filter(|node| *node != it.plan.backup());
-            let has_all = members.all(|member| {
+            let has_all = it.plan.members().all(|member| {
                 let shown = it.nodes.shown(member);
                 shown.is_some_and(|shown| shown.service.count >= goal)
             });
