@@ -11,6 +11,7 @@ use crate::{
         activation_toggle,
         monitoring::problem::{Area, Cause, Problem},
     },
+    storage::recording_log::layout,
     testkit::{
         demo::verify::verify,
         sim::{
@@ -250,8 +251,11 @@ fn check_leaks(scenario: &mut Scenario<'_>) -> Result<(), SimError> {
     let deadline_ns = scenario.now_ns() + CLEAN_UP_NS;
     loop {
         let cluster = &scenario.nodes.cluster;
-        // A member that has lost its list of recordings keeps them for the operator.
-        let is_checked = |voter: &usize| scenario.nodes.all[*voter].damaged_files.is_empty();
+        // A member that has lost `recording.log` keeps its recordings for the operator.
+        let is_checked = |voter: &usize| {
+            let damaged = &scenario.nodes.all[*voter].damaged_files;
+            damaged.iter().all(|it| it != layout::FILE_NAME)
+        };
         let leaks = voters.clone().filter(is_checked).flat_map(|voter| {
             let (host, checksum) = (cluster.host(voter), settings::checksum(plan, voter));
             let leaked = leaked_recordings(&cluster.simulation, host, checksum).into_iter();
