@@ -14,9 +14,10 @@ use crate::{
 pub use crate::{
     conductor::inspector::{
         counters::IntegrityCounter,
-        link::{Damage, End, RepairLink, Report, Request},
+        link::{Damage, End, RecoveredEnd, RepairLink, Report, Request},
         scrub::ScrubSettings,
     },
+    io_failure::read_at_most,
     sums::{IS_DAMAGED, PAGE, SECTOR},
 };
 

@@ -28,7 +28,11 @@ use taranis_runtime::{
 
 use taranis_transport::driver::save_errors;
 
-use crate::{conductor::ArchiveSettings, io_failure::is_absent, timers::next_period_ns};
+use crate::{
+    conductor::ArchiveSettings,
+    io_failure::{is_absent, read_at_most},
+    timers::next_period_ns,
+};
 
 const FILE_NAME: &str = "archive-mark.dat";
 /// The interval between heartbeats.
@@ -37,6 +41,8 @@ const BEAT_NS: i64 = 1_000_000_000;
 pub(crate) const LIVENESS_MS: i64 = 10_000;
 
 const PAGE_LENGTH: usize = 4096;
+/// The maximum length of a link file, which holds a path.
+const LINK_LENGTH_MAX: u64 = 64 << 10;
 
 /// The mark file of a running archive, open for writing.
 #[derive(Debug)]
@@ -204,7 +210,7 @@ const ENDED_MS: i64 = -1;
 /// (`archive-mark.lnk`) points there.
 pub(crate) fn path_of(disk: &dyn Disk, directory: &Path) -> io::Result<PathBuf> {
     let mark = directory.join(FILE_NAME);
-    match disk.read(&link::path_of(&mark)) {
+    match read_at_most(disk, &link::path_of(&mark), LINK_LENGTH_MAX) {
         Ok(text) => Ok(link::target(&mark, &text)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(mark),
         Err(error) => Err(error),

@@ -134,6 +134,7 @@ pub mod __private {
         secret_ids::{SECRET_SESSION_IDS, hide_session_ids},
         settings::toml_text::to_reusable_toml,
     };
+    pub use crate::operator::plan::loss_by_seeding;
     pub use crate::testkit::sim::{
         coverage::Coverage,
         plan::{Constraints, Plan, shrink_plan},

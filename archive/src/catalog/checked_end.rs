@@ -6,15 +6,16 @@ use std::{io, path::Path};
 use taranis_runtime::io::{Disk, Durability};
 
 use super::{
-    Recording,
-    coverage::Coverage,
+    Catalog, Recording,
+    coverage::{Coverage, Names},
     losses::path_of,
-    recover::run_tag,
+    recover::{Decision, EntryState, Search, SummedFacts, decide, run_tag},
     repair::Repair,
     walk::{FrameExpectations, Tail, walk_marked},
 };
 use crate::{
     checksum::Checksum,
+    context::is_snapshot,
     recorder::{Evidence, UNSYNCED_SEGMENTS},
     segment::SegmentFiles,
     sums::{RecentCrcs, Unstored, recovery},
@@ -24,6 +25,7 @@ use crate::{
 pub(crate) struct Findings<'a> {
     pub(crate) directory: &'a Path,
     pub(crate) files: &'a SegmentFiles,
+    pub(crate) names: &'a Names,
     pub(crate) evidence: &'a Evidence,
     pub(crate) checksum: Option<Checksum>,
     /// The durability of a completed write.
@@ -38,11 +40,23 @@ pub(crate) struct CheckedEnd {
     incomplete_from: i64,
     unstored: Option<Unstored>,
     recent: RecentCrcs,
+    synced: i64,
     /// The position before which nothing is torn, if a power failure may have torn data.
-    pub(crate) certain_end: Option<i64>,
+    torn_from: Option<i64>,
 }
 
 impl CheckedEnd {
+    /// Returns a position before which no power failure has torn the recording.
+    pub(crate) fn certain_end(&self) -> i64 {
+        self.torn_from.unwrap_or(self.synced)
+    }
+
+    /// Returns whether a power failure has cut a stopped recording, or may have torn it.
+    pub(crate) fn is_doubtful(&self, recording: &Recording) -> bool {
+        let stop = recording.stop.map(|it| it.position);
+        self.torn_from.is_some_and(|it| Some(it) < stop)
+    }
+
     /// Completes the recording's checksum files. Call this before its data is cut.
     pub(crate) fn complete(
         &self,
@@ -55,7 +69,8 @@ impl CheckedEnd {
         let crash = recovery::Crash {
             unstored: self.unstored,
             recent: &self.recent,
-            is_adopted: self.certain_end.is_some(),
+            synced: self.synced,
+            is_adopted: self.torn_from.is_some(),
             has_unchecked_part: coverage != Coverage::Whole,
         };
         recovery::complete(disk, directory, recording, range, crash)
@@ -63,72 +78,101 @@ impl CheckedEnd {
 }
 
 impl Findings<'_> {
+    /// Gathers the evidence about the end of a recording, and weighs it.
+    pub(super) fn decision(
+        &self,
+        disk: &dyn Disk,
+        catalog: &Catalog,
+        recording: &Recording,
+    ) -> io::Result<Decision> {
+        let (id, start) = (recording.id, recording.start_position);
+        let saved = self.evidence.unstored(id, run_tag(recording));
+        let state = match (recording.stop, saved) {
+            (Some(stop), _) if catalog.is_sealed(recording) => EntryState::Sealed(stop.position),
+            (Some(stop), _) => EntryState::Stopped(stop.position),
+            (None, Some((position, ..))) if position >= start => EntryState::Saved(position),
+            (None, _) => EntryState::Active,
+        };
+        let has_later_checksum = match state {
+            // A snapshot is never extended.
+            EntryState::Sealed(_) if is_snapshot(&recording.original_channel) => false,
+            EntryState::Sealed(end) | EntryState::Stopped(end) | EntryState::Saved(end) => {
+                recovery::is_entry_ahead(disk, self.directory, recording, end)?
+            }
+            EntryState::Active => false,
+        };
+        let synced = catalog.synced(id);
+        // A recorder creates the next segment file before the full one counts as synced, and a
+        // checksum file only after its segment has data.
+        let reached = (synced > start).then(|| recording.segment_base(synced));
+        let last = reached.max(self.names.last_with_sums(id));
+        let length = u64::from(recording.geometry.segment_length().unsigned_abs());
+        Ok(decide(&SummedFacts {
+            state,
+            synced: synced.max(start),
+            is_cached: self.evidence.is_of_this_boot(),
+            durability: self.durability,
+            has_later_checksum,
+            lacks_last_file: last.is_some_and(|it| self.files.file_length(id, it) < Some(length)),
+        }))
+    }
+
     /// Finds the end of a recording without changing any file.
     pub(crate) fn end_of(
         &self,
         disk: &dyn Disk,
+        catalog: &Catalog,
         recording: &Recording,
-        is_sealed: bool,
     ) -> io::Result<CheckedEnd> {
-        let (id, start, geometry) = (recording.id, recording.start_position, &recording.geometry);
+        let decision = self.decision(disk, catalog, recording)?;
+        let (id, geometry, floor) = (recording.id, &recording.geometry, decision.floor);
+        let synced = catalog.synced(id).max(recording.start_position);
         let stop = recording.stop.map(|stop| stop.position);
         let last = self.files.of(id).next_back();
         let limit = stop.or_else(|| last.map(|(base, _)| geometry.next_base(base)));
-        let limit = limit.unwrap_or(start).max(start);
+        let limit = limit.unwrap_or(floor).max(floor);
         let end = |stop, stored_to, incomplete_from, unstored: Option<_>| CheckedEnd {
             repair: self.repair(recording, stop, unstored.is_some()),
             stored_to,
             incomplete_from,
             unstored,
             recent: RecentCrcs::default(),
-            certain_end: None,
+            synced,
+            torn_from: None,
         };
-        let is_cached = self.evidence.is_of_this_boot();
-        if is_sealed {
-            // A power failure may have undone an extension, except for the entry of the last sector.
-            let is_extended =
-                !is_cached && recovery::is_entry_ahead(disk, self.directory, recording, limit)?;
-            return Ok(end(limit, limit, limit - i64::from(is_extended), None));
+        let written_end = |range| recovery::written_end(disk, self.directory, recording, &range);
+        if catalog.is_sealed(recording) {
+            return Ok(end(floor, floor, floor, None));
         }
-        if stop.is_none()
-            && let Some((recorded, unstored, recent)) =
-                self.evidence.unstored(id, run_tag(recording))
-            && (start..=limit).contains(&recorded)
-        {
-            let stored_to = recovery::written_end(
-                disk,
-                self.directory,
-                recording,
-                &(unstored.from.max(start)..recorded),
-            )?;
+        let saved = self.evidence.unstored(id, run_tag(recording));
+        if let (Search::None, None, Some((_, unstored, recent))) = (decision.search, stop, saved) {
+            let stored_to = written_end(unstored.from.max(recording.start_position)..floor)?;
             return Ok(CheckedEnd {
                 recent: recent.clone(),
-                ..end(recorded, stored_to, unstored.from, Some(unstored))
+                ..end(floor, stored_to, unstored.from, Some(unstored))
             });
         }
         let unsynced = i64::from(geometry.segment_length()) * (UNSYNCED_SEGMENTS as i64 - 1);
-        let first = (recording.segment_base(start.max(limit - 1)) - unsynced).max(start);
-        let written = recovery::written_end(disk, self.directory, recording, &(first..limit))?;
-        let mut certain_end = None;
-        let position = if is_cached || self.durability == Durability::OnDisk {
-            self.walk(disk, recording, stop.unwrap_or(written), limit)?
-        } else {
-            let found = recovery::survivors(disk, self.directory, recording, first..written)?;
-            certain_end = Some(found.certain_end);
-            self.walk(
-                disk,
-                recording,
-                found.certain_end,
-                found.first_lost.map_or(limit, |it| it.min(limit)),
-            )?
+        let first = (recording.segment_base(synced.max(limit - 1)) - unsynced).max(synced);
+        let written = written_end(first..limit)?;
+        let (from, limit) = match decision.search {
+            Search::None => (floor, floor),
+            Search::Written => (written.max(floor), limit),
+            Search::Survivors => {
+                let found = recovery::survivors(disk, self.directory, recording, first..written)?;
+                let lost = found.first_lost.unwrap_or(limit);
+                (found.certain_end.max(floor), lost.min(limit))
+            }
         };
-        let incomplete_from = if is_cached {
-            written
+        let position = self.walk(disk, recording, from, limit)?;
+        // An extension may have been undone, except for the entry of the last sector.
+        let incomplete_from = if self.evidence.is_of_this_boot() {
+            written.min(position - i64::from(decision.is_uncertain))
         } else {
             first.min(position - 1)
         };
         Ok(CheckedEnd {
-            certain_end,
+            torn_from: (decision.search == Search::Survivors).then_some(from),
             ..end(position, written, incomplete_from, None)
         })
     }

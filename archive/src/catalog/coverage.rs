@@ -44,6 +44,20 @@ impl Names {
         Self(entries.iter().map(|it| it.name.clone()).collect())
     }
 
+    /// Returns the base position of a recording's last segment that has a checksum file.
+    pub(super) fn last_with_sums(&self, recording_id: i64) -> Option<i64> {
+        // The dot follows the hyphen in ASCII.
+        let (from, to) = (format!("{recording_id}-"), format!("{recording_id}."));
+        let segments = self.0.range(from..to).filter_map(|it| sums::segment_of(it));
+        segments.map(|it| it.base).max()
+    }
+
+    /// Returns the ids of the recordings with a checksum file that an operator has set aside.
+    fn with_ignored_sums(&self) -> impl Iterator<Item = i64> {
+        let ignored = self.0.iter().filter_map(|it| it.strip_suffix(IGNORED));
+        ignored.filter_map(|name| Some(sums::segment_of(name)?.recording_id))
+    }
+
     /// Returns the segment files of a stopped recording that lack a checksum file, unless an
     /// operator has set that aside.
     pub(crate) fn without_sums(&self, recording: &Recording) -> Vec<SegmentName> {
@@ -71,6 +85,10 @@ pub(super) fn check(
     catalog: &mut Catalog,
 ) -> io::Result<()> {
     let names = Names::among(&disk.list(directory)?);
+    for id in names.with_ignored_sums() {
+        let slot = catalog.entries.entry(id);
+        slot.and_modify(|it| it.has_ignored_sums = true);
+    }
     let mut changed = Vec::new();
     for recording in catalog.from(i64::MIN) {
         match catalog.coverage(recording.id) {

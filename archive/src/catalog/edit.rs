@@ -207,6 +207,7 @@ impl Catalog {
             } else {
                 Coverage::None
             },
+            has_ignored_sums: false,
             entry: EntryContent::Valid(recording),
         };
         let mut body = slot.body();
@@ -291,6 +292,9 @@ impl Catalog {
         } else {
             Coverage::None
         };
+        if let Some(slot) = self.entries.get_mut(&id) {
+            slot.seal.on_extension();
+        }
         self.edited_as(id, coverage, |recording| {
             recording.control_session_id = by.control_session_id;
             recording.correlation_id = by.correlation_id;
@@ -336,6 +340,10 @@ impl Catalog {
             correlation_id: old.correlation_id,
             ..by.content.recording(id, by.stop)
         };
+        self.room_to_exchange(&recording)?;
+        if let Some(slot) = self.entries.get_mut(&id) {
+            slot.seal.on_replacement();
+        }
         self.exchanged(recording)
     }
 
@@ -410,6 +418,7 @@ impl Catalog {
             return Err(RefusedEdit::Unknown(id));
         };
         edit(recording);
+        slot.seal.limit_to(recording);
         let mut changes = Changes::default();
         let body = slot.body();
         let before = std::mem::replace(&mut slot.coverage, coverage);

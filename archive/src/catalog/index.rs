@@ -49,6 +49,8 @@ pub(super) struct Slot {
     pub(super) checksum: i32,
     pub(super) seal: Seal,
     pub(super) coverage: Coverage,
+    /// Whether an operator has set one of the recording's checksum files aside.
+    pub(super) has_ignored_sums: bool,
     pub(super) entry: EntryContent,
 }
 
@@ -135,14 +137,16 @@ impl Catalog {
             other => EntryContent::Other(other, raw.frame[ENTRY_HEADER_LENGTH..].into()),
         };
         self.valid += usize::from(raw.state == RecordingState::Valid);
-        let slot = Slot {
+        let mut slot = Slot {
             at,
             frame_length: raw.frame.len(),
             checksum: raw.checksum,
-            seal: Seal::of_entry(raw.frame),
+            seal: Seal::default(),
             coverage: Coverage::of_entry(raw.frame),
+            has_ignored_sums: false,
             entry,
         };
+        slot.seal = Seal::of_entry(raw.frame, slot.recording());
         self.end += raw.frame.len() as u64;
         self.entries.insert(id, slot);
         Ok(())
@@ -280,6 +284,12 @@ impl Catalog {
             .map_or(Coverage::None, |it| it.coverage)
     }
 
+    /// Returns whether a segment of the recording is damaged if it has no checksum file.
+    pub(crate) fn needs_sums(&self, id: i64) -> bool {
+        let slot = self.entries.get(&id);
+        slot.is_some_and(|it| it.coverage == Coverage::Whole && !it.has_ignored_sums)
+    }
+
     /// Notes that a segment of a recording may lack its checksum file. The entry's next edit
     /// stores that.
     pub(crate) fn limit_coverage(&mut self, id: i64) {
@@ -303,6 +313,22 @@ impl Catalog {
     pub(crate) fn seal_forbidden(&mut self, id: i64) -> Changes {
         let slot = self.entries.get_mut(&id);
         slot.map(Slot::seal_forbidden).unwrap_or_default()
+    }
+
+    /// Returns a position before which a recording's data and checksums are on disk.
+    pub(crate) fn synced(&self, id: i64) -> i64 {
+        self.entries.get(&id).map_or(0, Slot::synced)
+    }
+
+    /// Notes that a recording's data and checksums were synced up to a frame boundary.
+    pub(crate) fn synced_to(&mut self, id: i64, position: i64) -> Changes {
+        let slot = self.entries.get_mut(&id);
+        slot.map(|it| it.synced_to(position)).unwrap_or_default()
+    }
+
+    /// Returns whether a recording may have been longer before its last recovery.
+    pub(crate) fn is_uncertain(&self, id: i64) -> bool {
+        self.entries.get(&id).is_some_and(Slot::is_uncertain)
     }
 
     /// Keeps only the entries for which `keep` returns true, and closes the gaps between them.
@@ -351,7 +377,8 @@ impl Slot {
     /// Encodes the entry's header.
     pub(super) fn header(&self) -> Vec<u8> {
         let mut header = encode_entry_header(self.frame_length, self.state(), self.checksum);
-        header[ENTRY_SEAL].copy_from_slice(&self.seal.0);
+        let summed = self.recording().filter(|_| self.coverage != Coverage::None);
+        header[ENTRY_SEAL].copy_from_slice(&self.seal.encode(summed));
         if self.coverage == Coverage::Whole {
             header[layout::ENTRY_COVERAGE].copy_from_slice(coverage::WHOLE);
         }

@@ -11,9 +11,9 @@
 //!            └───────────────── covered by length and checksum ─────────────────────┘
 //! ```
 //!
-//! Aeron neither sets nor reads bytes 12 to 27 of an entry. They may hold marks for its checksum
-//! files (see `stamp.rs` and `coverage.rs`), and a seal, which says that the stopped recording is
-//! completely on disk (see `seal.rs`).
+//! Aeron neither sets nor reads bytes 12 to 31 of an entry. They may hold marks for its checksum
+//! files (see `stamp.rs` and `coverage.rs`), and a seal, which says how much of the recording is on
+//! disk (see `seal.rs`).
 //!
 //! The list of entries ends at the first entry whose length is not positive, or at the end of the
 //! file. All fields are little-endian.
@@ -53,7 +53,7 @@ pub(crate) const ENTRY_STAMP: std::ops::Range<usize> = 12..20;
 /// The byte range of the mark which says that every segment has a checksum file.
 pub(crate) const ENTRY_COVERAGE: std::ops::Range<usize> = 20..24;
 /// The byte range of the seal within an entry.
-pub(crate) const ENTRY_SEAL: std::ops::Range<usize> = 24..28;
+pub(crate) const ENTRY_SEAL: std::ops::Range<usize> = 24..32;
 /// The offset of the fixed-length block within an entry. The block holds all descriptor fields
 /// except the strings.
 pub const ENTRY_BLOCK_AT: u64 = 32;

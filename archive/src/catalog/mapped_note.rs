@@ -19,7 +19,7 @@ pub(crate) const FILE_NAME: &str = "mapped-recording.note";
 
 /// Returns whether the directory has the note, or may have it.
 pub(super) fn exists(disk: &dyn Disk, directory: &Path) -> bool {
-    let read = disk.read(&directory.join(FILE_NAME));
+    let read = disk.read_at(&directory.join(FILE_NAME), 0, &mut [0]);
     !read.is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
 }
 

@@ -18,10 +18,9 @@
 //! | [`setup`] | Opening or creating the file at startup |
 //! | [`recover`], [`walk`], [`repair`] | Recovery of stop positions after a crash: the decision rule, the frame scan and the repair |
 //! | `losses` | Detection of data lost in a power failure |
-//! | `stamp`, `checked_end` | The marks of recordings that have sector checksums, and their recovery |
 //! | `mapped_note` | The note that recordings may have been written through a mapping |
 //! | `remnants` | Saving the bytes that recovery cuts off |
-//! | `seal` | Marks for recordings that are completely on disk |
+//! | `seal` | Marks for how much of a recording is on disk |
 //! | `stamp`, `coverage`, `checked_end` | Which checksum files count, which must exist, and recovery with them |
 //! | `compaction` | Removal of the entries of purged recordings |
 //! | `migration` | Crash recovery for segments that move between recordings |

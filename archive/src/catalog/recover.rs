@@ -16,6 +16,10 @@
 //! a segment file only after it has filled the previous one, and frames are contiguous up to the
 //! recorded position. The files may disagree if the file system was forcibly detached, or if they
 //! were copied while the recording was active.
+//!
+//! That is [`judge`]. A recording with sector checksums has more evidence, which `decide` weighs.
+
+use taranis_runtime::io::Durability;
 
 use super::recording::Recording;
 use crate::segment::{Geometry, SegmentPlace};
@@ -74,6 +78,75 @@ pub fn judge(facts: &Facts) -> Verdict {
     }
 }
 
+/// The evidence about the end of a recording that has sector checksums.
+#[derive(Clone, Copy, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
+pub(super) struct SummedFacts {
+    pub(super) state: EntryState,
+    /// The position before which the recording is known to be on disk. It is at least the start.
+    pub(super) synced: i64,
+    /// Whether the page cache has survived since the recording was written.
+    pub(super) is_cached: bool,
+    /// The durability of a completed write.
+    pub(super) durability: Durability,
+    /// Whether a checksum covers data after the stop position or the saved position.
+    pub(super) has_later_checksum: bool,
+    /// Whether the last segment file that is known to have existed is missing or too short.
+    pub(super) lacks_last_file: bool,
+}
+
+/// What the catalog and the progress file say about the end of a recording.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum EntryState {
+    Sealed(i64),
+    Stopped(i64),
+    /// The recording was active, and its recorder has saved this position.
+    Saved(i64),
+    Active,
+}
+
+/// Where a recording with sector checksums ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Decision {
+    /// The position before which nothing is cut. Data before it that is missing counts as damage.
+    pub(super) floor: i64,
+    pub(super) search: Search,
+    /// Whether the recording may have been longer, whatever the search finds.
+    pub(super) is_uncertain: bool,
+}
+
+/// How recovery looks for data after the floor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Search {
+    /// The recording ends at the floor.
+    None,
+    /// No completed write is lost, so the recording reaches at least as far as its checksums.
+    Written,
+    /// The recording ends before the first write that a power failure has lost.
+    Survivors,
+}
+
+/// Decides where a recording with sector checksums ends (07 §9.1).
+pub(super) fn decide(facts: &SummedFacts) -> Decision {
+    let (synced, is_stale) = (facts.synced, facts.has_later_checksum);
+    let has_all_writes = facts.is_cached || facts.durability == Durability::OnDisk;
+    let (floor, search, is_uncertain) = match facts.state {
+        EntryState::Sealed(stop) => (stop, Search::None, is_stale),
+        EntryState::Stopped(stop) if has_all_writes => (stop, Search::None, is_stale),
+        EntryState::Stopped(_) => (synced, Search::Survivors, is_stale),
+        EntryState::Saved(saved) if saved >= synced && !is_stale => (saved, Search::None, false),
+        // The progress file is older than the other files.
+        EntryState::Saved(saved) => (saved.max(synced), Search::Written, true),
+        EntryState::Active if has_all_writes => (synced, Search::Written, facts.lacks_last_file),
+        EntryState::Active => (synced, Search::Survivors, true),
+    };
+    Decision {
+        floor,
+        search,
+        is_uncertain,
+    }
+}
+
 /// Returns the location of the first frame in the segment at `base`, for a recording that starts at
 /// `start`.
 pub fn first_frame(geometry: &Geometry, start: i64, base: i64) -> SegmentPlace {
@@ -121,6 +194,53 @@ mod tests {
             start: TERM + 96,
             last_base,
             recorded,
+        }
+    }
+
+    /// Returns every combination of evidence for a recording that is synced up to 64.
+    fn all_summed_facts() -> impl Iterator<Item = SummedFacts> {
+        let stopped = [64, 96].map(|at| [EntryState::Sealed(at), EntryState::Stopped(at)]);
+        let saved = [32, 64, 96].map(EntryState::Saved);
+        let states = stopped.into_iter().flatten().chain(saved);
+        states.chain([EntryState::Active]).flat_map(|state| {
+            (0..16).map(move |bits: usize| SummedFacts {
+                state,
+                synced: 64,
+                is_cached: bits & 1 != 0,
+                durability: [Durability::Taken, Durability::OnDisk][bits >> 1 & 1],
+                has_later_checksum: bits & 4 != 0,
+                lacks_last_file: bits & 8 != 0,
+            })
+        })
+    }
+
+    #[test]
+    fn no_evidence_makes_recovery_cut_a_byte_that_is_known_to_have_survived() {
+        for facts in all_summed_facts() {
+            let has_all_writes = facts.is_cached || facts.durability == Durability::OnDisk;
+            let known = match facts.state {
+                EntryState::Sealed(at) | EntryState::Saved(at) => at,
+                EntryState::Stopped(at) if has_all_writes => at,
+                _ => 0,
+            };
+            let decision = decide(&facts);
+            assert_eq!(decision.floor, known.max(facts.synced), "{facts:?}");
+            assert!(!has_all_writes || decision.search != Search::Survivors);
+        }
+    }
+
+    #[test]
+    fn any_sign_of_a_longer_recording_makes_its_end_uncertain() {
+        for facts in all_summed_facts() {
+            let has_sign = match facts.state {
+                EntryState::Saved(at) if at < facts.synced => true,
+                EntryState::Active => {
+                    facts.lacks_last_file
+                        || !facts.is_cached && facts.durability == Durability::Taken
+                }
+                _ => facts.has_later_checksum,
+            };
+            assert_eq!(decide(&facts).is_uncertain, has_sign, "{facts:?}");
         }
     }
 

@@ -6,11 +6,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use taranis_runtime::io::{Disk, Durability};
+use taranis_runtime::io::{Disk, Durability, Entry};
 
 use super::{
     checked_end::Findings,
-    coverage,
+    coverage::{self, Names},
     index::Catalog,
     layout::FILE_NAME,
     losses::{Loss, end_before, end_of_stopped, path_of, written_until_ms},
@@ -22,6 +22,7 @@ use super::{
 use crate::{
     checksum::Checksum,
     codecs::RecordingState,
+    conductor::inspector::link::RecoveredEnd,
     context::TornTail,
     io_failure::{is_damage, is_full},
     recorder::{Evidence, ahead},
@@ -113,9 +114,8 @@ pub fn repair(
 /// What recovery has done and found.
 pub(crate) struct Recovered {
     pub(crate) repairs: Vec<Repair>,
-    /// The recordings that a power failure may have torn, each with the position before which its
-    /// checksums rule that out.
-    pub(crate) certain_ends: Vec<(i64, i64)>,
+    /// The recordings that have sector checksums.
+    pub(crate) ends: Vec<RecoveredEnd>,
 }
 
 /// Like [`repair`], for an archive whose completed writes have this durability.
@@ -128,49 +128,126 @@ pub(crate) fn repair_at(
     rules: Rules,
 ) -> Result<Recovered, RepairError> {
     ahead::recover(disk, directory, catalog).map_err(failed(directory))?;
-    sums::recovery::tidy(disk, directory, catalog).map_err(failed(directory))?;
-    let entries = disk.list(directory).map_err(failed(directory))?;
-    let files = SegmentFiles::among(&entries).map_err(|problem| RepairError::Name {
-        directory: directory.to_owned(),
-        problem,
-    })?;
-    let mut repairs = Vec::new();
-    let written_ms = written_until_ms(catalog);
+    // Tidying replaces lost files, which are evidence that a recording was longer.
+    let Listing { files, names, .. } = Listing::of(disk, directory)?;
     let findings = Findings {
         directory,
         files: &files,
+        names: &names,
         evidence,
         checksum: rules.checksum,
         durability,
     };
-    let mut checked = Vec::new();
+    let mut uncertain = Vec::new();
+    for recording in catalog.from(i64::MIN).filter(|it| catalog.has_sums(it.id)) {
+        let decision = findings.decision(disk, catalog, recording);
+        if decision.map_err(failed(directory))?.is_uncertain {
+            uncertain.push(recording.id);
+        }
+    }
+    store_uncertain(disk, directory, catalog, uncertain)?;
+    sums::recovery::tidy(disk, directory, catalog).map_err(failed(directory))?;
+    let listing = Listing::of(disk, directory)?;
+    let files = &listing.files;
+    let findings = Findings {
+        files,
+        names: &listing.names,
+        ..findings
+    };
+    let (mut repairs, mut checked) = (Vec::new(), Vec::new());
+    let written_ms = written_until_ms(catalog);
     for recording in catalog.from(i64::MIN) {
         match recording.stop {
             stop if catalog.has_sums(recording.id) => {
-                let end = findings.end_of(disk, recording, catalog.is_sealed(recording));
+                let end = findings.end_of(disk, catalog, recording);
                 let end = end.map_err(failed(directory))?;
                 let has_moved = stop.is_none_or(|it| it.position != end.repair.stop);
                 repairs.extend(has_moved.then_some(end.repair));
-                checked.push((recording, end));
+                checked.push((recording.clone(), end));
             }
-            None => repairs.push(plan(disk, directory, recording, &files, evidence, rules)?),
+            None => repairs.push(plan(disk, directory, recording, files, evidence, rules)?),
             Some(_) if catalog.is_sealed(recording) => {}
             Some(stop) if evidence.is_of_this_boot() || stop.timestamp_ms < written_ms => {}
             Some(stop) => {
                 let how = (stop.position, rules.checksum);
-                let end = end_of_stopped(disk, directory, recording, &files, how);
+                let end = end_of_stopped(disk, directory, recording, files, how);
                 if let Some(loss) = end.map_err(failed(directory))? {
                     repairs.push(repair_for_lost_data(recording, loss, rules)?);
                 }
             }
         }
     }
-    let mut certain_ends = Vec::new();
-    for (recording, end) in checked {
-        certain_ends.extend(end.certain_end.map(|it| (recording.id, it)));
+    let doubtful = checked.iter().filter(|(it, end)| end.is_doubtful(it));
+    store_uncertain(
+        disk,
+        directory,
+        catalog,
+        doubtful.map(|it| it.0.id).collect(),
+    )?;
+    let mut ends = Vec::new();
+    for (recording, end) in &checked {
+        ends.push(RecoveredEnd {
+            recording_id: recording.id,
+            certain_end: end.certain_end(),
+            is_uncertain: catalog.is_uncertain(recording.id),
+        });
         end.complete(disk, directory, recording, catalog.coverage(recording.id))
             .map_err(failed(directory))?;
     }
+    apply(disk, directory, catalog, &listing, &repairs, rules.now_ms)?;
+    coverage::check(disk, directory, catalog).map_err(failed(directory))?;
+    Ok(Recovered { repairs, ends })
+}
+
+/// The files in an archive directory.
+struct Listing {
+    entries: Vec<Entry>,
+    files: SegmentFiles,
+    names: Names,
+}
+
+impl Listing {
+    fn of(disk: &dyn Disk, directory: &Path) -> Result<Self, RepairError> {
+        let entries = disk.list(directory).map_err(failed(directory))?;
+        let files = SegmentFiles::among(&entries).map_err(|problem| RepairError::Name {
+            directory: directory.to_owned(),
+            problem,
+        })?;
+        Ok(Self {
+            names: Names::among(&entries),
+            entries,
+            files,
+        })
+    }
+}
+
+/// Durably notes that these recordings may have been longer, before recovery removes the evidence.
+fn store_uncertain(
+    disk: &mut dyn Disk,
+    directory: &Path,
+    catalog: &mut Catalog,
+    ids: Vec<i64>,
+) -> Result<(), RepairError> {
+    let path = directory.join(FILE_NAME);
+    for id in ids {
+        if let Some(slot) = catalog.entries.get_mut(&id).filter(|it| !it.is_uncertain()) {
+            setup::write(disk, &path, slot.made_uncertain()).map_err(failed(&path))?;
+            disk.sync(&path).map_err(failed(&path))?;
+        }
+    }
+    Ok(())
+}
+
+/// Ends the recordings where `repairs` says, and deletes the files of purged ones.
+fn apply(
+    disk: &mut dyn Disk,
+    directory: &Path,
+    catalog: &mut Catalog,
+    listing: &Listing,
+    repairs: &[Repair],
+    now_ms: i64,
+) -> Result<(), RepairError> {
+    let Listing { entries, files, .. } = listing;
     let path = directory.join(FILE_NAME);
     let highest = entries.iter().filter_map(|entry| id_of(&entry.name)).max();
     let changes = catalog.id_taken(highest.unwrap_or(-1));
@@ -179,28 +256,28 @@ pub(crate) fn repair_at(
     // Cut the already stopped recordings first, and keep their stop timestamps. Recovery checks
     // only recordings that stopped shortly before the catalog's latest timestamp. If it wrote a new
     // timestamp first and then crashed, the next recovery would skip them.
-    for repair in &repairs {
+    for repair in repairs {
         let id = repair.recording_id;
         let Some(recording) = catalog.get(id).filter(|it| it.stop.is_some()) else {
             continue;
         };
-        let cut = repair_files(disk, directory, recording, &files, repair);
+        let cut = repair_files(disk, directory, recording, files, repair);
         unless_repairable(cut, catalog.has_sums(id)).map_err(failed(directory))?;
         if let Ok(changes) = catalog.stop_moved(id, repair.stop) {
             setup::write(disk, &path, changes).map_err(failed(&path))?;
             disk.sync(&path).map_err(failed(&path))?;
         }
     }
-    for repair in &repairs {
+    for repair in repairs {
         let id = repair.recording_id;
         let Some(recording) = catalog.get(id).filter(|it| it.stop.is_none()) else {
             continue;
         };
-        let cut = repair_files(disk, directory, recording, &files, repair);
+        let cut = repair_files(disk, directory, recording, files, repair);
         unless_repairable(cut, catalog.has_sums(id)).map_err(failed(directory))?;
         let stop = Stop {
             position: repair.stop,
-            timestamp_ms: rules.now_ms,
+            timestamp_ms: now_ms,
         };
         if let Ok(changes) = catalog.stopped(id, stop) {
             setup::write(disk, &path, changes).map_err(failed(&path))?;
@@ -215,11 +292,7 @@ pub(crate) fn repair_at(
             disk.remove(&path).map_err(failed(&path))?;
         }
     }
-    coverage::check(disk, directory, catalog).map_err(failed(directory))?;
-    Ok(Recovered {
-        repairs,
-        certain_ends,
-    })
+    Ok(())
 }
 
 /// Ignores that the last page of a recording with checksums is unreadable. It is repaired like any

@@ -12,7 +12,11 @@ use super::{
     index::Catalog,
     layout::{self, BadCatalog, FILE_NAME},
 };
-use crate::{checksum::Checksum, io_failure::is_full, segment::SegmentName};
+use crate::{
+    checksum::Checksum,
+    io_failure::{is_full, read_at_most},
+    segment::SegmentName,
+};
 
 /// The reason why an archive's catalog cannot be opened.
 #[derive(Debug, thiserror::Error)]
@@ -70,7 +74,7 @@ pub fn open(
 ) -> Result<Catalog, CatalogError> {
     let path = directory.join(FILE_NAME);
     disk.create_directory(directory).map_err(at(directory))?;
-    let mut bytes = match disk.read(&path) {
+    let mut bytes = match read_at_most(disk, &path, layout::CAPACITY_MAX) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
         Err(error) => return Err(at(&path)(error)),

@@ -66,6 +66,7 @@ pub fn walk(
 /// What a scan expects in the session id field of a recording's frames. The field holds the frame's
 /// checksum if it was recorded with one, and otherwise the publication's session id.
 #[derive(Clone, Copy, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the options are independent")]
 pub(super) struct FrameExpectations {
     /// The checksum algorithm that is configured now. Frames may have been recorded with another,
     /// because no file stores that setting.
@@ -78,6 +79,8 @@ pub(super) struct FrameExpectations {
     /// Whether a page that the file system reports as written may hold only the zeros that it had
     /// before its data arrived. That is so for a mapped recording after a power failure.
     pub(super) has_pages_written_ahead: bool,
+    /// Whether the first frame of a scan may be torn, like one that follows a correct checksum.
+    may_begin_torn: bool,
     /// A stream position that no intact frame passes.
     pub(super) limit: Option<i64>,
 }
@@ -95,6 +98,7 @@ impl FrameExpectations {
     pub(super) fn after_power_failure(self, disk: &dyn Disk, directory: &Path) -> Self {
         Self {
             has_pages_written_ahead: mapped_note::exists(disk, directory),
+            may_begin_torn: self.checksum.is_some(),
             ..self
         }
     }
@@ -233,7 +237,7 @@ impl<'a> Window<'a> {
         let (mut end, mut last) = (from.offset, None);
         // The previous data frame's checksum, if it was correct. Only then is a mismatch suspect,
         // because some frames may have been recorded before checksums were enabled.
-        let mut last_checksum = None;
+        let mut last_checksum = marks.session_id.filter(|_| marks.may_begin_torn);
         while end < limit {
             let position = from.base.saturating_add_unsigned(end);
             let Some(frame) = self.frame(end, position, geometry)? else {

@@ -181,7 +181,8 @@ impl ConductorState {
             || probe.now.mono_ns
                 >= Schedule::of(&self.segments)
                     .exact_ns
-                    .min(Schedule::of(&self.inspector).exact_ns);
+                    .min(Schedule::of(&self.inspector).exact_ns)
+                    .min(self.recordings.recorders().retry_ns());
         work + beats
     }
 
@@ -208,6 +209,7 @@ impl ConductorState {
         work += self.listings.turn(&services.store, &mut services.sessions);
         let inspected = self.inspector.as_ref().and_then(Inspector::recording_id);
         work += segments.turn(services, replays, inspected, cycle);
+        work += segments.store_synced(recordings.recorders_mut(), services);
         while let Some(prepared) = segments.take_prepared_extension() {
             recordings.continue_extension(prepared, services, segments);
         }
@@ -240,14 +242,15 @@ impl ConductorState {
     fn take_completions(&mut self, cycle: &mut Cycle<'_>) -> usize {
         let (store, files) = (&mut self.services.store, &mut *cycle.files);
         let mut count = 0;
-        let link = self.recordings.recorders_mut().link_mut();
-        let mut has_late_failure = link.take_late_failure();
+        let recorders = self.recordings.recorders_mut();
+        let mut has_late_failure = recorders.link_mut().take_late_failure();
         for completion in cycle.mail.take_completions() {
             count += 1;
             let left = store
                 .ended(completion, files, cycle.chores)
                 .and_then(|left| self.replays.ended(left, files))
                 .and_then(|left| self.segments.ended(left, files))
+                .and_then(|left| recorders.ended(left, files))
                 .and_then(|left| {
                     self.inspector
                         .iter_mut()
@@ -275,6 +278,7 @@ impl ConductorState {
         self.turn_components(cycle)?;
         let now_ns = cycle.now.mono_ns;
         let recorders = self.recordings.recorders_mut();
+        recorders.abandon_endings(cycle.files);
         recorders.link_mut().check_closing(now_ns)?;
         self.replays.link_mut().check_closing(now_ns)?;
         Ok(recorders.len() == 0

@@ -285,7 +285,7 @@ impl ArchiveSetup {
     pub(crate) fn enable_checksums(&mut self, scrub: ScrubSettings) -> RepairLink {
         let (theirs, link) = RepairLink::pair();
         self.catalog.record_sums();
-        link.send(Report::Recovered(self.recovered.certain_ends.clone()));
+        link.send(Report::Recovered(self.recovered.ends.clone()));
         self.integrity = Some(Integrity { scrub, link });
         theirs
     }

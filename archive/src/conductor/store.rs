@@ -109,6 +109,10 @@ impl CatalogStore {
         self.file.stage(self.catalog.sealed(id));
     }
 
+    pub(super) fn mark_synced(&mut self, id: i64, position: i64) {
+        self.file.stage(self.catalog.synced_to(id, position));
+    }
+
     pub(super) fn forbid_seal(&mut self, id: i64) {
         self.file.stage(self.catalog.seal_forbidden(id));
     }

@@ -49,10 +49,14 @@ impl FullSegments {
         work
     }
 
+    #[inline]
+    pub(crate) fn index_of(&self, ticket: Ticket) -> Option<usize> {
+        self.0.iter().position(|full| full.sync == Some(ticket))
+    }
+
     /// Releases the segment whose sync has this ticket, if there is one, and returns its end.
     pub(crate) fn synced(&mut self, ticket: Ticket, files: &mut FileOps) -> Option<i64> {
-        let at = self.0.iter().position(|full| full.sync == Some(ticket))?;
-        let full = self.0.remove(at)?;
+        let full = self.0.remove(self.index_of(ticket)?)?;
         files.release(full.file);
         Some(full.end)
     }

@@ -5,6 +5,7 @@
 //! | Value | Single writer | Ordering | Readers |
 //! |---|---|---|---|
 //! | recorded | The recorder, before it updates the `rec-pos` counter and the image's position | Release | The conductor and the replayer |
+//! | synced | The recorder, once per segment of a recording with checksums | Release | The conductor |
 //! | stop | The conductor | Release | The recorder |
 
 use std::path::PathBuf;
@@ -31,6 +32,7 @@ const PAUSE_NS: i64 = 5_000_000;
 #[derive(Clone, Debug)]
 pub(crate) struct RecordingAtomics {
     recorded: Word64,
+    synced: Word64,
     stop: Word64,
     sums: Option<SumAtomics>,
 }
@@ -50,6 +52,8 @@ pub(crate) struct RecordingSession {
     map: Option<SegmentMaps>,
     next: Option<NextSegment>,
     sums: Option<Box<SumWriter>>,
+    /// The writer of checksums, if its write to an existing file has failed.
+    pub(crate) failed_sums: Option<Box<SumWriter>>,
     /// The time from which the stream counts as paused, if a sync waits for that.
     pause_ns: Option<i64>,
     /// Whether the next duty cycle has work even without new data.
@@ -69,6 +73,11 @@ impl RecordingAtomics {
     /// Returns the recorded position, which has also been saved for recovery.
     pub(crate) fn position(&self) -> i64 {
         self.recorded.load_acquire()
+    }
+
+    /// Returns a position up to which the data is on disk. It advances about once per segment.
+    pub(crate) fn synced(&self) -> i64 {
+        self.synced.load_acquire()
     }
 
     pub(crate) fn sums(&self) -> Option<&SumAtomics> {
@@ -106,6 +115,7 @@ impl RecordingSession {
             recording_id,
             words: RecordingAtomics {
                 recorded: Word64::alone(writer.recorded().position()),
+                synced: Word64::alone(0),
                 stop: Word64::alone(0),
                 sums: None,
             },
@@ -117,6 +127,7 @@ impl RecordingSession {
             map: None,
             next: None,
             sums: None,
+            failed_sums: None,
             pause_ns: None,
             is_pending: true,
             phase: Phase::Recording,
@@ -149,12 +160,18 @@ impl RecordingSession {
     fn store_sums(&mut self, cycle: &mut Cycle<'_>) -> usize {
         let worked = self.sums.as_mut().map_or(Ok(0), |it| it.work(cycle));
         self.save_sums();
+        self.share_synced();
         worked.unwrap_or_else(|failure| {
-            let was_open = self.sums.take().is_some_and(|it| it.close(cycle.files));
-            let doing = if was_open {
-                "writing checksums"
-            } else {
-                OPENING
+            let doing = match self.sums.take() {
+                Some(sums) if sums.has_file() => {
+                    self.failed_sums = Some(sums);
+                    "writing checksums"
+                }
+                Some(sums) => {
+                    sums.close(cycle.files);
+                    OPENING
+                }
+                None => OPENING,
             };
             self.writer
                 .fail(doing, self.writer.recorded().position(), failure);
@@ -163,10 +180,23 @@ impl RecordingSession {
         })
     }
 
+    /// Tells the conductor how far the data is on disk, if that has entered another segment.
+    #[cold]
+    fn share_synced(&self) {
+        let (old, new) = (self.words.synced(), self.writer.synced());
+        if let Some(sums) = &self.sums
+            && new > old
+            && (old == 0 || sums.segment_base(new - 1) > sums.segment_base(old - 1))
+        {
+            self.words.synced.store_release(new);
+        }
+    }
+
     /// Saves the checksums from the acknowledged position on for recovery.
     #[inline]
     fn save_sums(&self) {
-        if let (Some(slot), Some(sums)) = (&self.slot, &self.sums) {
+        let sums = self.sums.as_ref().or(self.failed_sums.as_ref());
+        if let (Some(slot), Some(sums)) = (&self.slot, sums) {
             slot.save_sums(sums, self.words.position(), self.writer.recorded());
         }
     }
@@ -227,7 +257,7 @@ impl RecordingSession {
     /// gets a lower position.
     fn acknowledge(&mut self, now_ns: i64) {
         let recorded = self.writer.recorded();
-        if let Some(sums) = &mut self.sums {
+        if let Some(sums) = self.sums.as_mut().or(self.failed_sums.as_mut()) {
             sums.on_recorded(recorded.position(), now_ns);
         }
         self.save_sums();
@@ -255,14 +285,18 @@ impl Session for RecordingSession {
     const ROLE: &'static str = "archive-recorder";
 
     fn ended(&mut self, completion: Completion, files: &mut FileOps) -> Option<Completion> {
+        let was_syncing = self.writer.is_syncing(completion.ticket);
         let mut left = self.writer.ended(completion, files);
+        if was_syncing {
+            self.share_synced();
+        }
         if let Some(map) = &mut self.map {
             left = left.and_then(|left| map.ended(left));
         }
         if let Some(next) = &mut self.next {
             left = left.and_then(|left| next.ended(left, &mut self.writer));
         }
-        if let Some(sums) = &mut self.sums {
+        if let Some(sums) = self.sums.as_mut().or(self.failed_sums.as_mut()) {
             left = left.and_then(|left| sums.ended(left, files));
         }
         self.is_pending |= left.is_none();

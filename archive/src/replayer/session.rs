@@ -52,6 +52,8 @@ pub(crate) struct ReplaySettings {
     pub(crate) checksum: Option<Checksum>,
     /// How long the replay waits for damage to be repaired, if the recording has sector checksums.
     pub(crate) repair_timeout_ns: Option<i64>,
+    /// The position before which every segment has had a checksum file.
+    pub(crate) summed_to: i64,
 }
 
 /// The replayer's state for one replay.
@@ -212,7 +214,7 @@ impl ReplaySession {
             checksums: settings.checksum.map(checks),
             verified: settings
                 .repair_timeout_ns
-                .map(|it| VerifiedReads::new(settings.directory.clone(), longest_read, it)),
+                .map(|it| VerifiedReads::new(&settings, longest_read, it)),
             read_since_ns: 0,
             uncounted: None,
             end: None,

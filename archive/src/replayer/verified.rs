@@ -8,7 +8,7 @@ use taranis_runtime::{
     io::{Completion, FileOps},
 };
 
-use super::{ReplayAtomics, ReplayEnd};
+use super::{ReplayAtomics, ReplayEnd, ReplaySettings};
 use crate::{
     segment::SegmentName,
     sums::{self, SectorReader},
@@ -25,6 +25,8 @@ pub(super) struct VerifiedReads {
     capacity: i64,
     /// How long the replay waits for the repair of a sector.
     repair_timeout_ns: i64,
+    /// The position before which every segment has had a checksum file.
+    summed_to: i64,
     reader: Option<SectorReader>,
     is_reading: bool,
     /// The position of the damage that the replay waits at, and since when.
@@ -33,9 +35,10 @@ pub(super) struct VerifiedReads {
 }
 
 impl VerifiedReads {
-    pub(super) const fn new(directory: PathBuf, capacity: i64, repair_timeout_ns: i64) -> Self {
+    pub(super) fn new(settings: &ReplaySettings, capacity: i64, repair_timeout_ns: i64) -> Self {
         Self {
-            directory,
+            directory: settings.directory.clone(),
+            summed_to: settings.summed_to,
             capacity,
             repair_timeout_ns,
             reader: None,
@@ -71,6 +74,7 @@ impl VerifiedReads {
         let reader = self
             .reader
             .get_or_insert_with(|| SectorReader::new(&self.directory, segment, self.capacity));
+        reader.need_sums(segment.base < self.summed_to);
         reader.begin(range);
         self.is_reading = true;
         true

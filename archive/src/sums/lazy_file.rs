@@ -57,6 +57,11 @@ impl LazyFile {
         self.file.is_some()
     }
 
+    /// Returns whether the file is open, or need not be created.
+    pub(crate) fn exists(&self) -> bool {
+        self.is_open() || self.opening == Opening::Existing
+    }
+
     /// Returns whether only a completion can advance the current call.
     pub(crate) const fn is_waiting(&self) -> bool {
         self.ticket.is_some()

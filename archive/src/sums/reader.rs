@@ -26,6 +26,8 @@ pub(crate) struct SectorReader {
     data: Part,
     sums: Part,
     is_direct: bool,
+    /// Whether the segment is damaged if it has no checksum file.
+    needs_sums: bool,
     range: Range<i64>,
     /// The position up to which the recorder had stored the entries that [`Self::follow`] has read.
     stored: i64,
@@ -56,6 +58,7 @@ impl SectorReader {
             data: Part::new(file(segment.path_in(directory)), capacity + 2 * PAGE),
             sums: Part::new(file(path_of(directory, segment)), 2 * PAGE),
             is_direct: false,
+            needs_sums: false,
             range: 0..0,
             stored: 0,
         }
@@ -72,6 +75,11 @@ impl SectorReader {
     pub(crate) fn direct(self) -> Self {
         let is_direct = true;
         Self { is_direct, ..self }
+    }
+
+    /// Sets whether a missing checksum file makes the segment damaged instead of unchecked.
+    pub(crate) const fn need_sums(&mut self, needs_sums: bool) {
+        self.needs_sums = needs_sums;
     }
 
     pub(crate) const fn segment(&self) -> SegmentName {
@@ -127,6 +135,10 @@ impl SectorReader {
         self.data.file.close(files);
     }
 
+    pub(crate) const fn needs_sums(&self) -> bool {
+        self.needs_sums
+    }
+
     pub(crate) const fn has_sums(&self) -> bool {
         !self.sums.is_missing
     }
@@ -159,7 +171,7 @@ impl SectorReader {
             let last = at - self.segment.base + length as i64 - 1;
             let verdict = if self.data.unreadable.iter().any(|it| it.contains(&last)) {
                 Verdict::Damaged
-            } else if self.has_sums() {
+            } else if self.has_sums() || self.needs_sums {
                 Verdict::of(self.word(at), at, self.bytes(at..at + SECTOR), length)
             } else {
                 Verdict::Unchecked

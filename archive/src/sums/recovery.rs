@@ -161,6 +161,8 @@ pub(crate) struct Crash<'a> {
     /// does not confirm.
     pub(crate) unstored: Option<Unstored>,
     pub(crate) recent: &'a RecentCrcs,
+    /// The position before which all data has reached the disk.
+    pub(crate) synced: i64,
     /// Whether the data may be torn.
     pub(crate) is_adopted: bool,
     /// Whether the sectors before them may never have had entries.
@@ -178,7 +180,7 @@ pub(crate) fn complete(
 ) -> io::Result<()> {
     let (mut changes, mut crc_sum) = (BTreeMap::<_, Vec<_>>::new(), 0_u32);
     scan(disk, directory, recording, range, |sector| {
-        let new = completed(sector);
+        let new = completed(sector, crash.synced);
         crc_sum = crc_sum.wrapping_add(new.or_else(|| sector.entry()).map_or(0, |it| it.crc));
         if let Some(new) = new {
             changes
@@ -232,15 +234,18 @@ pub(crate) fn complete(
 }
 
 /// Returns the entry that a sector needs instead of its present one, if any.
-fn completed(sector: &Sector<'_>) -> Option<Entry> {
+fn completed(sector: &Sector<'_>, synced: i64) -> Option<Entry> {
     let bytes = sector.bytes?;
+    // Synced data that reads as zeros is more likely damaged than an earlier version of the sector.
+    let may_be_unwritten = sector.position >= synced || !is_zero(bytes);
     let is_sound = match sector.entry() {
         Some(entry) if [0, sector.length].contains(&entry.length.into()) => return None,
         Some(entry) => {
-            entry.matches(bytes) || sector.length < entry.length.into() && is_behind_entry(sector)
+            let is_earlier = sector.length < entry.length.into() && is_behind_entry(sector);
+            entry.matches(bytes) || is_earlier && may_be_unwritten
         }
         None if sector.word.is_some_and(|word| word != 0) => return None,
-        None => true,
+        None => may_be_unwritten,
     };
     let entry = if is_sound {
         Entry::of

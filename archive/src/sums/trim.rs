@@ -60,6 +60,11 @@ impl Trim {
         }
     }
 
+    /// Sets whether the segment stays damaged if it has no checksum file, instead of unchecked.
+    pub(crate) const fn need_sums(&mut self, needs_sums: bool) {
+        self.reader.need_sums(needs_sums);
+    }
+
     /// Takes the completion of this operation, and returns any other.
     pub(crate) fn ended(&mut self, completion: Completion) -> Option<Completion> {
         self.file.ended(self.reader.ended(completion)?)
@@ -139,8 +144,15 @@ impl Trim {
         if !self.creates {
             return Step::Done;
         }
-        let unchecked = sectors(segment.base..sector).map(|(at, _)| Entry::default().encode(at));
-        let mut image: Vec<u8> = unchecked.flat_map(u64::to_le_bytes).chain(last).collect();
+        let is_lost = self.reader.needs_sums();
+        let earlier = sectors(segment.base..sector).map(|(at, _)| {
+            if is_lost {
+                0
+            } else {
+                Entry::default().encode(at)
+            }
+        });
+        let mut image: Vec<u8> = earlier.flat_map(u64::to_le_bytes).chain(last).collect();
         image.resize(
             offset_of(segment, self.geometry.next_base(segment.base)) as usize,
             0,

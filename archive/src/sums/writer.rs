@@ -327,12 +327,25 @@ impl SumWriter {
         self.plan(cycle.now.mono_ns);
     }
 
-    /// Closes the files, and returns whether the current one was open.
-    pub(crate) fn close(mut self, files: &mut FileOps) -> bool {
-        let was_open = self.file.is_open();
+    /// Returns the base position of the segment that contains a position.
+    pub(crate) fn segment_base(&self, position: i64) -> i64 {
+        let length = i64::from(self.geometry.segment_length());
+        position - (position - self.segment.base).rem_euclid(length)
+    }
+
+    /// Returns whether the current checksum file exists.
+    pub(crate) fn has_file(&self) -> bool {
+        self.file.exists()
+    }
+
+    /// Returns whether only a completion can advance the writer.
+    pub(crate) const fn is_waiting(&self) -> bool {
+        self.file.is_waiting()
+    }
+
+    pub(crate) fn close(mut self, files: &mut FileOps) {
         self.full.close(files);
         self.file.close(files);
-        was_open
     }
 }
 

@@ -38,11 +38,12 @@ use self::segments::{SegmentReader, damaged};
 use crate::{
     catalog::{
         Catalog, CatalogError, Changes, Recording, RefusedEdit,
-        layout::FILE_NAME,
+        layout::{CAPACITY_MAX, FILE_NAME},
         migration,
         setup::{self, at},
     },
     codecs::{RecordingState, catalog::RecordingDescriptor},
+    io_failure::read_at_most,
     mark::{ArchiveMarkError, check_not_running},
     segment::BadSegmentName,
 };
@@ -99,7 +100,7 @@ impl<'a> ArchiveTool<'a> {
         directory: &Path,
     ) -> Result<Self, ToolError> {
         let path = directory.join(FILE_NAME);
-        let file = disk.read(&path).map_err(at(&path))?;
+        let file = read_at_most(disk, &path, CAPACITY_MAX).map_err(at(&path))?;
         let (catalog, damaged) =
             Catalog::decode_damaged(file).map_err(|problem| CatalogError::Bad { path, problem })?;
         Ok(Self {

@@ -268,12 +268,13 @@ impl ArchiveTool<'_> {
         let findings = Findings {
             directory,
             files: &verify_context.files,
+            names: &verify_context.names,
             evidence: &verify_context.evidence,
             checksum: verify_context.verification.checksum,
             durability: Durability::Taken,
         };
         let end = findings
-            .end_of(self.disk, recording, false)
+            .end_of(self.disk, &self.catalog, recording)
             .map_err(at(directory))?;
         // Only the archive knows its sync level, by which it tells a lost write from damage.
         if end.stored_to > end.repair.stop && !verify_context.verification.cut_torn_tail {

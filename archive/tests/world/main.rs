@@ -21,6 +21,7 @@ mod responses;
 mod sessions;
 mod stopping;
 mod sums;
+mod synced;
 mod tool;
 mod warnings;
 mod watching;

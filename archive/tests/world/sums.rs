@@ -21,7 +21,7 @@ const DESCRIPTOR: u64 = 64;
 const STOP_POSITION: u64 = DESCRIPTOR + 48;
 
 impl World {
-    fn with_checksums(mut self, has_checksums: bool) -> Self {
+    pub(crate) fn with_checksums(mut self, has_checksums: bool) -> Self {
         self.stop_archive_after(0);
         self.has_checksums = has_checksums;
         self.start_archive();
@@ -29,7 +29,11 @@ impl World {
     }
 
     /// Publishes messages of these lengths, and returns the position after each.
-    fn fill(&mut self, publication: &mut ExclusivePublication, lengths: &[usize]) -> Vec<i64> {
+    pub(crate) fn fill(
+        &mut self,
+        publication: &mut ExclusivePublication,
+        lengths: &[usize],
+    ) -> Vec<i64> {
         let offer = |length: &usize| {
             self.until("a message is taken", |_| {
                 publication.offer(&vec![FILL; *length]).ok()
@@ -39,7 +43,7 @@ impl World {
     }
 
     /// Starts recording 0, or extends it from `stop`, and stops it after these messages.
-    fn append(&mut self, stop: Option<i64>, lengths: &[usize]) -> i64 {
+    pub(crate) fn append(&mut self, stop: Option<i64>, lengths: &[usize]) -> i64 {
         let mut publication = match stop {
             None => self.record().0,
             Some(stop) => self.extend(0, stop).0,
@@ -52,7 +56,7 @@ impl World {
     }
 
     /// Runs a scrub, and returns the number of bytes that are damaged after it.
-    fn scrub(&mut self) -> i64 {
+    pub(crate) fn scrub(&mut self) -> i64 {
         let counter = |world: &Self, which: IntegrityCounter| {
             let (counters, key) = (
                 world.aeron.counters(),
@@ -75,7 +79,7 @@ impl World {
     }
 
     /// Replays recording 0 up to `end`, and asserts that only intact messages arrive.
-    fn replay_to(&mut self, end: i64) -> Result<(), String> {
+    pub(crate) fn replay_to(&mut self, end: i64) -> Result<(), String> {
         let correlation_id = self.session.replay(&whole(0, "aeron:ipc")).unwrap();
         let session_id = self.answer(correlation_id).unwrap() as i32;
         let mut subscription = self.subscribe(&format!("aeron:ipc?session-id={session_id}"), 77);
@@ -91,12 +95,12 @@ impl World {
         })
     }
 
-    fn flip(&mut self, name: &str, at: u64) {
+    pub(crate) fn flip(&mut self, name: &str, at: u64) {
         let byte = self.read(&self.archive_file(name))[at as usize];
         self.overwrite(name, at, &[byte ^ 1]);
     }
 
-    fn stop(&mut self) -> i64 {
+    pub(crate) fn stop(&mut self) -> i64 {
         self.ask(|it| it.stop_position(0)).unwrap()
     }
 }

@@ -52,7 +52,7 @@ pub(crate) struct World {
     pub(crate) scrub_rate: u64,
     last_poll_ns: u64,
     answers: Vec<(i64, Result<i64, ArchiveError>)>,
-    host: HostId,
+    pub(crate) host: HostId,
     conductor: ClientConductor,
     archive: ProcessId,
     storage: Storage,

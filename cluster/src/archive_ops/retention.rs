@@ -115,6 +115,18 @@ impl Retention {
         }
     }
 
+    /// Returns the position before which the present round deletes the log, at the most.
+    pub(crate) const fn target(&self) -> Option<i64> {
+        match self.step {
+            Step::Rest => None,
+            Step::Due(position)
+            | Step::Snapshots(position, _)
+            | Step::Look(position, _)
+            | Step::Log(position, _)
+            | Step::Verify(position, _) => Some(position),
+        }
+    }
+
     /// Schedules the deletion of everything before the oldest snapshot to keep. That is the
     /// `kept`-th newest one, or the next older one that is assumed to be on disk because it is
     /// `purge_delay` old. If `kept` is 0, nothing is deleted.

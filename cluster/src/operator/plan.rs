@@ -123,6 +123,27 @@ impl Plan {
     }
 }
 
+/// Describes the part of a stopped node's log that a new log would lack, if there may be one.
+pub fn loss_by_seeding(cluster_dir: &Path, archive_dir: &Path) -> Option<String> {
+    let files = RecordingLog::decode(
+        cluster_dir,
+        &verified_log(cluster_dir).ok()?,
+        Durability::Taken,
+    );
+    let files = files.ok().filter(|it| it.recording_id().is_some())?;
+    let from = files.snapshot()?.log_position;
+    let until = match Plan::read(cluster_dir, archive_dir, 0) {
+        Ok(plan) if plan.log_end <= from => return None,
+        Ok(plan) => format!("to {}", plan.log_end),
+        Err(_) => "on, if there are any (pass --config to have that checked)".to_owned(),
+    };
+    Some(format!(
+        "the new log lacks the old log's entries from position {from} {until}, although clients may \
+         have had answers to them. To undo this, rename recording.log.bak to recording.log and remove \
+         recording.log.copy before the node starts"
+    ))
+}
+
 /// Returns the position after the last whole frame of a recording. The search begins at `known`,
 /// where a frame begins, if that lies in the last segment.
 pub(crate) fn end_of(recording: &Recording, archive_dir: &Path, known: i64) -> io::Result<i64> {

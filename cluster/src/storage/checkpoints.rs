@@ -18,6 +18,7 @@ use taranis_runtime::{
 use super::{
     damage,
     file_writer::{FileWriter, Step},
+    whole_file,
 };
 use crate::consensus::checkpoint::{Checkpoint, NO_RANGE};
 
@@ -81,10 +82,11 @@ const fn key_of(checkpoint: &Checkpoint) -> Key {
 }
 
 impl CheckpointFile {
-    /// Reads the file, which is created when the first checkpoint is added. This blocks.
+    /// Reads the file, which is created when the first checkpoint is added, and has its damaged slots
+    /// cleared. This blocks.
     pub(crate) fn open(disk: &dyn Disk, directory: &Path) -> Self {
         let path = directory.join(FILE_NAME);
-        let read = damage::read(disk, &path);
+        let read = whole_file::read(disk, &path);
         let mut is_damaged = read.is_err();
         let bytes = read.ok().flatten().unwrap_or_default();
         let mut file = Self {
@@ -102,7 +104,11 @@ impl CheckpointFile {
                     file.next_sequence = file.next_sequence.max(sequence.wrapping_add(1));
                     file.insert(sequence, checkpoint);
                 }
-                None => is_damaged |= slot.iter().any(|byte| *byte != 0),
+                None if slot.iter().all(|byte| *byte == 0) => {}
+                None => {
+                    is_damaged = true;
+                    file.write(index, vec![0; SLOT_LENGTH]);
+                }
             }
         }
         if is_damaged {

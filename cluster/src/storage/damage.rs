@@ -17,7 +17,7 @@ const CORRECTABLE_MAX: usize = 8 << 10;
 /// Returns whether the disk cannot return the data. Other errors, such as a missing permission, say
 /// nothing about the file.
 pub(crate) fn is_unreadable(error: &io::Error) -> bool {
-    error.raw_os_error() == Some(EIO)
+    error.raw_os_error() == Some(EIO) || error.kind() == io::ErrorKind::FileTooLarge
 }
 
 /// Reads a file, or returns `None` if there is none. An unreadable file has no bytes.

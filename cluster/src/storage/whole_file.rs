@@ -5,13 +5,22 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use taranis_archive::__private::read_at_most;
 use taranis_runtime::io::Disk;
 
 use super::error::StorageError;
 
+/// The length from which a file counts as damaged. A recording log of it has four million entries.
+const LENGTH_MAX: u64 = 256 << 20;
+
+/// Reads a file that must exist.
+pub(crate) fn read_existing(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
+    read_at_most(disk, path, LENGTH_MAX)
+}
+
 /// Reads a file, or returns `None` if there is none.
 pub(super) fn read(disk: &dyn Disk, path: &Path) -> io::Result<Option<Vec<u8>>> {
-    match disk.read(path) {
+    match read_existing(disk, path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         read => read.map(Some),
     }

@@ -22,7 +22,7 @@ const SETTINGS: &[(&str, &str)] = &[("archive", "segment_file_length = \"1m\"")]
 const BIDS: usize = 50;
 
 /// Flips one bit in place, and returns the former byte.
-fn flip(path: &Path, offset: usize) -> u8 {
+pub(crate) fn flip(path: &Path, offset: usize) -> u8 {
     let byte = fs::read(path).unwrap()[offset];
     put(path, offset, byte ^ (1 << (offset % 8)));
     byte

@@ -38,6 +38,7 @@ mod pauses;
 mod placements;
 mod purged_logs;
 mod reads;
+mod recovery;
 mod remote;
 mod remount;
 mod restart;

@@ -31,7 +31,7 @@ pub(crate) const fn purging(log_channel: &str) -> [(&str, &str); 4] {
 }
 
 /// Returns the base position of the oldest segment of a node's log, which is its longest recording.
-fn log_start(nodes: &Nodes, id: usize) -> u64 {
+pub(crate) fn log_start(nodes: &Nodes, id: usize) -> u64 {
     log_start_in(&nodes.archive_dir(id))
 }
 

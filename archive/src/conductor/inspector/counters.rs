@@ -19,20 +19,23 @@ pub enum IntegrityCounter {
     ScrubRequests,
     /// The value of `ScrubRequests` at the start of the last scrub that has ended.
     ScrubRequestsDone,
+    /// The length of the data that the last scrub could not verify, because it has no checksums.
+    UnverifiedBytes,
 }
 
-const LABELS: [&str; 6] = [
+const LABELS: [&str; 7] = [
     "Archive damaged bytes",
     "Archive damaged bytes found",
     "Archive damaged bytes repaired",
     "Archive last scrub in epoch ms",
     "Archive scrub requests",
     "Archive scrub requests done",
+    "Archive unverified bytes",
 ];
 
 /// The counters with their values, in the order of their type ids.
 #[derive(Debug)]
-pub(super) struct Counters([(Gauge, i64); 6]);
+pub(super) struct Counters([(Gauge, i64); LABELS.len()]);
 
 impl Counters {
     pub(super) fn add(aeron: &Aeron, archive_id: i64) -> Self {
@@ -65,6 +68,8 @@ impl Counters {
 
     /// Publishes the values that have changed, the end of a scrub after its findings.
     pub(super) fn show(&mut self) {
+        let (gauge, value) = &mut self.0[Self::index(IntegrityCounter::UnverifiedBytes)];
+        gauge.show(*value);
         for (gauge, value) in &mut self.0 {
             gauge.show(*value);
         }

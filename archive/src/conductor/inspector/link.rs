@@ -24,7 +24,18 @@ pub struct Damage {
     pub is_output: bool,
 }
 
-/// A request to the archive. Its range lies within one page.
+/// What the archive's recovery knows about the end of a recording.
+#[derive(Clone, Copy, Debug)]
+pub struct RecoveredEnd {
+    /// The recording id.
+    pub recording_id: i64,
+    /// A position before which no power failure has torn the recording.
+    pub certain_end: i64,
+    /// Whether the recording may have been longer.
+    pub is_uncertain: bool,
+}
+
+/// A request to the archive. Its range lies within one aligned block of 64 KiB.
 #[derive(Debug)]
 pub enum Request {
     /// Reads a range for another copy. The archive answers with [`Report::Read`].
@@ -45,9 +56,8 @@ pub enum Request {
 /// A message from the archive.
 #[derive(Debug)]
 pub enum Report {
-    /// The first report. It lists the recordings that a power failure may have torn, each with the
-    /// position before which its checksums rule that out.
-    Recovered(Vec<(i64, i64)>),
+    /// The first report, which covers the recordings that have checksums.
+    Recovered(Vec<RecoveredEnd>),
     /// All damage that is known now, in order of recording id and position.
     Damage(Vec<Damage>),
     /// The first part of a requested range that matches its checksums. It may be empty.

@@ -173,6 +173,9 @@ impl Inspector {
             match result {
                 Ok(()) => self.conclude(&job, files, health),
                 Err(failure) => {
+                    if matches!(job.purpose, Purpose::Scrub) {
+                        self.scrub.postpone(&job.reader, files, cycle.now.mono_ns);
+                    }
                     let path = job.reader.segment().path_in(&files.context.dir);
                     health.report_error(&format!(
                         "{} could not be verified or repaired: {failure}",
@@ -181,7 +184,9 @@ impl Inspector {
                 }
             }
             match job.purpose {
-                Purpose::Scrub if self.damage.is_empty() && self.scrub.is_running() => {
+                Purpose::Scrub
+                    if result.is_ok() && self.damage.is_empty() && self.scrub.is_running() =>
+                {
                     self.spare = Some(job.reader)
                 }
                 _ => job.reader.close(cycle.files),
@@ -234,6 +239,7 @@ impl Inspector {
         } else {
             SectorReader::new(directory, segment, range.end - range.start)
         };
+        reader.need_sums(files.catalog.needs_sums(id));
         reader.follow(range, extent.range.end);
         self.job = Some(Job {
             reader,
@@ -313,7 +319,10 @@ impl Inspector {
                     self.close_spare(cycle.files);
                     *self.counters.value(IntegrityCounter::LastScrub) = cycle.now.epoch_ms();
                     *self.counters.value(IntegrityCounter::ScrubRequestsDone) = requests;
-                    tracing::info!(damaged_bytes = self.damage.length(), "a scrub has ended");
+                    let unverified_bytes = self.scrub.unverified();
+                    *self.counters.value(IntegrityCounter::UnverifiedBytes) = unverified_bytes;
+                    let damaged_bytes = self.damage.length();
+                    tracing::info!(damaged_bytes, unverified_bytes, "a scrub has ended");
                     return true;
                 }
             },
@@ -332,10 +341,13 @@ impl Inspector {
         let segment = reader.segment();
         let recording_id = segment.recording_id;
         if matches!(job.purpose, Purpose::Scrub)
-            && !reader.has_sums()
+            && !(reader.has_sums() || reader.needs_sums())
             && reader.range().start == segment.base
         {
             tracing::info!("{segment} is not verified, because it has no checksum file");
+        }
+        if matches!(job.purpose, Purpose::Scrub) {
+            self.scrub.on_read(reader);
         }
         // The page cache can hide damage that the scrub has found on the disk.
         let clears = matches!(job.purpose, Purpose::Scrub | Purpose::Repaired);

@@ -5,7 +5,7 @@ use std::{collections::VecDeque, ops::Range};
 use taranis_runtime::clock::Now;
 
 use super::Files;
-use crate::sums::CHUNK;
+use crate::sums::{CHUNK, SECTOR, SectorReader, Verdict};
 
 /// The time from the archive's start to its first pass.
 const FIRST_NS: i64 = 60_000_000_000;
@@ -14,6 +14,9 @@ const FIRST_NS: i64 = 60_000_000_000;
 const READS_PER_SECOND: u64 = 256;
 /// A shorter read would take hardly less time.
 const SHORTEST_READ: u64 = 32 << 10;
+
+/// The pause after a file could not be opened.
+const FAILURE_PAUSE_NS: i64 = 1_000_000_000;
 
 /// How often and how fast an archive rereads its recordings.
 #[derive(Clone, Copy, Debug)]
@@ -41,6 +44,10 @@ pub(super) struct Scrub {
     pass: Option<VecDeque<(i64, Range<i64>)>>,
     /// The number of operators' requests at the start of the latest pass.
     requests: i64,
+    /// The recording id and the range that the pass is reading.
+    reading: Option<(i64, Range<i64>)>,
+    /// The number of bytes without checksums that the latest pass has met.
+    unverified: i64,
 }
 
 /// What the scrub does next.
@@ -64,6 +71,8 @@ impl Scrub {
             next_read_ns: 0,
             pass: None,
             requests: 0,
+            reading: None,
+            unverified: 0,
         }
     }
 
@@ -83,14 +92,50 @@ impl Scrub {
         }
     }
 
+    pub(super) const fn unverified(&self) -> i64 {
+        self.unverified
+    }
+
+    /// Takes the pass's read if `reader` has made it, and not a recheck.
+    fn take_read(&mut self, reader: &SectorReader) -> Option<(i64, Range<i64>)> {
+        let read = (reader.segment().recording_id, reader.range());
+        self.reading.take_if(|it| *it == read)
+    }
+
+    /// Counts the bytes of a read that have no checksums.
+    pub(super) fn on_read(&mut self, reader: &SectorReader) {
+        if let Some((_, range)) = self.take_read(reader) {
+            let unchecked = reader.verdicts().filter(|it| it.1 == Verdict::Unchecked);
+            let lengths = unchecked.map(|(at, _)| range.end.min(at + SECTOR) - range.start.max(at));
+            self.unverified += lengths.sum::<i64>();
+        }
+    }
+
+    /// Moves the rest of a segment that could not be opened to the end of the pass, which does not end
+    /// until it has been read.
+    pub(super) fn postpone(&mut self, reader: &SectorReader, files: &Files<'_>, now_ns: i64) {
+        let (Some((id, read)), Some(pass)) = (self.take_read(reader), &mut self.pass) else {
+            return;
+        };
+        if let (Some((_, rest)), Some(recording)) = (pass.front_mut(), files.catalog.get(id)) {
+            let end = rest
+                .end
+                .min(recording.geometry.next_base(reader.segment().base));
+            rest.start = end;
+            pass.push_back((id, read.start..end));
+        }
+        self.next_read_ns = now_ns + FAILURE_PAUSE_NS;
+    }
+
     /// Takes the next step. A new request restarts the pass.
     pub(super) fn next(&mut self, files: &Files<'_>, requests: i64, now_ns: i64) -> Next {
         if requests != self.requests || self.pass.is_none() && now_ns >= self.next_pass_ns {
             let all = files.catalog.from(i64::MIN).filter_map(|it| {
-                files.extent(it.id)?;
                 Some((it.id, it.start_position..files.recorders.max_position(it)?))
             });
-            (self.pass, self.requests, self.next_read_ns) = (Some(all.collect()), requests, now_ns);
+            let (pass, others): (VecDeque<_>, _) = all.partition(|it| files.extent(it.0).is_some());
+            self.unverified = others.iter().map(|(_, it)| it.end - it.start).sum();
+            (self.pass, self.requests, self.next_read_ns) = (Some(pass), requests, now_ns);
             if self.settings.interval_ns > 0 {
                 self.next_pass_ns = now_ns.saturating_add(self.settings.interval_ns);
             }
@@ -113,6 +158,7 @@ impl Scrub {
                 let length = (range.end - range.start).cast_unsigned();
                 self.next_read_ns = now_ns
                     .saturating_add_unsigned(length * 1_000_000_000 / self.settings.rate.max(1));
+                self.reading = Some((*id, range.clone()));
                 return Next::Read(*id, range);
             }
             pass.pop_front();

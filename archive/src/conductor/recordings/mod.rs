@@ -1,6 +1,7 @@
 //! Starts, extends and stops recordings (07 §4). It gives each new image of a recording
 //! subscription a catalog entry and a recorder.
 
+mod ending;
 pub(super) mod events;
 pub(super) mod recorders;
 pub(super) mod sealing;
@@ -430,6 +431,7 @@ impl Readiness for Recordings {
     fn add_deadlines(&self, schedule: &mut Schedule) {
         let is_starting = self.subscriptions.is_busy() || self.recorders.is_busy();
         schedule.add(Due::busy_if(is_starting));
+        schedule.add(Due::At(self.recorders.retry_ns()));
     }
 
     #[inline]

@@ -1,15 +1,18 @@
 //! The conductor's side of the active recordings. It passes each image to the recorder, and stores
 //! the stop position when the recording ends (07 §4).
 
-use taranis_runtime::cycle::Cycle;
+use taranis_runtime::{
+    cycle::Cycle,
+    io::{Completion, FileOps},
+};
 use taranis_transport::{
     client::{Counter, Image, ImageInfo, Pending},
     counters::type_id,
 };
 
-use super::{events::Events, subscriptions::Subscriptions};
+use super::{ending::Ending, events::Events, subscriptions::Subscriptions};
 use crate::{
-    catalog::{Mark, Recording, Stop, recover::run_tag},
+    catalog::{Mark, Recording, recover::run_tag},
     client::Signal,
     codecs::{
         RecordingSignal,
@@ -19,7 +22,7 @@ use crate::{
     control::ClientRequest,
     recorder::{
         Mapping, Progress, ProgressSlot, RecPosKey, RecordingAtomics, RecordingSession, Writer,
-        WriterSettings, write::OPENING,
+        WriterSettings,
     },
     replication::ImageProgress,
     sums::{Entry, SumWriter},
@@ -76,6 +79,11 @@ struct Recorder {
     join_position: i64,
     /// The position in the last published recording event.
     published_position: i64,
+    /// The position up to which the recording is to be synced, and that of the last sync.
+    sync_wanted: i64,
+    sync_begun: i64,
+    /// The state of a recording whose session has ended, until its stop position is stored.
+    ending: Option<Ending>,
 }
 
 #[derive(Debug)]
@@ -101,6 +109,11 @@ impl Recorder {
             self.published_position = progress.position;
         }
         is_published
+    }
+
+    /// Returns the position up to which the recording should be synced next, if any.
+    fn due_sync(&self) -> Option<i64> {
+        (self.sync_wanted > self.sync_begun && self.ending.is_none()).then_some(self.sync_wanted)
     }
 
     fn publish_start(&self, channel: &str, events: &mut Events) {
@@ -294,6 +307,9 @@ impl Recorders {
             known: start.known,
             join_position,
             published_position: join_position,
+            sync_wanted: 0,
+            sync_begun: 0,
+            ending: None,
         });
     }
 
@@ -305,18 +321,84 @@ impl Recorders {
     /// Returns whether the recorder has something for the conductor, or an event is to be
     /// published.
     pub(crate) fn has_changes(&self) -> bool {
-        self.link.has_changes() || self.has_unpublished_progress()
+        self.link.has_changes()
+            || self.has_unpublished_progress()
+            || self
+                .active
+                .iter()
+                .any(|one| one.words.synced() > one.sync_wanted)
     }
 
-    /// Returns whether a recording is starting, or an event has to be offered again.
+    /// Returns whether a recording is starting or waits for a sync, or an event has to be offered
+    /// again.
     pub(crate) fn is_busy(&self) -> bool {
-        self.active.iter().any(|one| one.session.is_some()) || self.has_unpublished_progress()
+        let is_waiting = |one: &Recorder| one.session.is_some() || one.due_sync().is_some();
+        self.active.iter().any(is_waiting) || self.has_unpublished_progress()
     }
 
     fn has_unpublished_progress(&self) -> bool {
         let mut active = self.active.iter();
         self.events.as_ref().is_some_and(Events::is_connected)
             && active.any(|one| one.words.position() > one.published_position)
+    }
+
+    /// Wants each recording with checksums synced up to its current position.
+    pub(crate) fn want_all_synced(&mut self) {
+        for one in self
+            .active
+            .iter_mut()
+            .filter(|it| it.words.sums().is_some())
+        {
+            one.sync_wanted = one.words.position();
+        }
+    }
+
+    /// Offers the id and the position of each recording that should be synced, once its checksums are
+    /// stored. `begin` returns whether it has accepted them. Returns the work count.
+    pub(crate) fn offer_due_syncs(&mut self, mut begin: impl FnMut(i64, i64) -> bool) -> usize {
+        let mut work = 0;
+        for one in &mut self.active {
+            if one.words.synced() > one.sync_wanted {
+                one.sync_wanted = one.words.synced();
+                work += 1;
+            }
+            let Some(position) = one.due_sync() else {
+                continue;
+            };
+            let (stored, is_requested) = one.words.verifiable(position);
+            let has_begun = stored >= position && begin(one.recording_id, position);
+            if has_begun {
+                one.sync_begun = position;
+            }
+            work += usize::from(has_begun || is_requested);
+        }
+        work
+    }
+
+    fn endings(&mut self) -> impl Iterator<Item = &mut Ending> {
+        self.active.iter_mut().filter_map(|it| it.ending.as_mut())
+    }
+
+    /// Returns when the checksums of a failed recording are written again.
+    pub(crate) fn retry_ns(&self) -> i64 {
+        let endings = self.active.iter().filter_map(|it| it.ending.as_ref());
+        endings.map(Ending::due_ns).min().unwrap_or(i64::MAX)
+    }
+
+    /// Takes the completion of a write of such checksums, and returns any other.
+    pub(crate) fn ended(
+        &mut self,
+        completion: Completion,
+        files: &mut FileOps,
+    ) -> Option<Completion> {
+        self.endings()
+            .try_fold(completion, |left, it| it.ended(left, files))
+    }
+
+    /// Leaves the recordings whose checksums cannot be stored to the next start's recovery.
+    pub(crate) fn abandon_endings(&mut self, files: &mut FileOps) {
+        self.endings().for_each(|it| it.close(files));
+        self.active.retain(|one| one.ending.is_none());
     }
 
     /// Runs only the recorder, if that is part of the conductor's duty cycle.
@@ -337,6 +419,8 @@ impl Recorders {
                 work += usize::from(recorder.publish_progress(events));
             }
         }
+        work += self.endings().map(|it| it.work(cycle)).sum::<usize>();
+        self.store_stops(services);
         work
     }
 
@@ -375,58 +459,50 @@ impl Recorders {
         work
     }
 
-    /// Finishes a recording whose session has ended, if there is one. It stores the stop position
-    /// in the catalog, and then signals the client (07 §4.3).
+    /// Finishes a recording whose session has ended, if there is one (07 §4.3).
     pub(super) fn end_next(&mut self, services: &mut Services) -> Option<EndedRecording> {
         let refused = self.active.iter_mut().find_map(Recorder::take_refused);
         let session = refused.or_else(|| self.link.take_back())?;
         let id = session.recording_id;
-        let at = self.active.iter().position(|one| one.recording_id == id)?;
-        let recorder = self.active.remove(at);
-        let position = session.writer.recorded().position();
-        let stop = Stop {
-            position,
-            timestamp_ms: services.now.epoch_ms(),
-        };
-        let failed = session.writer.failed();
-        let stopped = services.store.edit(|catalog| {
-            // The file that could not be created may be a checksum file.
-            if failed.is_some() {
-                catalog.limit_coverage(id);
-            }
-            catalog.stopped(id, stop)
-        });
-        let known = stopped.unwrap_or_else(|refusal| {
-            let text = format!("recording {id}: {}", refusal.words);
-            services.health.report_error(&text);
-            recorder.known
-        });
-        // After a failed write or sync, the recording must never be sealed (marked as completely on
-        // disk). A failure to open a segment file is exempt, because it loses no recorded data.
-        if failed.is_some_and(|it| it.doing != OPENING) {
-            services.store.forbid_seal(id);
-        }
+        let recorder = self.active.iter_mut().find(|one| one.recording_id == id)?;
         if let Some(refusal) = recorder.refusal(&session.writer) {
             services.health.count_error(&refusal.words);
             services.sessions.refuse(recorder.client_request, &refusal);
         }
-        if matches!(recorder.counter, CounterState::Added) {
-            if let Some(events) = &mut self.events {
-                events.publish(&RecordingStopped {
-                    recording_id: id,
-                    start_position: recorder.join_position,
-                    stop_position: position,
-                });
-            }
-            recorder.send_signal(RecordingSignal::Stop, position, &mut services.sessions);
-        }
-        let RecordingSession { slot, image, .. } = *session;
-        self.slots_to_free.extend(slot.map(|slot| (known, slot)));
+        let (ending, image) = Ending::of(*session);
+        recorder.ending = Some(ending);
+        let subscription_id = recorder.subscription_id;
+        self.store_stops(services);
         Some(EndedRecording {
             recording_id: id,
-            subscription_id: recorder.subscription_id,
+            subscription_id,
             image,
         })
+    }
+
+    /// Stores the stop position of each ended recording whose checksums are written, and then
+    /// signals its client.
+    fn store_stops(&mut self, services: &mut Services) {
+        let is_done = |it: &mut Recorder| it.ending.as_ref().is_some_and(Ending::is_done);
+        for mut recorder in self.active.extract_if(.., is_done) {
+            let (id, Some(ending)) = (recorder.recording_id, recorder.ending.take()) else {
+                continue;
+            };
+            let position = ending.position;
+            let known = ending.store(id, services).unwrap_or(recorder.known);
+            if matches!(recorder.counter, CounterState::Added) {
+                if let Some(events) = &mut self.events {
+                    events.publish(&RecordingStopped {
+                        recording_id: id,
+                        start_position: recorder.join_position,
+                        stop_position: position,
+                    });
+                }
+                recorder.send_signal(RecordingSignal::Stop, position, &mut services.sessions);
+            }
+            self.slots_to_free
+                .extend(ending.slot.map(|slot| (known, slot)));
+        }
     }
 
     /// Frees the slots in which recordings saved their positions for crash recovery, once the

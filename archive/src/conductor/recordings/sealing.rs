@@ -39,6 +39,7 @@ pub(crate) struct Sealer {
     queue: VecDeque<(i64, i64)>,
     job: Option<Job>,
     is_closing: bool,
+    has_sealed_snapshot: bool,
 }
 
 /// The result of one duty cycle of the sealer.
@@ -78,6 +79,7 @@ impl Sealer {
             queue: VecDeque::new(),
             job: None,
             is_closing: false,
+            has_sealed_snapshot: false,
         }
     }
 
@@ -103,6 +105,11 @@ impl Sealer {
     /// Makes all queued recordings due at once, because the archive is shutting down.
     pub(crate) fn close(&mut self) {
         self.is_closing = true;
+    }
+
+    /// Returns whether a snapshot has been sealed since the last call.
+    pub(crate) const fn take_sealed_snapshot(&mut self) -> bool {
+        std::mem::replace(&mut self.has_sealed_snapshot, false)
     }
 
     pub(crate) fn is_idle(&self) -> bool {
@@ -161,7 +168,12 @@ impl Sealer {
     ) -> usize {
         match self.step(store.catalog(), is_busy, cycle) {
             SealerStatus::Worked(work) => return work,
-            SealerStatus::Synced(id) => store.seal(id),
+            SealerStatus::Synced(id) => {
+                let recording = store.catalog().get(id);
+                self.has_sealed_snapshot |=
+                    recording.is_some_and(|it| is_snapshot(&it.original_channel));
+                store.seal(id);
+            }
             SealerStatus::Failed(id, failure) => {
                 store.forbid_seal(id);
                 health.report_error(&format!("recording {id}: syncing failed: {failure}"));

@@ -240,7 +240,11 @@ impl Replays {
         recording: &Recording,
         new_start: i64,
     ) -> Result<(), Refusal> {
-        let replays = self.of(recording.id).map(|one| (one.words.position(), one));
+        // A replay that waits at damage must not keep a purge from removing that damage.
+        let moving = self
+            .of(recording.id)
+            .filter(|one| one.words.damage().is_none());
+        let replays = moving.map(|one| (one.words.position(), one));
         match replays.min_by_key(|(position, _)| *position) {
             Some((position, replay)) if position < new_start => Err(Refusal::generic(format!(
                 "invalid detach: replay in progress -  state={} newStartPosition={new_start} upperBound={} {}",

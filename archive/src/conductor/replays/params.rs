@@ -120,6 +120,7 @@ impl<'a> ReplayParams<'a> {
                 .catalog()
                 .has_sums(id)
                 .then_some(if is_repaired { REPAIR_TIMEOUT_NS } else { 0 }),
+            summed_to: summed_to(recording, recorders, services),
         })
     }
 
@@ -163,6 +164,17 @@ fn begin_of(ask: &ReplayParams<'_>, recording: &Recording) -> Result<i64, Refusa
         )),
         Some(_) | None => Ok(position),
     }
+}
+
+/// Returns the position before which every segment of a recording has had a checksum file.
+fn summed_to(recording: &Recording, recorders: &Recorders, services: &Services) -> i64 {
+    let live = recorders.atomics(recording.id).and_then(|it| it.sums());
+    let stop = recording.stop.map(|it| it.position);
+    let end = live.map(|it| it.stored()).or(stop);
+    let is_summed = |end: &i64| {
+        *end > recording.start_position && services.store.catalog().needs_sums(recording.id)
+    };
+    end.filter(is_summed).unwrap_or(i64::MIN)
 }
 
 /// Returns the end position of the replay, or `i64::MAX` if the replay follows an active recording

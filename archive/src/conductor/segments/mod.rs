@@ -19,7 +19,7 @@ use taranis_runtime::{
 };
 use taranis_transport::client::Image;
 
-use self::syncs::Syncs;
+use self::syncs::{Purpose, Syncs};
 use super::{
     recordings::{recorders::Recorders, sealing::Sealer, subscriptions::Subscriptions},
     refusal::Refusal,
@@ -28,7 +28,8 @@ use super::{
     store::CatalogStore,
 };
 use crate::{
-    catalog::{Compaction, Recording},
+    catalog::{Compaction, Recording, recover::run_tag},
+    context::is_snapshot,
     control::ClientRequest,
     error::ErrorCode,
 };
@@ -299,7 +300,10 @@ impl Segments {
     /// Queues a stopped recording for background work that syncs its files, frees their unused
     /// blocks, and seals its catalog entry (marks it as completely on disk).
     pub(super) fn seal_later(&mut self, id: i64, services: &Services) {
-        self.sealer.add(id, &services.store, services.now.mono_ns);
+        // A cluster member must find the doubt again if it restarts before it has resolved it.
+        if !(services.has_repairer && services.store.catalog().is_uncertain(id)) {
+            self.sealer.add(id, &services.store, services.now.mono_ns);
+        }
     }
 
     /// Syncs an active recording up to `position`, and then responds with that position.
@@ -310,8 +314,28 @@ impl Segments {
         position: i64,
         services: &Services,
     ) -> Result<(), Refusal> {
-        self.syncs
-            .add(client_request, recording, position, services)
+        let purpose = Purpose::Request(client_request);
+        self.syncs.add(purpose, recording, position, services)
+    }
+
+    /// Starts the syncs after which the catalog stores how far the active recordings are on disk.
+    /// They are due after a segment change, and after a snapshot.
+    pub(super) fn store_synced(&mut self, recorders: &mut Recorders, services: &Services) -> usize {
+        if self.sealer.take_sealed_snapshot() {
+            recorders.want_all_synced();
+        }
+        recorders.offer_due_syncs(|id, position| {
+            let catalog = services.store.catalog();
+            let is_useful = |it: &&Recording| {
+                position > catalog.synced(id).max(it.start_position)
+                    && !is_snapshot(&it.original_channel)
+            };
+            catalog.get(id).filter(is_useful).is_none_or(|it| {
+                let purpose = Purpose::Catalog { run: run_tag(it) };
+                !self.syncs.will_store(id)
+                    && self.syncs.add(purpose, it, position, services).is_ok()
+            })
+        })
     }
 
     /// Handles a sync that failed after its recording had ended. It is unknown which recording that

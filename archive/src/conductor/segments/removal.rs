@@ -247,12 +247,9 @@ impl Removal {
             .get(id)
             .filter(|_| creates || catalog.has_sums(id))?;
         let position = segment.base.saturating_add_unsigned(at);
-        Some(Box::new(Trim::new(
-            &self.directory,
-            recording,
-            position,
-            creates,
-        )))
+        let mut trim = Trim::new(&self.directory, recording, position, creates);
+        trim.need_sums(catalog.needs_sums(id));
+        Some(Box::new(trim))
     }
 
     /// Advances the removal. `may_begin` is whether it no longer has to wait for other operations.

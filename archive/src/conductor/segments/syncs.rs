@@ -1,5 +1,5 @@
-//! Syncs active recordings on request. A clustered service needs its output stream on disk before a
-//! snapshot (`docs/deviations.md`, D-238).
+//! Syncs active recordings. A clustered service needs its output stream on disk before a snapshot
+//! (`docs/deviations.md`, D-238), and the catalog stores how far each recording is synced (07 §9.1).
 
 use std::{collections::VecDeque, io::ErrorKind, path::PathBuf};
 
@@ -9,7 +9,7 @@ use taranis_runtime::{
 };
 
 use crate::{
-    catalog::{Mark, Recording, layout::FILE_NAME},
+    catalog::{Mark, Recording, layout::FILE_NAME, recover::run_tag},
     conductor::{refusal::Refusal, services::Services},
     control::ClientRequest,
     io_failure::failure_of,
@@ -27,7 +27,8 @@ pub(super) struct Syncs(VecDeque<Job>);
 
 #[derive(Debug)]
 struct Job {
-    client_request: ClientRequest,
+    purpose: Purpose,
+    recording_id: i64,
     position: i64,
     /// The catalog write that the job waits for.
     mark: Mark,
@@ -37,18 +38,30 @@ struct Job {
     ticket: Option<Ticket>,
 }
 
+/// What a sync is for.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Purpose {
+    Request(ClientRequest),
+    /// The synced position is stored, unless the recording has been extended since this run.
+    Catalog {
+        run: i64,
+    },
+}
+
 #[derive(Clone, Copy, Debug)]
 enum Step {
     SyncDirectory,
     Open,
     Sync(File),
     Failed(IoFailure),
+    /// A file's sync has failed, so some of its data may be lost.
+    Lost(IoFailure),
 }
 
 impl Syncs {
     pub(super) fn add(
         &mut self,
-        client_request: ClientRequest,
+        purpose: Purpose,
         recording: &Recording,
         position: i64,
         services: &Services,
@@ -59,8 +72,12 @@ impl Syncs {
         let (geometry, start) = (&recording.geometry, recording.start_position);
         let unsynced = i64::from(geometry.segment_length()) * UNSYNCED_SEGMENTS as i64;
         let (directory, recording_id) = (&services.context.dir, recording.id);
-        let mut paths = vec![directory.join(FILE_NAME)];
-        for base in geometry.bases(start, start.max(position - unsynced), position) {
+        let synced = services.store.catalog().synced(recording_id);
+        let from = start.max(position - unsynced).max(synced.min(position));
+        // Storing the position syncs the catalog.
+        let is_request = matches!(purpose, Purpose::Request(_));
+        let mut paths = Vec::from_iter(is_request.then(|| directory.join(FILE_NAME)));
+        for base in geometry.bases(start, from, position) {
             let segment = SegmentName { recording_id, base };
             // A file that was created ahead may be renamed meanwhile, so that name is tried first.
             paths.extend([
@@ -70,7 +87,8 @@ impl Syncs {
             ]);
         }
         self.0.push_back(Job {
-            client_request,
+            purpose,
+            recording_id,
             position,
             mark: services.store.mark(),
             paths,
@@ -78,6 +96,12 @@ impl Syncs {
             ticket: None,
         });
         Ok(())
+    }
+
+    /// Returns whether a recording's synced position is about to be stored.
+    pub(super) fn will_store(&self, id: i64) -> bool {
+        let mut jobs = self.0.iter();
+        jobs.any(|it| it.recording_id == id && matches!(it.purpose, Purpose::Catalog { .. }))
     }
 
     pub(super) fn are_busy(&self) -> bool {
@@ -107,6 +131,7 @@ impl Syncs {
             (Step::Open, Outcome::Failed(it)) if it.kind() == ErrorKind::NotFound => {
                 job.next_file()
             }
+            (Step::Sync(_), other) => Step::Lost(failure_of(&other)),
             (_, other) => Step::Failed(failure_of(&other)),
         };
         None
@@ -120,14 +145,15 @@ impl Syncs {
         };
         let submitted = match (job.step, job.paths.last()) {
             (_, None) => {
-                services.sessions.ok(job.client_request, job.position);
+                job.succeed(services);
                 self.0.pop_front();
                 return 1;
             }
-            (Step::Failed(failure), Some(path)) => {
-                let refusal =
-                    Refusal::generic(format!("cannot sync {}: {failure}", path.display()));
-                services.sessions.refuse(job.client_request, &refusal);
+            (Step::Failed(failure) | Step::Lost(failure), Some(path)) => {
+                job.fail(
+                    format!("cannot sync {}: {failure}", path.display()),
+                    services,
+                );
                 self.0.pop_front();
                 return 1;
             }
@@ -148,6 +174,27 @@ impl Syncs {
 }
 
 impl Job {
+    fn succeed(&self, services: &mut Services) {
+        let (id, store) = (self.recording_id, &mut services.store);
+        match self.purpose {
+            Purpose::Request(request) => services.sessions.ok(request, self.position),
+            Purpose::Catalog { run } if store.catalog().get(id).map(run_tag) == Some(run) => {
+                store.mark_synced(id, self.position);
+            }
+            Purpose::Catalog { .. } => {}
+        }
+    }
+
+    fn fail(&self, text: String, services: &mut Services) {
+        if matches!(self.step, Step::Lost(_)) {
+            services.store.forbid_seal(self.recording_id);
+        }
+        match self.purpose {
+            Purpose::Request(request) => services.sessions.refuse(request, &Refusal::generic(text)),
+            Purpose::Catalog { .. } => services.health.report_error(&text),
+        }
+    }
+
     fn next_file(&mut self) -> Step {
         self.paths.pop();
         Step::Open

@@ -84,6 +84,8 @@ pub struct Writer {
     paused: (i64, u32),
     is_paused: bool,
     recorded: i64,
+    /// The end of the last full segment that was synced, or 0.
+    synced: i64,
     bytes_left: usize,
     flight: WriteQueue,
     /// Whether only one block of frames may be in flight. A completing direct write may hold the
@@ -164,6 +166,7 @@ impl Writer {
             paused: (position, 0),
             is_paused: false,
             recorded: position,
+            synced: 0,
             bytes_left: 0,
             flight: WriteQueue::new(settings.durability),
             is_one_at_a_time: false,
@@ -277,6 +280,20 @@ impl Writer {
     #[inline]
     pub fn recorded(&self) -> Recorded {
         Recorded::completed(self.recorded)
+    }
+
+    /// Returns whether a ticket belongs to the sync of a full segment.
+    #[inline]
+    pub(super) fn is_syncing(&self, ticket: Ticket) -> bool {
+        self.full.index_of(ticket).is_some()
+    }
+
+    /// Returns a position up to which the data is on disk.
+    pub(super) fn synced(&self) -> i64 {
+        match self.settings.durability {
+            Durability::Taken => self.synced,
+            Durability::OnDisk => self.recorded,
+        }
     }
 
     /// Returns the failure that stopped the writer, if any.
@@ -438,8 +455,9 @@ impl Writer {
         if let Some(end) = self.full.synced(completion.ticket, files) {
             // A failed sync does not say which data was lost. The next startup scans for missing
             // data.
-            if !matches!(completion.outcome, Outcome::Done) {
-                self.fail("syncing a segment", end, failure_of(&completion.outcome));
+            match completion.outcome {
+                Outcome::Done => self.synced = self.synced.max(end),
+                other => self.fail("syncing a segment", end, failure_of(&other)),
             }
             return None;
         }

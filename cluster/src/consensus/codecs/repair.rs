@@ -8,7 +8,7 @@ use super::CLUSTER;
 sbe::messages! {
     schema CLUSTER;
 
-    /// A request for a range of the log, which lies within one page.
+    /// A request for up to four pages of the log. Release `957d1fb2` supplies nothing for more than one.
     LogQuery = 1050, block 20 {
         position: i64,
         length: i32,
@@ -17,7 +17,7 @@ sbe::messages! {
         member_id: i32,
     }
 
-    /// The first part of a requested range that the sender has verified. It may be empty.
+    /// A page from the first part of a requested range that the sender has verified. It may be empty.
     LogBytes<'a> = 1051, block 32 {
         position: i64,
         /// The leadership term of the last byte, and the position at which that term begins, or -1.

@@ -59,7 +59,9 @@ impl Impaired {
         let forgot_files = recovered.node_state.is_none()
             || recovered.ladder.last().is_none()
             || recovered.recording_id.is_none();
-        let lost_bytes = above || (entry.commit.max(recovered.snapshot) > append && !has_cut);
+        let was_longer =
+            entry.commit.max(recovered.snapshot) > append || recovered.doubtful_from.is_some();
+        let lost_bytes = above || (was_longer && !has_cut);
         let is_impaired = entry.impaired || forgot_files || lost_bytes;
         is_impaired.then_some(Self {
             start_ns: now_ns,

@@ -5,7 +5,10 @@
 
 use super::purge_hold::{Follower, PurgeHolds, Verdict};
 use crate::{
-    archive_ops::retention::{Purged, Retention},
+    archive_ops::{
+        link::Request,
+        retention::{Purged, Retention},
+    },
     consensus::election::Input,
     module::{
         commands::outcome::OrderOutcome,
@@ -18,6 +21,9 @@ use crate::{
         },
     },
 };
+
+/// The interval at which a leader checks whether another client of its archive has purged the log.
+const LOOKUP_INTERVAL_NS: i64 = 1_000_000_000;
 
 needs! {
     struct LogRetentionNeeds;
@@ -37,6 +43,11 @@ pub(crate) struct LogRetention {
     /// What has failed since the last round that succeeded.
     failure: Option<Cause>,
     alarm: Alarm,
+    /// The end of the first range of the log that no member can supply.
+    damage_end: Option<i64>,
+    /// The request for the start of the log, and when the next one may be sent.
+    lookup: Option<Request>,
+    lookup_ns: i64,
 }
 
 impl Create for LogRetention {
@@ -48,6 +59,9 @@ impl Create for LogRetention {
             since_ns: None,
             failure: None,
             alarm: Alarm::new(Area::Purges, needs.own.id),
+            damage_end: None,
+            lookup: None,
+            lookup_ns: needs.now.mono_ns,
         }
     }
 }
@@ -56,10 +70,12 @@ impl Component for LogRetention {
     type Needs<'a> = LogRetentionNeeds<'a>;
 
     #[inline]
-    fn due(&self, _: &LogRetentionNeeds<'_>) -> Due {
+    fn due(&self, needs: &LogRetentionNeeds<'_>) -> Due {
         let is_idle = self.retention.is_idle();
+        let is_quiet = is_idle && self.failure.is_none() && !self.alarm.is_raised();
         match self.retention.retry_ns() {
-            _ if is_idle && self.failure.is_none() && !self.alarm.is_raised() => Due::Idle,
+            _ if self.lookup.is_some() => Due::Busy,
+            _ if is_quiet && !needs.election.leads() => Due::Idle,
             _ if is_idle || self.held_for.is_some() => Due::Periodic,
             // The backoff grows to a minute, and the alarm must not wait for that.
             Some(retry_ns) => {
@@ -72,13 +88,15 @@ impl Component for LogRetention {
     }
 
     fn poll(&mut self, needs: &mut LogRetentionNeeds<'_>) -> Result<usize, ModuleError> {
-        self.held_for = self.awaited_member(needs);
+        // No member can copy a part of the log that cannot be read, so none waits for it.
+        let cures_damage = self.retention.target() >= self.damage_end && self.damage_end.is_some();
+        self.held_for = self.awaited_member(needs).filter(|_| !cures_damage);
         let work = match self.held_for {
             Some(_) => 0,
             None => self.purge(needs),
         };
         self.report(needs);
-        Ok(work)
+        Ok(work + self.look_up_start(needs))
     }
 
     /// Only a leader delays purges. The round itself goes on, because the archive may already be
@@ -109,6 +127,7 @@ impl Component for LogRetention {
                 self.retention.cancel();
                 self.begin(needs);
             }
+            Event::Unreadable(ref ranges) => self.damage_end = ranges.first().map(|it| it.end),
             Event::SnapshotRequested { member, newest } if needs.election.leads() => {
                 self.holds.on_snapshot_request(member, newest);
             }
@@ -148,12 +167,42 @@ impl LogRetention {
                 self.failure = Some(Cause::PurgeFailed);
             }
         }
-        // Tell the election where the log now starts according to the archive. This also covers a
-        // purge by an operator.
+        // Tell the election where the log now starts according to the archive.
         if retention.log_start() > needs.election.common().log_start {
             needs.outbox.submit(Input::Purged(retention.log_start()));
         }
         usize::from(retention.stage() != before)
+    }
+
+    /// Asks the archive where the log starts while a member lacks a part from before the newest
+    /// snapshot, because an application may have purged that part. Returns the work count.
+    fn look_up_start(&mut self, needs: &mut LogRetentionNeeds<'_>) -> usize {
+        let (election, now_ns) = (needs.election, needs.now.mono_ns);
+        if self.lookup.is_none() && election.leads() && now_ns >= self.lookup_ns {
+            self.lookup_ns = now_ns + LOOKUP_INTERVAL_NS;
+            let snapshot = needs.recording_log.snapshot().map(|it| it.log_position);
+            let is_behind = |id| {
+                let reported = election.common().evidence_of(id);
+                let position = reported.map_or(0, |it| it.rank().position);
+                election.is_heard(id, now_ns) && Some(position) < snapshot
+            };
+            let mut others = needs.members.others();
+            self.lookup = others.any(|it| is_behind(it.id)).then(Request::default);
+        }
+        let Some(request) = &mut self.lookup else {
+            return 0;
+        };
+        let id = needs.recording.id().unwrap_or(-1);
+        match needs.archive.describe(request, id) {
+            Ok(None) => return 0,
+            Ok(Some(Some(log))) if log.start_position > election.common().log_start => {
+                needs.outbox.submit(Input::Purged(log.start_position));
+            }
+            Ok(Some(_)) => {}
+            Err(error) => needs.faults.report(error),
+        }
+        self.lookup = None;
+        1
     }
 
     /// Publishes why nothing is purged, if a round has failed or does not end.

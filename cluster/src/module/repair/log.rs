@@ -1,8 +1,11 @@
-//! Exchanges ranges of the log with the other members, one page at a time.
+//! Exchanges ranges of the log with the other members. Each message holds at most one page.
 
 use taranis_archive::__private::{Damage, PAGE, Request};
 
-use super::{RepairNeeds, Supplied, ranges::DamagedRanges};
+use super::{
+    RepairNeeds, Supplied,
+    ranges::{DamagedRanges, INTERVAL_NS},
+};
 use crate::{
     consensus::{
         codecs::repair::{LogBytes, LogQuery},
@@ -11,14 +14,40 @@ use crate::{
     module::monitoring::alarm::STALL_NS,
 };
 
+/// The most bytes of a query. Its answers fill at most half the window of a consensus stream.
+const QUERY_MAX: i64 = 4 * PAGE;
+/// The most bytes of one repair, which syncs its writes. Every segment consists of such blocks.
+const BLOCK: i64 = 16 * PAGE;
+
 /// Both sides of the repair of logs.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct LogRepair {
     pub(super) damage: DamagedRanges,
     /// When a member last said that it has a leader.
     leader_ns: Option<i64>,
     /// Counts the elections. A read from before one may be of data that has been truncated.
     epoch: i32,
+    fetched: Option<Fetched>,
+}
+
+/// Verified bytes that wait for the rest of their block.
+#[derive(Debug)]
+struct Fetched {
+    damage: Damage,
+    bytes: Vec<u8>,
+    /// When they are written even if no more have come.
+    due_ns: i64,
+}
+
+impl Default for LogRepair {
+    fn default() -> Self {
+        Self {
+            damage: DamagedRanges::in_units_of(QUERY_MAX),
+            leader_ns: None,
+            epoch: 0,
+            fetched: None,
+        }
+    }
 }
 
 impl LogRepair {
@@ -26,12 +55,16 @@ impl LogRepair {
         self.leader_ns > Some(now_ns - STALL_NS)
     }
 
-    pub(super) const fn on_election(&mut self) {
+    pub(super) fn on_election(&mut self) {
+        self.fetched = None;
         self.epoch = self.epoch.wrapping_add(1);
     }
 
     /// Asks all members for the next damaged range, if that is due.
     pub(super) fn query(&mut self, needs: &mut RepairNeeds<'_>) {
+        if (self.fetched.as_ref()).is_some_and(|it| needs.now.mono_ns >= it.due_ns) {
+            self.write(needs);
+        }
         let Some(Damage { range, format, .. }) = self.damage.next_query(needs.now.mono_ns) else {
             return;
         };
@@ -45,13 +78,12 @@ impl LogRepair {
     }
 
     /// Has the archive write a member's bytes, if they belong to this log and are still needed.
-    pub(super) fn on_bytes(&mut self, supplied: &Supplied, needs: &RepairNeeds<'_>) {
+    pub(super) fn on_bytes(&mut self, supplied: &Supplied, needs: &mut RepairNeeds<'_>) {
         self.leader_ns = supplied
             .has_leader
             .then_some(needs.now.mono_ns)
             .or(self.leader_ns);
         if let Some(damage) = self.damage.replaced_by(supplied.position, &supplied.bytes)
-            && let Some(link) = &needs.repair_start.link
             && let end = damage.range.end
             && needs.term_before(end).zip(supplied.term).map_or_else(
                 // A member that has installed a snapshot does not know the terms before it.
@@ -59,7 +91,41 @@ impl LogRepair {
                 |(own, other)| own == other,
             )
         {
-            link.send(Request::Write(damage, supplied.bytes.clone()));
+            self.collect(damage, &supplied.bytes, needs);
+            self.query(needs);
+        }
+    }
+
+    /// Adds bytes to the block that is being fetched, and has it written once it is complete.
+    fn collect(&mut self, damage: Damage, bytes: &[u8], needs: &RepairNeeds<'_>) {
+        let (range, now_ns) = (damage.range.clone(), needs.now.mono_ns);
+        let due_ns = now_ns + INTERVAL_NS;
+        match &mut self.fetched {
+            Some(it) if it.damage.range.end == range.start => {
+                it.bytes.extend(bytes);
+                (it.damage.range.end, it.due_ns) = (range.end, due_ns);
+            }
+            // Another member has answered the same query first.
+            _ if self.damage.has_passed(range.start) => return,
+            Some(it) if it.damage.range.contains(&range.start) => return,
+            _ => {
+                self.write(needs);
+                let bytes = bytes.to_vec();
+                self.fetched = Some(Fetched {
+                    damage,
+                    bytes,
+                    due_ns,
+                });
+            }
+        }
+        if !self.damage.on_fetched(range.end, now_ns) || range.end % BLOCK == 0 {
+            self.write(needs);
+        }
+    }
+
+    fn write(&mut self, needs: &RepairNeeds<'_>) {
+        if let (Some(it), Some(link)) = (self.fetched.take(), &needs.repair_start.link) {
+            link.send(Request::Write(it.damage, it.bytes));
         }
     }
 
@@ -70,7 +136,7 @@ impl LogRepair {
         }
         let token = i64::from(self.epoch) << 32 | i64::from(query.member_id);
         let is_valid = (0..needs.election.append().position()).contains(&query.position)
-            && (1..=PAGE).contains(&query.length.into());
+            && (1..=QUERY_MAX).contains(&query.length.into());
         let (Some(link), Some(recording_id), true) =
             (&needs.repair_start.link, needs.recording.id(), is_valid)
         else {
@@ -92,10 +158,21 @@ impl LogRepair {
     pub(super) fn supply(
         &self,
         token: i64,
-        position: i64,
-        bytes: &[u8],
+        mut position: i64,
+        mut bytes: &[u8],
         needs: &mut RepairNeeds<'_>,
     ) {
+        loop {
+            let (page, rest) = bytes.split_at(bytes.len().min((PAGE - position % PAGE) as usize));
+            self.supply_page(token, position, page, needs);
+            (position, bytes) = (position + page.len() as i64, rest);
+            if bytes.is_empty() {
+                return;
+            }
+        }
+    }
+
+    fn supply_page(&self, token: i64, position: i64, bytes: &[u8], needs: &mut RepairNeeds<'_>) {
         let end = position + bytes.len() as i64;
         let term = needs.term_before(end);
         let is_current = token >> 32 == i64::from(self.epoch);

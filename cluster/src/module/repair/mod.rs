@@ -18,7 +18,7 @@ mod validation;
 
 use std::ops::Range;
 
-use taranis_archive::__private::{RepairLink, Report};
+use taranis_archive::__private::{RecoveredEnd, RepairLink, Report};
 use taranis_runtime::clock::Now;
 
 pub(crate) use self::output::OutputMessage;
@@ -84,14 +84,12 @@ impl RepairStart {
         }
     }
 
-    /// Returns the position before which the archive has found that a power failure tore nothing. The
-    /// log is kept up to there, because it may be the only sound copy. Call this once.
-    pub(crate) fn certain_end(&self, recording_id: i64) -> Option<i64> {
+    /// Returns what the archive's recovery knows about the end of a recording. Call this once.
+    pub(crate) fn recovered_end(&self, recording_id: i64) -> Option<RecoveredEnd> {
         let Report::Recovered(ends) = self.link.as_ref()?.receive()? else {
             return None;
         };
-        ends.into_iter()
-            .find_map(|(id, end)| (id == recording_id).then_some(end))
+        ends.into_iter().find(|it| it.recording_id == recording_id)
     }
 }
 

@@ -7,10 +7,10 @@ use taranis_archive::__private::{Damage, PAGE, SECTOR};
 use crate::module::monitoring::alarm::STALL_NS;
 
 /// The wait for an answer before the next range is asked for. Later answers are still used.
-const INTERVAL_NS: i64 = 50_000_000;
+pub(super) const INTERVAL_NS: i64 = 50_000_000;
 
 /// The damaged ranges of one recording.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct DamagedRanges {
     damage: Vec<Damage>,
     /// When damage was first reported, or last shrank.
@@ -18,12 +18,38 @@ pub(super) struct DamagedRanges {
     query_due_ns: i64,
     /// The position from which the next query looks for damage.
     cursor: i64,
-    /// Whether the next query is for one sector, because nothing came for its page. The other logs
-    /// may continue in another term there.
-    is_narrow: bool,
+    /// The unit of the first query for a position.
+    widest: i64,
+    /// The unit of the next query. It shrinks while nothing comes, because an earlier release supplies
+    /// only a page, and the other logs may continue in another term within one.
+    unit: i64,
+    /// The end and the unit of the last query.
+    queried: (i64, i64),
+    /// The positions that have been fetched in a row, up to the cursor.
+    passed: Range<i64>,
+}
+
+impl Default for DamagedRanges {
+    fn default() -> Self {
+        Self::in_units_of(PAGE)
+    }
 }
 
 impl DamagedRanges {
+    /// Creates an empty set whose queries have up to `widest` bytes, which is a power of two.
+    pub(super) const fn in_units_of(widest: i64) -> Self {
+        Self {
+            damage: Vec::new(),
+            progress_ns: 0,
+            query_due_ns: 0,
+            cursor: 0,
+            widest,
+            unit: widest,
+            queried: (0, widest),
+            passed: 0..0,
+        }
+    }
+
     pub(super) const fn is_empty(&self) -> bool {
         self.damage.is_empty()
     }
@@ -31,7 +57,7 @@ impl DamagedRanges {
     pub(super) fn set(&mut self, damage: Vec<Damage>, now_ns: i64) {
         let remains = |old: &Damage| damage.iter().any(|it| covers(it, &old.range));
         if self.is_empty() || !self.damage.iter().all(remains) {
-            (self.progress_ns, self.query_due_ns, self.is_narrow) = (now_ns, now_ns, false);
+            (self.progress_ns, self.query_due_ns, self.unit) = (now_ns, now_ns, self.widest);
         }
         self.damage = damage;
     }
@@ -44,24 +70,45 @@ impl DamagedRanges {
             .collect()
     }
 
-    /// Returns the part to ask for, which lies within one page, if a query is due.
+    /// Returns the part to ask for, which lies within one unit, if a query is due.
     pub(super) fn next_query(&mut self, now_ns: i64) -> Option<Damage> {
         if self.damage.last()?.range.end <= self.cursor {
-            self.cursor = 0;
+            (self.cursor, self.passed) = (0, 0..0);
         }
         let next = self.damage.iter().find(|it| it.range.end > self.cursor);
         let damage = next.filter(|_| now_ns >= self.query_due_ns)?;
         let position = damage.range.start.max(self.cursor);
         let end_of = |unit: i64| (position & -unit) + unit;
-        let unit = if self.is_narrow { SECTOR } else { PAGE };
-        let range = position..damage.range.end.min(end_of(unit));
-        self.cursor = if self.is_narrow {
-            end_of(PAGE).min((damage.range.end + SECTOR - 1) & -SECTOR)
-        } else {
-            position
+        let range = position..damage.range.end.min(end_of(self.unit));
+        (self.queried, self.query_due_ns) = ((range.end, self.unit), now_ns + INTERVAL_NS);
+        (self.cursor, self.unit) = match self.unit {
+            SECTOR => {
+                let end = (damage.range.end + SECTOR - 1) & -SECTOR;
+                (end.min(end_of(PAGE)), self.widest)
+            }
+            _ if range.end > end_of(PAGE) => (position, PAGE),
+            _ => (position, SECTOR),
         };
-        (self.is_narrow, self.query_due_ns) = (!self.is_narrow, now_ns + INTERVAL_NS);
         Some(Damage { range, ..*damage })
+    }
+
+    /// Notes that the data up to `end` has arrived. If that completes the last query, and the damage
+    /// goes on, the next query is due at once. Returns whether the damage goes on.
+    pub(super) fn on_fetched(&mut self, end: i64, now_ns: i64) -> bool {
+        let goes_on = self.damage.iter().any(|it| it.range.contains(&end));
+        if goes_on && end == self.queried.0 {
+            if self.passed.end != self.cursor {
+                self.passed.start = self.cursor;
+            }
+            self.passed.end = end;
+            (self.cursor, self.unit, self.query_due_ns) = (end, self.queried.1.max(PAGE), now_ns);
+        }
+        goes_on
+    }
+
+    /// Returns whether a position has been fetched, and the queries have moved on.
+    pub(super) fn has_passed(&self, position: i64) -> bool {
+        self.passed.contains(&position)
     }
 
     /// Returns the damage that `bytes` would replace at `position`, if they are still needed.

@@ -36,6 +36,8 @@ pub(super) struct SnapshotRepair {
     needed_ns: Option<i64>,
     offered_ns: Option<i64>,
     started_ns: i64,
+    /// The recordings that the next copy will replace.
+    replaced: Vec<i64>,
     copy: Option<SetCopy>,
 }
 
@@ -52,6 +54,7 @@ impl SnapshotRepair {
             needed_ns: None,
             offered_ns: None,
             started_ns: now_ns,
+            replaced: Vec::new(),
             copy: None,
         }
     }
@@ -227,7 +230,9 @@ impl SnapshotRepair {
                 needs.term_before(at.log_position).map(|it| it.id)
             } == Some(at.leadership_term_id);
         let replaces_log = is_blocked && at.log_position >= end;
+        // An own snapshot is useless if the log has lost the data before it.
         let is_own = !is_among(&self.unloadable, at)
+            && at.log_position <= end
             && needs
                 .recording_log
                 .snapshots(0)
@@ -247,7 +252,11 @@ impl SnapshotRepair {
         if is_in_log {
             // The copy takes the entries of an invalid snapshot at its position.
             let replaced = needs.recording_log.recordings_at(at.log_position);
-            needs.garbage.prepare_removal(&replaced);
+            // A recording that the archive lacks would be listed and dropped again for every offer.
+            if replaced != self.replaced {
+                needs.garbage.prepare_removal(&replaced);
+                self.replaced = replaced;
+            }
         }
         // An election waits for the archive to stop copying, and the search for orphans would find the copy.
         let is_held = needs.control.has(Activity::Abstaining) && needs.election.is_checking();

@@ -13,6 +13,7 @@ use crate::{
         files::ModuleFiles,
         snapshot::{LoadedSnapshot, SnapshotLoader},
     },
+    storage::recording_log::At,
 };
 
 /// The archive's response timeout while a snapshot is being loaded.
@@ -65,26 +66,27 @@ pub(super) fn load(
 
 /// Fails unless the log continues from the position at which the node starts. A node that cannot
 /// read any snapshot keeps its log, because the same cause may affect all members. If it
-/// `may_copy` another member's snapshot, it starts only for that.
+/// `may_copy` another member's snapshot, it starts only for that. Returns the snapshots that the node
+/// has failed to start from.
 pub(super) fn check_beginning(
     files: &ModuleFiles,
     log: Option<RecordingInfo>,
     restored: Option<&LoadedSnapshot>,
     loader: &SnapshotLoader,
     may_copy: impl FnOnce() -> bool,
-) -> Result<(), ModuleError> {
+) -> Result<Vec<At>, ModuleError> {
     let position = log.map_or(0, |log| log.start_position);
     if files.log.is_enough(restored.map(|it| &it.set), position) {
-        return Ok(());
+        return Ok(loader.skipped().to_vec());
     }
+    let end = log.map_or(0, |log| log.stop_position);
+    let all = files.log.snapshots(0).into_iter().map(|set| set.at);
+    let (unusable, others): (Vec<At>, Vec<At>) =
+        all.partition(|at| at.log_position > end || loader.skipped().contains(at));
     let is_unreadable = !files.log.recordings_before(i64::MAX).is_empty()
-        && files
-            .log
-            .snapshots(0)
-            .iter()
-            .all(|set| set.at.log_position < position || loader.skipped().contains(&set.at));
+        && others.iter().all(|at| at.log_position < position);
     if is_unreadable && log.is_some() && may_copy() {
-        return Ok(());
+        return Ok(unusable);
     }
     let term = files.log.term_history().last_term();
     Err(ModuleError::SnapshotNeeded { term, position })

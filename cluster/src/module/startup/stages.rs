@@ -387,15 +387,14 @@ impl Starting {
                 if let Some(restored) = restoring.poll(by, faults)? {
                     let has_peers = self.members.len() > 1 || files.membership.is_some();
                     let may_copy = || has_peers && self.repair.begin_without_state();
-                    first_snapshot::check_beginning(
+                    let unusable = first_snapshot::check_beginning(
                         files,
                         recovering.log,
                         restored.as_ref(),
                         restoring,
                         may_copy,
                     )?;
-                    self.repair
-                        .on_unloadable(restoring.skipped(), &mut files.log);
+                    self.repair.on_unloadable(&unusable, &mut files.log);
                     // Set the commit position counter now, because services appear ready as soon as
                     // they have loaded the snapshot.
                     if let (Some(restored), Some(log)) = (&restored, recovering.log) {
@@ -485,15 +484,7 @@ impl Starting {
             append,
             snapshot: snapshot.map_or(0, |newest| newest.log_position),
             snapshot_term: snapshot.map_or(-1, |newest| newest.leadership_term_id),
-            doubtful_from: recovering
-                .log
-                .filter(|_| files.may_have_lost_data())
-                .map(|log| {
-                    self.repair
-                        .certain_end(log.recording_id)
-                        .unwrap_or(0)
-                        .max(log.forced())
-                }),
+            doubtful_from: (recovering.log).and_then(|log| self.doubtful_from(&files, log)),
         };
         let mut sessions = Sessions::new(self.session_settings(), self.aeron.clone());
         sessions.protect_streams(&self.context, self.archive.context(), &self.members);
@@ -565,6 +556,16 @@ impl Starting {
             all,
             mem::take(&mut self.faults),
         )))
+    }
+
+    /// Returns the position from which the log may be torn, if its end may have been lost. The log is
+    /// kept up to there, because it may be the only sound copy.
+    fn doubtful_from(&self, files: &ModuleFiles, log: RecordingInfo) -> Option<i64> {
+        let end = self.repair.recovered_end(log.recording_id);
+        if files.may_have_lost_data() {
+            return Some(end.map_or(0, |it| it.certain_end).max(log.forced()));
+        }
+        end.filter(|it| it.is_uncertain).map(|_| log.stop_position)
     }
 
     fn log_at(&self, snapshot: Option<&LoadedSnapshot>) -> Log {

@@ -109,7 +109,7 @@ fn corrected(file: &[u8], log: &[u8]) -> Option<Vec<u8>> {
 
 fn overwrite(disk: &mut dyn Disk, directory: &Path, bytes: &[u8]) -> io::Result<()> {
     let path = directory.join(FILE_NAME);
-    if disk.read(&path).is_ok() {
+    if whole_file::read_existing(disk, &path).is_ok() {
         return write_again(disk, &path, bytes);
     }
     disk.remove(&path)?;
@@ -128,7 +128,7 @@ pub(crate) fn retire(disk: &mut dyn Disk, directory: &Path) -> io::Result<()> {
 /// Returns the correct bytes of `recording.log`, and whether the file differs from them. Without a
 /// usable copy, returns the file as it is. It changes nothing, and it blocks.
 pub(crate) fn read_verified(disk: &dyn Disk, directory: &Path) -> io::Result<(Vec<u8>, bool)> {
-    let file = disk.read(&directory.join(layout::FILE_NAME));
+    let file = whole_file::read_existing(disk, &directory.join(layout::FILE_NAME));
     let path = directory.join(FILE_NAME);
     let Some(copy) = damage::read(disk, &path)? else {
         return Ok((file?, false));
@@ -161,7 +161,7 @@ pub(super) fn read_repaired(disk: &mut dyn Disk, directory: &Path) -> io::Result
         }
         read => read?,
     };
-    if is_damaged && disk.read(&path).is_ok_and(|it| is_behind(&it, &file)) {
+    if is_damaged && whole_file::read_existing(disk, &path).is_ok_and(|it| is_behind(&it, &file)) {
         whole_file::replace_at(disk, &path, &file)?;
         tracing::warn!(
             "{} lacked its last entries, after a crash or through damage: they have been restored",

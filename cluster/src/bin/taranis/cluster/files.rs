@@ -5,6 +5,7 @@ use std::{path::PathBuf, process::ExitCode};
 
 use clap::{Args, value_parser};
 use taranis_cluster::{
+    __private::loss_by_seeding,
     node::{NodeError, NodeSettings},
     operator::{ErrorLogs, OperatorError, StoppedNode, Table, recording_log, recovery_plan},
 };
@@ -82,6 +83,16 @@ impl Files {
         change: impl FnOnce(StoppedNode) -> Result<Table, OperatorError>,
     ) -> Result<ExitCode, NodeError> {
         show(&change(StoppedNode::hold(&self.dir()?)?)?, self.json)
+    }
+
+    pub(super) fn seed(&self) -> Result<ExitCode, NodeError> {
+        let settings = self.settings()?;
+        let loss = loss_by_seeding(&settings.cluster.context.dir, &settings.archive.storage.dir);
+        let code = self.change(StoppedNode::seed_from_snapshot)?;
+        if let Some(loss) = loss {
+            crate::CLI.note(&loss);
+        }
+        Ok(code)
     }
 }
 

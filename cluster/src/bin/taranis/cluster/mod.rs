@@ -171,7 +171,7 @@ impl Cluster {
             Sub::Errors(errors) => errors.run(),
             Sub::RecoveryPlan(plan) => plan.run(),
             Sub::Invalidate(files) => files.change(StoppedNode::invalidate_latest_snapshot),
-            Sub::Seed(files) => files.change(StoppedNode::seed_from_snapshot),
+            Sub::Seed(files) => files.seed(),
             Sub::Sort(files) => files.change(StoppedNode::sort),
             Sub::Repair(files) => files.repair(),
             Sub::Activate(activate) => activate.run(),

@@ -8,18 +8,6 @@ use super::listed;
 listed! {
     /// A fault of Taranis. Each comment ends with what a run does to avoid it.
     enum Known {
-        /// After a power failure at sync level 0, recovery takes damage in the synced part of the log
-        /// for a torn end, and cuts the log there. No voter with a damaged log loses its page cache.
-        SyncedLogIsCut,
-        /// After a power failure at sync level 0, recovery can keep a frame whose payload was torn off, and
-        /// the member then exits at every start. No disk tears a page if a majority loses its page cache.
-        TornFrameIsKept,
-        /// Checksums that could not be written are dropped, and their data then counts as damaged. The
-        /// writes to a `.sum` file do not fail.
-        ChecksumsAreDropped,
-        /// A member that has lost the end of its log with a file votes as if it were whole. No segment
-        /// is deleted or truncated, and no file is stale.
-        LostFilesVote,
         /// A snapshot install drops the member's output stream, and the member does not fetch it
         /// again. Old output may be missing once every voter has installed a snapshot or lost its disk.
         InstallDropsOutput,

@@ -190,7 +190,7 @@ impl Plan {
     }
 
     /// Returns whether power failures may lose committed messages.
-    pub(super) fn may_lose_data(&self) -> bool {
+    pub(crate) fn may_lose_data(&self) -> bool {
         let losses = self.faults.iter().filter(|it| it.kind.loses_page_cache());
         self.shape.sync_level == 0 && losses.count() >= self.majority()
     }

@@ -36,6 +36,8 @@ struct Data {
     /// This lasts until the voter has caught up with `goal`, and votes.
     harm: Harm,
     goal: i64,
+    /// The position after which the voter could take damage in its log for a lost write.
+    synced: i64,
     /// The most advanced state that the copy is known to hold.
     held: Option<MemberState>,
     /// The same for what the kernel has had time to write back, and the states since.
@@ -52,6 +54,7 @@ impl<'p> Budget<'p> {
             // A member that has never followed a leader does not vote (09 §19.4 D).
             harm: Harm::Lost,
             goal: 0,
+            synced: 0,
             held: None,
             written: None,
             unwritten: VecDeque::new(),
@@ -114,10 +117,10 @@ impl<'p> Budget<'p> {
                 is_allowed
             }
             Some(copy) if kind.loses_page_cache() && self.plan.shape.sync_level == 0 => {
-                let is_damaged = copy.damage.iter().any(|it| it.0 == Stream::Log);
-                let is_avoided = is_damaged && self.plan.avoids(Known::SyncedLogIsCut);
+                let mut damage = copy.damage.iter();
+                let is_ambiguous = damage.any(|it| it.0 == Stream::Log && it.1.end > copy.synced);
                 let is_any_lost = self.copies.iter().any(|it| it.harm == Harm::Lost);
-                !is_avoided && (is_minority || !is_any_lost)
+                !is_ambiguous && (is_minority || !is_any_lost)
             }
             Some(_) => true,
         }
@@ -146,6 +149,11 @@ impl<'p> Budget<'p> {
         copy.unwritten.clear();
     }
 
+    /// Notes a position up to which a voter knows that its log is on disk.
+    pub(super) fn on_synced(&mut self, voter: usize, position: i64) {
+        self.copies[voter].synced = position;
+    }
+
     /// Returns the position up to which a voter's log is known to be committed.
     pub(super) fn committed(&self, voter: usize) -> i64 {
         self.copies[voter].held.map_or(0, |it| it.commit_position)
@@ -164,14 +172,11 @@ impl<'p> Budget<'p> {
     pub(super) fn is_avoided(&self, voter: usize, stream: Stream) -> bool {
         let mut others = (0..self.copies.len()).filter(|it| *it != voter);
         match stream {
-            Stream::Log => {
-                self.plan.avoids(Known::SyncedLogIsCut) && self.copies[voter].harm != Harm::None
-            }
             Stream::Output => {
                 self.plan.avoids(Known::DamageDropsOutput)
                     && others.any(|it| !self.is_intact(it, stream, &EVERYWHERE))
             }
-            Stream::Snapshot => false,
+            Stream::Log | Stream::Snapshot => false,
         }
     }
 

@@ -25,11 +25,7 @@ use crate::{
         recording_log::layout::{self, NO_SERVICE},
         roster_file,
     },
-    testkit::sim::{
-        cluster::SimCluster,
-        configs::DATA_DIR,
-        plan::{Kind, Known},
-    },
+    testkit::sim::{cluster::SimCluster, configs::DATA_DIR, plan::Kind},
 };
 
 /// What a recording holds.
@@ -173,8 +169,16 @@ pub(super) fn damage_recording(
     stream: Stream,
     rng: &mut Rng,
 ) -> Option<()> {
-    let segment = rng.choice(segments_of(scenario, voter, stream))?;
+    // A member syncs its log at a snapshot, and only then can it tell damage from a lost write.
+    let synced = latest_snapshot(&scenario.nodes.cluster, voter).unwrap_or(0) & -PAGE;
+    let must_be_synced = stream == Stream::Log && synced > 0 && scenario.plan.may_lose_data();
+    let end = if must_be_synced { synced } else { i64::MAX };
+    let mut segments = segments_of(scenario, voter, stream);
+    segments.retain(|it| it.base < end);
+    let segment = rng.choice(segments)?;
     let (path, bytes, data) = data_of(scenario, (voter, stream), segment)?;
+    let data = Some(data.start..data.end.min(end)).filter(|it| !it.is_empty())?;
+    scenario.budget.on_synced(voter, synced);
     let position = place_in(&data, rng);
     let page = position - position % PAGE;
     let hit = page.max(data.start)..data.end.min(page + PAGE);
@@ -276,9 +280,6 @@ impl Place<'_> {
 pub(super) fn fail_writes(scenario: &mut Scenario<'_>, node: usize, rng: &mut Rng) -> Option<()> {
     let nodes = &mut scenario.nodes;
     let path = rng.choice(paths(&nodes.cluster, node))?;
-    if name_of(&path).ends_with(".sum") && scenario.plan.avoids(Known::ChecksumsAreDropped) {
-        return None;
-    }
     tracing::warn!("node{node} cannot write {}", name_of(&path));
     nodes.apply(node, |host| SimAction::FailWrites(host, &path));
     Some(())
@@ -295,11 +296,6 @@ pub(super) fn harm_file(
         path.extension()
             .is_some_and(|it| it == "rec" || it == "sum")
     };
-    let is_avoided = |path: &Path| {
-        let hides_loss =
-            kind == Kind::StaleFile || kind != Kind::DamageFile && is_of_recording(path);
-        hides_loss && scenario.plan.avoids(Known::LostFilesVote)
-    };
     // The manual says that a member cannot tell an older version of these from the current one.
     let undetected = [
         node_state::FILE_NAME,
@@ -310,11 +306,9 @@ pub(super) fn harm_file(
     let last = segments_of(scenario, voter, Stream::Log)
         .pop()
         .filter(|_| rng.bool());
-    let last = last
-        .map(|it| it.path_in(&path_of("archive", "")))
-        .filter(|it| !is_avoided(it));
+    let last = last.map(|it| it.path_in(&path_of("archive", "")));
     let mut all = paths(&scenario.nodes.cluster, voter);
-    all.retain(|it| is_promised(it) && !is_avoided(it));
+    all.retain(|it| is_promised(it));
     let path = last.or_else(|| rng.choice(all))?;
     let nodes = &mut scenario.nodes;
     if kind != Kind::StaleFile {

@@ -12,7 +12,7 @@ use crate::{
     testkit::sim::{
         bug::Bug,
         configs::{self, machine_of},
-        plan::{Feature, Kind, Known, Plan},
+        plan::{Feature, Kind, Plan},
     },
 };
 
@@ -44,9 +44,6 @@ pub(super) fn disk_faults(plan: &Plan, node: usize) -> DiskFaults {
     let purges = plan.has(Feature::Purges) || plan.has(Feature::LatePurges);
     if purges && plan.shape.sync_level == 0 || faults.writeback_ns == 5_000_000_000 {
         faults.writeback_ns = WRITEBACK_NS;
-    }
-    if plan.may_lose_data() && plan.avoids(Known::TornFrameIsKept) {
-        faults.torn_ppm = 0;
     }
     faults
 }

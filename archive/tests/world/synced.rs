@@ -1,0 +1,185 @@
+//! Tests of the synced position: recovery cuts nothing before it, and a lost file does not shorten a
+//! recording (07 §9.1).
+
+use std::path::Path;
+
+use taranis_archive::{
+    __private::IntegrityCounter,
+    codecs::{RecordingSignal, SourceLocation},
+};
+use taranis_runtime::{__private::SimAction, mem::Span};
+use taranis_transport::client::ExclusivePublication;
+
+use crate::world::{MS, World};
+
+/// The number of messages that fill a little more than two segments.
+const COUNT: usize = 150;
+const SEGMENT: i64 = 64 << 10;
+
+impl World {
+    /// Records `count` messages of 1 KiB, and returns the position after them.
+    fn record_more(&mut self, publication: &mut ExclusivePublication, count: usize) -> i64 {
+        self.fill(publication, &vec![992; count]);
+        self.until_recorded(0, publication.position());
+        publication.position()
+    }
+
+    /// Returns the header and the first slot of the progress file.
+    fn progress_header(&mut self) -> Span {
+        let path = self.archive_file("archive-recorded.dat");
+        let region = self.with_files(|_, names| names.open(&path)).unwrap();
+        region.span(0, 128).unwrap()
+    }
+
+    /// Zeroes a sector of the first segment on the disk, and cuts the power.
+    fn lose_power_and_sector(&mut self) {
+        self.kill_archive_after(0);
+        self.overwrite("0-0.rec", 4_096, &[0; 512]);
+        SimAction::WriteBack(self.host).apply(&mut self.simulation);
+        self.lose_power();
+    }
+}
+
+fn recording(count: usize) -> (World, ExclusivePublication, i64) {
+    let mut world = World::new(1).with_checksums(true);
+    let (mut publication, ..) = world.record();
+    let end = world.record_more(&mut publication, count);
+    world.run_for(300 * MS);
+    (world, publication, end)
+}
+
+#[test]
+fn a_sector_of_zeros_in_a_full_segment_is_damage_after_a_power_failure() {
+    let (mut world, _publication, end) = recording(COUNT);
+    world.lose_power_and_sector();
+    assert_eq!((world.stop(), world.scrub()), (end, 512));
+}
+
+#[test]
+fn a_sector_of_zeros_before_a_clean_stop_is_damage_after_an_extension_and_a_power_failure() {
+    let mut world = World::new(1).with_checksums(true);
+    let stop = world.append(None, &[992; 8]);
+    let mut world = world.with_checksums(true);
+    let (mut publication, _) = world.extend(0, stop);
+    let end = world.record_more(&mut publication, 2);
+    world.run_for(300 * MS);
+    world.lose_power_and_sector();
+    assert_eq!((world.stop(), world.scrub()), (end, 512));
+}
+
+#[test]
+fn a_sector_of_zeros_before_a_snapshot_is_damage_after_a_power_failure() {
+    let (mut world, _publication, end) = recording(8);
+    let channel = "aeron:ipc?term-length=64k|alias=snapshot|session-id=77";
+    world
+        .ask(|it| it.start_recording(channel, 5, SourceLocation::Local, false))
+        .unwrap();
+    let snapshot = world.aeron.async_add_exclusive_publication(channel, 5);
+    let mut snapshot = world.wait(snapshot.unwrap());
+    let length = world.publish(&mut snapshot, [32]);
+    world.until_recorded(1, length);
+    world.ask(|it| it.stop_recording_by_identity(1)).unwrap();
+    world.run_for(300 * MS);
+    world.lose_power_and_sector();
+    assert_eq!((world.stop(), world.scrub()), (end, 512));
+}
+
+#[test]
+fn a_truncation_lowers_the_synced_position() {
+    let (mut world, _publication, _) = recording(COUNT);
+    world.ask(|it| it.stop_recording_by_identity(0)).unwrap();
+    world.signal(RecordingSignal::Stop);
+    world.ask(|it| it.truncate_recording(0, 2_048)).unwrap();
+    let (mut publication, _) = world.extend(0, 2_048);
+    let end = world.record_more(&mut publication, 1);
+    world.kill_archive_after(0);
+    SimAction::WriteBack(world.host).apply(&mut world.simulation);
+    world.lose_power();
+    assert_eq!((world.stop(), world.scrub()), (end, 0));
+}
+
+#[test]
+fn a_last_segment_that_is_lost_with_its_checksums_is_damage_after_a_kill() {
+    let (mut world, _publication, end) = recording(COUNT);
+    world.kill_archive_after(0);
+    for extension in ["rec", "sum"] {
+        world.remove_file(Path::new(&format!("0-{}.{extension}", 2 * SEGMENT)));
+    }
+    world.start_archive();
+    assert_eq!((world.stop(), world.scrub()), (end, end - 2 * SEGMENT));
+}
+
+#[test]
+fn an_extension_does_not_take_a_lost_last_segment_for_one_without_checksums() {
+    let mut world = World::new(1).with_checksums(true);
+    let stop = world.append(None, &[992; 8]);
+    world.stop_archive_after(0);
+    for name in ["0-0.rec", "0-0.sum"] {
+        world.remove_file(Path::new(name));
+    }
+    world.start_archive();
+    world.put_file(Path::new("0-0.rec"), &[0; SEGMENT as usize]);
+    world.append(Some(stop), &[992]);
+    assert_eq!(world.scrub(), stop);
+}
+
+#[test]
+fn a_stale_progress_file_does_not_shorten_a_recording() {
+    for more in [1, COUNT] {
+        let (mut world, mut publication, _) = recording(8);
+        let mut stale = [0; 128];
+        world.progress_header().read(&mut stale);
+        let end = world.record_more(&mut publication, more);
+        world.run_for(300 * MS);
+        world.kill_archive_after(0);
+        world.progress_header().write(&stale);
+        world.start_archive();
+        assert_eq!((world.stop(), world.scrub()), (end, 0), "{more}");
+    }
+}
+
+#[test]
+fn a_checksum_file_that_vanishes_from_a_running_archive_is_damage() {
+    let (mut world, _publication, end) = recording(COUNT);
+    world.remove_file(Path::new("0-0.sum"));
+    assert!(world.replay_to(end).unwrap_err().contains("is damaged"));
+    assert_eq!(world.scrub(), SEGMENT);
+}
+
+#[test]
+fn a_scrub_counts_the_data_that_has_no_checksums() {
+    let mut world = World::new(1);
+    let old = world.append(None, &[992; 4]);
+    let mut world = world.with_checksums(true);
+    // An extension computes the checksum of the last sector.
+    for unverified in [old, old - 512] {
+        assert_eq!(world.scrub(), 0);
+        let counted = world.counted(IntegrityCounter::UnverifiedBytes as i32);
+        assert_eq!(counted, [unverified]);
+        let stop = world.stop();
+        world.append(Some(stop), &[992; 4]);
+    }
+}
+
+#[test]
+fn checksums_whose_write_has_failed_are_stored_later_or_by_the_next_start() {
+    for restarts in [false, true] {
+        let (mut world, mut publication, _) = recording(8);
+        let path = world.archive_file("0-0.sum");
+        SimAction::FailWrites(world.host, &path).apply(&mut world.simulation);
+        let end = world.record_more(&mut publication, 8);
+        world.run_for(600 * MS);
+        world.ask(|it| it.stop_recording_by_identity(0)).unwrap();
+        if restarts {
+            world.stop_archive_after(0);
+        }
+        SimAction::MendWrites(world.host).apply(&mut world.simulation);
+        if restarts {
+            world.start_archive();
+        } else {
+            assert_eq!(world.signal(RecordingSignal::Stop), end);
+        }
+        let end = world.append(Some(end), &[992; 2]);
+        assert_eq!((world.replay_to(end), world.scrub()), (Ok(()), 0));
+    }
+}
