@@ -8,7 +8,7 @@ use taranis_runtime::{
     agent::Agent,
     halt::Halt,
     invoker::Invoker,
-    mem::dir_lock::Owner,
+    mem::dir_lock::{Owner, Predecessors},
     sim::{Act, HostId, Place, ProcessId, Simulation},
 };
 use taranis_transport::client::Aeron;
@@ -33,9 +33,9 @@ pub(crate) struct Machine {
     pub(super) name: String,
     pub(crate) host: HostId,
     pub(crate) process: Option<ProcessId>,
-    /// The most recently started process. The next process sees it as the previous owner of the
-    /// directory locks.
-    before: Option<Owner>,
+    /// The previous owners of the directory locks, from the most recent one back to the last that has
+    /// started.
+    before: Predecessors,
     /// The process's shutdown handle, which holds the reason if the process stops by itself.
     halt: Option<Halt>,
     lives: u32,
@@ -52,7 +52,7 @@ impl Machine {
             name: name.to_owned(),
             host: simulation.add_host(name, &[ip(number).into()]),
             process: None,
-            before: None,
+            before: Predecessors::default(),
             halt: None,
             lives: 0,
             adjust: Box::new(|_| {}),
@@ -67,7 +67,7 @@ impl Machine {
             name: format!("{}-{name}", self.name),
             host: self.host,
             process: None,
-            before: None,
+            before: Predecessors::default(),
             halt: None,
             lives: 0,
             adjust: Box::new(|_| {}),
@@ -89,7 +89,7 @@ impl Machine {
             pid: self.lives,
             start_ms: simulation.now_of(self.host).epoch_ms(),
         };
-        let before = self.before.replace(me);
+        let before = self.before;
         let (mut refused, mut halt) = (None, None);
         let process = simulation.start(&self.name, self.host, |place| {
             halt = Some(place.halt());
@@ -104,6 +104,8 @@ impl Machine {
             invokers
         });
         (self.process, self.halt) = (Some(process), halt);
+        let earlier = before.iter().filter(|_| refused.is_some());
+        self.before = [me].into_iter().chain(earlier).collect();
         match refused {
             None => Ok(()),
             Some(cause) => Err(SimError::Start {
@@ -228,7 +230,7 @@ pub(super) fn add_backup(
     builder.add_backup(settings)
 }
 
-fn environment(place: &mut Place, me: Owner, before: Option<Owner>) -> Environment {
+fn environment(place: &mut Place, me: Owner, before: Predecessors) -> Environment {
     // Virtual time does not advance while a process is being built.
     let now = place.now();
     Environment {
@@ -244,12 +246,7 @@ fn environment(place: &mut Place, me: Owner, before: Option<Owner>) -> Environme
         me,
         network: crate::node::environment::Network::Simulated,
         // Only one process at a time uses a directory, and its locks are released when it exits.
-        lock: Box::new(move |_: &Path, _, _| {
-            Ok(LockedDirectory {
-                lock: None,
-                before: before.into_iter().collect(),
-            })
-        }),
+        lock: Box::new(move |_: &Path, _, _| Ok(LockedDirectory { lock: None, before })),
     }
 }
 
@@ -297,7 +294,7 @@ mod tests {
             machine.kill_after(&mut simulation, 0);
             simulation.run_for(1_000_000);
             if !is_known {
-                machine.before = None;
+                machine.before = Predecessors::default();
             }
             match start(&mut machine, &mut simulation) {
                 Ok(()) => assert!(is_known, "another's directory was taken"),

@@ -254,7 +254,8 @@ impl<'p> Nodes<'p> {
                     self.cluster.observer.on_kill(node);
                     self.all[node].life = Life::Orphaned(now_ns + RESTART_NS);
                 }
-                Life::Orphaned(until_ns) if now_ns >= until_ns => {
+                // A node that has installed a snapshot ends its services, and then itself.
+                Life::Orphaned(until_ns) if now_ns >= until_ns && !machine.needs_restart() => {
                     let error = ended_service.unwrap_or(machine).exit_error();
                     self.on_failure(node, error, coverage)?;
                 }
@@ -280,14 +281,14 @@ impl<'p> Nodes<'p> {
         let (now_ns, text) = (self.cluster.now_ns(), error.to_string());
         tracing::warn!("{} ms: {text}", now_ns / 1_000_000);
         self.kill(node);
-        if self.all[node]
-            .damaged_files
-            .iter()
-            .any(|it| text.contains(it))
-        {
+        let damaged = &self.all[node].damaged_files;
+        // Without the owner's name in the lock file, a start waits for the old heartbeat to expire.
+        let is_waiting =
+            text.contains("active mark file") && damaged.iter().any(|it| it.ends_with(".lock"));
+        if damaged.iter().any(|it| text.contains(it)) {
             coverage.on_branch(Branch::DiskReplaced);
             self.wipe(node);
-        } else if now_ns > self.all[node].may_exit_until_ns {
+        } else if !is_waiting && now_ns > self.all[node].may_exit_until_ns {
             return Err(error);
         }
         self.all[node].life = Life::Down(now_ns + RESTART_NS);
