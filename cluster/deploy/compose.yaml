@@ -8,6 +8,7 @@ x-environment: &environment
     1,node-1:9002,node-1:9003,node-1:9004,node-1:0,node-1:9005|\
     2,node-2:9002,node-2:9003,node-2:9004,node-2:0,node-2:9005"
   TARANIS_METRICS_ENDPOINT: 0.0.0.0:9404
+  TARANIS_OUTPUT_RETENTION_PERCENT: "20"
 
 # The image has the command, the health check and the other settings.
 x-node: &node

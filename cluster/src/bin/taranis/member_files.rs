@@ -164,6 +164,10 @@ dir = "/dev/shm/aeron-{id}"
 [archive]
 dir = "node-{id}/archive"
 
+[output]
+# A service's output stream keeps at most this much of the archive's volume.
+retention_percent = 20
+
 [cluster]
 dir = "node-{id}/cluster"
 member_id = {id}

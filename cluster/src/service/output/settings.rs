@@ -1,7 +1,10 @@
 //! The `[output]` section of the settings.
 
+use std::path::Path;
+
 use taranis_runtime::{
     config::{Bytes, Nanos},
+    mem::space::total_bytes,
     settings,
 };
 
@@ -23,5 +26,54 @@ settings! {
         /// How long a member keeps a service's output stream, unless `retention_size` is reached
         /// first. With 0, there is no limit.
         pub retention_age: Nanos = "604800s", env "TARANIS_OUTPUT_RETENTION_AGE", allowed "a duration";
+        /// The percentage of the archive's volume to which `retention_size` is lowered at the start,
+        /// for each service. With 0, it is not lowered.
+        pub retention_percent: u32 = "0", env "TARANIS_OUTPUT_RETENTION_PERCENT",
+            allowed "0 to 100" if |v: &u32| *v <= 100;
+    }
+}
+
+impl OutputSettings {
+    /// Returns the settings for an archive in this directory, which need not exist yet.
+    pub(crate) fn for_archive(&self, dir: &Path) -> Self {
+        let mut settings = self.clone();
+        let mut paths = dir.ancestors().chain([Path::new(".")]);
+        if self.retention_percent > 0
+            && let Some(total) = paths.find_map(|it| total_bytes(it).ok())
+        {
+            let (share, size) = (
+                total / 100 * u64::from(self.retention_percent),
+                self.retention_size.0,
+            );
+            settings.retention_size = Bytes(if size == 0 { share } else { size.min(share) });
+        }
+        settings
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use taranis_runtime::testing::FreshDir;
+
+    use super::*;
+
+    #[test]
+    fn the_retained_size_is_at_most_its_percentage_of_the_volume() {
+        let fresh = FreshDir::in_shm("output-percent");
+        let total = total_bytes(fresh.path()).unwrap();
+        let size = |retention_percent, size| {
+            let settings = OutputSettings {
+                retention_percent,
+                retention_size: Bytes(size),
+                ..OutputSettings::default()
+            };
+            settings
+                .for_archive(&fresh.path().join("not/yet"))
+                .retention_size
+                .0
+        };
+        let fifth = total / 100 * 20;
+        let sizes = [size(20, total), size(20, 0), size(20, 1), size(0, total)];
+        assert_eq!(sizes, [fifth, fifth, 1, total]);
     }
 }
