@@ -7,7 +7,10 @@
 use taranis_runtime::sbe::{self, Group};
 
 use crate::{
-    consensus::codecs::{CLUSTER, roster::ChangeVerdict},
+    consensus::{
+        codecs::{CLUSTER, roster::ChangeVerdict},
+        output::Gap,
+    },
     operator::{ACTIVATE, AdminCommand, integrity::Integrity},
 };
 
@@ -27,7 +30,7 @@ sbe::messages! {
     }
 
     /// A member's state, and what it knows about the other members.
-    Report<'a> = 1041 version 19, block 224 {
+    Report<'a> = 1041 version 20, block 240 {
         token: i64,
         challenge: i64,
         cluster_id: i32,
@@ -66,6 +69,9 @@ sbe::messages! {
         service_version: i64 = since 19 or 0,
         lowest_version: i64 = since 19 or 0,
         highest_version: i64 = since 19 or 0,
+        /// The output that the member lacks, and how much of it it still expects to get.
+        missing_output_bytes: i64 = since 20 or 0,
+        awaited_output_bytes: i64 = since 20 or 0,
         ;
         members: Group<'a, Peer<'a>>,
         version: &'a str,
@@ -163,6 +169,13 @@ sbe::enums! {
 }
 
 impl Report<'_> {
+    pub(crate) const fn output_gap(&self) -> Gap {
+        Gap {
+            missing: self.missing_output_bytes,
+            awaited: self.awaited_output_bytes,
+        }
+    }
+
     pub(crate) fn integrity(&self) -> Option<Integrity> {
         Some(Integrity {
             damaged: self.damaged_bytes?,

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use taranis_archive::{
-    client::{ArchiveError, Incoming, Response, Session, Signal},
+    client::{ArchiveError, Incoming, Replay, Response, ResponseRoute, Session, Signal},
     codecs::ControlResponseCode,
     recorder::UNSYNCED_SEGMENTS,
     segment::Geometry,
@@ -76,6 +76,8 @@ pub(crate) struct ArchiveLink {
     sent: usize,
     /// Tracks, for each other member's archive, whether to reach it through its response endpoint.
     routes: ArchiveRoutes,
+    /// The id of the subscription of the latest replay over a response channel, and its request.
+    replay_route: Option<Box<(i64, ResponseRoute)>>,
 }
 
 #[derive(Debug)]
@@ -103,6 +105,7 @@ impl ArchiveLink {
             orders: Orders::default(),
             sent: 0,
             routes: ArchiveRoutes::default(),
+            replay_route: None,
         }
     }
 
@@ -138,30 +141,35 @@ impl ArchiveLink {
         &mut self,
         report: impl FnOnce(ArchiveError),
     ) -> Result<usize, ArchiveOpError> {
-        let polled = self.session.poll(|incoming| match incoming {
-            Incoming::Response(response) => {
-                let left = self.orders.take(response);
-                let answer = left.map(|one| (one.correlation_id, Answer::Response(one)));
-                self.answers.extend(answer);
+        let polled = self.session.poll(|incoming| {
+            if let Some(route) = &mut self.replay_route {
+                route.1.on_incoming(&incoming);
             }
-            Incoming::Descriptor(descriptor) => {
-                let described = RecordingInfo {
-                    recording_id: descriptor.recording_id,
-                    start_timestamp: descriptor.start_timestamp,
-                    start_position: descriptor.start_position,
-                    stop_position: descriptor.stop_position,
-                    shape: LogShape {
-                        initial_term_id: descriptor.initial_term_id,
-                        term_length: descriptor.term_buffer_length,
-                        mtu_length: descriptor.mtu_length,
-                    },
-                    segment_length: descriptor.segment_file_length,
-                };
-                let answer = Answer::RecordingInfo(described);
-                self.answers.push_back((descriptor.correlation_id, answer));
+            match incoming {
+                Incoming::Response(response) => {
+                    let left = self.orders.take(response);
+                    let answer = left.map(|one| (one.correlation_id, Answer::Response(one)));
+                    self.answers.extend(answer);
+                }
+                Incoming::Descriptor(descriptor) => {
+                    let described = RecordingInfo {
+                        recording_id: descriptor.recording_id,
+                        start_timestamp: descriptor.start_timestamp,
+                        start_position: descriptor.start_position,
+                        stop_position: descriptor.stop_position,
+                        shape: LogShape {
+                            initial_term_id: descriptor.initial_term_id,
+                            term_length: descriptor.term_buffer_length,
+                            mtu_length: descriptor.mtu_length,
+                        },
+                        segment_length: descriptor.segment_file_length,
+                    };
+                    let answer = Answer::RecordingInfo(described);
+                    self.answers.push_back((descriptor.correlation_id, answer));
+                }
+                Incoming::Signal(signal) => self.signals.push(signal),
+                Incoming::Challenged => {}
             }
-            Incoming::Signal(signal) => self.signals.push(signal),
-            Incoming::Challenged => {}
         });
         while self.answers.len() > ANSWERS_MAX {
             self.answers.pop_front();
@@ -283,6 +291,26 @@ impl ArchiveLink {
         self.check(order)?;
         let sent = order.sent.as_deref();
         Ok(sent.and_then(|correlation_id| self.orders.id_of(*correlation_id)))
+    }
+
+    /// Like `start`, for a replay to a subscription with `control-mode=response`. Only the latest such
+    /// replay of a session can begin.
+    pub(crate) fn replay_as_response(
+        &mut self,
+        order: &mut Order,
+        subscription_id: i64,
+        replay: &Replay<'_>,
+    ) -> Result<Option<i64>, ArchiveOpError> {
+        if let Some(correlation_id) = order.sent.as_deref().copied() {
+            self.check(order)?;
+            return Ok(self.orders.id_of(correlation_id));
+        }
+        self.replay_route.take_if(|it| it.0 != subscription_id);
+        let begin = || Box::new((subscription_id, ResponseRoute::to(subscription_id)));
+        let route = &mut self.replay_route.get_or_insert_with(begin).1;
+        let sent = route.poll(&mut self.session, replay, None)?;
+        order.sent = sent.map(|correlation_id| self.orders.add(order.kind, correlation_id));
+        Ok(None)
     }
 
     /// Checks that the archive has not reported a failure of a started operation.

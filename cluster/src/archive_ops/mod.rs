@@ -11,6 +11,7 @@ pub(crate) mod link;
 pub(crate) mod login;
 pub(crate) mod offer;
 pub(crate) mod orders;
+pub(crate) mod output;
 pub(crate) mod purging;
 pub(crate) mod recording;
 pub(crate) mod replication;

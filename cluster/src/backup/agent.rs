@@ -22,6 +22,7 @@ use crate::{
         login::{ArchiveLogin, Credentials},
     },
     module::ModuleContext,
+    service::OutputSettings,
     storage::{identity_files::IdentityFiles, mark::ClusterMark, recording_log::RecordingLog},
 };
 
@@ -72,6 +73,7 @@ impl ClusterBackup {
             backup,
             module,
             archive: ArchiveLogin::new(archive),
+            output: OutputSettings::default(),
             credentials: None,
         };
         Ok(Self {
@@ -97,6 +99,14 @@ impl ClusterBackup {
     pub fn with_archive_credentials(mut self, credentials: Option<Credentials>) -> Self {
         if let Stage::Starting(starting) = &mut self.stage {
             starting.contexts.archive.set_credentials(credentials);
+        }
+        self
+    }
+
+    /// Sets how long the copies of the output streams are kept.
+    pub(crate) fn with_output(mut self, settings: OutputSettings) -> Self {
+        if let Stage::Starting(starting) = &mut self.stage {
+            starting.contexts.output = settings;
         }
         self
     }

@@ -140,6 +140,15 @@ pub enum BackupError {
         /// How long the step has stalled, in milliseconds.
         waited_ms: i64,
     },
+    /// A service's output stream could not be copied.
+    #[error("cannot copy the output stream of member {member_id}: {detail}")]
+    #[non_exhaustive]
+    Output {
+        /// The id of the source member.
+        member_id: i32,
+        /// The cause.
+        detail: String,
+    },
 }
 
 impl From<ArchiveOpError> for BackupError {

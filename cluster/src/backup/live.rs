@@ -22,6 +22,7 @@ use crate::{
         link::{ArchiveLink, END_BACKOFF, RecordingInfo, Request},
         orders::{Kind, Order},
         recording::LogRecording,
+        replication::Origin,
     },
     consensus::term_history::TermEvent,
     module::first_of_term,
@@ -70,6 +71,10 @@ impl CopyContext<'_> {
         let origin = self
             .contexts
             .origin(&source.member, self.archive.routes())?;
+        self.connect_to(origin)
+    }
+
+    pub(super) fn connect_to(&self, origin: Origin) -> Result<Connect, BackupError> {
         let context = ArchiveContext {
             control_channel: origin.control_channel,
             control_stream_id: origin.login.context().control_stream_id,

@@ -1,57 +1,78 @@
 //! Copies the services' output streams up to a snapshot (09 §19.4 Z). A restored member publishes the
 //! rest again when it replays the log.
+//!
+//! The backup takes whatever the member has and it lacks. It keeps what the member lacks, until its
+//! own retention deletes that.
 
-use taranis_archive::client::Connect;
+use std::collections::BTreeMap;
+
+use taranis_runtime::clock::Now;
 
 use super::{error::BackupError, live::CopyContext, response::Source};
 use crate::{
-    archive_ops::{
-        copying::Copy,
-        link::{ArchiveLink, RecordingInfo, Request},
-        purging::Purging,
+    archive_ops::output::{
+        Base, BaseSearch, Change, Changes, Extent, Failure, Goal, Listing, Local, Probe, Remote,
+        Transfer,
     },
-    consensus::output::{STREAM_ID, alias},
+    consensus::output::{TERM_LENGTH, alias},
+    service::Ages,
 };
 
-/// Extends the local copy of each service's stream to where a member's archive has it.
+/// What a backup keeps about the streams beyond one copy.
+#[derive(Debug, Default)]
+pub(super) struct OutputHistory {
+    /// How often in a row the streams could not be copied.
+    pub(super) failures: u32,
+    /// The work count of the current duty cycle.
+    pub(super) work: usize,
+    /// When the backup has seen each service's output, on its monotonic clock.
+    ages: BTreeMap<i32, Ages>,
+}
+
+/// Completes the local copy of each service's stream from a member's archive.
 pub(super) struct OutputCopy {
     /// The ids of the services that remain. The last one is being copied.
     service_ids: Vec<i32>,
-    /// Whether the local copies may be of another history, and are replaced.
-    replaces: bool,
-    theirs: Option<Box<ArchiveLink>>,
+    remote: Box<Remote>,
+    /// The member's recordings of the stream.
+    theirs: Vec<Extent>,
+    /// The position before which the stream is dealt with, and the one before which it has expired.
+    done: i64,
+    expired: i64,
     step: Step,
-    request: Request,
     /// When the current step began.
     since_ns: i64,
 }
 
 enum Step {
-    Connect(Box<Connect>),
-    FindTheirs,
-    QueryTheirEnd(RecordingInfo),
-    /// Here and below, the member's descriptor has its recorded position as the stop position.
-    FindOwn(RecordingInfo),
-    Delete(RecordingInfo, Purging),
-    /// Holds the local recording as it was before.
-    Copy(RecordingInfo, Option<RecordingInfo>, Box<Copy>),
-    /// The local recording with this id is deleted before this position.
-    Purge(i64, i64),
+    ListTheirs(Listing),
+    ListOwn(Listing),
+    /// Here and below, the member's recording is copied or compared up to the position.
+    FindBase(Extent, i64, BaseSearch),
+    /// The own recording reaches that far, and must have the same hash there.
+    Compare(Extent, i64, Base, Box<Probe>),
+    Copy(Extent, i64, Box<Transfer>),
+    SetAside(Changes),
+    Expire(Changes),
 }
 
 impl OutputCopy {
     pub(super) fn begin(
         source: &Source,
         service_ids: Vec<i32>,
-        replaces: bool,
         ctx: &mut CopyContext<'_>,
     ) -> Result<Self, BackupError> {
+        let origin = ctx.contexts.origin(&source.member, ctx.archive.routes())?;
+        let channel = origin.response_channel.as_ref();
+        let channel = channel.unwrap_or(&origin.replication_channel).clone();
+        let remote = Remote::new(ctx.connect_to(origin)?, &channel);
         Ok(Self {
             service_ids,
-            replaces,
-            theirs: None,
-            step: Step::Connect(Box::new(ctx.connect(source)?)),
-            request: Request::Unsent,
+            remote: remote.map_err(|failure| not_copied(source, &failure))?,
+            theirs: Vec::new(),
+            done: 0,
+            expired: 0,
+            step: Step::ListTheirs(Listing::default()),
             since_ns: ctx.now.mono_ns,
         })
     }
@@ -60,19 +81,42 @@ impl OutputCopy {
     pub(super) fn poll(
         &mut self,
         source: &Source,
+        history: &mut OutputHistory,
         ctx: &mut CopyContext<'_>,
     ) -> Result<bool, BackupError> {
-        let (member_id, now_ns) = (source.member.id, ctx.now.mono_ns);
-        if let Some(theirs) = &mut self.theirs {
-            let heard = theirs.poll(drop);
-            heard.map_err(|_| BackupError::SourceGone { member_id })?;
-            theirs.forget_signals();
+        let Some(&service_id) = self.service_ids.last() else {
+            return Ok(true);
+        };
+        let (member_id, now) = (source.member.id, ctx.now);
+        let polled = self.remote.poll(ctx.aeron, now);
+        if polled.map_err(|failure| not_copied(source, &failure))? {
+            ctx.archive.routes().confirm(member_id);
         }
-        let waited_ns = now_ns.saturating_sub(self.since_ns);
-        if let Some(step) = self.advance(source, ctx)? {
-            (self.step, self.request, self.since_ns) = (step, Request::Unsent, now_ns);
+        let mut local = Local {
+            link: ctx.archive,
+            aeron: ctx.aeron,
+            alias: &alias(ctx.contexts.module.cluster_id, service_id),
+            now_ns: now.mono_ns,
+        };
+        let (settings, ages) = (&ctx.contexts.output, &mut history.ages);
+        let expired = |end| match ctx.contexts.backup.snapshots_kept {
+            0 => 0,
+            _ => {
+                let ages = ages.entry(service_id).or_default();
+                ages.expired(settings, [end, mono_ms(now)], mono_ms(now))
+            }
+        };
+        let next = match self.advance(&mut local, expired, &mut history.work) {
+            Err(Failure::OtherHistory(id)) => {
+                Some(Step::SetAside(Changes::of([Change::SetAside(id)])))
+            }
+            next => next.map_err(|failure| not_copied(source, &failure))?,
+        };
+        let waited_ns = now.mono_ns.saturating_sub(self.since_ns);
+        if let Some(step) = next {
+            (self.step, self.since_ns) = (step, now.mono_ns);
         } else if waited_ns > ctx.contexts.backup.progress_timeout.0
-            && !matches!(self.step, Step::Copy(..))
+            && !matches!(self.step, Step::Copy(..) | Step::FindBase(..))
         {
             return Err(BackupError::NoProgress {
                 member_id,
@@ -83,107 +127,92 @@ impl OutputCopy {
         Ok(self.service_ids.is_empty())
     }
 
-    /// Returns the next step once the current one has ended.
+    /// Returns the next step once the current one has ended. `expired` applies the retention to a
+    /// stream with this end.
     fn advance(
         &mut self,
-        source: &Source,
-        ctx: &mut CopyContext<'_>,
-    ) -> Result<Option<Step>, BackupError> {
-        let service_id = self.service_ids.last().copied().unwrap_or_default();
-        let alias = alias(ctx.contexts.module.cluster_id, service_id);
-        let (request, stream) = (&mut self.request, (&*alias, STREAM_ID));
-        Ok(match (&mut self.step, &mut self.theirs) {
-            (Step::Connect(connect), theirs) => connect.poll(ctx.aeron, ctx.now)?.map(|session| {
-                ctx.archive.routes().confirm(source.member.id);
-                *theirs = Some(Box::new(ArchiveLink::new(session)));
-                Step::FindTheirs
+        local: &mut Local<'_>,
+        expired: impl FnOnce(i64) -> i64,
+        work: &mut usize,
+    ) -> Result<Option<Step>, Failure> {
+        let (aeron, now_ns) = (local.aeron, local.now_ns);
+        Ok(match &mut self.step {
+            Step::ListTheirs(listing) => self.remote.list(listing, local.alias)?.map(|theirs| {
+                // A member may keep more than the backup's settings say.
+                let oldest = theirs.first().map_or(0, |it| it.start);
+                let end = theirs.iter().map(|it| it.end).max();
+                self.expired = end.map_or(0, expired).min(oldest);
+                (self.theirs, self.done) = (theirs, 0);
+                Step::ListOwn(Listing::default())
             }),
-            (_, None) => None,
-            (Step::FindTheirs, Some(theirs)) => match theirs.find_from(request, 0, stream)? {
-                Some(None) => Some(self.next_service()),
-                found => found.flatten().map(Step::QueryTheirEnd),
-            },
-            (Step::QueryTheirEnd(info), Some(theirs)) => theirs
-                .ask(request, |it| it.max_recorded_position(info.recording_id))?
-                .map(|stop_position| {
-                    Step::FindOwn(RecordingInfo {
-                        stop_position,
-                        ..*info
-                    })
-                }),
-            (&mut Step::FindOwn(theirs), _) => match ctx.archive.find_from(request, 0, stream)? {
-                // An abandoned copy has yet to stop.
-                Some(Some(own)) if own.stop_position < 0 => {
-                    *request = Request::Unsent;
+            Step::ListOwn(listing) => match listing.poll(local.link, local.alias)? {
+                // The last copy has yet to stop.
+                Some(own) if own.iter().any(Extent::is_active) => {
+                    *listing = Listing::default();
                     None
                 }
-                Some(own) => Some(self.choose(source, theirs, own, ctx)?),
-                None => None,
+                own => own.map(|own| self.plan(own)),
             },
-            (Step::Delete(theirs, purging), _) => purging
-                .poll(ctx.archive, ctx.now.mono_ns)?
-                .then_some(Step::FindOwn(*theirs)),
-            (Step::Copy(theirs, own, copy), _) => {
-                let copied = copy.poll(ctx.archive, ctx.aeron.counters(), ctx.now.mono_ns)?;
-                let own = own.filter(|_| ctx.contexts.backup.snapshots_kept > 0);
-                let expired = own.and_then(|own| {
-                    let base = own.segment_base(theirs.start_position.max(own.start_position))?;
-                    (base > own.start_position).then_some(Step::Purge(own.recording_id, base))
-                });
-                copied.map(|_| expired.unwrap_or_else(|| self.next_service()))
+            &mut Step::FindBase(theirs, end, ref mut search) => {
+                search.poll(local).map(|base| match base {
+                    Some(it) if it.extent.end >= end => {
+                        Step::Compare(theirs, end, it, Box::new(Probe::new(&theirs, end, now_ns)))
+                    }
+                    _ => Step::Copy(theirs, end, Transfer::new(base, &theirs, 0, now_ns)),
+                })
             }
-            (&mut Step::Purge(id, position), _) => ctx
-                .archive
-                .ask(request, |it| it.purge_segments(id, position))?
-                .map(|_| self.next_service()),
+            &mut Step::Compare(theirs, end, base, ref mut probe) => {
+                match probe.poll(&mut self.remote.recording(aeron, theirs.id)?, now_ns)? {
+                    Some(it) if it.hash != base.cursor.hash => {
+                        return Err(Failure::OtherHistory(base.extent.id));
+                    }
+                    cursor => cursor.map(|_| self.go_on(end)),
+                }
+            }
+            &mut Step::Copy(theirs, position, ref mut transfer) => {
+                let (id, hash) = (theirs.id, None);
+                let goal = Goal { position, hash };
+                *work += transfer.read(&mut self.remote.recording(aeron, id)?, goal, now_ns)?;
+                let written = transfer.write(local, goal)?;
+                written.map(|_| self.go_on(position))
+            }
+            Step::SetAside(changes) => changes.poll(local)?.then(|| self.go_on(0)),
+            Step::Expire(changes) => changes.poll(local)?.then(|| {
+                self.service_ids.pop();
+                Step::ListTheirs(Listing::default())
+            }),
         })
     }
 
-    /// Returns the step that brings the local recording up to the member's.
-    fn choose(
-        &mut self,
-        source: &Source,
-        theirs: RecordingInfo,
-        own: Option<RecordingInfo>,
-        ctx: &mut CopyContext<'_>,
-    ) -> Result<Step, BackupError> {
-        if let Some(own) =
-            own.filter(|it| self.replaces || it.stop_position < theirs.start_position)
-        {
-            tracing::info!(
-                target: crate::NOTICE,
-                member = source.member.id,
-                position = theirs.start_position,
-                "the member's output stream does not continue the copy, which begins again"
-            );
-            return Ok(Step::Delete(theirs, Purging::new(vec![own.recording_id])));
-        }
-        if theirs.stop_position <= own.map_or(theirs.start_position, |it| it.stop_position) {
-            return Ok(self.next_service());
-        }
-        let archive_id = ctx.archive.archive_id();
-        let mut copy = Copy::new(
-            archive_id,
-            ctx.contexts.origin(&source.member, ctx.archive.routes())?,
-            (theirs.recording_id, Some(theirs.stop_position)),
-            ctx.contexts.backup.progress_timeout.0,
-        );
-        if let Some(own) = own {
-            copy.resume(archive_id, own.recording_id);
-        }
-        Ok(Step::Copy(theirs, own, Box::new(copy)))
+    fn go_on(&mut self, done: i64) -> Step {
+        self.done = done;
+        Step::ListOwn(Listing::default())
     }
 
-    fn next_service(&mut self) -> Step {
-        self.service_ids.pop();
-        Step::FindTheirs
+    /// Returns the step for the next range that the member has. It ends where an own recording begins.
+    fn plan(&mut self, mut own: Vec<Extent>) -> Step {
+        let remains = |it: &&Extent| it.end > self.done.max(it.start);
+        let Some(&theirs) = self.theirs.iter().find(remains) else {
+            let expired = self.expired & -TERM_LENGTH;
+            return Step::Expire(Changes::of(
+                own.iter_mut().filter_map(|it| it.expire(expired)),
+            ));
+        };
+        let mut starts = own.iter().map(|it| it.start);
+        let next = starts.find(|it| *it > self.done.max(theirs.start));
+        let end = next.map_or(theirs.end, |it| it.min(theirs.end));
+        own.retain(|it| it.end >= theirs.start);
+        Step::FindBase(theirs, end, BaseSearch::new(own, end))
     }
 }
 
-impl Drop for OutputCopy {
-    fn drop(&mut self) {
-        if let Some(theirs) = self.theirs.take() {
-            theirs.into_session().close();
-        }
+const fn mono_ms(now: Now) -> i64 {
+    now.mono_ns / 1_000_000
+}
+
+fn not_copied(source: &Source, failure: &Failure) -> BackupError {
+    BackupError::Output {
+        member_id: source.member.id,
+        detail: failure.to_string(),
     }
 }

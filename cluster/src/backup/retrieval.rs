@@ -1,42 +1,43 @@
 //! Copies a member's snapshot, one recording at a time, and then the output streams before it.
 
-use super::{error::BackupError, live::CopyContext, output::OutputCopy, response::Source};
+use super::{
+    error::BackupError,
+    live::CopyContext,
+    output::{OutputCopy, OutputHistory},
+    response::Source,
+};
 use crate::{
     archive_ops::{copying::Copy, offer::Offer},
     storage::recording_log::{Part, layout::NO_SERVICE},
 };
 
-/// After this many failures in a row, the copies of the output streams are replaced. If that fails
-/// too, the snapshot is kept without them, because the state matters more.
-const EXTENSIONS_MAX: u32 = 3;
+/// After this many failures in a row, the snapshot is kept without the output streams, because the
+/// state matters more.
+const OUTPUT_FAILURES_MAX: u32 = 4;
 
 /// A snapshot that is being copied.
 pub(super) struct Retrieval {
     source: Source,
     offer: Offer,
-    is_other_log: bool,
     parts: Vec<Part>,
     step: Step,
 }
 
 enum Step {
     Part(Box<Copy>),
-    Output(OutputCopy),
+    Output(Box<OutputCopy>),
 }
 
 impl Retrieval {
-    /// `is_other_log` says that the member's log does not continue the local one.
     pub(super) fn begin(
         source: Source,
         offer: Offer,
-        is_other_log: bool,
         ctx: &mut CopyContext<'_>,
     ) -> Result<Self, BackupError> {
         Ok(Self {
             step: Step::Part(copy(&source, offer.parts.first(), ctx)?),
             source,
             offer,
-            is_other_log,
             parts: Vec::new(),
         })
     }
@@ -45,16 +46,16 @@ impl Retrieval {
     pub(super) fn poll(
         &mut self,
         ctx: &mut CopyContext<'_>,
-        output_failures: &mut u32,
+        history: &mut OutputHistory,
     ) -> Result<bool, BackupError> {
         let copied = match &mut self.step {
             Step::Part(copy) => copy.poll(ctx.archive, ctx.aeron.counters(), ctx.now.mono_ns)?,
             Step::Output(output) => {
-                let polled = output.poll(&self.source, ctx);
+                let polled = output.poll(&self.source, history, ctx);
                 match polled {
                     Ok(false) => {}
-                    Ok(true) => *output_failures = 0,
-                    Err(_) => *output_failures += 1,
+                    Ok(true) => history.failures = 0,
+                    Err(_) => history.failures += 1,
                 }
                 return polled;
             }
@@ -70,15 +71,14 @@ impl Retrieval {
         });
         if let Some(part) = remaining.next() {
             self.step = Step::Part(copy(&self.source, Some(part), ctx)?);
-        } else if *output_failures > EXTENSIONS_MAX {
+        } else if history.failures >= OUTPUT_FAILURES_MAX {
             tracing::warn!("the backup keeps a snapshot without the output stream before it");
-            *output_failures = 0;
+            history.failures = 0;
             return Ok(true);
         } else {
             let ids = self.parts.iter().map(|part| part.service_id);
             let ids = ids.filter(|id| *id != NO_SERVICE).collect();
-            let replaces = self.is_other_log || *output_failures == EXTENSIONS_MAX;
-            self.step = Step::Output(OutputCopy::begin(&self.source, ids, replaces, ctx)?);
+            self.step = Step::Output(Box::new(OutputCopy::begin(&self.source, ids, ctx)?));
         }
         Ok(false)
     }

@@ -11,6 +11,7 @@ use super::{
     error::BackupError,
     identity::BackupIdentity,
     live::{CopyContext, Live, LocalState},
+    output::OutputHistory,
     response::{Source, read},
     retrieval::Retrieval,
     sources::Sources,
@@ -55,8 +56,7 @@ pub(super) struct Backup {
     /// Whether the cluster's log has diverged from the copy. If so, the cluster's snapshot is
     /// copied whatever its position.
     is_other_log: bool,
-    /// How often in a row the output streams could not be copied.
-    output_failures: u32,
+    output: OutputHistory,
     /// Recordings to delete once the recording log on disk no longer refers to them.
     garbage: Garbage,
     retention: Retention,
@@ -104,7 +104,7 @@ impl Backup {
             live: None,
             copied: None,
             is_other_log: false,
-            output_failures: 0,
+            output: OutputHistory::default(),
             garbage: mem::take(&mut starting.garbage),
             retention: Retention::new(),
             backoff: RetryBackoff::forgiving(longest_ns / FIRST_PAUSE, longest_ns),
@@ -142,7 +142,7 @@ impl Backup {
         self.tidy();
         self.counters.set_state(self.state());
         self.schedule_wake(cycle);
-        Ok(work)
+        Ok(work + mem::take(&mut self.output.work))
     }
 
     /// Takes a queued recoverable error for reporting, and increments the error counter.
@@ -351,7 +351,7 @@ impl Backup {
                     contexts: &self.contexts,
                     now: self.now,
                 };
-                let retrieval = Retrieval::begin(source, offer, self.is_other_log, &mut ctx)?;
+                let retrieval = Retrieval::begin(source, offer, &mut ctx)?;
                 Ok(Step::Retrieve(Box::new(retrieval)))
             }
             None => self.begin_log(source, cycle),
@@ -366,7 +366,7 @@ impl Backup {
             contexts: &self.contexts,
             now: self.now,
         };
-        let polled = retrieval.poll(&mut ctx, &mut self.output_failures);
+        let polled = retrieval.poll(&mut ctx, &mut self.output);
         self.garbage.hold(retrieval.recording_ids().last());
         if polled.is_err() {
             self.garbage.discard(retrieval.recording_ids());

@@ -29,6 +29,7 @@ use crate::{
         ModuleContext, ModuleError,
         channels::{destination, with_endpoint_if_none},
     },
+    service::OutputSettings,
     storage::recording_log::RecordingLog,
 };
 
@@ -38,6 +39,7 @@ pub(super) struct Contexts {
     pub(super) backup: BackupContext,
     pub(super) module: ModuleContext,
     pub(super) archive: ArchiveLogin,
+    pub(super) output: OutputSettings,
     /// Credentials for members, which override those in the settings.
     pub(super) credentials: Option<Credentials>,
 }

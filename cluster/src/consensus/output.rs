@@ -15,6 +15,9 @@ pub(crate) const MTU: i64 = 1_184;
 pub(crate) const MESSAGE_MAX: usize = 128 << 10;
 /// What is added to a service's id in a `Query`, in order to ask for its output.
 pub(crate) const SERVICE_ID_OFFSET: i32 = 1_000;
+/// The type ids of a container's counters for its [`Gap`].
+pub(crate) const MISSING_BYTES: i32 = 2_170;
+pub(crate) const AWAITED_BYTES: i32 = 2_171;
 /// The length of a frame's header, which is also the alignment of frames.
 const FRAME_HEADER: i64 = 32;
 /// The length of a [`Record`] without its message.
@@ -52,6 +55,14 @@ impl Cursor {
             hash: hash(mix(self.hash.cast_unsigned(), 1), message).cast_signed(),
         }
     }
+}
+
+/// The output that a member lacks although it has not expired, in bytes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Gap {
+    pub(crate) missing: i64,
+    /// How much of it the member still expects to get.
+    pub(crate) awaited: i64,
 }
 
 /// Returns the channel parameter that identifies a stream's recording. A Taranis archive recognises it.
@@ -172,6 +183,25 @@ sbe::messages! {
         /// The number of the first record's bytes that earlier chunks have held.
         offset: i32,
         code: ChunkCode,
+    }
+
+    /// A container asks its consensus module for one of the ways to another member's archive.
+    OutputSourceQuery = 1073, block 8 {
+        service_id: i32,
+        index: i32,
+    }
+
+    /// The answer to an [`OutputSourceQuery`].
+    OutputSource<'a> = 1074, block 16 {
+        service_id: i32,
+        index: i32,
+        /// There is none if the index is beyond the last way.
+        member_id: Option<i32>,
+        control_stream_id: i32,
+        ;
+        control_channel: &'a str,
+        /// The channel on which that archive responds and replays.
+        replay_channel: &'a str,
     }
 }
 

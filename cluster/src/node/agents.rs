@@ -312,6 +312,12 @@ pub(super) fn backup(
         .with_identity(identity)
         .with_garbage(garbage)
         .with_known_members(known)
+        .with_output(
+            settings
+                .added
+                .output
+                .for_archive(&settings.archive.storage.dir),
+        )
         .with_credentials(start.credentials.to_members.clone())
         .with_archive_credentials(start.credentials.to_archives.clone());
     let agents: Agents = vec![
@@ -337,7 +343,12 @@ pub(crate) fn service(
     let relay = mark.relay();
     let container = ServiceContainer::new(aeron, context, Some(mark), service)?
         .with_validator(settings.app_version_validator)
-        .with_output(settings.added.output.clone())
+        .with_output(
+            settings
+                .added
+                .output
+                .for_archive(&settings.archive.storage.dir),
+        )
         .with_halt(start.halt)
         .with_archive_credentials(start.credentials.to_archives.clone())
         .with_archive(archive_client(settings))?;

@@ -79,6 +79,10 @@ impl MemberChanges {
         self.0.contains(&Change::Remove(id))
     }
 
+    pub(crate) fn removes_any(&self) -> bool {
+        self.0.iter().any(|it| matches!(it, Change::Remove(_)))
+    }
+
     /// Returns whether all changes have taken effect once member `id` has been removed.
     pub(super) fn ends_with_removal_of(&self, id: i32) -> bool {
         let mut shrinking = self
@@ -221,7 +225,7 @@ impl PendingChange {
         self.given_up(format!("after {waited_ms} ms, {}", self.awaited))
     }
 
-    pub(super) const fn given_up(&self, why: String) -> OperatorError {
+    pub(crate) const fn given_up(&self, why: String) -> OperatorError {
         OperatorError::ChangeUnfinished {
             is_accepted: self.is_accepted,
             why,

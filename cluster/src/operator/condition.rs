@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     backup::BackupState,
-    consensus::election::Code,
+    consensus::{election::Code, output::Gap},
     module::{
         MemberRole,
         monitoring::{
@@ -116,6 +116,8 @@ impl Condition {
             .saturating_add(value(type_id::CLUSTERED_SERVICE_ERRORS));
         let problem = |area: Area| Problem::of(value(area.type_id()));
         let problems = Area::ALL.into_iter().filter_map(problem);
+        let gap = Gap::read(value);
+        let problems = problems.map(|it| it.to_string()).chain(gap.problem());
         let problems: Vec<_> = problems.map(|it| format!("; {it}")).collect();
         let commits = is_elected && problem(Area::Commits).is_none();
         let is_fit = !problem(Area::History).is_some_and(Problem::withholds_readiness);
@@ -124,6 +126,7 @@ impl Condition {
             is_healthy: commits
                 && is_fit
                 && lag == 0
+                && gap.awaited == 0
                 && matches!(state, ACTIVE | SUSPENDED | SNAPSHOT),
             leads: is_elected && role == "LEADER",
             state: format!(

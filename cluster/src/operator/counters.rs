@@ -23,6 +23,7 @@ use super::{
     table::{Cell, Table},
     vitals::{Streams, Vitals},
 };
+use crate::consensus::output::Gap;
 use crate::module::{
     MemberRole, ORDER_OUTCOME, OrderOutcome,
     monitoring::{
@@ -131,7 +132,15 @@ impl View {
             roster_version: self.value(ROSTER_VERSION),
             recorded_position: self.recorded_position(streams),
             snapshot_bytes: self.snapshot_bytes(streams),
+            output_gap: Gap::read(|type_id| self.total(type_id)),
         }
+    }
+
+    /// Returns the sum of the cluster's counters of a type, of which each service has one.
+    fn total(&self, type_id: i32) -> i64 {
+        let all = self.counters.iter().filter(|it| it.type_id() == type_id);
+        let own = all.filter(|it| cluster_of(&it.key()) == self.cluster_id);
+        own.map(|it| it.value()).fold(0, i64::saturating_add)
     }
 
     /// Returns the position of the log recording that is being written.

@@ -1,4 +1,5 @@
-//! The damage, repairs and scrubs of an archive with checksums, read from its driver's counters.
+//! The damage, repairs and scrubs of an archive with checksums, and the output that a member lacks,
+//! read from their driver's counters.
 
 use taranis_archive::__private::IntegrityCounter;
 use taranis_runtime::mem::counters::{Counter, CountersReader};
@@ -8,6 +9,7 @@ use taranis_transport::{
 };
 
 use super::vitals::{ago, size};
+use crate::consensus::output::{AWAITED_BYTES, Gap, MISSING_BYTES};
 
 /// Why a node that lacks the counters cannot scrub.
 pub(crate) const NO_CHECKSUMS: &str = "it has no running archive with checksums; \
@@ -59,6 +61,25 @@ impl Integrity {
     pub(crate) fn problem(self) -> Option<String> {
         let advice = "keep its files, which its log names, and start any member that is down";
         (self.damaged > 0).then(|| format!("{} damaged; {advice}", size(self.damaged)))
+    }
+}
+
+impl Gap {
+    /// `total` returns the sum of the member's counters of a type.
+    pub(super) fn read(total: impl Fn(i32) -> i64) -> Self {
+        Self {
+            missing: total(MISSING_BYTES),
+            awaited: total(AWAITED_BYTES),
+        }
+    }
+
+    /// Describes the gap, if there is one.
+    pub(crate) fn problem(self) -> Option<String> {
+        let advice = match self.awaited {
+            1.. => "",
+            _ => ", which no member supplies; start any member that is down",
+        };
+        (self.missing > 0).then(|| format!("lacks {} of output{advice}", size(self.missing)))
     }
 }
 

@@ -3,6 +3,7 @@
 use crate::{
     archive_ops::snapshot::{MODULE_STREAM, SERVICE_STREAM},
     command_line::bytes,
+    consensus::output::Gap,
     module::ModuleContext,
 };
 
@@ -25,6 +26,7 @@ pub(crate) struct Vitals {
     pub(crate) recorded_position: Option<i64>,
     /// The total length of the snapshot recordings that are being written.
     pub(crate) snapshot_bytes: Option<i64>,
+    pub(crate) output_gap: Gap,
 }
 
 /// The stream ids by which a node's recordings are told apart. A copy keeps its source's stream id.

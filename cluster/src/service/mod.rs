@@ -70,7 +70,7 @@ pub use error::{ContainerError, NotSent};
 pub(crate) use failure::ServiceFailure;
 pub(crate) use module::joined_log;
 pub(crate) use offline::OfflineContainer;
-pub(crate) use output::OutputSettings;
+pub(crate) use output::{Ages, OutputSettings};
 pub use queries::api::{Query, QueryError};
 pub use session::{ClientSession, MOCKED_OFFER};
 pub use snapshot::{Snapshot, SnapshotReader, SnapshotWriter};

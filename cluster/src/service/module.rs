@@ -13,6 +13,7 @@ use super::{
     context::ServiceContext,
     error::ContainerError,
     failure::ServiceFailure,
+    output::Source,
     queries::Queries,
     session::{MOCKED_OFFER, encoded},
 };
@@ -25,6 +26,7 @@ use crate::consensus::{
         service::{CloseSession, JoinLog, ServiceAck, recording_of},
         snapshot::SnapshotMarker,
     },
+    output::OutputSource,
     versions::{ServiceVersions, Supported},
 };
 
@@ -231,7 +233,7 @@ impl ModuleProxy {
         self.offer(&[&encoded(header), message])
     }
 
-    fn send(&self, message: &impl Message) -> Result<i64, Refused> {
+    pub(super) fn send(&self, message: &impl Message) -> Result<i64, Refused> {
         self.send_with(message, &[])
     }
 
@@ -264,6 +266,7 @@ pub(crate) enum ControlCommand {
     Terminate(Termination),
     Ack { log_position: i64 },
     Checkpoint(CheckpointQuery),
+    OutputSource(Source),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -338,7 +341,10 @@ fn to_command(
         | ServiceControl::ClusterMembersExtendedResponse(_) => None,
         ServiceControl::Unknown(_) => {
             let query = CheckpointQuery::decode(message).ok();
-            query.map(ControlCommand::Checkpoint)
+            let source = || OutputSource::decode(message).ok().map(Source::from);
+            query
+                .map(ControlCommand::Checkpoint)
+                .or_else(|| source().map(ControlCommand::OutputSource))
         }
     })
 }

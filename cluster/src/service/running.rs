@@ -267,6 +267,7 @@ impl Running {
             }
             ControlCommand::Terminate(termination) => self.termination = Some(termination),
             ControlCommand::Ack { log_position } => self.requested_ack = Some(log_position),
+            ControlCommand::OutputSource(source) => self.publisher.on_source(source),
             ControlCommand::Checkpoint(query) => {
                 if query.service_id == self.state.context().service_id {
                     self.state.checkpoints().request(query.position);

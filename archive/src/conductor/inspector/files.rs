@@ -71,14 +71,25 @@ impl Files<'_> {
         extent.is_some_and(|it| self.has_format(it.recording, format))
     }
 
-    /// Returns the id of the output stream with this format that is being recorded. A service has not
-    /// yet compared a stopped one with its snapshot.
-    pub(super) fn active_output(&self, format: i32) -> Option<i64> {
-        self.recorders.recording_ids().find(|id| {
-            self.catalog.get(*id).is_some_and(|it| {
-                output_alias(&it.original_channel).is_some() && self.has_format(it, format)
-            })
-        })
+    /// Returns the id of the recording that has a position of the output stream with this format. The
+    /// stream must be active, because its service has only then compared it with its snapshot. A stopped
+    /// recording counts before the active one.
+    pub(super) fn output_at(&self, position: i64, format: i32) -> Option<i64> {
+        let is_its = |it: &&Recording| {
+            output_alias(&it.original_channel).is_some() && self.has_format(it, format)
+        };
+        let active = self.recorders.recording_ids();
+        let active = active.filter_map(|id| self.catalog.get(id)).filter(is_its);
+        let live = active.max_by_key(|it| it.start_position)?;
+        if position >= live.start_position {
+            return Some(live.id);
+        }
+        let has = |id: &i64| {
+            self.extent(*id)
+                .is_some_and(|it| it.range.contains(&position))
+        };
+        let earlier = self.catalog.from(0).filter(is_its);
+        earlier.map(|it| it.id).find(has).or(Some(live.id))
     }
 
     fn has_format(&self, recording: &Recording, format: i32) -> bool {

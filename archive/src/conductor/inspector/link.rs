@@ -42,7 +42,7 @@ pub enum Request {
     Read {
         /// A value that the answer repeats.
         token: i64,
-        /// The recording id, or `None` for the active output stream with that format.
+        /// The recording id, or `None` for the output stream with that format.
         recording_id: Option<i64>,
         /// The positions.
         range: Range<i64>,

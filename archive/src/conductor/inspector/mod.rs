@@ -259,7 +259,7 @@ impl Inspector {
                 range,
                 format,
             }) => {
-                let id = recording_id.or_else(|| files.active_output(format));
+                let id = recording_id.or_else(|| files.output_at(range.start, format));
                 let Some(recording_id) =
                     id.filter(|id| files.can_supply(*id, range.clone(), format))
                 else {

@@ -147,6 +147,8 @@ impl Local {
             service_version,
             lowest_version,
             highest_version,
+            missing_output_bytes: vitals.output_gap.missing,
+            awaited_output_bytes: vitals.output_gap.awaited,
             members: peers.as_slice().into(),
             version: env!("CARGO_PKG_VERSION"),
         };

@@ -4,7 +4,7 @@
 //! | Damage | Remedy |
 //! |---|---|
 //! | In the log | [`log`]: the same range from any member that has it in the same term |
-//! | In a service's output stream | [`output`]: the same range from any member that has it |
+//! | In a service's output stream | [`output`]: the same range from any member that has it, and is not known to differ |
 //! | In a snapshot, or in a range of the log that no member supplies | [`snapshot`]: a member's snapshot from that position on, or else a new one |
 //!
 //! A member that cannot replay its log stays out of elections, so that the others can elect one of
@@ -14,6 +14,7 @@ mod log;
 mod output;
 mod ranges;
 mod snapshot;
+mod sources;
 mod validation;
 
 use std::ops::Range;
@@ -41,9 +42,9 @@ use crate::{
 
 needs! {
     struct RepairNeeds;
-    mut: archive, recording_log, garbage, control, faults, outbox;
+    mut: archive, recording_log, garbage, control, faults, outbox, services;
     ref: aeron, context, own, members, login, recording, log, now, election, peers, counters,
-        repair_start;
+        repair_start, finding;
 }
 
 /// What a member's startup passes on to its repairs.
@@ -175,6 +176,7 @@ impl Component for Repair {
             .as_ref()
             .is_some_and(RepairLink::has_input)
             || Validation::is_ordered(needs)
+            || !needs.services.source_queries.is_empty()
     }
 
     fn poll(&mut self, needs: &mut RepairNeeds<'_>) -> Result<usize, ModuleError> {
@@ -184,7 +186,8 @@ impl Component for Repair {
             .link
             .as_ref()
             .and_then(RepairLink::receive);
-        let work = usize::from(report.is_some()) + self.validation.poll(needs);
+        let work =
+            usize::from(report.is_some()) + self.validation.poll(needs) + sources::answer(needs)?;
         match report {
             Some(Report::Read {
                 token,

@@ -1,5 +1,5 @@
 //! Exchanges ranges of the services' output streams with the other members. A stream stems from the
-//! committed log, so its positions mean the same on all of them.
+//! committed log, so its positions mean the same on all of them, unless a service has diverged.
 
 use std::collections::BTreeMap;
 
@@ -38,8 +38,8 @@ impl From<OutputBytes<'_>> for OutputMessage {
 /// Both sides of the repair of output streams.
 #[derive(Debug, Default)]
 pub(super) struct OutputRepair {
-    /// The damage by its format, which identifies the service.
-    streams: BTreeMap<i32, DamagedRanges>,
+    /// The damage by its recording's id.
+    streams: BTreeMap<i64, DamagedRanges>,
 }
 
 impl OutputRepair {
@@ -50,10 +50,10 @@ impl OutputRepair {
     pub(super) fn set_damage(&mut self, damage: &[Damage], now_ns: i64) {
         let mut before = std::mem::take(&mut self.streams);
         for own in damage.chunk_by(|a, b| a.recording_id == b.recording_id) {
-            let format = own.first().map_or(0, |it| it.format);
-            let mut ranges = before.remove(&format).unwrap_or_default();
+            let id = own.first().map_or(0, |it| it.recording_id);
+            let mut ranges = before.remove(&id).unwrap_or_default();
             ranges.set(own.to_vec(), now_ns);
-            self.streams.insert(format, ranges);
+            self.streams.insert(id, ranges);
         }
     }
 
@@ -75,14 +75,16 @@ impl OutputRepair {
     /// Has the archive read what a member asks for, or write what a member has supplied.
     pub(super) fn on_message(&self, message: &OutputMessage, needs: &RepairNeeds<'_>) {
         let request = match message {
+            OutputMessage::Query(_) if needs.finding.state_differs() => None,
             OutputMessage::Query(query) => read_for(query),
             OutputMessage::Bytes {
                 position,
                 format,
                 bytes,
             } => {
-                let ranges = self.streams.get(format);
-                let damage = ranges.and_then(|it| it.replaced_by(*position, bytes));
+                let streams = self.streams.values();
+                let mut replaced = streams.filter_map(|it| it.replaced_by(*position, bytes));
+                let damage = replaced.find(|it| it.format == *format);
                 damage.map(|it| Request::Write(it, bytes.clone()))
             }
         };

@@ -39,7 +39,7 @@ use crate::{
         },
         snapshot::SnapshotMarker,
     },
-    consensus::{checkpoint::Checkpoint, versions::ServiceVersions},
+    consensus::{checkpoint::Checkpoint, output::OutputSourceQuery, versions::ServiceVersions},
     service::ServiceFailure,
 };
 use acks::Acks;
@@ -65,7 +65,7 @@ const MESSAGE_MAX: usize = 8192;
 
 sbe::dispatch! {
     schema CLUSTER;
-    /// A message from a service or a tool on the control stream. Only Taranis sends the last six.
+    /// A message from a service or a tool on the control stream. Only Taranis sends the last seven.
     pub enum FromService<'a> {
         SessionMessage<'a>,
         CloseSession,
@@ -79,6 +79,7 @@ sbe::dispatch! {
         SnapshotMarker,
         Checkpoint,
         ServiceVersions,
+        OutputSourceQuery,
     }
 }
 
@@ -107,6 +108,8 @@ pub(crate) struct Services {
     queries: VecDeque<ClusterMembersQuery>,
     /// The latest unanswered request to change the members. A tool repeats one that is dropped.
     change_request: Option<Request>,
+    /// The unanswered queries of services that lack output.
+    pub(super) source_queries: Vec<OutputSourceQuery>,
     reports: ServiceReports,
     /// Why services have stopped, by service id.
     failures: BTreeMap<i32, String>,
@@ -157,6 +160,7 @@ impl Connecting {
                 closings: VecDeque::new(),
                 queries: VecDeque::new(),
                 change_request: None,
+                source_queries: Vec::new(),
                 reports: ServiceReports::of(context.service_count),
                 failures: BTreeMap::new(),
                 buffer: vec![0; MESSAGE_MAX],
@@ -225,6 +229,11 @@ impl Services {
                 Ok(FromService::ClusterMembersQuery(query)) if self.queries.len() < QUERIES_MAX => {
                     self.queries.push_back(query);
                 }
+                Ok(FromService::OutputSourceQuery(it))
+                    if self.source_queries.len() < QUERIES_MAX =>
+                {
+                    self.source_queries.push(it);
+                }
                 Ok(FromService::ChangeRequest(it)) => self.change_request = Some(Request::of(&it)),
                 Ok(FromService::ScheduleTimer(timer)) => {
                     if let Some(kept) = &mut self.kept {
@@ -252,6 +261,7 @@ impl Services {
                 Ok(FromService::SnapshotMarker(marker)) => self.acks.on_begun(&marker),
                 Ok(
                     FromService::ClusterMembersQuery(_)
+                    | FromService::OutputSourceQuery(_)
                     | FromService::ServiceVersions(_)
                     | FromService::Unknown(_),
                 ) => {}

@@ -3,16 +3,13 @@
 //! A feed only holds a place in the stream. It reads the tail if it can, and else a replay. A consumer
 //! that stops reading therefore costs no more than its publication, and nothing waits for it.
 
-use std::mem;
+use std::{mem, ops::Range};
 
 use taranis_runtime::sbe::{Decode as _, Message as _};
 
-use super::{
-    Failure,
-    reader::{Reader, Recording},
-    tail::Tail,
-};
+use super::{recorder::Recordings, tail::Tail};
 use crate::{
+    archive_ops::output::{Failure, Reader, Recording},
     consensus::{
         codecs::query::{ANSWER_OVERHEAD, Answer, AnswerCode, Query},
         output::{
@@ -83,6 +80,10 @@ enum Source {
 struct Replayed {
     /// The replay, and when it began.
     reader: Option<(Reader, i64)>,
+    /// The id of its recording.
+    recording_id: i64,
+    /// The end of the last recording that was read to its end.
+    passed: i64,
     /// Records that were read, of which the first `sent` bytes have been sent.
     records: Vec<u8>,
     sent: usize,
@@ -91,7 +92,7 @@ struct Replayed {
 /// What the feeds of one duty cycle share.
 struct Turn<'a, 'b> {
     parts: Publishing<'a>,
-    recording: Option<Recording<'b>>,
+    recordings: Option<Recordings<'b>>,
     now_ns: i64,
     /// The number of replays that may still begin, and whether any feed waits for one.
     free_readers: usize,
@@ -179,7 +180,7 @@ impl Feeds {
     pub(super) fn work(
         &mut self,
         state: &mut ServiceState,
-        recording: Option<Recording<'_>>,
+        recordings: Option<Recordings<'_>>,
         now_ns: i64,
     ) -> usize {
         let (mut readers, mut waiting) = (0, 0);
@@ -191,7 +192,7 @@ impl Feeds {
         }
         let mut turn = Turn {
             parts: state.publishing(),
-            recording,
+            recordings,
             now_ns,
             free_readers: READERS_MAX.saturating_sub(readers),
             is_contended: readers + waiting > READERS_MAX,
@@ -262,24 +263,30 @@ impl Feed {
         let mut work = 0;
         if let Source::Archive(replayed) = &mut self.source
             && replayed.sent == replayed.records.len()
-            && let Some(recording) = &mut turn.recording
+            && let Some(recordings) = &mut turn.recordings
         {
+            let (extent, limit) = recordings.at(self.position.max(replayed.passed));
+            if mem::replace(&mut replayed.recording_id, extent.id) != extent.id {
+                replayed.reader = None;
+            }
             let turn_is_over = |it: &mut (_, i64)| now_ns - it.1 > READER_TURN_NS;
             if turn.is_contended && replayed.reader.take_if(turn_is_over).is_some() {
                 return Some(1);
             }
             if replayed.reader.is_none() && turn.free_readers > 0 {
                 turn.free_readers -= 1;
-                replayed.reader = Some((Reader::around(self.position, recording, now_ns), now_ns));
+                replayed.reader =
+                    Some((Reader::around(self.position, extent.start, now_ns), now_ns));
             }
             let (oldest, position) = (tail.start().0, self.position);
-            if position < recording.start_position && oldest.position <= recording.start_position {
+            if position < extent.start && oldest.position <= extent.start {
                 self.source = Source::Refusal(ChunkCode::Purged, oldest);
             } else {
-                match replayed.read(position, recording, aeron, now_ns) {
+                let mut recording = Recording::own(recordings.link, aeron, extent.id);
+                match replayed.read(position..limit, &mut recording, now_ns) {
                     Ok((read, None)) => work = read,
                     Ok((_, Some(refusal))) => self.source = refusal,
-                    Err(Failure(why)) => {
+                    Err(why) => {
                         let why = format!("the member cannot replay its output stream: {why}");
                         self.source = Source::Failure(AnswerCode::Undeliverable, why);
                     }
@@ -398,13 +405,12 @@ impl Feed {
 }
 
 impl Replayed {
-    /// Reads the next records after `position`. Returns the work count, and the refusal if the recording
+    /// Reads the next records of a range. Returns the work count, and the refusal if the recording
     /// has no message there.
     fn read(
         &mut self,
-        position: i64,
+        range: Range<i64>,
         recording: &mut Recording<'_>,
-        aeron: &taranis_transport::client::Aeron,
         now_ns: i64,
     ) -> Result<(usize, Option<Source>), Failure> {
         let Some((reader, _)) = &mut self.reader else {
@@ -412,7 +418,8 @@ impl Replayed {
         };
         let (mut records, mut refusal) = (mem::take(&mut self.records), None);
         records.clear();
-        let read = reader.poll(recording, aeron, now_ns, |record, [previous, end]| {
+        let position = range.start;
+        let read = reader.poll(recording, range.end, now_ns, |record, [previous, end]| {
             if end <= position {
                 return true;
             }
@@ -428,6 +435,9 @@ impl Replayed {
             record.append_to(&mut records);
             records.len() < CHUNK_MAX
         });
+        if reader.has_reached(range.end) {
+            self.passed = range.end;
+        }
         (self.records, self.sent) = (records, 0);
         Ok((read?, refusal))
     }

@@ -2,8 +2,8 @@
 //!
 //! ```text
 //!   Cluster::publish ──► OutputStream ──► Tail ──► Recorder ──► archive
-//!                                          │                       │ Reader
-//!                                          └───────► Feeds ◄───────┘
+//!                                          │                      │   ▲
+//!                                          └───────► Feeds ◄──────┘   └── Backfill ◄── other members
 //!                                                      └──► consumers
 //! ```
 //!
@@ -14,8 +14,9 @@
     reason = "the terms are buffer lengths, positions of this stream and times of the local clock"
 )]
 
+mod backfill;
 mod feeds;
-mod reader;
+mod gap;
 mod recorder;
 mod retention;
 mod settings;
@@ -23,11 +24,11 @@ mod tail;
 
 use taranis_runtime::{clock::Now, sbe::Message as _};
 
-pub(crate) use self::settings::OutputSettings;
-use self::{feeds::Feeds, recorder::Recorder, retention::Ages, tail::Tail};
+pub(crate) use self::{backfill::Source, retention::Ages, settings::OutputSettings};
+use self::{feeds::Feeds, recorder::Recorder, retention::Clock, tail::Tail};
 use super::{error::ContainerError, state::ServiceState};
 use crate::{
-    archive_ops::{error::ArchiveOpError, login::ArchiveLogin},
+    archive_ops::login::ArchiveLogin,
     consensus::{
         codecs::query::Query,
         output::{Cursor, OutputState},
@@ -44,6 +45,7 @@ pub(crate) struct OutputStream {
     /// Whether the messages are dropped, as in an offline replay.
     pub(super) is_discarded: bool,
     ages: Ages,
+    clock: Clock,
     /// The position up to which the stream is known to be on disk.
     synced: i64,
     /// The position that a snapshot needs on disk. A failure of the recording clears it.
@@ -93,28 +95,6 @@ impl OutputStream {
     }
 }
 
-/// Why the stream cannot be recorded or replayed.
-#[derive(Debug)]
-struct Failure(String);
-
-impl<E: std::error::Error> From<E> for Failure {
-    fn from(error: E) -> Self {
-        Self(error.to_string())
-    }
-}
-
-impl From<ArchiveOpError> for Failure {
-    fn from(error: ArchiveOpError) -> Self {
-        match error {
-            ArchiveOpError::Archive(error) => error.into(),
-            ArchiveOpError::Channel(error) => error.into(),
-            ArchiveOpError::ArchiveGone
-            | ArchiveOpError::UnknownRecording { .. }
-            | ArchiveOpError::NotCopied { .. } => Self("the archive has disconnected".to_owned()),
-        }
-    }
-}
-
 /// Records a service's output stream, and sends it to consumers.
 #[derive(Debug)]
 pub(crate) struct Publisher {
@@ -161,6 +141,13 @@ impl Publisher {
         self.feeds.on_query(head, entry, now_ns);
     }
 
+    /// Takes the consensus module's description of another member's archive.
+    pub(super) fn on_source(&mut self, source: Source) {
+        if let Some(recorder) = &mut self.recorder {
+            recorder.on_source(source);
+        }
+    }
+
     /// Runs one duty cycle, and returns the work count.
     #[inline]
     pub(super) fn work(&mut self, state: &mut ServiceState, now: Now) -> usize {
@@ -171,15 +158,19 @@ impl Publisher {
     }
 
     fn work_in_use(&mut self, state: &mut ServiceState, now: Now) -> usize {
-        let recording = self.recorder.as_mut().and_then(|it| it.recording());
-        let work = self.feeds.work(state, recording, now.mono_ns);
+        let mut work = 0;
+        if !self.feeds.is_empty() {
+            let recordings = self.recorder.as_mut().and_then(|it| it.recordings());
+            work = self.feeds.work(state, recordings, now.mono_ns);
+        }
         if state.output().end().position == 0 {
             return work;
         }
         let recorder = self.recorder.get_or_insert_default();
         match recorder.work(&self.archive, state, now) {
             Ok(recorded) => work + recorded,
-            Err(Failure(detail)) => {
+            Err(failure) => {
+                let detail = failure.to_string();
                 recorder.pause(now.mono_ns);
                 self.feeds.drop_readers();
                 state.output().sync_goal = None;

@@ -1,42 +1,38 @@
 //! Has the member's archive record the output stream, sync it for snapshots, and delete its old part.
 //!
-//! The recording continues where the tail begins. What the archive has beyond that is cut off, because
-//! it may stem from a part of the log that was lost, and the service publishes the rest again.
+//! The live recording continues where the tail begins. What the archive has beyond that is cut off,
+//! because it may stem from a part of the log that was lost, and the service publishes the rest again.
+//! If no recording can be read up to there, a new one begins, and the [`Backfill`] joins them later.
 
 use std::mem;
 
-use taranis_archive::{
-    __private::IS_DAMAGED, client::Connect, codecs::SourceLocation, error::ErrorCode,
-    recorder::RecPos,
-};
+use taranis_archive::client::Connect;
 use taranis_runtime::clock::Now;
-use taranis_transport::{
-    client::{Adding, Aeron, ExclusivePublication, Refused},
-    uri::ChannelUri,
-};
 
 use super::{
-    Failure, OutputStream,
-    reader::{Reader, Recording},
+    OutputStream,
+    backfill::{Backfill, Needs, Source},
+    gap::GapCounters,
     tail::Tail,
 };
 use crate::{
     archive_ops::{
         error::ArchiveOpError,
-        link::{ArchiveLink, RecordingInfo, Request},
+        link::{ArchiveLink, Request},
         login::ArchiveLogin,
-        orders::{Kind, Order},
+        output::{
+            BaseSearch, Change, Changes, Extent, Failure, Listing, Local, Opening, TIMEOUT_NS,
+            Writer,
+        },
     },
-    consensus::output::{Cursor, MTU, Record, STREAM_ID, TERM_LENGTH, alias, position_after},
+    consensus::output::{Cursor, alias},
     service::state::{Publishing, ServiceState},
 };
 
 /// The pause after a failure.
 const PAUSE_NS: i64 = 1_000_000_000;
-/// The pause before a recording that is being stopped is described again.
+/// The pause after a request to stop a recording or its replays, which takes a moment.
 const STOP_PAUSE_NS: i64 = 10_000_000;
-/// How long the archive has to begin the recording.
-const TIMEOUT_NS: i64 = 30_000_000_000;
 const RETENTION_INTERVAL_NS: i64 = 1_000_000_000;
 /// The number of the tail's blocks that one duty cycle offers at most.
 const BLOCKS_MAX: usize = 8;
@@ -44,8 +40,11 @@ const BLOCKS_MAX: usize = 8;
 #[derive(Debug, Default)]
 pub(super) struct Recorder {
     link: Option<ArchiveLink>,
-    request: Request,
+    alias: String,
     stage: Stage,
+    /// The recordings that the archive had at the start.
+    found: Vec<Extent>,
+    counters: GapCounters,
     /// The recorder does nothing before this time.
     paused_until_ns: Option<i64>,
     deadline_ns: i64,
@@ -56,27 +55,19 @@ enum Stage {
     #[default]
     New,
     Connecting(Box<Connect>),
-    Finding,
-    /// A killed process has left the recording with this id active.
-    Stopping(i64),
-    /// The recording is read up to the tail, to compare the hashes.
-    Verifying(RecordingInfo, Box<Reader>),
-    /// The recording is about to be cut back if it has this position, and else to be deleted.
-    StoppingReplays(i64, Option<i64>),
-    Cutting(i64, Option<i64>),
-    /// The publication is added, to extend this recording or to begin one.
-    Starting(Option<i64>, Box<Adding<ExclusivePublication>>, Order),
+    Listing(Listing),
+    Changing(Changes),
+    /// A recording is read up to the tail, to compare the hashes.
+    Verifying(BaseSearch),
+    Opening(Opening),
     Recording(Box<Active>),
 }
 
 #[derive(Debug)]
 struct Active {
-    publication: ExclusivePublication,
-    order: Order,
-    counter: RecPos,
-    id: i64,
-    /// The descriptor, or the request for it.
-    info: Result<RecordingInfo, Request>,
+    writer: Writer,
+    /// The live recording, or the request for its descriptor.
+    extent: Result<Extent, Request>,
     /// The tail's index of the next record to offer.
     index: u64,
     recorded: i64,
@@ -84,7 +75,27 @@ struct Active {
     sync: Option<(i64, Request)>,
     /// The request that deletes the recording before this position.
     purge: Option<(i64, Request)>,
+    /// The position before which the output has expired.
+    expired: i64,
     retention_ns: i64,
+    backfill: Backfill,
+}
+
+/// The member's recordings of the stream, and the session with its archive.
+pub(super) struct Recordings<'a> {
+    pub(super) link: &'a mut ArchiveLink,
+    live: Extent,
+    earlier: &'a [Extent],
+}
+
+impl Recordings<'_> {
+    /// Returns the recording that has `position`, or else the next one, and the position up to which
+    /// it may be read.
+    pub(super) fn at(&self, position: i64) -> (Extent, i64) {
+        let limit = |it: &Extent| it.end.min(self.live.start);
+        let earlier = self.earlier.iter().find(|it| position < limit(it));
+        earlier.map_or((self.live, i64::MAX), |it| (*it, limit(it)))
+    }
 }
 
 impl Recorder {
@@ -98,14 +109,14 @@ impl Recorder {
     }
 
     #[inline]
-    pub(super) fn recording(&mut self) -> Option<Recording<'_>> {
+    pub(super) fn recordings(&mut self) -> Option<Recordings<'_>> {
         let Stage::Recording(active) = &self.stage else {
             return None;
         };
-        Some(Recording {
+        Some(Recordings {
             link: self.link.as_mut()?,
-            id: active.id,
-            start_position: active.info.as_ref().ok()?.start_position,
+            live: *active.extent.as_ref().ok()?,
+            earlier: &active.backfill.earlier,
         })
     }
 
@@ -116,8 +127,9 @@ impl Recorder {
         };
         active.index < stream.tail.end_index()
             || active.recorded < stream.end().position - super::UNRECORDED_MAX
-            || active.info.is_err()
+            || active.extent.is_err()
             || active.purge.is_some()
+            || active.backfill.is_busy()
             || stream.is_synced() == Some(false)
             || self.link.as_ref().is_some_and(ArchiveLink::is_stopping)
     }
@@ -129,15 +141,22 @@ impl Recorder {
             || self.link.as_mut().is_some_and(ArchiveLink::has_work)
     }
 
+    pub(super) fn on_source(&mut self, source: Source) {
+        if let Stage::Recording(active) = &mut self.stage {
+            active.backfill.on_source(source);
+        }
+    }
+
     /// Gives up the recording after a failure, in order to begin again later.
     pub(super) fn pause(&mut self, now_ns: i64) {
+        let counters = mem::take(&mut self.counters);
         *self = Self::default();
-        self.paused_until_ns = Some(now_ns + PAUSE_NS);
+        (self.counters, self.paused_until_ns) = (counters, Some(now_ns + PAUSE_NS));
     }
 
     pub(super) fn work(
         &mut self,
-        archive: &ArchiveLogin,
+        login: &ArchiveLogin,
         state: &mut ServiceState,
         now: Now,
     ) -> Result<usize, Failure> {
@@ -146,180 +165,120 @@ impl Recorder {
         }
         let mut parts = state.publishing();
         let Some(link) = &mut self.link else {
-            return self.connect(archive, parts.aeron, now);
+            return self.connect(login, &parts, now);
         };
         let mut work = 0;
         if link.has_work() || link.is_stopping() {
             work += link.poll(|error| tracing::warn!("output stream: {error}"))?;
             link.forget_signals();
         }
-        if let Stage::Recording(active) = &mut self.stage {
-            return Ok(work + active.work(link, &mut parts, now)? + link.take_sent());
+        let Stage::Recording(active) = &mut self.stage else {
+            return Ok(work + self.advance(&parts, now.mono_ns)?);
+        };
+        let is_due = now.mono_ns >= active.retention_ns;
+        work += active.work(link, &mut parts, now)?;
+        if is_due || active.backfill.is_busy() {
+            let mut local = Local {
+                link,
+                aeron: parts.aeron,
+                alias: &self.alias,
+                now_ns: now.mono_ns,
+            };
+            work += active.fill(&mut local, &parts, login, now);
+            self.counters
+                .show(active.backfill.gap(), parts.aeron, parts.context);
         }
-        let before = mem::discriminant(&self.stage);
-        self.advance(&parts, now)?;
-        if mem::discriminant(&self.stage) != before {
-            self.request = Request::Unsent;
-            work += 1;
-        } else if now.mono_ns > self.deadline_ns {
-            return Err(Failure("the archive has not begun to record it".to_owned()));
-        }
-        Ok(work)
+        Ok(work + link.take_sent())
     }
 
     fn connect(
         &mut self,
-        archive: &ArchiveLogin,
-        aeron: &Aeron,
+        login: &ArchiveLogin,
+        parts: &Publishing<'_>,
         now: Now,
     ) -> Result<usize, Failure> {
         let Stage::Connecting(connect) = &mut self.stage else {
-            self.stage = Stage::Connecting(Box::new(archive.connect(aeron, now)?));
+            self.stage = Stage::Connecting(Box::new(login.connect(parts.aeron, now)?));
             return Ok(1);
         };
-        let Some(session) = connect.poll(aeron, now)? else {
+        let Some(session) = connect.poll(parts.aeron, now)? else {
             return Ok(0);
         };
-        (self.link, self.stage) = (Some(ArchiveLink::new(session)), Stage::Finding);
+        self.link = Some(ArchiveLink::new(session));
+        self.alias = alias(parts.context.cluster_id, parts.context.service_id);
+        self.stage = Stage::Listing(Listing::default());
         self.deadline_ns = now.mono_ns + TIMEOUT_NS;
         Ok(1)
     }
 
-    /// Takes the next step towards an active recording.
-    fn advance(&mut self, parts: &Publishing<'_>, now: Now) -> Result<(), Failure> {
-        let (Some(link), request) = (&mut self.link, &mut self.request) else {
-            return Ok(());
+    /// Takes the next step towards an active recording, and returns the work count.
+    fn advance(&mut self, parts: &Publishing<'_>, now_ns: i64) -> Result<usize, Failure> {
+        let Some(link) = &mut self.link else {
+            return Ok(0);
         };
-        let ((start, _), aeron) = (parts.stream.tail.start(), parts.aeron);
-        let alias = alias(parts.context.cluster_id, parts.context.service_id);
-        self.stage = match &mut self.stage {
-            Stage::Finding => match link.find_from(request, 0, (&alias, STREAM_ID))? {
-                None => return Ok(()),
-                Some(None) => add_publication(aeron, &alias, start, None)?,
-                Some(Some(it)) if it.stop_position < 0 => Stage::Stopping(it.recording_id),
-                Some(Some(it)) if it.start_position >= start.position => discard(&it, None),
-                Some(Some(it)) if it.stop_position < start.position => {
-                    discard(&it, Some("ends before the snapshot"))
+        let local = &mut Local {
+            link,
+            aeron: parts.aeron,
+            alias: &self.alias,
+            now_ns,
+        };
+        let (start, _) = parts.stream.tail.start();
+        let begin = || Stage::Opening(Opening::new(None, start.position, now_ns));
+        let next = match &mut self.stage {
+            Stage::Listing(_) | Stage::Changing(_) if now_ns > self.deadline_ns => {
+                return Err(Failure::Timeout("the archive to begin the recording"));
+            }
+            Stage::Listing(listing) => listing.poll(local.link, local.alias)?.map(|found| {
+                self.found = found;
+                prepare(&self.found, start)
+            }),
+            Stage::Changing(changes) => match changes.poll(local) {
+                Ok(false) => None,
+                Ok(true) | Err(Failure::Archive(_)) => {
+                    self.paused_until_ns = Some(now_ns + STOP_PAUSE_NS);
+                    Some(Stage::Listing(Listing::default()))
                 }
-                Some(Some(it)) => {
-                    let recording = recording_of(link, &it);
-                    let reader = Reader::around(start.position - 1, &recording, now.mono_ns);
-                    Stage::Verifying(it, Box::new(reader))
-                }
+                Err(failure) => return Err(failure),
             },
-            &mut Stage::Stopping(id) => {
-                if link
-                    .ask(request, |it| it.stop_recording_by_identity(id))?
-                    .is_none()
-                {
-                    return Ok(());
+            Stage::Verifying(search) => search.poll(local).map(|base| match base {
+                Some(it) if it.cursor == start => {
+                    Stage::Opening(Opening::new(Some(&it.extent), start.position, now_ns))
                 }
-                self.paused_until_ns = Some(now.mono_ns + STOP_PAUSE_NS);
-                Stage::Finding
-            }
-            Stage::Verifying(info, reader) => {
-                let id = info.recording_id;
-                match is_followed_by(start, reader, &mut recording_of(link, info), aeron, now) {
-                    Ok(None) => return Ok(()),
-                    Ok(Some(true)) if info.stop_position > start.position => {
-                        Stage::StoppingReplays(id, Some(start.position))
-                    }
-                    Ok(Some(true)) => add_publication(aeron, &alias, start, Some(id))?,
-                    Ok(Some(false)) => discard(info, Some("is not the one of the snapshot")),
-                    Err(Failure(why)) if why.contains(IS_DAMAGED) => {
-                        discard(info, Some("is damaged"))
-                    }
-                    Err(failure) => return Err(failure),
+                Some(it) => Stage::Changing(Changes::of([Change::SetAside(it.extent.id)])),
+                None => begin(),
+            }),
+            Stage::Opening(opening) => match opening.poll(local) {
+                Ok(writer) => writer.map(|writer| {
+                    let mut earlier = mem::take(&mut self.found);
+                    earlier.retain(|it| it.id != writer.id);
+                    let backfill = Backfill::new(parts.context.service_id, earlier);
+                    Stage::Recording(Box::new(Active::new(writer, backfill, &parts.stream.tail)))
+                }),
+                // The frame at the cut may be damaged.
+                Err(Failure::Archive(error)) if opening.is_extension() => {
+                    tracing::info!("the output stream continues in a new recording: {error}");
+                    Some(begin())
                 }
-            }
-            &mut Stage::StoppingReplays(id, cut) => {
-                if link.ask(request, |it| it.stop_all_replays(id))?.is_none() {
-                    return Ok(());
-                }
-                Stage::Cutting(id, cut)
-            }
-            &mut Stage::Cutting(id, cut) => {
-                let response = link.ask(request, |it| match cut {
-                    Some(position) => it.truncate_recording(id, position),
-                    None => it.purge_recording(id),
-                });
-                match response {
-                    Ok(None) => return Ok(()),
-                    Ok(Some(_)) if cut.is_some() => {
-                        add_publication(aeron, &alias, start, Some(id))?
-                    }
-                    Ok(Some(_)) => Stage::Finding,
-                    // A replay takes a moment to end.
-                    Err(error) if error.is_refusal(ErrorCode::ActiveRecording) => {
-                        self.paused_until_ns = Some(now.mono_ns + STOP_PAUSE_NS);
-                        Stage::StoppingReplays(id, cut)
-                    }
-                    Err(error) => return Err(error.into()),
-                }
-            }
-            Stage::Starting(id, adding, order) => {
-                let Some(session_id) = adding.poll_mut()?.map(|it| it.session_id()) else {
-                    return Ok(());
-                };
-                let channel = &format!("aeron:ipc?{alias}|session-id={session_id}");
-                let (stream, source) = ((&**channel, STREAM_ID), SourceLocation::Local);
-                let granted = link.start(order, |it| match *id {
-                    Some(id) => it.extend_recording(id, stream, source, true),
-                    None => it.start_recording(channel, STREAM_ID, source, true),
-                })?;
-                let find =
-                    |_| RecPos::find_by_session(aeron.counters(), link.archive_id(), session_id);
-                let Some(found) = granted.and_then(find) else {
-                    return Ok(());
-                };
-                mem::take(&mut self.stage).begun(found, &parts.stream.tail)
-            }
-            Stage::New | Stage::Connecting(_) | Stage::Recording(_) => return Ok(()),
+                Err(failure) => return Err(failure),
+            },
+            Stage::New | Stage::Connecting(_) | Stage::Recording(_) => None,
         };
-        Ok(())
+        let work = local.link.take_sent();
+        Ok(work + next.map(|next| self.stage = next).map_or(0, |()| 1))
     }
 }
 
-impl Stage {
-    /// Returns the stage after `Starting`, now that the recording has this id and this counter.
-    fn begun(self, (id, counter): (i64, RecPos), tail: &Tail) -> Self {
-        let Self::Starting(_, adding, order) = self else {
-            return self;
-        };
-        let (Adding::Added(publication), (start, index)) = (*adding, tail.start()) else {
-            return Self::Finding;
-        };
-        Self::Recording(Box::new(Active {
-            publication,
-            order,
-            counter,
-            id,
-            info: Err(Request::Unsent),
-            index,
-            recorded: start.position,
-            sync: None,
-            purge: None,
-            retention_ns: i64::MIN,
-        }))
+/// Returns the next stage for an archive with these recordings, and a tail that begins at `start`.
+fn prepare(found: &[Extent], start: Cursor) -> Stage {
+    // A killed process leaves its recordings active.
+    if let Some(it) = found.iter().find(|it| it.is_active()) {
+        return Stage::Changing(Changes::of([Change::Stop(it.id)]));
     }
-}
-
-/// Reads a recording up to `cursor`, and then returns whether it has the same hash there.
-fn is_followed_by(
-    cursor: Cursor,
-    reader: &mut Reader,
-    recording: &mut Recording<'_>,
-    aeron: &Aeron,
-    now: Now,
-) -> Result<Option<bool>, Failure> {
-    let mut is_same = None;
-    reader.poll(recording, aeron, now.mono_ns, |record, [position, end]| {
-        let hash = record.hash;
-        let matches = || Cursor { position, hash }.after(record.message) == cursor;
-        is_same = (end >= cursor.position).then(matches);
-        is_same.is_none()
-    })?;
-    Ok(is_same)
+    if let Some(&Extent { id, .. }) = found.iter().find(|it| it.start >= start.position) {
+        return Stage::Changing(Changes::of([Change::StopReplays(id), Change::Delete(id)]));
+    }
+    let reaching = found.iter().filter(|it| it.end >= start.position);
+    Stage::Verifying(BaseSearch::new(reaching.copied(), start.position))
 }
 
 impl Drop for Recorder {
@@ -331,45 +290,22 @@ impl Drop for Recorder {
     }
 }
 
-fn recording_of<'a>(link: &'a mut ArchiveLink, info: &RecordingInfo) -> Recording<'a> {
-    Recording {
-        link,
-        id: info.recording_id,
-        start_position: info.start_position,
-    }
-}
-
-/// Returns the stage that deletes a recording. Without a `fault`, the service publishes all of it again.
-fn discard(info: &RecordingInfo, fault: Option<&str>) -> Stage {
-    let id = info.recording_id;
-    if let Some(fault) = fault {
-        tracing::info!(
-            target: crate::NOTICE,
-            "the output stream in recording {id} {fault}, so it is deleted; consumers get earlier \
-             output from other members"
-        );
-    }
-    Stage::StoppingReplays(id, None)
-}
-
-fn add_publication(
-    aeron: &Aeron,
-    alias: &str,
-    start: Cursor,
-    extended: Option<i64>,
-) -> Result<Stage, Failure> {
-    let mut channel = ChannelUri::parse(&format!("aeron:ipc?{alias}|mtu={MTU}"))?;
-    channel.set_initial_position(start.position, 0, TERM_LENGTH as i32)?;
-    let pending = aeron.async_add_exclusive_publication(&channel.to_string(), STREAM_ID)?;
-    let adding = Box::new(Adding::Pending(pending));
-    Ok(Stage::Starting(
-        extended,
-        adding,
-        Order::new(Kind::Recording),
-    ))
-}
-
 impl Active {
+    fn new(writer: Writer, backfill: Backfill, tail: &Tail) -> Self {
+        let (start, index) = tail.start();
+        Self {
+            writer,
+            extent: Err(Request::Unsent),
+            index,
+            recorded: start.position,
+            sync: None,
+            purge: None,
+            expired: 0,
+            retention_ns: i64::MIN,
+            backfill,
+        }
+    }
+
     #[inline]
     fn work(
         &mut self,
@@ -377,46 +313,59 @@ impl Active {
         parts: &mut Publishing<'_>,
         now: Now,
     ) -> Result<usize, Failure> {
-        let Some(recorded) = self.counter.recorded() else {
-            link.check(&self.order)?;
-            return Err(Failure(format!("recording {} has stopped", self.id)));
-        };
-        self.recorded = recorded.position();
-        parts.stream.tail.trim(self.recorded);
-        let work = self.offer(&parts.stream.tail)? + self.sync(link, parts.stream)?;
+        self.recorded = self.writer.recorded(link)?;
+        let tail = &mut parts.stream.tail;
+        if !self.backfill.is_busy() || !self.backfill.holds(tail.start().0) {
+            tail.trim(self.recorded);
+        }
+        let work = self.offer(tail)? + self.sync(link, parts.stream)?;
         self.retain(link, parts, now)?;
         Ok(work)
     }
 
     fn offer(&mut self, tail: &Tail) -> Result<usize, Failure> {
-        let mut work = 0;
-        for _ in 0..BLOCKS_MAX {
-            let mut records = tail.records(self.index);
-            if records.is_empty() {
-                break;
-            }
-            while let Some(record) = Record::first_of(records) {
-                let expected = position_after(self.publication.position(), record.message.len());
-                match self
-                    .publication
-                    .offer_with(record.message, &mut |_| record.hash)
-                {
-                    Ok(position) if position == expected => {}
-                    Ok(position) => {
-                        return Err(Failure(format!(
-                            "a message ends at position {position}; expected {expected}"
-                        )));
-                    }
-                    Err(Refused::AdminAction) => continue,
-                    Err(refused) if refused.is_temporary() => return Ok(work),
-                    Err(refused) => return Err(refused.into()),
-                }
-                records = records.split_at(record.encoded_len()).1;
-                self.index += record.encoded_len() as u64;
-                work += 1;
+        for work in 0..BLOCKS_MAX {
+            let records = tail.records(self.index);
+            let offered = self.writer.offer(records)?;
+            self.index += offered as u64;
+            if offered < records.len().max(1) {
+                return Ok(work + usize::from(offered > 0));
             }
         }
-        Ok(work)
+        Ok(BLOCKS_MAX)
+    }
+
+    /// Runs the backfill, and changes to the recording that it has joined.
+    #[cold]
+    fn fill(
+        &mut self,
+        local: &mut Local<'_>,
+        parts: &Publishing<'_>,
+        login: &ArchiveLogin,
+        now: Now,
+    ) -> usize {
+        let (Ok(live), true) = (&mut self.extent, self.retention_ns > i64::MIN) else {
+            return 0;
+        };
+        live.end = self.recorded;
+        self.backfill.look(live, self.expired, now.mono_ns);
+        let (tail_start, index) = parts.stream.tail.start();
+        let needs = Needs {
+            live: *live,
+            tail_start,
+            expired: self.expired,
+            module: parts.module,
+            login,
+            now,
+        };
+        let (work, joined) = self.backfill.work(local, &needs);
+        if let Some((writer, extent)) = joined {
+            self.backfill.earlier.retain(|it| it.id != extent.id);
+            (self.writer, self.extent) = (writer, Ok(extent));
+            (self.index, self.recorded) = (index, tail_start.position);
+            (self.sync, self.purge) = (None, None);
+        }
+        work
     }
 
     /// Has the output before a snapshot synced. A Taranis archive does so before it reports the
@@ -435,7 +384,7 @@ impl Active {
             return Ok(0);
         };
         if link
-            .ask(request, |it| it.max_recorded_position(self.id))?
+            .ask(request, |it| it.max_recorded_position(self.writer.id))?
             .is_none()
         {
             return Ok(0);
@@ -453,35 +402,37 @@ impl Active {
         parts: &mut Publishing<'_>,
         now: Now,
     ) -> Result<(), Failure> {
-        match (&mut self.info, &mut self.purge) {
-            (Err(request), _) => match link.describe(request, self.id)? {
-                Some(Some(info)) => self.info = Ok(info),
-                Some(None) => return Err(Failure(format!("recording {} is gone", self.id))),
+        let id = self.writer.id;
+        match (&mut self.extent, &mut self.purge) {
+            (Err(request), _) => match link.describe(request, id)? {
+                Some(Some(info)) => self.extent = Ok(Extent::of(info)),
+                Some(None) => return Err(Failure::RecordingStopped(id)),
                 None => {}
             },
-            (Ok(info), Some((position, request))) => {
-                match link.ask(request, |it| it.purge_segments(self.id, *position)) {
+            (Ok(extent), Some((position, request))) => {
+                match link.ask(request, |it| it.purge_segments(id, *position)) {
                     Ok(None) => return Ok(()),
-                    Ok(Some(_)) => info.start_position = *position,
+                    Ok(Some(_)) => extent.start = *position,
                     // A replay still needs them, so they are deleted later.
                     Err(ArchiveOpError::Archive(error)) => tracing::debug!("{error}"),
                     Err(error) => return Err(error.into()),
                 }
                 self.purge = None;
             }
-            (Ok(info), None) if now.mono_ns >= self.retention_ns => {
+            (Ok(extent), None) if now.mono_ns >= self.retention_ns => {
                 self.retention_ns = now.mono_ns + RETENTION_INTERVAL_NS;
                 let stream = &mut *parts.stream;
                 let per_ms = parts
                     .standing
                     .time_unit
                     .map_or(1, |it| it.of_nanos(1_000_000));
-                let end = [stream.end().position, parts.standing.time / per_ms.max(1)];
-                let expired = stream.ages.expired(parts.settings, end, now.epoch_ms());
-                let limit = expired.min(stream.tail.start().0.position);
-                let base = info.segment_base(limit.max(info.start_position));
-                let base = base.filter(|base| *base > info.start_position);
-                self.purge = base.map(|base| (base, Request::Unsent));
+                let time_ms = parts.standing.time / per_ms.max(1);
+                let now_ms = stream.clock.read(time_ms, now);
+                let end = [stream.end().position, time_ms];
+                let expired = stream.ages.expired(parts.settings, end, now_ms);
+                self.expired = expired.min(stream.tail.start().0.position);
+                let start = extent.start_after(self.expired);
+                self.purge = start.map(|start| (start, Request::Unsent));
             }
             (_, None) => {}
         }

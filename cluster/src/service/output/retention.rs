@@ -2,6 +2,8 @@
 
 use std::collections::VecDeque;
 
+use taranis_runtime::clock::Now;
+
 use super::OutputSettings;
 
 /// The number of marks within `retention_age`. Output can outlive that age by the time between two.
@@ -10,7 +12,7 @@ const MARKS: i64 = 128;
 /// Marks, oldest first. Each is a position and a time in milliseconds before which all earlier output
 /// was published.
 #[derive(Debug, Default)]
-pub(super) struct Ages(VecDeque<[i64; 2]>);
+pub(crate) struct Ages(VecDeque<[i64; 2]>);
 
 impl Ages {
     pub(super) fn encode(&self) -> Vec<u8> {
@@ -25,7 +27,7 @@ impl Ages {
 
     /// Notes that the stream ends at `end` at the cluster time `time_ms`, and returns the position before
     /// which it may be deleted at `now_ms`.
-    pub(super) fn expired(
+    pub(crate) fn expired(
         &mut self,
         settings: &OutputSettings,
         [end, time_ms]: [i64; 2],
@@ -53,6 +55,22 @@ impl Ages {
         }
         let by_age = self.0.front().filter(is_old).map_or(0, |[at, _]| *at);
         by_age.max(by_size)
+    }
+}
+
+/// The time by which output ages. It is the log's, so that a step of one member's clock deletes nothing.
+/// While the log stands still, the monotonic clock continues it.
+#[derive(Debug, Default)]
+pub(super) struct Clock {
+    /// The log's time in milliseconds, and when it was first seen.
+    seen: Option<(i64, i64)>,
+}
+
+impl Clock {
+    pub(super) fn read(&mut self, time_ms: i64, now: Now) -> i64 {
+        self.seen.take_if(|(seen_ms, _)| *seen_ms != time_ms);
+        let (_, since_ns) = *self.seen.get_or_insert((time_ms, now.mono_ns));
+        time_ms.saturating_add((now.mono_ns - since_ns) / 1_000_000)
     }
 }
 

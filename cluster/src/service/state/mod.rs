@@ -96,6 +96,7 @@ pub(super) struct Publishing<'a> {
     pub(super) context: &'a ServiceContext,
     pub(super) settings: &'a OutputSettings,
     pub(super) standing: &'a Standing,
+    pub(super) module: &'a ModuleProxy,
 }
 
 /// The reason why a callback did not complete.
@@ -225,6 +226,7 @@ impl ServiceState {
             context: &self.context,
             settings: &self.settings,
             standing: &self.standing,
+            module: &self.module,
         }
     }
 

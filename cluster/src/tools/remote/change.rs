@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use taranis_runtime::{clock::Now, sbe::Message as _};
 
-use super::{OTHERS_NS, Remote, Wait, status::is_elected};
+use super::{OTHERS_NS, Remote, Wait, link::QUERY_INTERVAL_NS, status::is_elected};
 use crate::{
     admin::{MS, messages::ChangeCommand},
     command_line::Progress,
@@ -20,7 +20,8 @@ const TURN_NS: i64 = 1_000 * MS;
 
 impl Remote {
     /// Changes the members, waits up to `timeout` until that has taken effect, and returns a
-    /// description of the new roster. It goes on through another member if one stops.
+    /// description of the new roster. It goes on through another member if one stops. After a removal,
+    /// it also waits while a member fetches output, so that the next removal loses none.
     ///
     /// # Errors
     /// [`NodeError::Operator`] if the request is refused or does not finish in time.
@@ -42,6 +43,9 @@ impl Remote {
             if let Some(link) = via.map(|index| self.links.get_mut(index)) {
                 if let Some((verdict, text)) = link.take_change_outcome(command_id) {
                     if let Some(done) = pending.on_answer(verdict, &text)? {
+                        if changes.removes_any() {
+                            self.await_output(&pending, wait, progress)?;
+                        }
                         return Ok(done);
                     }
                     if verdict == ChangeVerdict::Accepted {
@@ -66,6 +70,28 @@ impl Remote {
                 return Err(pending.timed_out(wait.waited_ms()).into());
             }
             progress.update(|| pending.awaited().to_owned());
+            self.poll()?;
+        }
+    }
+
+    fn await_output(
+        &mut self,
+        pending: &PendingChange,
+        wait: Wait,
+        mut progress: Progress,
+    ) -> Result<(), NodeError> {
+        // The report of a new member may be outdated, or not have come yet.
+        let fresh = Wait::of_ns((2 * QUERY_INTERVAL_NS).min(wait.left_ns()));
+        loop {
+            if let Some(id) = self.links.status().fetching_output() {
+                let why = format!("the members have changed, but member {id} still fetches output");
+                if wait.is_over() {
+                    return Err(pending.given_up(why).into());
+                }
+                progress.update(|| why);
+            } else if fresh.is_over() {
+                return Ok(());
+            }
             self.poll()?;
         }
     }

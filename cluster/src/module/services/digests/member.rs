@@ -18,8 +18,8 @@ use crate::{
 
 needs! {
     struct DigestExchangeNeeds;
-    mut: services, peers, faults;
-    ref: context, own, members, counters, finding;
+    mut: services, peers, faults, finding;
+    ref: context, own, members, counters;
 }
 
 /// The component that exchanges and compares the services' digests.
@@ -84,7 +84,11 @@ impl DigestExchange {
                 StopDiverged::State => difference.what == DigestKind::State,
                 StopDiverged::Always => true,
             };
-            let stops = ends && difference.member_id == Some(needs.own.id);
+            let is_own = difference.member_id == Some(needs.own.id);
+            if is_own && difference.what == DigestKind::State {
+                needs.finding.on_outvoted();
+            }
+            let stops = ends && is_own;
             needs.faults.report(error(&difference, stops));
         }
     }

@@ -14,6 +14,8 @@ pub(crate) struct ReplayFinding {
     /// The first log positions at which a service's state and its output have differed.
     state: Option<i64>,
     output: Option<i64>,
+    /// Whether a majority has had another state than a running service.
+    is_outvoted: bool,
 }
 
 impl ReplayFinding {
@@ -23,6 +25,7 @@ impl ReplayFinding {
             is_complete: false,
             state: None,
             output: None,
+            is_outvoted: false,
         }
     }
 
@@ -59,6 +62,15 @@ impl ReplayFinding {
     /// Returns whether the services' present state is no part of the history.
     pub(super) fn has_left_history(&self) -> bool {
         self.state.is_some() || self.unfit_from().is_some()
+    }
+
+    pub(crate) const fn on_outvoted(&mut self) {
+        self.is_outvoted = true;
+    }
+
+    /// Returns whether a service's state, and with it its output stream, is known to differ.
+    pub(crate) const fn state_differs(&self) -> bool {
+        self.state.is_some() || self.is_outvoted
     }
 
     /// Returns whether this member's digests count in the vote on who has diverged.

@@ -4,7 +4,7 @@ use taranis_transport::tools::stat::grouped;
 
 use crate::{
     admin::messages::{Peer, Report},
-    consensus::{election::Code, versions::Supported},
+    consensus::{election::Code, output::Gap, versions::Supported},
     module::{
         MemberRole,
         monitoring::problem::{Cause, Problem},
@@ -28,7 +28,7 @@ const NARROWER_HEADS: [&[&str]; 3] = [
         "id", "endpoint", "role", "term", "commit", "lag", "contact", "health",
     ],
 ];
-const DATA_HEADS: [&str; 23] = [
+const DATA_HEADS: [&str; 24] = [
     "id",
     "endpoint",
     "answers",
@@ -52,6 +52,7 @@ const DATA_HEADS: [&str; 23] = [
     "service_version",
     "lowest_service_version",
     "highest_service_version",
+    "missing_output_bytes",
 ];
 
 /// What a tool has heard from one member.
@@ -92,6 +93,7 @@ struct MemberStatus {
     /// The service version in force, and the lowest and the highest that the member supports.
     versions: Option<[i64; 3]>,
     integrity: Option<Integrity>,
+    output_gap: Option<Gap>,
     health: Health,
 }
 
@@ -121,7 +123,8 @@ impl Health {
         let history = Problem::of(report.history_problem).filter(|it| !it.withholds_readiness());
         let problems = values.into_iter().filter_map(Problem::of).chain(history);
         let damage = report.integrity().and_then(Integrity::problem);
-        for problem in problems.map(|it| it.to_string()).chain(damage) {
+        let others = damage.into_iter().chain(report.output_gap().problem());
+        for problem in problems.map(|it| it.to_string()).chain(others) {
             let separator = if self.detail.is_empty() { "" } else { "; " };
             self.detail = format!("{}{separator}{problem}", self.detail);
             if self.word == "ok" {
@@ -205,6 +208,12 @@ impl ClusterStatus {
     fn troubled(&self) -> impl Iterator<Item = &MemberStatus> {
         let all = self.members.iter();
         all.filter(|it| it.roster_role != MemberRole::Learner && !it.health.is_healthy())
+    }
+
+    /// Returns the id of a member that is fetching output.
+    pub(super) fn fetching_output(&self) -> Option<i32> {
+        let is_fetching = |it: &&MemberStatus| it.output_gap.is_some_and(|gap| gap.awaited > 0);
+        self.members.iter().find(is_fetching).map(|it| it.id)
     }
 
     /// Returns whether no member's answer is outstanding.
@@ -335,6 +344,7 @@ impl ClusterStatus {
                 number(member.versions.map(|[active, ..]| active)),
                 number(member.versions.map(|[_, lowest, _]| lowest)),
                 number(member.versions.map(|[.., highest]| highest)),
+                number(member.output_gap.map(|it| it.missing)),
             ]);
         }
         table
@@ -414,6 +424,7 @@ impl MemberStatus {
             versions: (report.filter(|it| it.service_version > 0))
                 .map(|it| [it.service_version, it.lowest_version, it.highest_version]),
             integrity: report.and_then(Report::integrity),
+            output_gap: report.map(Report::output_gap),
             health,
         }
     }
@@ -473,6 +484,7 @@ fn health_of(report: &Report<'_>, leader: Option<i32>, target: Option<i64>) -> H
         _ if stall.is_some() => Health::new("stalled", &stall.unwrap_or_default()),
         _ if report.lag > 0 => Health::new("lagging", &format!("{} behind", size(report.lag))),
         _ if history.is_some() => Health::new("catching up", "the replay is being checked"),
+        _ if report.output_gap().awaited > 0 => Health::new("catching up", ""),
         "SUSPENDED" => Health::new("suspended", ""),
         _ if state == "SNAPSHOT" || so_far.is_some() => {
             Health::new("taking snapshot", &so_far.unwrap_or_default())

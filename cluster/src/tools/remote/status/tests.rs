@@ -43,6 +43,8 @@ fn report<'a>(member_id: i32, election: Code, peers: &'a [Peer<'a>]) -> Report<'
         service_version: 1,
         lowest_version: 1,
         highest_version: 1,
+        missing_output_bytes: 0,
+        awaited_output_bytes: 0,
         damaged_bytes: None,
         found_bytes: None,
         repaired_bytes: None,
@@ -142,9 +144,27 @@ fn a_stall_makes_the_cluster_unhealthy_and_a_warning_does_not() {
 }
 
 #[test]
+fn a_gap_in_the_output_makes_the_cluster_unhealthy_only_while_a_member_may_fill_it() {
+    let of = |awaited_output_bytes| {
+        let mut reports = [0, 1, 2].map(|id| report(id, Code::Closed, &[]));
+        reports[1].missing_output_bytes = 500;
+        reports[1].awaited_output_bytes = awaited_output_bytes;
+        let status = status(reports.map(Some));
+        let health = &status.members[1].health;
+        assert!(health.detail.starts_with("lacks 500 "), "{health:?}");
+        (status.is_healthy(), health.word, status.fetching_output())
+    };
+    assert_eq!(of(500), (false, "catching up", Some(1)));
+    assert_eq!(of(0), (true, "warning", None));
+}
+
+#[test]
 fn a_report_of_the_previous_release_has_no_problems() {
     let mut current = report(0, Code::Closed, &[]);
     let mut old = current.to_vec();
+    old.drain(8 + 224..8 + 240);
+    (old[0], old[6]) = (224, 19);
+    assert_eq!(Report::decode(&old), Ok(current));
     old.drain(8 + 192..8 + 224);
     (old[0], old[6]) = (192, 18);
     current.service_version = 0;

@@ -1,6 +1,7 @@
 //! Tests of a client's window, of the queues to clients, and of the output stream (09 §19.4 O 8, Z).
 
 mod absent_members;
+mod backfill;
 mod crowd;
 mod queues;
 mod stream;

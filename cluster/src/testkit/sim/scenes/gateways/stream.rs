@@ -29,12 +29,12 @@ use crate::{
 };
 
 /// The longest message. About 2 MiB, which is the length of the tail, take 256 orders.
-const LONGEST: usize = 128 << 10;
+pub(super) const LONGEST: usize = 128 << 10;
 
 impl Exchange {
     /// Has a new consumer read from `cursor` at this member, up to the end or an error.
     #[track_caller]
-    fn read(&mut self, cursor: Cursor, member: usize) -> Report {
+    pub(super) fn read(&mut self, cursor: Cursor, member: usize) -> Report {
         self.gateway.consume(cursor, Some(member as i32));
         let last_id = self.last_id;
         self.until("it has read all", |it| {
@@ -44,7 +44,7 @@ impl Exchange {
 
     /// Asserts that each member has the whole stream itself.
     #[track_caller]
-    fn assert_whole_everywhere(&mut self) {
+    pub(super) fn assert_whole_everywhere(&mut self) {
         for member in ALL {
             let report = self.read(Cursor::START, member);
             let expected = (Some((1, self.last_id)), Some(member as i32));
@@ -161,11 +161,13 @@ fn a_member_has_the_whole_stream_after_its_power_failure() {
 }
 
 #[test]
-fn a_member_that_has_installed_a_snapshot_sends_an_early_consumer_to_another() {
+fn a_member_that_lacks_the_beginning_sends_an_early_consumer_to_another() {
     let mut exchange = Exchange::start(|_| {});
-    exchange.trade(2_000, 0);
+    exchange.trade(200, LONGEST);
+    exchange.trade(1_800, 0);
     (0..3).for_each(|_| exchange.stage.snapshot(&ALL));
     let installed = (exchange.stage.settle() + 1) % 3;
+    exchange.stage.set = |settings| settings.added.output.retention_size = Bytes(1);
     exchange.stage.replace_disk(installed);
     exchange.stage.settle();
     let later = exchange.trade(10, 0).cursor;

@@ -1,0 +1,69 @@
+//! The session with another node's archive, from which an output stream is read.
+
+use taranis_archive::client::Connect;
+use taranis_runtime::clock::Now;
+use taranis_transport::{client::Aeron, uri::ChannelUri};
+
+use super::{Extent, Failure, Listing, Recording};
+use crate::archive_ops::link::ArchiveLink;
+
+/// The session is closed when this value is dropped.
+#[derive(Debug)]
+pub(crate) struct Remote {
+    connect: Connect,
+    link: Option<ArchiveLink>,
+    /// The channel on which the archive replays.
+    channel: ChannelUri,
+}
+
+impl Remote {
+    pub(crate) fn new(connect: Connect, channel: &str) -> Result<Box<Self>, Failure> {
+        Ok(Box::new(Self {
+            connect,
+            link: None,
+            channel: ChannelUri::parse(channel)?,
+        }))
+    }
+
+    /// Connects or takes the responses, and returns whether the session is open.
+    pub(crate) fn poll(&mut self, aeron: &Aeron, now: Now) -> Result<bool, Failure> {
+        if let Some(link) = &mut self.link {
+            link.poll(drop)?;
+            link.forget_signals();
+        } else {
+            self.link = self.connect.poll(aeron, now)?.map(ArchiveLink::new);
+        }
+        Ok(self.link.is_some())
+    }
+
+    pub(crate) fn list(
+        &mut self,
+        listing: &mut Listing,
+        alias: &str,
+    ) -> Result<Option<Vec<Extent>>, Failure> {
+        let link = self.link.as_mut();
+        link.map_or(Ok(None), |link| listing.poll(link, alias))
+    }
+
+    pub(crate) fn recording<'a>(
+        &'a mut self,
+        aeron: &'a Aeron,
+        id: i64,
+    ) -> Result<Recording<'a>, Failure> {
+        Ok(Recording {
+            link: self.link.as_mut().ok_or(Failure::Disconnected)?,
+            aeron,
+            id,
+            channel: Some(&self.channel),
+        })
+    }
+}
+
+impl Drop for Remote {
+    fn drop(&mut self) {
+        if let Some(mut link) = self.link.take() {
+            link.close();
+            link.into_session().close();
+        }
+    }
+}
