@@ -8,12 +8,6 @@ use super::listed;
 listed! {
     /// A fault of Taranis. Each comment ends with what a run does to avoid it.
     enum Known {
-        /// A snapshot install drops the member's output stream, and the member does not fetch it
-        /// again. Old output may be missing once every voter has installed a snapshot or lost its disk.
-        InstallDropsOutput,
-        /// A service that starts deletes its output stream if damage in it is not repaired at once. Only
-        /// one voter's output is damaged.
-        DamageDropsOutput,
         /// A leader whose disk, service or links are sick keeps its place, or wins the election again.
         /// The cluster need not serve while a voter is sick.
         SickLeaderStays,

@@ -6,7 +6,7 @@ use std::{collections::VecDeque, ops::Range};
 use super::{faults::Active, files::Stream, nodes::Nodes, settings::disk_faults};
 use crate::testkit::sim::{
     observer::MemberState,
-    plan::{Kind, Known, Plan},
+    plan::{Kind, Plan},
 };
 
 /// All positions of a recording.
@@ -166,18 +166,6 @@ impl<'p> Budget<'p> {
         };
         let copy = &self.copies[voter];
         copy.harm == Harm::None && !copy.damage.iter().any(overlaps)
-    }
-
-    /// Returns whether damage to a voter's recording would meet a known fault that the plan avoids.
-    pub(super) fn is_avoided(&self, voter: usize, stream: Stream) -> bool {
-        let mut others = (0..self.copies.len()).filter(|it| *it != voter);
-        match stream {
-            Stream::Output => {
-                self.plan.avoids(Known::DamageDropsOutput)
-                    && others.any(|it| !self.is_intact(it, stream, &EVERYWHERE))
-            }
-            Stream::Log | Stream::Snapshot => false,
-        }
     }
 
     pub(super) fn on_damage(&mut self, voter: usize, stream: Stream, range: Range<i64>) {

@@ -20,7 +20,7 @@ use crate::{
             coverage::Branch,
             error::SimError,
             observer::WATCHED,
-            plan::{Feature, Kind, Known},
+            plan::{Feature, Kind},
             roster::stored_on,
             workloads::gateway::Refusal,
         },
@@ -201,10 +201,7 @@ fn consume_all(scenario: &mut Scenario<'_>, member: usize) -> Result<(), SimErro
 
 /// Waits until the last order is answered, and the current consumer has its fill.
 fn await_last_fill(scenario: &mut Scenario<'_>, what: &'static str) -> Result<(), SimError> {
-    let (plan, last_id) = (scenario.plan, scenario.clients.orders);
-    let voters = &scenario.nodes.all[..plan.shape.voters];
-    let may_lack_output =
-        plan.avoids(Known::InstallDropsOutput) && voters.iter().all(|it| it.has_lost_output);
+    let last_id = scenario.clients.orders;
     // The first refusal may be from a time when the members that have the output were down.
     let mut was_refused = false;
     scenario.wait(what, |it| {
@@ -215,16 +212,12 @@ fn await_last_fill(scenario: &mut Scenario<'_>, what: &'static str) -> Result<()
         if report.lost_responses > 0 {
             it.coverage.on_branch(Branch::ResponsesLost);
         }
-        match report.refusal {
-            Some(Refusal::Purged(oldest)) if may_lack_output => gateway.consume(oldest, None),
-            Some(Refusal::Purged(oldest)) => {
-                gateway.consume(report.cursor, None);
-                if std::mem::replace(&mut was_refused, true) {
-                    let lost = format!("the output before position {} is lost", oldest.position());
-                    it.nodes.cluster.observer.rules.on_violation(lost);
-                }
+        if let Some(Refusal::Purged(oldest)) = report.refusal {
+            gateway.consume(report.cursor, None);
+            if std::mem::replace(&mut was_refused, true) {
+                let lost = format!("the output before position {} is lost", oldest.position());
+                it.nodes.cluster.observer.rules.on_violation(lost);
             }
-            _ => {}
         }
         let consumed = report.fills.map(|(_, last)| last);
         (report.committed, report.answered, consumed) == (last_id, last_id, Some(last_id))

@@ -200,9 +200,6 @@ pub(super) fn damage_recording(
         }
     };
     let keeper = (0..scenario.plan.shape.voters).find(has_copy)?;
-    if scenario.budget.is_avoided(voter, stream) {
-        return None;
-    }
     // Only what is on a disk can rot, and the good copy must survive a power failure too.
     for node in [voter, keeper] {
         scenario.nodes.apply(node, SimAction::WriteBack);

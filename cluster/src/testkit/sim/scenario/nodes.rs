@@ -67,8 +67,6 @@ pub(super) struct Node {
     pub(super) disk: Disk,
     /// The number of the machine whose address the node has.
     pub(super) address: u8,
-    /// Whether the node has lost its disk or installed a snapshot.
-    pub(super) has_lost_output: bool,
     service: Option<Machine>,
 }
 
@@ -124,7 +122,6 @@ impl<'p> Nodes<'p> {
                 is_turned_on: false,
                 disk: Disk::Own,
                 address: machine_of(at),
-                has_lost_output: false,
                 service: has_service.then(|| machine.another_process("service")),
             }
         };
@@ -242,7 +239,6 @@ impl<'p> Nodes<'p> {
                 }
                 _ if !machine.is_alive(simulation) && machine.needs_restart() => {
                     coverage.on_branch(Branch::SnapshotInstalled);
-                    self.all[node].has_lost_output = true;
                     self.kill(node);
                 }
                 Life::Up | Life::Orphaned(_) if !machine.is_alive(simulation) => {
@@ -395,7 +391,6 @@ impl<'p> Nodes<'p> {
         self.cluster.wipe(node);
         self.apply(node, SimAction::WriteBack);
         self.all[node].damaged_files.clear();
-        self.all[node].has_lost_output = true;
     }
 
     /// Applies an action to a node's machine.
