@@ -67,8 +67,8 @@ pub enum ClusterError {
         timeout: Nanos,
     },
     /// The service has applied a request but cannot send its response, or the request was too long
-    /// for the log and was not applied, or a query or its answer cannot be delivered. `detail` says
-    /// which.
+    /// for the log and was not applied, or a query or its answer cannot be delivered, or the query
+    /// has made the service panic. `detail` says which.
     #[error("the cluster can't answer: {detail}")]
     Unanswerable {
         /// The reason that the cluster gave.

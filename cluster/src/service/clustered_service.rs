@@ -36,10 +36,16 @@ pub type ServiceError = Box<dyn Error + Send + Sync>;
 /// stopping is not counted as a failure, so propagate it with `?`.
 ///
 /// # Panics
-/// A panic in any callback stops the node. If it happens while a snapshot is taken, or in
-/// [`Self::digest`], the node skips that work when it replays the log after its restart: the
-/// service fails that snapshot and all earlier ones, or the next process does not call `digest` and
-/// says so in the service's error log.
+/// A panic in [`Self::on_query`], [`Self::may_consume`] or [`Self::digest`] is counted as an error,
+/// and the node continues: the query fails, the consumer is denied, or this process calls `digest`
+/// no more. These callbacks must therefore not change the replicated state through interior
+/// mutability, or poison a lock that other callbacks need.
+///
+/// A panic in any other callback stops the node. If it happens while a snapshot is taken, the
+/// service fails that snapshot and all earlier ones when it replays the log after its restart.
+///
+/// All of this needs unwinding. In a build with `panic = "abort"`, every panic ends the process, so
+/// a query that panics stops each member that a client asks.
 pub trait ClusteredService: Send {
     /// Called once, before any other callback. The service may add counters here, but must not send
     /// messages or schedule timers.

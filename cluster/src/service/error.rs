@@ -249,13 +249,16 @@ pub enum ContainerError {
         /// The requested termination position.
         termination_position: i64,
     },
-    /// The service's `digest` panicked in the previous process. It is not called in this one, so
-    /// that the panic does not recur on replay.
-    #[error(
-        "the service's digest() panicked in the previous process, so it is not called until the \
-         next start"
-    )]
+    /// The service's `digest` has panicked. This process does not call it again.
+    #[error("the service's digest() panicked, so it is not called until the next start")]
     DigestPanicked,
+    /// A callback that only reads the service has panicked. Only its request has failed.
+    #[error("{callback} panicked, and its request was refused; see the node's standard error")]
+    #[non_exhaustive]
+    ReadPanicked {
+        /// The name of the callback.
+        callback: &'static str,
+    },
     /// A client has fallen too far behind the messages that the service sends it.
     #[error(
         "clusterSessionId={id} is closed, because its client does not read its messages and \

@@ -24,7 +24,7 @@
 //! | `repeats` | The answers that are repeated to exactly-once clients |
 //! | `capture` | The output itself, which the test kit compares |
 //! | `offline` | Running a service over a recorded log, without a node |
-//! | `panics` | The note that keeps a panic in a snapshot or digest from recurring on replay |
+//! | `panics` | Panics in callbacks that only read, and the note that keeps a panic in a snapshot from recurring on replay |
 //! | `module`, `recovery` | The consensus module's control streams and recovery counter |
 //! | `snapshot/` | Taking and loading snapshots of the service's state |
 //! | `state/` | The state that the callbacks and the container share, and rejections |

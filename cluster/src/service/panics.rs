@@ -1,10 +1,13 @@
-//! Keeps a panic in a callback that cannot change the replicated state from stopping the node again
-//! when it replays the log.
+//! Limits the harm of a panic in a callback that cannot change the replicated state.
 //!
-//! A panic always stops its node. While the stack unwinds, a guard notes in the service's mark file
-//! which work was under way. The next process reads that note and leaves the work out.
+//! A callback that takes `&self` fails alone. A panic in a snapshot stops its node, because that
+//! callback may have changed the service. While the stack unwinds, a guard notes the snapshot in the
+//! service's mark file. The next process reads that note and leaves the snapshot out.
 
-use std::thread;
+use std::{
+    panic::{AssertUnwindSafe, catch_unwind},
+    thread,
+};
 
 use taranis_runtime::mem::Region;
 
@@ -13,8 +16,13 @@ use taranis_runtime::mem::Region;
 const SNAPSHOT_AT: usize = 8;
 /// The offset of that word's complement. A damaged time could otherwise suppress every snapshot.
 const CHECK_AT: usize = 0;
-/// The offset in the panic note of a word that is nonzero if the service's `digest` has panicked.
-const DIGEST_AT: usize = 16;
+
+/// Runs a callback that only reads the service, and returns `None` if it has panicked. The panic
+/// hook has then printed the message.
+#[inline]
+pub(super) fn read_only<T>(callback: impl FnOnce() -> T) -> Option<T> {
+    catch_unwind(AssertUnwindSafe(callback)).ok()
+}
 
 /// The panics of earlier processes, and the place to note the next one.
 #[derive(Debug)]
@@ -22,19 +30,18 @@ pub(crate) struct Panics {
     /// The region of the mark file that records panics, or `None` without a mark file.
     note: Option<Region>,
     snapshot_timestamp: i64,
-    has_digest_panicked: bool,
+    /// Whether the service's `digest` has panicked in this process.
+    pub(super) has_digest_panicked: bool,
 }
 
-/// A guard that writes a word of the panic note if it is dropped during a panic.
+/// A guard that writes the panic note if it is dropped during a panic.
 pub(crate) struct Guard {
     note: Option<Region>,
-    at: usize,
-    value: i64,
+    timestamp: i64,
 }
 
 impl Panics {
-    /// Reads the panic note. It clears the record of a panic in `digest`, so that the next process,
-    /// which may have a fix, calls `digest` again.
+    /// Reads the panic note.
     pub(super) fn noted_in(note: Option<Region>) -> Self {
         let word = |at| {
             let mut bytes = [0; 8];
@@ -47,14 +54,10 @@ impl Panics {
         let snapshot_timestamp = if is_intact { word(SNAPSHOT_AT) } else { 0 };
         write(note.as_ref(), SNAPSHOT_AT, snapshot_timestamp);
         write(note.as_ref(), CHECK_AT, !snapshot_timestamp);
-        let has_digest_panicked = word(DIGEST_AT) != 0;
-        if has_digest_panicked {
-            write(note.as_ref(), DIGEST_AT, 0);
-        }
         Self {
             note,
             snapshot_timestamp,
-            has_digest_panicked,
+            has_digest_panicked: false,
         }
     }
 
@@ -64,41 +67,25 @@ impl Panics {
         self.snapshot_timestamp != 0 && timestamp <= self.snapshot_timestamp
     }
 
-    /// Whether the state digest has panicked in the previous process.
-    pub(super) const fn should_skip_digest(&self) -> bool {
-        self.has_digest_panicked
-    }
-
     /// Returns a guard that notes a panic during the snapshot of this cluster time.
     pub(super) fn guard_snapshot(&self, timestamp: i64) -> Guard {
-        self.guard(SNAPSHOT_AT, timestamp)
-    }
-
-    /// Returns a guard that notes a panic during a call of the service's `digest`.
-    pub(super) fn guard_digest(&self) -> Guard {
-        self.guard(DIGEST_AT, 1)
-    }
-
-    fn guard(&self, at: usize, value: i64) -> Guard {
         let note = self.note.clone();
-        Guard { note, at, value }
+        Guard { note, timestamp }
     }
 }
 
 impl Drop for Guard {
     fn drop(&mut self) {
         if thread::panicking() {
-            write(self.note.as_ref(), self.at, self.value);
-            if self.at == SNAPSHOT_AT {
-                write(self.note.as_ref(), CHECK_AT, !self.value);
-            }
+            write(self.note.as_ref(), SNAPSHOT_AT, self.timestamp);
+            write(self.note.as_ref(), CHECK_AT, !self.timestamp);
         }
     }
 }
 
 fn write(note: Option<&Region>, at: usize, value: i64) {
     if let Some(note) = note {
-        // The write cannot fail, because `SNAPSHOT_AT` and `DIGEST_AT` lie within every note.
+        // The write cannot fail, because `SNAPSHOT_AT` and `CHECK_AT` lie within every note.
         let _ = note.write(at, &value.to_le_bytes());
     }
 }

@@ -9,6 +9,7 @@ use std::{
 use taranis_cluster::{
     codecs::log::NewLeadershipTermEvent,
     node::{Flag, NodeBuilder, NodeSettings, Running},
+    operator::ErrorLogs,
     service::{ClientSession, Cluster, ClusteredService, Role, ServiceError, Snapshot},
 };
 use taranis_runtime::testing::{FreshDir, free_ports, until, wait_for};
@@ -138,8 +139,17 @@ fn a_panic_in_the_pieces_of_a_snapshot_does_not_recur_on_replay() {
 }
 
 #[test]
-fn a_panic_in_the_digest_does_not_recur_on_replay() {
-    stops_only_once("digest");
+fn a_panic_in_the_digest_is_recorded_and_stops_nothing() {
+    let directories = Directories::new("panic-digest");
+    let (panics_in, (leads, _has_led)) = ("digest", channel());
+    let node = directories.start(&[SNAPSHOTS], Fragile { panics_in, leads });
+    wait_for("the service has gone on to a snapshot", || {
+        assert_eq!(node.reason(), None);
+        let logs = ErrorLogs::find(&directories.disk.join("cluster"));
+        let text = logs.map(|it| it.to_text()).unwrap_or_default();
+        text.contains("digest() panicked") && text.contains("does not support snapshots")
+    });
+    node.stop().unwrap();
 }
 
 #[test]

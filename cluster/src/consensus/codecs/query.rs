@@ -64,7 +64,7 @@ pub(crate) enum AnswerCode {
     Unsupported = 1,
     /// The service has rejected this query.
     Rejected = 2,
-    /// The query or its answer is too long, or its service does not exist.
+    /// The query or its answer is too long, or its service does not exist or has panicked.
     Undeliverable = 3,
 }
 

@@ -20,8 +20,8 @@ pub(super) use responder::Sink;
 
 use self::responder::{Progress, Responder, Turn};
 use super::{
-    buffer_pool::BufferPool, clustered_service::ClusteredService, log::burst::Burst,
-    output::Publisher, state::ServiceState,
+    buffer_pool::BufferPool, clustered_service::ClusteredService, error::ContainerError, log::burst::Burst,
+    output::Publisher, panics::read_only, state::ServiceState,
 };
 use crate::consensus::{codecs::query, output::SERVICE_ID_OFFSET};
 
@@ -121,7 +121,7 @@ impl Queries {
             let since_ns = *batch.since_ns.get_or_insert(now_ns);
             let is_due = turn.budget > 0 && batch.head.log_position <= log_position;
             let is_done = if is_due && batch.head.service_id != self.service_id {
-                subscribe(batch, &turn, publisher);
+                subscribe(batch, &mut turn, publisher);
                 true
             } else {
                 is_due && self.responder.answer(batch, &mut turn) == Progress::Done
@@ -139,9 +139,15 @@ impl Queries {
 }
 
 /// Passes a consumer's query on, if its session is open.
-fn subscribe(batch: &Batch, turn: &Turn<'_>, publisher: &mut Publisher) {
+fn subscribe(batch: &Batch, turn: &mut Turn<'_>, publisher: &mut Publisher) {
     if let Some(session) = turn.state.sessions().get(batch.head.cluster_session_id) {
-        let is_allowed = turn.service.may_consume(&session.encoded_principal);
+        let is_allowed = read_only(|| turn.service.may_consume(&session.encoded_principal));
+        let is_allowed = is_allowed.unwrap_or_else(|| {
+            let callback = "may_consume";
+            turn.state.report(ContainerError::ReadPanicked { callback });
+            turn.budget = 0;
+            false
+        });
         let request = query::Entries(&batch.entries).next().unwrap_or_default();
         publisher.on_query(&batch.head, is_allowed.then_some(request), turn.now_ns);
     }

@@ -10,6 +10,7 @@ use crate::{
     },
     service::{
         ClusteredService, ContainerError, Query, QueryError,
+        panics::read_only,
         session::{Session, encoded, error_event},
         state::{QueryingSession, ServiceState, Standing},
     },
@@ -58,6 +59,7 @@ struct Exchange<'a> {
     query: Query<'a>,
     standing: Standing,
     budget: &'a mut usize,
+    faults: &'a mut Vec<ContainerError>,
 }
 
 impl Responder {
@@ -94,6 +96,7 @@ impl Responder {
                 },
                 standing,
                 budget: &mut turn.budget,
+                faults,
             };
             if batch.head.is_plain {
                 exchange.answer_plain(batch, &mut self.answer)
@@ -186,10 +189,23 @@ impl Exchange<'_> {
             bytes,
             ..self.query
         };
-        match self.service.on_query(&query, answer) {
-            Ok(()) if answer.len() <= answer_max => AnswerCode::Answered,
-            result => explain(result, answer, answer_max),
+        match read_only(|| self.service.on_query(&query, answer)) {
+            Some(Ok(())) if answer.len() <= answer_max => AnswerCode::Answered,
+            Some(result) => explain(result, answer, answer_max),
+            None => self.on_panic(answer),
         }
+    }
+
+    /// A panic is slow, and the container records one error per duty cycle. So it ends this cycle's
+    /// queries.
+    #[cold]
+    fn on_panic(&mut self, answer: &mut Vec<u8>) -> AnswerCode {
+        let callback = "on_query";
+        self.faults.push(ContainerError::ReadPanicked { callback });
+        *self.budget = 0;
+        answer.clear();
+        answer.extend_from_slice(b"the service panicked in on_query");
+        AnswerCode::Undeliverable
     }
 }
 

@@ -18,7 +18,9 @@ use crate::{
         cluster::PeerRunner,
         clustered_service::{ClusteredService, Role},
         dispatch::ensure_supported,
+        error::ContainerError,
         module::{Join, joined_log},
+        panics::read_only,
         snapshot::StoredState,
     },
 };
@@ -160,13 +162,17 @@ impl ServiceState {
     }
 
     /// The output stream counts as state, because a difference in it never heals.
-    fn state_digest(&self, service: &dyn ClusteredService) -> StateDigest {
-        let own = (!self.panics.should_skip_digest()).then(|| {
-            let _guard = self.panics.guard_digest();
-            service.digest()
-        });
-        let (end, version) = (self.output.end(), service.digest_version());
-        let (value, version) = match own.flatten() {
+    fn state_digest(&mut self, service: &dyn ClusteredService) -> StateDigest {
+        let mut digest = None;
+        if !self.panics.has_digest_panicked {
+            digest = read_only(|| (service.digest(), service.digest_version()));
+            if digest.is_none() {
+                self.panics.has_digest_panicked = true;
+                self.report(ContainerError::DigestPanicked);
+            }
+        }
+        let (end, (own, version)) = (self.output.end(), digest.unwrap_or_default());
+        let (value, version) = match own {
             own if end == Cursor::START => (own, version),
             Some(own) => (Some(mix(own, end.hash.cast_unsigned())), version),
             None => (Some(end.hash.cast_unsigned()), STREAM_ONLY),

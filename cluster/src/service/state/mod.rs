@@ -123,9 +123,6 @@ impl ServiceState {
         recovery: RecoveryState,
     ) -> Self {
         let panics = Panics::noted_in(mark.as_ref().and_then(ClusterMark::note));
-        let digest_fault = panics
-            .should_skip_digest()
-            .then_some(ContainerError::DigestPanicked);
         Self {
             aeron,
             context: context.clone(),
@@ -153,7 +150,7 @@ impl ServiceState {
             records_rejection_from_ns: i64::MIN,
             panics,
             mark,
-            faults: Vec::from_iter(digest_fault),
+            faults: Vec::new(),
         }
     }
 

@@ -202,6 +202,27 @@ fn each_failure_of_a_query_names_its_cause() {
 }
 
 #[test]
+fn a_query_that_panics_fails_alone_and_is_counted() {
+    let (mut stage, client, leader) = started(Stage::new(1));
+    for member in [leader, (leader + 1) % 3] {
+        for query in [&b"a"[..], b"bug", b"bug", b"b"] {
+            client.offer(on(member), query);
+        }
+        stage.cluster.run_for(100 * MS);
+        let received = client.received();
+        let [Ok(first), Err(error), Err(_), Ok(last)] = &received[..] else {
+            panic!("{received:?}");
+        };
+        assert_eq!((&first.rest[..], &last.rest[..]), (&b"a"[..], &b"b"[..]));
+        assert!(error.contains("panicked in on_query"), "{error}");
+        let errors = stage.counter(member, type_id::CLUSTERED_SERVICE_ERRORS);
+        assert_eq!(errors, Some(2));
+        client.write(&mut stage);
+    }
+    assert_eq!(stage.settle(), leader);
+}
+
+#[test]
 fn a_query_that_is_too_long_for_the_control_stream_is_refused_with_the_limit() {
     let mut stage = Stage::new(1);
     stage.service = |counting| Box::new(Register(counting));
