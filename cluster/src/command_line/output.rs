@@ -67,10 +67,11 @@ impl CliOutput {
         }
     }
 
-    /// Prints a line to standard error, without a prefix.
+    /// Prints a line to standard error, without a prefix. Control characters are escaped, because an
+    /// error may quote a service or a peer.
     pub fn note(self, line: &str) {
         // If standard error fails, there is nowhere to report that.
-        let _ = writeln!(io::stderr(), "{line}");
+        let _ = writeln!(io::stderr(), "{}", escaped(line));
     }
 
     /// Prints an informational message to standard output, ignoring write errors.
@@ -85,6 +86,20 @@ impl CliOutput {
     pub fn print(self, text: &str) -> Result<(), OutputError> {
         write_and_flush(&mut io::stdout().lock(), text)
     }
+}
+
+/// Escapes the characters that control a terminal or the text's direction, except line feeds and tabs.
+fn escaped(text: &str) -> String {
+    let mut safe = String::new();
+    for c in text.chars() {
+        let is_directional = matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+        if is_directional || c.is_control() && !matches!(c, '\n' | '\t') {
+            safe.extend(c.escape_default());
+        } else {
+            safe.push(c);
+        }
+    }
+    safe
 }
 
 /// Writes and flushes `text`. A broken pipe is ignored.
@@ -184,6 +199,12 @@ mod tests {
             let found = refused(arguments);
             assert_eq!((found.0.as_str(), found.1.as_deref()), (fault, suggestion));
         }
+    }
+
+    #[test]
+    fn a_quoted_text_cannot_control_the_terminal() {
+        let text = escaped("can't\x1b[2J\r\u{9b}\u{202e}é\n\t");
+        assert_eq!(text, "can't\\u{1b}[2J\\r\\u{9b}\\u{202e}é\n\t");
     }
 
     /// A writer that always fails with the given error, such as a broken pipe or a full disk.

@@ -5,6 +5,7 @@ use std::{io, sync::OnceLock};
 
 use taranis_cluster::NOTICE;
 use taranis_runtime::pin::{self, Core};
+use taranis_transport::tools::printable;
 use tracing_appender::non_blocking::{NonBlocking, NonBlockingBuilder, WorkerGuard};
 use tracing_subscriber::{
     filter::{LevelFilter, Targets},
@@ -38,7 +39,8 @@ impl io::Write for Output {
             // use.
             let _ = pin::pin_current_thread(core);
         }
-        io::stderr().write_all(line)
+        // A line may quote a service or a peer.
+        io::stderr().write_all(printable::lines(&String::from_utf8_lossy(line)).as_bytes())
     }
 
     fn flush(&mut self) -> io::Result<()> {
