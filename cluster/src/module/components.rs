@@ -183,7 +183,6 @@ components! {
     connections: super::peers::connections::Connections,
     lag: super::log::lag::LagWatch,
     commit_watch: super::monitoring::commit_watch::CommitWatch,
-    held_log: super::leadership::held_log::HeldLog,
     introductions: super::peers::introductions::Introductions,
     digests: super::services::digests::DigestExchange,
     tools: super::commands::member_queries::ToolQueries,

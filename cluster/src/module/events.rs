@@ -25,6 +25,7 @@ use crate::{
         },
         election::{Effect, ExecutorInput},
         evidence::Rank,
+        lateness::{Lateness, Resignation},
         read_index::ReadMessage,
     },
     storage::recording_log::At,
@@ -67,6 +68,10 @@ pub(crate) enum Event {
     Read(ReadMessage),
     /// A leader has named this member as its successor.
     GetReady(GetReady),
+    /// Another member says whether it is behind with its work.
+    Lateness(Lateness),
+    /// A leader has stepped down, because it made no progress.
+    Resignation(Resignation),
     /// Another node has sent its roster, or asks for this one's.
     Roster(RosterEvent),
     /// A follower has passed on an operator's request to change the members.
@@ -111,8 +116,8 @@ pub(crate) enum Event {
     Unreadable(Vec<Range<i64>>),
     /// An operator has told this leader to stop the cluster.
     Terminate,
-    /// A stalled service blocks this leader's log, and another member can take over.
-    LogBlocked,
+    /// A service of this leader has stalled, and another member can take over.
+    ServiceStalled,
     /// This leader is to stop voting, and so must transfer its leadership.
     Demoted { successor: i32 },
     /// This member expects to become leader.

@@ -30,6 +30,7 @@ use super::{
 };
 use crate::consensus::{
     checkpoint::{CheckpointAnswer, CheckpointQuery},
+    lateness::{Lateness, Resignation},
     versions::{VersionsAnswer, VersionsQuery},
 };
 
@@ -72,6 +73,8 @@ sbe::dispatch! {
         CheckpointAnswer<'a>,
         VersionsQuery,
         VersionsAnswer,
+        Lateness,
+        Resignation,
     }
 }
 

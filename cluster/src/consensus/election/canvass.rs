@@ -83,6 +83,13 @@ fn may_nominate(canvass: &Canvass, turn: &StepContext<'_>) -> Option<Reason> {
     {
         return None;
     }
+    // A member that is behind with its work lets the others stand first (09 §19.4 L 2).
+    if turn.common.is_late(turn.common.own, turn.now())
+        && turn.since_state_change() < settings.election_timeout_ns
+        && !turn.common.is_only_voter()
+    {
+        return None;
+    }
     let own = turn.rank();
     // This member suspends its candidacy after it has transferred leadership or its messages went
     // unanswered. Ignore canvasses from before the end of that pause: their senders may have

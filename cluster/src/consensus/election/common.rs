@@ -69,6 +69,8 @@ pub(crate) struct MemberRecord {
     /// The time since which the member has canvassed with a greater term than the one that this
     /// node leads (09 §19.4 P 4).
     pub(crate) fenced_since_ns: Option<i64>,
+    /// The time until which the member counts as behind with its work (09 §19.4 L 2).
+    pub(super) late_until_ns: Option<i64>,
     pub(crate) catchup: Catchup,
     /// The time since which the member has been sending `AppendPosition` to this node, although
     /// this node is not the leader.
@@ -412,6 +414,11 @@ impl Common {
         heard_ns.is_some_and(|at_ns| at_ns >= since_ns)
     }
 
+    /// Returns whether the member at this index has said that it is behind with its work.
+    pub(crate) fn is_late(&self, member: usize, now_ns: i64) -> bool {
+        self.members[member].late_until_ns > Some(now_ns)
+    }
+
     pub(crate) fn others(&self) -> impl Iterator<Item = usize> + use<> {
         let (own, vacant) = (self.own, self.roles.vacant);
         (0..self.members.len()).filter(move |&index| index != own && !vacant.contains(index))
@@ -458,6 +465,7 @@ impl MemberRecord {
             has_reported_term: false,
             leads: None,
             fenced_since_ns: None,
+            late_until_ns: None,
             catchup: Catchup::NotRequested,
             misdirected_since_ns: None,
             catchup_end: None,

@@ -12,10 +12,14 @@ use super::{
     refusals,
     state::{Closed, State},
     step::{Input, Outcome, transition},
+    transfer,
     turn::StepContext,
     voters::{self, RosterInput},
 };
-use crate::consensus::roster::Stamp;
+use crate::consensus::{
+    lateness::{Lateness, Resignation},
+    roster::Stamp,
+};
 
 /// The options of [`Common::start_with`].
 #[derive(Clone, Copy, Debug, Default)]
@@ -47,6 +51,10 @@ pub(crate) enum ExecutorInput<'a> {
     /// The member's services have replayed the log differently. It gives up any candidacy or
     /// leadership, and never stands again (09 §19.4 Y 3).
     Unfit,
+    /// A member, which may be this one, says whether it is behind with its work (09 §19.4 L 2).
+    Lateness(Lateness),
+    /// A leader, which may be this member, steps down without a successor (09 §19.4 L 4).
+    Resigned(Resignation),
     /// A message whose trailer has this stamp. A node with a roster gets all messages this way.
     Stamped(Option<Stamp>, Input<'a>),
     Roster(Box<RosterInput>),
@@ -103,6 +111,15 @@ fn transition_any(
             if state.stands_or_leads() {
                 return StepContext { common, facts, out }.enter_init(state.code(), Reason::Failed);
             }
+        }
+        ExecutorInput::Lateness(word) => {
+            if let Some(member) = common.index_of(word.member_id) {
+                let until_ns = facts.now_ns + facts.settings.leader_heartbeat_timeout_ns;
+                common.members[member].late_until_ns = word.is_late.then_some(until_ns);
+            }
+        }
+        ExecutorInput::Resigned(word) => {
+            return transfer::on_resignation(state, &mut StepContext { common, facts, out }, word);
         }
         ExecutorInput::Refused => {
             refusals::on_refusal(&state, &mut StepContext { common, facts, out });

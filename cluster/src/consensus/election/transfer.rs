@@ -25,12 +25,16 @@ use super::{
 };
 use crate::consensus::{
     evidence::{Kind, Rank},
+    lateness::Resignation,
     rules::PROTOCOL_JAVA,
 };
 
 /// The number of election timeouts for which a leader that is to stop voting does not stand after
 /// its transfer. If it won against a slow successor, it would only transfer again.
 const DEPARTING_TIMEOUTS: i64 = 4;
+
+/// The same for a leader that has resigned. It covers a split vote among the others.
+const RESIGNED_TIMEOUTS: i64 = 2;
 
 /// The unsolicited vote with which a leader transfers leadership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,6 +78,29 @@ pub(crate) fn hand_over(
         init.waiting = turn.call(successor);
     }
     turn.enter(Code::Closed, State::Init(init), Reason::HandedOver)
+}
+
+/// Ends a term at once, on its leader and on the followers. That needs no write, and is as safe as a
+/// timeout. The leader then leaves the next ballot to the others, even if its log is the longest.
+pub(super) fn on_resignation(state: State, turn: &mut StepContext<'_>, word: Resignation) -> State {
+    let (leader, term) = (
+        turn.common.index_of(word.leader_member_id),
+        word.leadership_term_id,
+    );
+    if leader == Some(turn.common.own) && state.leading().is_some_and(|it| it.term == term) {
+        let yield_ns = RESIGNED_TIMEOUTS * turn.facts.settings.election_timeout_ns;
+        turn.common.yields_until_ns = Some(turn.now() + yield_ns);
+        return turn.enter_init(state.code(), Reason::Timeout);
+    }
+    if state
+        .following()
+        .is_some_and(|it| (Some(it.leader), it.term) == (leader, term))
+    {
+        turn.common.gracefully_closed_leader = leader;
+        turn.common.leader_update_ns = None;
+        return turn.enter_init(state.code(), Reason::LogEnded);
+    }
+    state
 }
 
 /// Handles a vote that arrives outside this member's own ballot, which may be a leadership
@@ -152,7 +179,7 @@ impl StepContext<'_> {
     }
 
     /// Returns a member that has recorded the whole log in this term: `to` if given, or else any.
-    /// Taranis members are preferred, because Java ignores the unsolicited vote.
+    /// It prefers members that keep up, and then Taranis, because Java ignores the unsolicited vote.
     fn successor(&self, leading: &Leading, to: Option<i32>, log_position: i64) -> Option<usize> {
         let settings = self.facts.settings;
         let since_ns = self.now() - settings.leader_heartbeat_timeout_ns;
@@ -171,9 +198,9 @@ impl StepContext<'_> {
             has_all && may_lead(to) && may_lead(settings.appointed_leader)
         };
         let runs_java =
-            |&member: &usize| self.common.members[member].protocol_version == PROTOCOL_JAVA;
+            |member: usize| self.common.members[member].protocol_version == PROTOCOL_JAVA;
         let ready = self.common.other_voters().filter(is_ready);
-        ready.min_by_key(runs_java)
+        ready.min_by_key(|&member| (self.common.is_late(member, self.now()), runs_java(member)))
     }
 
     /// Writes the next term to disk, and then votes for `successor` in that term. Returns the id

@@ -217,21 +217,30 @@ pub enum ModuleError {
         /// The start position of the log.
         log_position: i64,
     },
-    /// A stalled service blocks this leader's log, so the leadership is transferred.
+    /// A service of this leader has stalled, so the leadership goes to another member.
     #[error(
-        "this leader's log has been blocked for {waited_ms} ms: serviceId={service_id} stands still at log position {log_position}. Transferring the leadership"
+        "this leader's log has waited {waited_ms} ms: serviceId={service_id} stands still at log position {log_position}. Transferring the leadership"
     )]
     LogHeld {
         /// The id of the service.
         service_id: i32,
         /// The log position at which the service has stalled.
         log_position: i64,
-        /// How long the log has been blocked, in milliseconds.
+        /// How long the log has waited, in milliseconds.
         waited_ms: i64,
     },
-    /// The leader steps down because none of its services has joined the log to answer clients.
-    #[error("this member steps down as leader: none of its services has joined the log")]
+    /// The leader steps down because its services have not joined the log to answer clients.
+    #[error("this member steps down as leader: its services have not joined the log")]
     LeadsWithoutServices,
+    /// The leader steps down because it makes no progress, while a majority of the others keeps up.
+    #[error("this member steps down as leader: it could not {what} for {waited_ms} ms")]
+    #[non_exhaustive]
+    LeaderStalled {
+        /// The work that has waited.
+        what: &'static str,
+        /// How long it has waited, in milliseconds.
+        waited_ms: i64,
+    },
     /// The Aeron client of a service has closed.
     #[error("Aeron client in service closed unexpectedly: serviceId={service_id}")]
     ServiceGone {

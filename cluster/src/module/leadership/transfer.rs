@@ -145,7 +145,7 @@ impl Component for Transfers {
     ) -> Result<(), ModuleError> {
         let leads = needs.election.leads();
         match event {
-            Event::LogBlocked => self.begin(None, needs),
+            Event::ServiceStalled => self.begin(None, needs),
             &Event::Demoted { successor }
                 if leads
                     && self.0.is_none()
@@ -292,13 +292,22 @@ impl TransfersNeeds<'_> {
         transfer_refusal(to, self.election, self.control, self.now.mono_ns)
     }
 
-    /// Returns the eligible Taranis member with the highest log position.
+    /// Returns the eligible Taranis member with the highest log position. One that is late comes last.
     fn favourite(&self) -> Option<i32> {
         let members = self.election.other_voters();
         let heard = members.filter(|id| self.transfer_refusal(Some(*id)).is_none());
         let known = heard.filter_map(|id| Some((id, self.election.common().evidence_of(id)?)));
         let ours = known.filter(|(_, evidence)| evidence.protocol_version != PROTOCOL_JAVA);
-        Some(ours.max_by_key(|(_, evidence)| evidence.position)?.0)
+        let (common, now_ns) = (self.election.common(), self.now.mono_ns);
+        let keeps_up = |id| {
+            common
+                .index_of(id)
+                .is_some_and(|at| !common.is_late(at, now_ns))
+        };
+        Some(
+            ours.max_by_key(|(id, evidence)| (keeps_up(*id), evidence.position))?
+                .0,
+        )
     }
 }
 

@@ -1,8 +1,9 @@
-//! Detects that a member's log does not commit, and finds the likely cause.
+//! Detects that a member's log is not committed or not applied, and finds the likely cause. The same
+//! measurements make a leader give way.
 //!
-//! An entry must be waiting while the commit position stands still, the members that a commit
-//! needs must be silent, or an election must find no leader. An idle, suspended or slow cluster
-//! meets none of these conditions.
+//! An entry must be waiting while the commit position stands still, a service must be seconds behind,
+//! the members that a commit needs must be silent, or an election must find no leader. An idle,
+//! suspended or busy cluster meets none of these conditions.
 
 use taranis_runtime::mem::counters::ReadableCounter;
 use taranis_transport::{counters::type_id, frame::limits::DATA_HEADER_LENGTH};
@@ -10,14 +11,16 @@ use taranis_transport::{counters::type_id, frame::limits::DATA_HEADER_LENGTH};
 use super::{
     alarm::{Alarm, STALL_NS},
     problem::{Area, Cause, Problem},
+    waits::Waits,
 };
 use crate::{
     NOTICE,
-    consensus::election::{Code, Following},
+    consensus::election::{Code, ExecutorInput, Following},
     module::{
         component::{Component, Create, Due, needs},
         error::ModuleError,
-        leadership::held_log::blocking_service,
+        events::Event,
+        leadership::giving_way::GivingWay,
     },
 };
 
@@ -26,16 +29,16 @@ const STALL_INTERVALS: i64 = 5;
 
 needs! {
     struct CommitWatchNeeds;
-    mut: recording;
-    ref: aeron, own, services, leader_log, log, now, control, counters, election;
+    mut: recording, services, faults, outbox;
+    ref: aeron, own, leader_log, log, now, control, counters, election;
 }
 
-/// The component that reports a log that does not commit.
+/// The component that reports a log that makes no progress.
 #[derive(Debug)]
 pub(crate) struct CommitWatch {
     alarm: Alarm,
-    /// The commit position beyond which an entry waits, and when that was first seen.
-    waiting: Option<(i64, i64)>,
+    waits: Waits,
+    giving_way: GivingWay,
     /// The id of a follower's log image, and the counter of the highest position that its driver
     /// has heard of. The sender's heartbeats advance it even if no data arrives.
     high_water_mark: Option<(i64, Option<ReadableCounter>)>,
@@ -47,7 +50,8 @@ impl Create for CommitWatch {
     fn new(needs: &mut CommitWatchNeeds<'_>) -> Self {
         Self {
             alarm: Alarm::new(Area::Commits, needs.own.id),
-            waiting: None,
+            waits: Waits::new(needs.election.settings()),
+            giving_way: GivingWay::default(),
             high_water_mark: None,
             leaderless_ns: None,
         }
@@ -64,6 +68,11 @@ impl Component for CommitWatch {
 
     fn poll(&mut self, needs: &mut CommitWatchNeeds<'_>) -> Result<usize, ModuleError> {
         let election = needs.election;
+        let heard_of = election
+            .following()
+            .and_then(|_| self.high_water_mark(needs));
+        self.waits.measure(heard_of.unwrap_or(0), needs);
+        self.giving_way.poll(&self.waits, needs);
         let interval_ns = election.settings().leader_heartbeat_interval_ns;
         let limit_ns = STALL_NS.max(interval_ns.saturating_mul(STALL_INTERVALS));
         let since_ns = needs.now.mono_ns.saturating_sub(limit_ns);
@@ -80,21 +89,41 @@ impl Component for CommitWatch {
             None if election.leads() => self.of_leader(since_ns, needs),
             None => None,
         };
+        let problem =
+            problem.or_else(|| self.of_services(since_ns).filter(|_| election.is_closed()));
         self.alarm.show(problem, needs.counters, needs.now.mono_ns);
         Ok(0)
     }
 
     fn on_election(&mut self, _: i64, _: &mut CommitWatchNeeds<'_>) {
-        (self.waiting, self.high_water_mark) = (None, None);
+        self.high_water_mark = None;
+        self.waits.on_election();
+        self.giving_way.on_election();
+    }
+
+    fn on_event(
+        &mut self,
+        event: &Event,
+        needs: &mut CommitWatchNeeds<'_>,
+    ) -> Result<(), ModuleError> {
+        match *event {
+            Event::Lateness(word) => needs.outbox.submit(ExecutorInput::Lateness(word)),
+            Event::Resignation(word) => {
+                self.giving_way.on_resignation(needs.now.mono_ns);
+                needs.outbox.submit(ExecutorInput::Resigned(word));
+            }
+            _ => {}
+        }
+        Ok(())
     }
 }
 
 impl CommitWatch {
-    /// Returns the time since which an entry has been waiting beyond `commit`, if one `is_waiting`.
-    fn waiting_since(&mut self, is_waiting: bool, commit: i64, now_ns: i64) -> Option<i64> {
-        let known = self.waiting.filter(|(before, _)| *before == commit);
-        self.waiting = is_waiting.then_some(known.unwrap_or((commit, now_ns)));
-        self.waiting.map(|(_, since_ns)| since_ns)
+    /// Returns the problem of a service whose work has been waiting since `since_ns`.
+    fn of_services(&self, since_ns: i64) -> Option<Problem> {
+        let waits = &self.waits;
+        let is_stalled = waits.applying.has_waited_since(since_ns) && !waits.is_snapshot_the_cause;
+        is_stalled.then(|| Cause::ServiceNotReading.with(waits.slowest.0))
     }
 
     /// Returns the problem of a member that has known no leader since `since_ns`, or that was
@@ -127,27 +156,24 @@ impl CommitWatch {
     }
 
     /// Returns a leader's problem, if it has lasted since `since_ns`.
-    fn of_leader(&mut self, since_ns: i64, needs: &mut CommitWatchNeeds<'_>) -> Option<Problem> {
+    fn of_leader(&self, since_ns: i64, needs: &mut CommitWatchNeeds<'_>) -> Option<Problem> {
         let election = needs.election;
         let (common, commit) = (election.common(), election.common().commit());
         let log = needs.leader_log.publication()?;
-        let is_full = needs.control.is_active() && log.available_window()? <= 0;
         let (is_pending, is_connected) = (log.position() > commit, log.is_connected());
         let mtu = (log.max_payload_length() + DATA_HEADER_LENGTH) as i64;
-        let waiting_ns = self.waiting_since(is_pending || is_full, commit, needs.now.mono_ns);
 
         if !election.hears_quorum_since(since_ns) && common.since_ns <= since_ns {
             return Some(Cause::MajoritySilent.into());
         }
-        waiting_ns.filter(|ns| *ns <= since_ns)?;
+        self.waits.committing.waiting_since(since_ns)?;
         Some(if !is_connected {
             Cause::FollowersNotRecording.with(mtu)
         } else if !is_pending {
-            match blocking_service(needs.leader_log, commit, || {
-                needs.services.slowest(needs.log)
-            }) {
-                Some((_, service_id, _)) => Cause::ServiceNotReading.with(service_id),
-                None => Cause::LogFull.into(),
+            // The log also fills up behind a service that takes a snapshot.
+            match self.waits.slowest {
+                (service_id, at) if at < commit => Cause::ServiceNotReading.with(service_id),
+                _ => Cause::LogFull.into(),
             }
         } else if needs.recording.recorded().position() <= commit {
             Cause::ArchiveNotRecording.into()
@@ -158,7 +184,7 @@ impl CommitWatch {
 
     /// Returns a follower's problem, if it has lasted since `since_ns`.
     fn of_follower(
-        &mut self,
+        &self,
         following: &Following,
         since_ns: i64,
         needs: &mut CommitWatchNeeds<'_>,
@@ -166,12 +192,10 @@ impl CommitWatch {
         let leader = needs.election.leader();
         let commit = needs.election.common().notified;
         let recorded = needs.recording.recorded().position();
-        let end = recorded.max(self.high_water_mark(needs).unwrap_or(0));
-        let waiting_ns = self.waiting_since(end > commit, commit, needs.now.mono_ns);
         if following.heard_ns <= since_ns {
             return Some(Cause::LeaderSilent.with(leader));
         }
-        waiting_ns.filter(|ns| *ns <= since_ns)?;
+        self.waits.committing.waiting_since(since_ns)?;
         if recorded > commit {
             return Some(Cause::LeaderNotCommitting.with(leader));
         }

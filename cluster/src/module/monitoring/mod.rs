@@ -7,3 +7,4 @@ pub(super) mod notices;
 pub(crate) mod problem;
 pub(crate) mod stages;
 pub(crate) mod statistics;
+pub(super) mod waits;

@@ -167,7 +167,7 @@ impl fmt::Display for Problem {
             ),
             Cause::ServiceNotReading => write!(
                 f,
-                "cannot commit: the log is full, because service {detail} does not read it"
+                "cannot apply: service {detail} does not read the log; check for a callback that hangs"
             ),
             Cause::LogFull => f.write_str(
                 "cannot commit: the log is full; `taranis streams` names what holds it back",

@@ -151,6 +151,8 @@ pub(super) fn event_of(message: PeerMessage<'_>) -> Option<Event> {
         M::SnapshotWanted(it) => Event::SnapshotWanted {
             log_position: it.log_position,
         },
+        M::Lateness(word) => Event::Lateness(word),
+        M::Resignation(word) => Event::Resignation(word),
         M::GetReady(word) => Event::GetReady(word),
         M::ChangeRequest(request) => Event::ChangeRequest(Request::of(&request)),
         M::ChangeAnswer(answer) => Event::ChangeAnswer {

@@ -6,6 +6,7 @@ mod awaited;
 pub(super) mod closings;
 pub(super) mod digests;
 pub(super) mod history;
+mod readers;
 pub(super) mod replays;
 mod reports;
 pub(super) mod requests;
@@ -44,6 +45,7 @@ use crate::{
 };
 use acks::Acks;
 use awaited::{ServiceWait, Step, patience_ns};
+use readers::Readers;
 use replays::{positions, read_by};
 use reports::ServiceReports;
 use requests::ServiceRequests;
@@ -92,6 +94,7 @@ pub(crate) struct Services {
     publication: Publication,
     subscription: Subscription,
     acks: Acks,
+    readers: Readers,
     unjoined: Unjoined,
     awaited: ServiceWait,
 
@@ -144,10 +147,12 @@ impl Connecting {
         context: &ModuleContext,
     ) -> Result<Result<Services, Self>, ModuleError> {
         let polled = (self.publication.poll()?, self.subscription.poll()?);
+        let log_streams = [context.log_stream_id, context.replay_stream_id];
         Ok(match polled {
             (Adding::Added(publication), Adding::Added(subscription)) => Ok(Services {
                 aeron: aeron.clone(),
-                log_streams: [context.log_stream_id, context.replay_stream_id],
+                log_streams,
+                readers: Readers::new(context.service_count, log_streams),
                 publication,
                 subscription,
                 acks: Acks::of(context.service_count),
@@ -393,23 +398,32 @@ impl Services {
         self.acks.are_ours()
     }
 
-    /// Returns the id and position of the service that is furthest behind in the live log, among
-    /// those that read it. It scans all counters.
-    pub(super) fn slowest(&self, log: &Log) -> Option<(i32, i64)> {
+    /// Returns the position of the service that is furthest behind in the live log, among those that
+    /// read it. It scans all counters.
+    pub(super) fn slowest_position(&self, log: &Log) -> Option<i64> {
         let stream = (log.session_id(), self.log_streams[0]);
-        let position_of = |client_id| {
-            let its = |(of, reader, _): &_| (*of, *reader) == (stream, client_id);
-            positions(self.aeron.counters())
-                .find(its)
-                .map(|(.., at)| at)
-        };
-        let services = (0..).zip(self.acks.clients());
-        let read = services.filter_map(|(id, client_id)| Some((id, position_of(client_id?)?)));
-        read.min_by_key(|(_, position)| *position)
+        let is_service = |reader| self.acks.clients().any(|it| it == Some(reader));
+        let readers = positions(self.aeron.counters()).filter(|(of, ..)| *of == stream);
+        let services = readers.filter(|(_, reader, _)| is_service(*reader));
+        services.map(|(.., at)| at).min()
     }
 
-    pub(super) fn slowest_position(&self, log: &Log) -> Option<i64> {
-        self.slowest(log).map(|(_, position)| position)
+    /// Returns the id and position of the service that is furthest behind in any log. The position is
+    /// -1 for one that has yet to join a log, unless it reads another and the election `is_over`.
+    pub(super) fn furthest_behind(&mut self, is_over: bool) -> Option<(i32, i64)> {
+        self.readers
+            .find(self.aeron.counters(), self.acks.clients());
+        let known = self.readers.positions().filter_map(|(id, position)| {
+            let is_awaited = self.acks.unjoined().any(|it| it == id);
+            let position = position.filter(|_| is_over || !is_awaited);
+            Some((id, position.or_else(|| is_awaited.then_some(-1))?))
+        });
+        known.min_by_key(|(_, position)| *position)
+    }
+
+    /// Returns the lowest position of the services that `furthest_behind` has found reading a log.
+    pub(super) fn least_position(&self) -> Option<i64> {
+        self.readers.positions().filter_map(|(_, at)| at).min()
     }
 
     /// Whether all services have reached a snapshot's position and either captured their state

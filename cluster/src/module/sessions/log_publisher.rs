@@ -28,6 +28,8 @@ pub struct LogPublisher {
     publication: ExclusivePublication,
     leadership_term_id: i64,
     has_begun: bool,
+    /// Whether clients' messages must wait, because the services are too far behind.
+    pub(super) is_throttled: bool,
     /// The reserved value of the last client message, in which a driver can note its arrival.
     arrived_ns: i64,
 }
@@ -90,6 +92,7 @@ impl LogPublisher {
             publication,
             leadership_term_id,
             has_begun: false,
+            is_throttled: false,
             arrived_ns: 0,
         }
     }

@@ -183,6 +183,11 @@ impl Sessions {
         if session.is_for_queries {
             return self.queries.on_plain(session, message.payload, taken, time);
         }
+        if log.is_throttled {
+            // The client's keep-alives wait behind this message.
+            session.heard_ns = time.mono_ns;
+            return Action::Abort;
+        }
         // An exactly-once client puts each message's number into the timestamp (09 §19.4 O 3).
         let (number, start) = (message.header.timestamp.wrapping_abs(), log.position());
         let expected = self.callers.table.next_number(id);

@@ -63,8 +63,10 @@ impl JoinServices {
             return Ok(false);
         }
         let have_joined = needs.services.take_acks(self.log_position, channel)?;
+        // A follower reports nothing meanwhile, and gives the attempt up after a heartbeat timeout.
+        let wait_ns = LATE_NS.min(needs.context.leader_heartbeat_timeout.0 / 2);
         let may_go_on =
-            have_joined || now_ns >= requested_ns.saturating_add(LATE_NS) && self.leave_late(needs);
+            have_joined || now_ns >= requested_ns.saturating_add(wait_ns) && self.leave_late(needs);
         if may_go_on {
             needs.replays.on_joined(self.session_id);
         }
@@ -84,10 +86,14 @@ impl JoinServices {
     }
 
     /// Returns whether a leader should stop waiting for its services and let another member lead.
+    /// This is for Aeron's rules, under which members do not say whether they are late.
     pub(super) fn has_timed_out(&self, needs: &TaskNeeds<'_>) -> bool {
         let timeouts_ns = needs.context.leader_heartbeat_timeout.0 * ALONE_TIMEOUTS;
         let waited_ns = self.requested_ns.map_or(0, |at| needs.now.mono_ns - at);
         let has_others = needs.members.voter_count() > 1;
-        has_others && needs.services.read_from_archive() && waited_ns > timeouts_ns
+        !needs.context.rules.ours()
+            && has_others
+            && needs.services.read_from_archive()
+            && waited_ns > timeouts_ns
     }
 }

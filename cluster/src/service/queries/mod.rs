@@ -20,8 +20,8 @@ pub(super) use responder::Sink;
 
 use self::responder::{Progress, Responder, Turn};
 use super::{
-    buffer_pool::BufferPool, clustered_service::ClusteredService, error::ContainerError, log::burst::Burst,
-    output::Publisher, panics::read_only, state::ServiceState,
+    buffer_pool::BufferPool, clustered_service::ClusteredService, error::ContainerError,
+    log::burst::Burst, output::Publisher, panics::read_only, state::ServiceState,
 };
 use crate::consensus::{codecs::query, output::SERVICE_ID_OFFSET};
 

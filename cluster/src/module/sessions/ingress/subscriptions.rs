@@ -4,6 +4,7 @@
 use taranis_runtime::{clock::Now, retry_backoff::RetryBackoff};
 use taranis_transport::client::{ImageHandlers, Pending, Subscription};
 
+use super::throttle::Throttle;
 use crate::module::{
     channels,
     commands::toggles::Toggle,
@@ -11,7 +12,8 @@ use crate::module::{
     control::Activity,
     error::ModuleError,
     events::Event,
-    sessions::Ingress,
+    monitoring::waits::late_ns,
+    sessions::{Ingress, SessionRole},
 };
 
 const IPC: &str = "aeron:ipc";
@@ -21,7 +23,7 @@ const BACKOFF: RetryBackoff = RetryBackoff::new(100_000_000, 5_000_000_000);
 needs! {
     struct ClientIngressNeeds;
     mut: leader_log, sessions, notices, faults;
-    ref: aeron, context, own, log, now, control, counters, election;
+    ref: aeron, context, own, services, log, now, control, counters, election;
 }
 
 /// The component that receives the clients' messages.
@@ -29,6 +31,7 @@ needs! {
 pub(crate) struct ClientIngress {
     stream: Stream,
     backoff: RetryBackoff,
+    throttle: Throttle,
 }
 
 /// The state of the ingress subscription, which is open between elections.
@@ -58,10 +61,13 @@ impl ClientIngressNeeds<'_> {
 }
 
 impl Create for ClientIngress {
-    fn new(_: &mut ClientIngressNeeds<'_>) -> Self {
+    fn new(needs: &mut ClientIngressNeeds<'_>) -> Self {
+        // Overload alone must not make a member late.
+        let period_ns = late_ns(needs.election.settings()) / 2;
         Self {
             stream: Stream::None,
             backoff: BACKOFF,
+            throttle: Throttle::new(period_ns, needs.context.service_count),
         }
     }
 }
@@ -105,7 +111,12 @@ impl Component for ClientIngress {
         }
         let changes = usize::from(ingress.has_image_changes());
         let (sessions, time) = (&mut *needs.sessions, needs.log.time(*needs.now));
-        let role = needs.leader_log.session_role(needs.election.leads());
+        let mut role = needs.leader_log.session_role(needs.election.leads());
+        if let SessionRole::Leader(log) = &mut role {
+            let is_exempt = || !needs.context.rules.ours() || needs.control.has(Activity::Snapshot);
+            let (commit, applied) = (needs.log.applied(), || needs.services.least_position());
+            log.is_throttled = self.throttle.holds(commit, time.mono_ns, applied) && !is_exempt();
+        }
         let polled = sessions.poll_ingress(ingress, role, time);
         // An authorised client requests a snapshot as an operator would.
         for request in sessions.take_snapshot_requests() {

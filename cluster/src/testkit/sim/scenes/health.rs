@@ -85,7 +85,7 @@ fn are_all_fine(stage: &Stage) -> bool {
 }
 
 /// Keeps the members from giving up on each other before they report a problem.
-fn be_patient(settings: &mut NodeSettings) {
+pub(super) fn be_patient(settings: &mut NodeSettings) {
     settings.cluster.context.leader_heartbeat_timeout = Nanos(10_000_000_000);
     settings.cluster.context.startup_canvass_timeout = Nanos(20_000_000_000);
 }

@@ -4,7 +4,7 @@ use taranis_runtime::config::Bytes;
 
 use super::{
     fixtures::stage::{ALL, Stage},
-    health::{REPORT_NS, condition, limit_datagrams},
+    health::{REPORT_NS, be_patient, condition, limit_datagrams},
 };
 use crate::node::NodeSettings;
 
@@ -34,7 +34,10 @@ fn an_existing_log_keeps_its_mtu_on_restarted_and_new_members() {
     let mut stage = Stage::new(1);
     let new = (stage.start_all() + 1) % 3;
     stage.purge(&ALL);
-    stage.set = lower;
+    stage.set = |settings| {
+        lower(settings);
+        be_patient(settings);
+    };
     for member in ALL {
         stage.terminate(member);
         if member == new {

@@ -3,6 +3,7 @@
 mod absent_members;
 mod backfill;
 mod crowd;
+mod panics;
 mod queues;
 mod stream;
 mod window;

@@ -7,6 +7,7 @@ mod failovers;
 mod handovers;
 mod overruns;
 pub(super) mod pauses;
+mod progress;
 mod roll_backs;
 mod stalled_log;
 #[cfg(test)]

@@ -7,6 +7,7 @@ use taranis_runtime::sim::Act;
 use taranis_transport::{client::Counter, counters::type_id};
 
 use crate::{
+    node::NodeSettings,
     service::{ClientSession, Cluster, ClusteredService, ServiceError, Snapshot},
     testkit::sim::{
         machine::Machine,
@@ -104,9 +105,13 @@ struct Scene {
 }
 
 impl Scene {
-    fn start(mut stage: Stage) -> Self {
+    fn start(stage: Stage) -> Self {
+        Self::start_with(stage, |settings| settings.cluster.context.service_count = 2)
+    }
+
+    fn start_with(mut stage: Stage, set: fn(&mut NodeSettings)) -> Self {
         stage.service = |_| Box::new(Ledger::default());
-        stage.set = |settings| settings.cluster.context.service_count = 2;
+        stage.set = set;
         ALL.into_iter().for_each(|member| stage.start(member));
         stage.cluster.run_for(SECOND_NS / 50);
         let services = ALL.map(|member| {
@@ -186,7 +191,13 @@ fn clients_are_served_while_a_snapshot_waits_for_a_service() {
     let mut stage = Stage::new(1);
     // This log does not fill up while the service is stopped.
     stage.log_channel = "aeron:udp?term-length=4m";
-    let mut scene = Scene::start(stage);
+    // The service continues before its leader would give way.
+    let mut scene = Scene::start_with(stage, |settings| {
+        let context = &mut settings.cluster.context;
+        context.service_count = 2;
+        context.leader_heartbeat_timeout.0 = 10 * SECOND_NS.cast_signed();
+        context.startup_canvass_timeout.0 = 20 * SECOND_NS.cast_signed();
+    });
     let leader = scene.leader;
     let of_all = |stage: &Stage, type_id| ALL.map(|member| stage.counter(member, type_id));
     let toggle = |stage: &Stage| stage.counter(leader, type_id::CLUSTER_CONTROL_TOGGLE);

@@ -1,0 +1,44 @@
+//! Follows how far each service has read the log, through its subscriber position counter.
+
+use taranis_runtime::mem::counters::{CountersReader, ReadableCounter};
+
+use super::replays::subscribers;
+
+/// The counter with which each service was last seen reading the log, by service id.
+#[derive(Debug)]
+pub(super) struct Readers {
+    /// The stream ids of the live log and of its replays.
+    streams: [i32; 2],
+    counters: Vec<Option<ReadableCounter>>,
+}
+
+impl Readers {
+    pub(super) fn new(service_count: usize, streams: [i32; 2]) -> Self {
+        let counters = (0..service_count).map(|_| None).collect();
+        Self { streams, counters }
+    }
+
+    /// Looks for the counters of the services that have left a log. Only that scans all counters.
+    pub(super) fn find(
+        &mut self,
+        all: &CountersReader,
+        clients: impl Iterator<Item = Option<i64>>,
+    ) {
+        for (known, client_id) in self.counters.iter_mut().zip(clients) {
+            if known.as_ref().is_some_and(ReadableCounter::is_alive) {
+                continue;
+            }
+            let its = subscribers(all).filter(|((_, stream_id), counter)| {
+                self.streams.contains(stream_id) && Some(counter.owner_id()) == client_id
+            });
+            let slowest = its.min_by_key(|(_, counter)| counter.value());
+            *known = slowest.and_then(|(_, counter)| all.readable(counter.id()));
+        }
+    }
+
+    /// Returns each service's id, and its position if it reads a log.
+    pub(super) fn positions(&self) -> impl Iterator<Item = (i32, Option<i64>)> {
+        let position = |it: &Option<ReadableCounter>| it.as_ref()?.get_if_alive();
+        (0..).zip(self.counters.iter().map(position))
+    }
+}

@@ -1,0 +1,177 @@
+//! Tests that leadership depends on progress (09 §19.4 L).
+
+use taranis_runtime::config::Nanos;
+
+use crate::{
+    consensus::rules::Rules,
+    node::{NodeSettings, ThreadingMode},
+    testkit::sim::scenes::{
+        fixtures::stage::{ALL, Stage},
+        health::{REPORT_NS, causes, condition},
+        slow_names::SECOND_NS,
+    },
+};
+
+const TIMEOUT_NS: u64 = SECOND_NS;
+const FOR_GOOD_NS: u64 = 3_600 * SECOND_NS;
+
+type Hang = fn(&mut Stage, usize, u64);
+
+fn hang_service(stage: &mut Stage, member: usize, ns: u64) {
+    let cluster = &mut stage.cluster;
+    cluster.machines[member].stall_service(&mut cluster.simulation, ns);
+}
+
+fn hang_disk(stage: &mut Stage, member: usize, ns: u64) {
+    let host = stage.cluster.host(member);
+    stage.cluster.simulation.stall_disk(host, ns);
+}
+
+fn set_timeout(settings: &mut NodeSettings) {
+    settings.cluster.context.leader_heartbeat_timeout = Nanos(TIMEOUT_NS.cast_signed());
+    settings.cluster.context.startup_canvass_timeout = Nanos(2 * TIMEOUT_NS.cast_signed());
+}
+
+/// Starts a cluster whose log never fills up, and returns its leader too.
+fn start(set: fn(&mut NodeSettings)) -> (Stage, usize) {
+    let mut stage = Stage::new(1);
+    (stage.mode, stage.set) = (ThreadingMode::Dedicated, set);
+    stage.log_channel = "aeron:udp?term-length=4m";
+    let leader = stage.start_all();
+    (stage, leader)
+}
+
+fn start_serving() -> (Stage, usize) {
+    let (mut stage, leader) = start(set_timeout);
+    stage.call(1);
+    stage.settle();
+    (stage, leader)
+}
+
+fn term(stage: &mut Stage, member: usize) -> i64 {
+    stage.cluster.observer.shown(member).unwrap().term
+}
+
+/// Sends a message, and asserts that nobody begins a term within three heartbeat timeouts.
+#[track_caller]
+fn assert_stays(stage: &mut Stage, leader: usize) {
+    let before = term(stage, leader);
+    stage.calls.left.set(1);
+    stage.cluster.run_for(3 * TIMEOUT_NS);
+    assert_eq!(stage.cluster.observer.leader(), Some(leader));
+    assert_eq!(term(stage, leader), before);
+}
+
+#[test]
+fn a_leader_whose_service_or_disk_hangs_gives_way_after_one_heartbeat_timeout() {
+    for hang in [hang_service as Hang, hang_disk] {
+        let (mut stage, leader) = start_serving();
+        hang(&mut stage, leader, 2 * TIMEOUT_NS);
+        stage.call(1);
+        let waited_ns = stage.calls.longest_ns.get().unsigned_abs();
+        let expected = TIMEOUT_NS..TIMEOUT_NS * 13 / 10;
+        assert!(expected.contains(&waited_ns), "{waited_ns}");
+        stage.cluster.run_for(2 * TIMEOUT_NS);
+        assert_ne!(stage.settle(), leader);
+    }
+}
+
+#[test]
+fn members_that_are_equally_slow_keep_their_leader() {
+    for hang in [hang_service as Hang, hang_disk] {
+        let (mut stage, leader) = start_serving();
+        let before = term(&mut stage, leader);
+        for member in ALL {
+            // The leader is the last to go on.
+            let more_ns = u64::from(member == leader) * TIMEOUT_NS / 4;
+            hang(&mut stage, member, 3 * TIMEOUT_NS + more_ns);
+        }
+        stage.call(1);
+        assert_eq!((stage.settle(), term(&mut stage, leader)), (leader, before));
+    }
+}
+
+#[test]
+fn a_leader_whose_disk_hangs_stays_if_the_others_are_no_quorum() {
+    let (mut stage, leader) = start_serving();
+    stage.kill((leader + 1) % 3);
+    hang_disk(&mut stage, leader, FOR_GOOD_NS);
+    assert_stays(&mut stage, leader);
+}
+
+#[test]
+fn a_leader_whose_service_hangs_needs_only_one_successor() {
+    let (mut stage, leader) = start_serving();
+    stage.kill((leader + 1) % 3);
+    hang_service(&mut stage, leader, FOR_GOOD_NS);
+    stage.call(2);
+    assert_eq!(stage.cluster.observer.leader(), Some((leader + 2) % 3));
+}
+
+#[test]
+fn under_aerons_rules_a_leader_whose_disk_hangs_stays() {
+    let (mut stage, leader) = start(|settings| {
+        set_timeout(settings);
+        settings.cluster.context.rules = Rules::Aeron;
+    });
+    stage.call(1);
+    hang_disk(&mut stage, leader, FOR_GOOD_NS);
+    assert_stays(&mut stage, leader);
+}
+
+#[test]
+fn a_follower_whose_service_hangs_succeeds_neither_a_dead_nor_a_stopped_leader() {
+    for end in [Stage::kill, Stage::terminate] {
+        for (hung, sound) in [(1, 2), (2, 1)] {
+            let (mut stage, leader) = start_serving();
+            let before = term(&mut stage, leader);
+            hang_service(&mut stage, (leader + hung) % 3, FOR_GOOD_NS);
+            stage.call(1);
+            stage.cluster.run_for(TIMEOUT_NS / 2);
+            end(&mut stage, leader);
+            stage.call(1);
+            let sound = (leader + sound) % 3;
+            assert_eq!(stage.cluster.observer.leader(), Some(sound));
+            assert_eq!(term(&mut stage, sound), before + 1);
+        }
+    }
+}
+
+/// Nothing shows that the service hangs until its member has won.
+#[test]
+fn a_new_leader_whose_service_does_not_join_gives_way() {
+    for (hung, sound) in [(1, 2), (2, 1)] {
+        let (mut stage, leader) = start_serving();
+        hang_service(&mut stage, (leader + hung) % 3, FOR_GOOD_NS);
+        stage.kill(leader);
+        stage.call(1);
+        assert_eq!(stage.cluster.observer.leader(), Some((leader + sound) % 3));
+    }
+}
+
+#[test]
+fn a_member_whose_service_hangs_is_not_healthy_until_it_has_caught_up() {
+    let (mut stage, leader) = start_serving();
+    hang_service(&mut stage, leader, REPORT_NS + TIMEOUT_NS);
+    stage.calls.left.set(1);
+    stage.cluster.run_for(REPORT_NS);
+    assert_eq!(causes(&stage, leader), ["service_not_reading"]);
+    let are_healthy = |stage: &Stage| ALL.map(|it| condition(stage, it).is_healthy);
+    assert_eq!(are_healthy(&stage), ALL.map(|it| it != leader));
+    stage.until("all are healthy", |stage| are_healthy(stage) == [true; 3]);
+}
+
+#[test]
+fn a_backlog_back_pressures_clients_long_before_the_log_is_full() {
+    let (mut stage, leader) = start(set_timeout);
+    let unsent = stage.start_streamer();
+    unsent.add(1);
+    stage.until("it is applied", |stage| stage.count() == 1);
+    (ALL.into_iter()).for_each(|member| hang_service(&mut stage, member, 2 * TIMEOUT_NS));
+    unsent.add(400);
+    stage.cluster.run_for(TIMEOUT_NS);
+    let shown = stage.cluster.observer.shown(leader).unwrap();
+    assert!(shown.commit_position < 512 << 10, "{shown:?}");
+    stage.until("all is applied", |stage| stage.count() == 401);
+    assert_eq!(stage.settle(), leader);
+}
