@@ -28,7 +28,7 @@ use super::{
     coverage::{Branch, Coverage},
     error::SimError,
     options::Options,
-    plan::{Constraints, Fault, Known, Plan},
+    plan::{Constraints, Fault, Plan},
 };
 use crate::{service::ClusteredService, testkit::demo::Application};
 
@@ -240,8 +240,7 @@ impl<'p> Scenario<'p> {
         } else {
             rules.release_leader();
         }
-        let is_excused = self.plan.avoids(Known::SickLeaderStays) && kinds().any(|it| it.sickens());
-        let owed = self.clients.unanswered().filter(|_| !is_excused);
+        let owed = self.clients.unanswered();
         let waited_ns = self.serving.waited_ns(now_ns, &voters, owed);
         self.coverage.on_wait(waited_ns);
         if waited_ns <= SERVE_NS {
