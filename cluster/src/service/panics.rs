@@ -1,15 +1,19 @@
-//! Limits the harm of a panic in a callback that cannot change the replicated state.
+//! Limits the harm of a panic in a service's callback.
 //!
 //! A callback that takes `&self` fails alone. A panic in a snapshot stops its node, because that
 //! callback may have changed the service. While the stack unwinds, a guard notes the snapshot in the
-//! service's mark file. The next process reads that note and leaves the snapshot out.
+//! service's mark file. The next process reads that note and leaves the snapshot out. A panic while the
+//! log is applied stops the node too, and names its entry.
 
 use std::{
-    panic::{AssertUnwindSafe, catch_unwind},
+    any::Any,
+    panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
     thread,
 };
 
-use taranis_runtime::mem::Region;
+use taranis_runtime::{clock::Now, mem::Region};
+
+use super::state::ServiceState;
 
 /// The offset in the panic note of the cluster time of the last snapshot that panicked. A time of
 /// zero means none.
@@ -22,6 +26,23 @@ const CHECK_AT: usize = 0;
 #[inline]
 pub(super) fn read_only<T>(callback: impl FnOnce() -> T) -> Option<T> {
     catch_unwind(AssertUnwindSafe(callback)).ok()
+}
+
+/// Records which entry of the log the service has panicked on, and continues the panic with that text.
+#[cold]
+pub(super) fn name_entry(state: &mut ServiceState, now: Now, panic: &(dyn Any + Send)) -> ! {
+    let text = panic.downcast_ref::<String>().map(String::as_str);
+    let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
+    let at = state.standing().log_position;
+    let text = format!(
+        "{}, while the service applied the entry at log position {at}. To see that entry, run \
+         `taranis cluster log --uncommitted --from {at} --to {at}` with this node's --config",
+        text.unwrap_or("no message")
+    );
+    if let Some(mark) = state.mark() {
+        mark.record(now, &format!("panicked: {text}"));
+    }
+    resume_unwind(Box::new(text))
 }
 
 /// The panics of earlier processes, and the place to note the next one.

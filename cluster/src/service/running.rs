@@ -1,6 +1,8 @@
 //! The duty cycle of a container whose service has started (09 §14.2). It handles commands from the
 //! consensus module, reads the log, sends acknowledgements and terminates the service.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
 use taranis_runtime::cycle::Cycle;
 use taranis_transport::log::{Action, ImageAssembler};
 
@@ -11,6 +13,7 @@ use super::{
     log::{JoinedLog, Joining, burst::Burst, commit::CommitPosition},
     module::{ControlAdapter, ControlCommand, Join, Termination},
     output::Publisher,
+    panics::name_entry,
     queries::Queries,
     snapshot::Snapshots,
     state::{CallbackFailure, ServiceState},
@@ -409,13 +412,16 @@ impl Running {
             peers: cycle,
             snapshots: &mut self.snapshots,
         };
-        let polled = log.poll(committed, share, &mut self.assembler, |event| {
-            let applied = dispatch.on_event(event.payload, event.header.position);
-            applied.unwrap_or_else(|cause| {
-                broken = Some(cause);
-                Action::Abort
+        let polled = catch_unwind(AssertUnwindSafe(|| {
+            log.poll(committed, share, &mut self.assembler, |event| {
+                let applied = dispatch.on_event(event.payload, event.header.position);
+                applied.unwrap_or_else(|cause| {
+                    broken = Some(cause);
+                    Action::Abort
+                })
             })
-        });
+        }));
+        let polled = polled.unwrap_or_else(|panic| name_entry(&mut self.state, cycle.now, &*panic));
         if let Some(cause) = broken {
             return Err(cause.into());
         }

@@ -18,7 +18,7 @@ use crate::{harness::TIMEOUT, with_a_java_service::service_as};
 
 const SNAPSHOTS: &str = "cluster.snapshot_interval=1s";
 
-/// A service that panics where `panics_in` says: in `on_take_snapshot`, in `digest`, or while it
+/// A service that panics where `panics_in` says: in `on_take_snapshot`, in `digest`, in a `timer`, or while it
 /// produces the snapshot's messages (`pieces`). Otherwise it does not support snapshots. It reports
 /// when its member becomes the leader.
 struct Fragile {
@@ -45,6 +45,11 @@ impl ClusteredService for Fragile {
         // Cause an event in the next second of cluster time, which makes the container ask for the
         // service's digest, a hash of its state.
         cluster.schedule_timer(1, cluster.time() + 1_000)?;
+        Ok(())
+    }
+
+    fn on_timer_event(&mut self, _: &mut Cluster<'_>, _: i64, _: i64) -> Result<(), ServiceError> {
+        assert_ne!(self.panics_in, "timer", "a planted panic");
         Ok(())
     }
 
@@ -150,6 +155,21 @@ fn a_panic_in_the_digest_is_recorded_and_stops_nothing() {
         text.contains("digest() panicked") && text.contains("does not support snapshots")
     });
     node.stop().unwrap();
+}
+
+#[test]
+fn a_panic_on_an_entry_of_the_log_names_that_entry() {
+    let directories = Directories::new("panic-timer");
+    let (panics_in, (leads, _has_led)) = ("timer", channel());
+    let node = directories.start(&[], Fragile { panics_in, leads });
+    let reason = until("the node stops", || node.reason());
+    drop(node.wait());
+    let logs = ErrorLogs::find(&directories.disk.join("cluster")).unwrap();
+    for text in [reason.why, logs.to_text()] {
+        // The term's first event takes 96 bytes, and the timer's 64.
+        let names_it = text.contains("cluster log --uncommitted --from 160 --to 160");
+        assert!(names_it && text.contains("a planted panic"), "{text}");
+    }
 }
 
 #[test]
