@@ -1,5 +1,4 @@
-//! Tests that run the saved plans. Those in `plans` have failed once, and must pass. Those in `known`
-//! show the faults that are not fixed yet, and must fail as their first line says.
+//! A test that runs the saved plans. Each has failed once, and must pass.
 
 use std::{fs, path::Path};
 
@@ -10,11 +9,9 @@ use taranis_cluster::{
 
 use crate::{application::auction, auction::Auction};
 
-/// Returns the name and the text of each plan in a folder.
-fn plans_in(folder: &str) -> Vec<(String, String)> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("tests/sim")
-        .join(folder);
+/// Returns the name and the text of each saved plan.
+fn plans() -> Vec<(String, String)> {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/sim/plans");
     let read = |entry: std::io::Result<fs::DirEntry>| {
         let path = entry.unwrap().path();
         let name = path.file_stem().unwrap().to_str().unwrap().to_owned();
@@ -32,28 +29,11 @@ fn run(name: &str, text: &str) -> Result<Outcome, SimError> {
 
 #[test]
 fn every_plan_that_has_failed_once_passes() {
-    for (name, text) in plans_in("plans") {
+    for (name, text) in plans() {
         assert_eq!(
             run(&name, &text).err().map(|it| it.to_string()),
             None,
             "{name}"
-        );
-    }
-}
-
-/// Any change in timing changes what a seed does, so a plan may fail with any of a few seeds.
-#[test]
-fn every_plan_of_a_known_fault_still_fails() {
-    for (name, text) in plans_in("known") {
-        let expected = text.lines().next().unwrap().strip_prefix("# ").unwrap();
-        let others = (1..20).map(|seed| format!("{text}seed {seed}"));
-        let mut runs = [text.clone()]
-            .into_iter()
-            .chain(others)
-            .map(|it| run(&name, &it));
-        assert!(
-            runs.any(|it| it.is_err_and(|it| it.to_string().contains(expected))),
-            "{name} no longer fails with `{expected}`; move it to `plans` and update `known.rs`"
         );
     }
 }

@@ -59,7 +59,7 @@ pub(crate) struct Sim {
     #[arg(long, value_name = "N", value_parser = number::<u64>(1..=1_000_000_000), group = "many")]
     fresh: Option<u64>,
     /// Run the plan in this file.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["seed", "many", "bids", "members", "flip", "plant", "known_faults"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["seed", "many", "bids", "members", "flip", "plant"])]
     plan: Option<PathBuf>,
     /// Print the plan instead of running it.
     #[arg(long, conflicts_with_all = ["many", "shrink", "report"])]
@@ -92,9 +92,6 @@ pub(crate) struct Sim {
     /// unknown name lists all bugs.
     #[arg(long, value_name = "BUG")]
     plant: Option<Bug>,
-    /// Do not avoid the faults of Taranis that are known and not fixed yet.
-    #[arg(long)]
-    known_faults: bool,
 }
 
 impl Sim {
@@ -155,7 +152,6 @@ impl Sim {
             bids: self.bids,
             flipped: self.flip,
             bug: self.plant,
-            meets_known_faults: self.known_faults,
         };
         Plan::draw(seed, &constraints)
     }
@@ -252,7 +248,6 @@ impl Sim {
             self.members.map(|members| format!(" --members {members}")),
             self.flip.map(|index| format!(" --flip {index}")),
             self.plant.map(|bug| format!(" --plant {bug}")),
-            self.known_faults.then(|| " --known-faults".to_owned()),
         ];
         format!(
             "sim --seed {seed}{}",
@@ -393,7 +388,7 @@ mod tests {
 
     #[test]
     fn the_command_to_repeat_a_seed_draws_the_same_plan() {
-        let flags = " --bids 70 --members 1 --flip 5 --plant leaky-cuts --known-faults";
+        let flags = " --bids 70 --members 1 --flip 5 --plant leaky-cuts";
         for many in [flags, ""].map(|flags| sim(&format!("sim --seeds 1..9{flags}"))) {
             let again = sim(&many.again(7));
             assert!(!again.has_many_runs() && !again.quiet);

@@ -8,7 +8,7 @@ use taranis_runtime::{
     cycle::Rng,
 };
 
-use super::{Fault, Feature, Kind, Known, Plan, Shape, Target};
+use super::{Fault, Feature, Kind, Plan, Shape, Target};
 use crate::{node::ThreadingMode, testkit::sim::bug::Bug};
 
 /// Mixed into the seed so that the plan's random numbers differ from the simulator's.
@@ -34,8 +34,6 @@ pub struct Constraints {
     pub flipped: Option<usize>,
     /// A bug that the run's checks should find.
     pub bug: Option<Bug>,
-    /// Whether the plan may meet the faults of Taranis that are known.
-    pub meets_known_faults: bool,
 }
 
 /// How many voters a drawn fault hits.
@@ -56,12 +54,10 @@ impl Plan {
             seed,
             shape: shape(&mut rng, constraints),
             features: Vec::new(),
-            avoided: Known::ALL.to_vec(),
             bug: constraints.bug,
             flipped: constraints.flipped,
             faults: Vec::new(),
         };
-        plan.avoided.retain(|_| !constraints.meets_known_faults);
         for &feature in Feature::ALL {
             let is_drawn = rng.u8(..100) < percent_with(feature);
             let is_wanted = plan.bug.and_then(|bug| is_needed(feature, bug));

@@ -5,14 +5,13 @@
 
 mod draw;
 mod kind;
-mod known;
 mod shrink;
 mod text;
 
 use taranis_runtime::config::{Bytes, Nanos};
 
+pub(super) use self::kind::Kind;
 pub use self::{draw::Constraints, shrink::shrink_plan};
-pub(super) use self::{kind::Kind, known::Known};
 use super::bug::Bug;
 use crate::node::ThreadingMode;
 
@@ -59,8 +58,6 @@ pub struct Plan {
     pub(super) seed: u64,
     pub(super) shape: Shape,
     pub(super) features: Vec<Feature>,
-    /// The faults of Taranis that the run keeps clear of.
-    pub(super) avoided: Vec<Known>,
     pub(super) bug: Option<Bug>,
     /// The index of a bid in which one bit is flipped.
     pub(super) flipped: Option<usize>,
@@ -155,10 +152,6 @@ impl Plan {
 
     pub(super) fn has_fault(&self, kinds: &[Kind]) -> bool {
         self.faults.iter().any(|it| kinds.contains(&it.kind))
-    }
-
-    pub(super) fn avoids(&self, known: Known) -> bool {
-        self.avoided.contains(&known)
     }
 
     pub(super) const fn majority(&self) -> usize {

@@ -4,10 +4,10 @@ use std::{fmt, ops::RangeInclusive};
 
 use taranis_runtime::config::{Bytes, ConfigError, Nanos, Setting, nearest};
 
-use super::{Fault, Feature, Kind, Known, Plan, Shape, Target, VOTERS_MAX, draw::MODES};
+use super::{Fault, Feature, Kind, Plan, Shape, Target, VOTERS_MAX, draw::MODES};
 use crate::node::ThreadingMode;
 
-const KEYS: [&str; 15] = [
+const KEYS: [&str; 14] = [
     "seed",
     "voters",
     "bids",
@@ -19,7 +19,6 @@ const KEYS: [&str; 15] = [
     "segment-length",
     "link-faults-ppm",
     "features",
-    "avoid",
     "plant",
     "flip",
     "at",
@@ -51,7 +50,6 @@ impl Plan {
                 link_faults_ppm: 0,
             },
             features: Vec::new(),
-            avoided: Vec::new(),
             bug: None,
             flipped: None,
             faults: Vec::new(),
@@ -98,7 +96,6 @@ impl Plan {
             "segment-length" => shape.segment_length = length(value)?,
             "link-faults-ppm" => shape.link_faults_ppm = number(value, 0..=100_000)?,
             "features" => self.features.extend(variants(values, Feature::ALL)?),
-            "avoid" => self.avoided.extend(variants(values, Known::ALL)?),
             "plant" => {
                 let allowed = |_| bad(value, "a bug that `--plant` takes");
                 self.bug = Some(value.parse().map_err(allowed)?);
@@ -230,7 +227,6 @@ impl fmt::Display for Plan {
             writeln!(f, "{key} {value}")?;
         }
         write_list(f, "features", &self.features)?;
-        write_list(f, "avoid", &self.avoided)?;
         write_list(f, "plant", self.bug.as_slice())?;
         write_list(f, "flip", self.flipped.as_slice())?;
         self.faults.iter().try_for_each(|it| writeln!(f, "{it}"))
@@ -269,7 +265,6 @@ mod tests {
             let constraints = Constraints {
                 flipped: (seed % 3 == 0).then_some(7),
                 bug: (seed % 4 == 0).then_some(Bug::LeakyCuts),
-                meets_known_faults: seed % 2 == 0,
                 ..Constraints::default()
             };
             let plan = Plan::draw(seed, &constraints);

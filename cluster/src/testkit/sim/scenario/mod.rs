@@ -63,7 +63,6 @@ pub fn run_planted(
         bids: Some(options.bids),
         flipped: options.flipped,
         bug,
-        meets_known_faults: false,
     };
     let plan = Plan::draw(options.seed, &constraints);
     run_plan(&plan, options.application, options.service, trace).0
