@@ -30,7 +30,7 @@ sbe::messages! {
     }
 
     /// A member's state, and what it knows about the other members.
-    Report<'a> = 1041 version 20, block 240 {
+    Report<'a> = 1041 version 20, block 248 {
         token: i64,
         challenge: i64,
         cluster_id: i32,
@@ -72,6 +72,7 @@ sbe::messages! {
         /// The output that the member lacks, and how much of it it still expects to get.
         missing_output_bytes: i64 = since 20 or 0,
         awaited_output_bytes: i64 = since 20 or 0,
+        unverified_bytes: i64 = since 20 or 0,
         ;
         members: Group<'a, Peer<'a>>,
         version: &'a str,
@@ -181,6 +182,7 @@ impl Report<'_> {
             damaged: self.damaged_bytes?,
             found: self.found_bytes?,
             repaired: self.repaired_bytes?,
+            unverified: self.unverified_bytes,
             requests: self.scrub_requests?,
             requests_done: self.scrub_requests_done?,
             scrub_age_ms: self.scrub_age_ms,

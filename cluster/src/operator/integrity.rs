@@ -21,6 +21,8 @@ pub(crate) struct Integrity {
     pub(crate) damaged: i64,
     pub(crate) found: i64,
     pub(crate) repaired: i64,
+    /// The data without checksums that the last scrub has met.
+    pub(crate) unverified: i64,
     pub(crate) scrub_age_ms: Option<i64>,
     pub(crate) requests: i64,
     pub(crate) requests_done: i64,
@@ -35,6 +37,7 @@ impl Integrity {
             damaged: value(IntegrityCounter::DamagedBytes)?,
             found: value(IntegrityCounter::FoundBytes)?,
             repaired: value(IntegrityCounter::RepairedBytes)?,
+            unverified: value(IntegrityCounter::UnverifiedBytes).unwrap_or(0),
             scrub_age_ms: (ended_ms > 0).then(|| now_ms.saturating_sub(ended_ms).max(0)),
             requests: value(IntegrityCounter::ScrubRequests)?,
             requests_done,
@@ -55,6 +58,17 @@ impl Integrity {
         let (found, repaired) = (size(self.found), size(self.repaired));
         let age = age.as_deref().unwrap_or("none yet");
         Some(format!("{age} ({found} found, {repaired} repaired)"))
+    }
+
+    /// Describes the data that a scrub cannot verify, if there is any.
+    pub(crate) fn unverified_text(self) -> Option<String> {
+        let text = || {
+            format!(
+                "{} have no checksums, and are not verified",
+                size(self.unverified)
+            )
+        };
+        (self.unverified > 0).then(text)
     }
 
     /// Describes the damage that is not repaired, and what to do.

@@ -60,7 +60,7 @@ impl PendingScrub {
             Some(it) if it.requests == 0 => Some(("failed", "it has restarted".into())),
             // A later request restarts the pass, so all requests end together.
             Some(it) if it.requests_done >= it.requests => match it.problem() {
-                None => Some(("ok", String::new())),
+                None => Some(("ok", it.unverified_text().unwrap_or_default())),
                 Some(problem) => {
                     let repair = self.repair.get_or_insert_with(|| Wait::of(GRACE));
                     (repair.is_over() || wait.is_over()).then_some(("damaged", problem))
@@ -121,6 +121,20 @@ pub fn scrub_node(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_scrub_says_how_much_it_could_not_verify() {
+        let figures = Integrity {
+            unverified: 96,
+            requests: 1,
+            requests_done: 1,
+            ..Integrity::default()
+        };
+        let mut scrub = PendingScrub::new(None, None);
+        assert!(scrub.poll(Some(figures), Wait::of(Duration::MAX)));
+        let detail = "96 bytes have no checksums, and are not verified";
+        assert_eq!(scrub.result, Some(("ok", detail.to_owned())));
+    }
 
     #[test]
     fn only_a_scrub_that_has_ended_without_damage_succeeds() {

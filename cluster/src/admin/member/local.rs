@@ -149,6 +149,7 @@ impl Local {
             highest_version,
             missing_output_bytes: vitals.output_gap.missing,
             awaited_output_bytes: vitals.output_gap.awaited,
+            unverified_bytes: integrity.map_or(0, |it| it.unverified),
             members: peers.as_slice().into(),
             version: env!("CARGO_PKG_VERSION"),
         };

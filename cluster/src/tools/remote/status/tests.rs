@@ -45,6 +45,7 @@ fn report<'a>(member_id: i32, election: Code, peers: &'a [Peer<'a>]) -> Report<'
         highest_version: 1,
         missing_output_bytes: 0,
         awaited_output_bytes: 0,
+        unverified_bytes: 0,
         damaged_bytes: None,
         found_bytes: None,
         repaired_bytes: None,
