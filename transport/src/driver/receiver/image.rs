@@ -21,7 +21,7 @@ use crate::{
     },
     frame::{
         DataDatagram, ErrorFrame, GroupTag, Nak, ResponseSetup, Rttm, StatusMessage, StreamState,
-        limits::MAX_ERROR_FRAME_LENGTH,
+        limits::{FRAME_ALIGNMENT, MAX_ERROR_FRAME_LENGTH},
     },
     log::{Gap, GapScanner, Inserted, Inserter, LogBuffer, LogError, StatusWriter},
 };
@@ -288,7 +288,9 @@ impl Image {
         self.complete = end;
         // If this closed a gap, advance over the data that arrived beyond it, up to the next gap.
         while self.complete < self.highest {
-            let rebuilt = self.gaps.scan(self.complete, self.highest);
+            // A longer scan would also measure the next gap, which may be as long as a term.
+            let limit = self.complete + i64::from(FRAME_ALIGNMENT);
+            let rebuilt = self.gaps.scan(self.complete, limit);
             self.complete = rebuilt.position;
             if rebuilt.gap.is_some() {
                 break;

@@ -51,6 +51,11 @@ impl LossDetector {
         }
     }
 
+    /// Returns whether gaps are requested from the sender, and not filled.
+    pub(crate) fn sends_naks(&self) -> bool {
+        self.delay != NakDelay::None
+    }
+
     /// Returns whether the last scan found a gap that the previous scan had not.
     pub(crate) fn has_found_loss(&self) -> bool {
         self.is_new

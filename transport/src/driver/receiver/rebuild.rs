@@ -15,6 +15,9 @@ use crate::{
     log::{Cleaner, GapScanner, Rebuilt},
 };
 
+/// The length of the first part of a gap, which every scan examines.
+const MEASURED_ALWAYS: i64 = 32 << 10;
+
 /// The initial state and settings of an image's rebuild tracking.
 #[derive(Debug)]
 pub(crate) struct RebuildSettings {
@@ -37,6 +40,8 @@ pub(crate) struct Rebuild {
     cleaner: Option<Cleaner>,
     /// Whether the next window update must be published, however small the change.
     is_urgent: bool,
+    /// The position at which the last long gap ended when it was measured.
+    long_gap_end: i64,
 }
 
 impl Rebuild {
@@ -52,12 +57,33 @@ impl Rebuild {
             congestion: settings.congestion,
             cleaner: settings.cleaner,
             is_urgent: true,
+            long_gap_end: 0,
         }
     }
 
     /// Returns the end of the contiguous data after `from`, and the first gap beyond it.
     pub(crate) fn scan(&self, from: i64, high_water_mark: i64) -> Rebuilt {
         self.scanner.scan(from, high_water_mark)
+    }
+
+    /// Like [`Self::scan`], but measures a long gap only once, and not for every datagram that shortens
+    /// it. The result may therefore include data that has since arrived far inside the gap.
+    pub(crate) fn scan_for_nak(&mut self, from: i64, high_water_mark: i64) -> Rebuilt {
+        let end_of = |found: Rebuilt| found.gap.map(|it| found.position + i64::from(it.length));
+        let limit = from + MEASURED_ALWAYS;
+        if limit < self.long_gap_end {
+            let mut near = self.scan(from, limit);
+            let is_long = end_of(near) == Some(limit);
+            if let Some(gap) = &mut near.gap {
+                if is_long {
+                    gap.length += (self.long_gap_end - limit) as i32;
+                }
+                return near;
+            }
+        }
+        let found = self.scan(from, high_water_mark);
+        self.long_gap_end = end_of(found).unwrap_or(0);
+        found
     }
 
     /// Lets congestion control adapt the window. A static window does not change.
@@ -99,5 +125,47 @@ impl Rebuild {
     /// Returns the current receiver window, in bytes.
     pub(crate) fn window(&self) -> i32 {
         self.congestion.window()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use taranis_runtime::mem::Region;
+
+    use super::*;
+    use crate::{
+        driver::receiver::image_tests::{TERM, datagram},
+        log::{
+            Constants, Kind, LogBuffer,
+            layout::{PAGE_SIZE_MIN, log_length},
+        },
+    };
+
+    #[test]
+    fn a_long_gap_is_not_measured_again_while_data_arrives_at_its_start() {
+        let constants = Constants {
+            kind: Kind::Image,
+            ..Constants::default()
+        };
+        let region = Region::heap(log_length(TERM, PAGE_SIZE_MIN));
+        let mut log = LogBuffer::create(region, constants, 0).unwrap();
+        let mut inserter = log.take_inserter().unwrap();
+        let settings = RebuildSettings {
+            join_position: 0,
+            congestion: Congestion::Static { window: TERM },
+            updates_per_window: 4,
+            cleaner: None,
+        };
+        let mut rebuild = Rebuild::new(log.gap_scanner(), settings);
+        let mut gap_after_arrival = |position| {
+            inserter.insert_frames(position, &datagram(position, &[32]), 64);
+            let gap = rebuild.scan_for_nak(0, 64_064).gap.unwrap();
+            (gap.term_offset, gap.term_offset + gap.length)
+        };
+        assert_eq!(gap_after_arrival(64_000), (0, 64_000));
+        assert_eq!(gap_after_arrival(0), (64, 64_000));
+        // Only a scan of the whole gap would find this frame.
+        assert_eq!(gap_after_arrival(48_000), (64, 64_000));
+        assert_eq!(gap_after_arrival(16_000), (64, 16_000));
     }
 }

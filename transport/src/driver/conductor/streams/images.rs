@@ -179,9 +179,12 @@ impl PublicationImage {
         let now_ns = now.mono_ns;
         let mut work = 0;
         // The receiver tracks where the contiguous data ends, so scan only beyond that.
-        let found = self
-            .rebuild
-            .scan(self.contiguous(), self.shared.high_water_mark());
+        let (from, highest) = (self.contiguous(), self.shared.high_water_mark());
+        let found = if self.loss.sends_naks() {
+            self.rebuild.scan_for_nak(from, highest)
+        } else {
+            self.rebuild.scan(from, highest)
+        };
         if found.position > self.rebuilt {
             self.rebuilt = found.position;
             self.counters.position.word.store_release(found.position);
