@@ -117,7 +117,9 @@ pub(crate) fn driver(
 ) -> Result<(Agents, DriverHeartbeat), NodeError> {
     let encryption = super::encryption::load(settings, environment)?;
     let mut driver_settings = mtu::driver_settings(settings);
-    low_latency::widen(&mut driver_settings, settings, &*environment.disk);
+    if environment.network != Network::Simulated {
+        low_latency::widen(&mut driver_settings, settings);
+    }
     let mut driver = MediaDriver::of_process(
         environment.me.pid,
         driver_settings,

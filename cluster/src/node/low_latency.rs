@@ -1,12 +1,9 @@
 //! What `tuning.low_latency` changes in a node, and the part of it that every member gets.
 
-use std::path::Path;
-
 use taranis_runtime::{
-    __private::{lock_memory, reserve_heap},
+    __private::{granted_buffers, lock_memory, reserve_heap},
     config::Bytes,
     invoker::BackendMaker,
-    io::Disk,
 };
 use taranis_transport::driver::DriverSettings;
 
@@ -25,16 +22,12 @@ pub fn low_latency_buffer_length(settings: &NodeSettings) -> Option<u64> {
 ///
 /// With Aeron's window of 128 KiB, a busy leader spends much of its time waiting for the status
 /// messages of its followers.
-pub(super) fn widen(driver: &mut DriverSettings, settings: &NodeSettings, disk: &dyn Disk) {
+pub(super) fn widen(driver: &mut DriverSettings, settings: &NodeSettings) {
     let has_profile = settings.added.tuning.low_latency;
     if !has_profile && own_member(settings).is_none() {
         return;
     }
-    let allowed = |limit: &str| {
-        let text = disk.read(&Path::new("/proc/sys/net/core").join(limit)).ok();
-        let most = text.and_then(|it| str::from_utf8(&it).ok()?.trim().parse().ok());
-        BUFFER_LENGTH.min(most.unwrap_or(0))
-    };
+    let (receive, send) = granted_buffers(BUFFER_LENGTH).unwrap_or_default();
     let defaults = DriverSettings::default();
     let raise = |key, value: &mut Bytes, default: Bytes, to: u64| {
         if *value == default && !settings.has_driver_key(key) {
@@ -45,14 +38,14 @@ pub(super) fn widen(driver: &mut DriverSettings, settings: &NodeSettings, disk: 
         "socket_so_rcvbuf",
         &mut driver.socket_so_rcvbuf,
         defaults.socket_so_rcvbuf,
-        allowed("rmem_max"),
+        receive,
     );
     if has_profile {
         raise(
             "socket_so_sndbuf",
             &mut driver.socket_so_sndbuf,
             defaults.socket_so_sndbuf,
-            allowed("wmem_max"),
+            send,
         );
     }
     raise(
@@ -83,8 +76,6 @@ pub(super) fn with_reserved_heap(backend: BackendMaker) -> BackendMaker {
 
 #[cfg(test)]
 mod tests {
-    use taranis_runtime::io::OsDisk;
-
     use super::*;
     use crate::node::Flag;
 
@@ -93,7 +84,7 @@ mod tests {
         let flags: Vec<_> = flags.iter().map(|it| Flag::parse(it).unwrap()).collect();
         let settings = NodeSettings::read(&[], |_| None, &flags).unwrap();
         let mut driver = settings.driver.clone();
-        widen(&mut driver, &settings, &OsDisk);
+        widen(&mut driver, &settings);
         assert!(driver.contradictions().is_empty());
         (
             driver.socket_so_rcvbuf.0,

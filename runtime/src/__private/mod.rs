@@ -6,6 +6,7 @@ mod memory;
 mod readiness;
 mod refusals;
 mod sim_action;
+mod socket_buffers;
 
 pub use crate::sim::invariants::checks_all_invariants;
 pub use crate::wakers::descriptor::{WakeDescriptor, wake_listeners};
@@ -18,3 +19,4 @@ pub use readiness::{
 };
 pub use refusals::{forge_refusal, refused_sockets, report_refusals};
 pub use sim_action::SimAction;
+pub use socket_buffers::granted_buffers;
