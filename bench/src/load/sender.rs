@@ -105,6 +105,7 @@ impl<'a> Sender<'a> {
             let (now, before) = (Now::read(), self.next);
             let mut now_ns = clock.ns();
             if step.try_end(now_ns, self.timeout.0.unsigned_abs()) {
+                step.record_unanswered(now_ns, |latency_ns| intervals.record(latency_ns));
                 return Ok(());
             }
             while step.is_due(now_ns) && self.next < before + OFFERS_PER_POLL && self.offer(now)? {

@@ -124,6 +124,14 @@ impl Step {
             u64::from((self.schedule.warmup_ns..self.schedule.end_ns()).contains(&now_ns));
     }
 
+    /// Passes to `record` how long each measured message without a response has been due, whether or
+    /// not it was sent. Otherwise a cluster that has died would show only its good latencies.
+    pub(super) fn record_unanswered(&self, now_ns: u64, mut record: impl FnMut(u64)) {
+        for index in self.resolved.max(self.measured.start)..self.measured.end {
+            record(now_ns.saturating_sub(self.schedule.due_ns(index)));
+        }
+    }
+
     /// Returns the number of measured messages that were answered.
     pub(super) const fn answered(&self) -> u64 {
         self.answered
@@ -232,6 +240,7 @@ mod tests {
             }
             assert_eq!(step.verdict(), Verdict::Incomplete);
             if step.try_end(ms * MS, 5_000 * MS) {
+                step.record_unanswered(ms * MS, |ns| latencies.push(ns / MS));
                 break;
             }
         }
@@ -273,6 +282,17 @@ mod tests {
         assert_eq!(lost, "not sustained: 2 lost");
         let late = run(SCHEDULE, |_| true, |index| Some(index * 10)).0;
         assert_eq!(late, "not sustained: 1.08 s behind at the end");
+    }
+
+    #[test]
+    fn the_messages_after_the_last_response_count_until_the_step_ends() {
+        let sent = run(SCHEDULE, |_| true, |index| (index < 60).then_some(1)).1;
+        assert_eq!(
+            (sent.len(), sent[49], sent[50], sent[99]),
+            (100, 1, 5_490, 5_000)
+        );
+        let unsent = run(SCHEDULE, |ms| ms < 600, |_| Some(1)).1;
+        assert_eq!((unsent.len(), unsent[49], unsent[50]), (100, 1, 601));
     }
 
     #[test]
