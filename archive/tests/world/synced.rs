@@ -179,6 +179,8 @@ fn checksums_whose_write_has_failed_are_stored_later_or_by_the_next_start() {
         } else {
             assert_eq!(world.signal(RecordingSignal::Stop), end);
         }
+        drop(publication);
+        world.run_for(300 * MS);
         let end = world.append(Some(end), &[992; 2]);
         assert_eq!((world.replay_to(end), world.scrub()), (Ok(()), 0));
     }
