@@ -26,6 +26,7 @@ use crate::{
         election::{Effect, ExecutorInput},
         evidence::Rank,
         lateness::{Lateness, Resignation},
+        output::OutputSourceQuery,
         read_index::ReadMessage,
     },
     storage::recording_log::At,
@@ -112,6 +113,10 @@ pub(crate) enum Event {
     LogBytes(Supplied),
     /// Another member asks for a range of an output stream, or supplies one.
     OutputRepair(OutputMessage),
+    /// A service asks how to reach a member that may have the output which it lacks.
+    OutputSourceQuery(OutputSourceQuery),
+    /// The encoded answer to that query.
+    OutputSource(Vec<u8>),
     /// These ranges of the log are damaged, and no member supplies them.
     Unreadable(Vec<Range<i64>>),
     /// An operator has told this leader to stop the cluster.

@@ -1,14 +1,19 @@
-//! Answers the cluster membership queries that Aeron's tools send to a consensus module (09 §9.5).
+//! Answers the cluster membership queries that Aeron's tools send to a consensus module (09 §9.5),
+//! and passes on the queries of services that lack output.
+
+use taranis_runtime::sbe::Decode as _;
 
 use crate::{
     consensus::{
         codecs::service::{ClusterMembersExtendedResponse, ClusterMembersResponse, MemberEntry},
         members,
+        output::OutputSource,
         recorded::Recorded,
     },
     module::{
         component::{Component, Due, needs},
         error::ModuleError,
+        events::Event,
     },
 };
 
@@ -18,7 +23,7 @@ const NEVER: i64 = -1;
 
 needs! {
     struct ToolQueriesNeeds;
-    mut: services, recording, faults;
+    mut: services, recording, faults, outbox;
     ref: own, members, now, election;
 }
 
@@ -66,11 +71,28 @@ impl Component for ToolQueries {
             needs.faults.check(sent);
             work += 1;
         }
+        while let Some(query) = needs.services.next_source_query() {
+            needs.outbox.publish(Event::OutputSourceQuery(query));
+            work += 1;
+        }
         Ok(work)
     }
 
     /// Queries are answered during elections too.
     fn on_election(&mut self, _: i64, _: &mut ToolQueriesNeeds<'_>) {}
+
+    fn on_event(
+        &mut self,
+        event: &Event,
+        needs: &mut ToolQueriesNeeds<'_>,
+    ) -> Result<(), ModuleError> {
+        if let Event::OutputSource(bytes) = event
+            && let Ok(source) = OutputSource::decode(bytes)
+        {
+            needs.services.send_message(&source)?;
+        }
+        Ok(())
+    }
 }
 
 impl ToolQueriesNeeds<'_> {

@@ -43,7 +43,7 @@ enum Stall {
 #[derive(Debug, Default)]
 pub(crate) struct GivingWay {
     /// When this member last said that it is late, unless it has withdrawn that.
-    said_late_ns: Option<i64>,
+    announced_ns: Option<i64>,
     /// When this member won its ballot, until its term has begun.
     starting_ns: Option<i64>,
     /// The time since which others could have done what this leader does not.
@@ -119,12 +119,12 @@ impl GivingWay {
         let (election, now_ns) = (needs.election, needs.now.mono_ns);
         let is_late = waits.is_late(now_ns) || election.common().unfit_ns.is_some();
         let interval_ns = election.settings().leader_heartbeat_interval_ns;
-        let is_due = match self.said_late_ns {
+        let is_due = match self.announced_ns {
             Some(said_ns) => !is_late || now_ns - said_ns >= interval_ns,
             None => is_late,
         };
         if is_due {
-            self.said_late_ns = is_late.then_some(now_ns);
+            self.announced_ns = is_late.then_some(now_ns);
             let member_id = needs.own.id;
             let word = Lateness { member_id, is_late };
             needs.outbox.send(To::All, &word);

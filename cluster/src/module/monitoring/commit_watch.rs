@@ -29,8 +29,8 @@ const STALL_INTERVALS: i64 = 5;
 
 needs! {
     struct CommitWatchNeeds;
-    mut: recording, services, faults, outbox;
-    ref: aeron, own, leader_log, log, now, control, counters, election;
+    mut: recording, faults, outbox;
+    ref: aeron, own, services, leader_log, log, now, control, counters, election;
 }
 
 /// The component that reports a log that makes no progress.

@@ -42,7 +42,7 @@ use crate::{
 
 needs! {
     struct RepairNeeds;
-    mut: archive, recording_log, garbage, control, faults, outbox, services;
+    mut: archive, recording_log, garbage, control, faults, outbox;
     ref: aeron, context, own, members, login, recording, log, now, election, peers, counters,
         repair_start, finding;
 }
@@ -176,7 +176,6 @@ impl Component for Repair {
             .as_ref()
             .is_some_and(RepairLink::has_input)
             || Validation::is_ordered(needs)
-            || !needs.services.source_queries.is_empty()
     }
 
     fn poll(&mut self, needs: &mut RepairNeeds<'_>) -> Result<usize, ModuleError> {
@@ -186,8 +185,7 @@ impl Component for Repair {
             .link
             .as_ref()
             .and_then(RepairLink::receive);
-        let work =
-            usize::from(report.is_some()) + self.validation.poll(needs) + sources::answer(needs)?;
+        let work = usize::from(report.is_some()) + self.validation.poll(needs);
         match report {
             Some(Report::Read {
                 token,
@@ -254,6 +252,7 @@ impl Component for Repair {
             Event::LogQuery(query) => self.log.on_query(query, needs),
             Event::LogBytes(supplied) => self.log.on_bytes(supplied, needs),
             Event::OutputRepair(message) => self.output.on_message(message, needs),
+            Event::OutputSourceQuery(query) => sources::answer(*query, needs)?,
             Event::BackupInfo(response) => self.snapshot.on_response(response),
             _ => {}
         }

@@ -1,5 +1,7 @@
 //! Tells a service that lacks output how to reach the other members' archives (09 §19.4 Z).
 
+use taranis_runtime::sbe::Message as _;
+
 use super::RepairNeeds;
 use crate::{
     archive_ops::replication::{ArchiveRoutes, Origin},
@@ -7,22 +9,23 @@ use crate::{
         members::Member,
         output::{OutputSource, OutputSourceQuery},
     },
-    module::error::ModuleError,
+    module::{error::ModuleError, events::Event},
 };
 
-/// Answers one query, and returns the work count. A service repeats its query if the answer is lost.
-pub(super) fn answer(needs: &mut RepairNeeds<'_>) -> Result<usize, ModuleError> {
-    let Some(OutputSourceQuery { service_id, index }) = needs.services.source_queries.pop() else {
-        return Ok(0);
-    };
+/// Answers a query. A service repeats it if the answer is lost.
+pub(super) fn answer(
+    query: OutputSourceQuery,
+    needs: &mut RepairNeeds<'_>,
+) -> Result<(), ModuleError> {
+    let OutputSourceQuery { service_id, index } = query;
     // A member with a response endpoint is tried through it, and then without it.
-    let mut ways = needs.members.others().flat_map(|member| {
+    let mut routes = needs.members.others().flat_map(|member| {
         let response = member.archive_response.as_ref().map(|_| (member, true));
         response.into_iter().chain([(member, false)])
     });
-    let way = usize::try_from(index).ok().and_then(|it| ways.nth(it));
+    let route = usize::try_from(index).ok().and_then(|it| routes.nth(it));
     let (mut control_channel, mut replay_channel) = (String::new(), String::new());
-    if let Some((member, is_response)) = way {
+    if let Some((member, is_response)) = route {
         // The service does not report back, so the module's own choice of routes must not change.
         let plain = Member {
             archive_response: None,
@@ -35,13 +38,14 @@ pub(super) fn answer(needs: &mut RepairNeeds<'_>) -> Result<usize, ModuleError> 
         replay_channel = response.unwrap_or(origin.replication_channel);
         control_channel = origin.control_channel;
     }
-    needs.services.send_message(&OutputSource {
+    let source = OutputSource {
         service_id,
         index,
-        member_id: way.map(|(member, _)| member.id),
+        member_id: route.map(|(member, _)| member.id),
         control_stream_id: needs.login.context().control_stream_id,
         control_channel: &control_channel,
         replay_channel: &replay_channel,
-    })?;
-    Ok(1)
+    };
+    needs.outbox.publish(Event::OutputSource(source.to_vec()));
+    Ok(())
 }

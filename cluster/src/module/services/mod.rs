@@ -112,7 +112,7 @@ pub(crate) struct Services {
     /// The latest unanswered request to change the members. A tool repeats one that is dropped.
     change_request: Option<Request>,
     /// The unanswered queries of services that lack output.
-    pub(super) source_queries: Vec<OutputSourceQuery>,
+    source_queries: Vec<OutputSourceQuery>,
     reports: ServiceReports,
     /// Why services have stopped, by service id.
     failures: BTreeMap<i32, String>,
@@ -199,7 +199,7 @@ impl Services {
     }
 
     pub(super) fn has_queries(&self) -> bool {
-        !self.queries.is_empty()
+        !self.queries.is_empty() || !self.source_queries.is_empty()
     }
 
     pub(super) const fn has_change_request(&self) -> bool {
@@ -321,6 +321,11 @@ impl Services {
         self.queries.pop_front()
     }
 
+    /// Takes an unanswered query of a service that lacks output.
+    pub(super) fn next_source_query(&mut self) -> Option<OutputSourceQuery> {
+        self.source_queries.pop()
+    }
+
     /// Takes the unanswered request to change the members.
     pub(super) const fn take_change_request(&mut self) -> Option<Request> {
         self.change_request.take()
@@ -408,11 +413,15 @@ impl Services {
         services.map(|(.., at)| at).min()
     }
 
-    /// Returns the id and position of the service that is furthest behind in any log. The position is
-    /// -1 for one that has yet to join a log, unless it reads another and the election `is_over`.
-    pub(super) fn furthest_behind(&mut self, is_over: bool) -> Option<(i32, i64)> {
+    /// Looks for the counters with which the services read the log.
+    fn find_readers(&mut self) {
         self.readers
             .find(self.aeron.counters(), self.acks.clients());
+    }
+
+    /// Returns the id and position of the service that is furthest behind in any log. The position is
+    /// -1 for one that has yet to join a log, unless it reads another and the election `is_over`.
+    pub(super) fn furthest_behind(&self, is_over: bool) -> Option<(i32, i64)> {
         let known = self.readers.positions().filter_map(|(id, position)| {
             let is_awaited = self.acks.unjoined().any(|it| it == id);
             let position = position.filter(|_| is_over || !is_awaited);
@@ -421,7 +430,7 @@ impl Services {
         known.min_by_key(|(_, position)| *position)
     }
 
-    /// Returns the lowest position of the services that `furthest_behind` has found reading a log.
+    /// Returns the lowest position of the services that `find_readers` has found reading a log.
     pub(super) fn least_position(&self) -> Option<i64> {
         self.readers.positions().filter_map(|(_, at)| at).min()
     }
