@@ -173,7 +173,9 @@ fn damage_that_reaches_a_service_is_found() {
 
 #[test]
 fn a_leader_that_hides_a_stall_is_found() {
-    let plan = "threading-mode dedicated\nplant hidden-stalls\nat 100ms slow-disk leader for 7s";
+    // With a third voter, the leader would give way.
+    let plan =
+        "voters 2\nthreading-mode dedicated\nplant hidden-stalls\nat 100ms slow-disk leader for 7s";
     found_with_plan(|seed| format!("seed {seed}\n{plan}"), "and does not say so");
 }
 
