@@ -163,7 +163,7 @@ fn a_gap_in_the_output_makes_the_cluster_unhealthy_only_while_a_member_may_fill_
 fn a_report_of_the_previous_release_has_no_problems() {
     let mut current = report(0, Code::Closed, &[]);
     let mut old = current.to_vec();
-    old.drain(8 + 224..8 + 240);
+    old.drain(8 + 224..8 + 248);
     (old[0], old[6]) = (224, 19);
     assert_eq!(Report::decode(&old), Ok(current));
     old.drain(8 + 192..8 + 224);
