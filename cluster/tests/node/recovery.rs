@@ -69,10 +69,23 @@ fn damage_in_the_part_that_only_the_leader_has_kept_does_not_block_a_new_disk() 
 
 #[test]
 fn a_new_disk_gets_a_snapshot_after_an_application_has_purged_the_logs() {
-    let mut nodes = Nodes::start("own-purge", 3, &SETTINGS[..2]);
-    let id = (nodes.await_first_leader() + 1) % 3;
-    let bidder = Bidder::start("own-purge", &nodes, SIZES);
+    // An earlier term is replicated, and the current one is replayed.
+    purge_and_wipe("own-purge-earlier-term", true);
+    purge_and_wipe("own-purge", false);
+}
+
+fn purge_and_wipe(test: &str, has_earlier_term: bool) {
+    let mut nodes = Nodes::start(test, 3, &SETTINGS[..2]);
+    let first = nodes.await_first_leader();
+    let bidder = Bidder::start(test, &nodes, SIZES);
     bidder.await_more(&nodes, SOME);
+    if has_earlier_term {
+        nodes.terminate(first);
+        nodes.start_node(first);
+        bidder.await_more(&nodes, SOME);
+        nodes.until("it has settled", || nodes.has_settled(first).then_some(()));
+    }
+    let id = (nodes.await_leader() + 1) % 3;
     take_snapshot(&nodes, &[0, 1, 2], taken(&nodes, 0));
     for member in 0..3 {
         let context = Context::new(nodes.driver_dir(member));

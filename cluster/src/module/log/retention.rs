@@ -75,7 +75,7 @@ impl Component for LogRetention {
         let is_quiet = is_idle && self.failure.is_none() && !self.alarm.is_raised();
         match self.retention.retry_ns() {
             _ if self.lookup.is_some() => Due::Busy,
-            _ if is_quiet && !needs.election.leads() => Due::Idle,
+            _ if is_quiet && needs.election.state().leading().is_none() => Due::Idle,
             _ if is_idle || self.held_for.is_some() => Due::Periodic,
             // The backoff grows to a minute, and the alarm must not wait for that.
             Some(retry_ns) => {
@@ -178,7 +178,8 @@ impl LogRetention {
     /// snapshot, because an application may have purged that part. Returns the work count.
     fn look_up_start(&mut self, needs: &mut LogRetentionNeeds<'_>) -> usize {
         let (election, now_ns) = (needs.election, needs.now.mono_ns);
-        if self.lookup.is_none() && election.leads() && now_ns >= self.lookup_ns {
+        let is_leading = election.state().leading().is_some();
+        if self.lookup.is_none() && is_leading && now_ns >= self.lookup_ns {
             self.lookup_ns = now_ns + LOOKUP_INTERVAL_NS;
             let snapshot = needs.recording_log.snapshot().map(|it| it.log_position);
             let is_behind = |id| {

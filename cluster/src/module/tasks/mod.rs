@@ -36,7 +36,8 @@ pub(crate) use truncate::TruncateLog;
 
 needs! {
     struct TaskNeeds;
-    mut: archive, services, recording, leader_log, log, replays, control, bound, faults, outbox;
+    mut: archive, services, recording, leader_log, log, replays, control, bound, garbage, faults,
+        outbox;
     ref: aeron, context, own, members, login, now, counters;
 }
 

@@ -46,6 +46,16 @@ impl Replicate {
         let signals = needs.archive.take_signals_of(replication_id, self.leader);
         let had_none = needs.recording.id().is_none();
         for signal in signals {
+            // A new copy begins where the source does, which an application may just have purged.
+            if signal.signal == RecordingSignal::Replicate && signal.position > needs.log.applied()
+            {
+                needs.garbage.discard([signal.recording_id]);
+                return Err(ModuleError::NotCopied {
+                    leader: self.leader,
+                    recording_id: self.recording_id,
+                    what: "would lack the start of the log, which has been purged",
+                });
+            }
             if signal.recording_id >= 0 {
                 needs
                     .recording

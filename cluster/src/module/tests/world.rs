@@ -6,7 +6,9 @@ use taranis_transport::client::{Aeron, ExclusivePublication, ImageHandlers, Subs
 
 use super::scripted_archive::{ARCHIVE_ID, ScriptedArchive};
 use crate::{
-    archive_ops::{link::ArchiveLink, login::ArchiveLogin, recording::LogRecording},
+    archive_ops::{
+        garbage::Garbage, link::ArchiveLink, login::ArchiveLogin, recording::LogRecording,
+    },
     consensus::{
         codecs::service::ServiceAck,
         members::{Member, Members},
@@ -44,6 +46,7 @@ pub(super) struct World {
     pub(super) leader_log: LeaderLog,
     pub(super) log: Log,
     replays: Replays,
+    garbage: Garbage,
     pub(super) faults: Faults,
     pub(super) now: Now,
     counters: ModuleCounters,
@@ -114,6 +117,7 @@ impl World {
             log: Log::new(&context, context.convention(Validator::default()), None),
             context,
             replays: Replays::default(),
+            garbage: Garbage::default(),
             faults: Faults::default(),
             now: Now::read(),
             counters,
@@ -138,6 +142,7 @@ impl World {
             leader_log: &mut self.leader_log,
             log: &mut self.log,
             replays: &mut self.replays,
+            garbage: &mut self.garbage,
             control: &mut self.control,
             bound: &mut self.bound,
             faults: &mut self.faults,
