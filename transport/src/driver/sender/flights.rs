@@ -10,11 +10,14 @@ pub(super) const IN_FLIGHT_MAX: usize = 64;
 ///
 /// A batch is complete when all of its sends are, one per destination. `snd-pos` is the end of the
 /// contiguous completed prefix. If a send fails or is partial, its batch and all later ones are
-/// discarded, and sending resumes from `snd-pos`.
+/// discarded, and sending resumes from `snd-pos` with a single batch. Later batches could otherwise
+/// keep taking the room in the socket's buffer that the first one needs.
 #[derive(Debug)]
 pub(super) struct InFlightBatches {
     batches: VecDeque<Batch>,
     next_id: u64,
+    /// The number of batches that may be in flight.
+    limit: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -63,11 +66,12 @@ impl InFlightBatches {
         Self {
             batches: VecDeque::with_capacity(IN_FLIGHT_MAX),
             next_id: 0,
+            limit: IN_FLIGHT_MAX,
         }
     }
 
     pub(super) fn has_room(&self) -> bool {
-        self.batches.len() < IN_FLIGHT_MAX
+        self.batches.len() < self.limit
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -111,6 +115,7 @@ impl InFlightBatches {
         let counts = bytes > 0 && at == 0 && batch.sends_left == 1;
         let sent_to = counts.then(|| batch.begin + bytes);
         self.batches.clear();
+        self.limit = 1;
         SendProgress::Refused(sent_to)
     }
 
@@ -119,6 +124,7 @@ impl InFlightBatches {
         while let Some(batch) = self.batches.front().filter(|batch| batch.sends_left == 0) {
             landed = SendProgress::Upto(batch.end);
             self.batches.pop_front();
+            self.limit = IN_FLIGHT_MAX;
         }
         landed
     }
@@ -191,6 +197,19 @@ mod tests {
             flights.ended(4, SendExtent::Some(32)),
             SendProgress::Refused(None)
         );
+    }
+
+    #[test]
+    fn after_a_refusal_no_later_batch_competes_with_the_first() {
+        let mut flights = InFlightBatches::new();
+        flights.staged((0, 100), 1);
+        flights.ended(0, SendExtent::None);
+        assert!(flights.has_room());
+        flights.staged((0, 100), 1);
+        assert!(!flights.has_room());
+        flights.ended(1, SendExtent::All);
+        flights.staged((100, 200), 1);
+        assert!(flights.has_room());
     }
 
     #[test]

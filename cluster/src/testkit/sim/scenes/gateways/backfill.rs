@@ -158,10 +158,10 @@ fn a_fetch_resumes_after_a_kill_and_after_a_power_failure() {
     exchange.trade(100, LONGEST);
     let (absent, others) = exchange.follower();
     exchange.stage.kill(absent);
-    exchange.trade(800, LONGEST);
+    exchange.trade(1_200, LONGEST);
     exchange.purge_log(&others);
     exchange.stage.start(absent);
-    for (left, cuts_power) in [(5 << 20, false), (3 << 20, true)] {
+    for (left, cuts_power) in [(7 << 20, false), (3 << 20, true)] {
         exchange.await_that("it fetches", |it| (1..left).contains(&it.gap(absent)[0]));
         match cuts_power {
             true => exchange.stage.cut_power(absent),
