@@ -9,6 +9,10 @@ const PROBATION_NS: i64 = 600_000_000_000;
 /// The pause between two such checks is the receiver's age divided by this number.
 const AGE_PER_PAUSE: i64 = 30;
 
+/// The time after which an address that no receiver has answered from counts as silent. It lets a
+/// client reach a new leader within its timeout although a cache still had the old address.
+const UNANSWERED_NS: i64 = 1_000_000_000;
+
 /// A reason to resolve a peer's hostname again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Doubt {
@@ -46,6 +50,14 @@ impl ReceiverWatch {
                 .map_or(Doubt::FirstReceiver, |_| Doubt::LaterReceiver);
             (self.receiver_id, self.doubt) = (Some(receiver_id), Some(doubt));
             (self.since_ns, self.next_ns) = (now_ns, now_ns);
+        }
+    }
+
+    /// Returns whether the address is silent. It was last active, or was set, at `last_activity_ns`.
+    pub(crate) fn is_silent(&self, last_activity_ns: i64, now_ns: i64) -> bool {
+        match self.receiver_id {
+            Some(_) => is_silent(last_activity_ns, now_ns),
+            None => now_ns > last_activity_ns.saturating_add(UNANSWERED_NS),
         }
     }
 
@@ -104,6 +116,14 @@ pub(crate) fn is_silent(last_activity_ns: i64, now_ns: i64) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_address_that_has_never_answered_is_silent_sooner() {
+        let (mut watch, later_ns) = (ReceiverWatch::NEW, UNANSWERED_NS + 1);
+        assert!(!watch.is_silent(0, UNANSWERED_NS) && watch.is_silent(0, later_ns));
+        watch.on_status_message(7, 0);
+        assert!(!watch.is_silent(0, later_ns) && watch.is_silent(0, DESTINATION_TIMEOUT_NS + 1));
+    }
 
     #[test]
     fn a_new_receiver_is_checked_less_and_less_often_and_then_no_more() {

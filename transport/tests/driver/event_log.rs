@@ -127,6 +127,7 @@ fn neighbours_and_names_are_logged() {
     let got = lines(&mut world, 1);
     assert_once(&got, "NAME_RESOLUTION_NEIGHBOR_ADDED", "10.0.0.1:8050");
     assert_once(&got, "NAME_RESOLUTION_NEIGHBOR_REMOVED", "10.0.0.1:8050");
-    assert_once(&got, "NAME_RESOLUTION_RESOLVE", "name1: 10.0.0.1");
+    // No receiver answers, so the name is resolved again before the endpoint closes.
+    assert_eq!(count(&got, "NAME_RESOLUTION_RESOLVE", "name1: 10.0.0.1"), 2);
     assert!(count(&got, "NAME_RESOLUTION_LOOKUP", "driver1: driver1") > 0);
 }

@@ -15,6 +15,14 @@ pub(crate) struct Peer {
     pub(super) tag: Index,
 }
 
+#[cfg(test)]
+impl Peer {
+    pub(crate) const SAMPLE: Self = Self {
+        id: PeerId(1),
+        tag: Index::NONE,
+    };
+}
+
 /// The only peer with which a stream exchanges sealed frames, once that peer is known.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Binding(pub(crate) Option<Peer>);

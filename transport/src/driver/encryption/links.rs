@@ -208,13 +208,13 @@ impl Links {
         net: &mut NetOut,
         frame: &[u8],
         target: Target,
-        recipient: Binding,
+        (recipient, demand): (Binding, Demand),
     ) -> Result<Option<Ticket>, Full> {
         let ((socket, to), now_ns) = (target, self.shared.now_ns);
         let Self {
             shared, handshakes, ..
         } = self;
-        let ticket = match way(shared, handshakes, target, recipient, (1, Demand::Now)) {
+        let ticket = match way(shared, handshakes, target, recipient, (1, demand)) {
             Way::None => return Ok(None),
             Way::Plain => net.send_copy(socket, frame, to)?,
             Way::Sealed(sealer) => {
@@ -341,7 +341,7 @@ fn way<'a>(
         handshakes.want(shared, route, demand);
         return Way::None;
     }
-    if !route.1.ip().is_multicast() {
+    if !route.1.ip().is_multicast() && demand != Demand::Reply {
         handshakes.want(shared, route, Demand::Optional);
     }
     let counters = &shared.reporter.counters;

@@ -9,6 +9,7 @@ use taranis_runtime::{
 
 use super::{
     binding::{Binding, Peer},
+    handshakes::initiations::Demand,
     links::Links,
 };
 use crate::log::Origin;
@@ -64,9 +65,30 @@ impl<'a> Outlet<'a> {
         frame: &[u8],
         to: Option<SocketAddr>,
     ) -> Result<Option<Ticket>, Full> {
+        self.copy(frame, (socket, to), Demand::Now)
+    }
+
+    /// Like [`Self::send_copy`], to an address that only an arriving datagram has named.
+    #[inline]
+    pub(crate) fn reply(
+        &mut self,
+        socket: Socket,
+        frame: &[u8],
+        to: SocketAddr,
+    ) -> Result<Option<Ticket>, Full> {
+        self.copy(frame, (socket, Some(to)), Demand::Reply)
+    }
+
+    #[inline]
+    fn copy(
+        &mut self,
+        frame: &[u8],
+        (socket, to): (Socket, Option<SocketAddr>),
+        demand: Demand,
+    ) -> Result<Option<Ticket>, Full> {
         match &mut self.links {
             None => self.net.send_copy(socket, frame, to).map(Some),
-            Some(links) => links.send_copy(self.net, frame, (socket, to), self.recipient),
+            Some(links) => links.send_copy(self.net, frame, (socket, to), (self.recipient, demand)),
         }
     }
 

@@ -126,6 +126,12 @@ impl Connections {
         self.connection(destination, None).binding.admit(peer)
     }
 
+    /// Returns whether the control frames for `destination` go to `control`, or have no address yet.
+    pub(super) fn answers_to(&self, destination: i64, control: SocketAddr) -> bool {
+        let known = self.0.iter().find(|one| one.destination == destination);
+        known.is_none_or(|one| one.control.is_none_or(|it| it == control))
+    }
+
     /// Records that a frame has arrived on `destination`.
     pub(super) fn record_activity(&mut self, destination: i64, control: SocketAddr, now_ns: i64) {
         let connection = self.connection(destination, Some(control));

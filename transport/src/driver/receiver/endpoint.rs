@@ -272,6 +272,14 @@ impl Destination {
         self.fixed_control().unwrap_or(source)
     }
 
+    /// Queues a small frame, and returns whether it was queued.
+    fn send(&self, net: &mut Outlet<'_>, frame: &[u8], to: SocketAddr) -> bool {
+        match self.control {
+            Some(_) => net.send_copy(self.socket, frame, Some(to)).is_ok(),
+            None => net.reply(self.socket, frame, to).is_ok(),
+        }
+    }
+
     pub(super) fn is_group(&self) -> bool {
         matches!(self.control, Some(ReceiveControl::Group(_)))
     }
@@ -327,7 +335,7 @@ impl Destinations {
             .list
             .iter()
             .find(|one| one.registration_id == destination);
-        found.is_some_and(|one| net.send_copy(one.socket, frame, Some(to)).is_ok())
+        found.is_some_and(|one| one.send(net, frame, to))
     }
 
     pub(super) fn remove(&mut self, registration_id: i64) -> Option<Destination> {

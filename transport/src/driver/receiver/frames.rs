@@ -142,7 +142,7 @@ impl Receiver {
             }
             OnData::Insert(id) => match self.images.get_mut(id) {
                 Some(image) => {
-                    if !image.admits(source.destination, peer) {
+                    if !image.admits(source, peer) {
                         net.count_wrong_peer();
                         return ReceiveOutcome::Taken;
                     }
@@ -181,7 +181,7 @@ impl Receiver {
             OnSetup::Drop => {}
             OnSetup::Refresh(id) => {
                 if let Some(image) = self.images.get_mut(id) {
-                    if !image.admits(source.destination, peer) {
+                    if !image.admits(source, peer) {
                         net.count_wrong_peer();
                         return ReceiveOutcome::Taken;
                     }
@@ -249,7 +249,7 @@ impl Receiver {
         else {
             return;
         };
-        if !image.admits(source.destination, peer) {
+        if !image.admits(source, peer) {
             return net.count_wrong_peer();
         }
         if !rttm.wants_answer() {

@@ -10,6 +10,7 @@ use super::{
     endpoint::ReplyPath,
     joined,
     repairs::Repairs,
+    source::Source,
 };
 use crate::{
     driver::{
@@ -128,10 +129,18 @@ impl Image {
         self.is_end_of_stream
     }
 
-    /// Returns whether the image takes a frame that has arrived on `destination`. `peer` is `None`
-    /// for a plain frame, which the channel has allowed already.
-    pub(super) fn admits(&mut self, destination: i64, peer: Option<Peer>) -> bool {
-        peer.is_none_or(|peer| self.connections.admit(destination, peer))
+    /// Returns whether the image takes a frame from `source`. `peer` is `None` for a plain frame,
+    /// which the channel has allowed already. The image follows its authenticated peer to a new address.
+    pub(super) fn admits(&mut self, source: Source, peer: Option<Peer>) -> bool {
+        let Some(peer) = peer else {
+            return true;
+        };
+        let is_admitted = self.connections.admit(source.destination, peer);
+        if is_admitted {
+            self.connections
+                .redirect(source.destination, source.control);
+        }
+        is_admitted
     }
 
     /// Records activity from a source that has repeated its SETUP.
@@ -329,7 +338,13 @@ impl Image {
             self.end_stream(end, is_revoked, system);
         }
         self.track_missing(position, now_ns);
-        self.state.set_last_packet_ns(now_ns);
+        // A sender whose address has changed gets no status messages. It needs a new image.
+        if self
+            .connections
+            .answers_to(reply.destination, reply.control)
+        {
+            self.state.set_last_packet_ns(now_ns);
+        }
         self.inserter.reach(position);
         self.raise_high_water_mark();
         self.state.report_progress();

@@ -12,8 +12,10 @@ use super::{
     connections::ControlSender,
     endpoint::{Destination, Endpoint},
     image::{Image, ReceiveOutcome},
+    source::Source,
 };
 use crate::{
+    driver::encryption::Peer,
     driver::receiver::endpoint::ReplyPath,
     driver::{
         delegates::{ReceiveEndpointId, ReceiverSeed, ReceiverSettings},
@@ -604,4 +606,49 @@ fn a_repeated_setup_is_answered_at_once_while_no_data_has_arrived() {
     fixture.image.refresh(FIRST, source(FIRST), 2 * MS);
     assert_eq!(fixture.turn(2 * MS).len(), 1);
     assert!(fixture.turn(3 * MS).is_empty());
+}
+
+/// A sender whose port a NAT has changed gets no status messages, so its image must time out.
+#[test]
+fn heartbeats_from_another_address_keep_an_image_alive_only_if_they_are_authenticated() {
+    let mut fixture = Fixture::advertised();
+    let moved = source(SECOND);
+    let mut bytes = [0; 32];
+    let heartbeat = Heartbeat {
+        session_id: 5,
+        stream_id: 6,
+        term_id: INITIAL_TERM,
+        term_offset: 0,
+        state: StreamState::Open,
+    };
+    heartbeat.encode(&mut bytes).unwrap();
+    for (now_ns, peer, expected_ns) in [(MS, None, 0), (2 * MS, Some(Peer::SAMPLE), 2 * MS)] {
+        let (destination, control) = (FIRST, moved);
+        assert!(fixture.image.admits(
+            Source {
+                destination,
+                control,
+                reply: moved
+            },
+            peer
+        ));
+        let run = Run {
+            socket: fixture.socket(),
+            from: moved,
+            bytes: &bytes,
+            segment: bytes.len(),
+        };
+        let (datagram, reply) = (
+            DataDatagram::decode(&bytes).unwrap(),
+            ReplyPath {
+                destination,
+                control,
+            },
+        );
+        fixture
+            .image
+            .receive(&datagram, &run, reply, &fixture.system, now_ns);
+        assert_eq!(fixture.conductor.last_packet_ns(), expected_ns);
+    }
+    assert_eq!(fixture.turn(SM_TIMEOUT + 3 * MS)[0].1, moved);
 }

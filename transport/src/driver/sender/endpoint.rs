@@ -12,7 +12,7 @@ use crate::{
     driver::{
         delegates::{DESTINATIONS_MAX, SendEndpointId, SendTarget},
         encryption::{Outlet, RUN_BYTES_MAX},
-        silence::{Doubt, ReceiverWatch, is_silent},
+        silence::{Doubt, ReceiverWatch},
     },
     frame::{StatusMessage, limits::DESTINATION_TIMEOUT_NS},
 };
@@ -258,7 +258,7 @@ impl Endpoint {
                 watch,
                 ..
             } => {
-                let is_silent = is_silent(*last_activity_ns, now_ns);
+                let is_silent = watch.is_silent(*last_activity_ns, now_ns);
                 // In a group, different receivers answer all the time.
                 if !*connected
                     && (is_silent || !self.group)
@@ -269,7 +269,8 @@ impl Endpoint {
             }
             Targets::Many(destinations) => {
                 for one in destinations.list.iter_mut().filter(|one| one.is_named) {
-                    let is_lost = one.address.is_none() || is_silent(one.last_activity_ns, now_ns);
+                    let is_lost =
+                        one.address.is_none() || one.watch.is_silent(one.last_activity_ns, now_ns);
                     if let Some(doubt) = one.watch.check(is_lost, now_ns) {
                         report(Some(one.registration_id), doubt);
                     }

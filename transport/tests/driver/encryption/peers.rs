@@ -167,3 +167,15 @@ fn a_peer_that_has_gone_is_not_reported_as_one_without_encryption() {
     drivers.world.run_for(7 * SECOND);
     assert_eq!(drivers.log(0), []);
 }
+
+/// The source of a plain datagram may be forged, so the handshake is left to the sender.
+#[test]
+fn a_receiver_that_prefers_encryption_sends_no_handshake_to_a_plain_sender() {
+    let mut plan = Plan::of(2);
+    (plan.drivers[0].mode, plan.drivers[1].mode) = (EncryptionMode::Off, EncryptionMode::Prefer);
+    let mut drivers = plan.start();
+    drivers.line((0, 1), UNICAST);
+    drivers.world.run_for(3 * SECOND);
+    let wire = drivers.take_wire();
+    assert!(!wire.is_empty() && wire.iter().all(|it| it.kind() < 0x80));
+}

@@ -21,6 +21,7 @@ use crate::driver::{
     encryption::{
         Addresses, Binding, Counters, Encryption, EncryptionSettings, KeyWorker, Links, MS,
         NonceAudit, Peers, PrivateKey, Protection, SECOND,
+        handshakes::initiations::Demand,
         keys::{PRIVATE_MARK, encoded},
         wire::KEY,
     },
@@ -229,7 +230,9 @@ impl Network {
         self.frames += 1;
         let (frame, end) = (self.frames.to_le_bytes(), &mut self.ends[from]);
         let (net, target) = (&mut end.held.net, (end.socket, None));
-        let sent = end.links.send_copy(net, &frame, target, end.peer);
+        let sent = end
+            .links
+            .send_copy(net, &frame, target, (end.peer, Demand::Now));
         sent.expect("the queue is emptied after each step");
         self.ends[1 - from].awaited.insert(frame);
         self.run();

@@ -31,6 +31,9 @@ const UNANSWERED_NS: i64 = 5 * SECOND;
 pub(crate) enum Demand {
     /// A control frame was dropped, so message 1 is sent in its place.
     Now,
+    /// As `Now`, for a reply to the source of a datagram. That address may be forged, so a reply
+    /// that can travel in plain text starts no handshake. The sender starts it.
+    Reply,
     Soon,
     /// The frames travel in plain text meanwhile.
     Optional,
@@ -87,7 +90,7 @@ impl Initiation {
         };
         let backoff_ns = (sent_ns - self.written_ns) / 3;
         let pause_ns = match self.demand {
-            Demand::Now if is_first && self.wanted_ns > sent_ns => PAUSE_MIN_NS,
+            Demand::Now | Demand::Reply if is_first && self.wanted_ns > sent_ns => PAUSE_MIN_NS,
             Demand::Once if is_first && self.wanted_ns <= sent_ns => return i64::MAX,
             Demand::Optional if is_first => backoff_ns.clamp(PAUSE_MIN_NS, OPTIONAL_PAUSE_NS),
             _ => backoff_ns.clamp(PAUSE_MIN_NS, PAUSE_MAX_NS),
