@@ -39,7 +39,10 @@ pub(super) fn keep(
         let Some(end) = end_of_data(disk, &segment, from..length)? else {
             continue;
         };
-        let kept = unused_path(disk, directory, recording_id, position)?;
+        let (kept, earlier) = unused_path(disk, directory, recording_id, position)?;
+        if base == stop_base && earlier.is_some_and(|it| is_copy(disk, &segment, from..end, &it)) {
+            continue;
+        }
         let saved = if base == stop_base {
             copy(disk, &segment, from..end, &kept)
         } else {
@@ -75,21 +78,34 @@ fn end_of_data(disk: &dyn Disk, path: &Path, range: Range<u64>) -> io::Result<Op
 }
 
 /// Returns a path for the cut-off bytes, with a number added if an earlier recovery has used the
-/// name.
+/// name, and the path that was used last.
 fn unused_path(
     disk: &dyn Disk,
     directory: &Path,
     recording_id: i64,
     position: i64,
-) -> io::Result<PathBuf> {
+) -> io::Result<(PathBuf, Option<PathBuf>)> {
     let entries = disk.list(directory)?;
     let stem = format!("cut-{recording_id}-{position}");
-    let (mut name, mut number) = (format!("{stem}.dat"), 0);
+    let (mut name, mut number, mut earlier) = (format!("{stem}.dat"), 0, None);
     while entries.iter().any(|entry| entry.name == name) {
-        number += 1;
+        (number, earlier) = (number + 1, Some(directory.join(name)));
         name = format!("{stem}.{number}.dat");
     }
-    Ok(directory.join(name))
+    Ok((directory.join(name), earlier))
+}
+
+/// Returns whether the file `copy` begins with a range of the file `original`.
+fn is_copy(disk: &dyn Disk, original: &Path, range: Range<u64>, copy: &Path) -> bool {
+    let (mut ours, mut theirs) = (vec![0; CHUNK], vec![0; CHUNK]);
+    range.clone().step_by(CHUNK).all(|at| {
+        let length = (range.end - at).min(CHUNK as u64) as usize;
+        let (ours, theirs) = (&mut ours[..length], &mut theirs[..length]);
+        let is_whole = |read: io::Result<usize>| read.is_ok_and(|count| count == length);
+        is_whole(disk.read_at(original, at, ours))
+            && is_whole(disk.read_at(copy, at - range.start, theirs))
+            && ours == theirs
+    })
 }
 
 /// Copies a range of a file into a new file, and syncs the new file.

@@ -138,11 +138,12 @@ pub(crate) fn repair_at(
         checksum: rules.checksum,
         durability,
     };
-    let mut uncertain = Vec::new();
+    let (mut uncertain, mut outdated) = (Vec::new(), Vec::new());
     for recording in catalog.from(i64::MIN).filter(|it| catalog.has_sums(it.id)) {
         let decision = findings.decision(disk, catalog, recording);
         if decision.map_err(failed(directory))?.is_uncertain {
             uncertain.push(recording.id);
+            outdated.extend(recording.stop.map(|stop| (recording.id, stop.position)));
         }
     }
     store_uncertain(disk, directory, catalog, uncertain)?;
@@ -195,6 +196,15 @@ pub(crate) fn repair_at(
             .map_err(failed(directory))?;
     }
     apply(disk, directory, catalog, &listing, &repairs, rules.now_ms)?;
+    // Data follows a stop position that is older than the segments, and an extension would erase it.
+    outdated.retain(|(id, _)| repairs.iter().all(|it| it.recording_id != *id));
+    for (recording, stop) in outdated
+        .iter()
+        .filter_map(|(id, stop)| Some((catalog.get(*id)?, *stop)))
+    {
+        let kept = remnants::keep(disk, directory, recording, files, stop);
+        unless_repairable(kept, true).map_err(failed(directory))?;
+    }
     coverage::check(disk, directory, catalog).map_err(failed(directory))?;
     Ok(Recovered { repairs, ends })
 }

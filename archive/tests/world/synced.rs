@@ -185,3 +185,27 @@ fn checksums_whose_write_has_failed_are_stored_later_or_by_the_next_start() {
         assert_eq!((world.replay_to(end), world.scrub()), (Ok(()), 0));
     }
 }
+
+#[test]
+fn data_after_the_stop_position_of_a_stale_catalog_is_saved_once() {
+    for more in [2, COUNT] {
+        let mut world = World::new(1).with_checksums(true);
+        let stop = world.append(None, &[992; 8]);
+        let mut world = world.with_checksums(true);
+        let stale = world.read(&world.archive_file("archive.catalog"));
+        let end = world.append(Some(stop), &vec![992; more]);
+        let first = world.read(&world.archive_file("0-0.rec"));
+        world.kill_archive_after(0);
+        world.overwrite("archive.catalog", 0, &stale);
+        world.start_archive();
+        world.kill_archive_after(0);
+        world.start_archive();
+        assert_eq!((world.stop(), world.scrub()), (stop, 0));
+        let mut saved = world.names();
+        saved.retain(|it| it.starts_with("cut-"));
+        assert_eq!(saved.len() as i64, end / SEGMENT + 1, "{saved:?}");
+        let range = stop as usize..end.min(SEGMENT) as usize;
+        let kept = world.read(&world.archive_file(&format!("cut-0-{stop}.dat")));
+        assert!(kept.starts_with(&first[range]));
+    }
+}
