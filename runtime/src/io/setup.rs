@@ -334,6 +334,10 @@ fn pages_with_data(
     // SAFETY: a system call on an open descriptor, without pointers. A failure does not affect the
     // result.
     unsafe { libc::posix_fadvise(file.as_raw_fd(), 0, 0, libc::POSIX_FADV_RANDOM) };
+    // Another program may have read the unused part into the page cache. Dirty pages stay.
+    let start = libc::off_t::try_from(from).unwrap_or(libc::off_t::MAX);
+    // SAFETY: as above.
+    unsafe { libc::posix_fadvise(file.as_raw_fd(), start, 0, libc::POSIX_FADV_DONTNEED) };
     let mut ranges = Vec::new();
     while let Some(data) = seek(file, from, libc::SEEK_DATA)?
         && let Some(hole) = seek(file, data, libc::SEEK_HOLE)?
@@ -530,6 +534,9 @@ mod tests {
         }
         assert!(is_zero_from(&path, 5_000).unwrap());
         assert!(!is_known(), "the second half was read");
+        OsDisk.read(&path).unwrap();
+        assert!(is_zero_from(&path, 5_000).unwrap());
+        assert!(!is_known(), "what another program has read was read again");
         assert!(!is_zero_from(&path, 4_999).unwrap());
         OsDisk.write_at(&path, LENGTH - 1, &[7]).unwrap();
         assert!(!is_zero_from(&path, 5_000).unwrap());

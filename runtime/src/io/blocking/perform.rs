@@ -159,11 +159,13 @@ pub(crate) fn read_directory(path: &Path) -> io::Result<Vec<Entry>> {
     let mut entries = Vec::new();
     for entry in fs::read_dir(path)? {
         let entry = entry?;
+        let len = match entry.metadata() {
+            // Another process has removed the file since it was listed.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+            found => found?.len(),
+        };
         if let Ok(name) = entry.file_name().into_string() {
-            entries.push(Entry {
-                name,
-                len: entry.metadata()?.len(),
-            });
+            entries.push(Entry { name, len });
         }
     }
     entries.sort();
