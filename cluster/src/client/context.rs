@@ -37,7 +37,7 @@ settings! {
         pub message_timeout: Nanos = "5s", env "AERON_CLUSTER_MESSAGE_TIMEOUT",
             allowed "a duration from 1us" if |v: &Nanos| v.0 >= 1_000;
         /// How long to wait for a new leader before the session closes. If empty, it is twice the
-        /// cluster's leader heartbeat timeout.
+        /// cluster's leader heartbeat timeout, but at least 10 s.
         pub new_leader_timeout: Option<Nanos> = "", env none, allowed "a duration";
         /// Whether to resend automatically, once and in order, the messages that the old leader did
         /// not accept during a leadership transfer. If this is set, the application should resend

@@ -77,8 +77,7 @@ impl PollOutcome {
                 resumption.on_message(token);
             }
             Ok(ToClient::Unknown(_)) => {
-                let taken =
-                    numbering.map(|it| it.on_message(message.payload, known.cluster_session_id));
+                let taken = numbering.map(|it| it.on_message(message.payload, known));
                 self.malformed = taken.and_then(Result::err).or(self.malformed);
             }
             // An exactly-once session reports its new leader once it knows what was lost.
@@ -89,6 +88,9 @@ impl PollOutcome {
                 if let (ToClient::SessionMessage(it), Some(numbering)) = (&egress, numbering)
                     && it.header.cluster_session_id == known.cluster_session_id
                 {
+                    if numbering.is_overtaken(it.header.leadership_term_id) {
+                        return Action::Continue;
+                    }
                     numbering.on_response(message.header.reserved_value);
                 }
                 dispatch(&egress, (known, image_id), self, handler);

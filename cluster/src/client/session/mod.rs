@@ -42,6 +42,9 @@ use transfer::{NOT_CARRIED, Transfer};
 
 /// The maximum number of fragments read in one poll.
 const FRAGMENT_LIMIT: usize = 10;
+/// The least default wait for a new leader. A short heartbeat timeout does not shorten the callbacks
+/// and restarts that an election may have to wait for.
+const NEW_LEADER_LEAST_NS: i64 = 10_000_000_000;
 /// The close reason of a session whose Aeron client is closed. No leader could reach it again.
 const CLIENT_CLOSED: &str = "its Aeron client is closed: this client's own media driver has \
     stopped, restarted or timed it out, or the application has closed it";
@@ -111,6 +114,10 @@ pub enum State {
 #[derive(Debug)]
 enum Link {
     Connected,
+    /// The leader takes no messages, but its egress is still there. It may only be paused.
+    Unreachable {
+        deadline_ns: i64,
+    },
     AwaitNewLeader {
         deadline_ns: i64,
     },
@@ -132,7 +139,8 @@ impl ClusterSession {
     ) -> Self {
         let two_heartbeats_ns = opened.heartbeat_timeout_ns.saturating_mul(2);
         let given = context.new_leader_timeout.map(|timeout| timeout.0);
-        let new_leader_timeout_ns = given.unwrap_or(two_heartbeats_ns);
+        let new_leader_timeout_ns =
+            given.unwrap_or_else(|| two_heartbeats_ns.max(NEW_LEADER_LEAST_NS));
         Self {
             aeron,
             context,
@@ -159,7 +167,7 @@ impl ClusterSession {
     pub fn state(&self) -> State {
         match self.link {
             Link::Connected => State::Connected,
-            Link::AwaitNewLeader { .. } => State::AwaitNewLeader,
+            Link::Unreachable { .. } | Link::AwaitNewLeader { .. } => State::AwaitNewLeader,
             Link::AwaitConnection { .. } => State::AwaitNewLeaderConnection,
             Link::Closed { why } => State::Closed { why },
         }
@@ -515,12 +523,19 @@ impl ClusterSession {
         let offered = presented.and_then(|()| ingress.offer_parts(parts));
         match offered {
             Ok(_) => {
-                if matches!(self.link, Link::AwaitConnection { .. }) {
+                if matches!(
+                    self.link,
+                    Link::AwaitConnection { .. } | Link::Unreachable { .. }
+                ) {
                     self.link = Link::Connected;
                 }
             }
-            Err(Refused::NotConnected | Refused::Closed)
-                if matches!(self.link, Link::Connected) =>
+            Err(Refused::NotConnected) if matches!(self.link, Link::Connected) => {
+                let deadline_ns = self.new_leader_deadline_ns(now);
+                self.link = Link::Unreachable { deadline_ns };
+            }
+            Err(Refused::Closed)
+                if matches!(self.link, Link::Connected | Link::Unreachable { .. }) =>
             {
                 self.lose_leader(now);
             }
@@ -549,8 +564,15 @@ impl ClusterSession {
 
     fn lose_leader(&mut self, now: Now) {
         self.leave_ingress();
-        let deadline_ns = now.mono_ns.saturating_add(self.new_leader_timeout_ns);
+        let deadline_ns = self.new_leader_deadline_ns(now);
         self.link = Link::AwaitNewLeader { deadline_ns };
+    }
+
+    fn new_leader_deadline_ns(&self, now: Now) -> i64 {
+        match self.link {
+            Link::Unreachable { deadline_ns } => deadline_ns,
+            _ => now.mono_ns.saturating_add(self.new_leader_timeout_ns),
+        }
     }
 
     fn on_new_leader(&mut self, new_leader: NewLeader, now: Now) -> Result<(), ClusterError> {
@@ -586,9 +608,11 @@ impl ClusterSession {
     fn advance(&mut self, now: Now) -> Result<(), ClusterError> {
         match &mut self.link {
             Link::Connected | Link::Closed { .. } => {}
-            Link::AwaitNewLeader { deadline_ns } => {
+            Link::Unreachable { deadline_ns } | Link::AwaitNewLeader { deadline_ns } => {
                 if now.mono_ns > *deadline_ns {
                     self.end("no new leader within the timeout");
+                } else if self.ingress.as_ref().is_some_and(|it| it.is_connected()) {
+                    let _ = self.keep_alive(now);
                 }
             }
             Link::AwaitConnection {

@@ -52,6 +52,8 @@ pub(crate) struct Numbering {
     consent: Option<Bound>,
     /// The latest attempt in which a service has reported.
     reported_attempt: Option<i64>,
+    /// With a window, the leadership term of the latest binding.
+    bound_term: Option<i64>,
 }
 
 /// An error that the next poll returns. With a window, all but `Unavailable` are final.
@@ -123,6 +125,13 @@ impl Numbering {
         self.caller.is_bound() && self.trouble.is_none() && !has_unsent
     }
 
+    /// Returns whether a response of this term comes too late for a window. The binding has reported
+    /// it as lost, and responses to later messages may have been delivered.
+    #[inline]
+    pub(crate) fn is_overtaken(&self, leadership_term_id: i64) -> bool {
+        Some(leadership_term_id) < self.bound_term
+    }
+
     /// Takes the reserved value of a response's frame.
     #[inline]
     pub(crate) fn on_response(&mut self, reserved_value: i64) {
@@ -157,7 +166,12 @@ impl Numbering {
     }
 
     /// Takes a message from the egress that the session itself does not know.
-    pub(crate) fn on_message(&mut self, message: &[u8], session: i64) -> Result<(), Malformed> {
+    pub(crate) fn on_message(
+        &mut self,
+        message: &[u8],
+        known: &SessionInfo,
+    ) -> Result<(), Malformed> {
+        let session = known.cluster_session_id;
         match ToCaller::decode(message)? {
             ToCaller::Bound(bound) if bound.cluster_session_id == session => {
                 if self.window.is_some() {
@@ -176,6 +190,9 @@ impl Numbering {
             | ToCaller::Repeated(_)
             | ToCaller::Applied(_)
             | ToCaller::Unknown(_) => {}
+        }
+        if self.window.is_some() && self.caller.is_bound() {
+            self.bound_term = Some(known.leadership_term_id);
         }
         Ok(())
     }

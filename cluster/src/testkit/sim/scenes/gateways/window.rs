@@ -65,6 +65,28 @@ fn exactly_the_responses_that_did_not_arrive_are_reported_as_lost() {
 }
 
 #[test]
+fn responses_that_were_reported_as_lost_do_not_arrive_when_a_cut_heals() {
+    let mut exchange = Exchange::start(|stage| {
+        stage.set_client = |it| it.driver.image_liveness_timeout = Nanos(10_000_000_000);
+    });
+    exchange.trade(10, 0);
+    let stage = &mut exchange.stage;
+    let leader = stage.settle();
+    let (from, to) = (stage.cluster.host(leader), stage.client.host);
+    stage.cluster.simulation.act(Act::Cut(from, to));
+    exchange.allow(100, 0);
+    exchange.stage.cluster.run_for(50 * MS);
+    exchange.stage.set_links(leader, Act::Cut);
+    let lost = exchange.await_fills().lost_responses;
+    assert!(lost > 0);
+    exchange.stage.set_links(leader, Act::Heal);
+    exchange.stage.cluster.simulation.act(Act::Heal(from, to));
+    exchange.stage.cluster.run_for(1_000 * MS);
+    exchange.allow(10, 0);
+    assert_eq!(exchange.await_fills().lost_responses, lost);
+}
+
+#[test]
 fn a_resumed_gateway_continues_after_the_count_and_its_former_process_is_shut_out() {
     let mut exchange = Exchange::start(|_| {});
     for round in 1..=2 {

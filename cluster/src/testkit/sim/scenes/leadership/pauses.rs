@@ -60,6 +60,28 @@ fn a_cluster_that_was_paused_as_a_whole_keeps_its_leader_and_its_sessions() {
     assert_eq!((load.sessions(), timed_out), (1, Some(0)));
 }
 
+/// The client's publication is disconnected after 5 s, but no other leader will ever be announced.
+#[test]
+fn a_busy_client_keeps_its_session_through_a_pause_that_disconnects_its_publication() {
+    let mut stage = Stage::new(1);
+    stage.service = |_| Box::new(Ledger::default());
+    stage.set = |settings| settings.cluster.context.session_timeout = Nanos(10_000_000_000);
+    stage.set_client = |settings| {
+        settings.driver.publication_connection_timeout = Nanos(1_000_000_000);
+        settings.driver.image_liveness_timeout = Nanos(10_000_000_000);
+    };
+    stage.start_all();
+    let load = Load::start(&mut stage, 32..=288);
+    load.await_more(&mut stage, 20);
+    let before = elections(&stage);
+    ALL.into_iter()
+        .for_each(|member| stall(&mut stage, member, 3 * SECOND_NS));
+    stage.cluster.run_for(9 * SECOND_NS);
+    load.await_more(&mut stage, 20);
+    load.pause_and_compare(&mut stage);
+    assert_eq!((load.sessions(), elections(&stage)), (1, before));
+}
+
 #[test]
 fn a_candidate_that_was_paused_reads_its_votes_before_its_ballot_times_out() {
     let mut stage = Stage::new(1);
