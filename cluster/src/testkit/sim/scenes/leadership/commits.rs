@@ -45,14 +45,20 @@ fn a_long_commit_interval_does_not_limit_the_throughput() {
         let mut stage = Stage::new(1);
         (stage.set, stage.log_channel) = (set, "aeron:udp?term-length=1m");
         let (leader, unsent) = (stage.start_all(), stage.start_streamer());
-        let mut send = |total| {
-            let began_ns = stage.cluster.now_ns();
-            unsent.add(total - stage.count_of(leader));
-            stage.until("all is applied", |it| it.count_of(leader) == total);
-            stage.cluster.now_ns() - began_ns
+        unsent.add(1);
+        stage.until("the session is open", |it| it.count_of(leader) == 1);
+        unsent.add(400);
+        // The time counts from the first message, because the client may be asleep before that.
+        let mut await_count = |least| {
+            let until_ns = stage.cluster.now_ns() + 1_000_000_000;
+            while stage.count_of(leader) < least && stage.cluster.now_ns() < until_ns {
+                stage.cluster.run_for(100_000);
+            }
+            assert!(stage.count_of(leader) >= least);
+            stage.cluster.now_ns()
         };
-        send(1);
-        send(400)
+        let began_ns = await_count(2);
+        await_count(401) - began_ns
     };
     let rarely = took_ns(|it| it.cluster.context.commit_position_interval = Nanos(100_000_000));
     let always = took_ns(|it| it.cluster.context.commit_position_interval = Nanos(0));
