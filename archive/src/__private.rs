@@ -6,7 +6,7 @@ use taranis_runtime::io::{Disk, OsDisk};
 
 use crate::{
     catalog::{Catalog, Recording},
-    client::{ArchiveError, Connect},
+    client::Connect,
     conductor::{ArchiveSetup, SetupError},
     sums::scan,
 };
@@ -18,7 +18,7 @@ pub use crate::{
         scrub::ScrubSettings,
     },
     io_failure::read_at_most,
-    sums::{IS_DAMAGED, PAGE, SECTOR},
+    sums::{PAGE, SECTOR},
 };
 
 /// Makes an archive record sector checksums, and scrub its recordings. While the returned link
@@ -49,11 +49,6 @@ pub fn is_sealed(catalog: &[u8], recording_id: i64) -> bool {
 /// Makes a connection over IPC wait while several archives read its requests.
 pub fn with_sole_archive(connect: Connect) -> Connect {
     connect.with_sole_archive()
-}
-
-/// Returns whether an archive has ended a replay because of damage.
-pub fn is_damage(error: &ArchiveError) -> bool {
-    matches!(error, ArchiveError::Refused { message, .. } if message.contains(IS_DAMAGED))
 }
 
 /// Returns the first part of a range of a recording that does not match its sector checksums.

@@ -79,13 +79,10 @@ pub(crate) fn sectors(range: Range<i64>) -> impl Iterator<Item = (i64, usize)> {
     positions.map(move |at| (at, (range.end - at).min(SECTOR) as usize))
 }
 
-/// The words by which a client recognises damage. Aeron's protocol has no error code for it.
-pub const IS_DAMAGED: &str = "is damaged from position";
-
 /// Describes damage for an operator.
 pub(crate) fn describe(directory: &Path, segment: SegmentName, range: &Range<i64>) -> String {
     format!(
-        "{} {IS_DAMAGED} {} to {}: it cannot be read, or does not match its checksums \
+        "{} is damaged from position {} to {}: it cannot be read, or does not match its checksums \
          in {}",
         segment.path_in(directory).display(),
         range.start,

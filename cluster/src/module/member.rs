@@ -4,6 +4,7 @@
 use std::collections::VecDeque;
 
 use taranis_runtime::{
+    __private::RunningClock,
     __private::{Schedule, await_earlier_agents, checks_all_invariants, wake_others},
     clock::Now,
     cycle::Cycle,
@@ -20,7 +21,6 @@ use super::{
     log::{self, positions::LogPositions},
     monitoring::{alarm::Alarm, problem::Area, statistics::Statistics},
     peers::messages::FromMember,
-    running_clock::RunningClock,
     timers::cluster_clock::ClusterClock,
     votes::UnsentVotes,
     wake::{Pacing, Urgency},

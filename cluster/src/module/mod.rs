@@ -23,7 +23,7 @@
 //! | `tasks/` | Effects that take more than one duty cycle, one per file |
 //! | `component`, `components`, `events`, `control` | The interface of a component; their one list; how they inform each other |
 //! | `member_list`, `files`, `faults`, `channels` | Resources that components and tasks share |
-//! | `wake`, `running_clock` | When the member needs a duty cycle; its clock |
+//! | `wake` | When the member needs a duty cycle |
 //! | `log/` | The log's streams, reading it, a follower's lag, and retention |
 //! | `peers/` | The streams to other members and backups, and the cluster identity |
 //! | `sessions/`, `reads/` | Clients: their sessions, messages and queries |
@@ -56,7 +56,6 @@ mod peers;
 mod perform;
 mod reads;
 mod repair;
-mod running_clock;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod service_messages;
 mod services;

@@ -1,12 +1,13 @@
 //! Computes when a member needs its next duty cycle.
 
 use taranis_runtime::{
+    __private::RunningClock,
     __private::{Schedule, wake_others},
     clock::Now,
     io::{Wake, desk::TICK_NS},
 };
 
-use super::{context::ModuleContext, running_clock::RunningClock};
+use super::context::ModuleContext;
 
 /// The interval between slow ticks, which do the housekeeping, while a component awaits something.
 const PENDING_NS: i64 = 10_000_000;

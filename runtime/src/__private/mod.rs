@@ -3,8 +3,10 @@
 mod cycle_time;
 mod file_damage;
 mod memory;
+mod process_watch;
 mod readiness;
 mod refusals;
+mod running_clock;
 mod sim_action;
 mod socket_buffers;
 
@@ -13,10 +15,12 @@ pub use crate::wakers::descriptor::{WakeDescriptor, wake_listeners};
 pub use cycle_time::{CycleStatus, CycleTime};
 pub use file_damage::FileDamage;
 pub use memory::{lock_memory, locked_memory_limit, reserve_heap};
+pub use process_watch::ProcessWatch;
 pub use readiness::{
     Due, Readiness, Schedule, allow_brief_cycles, await_earlier_agents, omit_brief_cycles,
     wake_others, wake_when_idle,
 };
 pub use refusals::{forge_refusal, refused_sockets, report_refusals};
+pub use running_clock::RunningClock;
 pub use sim_action::SimAction;
 pub use socket_buffers::granted_buffers;

@@ -38,6 +38,8 @@ const REPLAY_STREAM: i32 = 103;
 /// How long a snapshot operation may make no progress before it fails.
 const TIMEOUT_NS: i64 = 10_000_000_000;
 
+/// The most that the time between two polls counts towards that timeout.
+const LONGEST_STEP_NS: i64 = 500_000_000;
 /// The default stream ids of service and consensus module snapshots.
 pub(crate) const SERVICE_STREAM: i32 = 106;
 pub(crate) const MODULE_STREAM: i32 = 107;

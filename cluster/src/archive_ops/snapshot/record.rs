@@ -6,7 +6,7 @@ use taranis_archive::{
     codecs::SourceLocation,
     recorder::RecPos,
 };
-use taranis_runtime::clock::Now;
+use taranis_runtime::{__private::RunningClock, clock::Now};
 use taranis_transport::{
     client::{Adding, Aeron, ExclusivePublication, Refused},
     uri::{ChannelUri, keys},
@@ -26,6 +26,8 @@ pub(crate) struct SnapshotRecording {
     /// The time of the last progress, from which the timeout runs. `position` is the recorded
     /// position at that time.
     last_progress_ns: i64,
+    /// The clock of the timeouts, which leaves out the time in a service's callbacks.
+    clock: RunningClock,
     position: i64,
 }
 
@@ -67,12 +69,14 @@ impl SnapshotRecording {
             owner,
             archive: Archive::Connecting(Box::new(connect)),
             last_progress_ns: now.mono_ns,
+            clock: RunningClock::new(now.mono_ns, super::LONGEST_STEP_NS),
             position: 0,
         })
     }
 
     /// Advances the set-up, and returns whether pieces can be offered.
     pub(crate) fn poll(&mut self, aeron: &Aeron, now: Now) -> Result<bool, SnapshotError> {
+        let (now, _) = self.clock.read(now);
         let Some(publication) = self.publication.poll_mut()? else {
             return self.wait(now, "the snapshot publication");
         };
@@ -128,6 +132,7 @@ impl SnapshotRecording {
 
     /// Returns the recording id once the archive has recorded everything that was offered.
     pub(crate) fn recorded(&mut self, now: Now) -> Result<Option<i64>, SnapshotError> {
+        let (now, _) = self.clock.read(now);
         let (Adding::Added(publication), Archive::Records(_, recording_id, counter)) =
             (&self.publication, &self.archive)
         else {

@@ -4,7 +4,7 @@ use taranis_archive::{
     client::{Connect, Incoming, RecordingReader, Session},
     codecs::ControlResponseCode,
 };
-use taranis_runtime::{clock::Now, retry_backoff::RetryBackoff};
+use taranis_runtime::{__private::RunningClock, clock::Now, retry_backoff::RetryBackoff};
 use taranis_transport::{
     client::Aeron,
     log::{Action, ImageAssembler},
@@ -27,6 +27,8 @@ pub(crate) struct SnapshotReplay {
     step: Step,
     backoff: RetryBackoff,
     last_progress_ns: i64,
+    /// The clock of the timeouts, which leaves out the time in a service's callbacks.
+    clock: RunningClock,
     piece: Vec<u8>,
 }
 
@@ -80,6 +82,7 @@ impl SnapshotReplay {
             step: Step::Connect(Box::new(archive.connect(aeron, now)?)),
             backoff: END_BACKOFF,
             last_progress_ns: now.mono_ns,
+            clock: RunningClock::new(now.mono_ns, super::LONGEST_STEP_NS),
             piece: Vec::new(),
         })
     }
@@ -92,6 +95,7 @@ impl SnapshotReplay {
             step: Step::InPlace(Box::new(reader)),
             backoff: END_BACKOFF,
             last_progress_ns: 0,
+            clock: RunningClock::new(0, super::LONGEST_STEP_NS),
             piece: Vec::new(),
         }
     }
@@ -102,6 +106,7 @@ impl SnapshotReplay {
 
     /// Advances the set-up, and returns whether pieces can be read.
     pub(crate) fn poll(&mut self, aeron: &Aeron, now: Now) -> Result<bool, SnapshotError> {
+        let (now, _) = self.clock.read(now);
         let step = std::mem::replace(&mut self.step, Step::Vacant);
         self.step = self.advance(step, aeron, now)?;
         if matches!(self.step, Step::Open(_)) {
@@ -193,6 +198,7 @@ impl SnapshotReplay {
 
     /// Reads the next piece, if one is available.
     pub(crate) fn next(&mut self, now: Now) -> Result<Next, SnapshotError> {
+        let (now, _) = self.clock.read(now);
         let open = match &mut self.step {
             Step::Open(open) => open,
             Step::InPlace(reader) => return next_in_place(reader, &mut self.piece),

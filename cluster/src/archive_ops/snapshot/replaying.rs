@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use taranis_archive::{
-    __private::is_damage,
+    client::ArchiveError,
     client::{Replay, Session},
 };
 use taranis_transport::{
@@ -116,9 +116,9 @@ impl Replaying {
                         return Ok(Some(Replayed { image, source }));
                     }
                     // A replay that fails at once may be revoked before its image is seen.
-                    None if poll_response(guard.session(), self.accepted).is_err_and(
-                        |it| matches!(it, SnapshotError::Archive(it) if is_damage(&it)),
-                    ) =>
+                    None if poll_response(guard.session(), self.accepted).is_err_and(|it| {
+                        matches!(it, SnapshotError::Archive(ArchiveError::Refused { .. }))
+                    }) =>
                     {
                         return Err(SnapshotError::Ended {
                             recording_id: self.recording_id,

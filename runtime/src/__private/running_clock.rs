@@ -1,4 +1,4 @@
-//! The clock on which a member measures all its timeouts.
+//! The clock on which a member measures all its timeouts, and a snapshot its lack of progress.
 //!
 //! A paused member receives nothing, so the length of its own pause says nothing about its leader,
 //! followers, clients or services. This clock therefore excludes pauses: the time between two duty
@@ -8,11 +8,11 @@
 //! The one interval that does count has two purposes. The member's own heartbeat is due at once,
 //! and a member that stalls in every duty cycle still reaches each timeout.
 
-use taranis_runtime::{clock::Now, io::desk::TICK_NS};
+use crate::{clock::Now, io::desk::TICK_NS};
 
 /// A monotonic clock that stands still while its member is paused.
 #[derive(Debug)]
-pub(crate) struct RunningClock {
+pub struct RunningClock {
     longest_step_ns: i64,
     /// The system's monotonic time at the last reading.
     read_ns: i64,
@@ -22,7 +22,7 @@ pub(crate) struct RunningClock {
 
 impl RunningClock {
     /// Starts at the system's monotonic time `now_ns`.
-    pub(crate) fn new(now_ns: i64, heartbeat_interval_ns: i64) -> Self {
+    pub fn new(now_ns: i64, heartbeat_interval_ns: i64) -> Self {
         Self {
             // An idle member sleeps for half of this at most, which is not a pause.
             longest_step_ns: heartbeat_interval_ns.max(2 * TICK_NS),
@@ -33,7 +33,7 @@ impl RunningClock {
 
     /// Returns the member's time, and the nanoseconds of pause that were excluded since the last
     /// reading. The epoch time is passed through unchanged.
-    pub(crate) fn read(&mut self, system: Now) -> (Now, i64) {
+    pub fn read(&mut self, system: Now) -> (Now, i64) {
         let step_ns = system.mono_ns - self.read_ns;
         let left_out_ns = (step_ns - self.longest_step_ns).max(0);
         self.read_ns = system.mono_ns;
@@ -44,13 +44,13 @@ impl RunningClock {
 
     /// Returns the member's time, unless there has been a pause since the last reading.
     #[inline]
-    pub(super) const fn peek(&self, system: Now) -> Now {
+    pub const fn peek(&self, system: Now) -> Now {
         let mono_ns = system.mono_ns - self.paused_ns;
         Now { mono_ns, ..system }
     }
 
     /// The system's monotonic time at which this clock shows `mono_ns`, unless there is a pause.
-    pub(super) const fn to_system_ns(&self, mono_ns: i64) -> i64 {
+    pub const fn to_system_ns(&self, mono_ns: i64) -> i64 {
         mono_ns.saturating_add(self.paused_ns)
     }
 }
