@@ -38,7 +38,9 @@ pub mod uri;
 pub mod __private {
     pub use crate::{
         client::{
-            aeron::{event_position, omit_remote_waker, remote_waker},
+            aeron::{
+                announce_presence, event_position, is_simulated, omit_remote_waker, remote_waker,
+            },
             publication::{facts::refusals, offer_with_reserved_value},
         },
         driver::encryption::announcement::Announcement,

@@ -19,7 +19,7 @@ use taranis_runtime::{
     signals::{SignalAgent, Signals},
 };
 use taranis_transport::{
-    __private::omit_remote_waker,
+    __private::{announce_presence, omit_remote_waker},
     client::{Aeron, Connect, Handlers},
     cnc::DriverHeartbeat,
     driver::directory::Takeover,
@@ -593,6 +593,8 @@ impl NodeBuilder {
         let mut connect = Connect::new(context, Handlers::default(), time.now())?;
         if is_own {
             omit_remote_waker(&mut connect);
+        } else {
+            announce_presence(&mut connect);
         }
         Ok(time.until(|now| connect.poll(now, &names))?)
     }

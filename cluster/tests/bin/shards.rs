@@ -151,3 +151,23 @@ fn a_member_causes_no_event_that_old_clients_do_not_know() {
     let newest = events_of(&driver).into_iter().max().unwrap();
     assert!(newest <= ON_CLIENT_TIMEOUT, "{newest:#x}");
 }
+
+#[test]
+#[expect(clippy::disallowed_types, reason = "the test binds the port itself")]
+fn a_driver_ends_the_streams_of_a_killed_member_without_a_timeout_and_keeps_the_others() {
+    let timeouts = [
+        "--set=driver.client_liveness_timeout=1000s",
+        "--set=driver.publication_unblock_timeout=2000s",
+    ];
+    let driver = DriverProcess::start("bin-presence", &timeouts);
+    let (first, second) = (
+        Shard::new(&driver, "presence-0"),
+        Shard::new(&driver, "presence-1"),
+    );
+    let (killed, _running) = (first.start(&[]), second.start(&SECOND));
+    drop(killed);
+    until("its port is closed", || {
+        std::net::UdpSocket::bind(("127.0.0.1", first.port)).ok()
+    });
+    second.bid(1);
+}

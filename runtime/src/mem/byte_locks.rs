@@ -37,22 +37,42 @@ impl ByteLocks {
     ///
     /// # Errors
     /// Fails if the file system does not support locks.
-    pub fn try_lock(&self, offset: u32, sharing: Sharing) -> io::Result<bool> {
+    pub fn try_lock(&self, offset: i64, sharing: Sharing) -> io::Result<bool> {
+        match self.control(libc::F_OFD_SETLK, offset, sharing) {
+            Ok(_) => Ok(true),
+            Err(error) if matches!(error.raw_os_error(), Some(libc::EAGAIN | libc::EACCES)) => {
+                Ok(false)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns whether another holder has locked the byte at `offset`.
+    ///
+    /// # Errors
+    /// Fails if the file system does not support locks.
+    pub fn is_locked(&self, offset: i64) -> io::Result<bool> {
+        let found = self.control(libc::F_OFD_GETLK, offset, Sharing::Exclusive)?;
+        Ok(libc::c_int::from(found.l_type) != libc::F_UNLCK)
+    }
+
+    fn control(
+        &self,
+        command: libc::c_int,
+        offset: i64,
+        sharing: Sharing,
+    ) -> io::Result<libc::flock> {
         // SAFETY: `flock` consists of integers, for which zero is valid.
         let mut lock: libc::flock = unsafe { std::mem::zeroed() };
         lock.l_type = match sharing {
             Sharing::Shared => libc::F_RDLCK,
             Sharing::Exclusive => libc::F_WRLCK,
         } as libc::c_short;
-        (lock.l_start, lock.l_len) = (offset.into(), 1);
+        (lock.l_start, lock.l_len) = (offset, 1);
         // SAFETY: the descriptor is open, and the pointer is valid for one `flock`.
-        if unsafe { libc::fcntl(self.0.as_raw_fd(), libc::F_OFD_SETLK, &raw const lock) } == 0 {
-            return Ok(true);
-        }
-        let error = io::Error::last_os_error();
-        match error.raw_os_error() {
-            Some(libc::EAGAIN | libc::EACCES) => Ok(false),
-            _ => Err(error),
+        match unsafe { libc::fcntl(self.0.as_raw_fd(), command, &raw mut lock) } {
+            0 => Ok(lock),
+            _ => Err(io::Error::last_os_error()),
         }
     }
 }

@@ -21,6 +21,7 @@ use super::{
     subscription::Subscription,
 };
 use crate::{
+    cnc::presence::Presence,
     cnc::{Attach, SemanticVersion},
     counters::{KEY_LENGTH, LABEL_MAX, SystemCounter, type_id},
 };
@@ -38,6 +39,7 @@ pub struct Connect {
     attach: Attach,
     parts: Option<(Context, Handlers)>,
     wakes_driver: bool,
+    announces_presence: bool,
 }
 
 impl Connect {
@@ -55,6 +57,7 @@ impl Connect {
             ),
             parts: Some((context, handlers)),
             wakes_driver: true,
+            announces_presence: false,
         })
     }
 
@@ -79,7 +82,11 @@ impl Connect {
             return Err(ClientError::Closed);
         };
         let names = self.wakes_driver.then_some(names);
-        let (conductor, link) = ClientConductor::new(context, handlers, cnc, (now, names))?;
+        let presence = (self.announces_presence).then(|| Presence::open(&cnc, &context.cnc_path()));
+        let (mut conductor, link) = ClientConductor::new(context, handlers, cnc, (now, names))?;
+        conductor.presence = presence
+            .flatten()
+            .and_then(|it| it.announce(link.client_id));
         Ok(Some((Aeron(Arc::new(Owner(link))), conductor)))
     }
 
@@ -87,6 +94,17 @@ impl Connect {
     pub fn next_poll_ns(&self) -> i64 {
         self.attach.next_poll_ns()
     }
+}
+
+/// Makes a Taranis driver free the client's streams as soon as its process has ended. The driver
+/// makes 20 system calls per second for each such client.
+pub const fn announce_presence(connect: &mut Connect) {
+    connect.announces_presence = true;
+}
+
+/// Returns whether the client's driver runs in a simulation.
+pub fn is_simulated(aeron: &Aeron) -> bool {
+    !aeron.0.0.cnc.to_driver().is_mapped()
 }
 
 /// A non-blocking client handle, which can be cloned and used from any thread. Dropping the last

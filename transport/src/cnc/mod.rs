@@ -12,6 +12,7 @@ pub mod create;
 mod extension;
 pub mod layout;
 pub(crate) mod notifications;
+pub(crate) mod presence;
 mod version;
 
 pub use crate::compat::{attach::*, create::*};

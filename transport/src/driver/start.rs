@@ -228,7 +228,12 @@ impl MediaDriver {
         let stall = stall::CONDUCTOR.tracker(&counters, settings.conductor_cycle_threshold);
         cnc.ready(now.epoch_ms());
         let names = Names::new(look_ups, gossip);
-        let components = Components::new(cnc.cnc().clone(), loss_report, names, &mut rng);
+        let components = Components::new(
+            (cnc.cnc().clone(), &directory.join(CNC_FILE)),
+            loss_report,
+            names,
+            &mut rng,
+        );
         let context = Context {
             logs: LogStore::new(directory.clone(), &settings, &counters),
             ports: Ports::new(&settings),

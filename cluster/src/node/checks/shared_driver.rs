@@ -221,7 +221,7 @@ fn lock(
     };
     let is_taken = |claim: &&Claim| {
         let offset = crc32fast::hash(claim.resource.as_bytes());
-        matches!(locks.try_lock(offset, sharing), Ok(false))
+        matches!(locks.try_lock(offset.into(), sharing), Ok(false))
     };
     let time = &environment.time;
     let deadline_ns = time.now().mono_ns + LOCK_RELEASE_TIMEOUT_NS;

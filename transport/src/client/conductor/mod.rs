@@ -80,6 +80,8 @@ const CLOSE_CYCLES: u32 = 10;
 pub struct ClientConductor {
     events: broadcast::Receiver,
     core: ConductorState,
+    /// The lock that shows the driver that this process is alive, if the client has one.
+    pub(super) presence: Option<crate::cnc::presence::Presence>,
 }
 
 #[derive(Debug)]
@@ -174,7 +176,14 @@ impl ClientConductor {
             phase: Phase::Running,
             context,
         };
-        Ok((Self { events, core }, link))
+        Ok((
+            Self {
+                events,
+                core,
+                presence: None,
+            },
+            link,
+        ))
     }
 
     /// Creates the wakers for a dedicated conductor thread. From now on the client's handles wake
@@ -262,7 +271,7 @@ impl ClientConductor {
     }
 
     fn read_events(&mut self, mapper: &mut Mapper<'_>) -> Result<usize, ClientError> {
-        let Self { events, core } = self;
+        let Self { events, core, .. } = self;
         for read in 0..EVENTS_PER_CYCLE {
             let mut outcome = Ok(());
             match events

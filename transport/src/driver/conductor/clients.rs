@@ -19,9 +19,13 @@ use super::{
     rounds::Rounds,
 };
 use crate::{
+    cnc::presence::Presence,
     command::{ErrorCode, Event},
     counters::{SystemCounter, heartbeat_key, heartbeat_label, type_id},
 };
+
+/// The interval between two checks of the clients' locks.
+const WATCH_INTERVAL_NS: i64 = 50_000_000;
 
 /// The driver's clients.
 #[derive(Debug, Default)]
@@ -30,6 +34,12 @@ pub(crate) struct Clients {
     rounds: Rounds,
     /// The clients that did not send wake-ups when they were last checked.
     polled: BTreeSet<i64>,
+    presence: Option<Presence>,
+    /// The clients that hold a lock for as long as their process lives.
+    watched: BTreeSet<i64>,
+    /// The first of them whose lock was free at the last check.
+    absent: Option<i64>,
+    next_watch_ns: i64,
 }
 
 /// A client, tracked from its first command that creates a resource.
@@ -117,6 +127,13 @@ impl NewCounter<'_> {
 }
 
 impl Clients {
+    pub(super) fn new(presence: Option<Presence>) -> Self {
+        Self {
+            presence,
+            ..Self::default()
+        }
+    }
+
     pub(super) fn contains(&self, client_id: i64) -> bool {
         self.table.contains_key(client_id)
     }
@@ -152,6 +169,9 @@ impl Clients {
             };
             self.table.insert(client_id, client);
             self.rounds.insert(client_id);
+            if self.is_present(client_id) == Some(true) {
+                self.watched.insert(client_id);
+            }
         }
         Ok(self
             .table
@@ -275,12 +295,14 @@ impl Clients {
     ) -> usize {
         let (now_ns, liveness_ns) = (context.now_ns(), context.settings.client_liveness_timeout.0);
         let due = self.rounds.slice(now_ns, context.settings.timer_interval.0);
-        for &client_id in due.iter().rev() {
-            let client = self.table.get_mut(client_id);
-            let is_gone =
-                client.is_some_and(|one| one.is_closed || one.is_silent(now_ns, liveness_ns));
+        let ended = self.find_ended(now_ns);
+        for &client_id in ended.iter().chain(due.iter().rev()) {
+            let is_gone = self.table.get_mut(client_id).is_some_and(|one| {
+                ended == Some(client_id) || one.is_closed || one.is_silent(now_ns, liveness_ns)
+            });
             if is_gone && let Some(mut client) = self.table.remove(client_id) {
                 self.rounds.remove(client_id);
+                self.watched.remove(&client_id);
                 if !client.is_closed {
                     context.count(SystemCounter::ClientTimeouts);
                     context.reply.send(&Event::ClientTimeout { client_id });
@@ -295,7 +317,25 @@ impl Clients {
             }
             self.check_waker(wakers, client_id);
         }
-        due.len()
+        due.len() + usize::from(ended.is_some())
+    }
+
+    fn is_present(&self, client_id: i64) -> Option<bool> {
+        self.presence.as_ref()?.is_present(client_id)
+    }
+
+    /// Returns a client whose process has ended, if a check is due. The client's last commands
+    /// may have closed it in order, so it must have been absent at the check before, too.
+    fn find_ended(&mut self, now_ns: i64) -> Option<i64> {
+        if now_ns < self.next_watch_ns {
+            return None;
+        }
+        let is_absent = |id: &i64| self.is_present(*id) == Some(false);
+        let absent = self.watched.iter().copied().find(is_absent);
+        let before = std::mem::replace(&mut self.absent, absent);
+        let pause_ns = absent.map_or(WATCH_INTERVAL_NS, |_| WATCH_INTERVAL_NS / 10);
+        self.next_watch_ns = now_ns + pause_ns;
+        absent.filter(|_| absent == before)
     }
 
     /// Records whether a client wakes the driver when it has work for it.
@@ -334,5 +374,8 @@ fn unknown(code: ErrorCode, what: &str, client_id: i64, registration_id: i64) ->
 impl Readiness for Clients {
     fn add_deadlines(&self, schedule: &mut Schedule) {
         schedule.add(Due::At(self.rounds.deadline_ns()));
+        if !self.watched.is_empty() {
+            schedule.add(Due::At(self.next_watch_ns));
+        }
     }
 }

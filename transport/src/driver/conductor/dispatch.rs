@@ -1,6 +1,8 @@
 //! The owner of the conductor's components. It passes each command, event and timer check to the
 //! component that handles it, and lends that component the others that it needs.
 
+use std::path::Path;
+
 use taranis_runtime::{
     agent::Fault,
     composite,
@@ -39,6 +41,7 @@ use super::{
 };
 use crate::{
     cnc::Cnc,
+    cnc::presence::Presence,
     command::{CommandBody, Event},
     driver::{
         delegates::{FromReceiver, FromSender},
@@ -66,9 +69,14 @@ composite! {
 }
 
 impl Components {
-    pub(crate) fn new(cnc: Cnc, loss_report: LossReport, names: Names, rng: &mut Rng) -> Self {
+    pub(crate) fn new(
+        (cnc, path): (Cnc, &Path),
+        loss_report: LossReport,
+        names: Names,
+        rng: &mut Rng,
+    ) -> Self {
         Self {
-            clients: Clients::default(),
+            clients: Clients::new(Presence::open(&cnc, path)),
             pending: PendingPublications::new(rng.i32(..)),
             streams: Streams {
                 ipc: IpcPublications::default(),
