@@ -20,4 +20,17 @@ sbe::messages! {
         leadership_term_id: i64,
         leader_member_id: i32,
     }
+
+    /// A follower's notice that its leader's machine has refused a datagram (09 §19.4 N). Linux limits
+    /// such refusals for each host, so another follower may get none.
+    LeaderRefusal = 1007, block 8 {
+        leadership_term_id: i64,
+    }
+
+    /// A leader's notice of how far it has sent the log, while it cannot commit. A follower that the
+    /// commit needs may have been overrun, and would not see that by the commit position.
+    SentPosition = 1008, block 16 {
+        leadership_term_id: i64,
+        log_position: i64,
+    }
 }

@@ -25,7 +25,7 @@ use crate::{
         },
         election::{Effect, ExecutorInput},
         evidence::Rank,
-        lateness::{Lateness, Resignation},
+        lateness::{Lateness, LeaderRefusal, Resignation, SentPosition},
         output::OutputSourceQuery,
         read_index::ReadMessage,
     },
@@ -73,6 +73,10 @@ pub(crate) enum Event {
     Lateness(Lateness),
     /// A leader has stepped down, because it made no progress.
     Resignation(Resignation),
+    /// The leader's machine has refused a datagram of another follower.
+    LeaderRefusal(LeaderRefusal),
+    /// The leader cannot commit, and has sent the log this far.
+    SentPosition(SentPosition),
     /// Another node has sent its roster, or asks for this one's.
     Roster(RosterEvent),
     /// A follower has passed on an operator's request to change the members.
@@ -105,6 +109,10 @@ pub(crate) enum Event {
     SnapshotRequested { member: i32, newest: Rank },
     /// A member needs a snapshot at or after this position, which no member offers.
     SnapshotWanted { log_position: i64 },
+    /// A member that replays the log asks for this member's newest snapshot.
+    NewestSnapshotQuery { member_id: i32 },
+    /// Another member has a snapshot at this position.
+    NewestSnapshot { log_position: i64 },
     /// This member cannot use its log, and another has a snapshot that covers all of it.
     InstallFrom { member: i32 },
     /// Another member asks for a range of the log, because its own copy is damaged.

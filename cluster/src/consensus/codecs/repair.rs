@@ -36,6 +36,17 @@ sbe::messages! {
         log_position: i64,
     }
 
+    /// Asks for the position of a member's newest snapshot.
+    NewestSnapshotQuery = 1055, block 4 {
+        member_id: i32,
+    }
+
+    /// The answer to a [`NewestSnapshotQuery`]. A module passes it on to its services, which then take
+    /// no earlier snapshot.
+    NewestSnapshot = 1056, block 8 {
+        log_position: i64,
+    }
+
     /// A request for a range of a service's output stream, which lies within one page.
     OutputQuery = 1053, block 20 {
         position: i64,

@@ -23,14 +23,17 @@ use super::{
     },
     query::Query,
     read_index::{Confirm, Echo, Grant, ReadIndex},
-    repair::{LogBytes, LogQuery, OutputBytes, OutputQuery, SnapshotWanted},
+    repair::{
+        LogBytes, LogQuery, NewestSnapshot, NewestSnapshotQuery, OutputBytes, OutputQuery,
+        SnapshotWanted,
+    },
     resumption::{AnswersPending, ResumeToken},
     roster::{ChangeAnswer, ChangeRequest, Hello, RosterMessage},
     transfer::{GetReady, HandingOver, Invitation},
 };
 use crate::consensus::{
     checkpoint::{CheckpointAnswer, CheckpointQuery},
-    lateness::{Lateness, Resignation},
+    lateness::{Lateness, LeaderRefusal, Resignation, SentPosition},
     versions::{VersionsAnswer, VersionsQuery},
 };
 
@@ -67,6 +70,8 @@ sbe::dispatch! {
         LogQuery,
         LogBytes<'a>,
         SnapshotWanted,
+        NewestSnapshotQuery,
+        NewestSnapshot,
         OutputQuery,
         OutputBytes<'a>,
         CheckpointQuery,
@@ -75,6 +80,8 @@ sbe::dispatch! {
         VersionsAnswer,
         Lateness,
         Resignation,
+        LeaderRefusal,
+        SentPosition,
     }
 }
 

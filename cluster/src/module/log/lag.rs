@@ -7,6 +7,7 @@
 use crate::module::{
     component::{Component, Due, needs},
     error::ModuleError,
+    events::Event,
 };
 
 /// How long the follower waits for a retransmission to fill a gap. A receiver has sent at least ten
@@ -25,6 +26,17 @@ struct Positions {
     term_length: i64,
     /// Whether the follower waits for its own disk or services. A catch-up would not help then.
     waits_for_itself: bool,
+}
+
+impl Positions {
+    /// Measures against the position `sent`, if the follower is out of its reach. The commit position
+    /// cannot show that while it waits for this follower.
+    fn or_behind(mut self, sent: i64) -> Self {
+        if sent.saturating_sub(self.recorded) > self.term_length / 2 {
+            self.committed = self.committed.max(sent);
+        }
+        self
+    }
 }
 
 /// Watches how far a follower is behind its leader's commit position.
@@ -99,7 +111,11 @@ needs! {
 /// The component that updates the lag and its counter. Only a follower that reads just the live log
 /// is measured.
 #[derive(Debug, Default)]
-pub(crate) struct LagWatch(Lag);
+pub(crate) struct LagWatch {
+    lag: Lag,
+    /// How far the leader has said that it has sent the log.
+    sent: i64,
+}
 
 impl Component for LagWatch {
     type Needs<'a> = LagWatchNeeds<'a>;
@@ -108,7 +124,7 @@ impl Component for LagWatch {
     fn due(&self, needs: &LagWatchNeeds<'_>) -> Due {
         let common = needs.election.common();
         let is_behind = needs.election.following().is_some() && common.notified > common.commit();
-        if is_behind || self.0.goal.is_some() {
+        if is_behind || self.lag.goal.is_some() {
             Due::Pending
         } else {
             Due::Periodic
@@ -116,7 +132,7 @@ impl Component for LagWatch {
     }
 
     fn poll(&mut self, needs: &mut LagWatchNeeds<'_>) -> Result<usize, ModuleError> {
-        let (lag, election) = (&mut self.0, needs.election);
+        let (lag, election) = (&mut self.lag, needs.election);
         if election.state().follows_live_log() {
             // Finding the slowest service scans all counters, so do it only if this follower lags.
             let slowest = (lag.bytes > 0)
@@ -124,7 +140,7 @@ impl Component for LagWatch {
                 .flatten();
             if let Some(at) = positions(needs, election.common().notified, slowest) {
                 let interval_ns = election.settings().leader_heartbeat_interval_ns;
-                lag.update(at, needs.now.mono_ns, interval_ns);
+                lag.update(at.or_behind(self.sent), needs.now.mono_ns, interval_ns);
             }
             // A standby reads a replay, which never skips data.
             let is_overrun = lag.is_overrun && !election.common().is_standby();
@@ -138,7 +154,20 @@ impl Component for LagWatch {
     }
 
     fn on_election(&mut self, _: i64, _: &mut LagWatchNeeds<'_>) {
-        self.0 = Lag::default();
+        *self = Self::default();
+    }
+
+    fn on_event(
+        &mut self,
+        event: &Event,
+        needs: &mut LagWatchNeeds<'_>,
+    ) -> Result<(), ModuleError> {
+        if let Event::SentPosition(word) = event
+            && needs.election.following().map(|it| it.term) == Some(word.leadership_term_id)
+        {
+            self.sent = word.log_position;
+        }
+        Ok(())
     }
 }
 
@@ -169,6 +198,23 @@ mod tests {
 
     const MS: i64 = 1_000_000;
     const TERM: i64 = 64 << 10;
+
+    #[test]
+    fn a_follower_that_the_commit_waits_for_is_overrun_if_the_sender_is_out_of_reach() {
+        for (sent, is_overrun) in [(TERM / 2, false), (TERM / 2 + 32, true)] {
+            let at = Positions {
+                recorded: 0,
+                committed: 0,
+                term_length: TERM,
+                waits_for_itself: false,
+            };
+            let mut lag = Lag::default();
+            for now_ns in [0, 2_000 * MS] {
+                lag.update(at.or_behind(sent), now_ns, 200 * MS);
+            }
+            assert_eq!(lag.is_overrun, is_overrun);
+        }
+    }
 
     fn look(lag: &mut Lag, ms: i64, recorded: i64, committed: i64, waits_for_itself: bool) {
         let at = Positions {

@@ -15,7 +15,10 @@ use super::{
 };
 use crate::{
     NOTICE,
-    consensus::election::{Code, ExecutorInput, Following},
+    consensus::{
+        election::{Code, ExecutorInput, Following, To},
+        lateness::SentPosition,
+    },
     module::{
         component::{Component, Create, Due, needs},
         error::ModuleError,
@@ -44,6 +47,8 @@ pub(crate) struct CommitWatch {
     high_water_mark: Option<(i64, Option<ReadableCounter>)>,
     /// The time since which the member has been canvassing or voting without finding a leader.
     leaderless_ns: Option<i64>,
+    /// When a leader may next say how far it has sent the log.
+    sent_due_ns: i64,
 }
 
 impl Create for CommitWatch {
@@ -54,6 +59,7 @@ impl Create for CommitWatch {
             giving_way: GivingWay::default(),
             high_water_mark: None,
             leaderless_ns: None,
+            sent_due_ns: i64::MIN,
         }
     }
 }
@@ -73,6 +79,7 @@ impl Component for CommitWatch {
             .and_then(|_| self.high_water_mark(needs));
         self.waits.measure(heard_of.unwrap_or(0), needs);
         self.giving_way.poll(&self.waits, needs);
+        self.announce_sent_position(needs);
         let interval_ns = election.settings().leader_heartbeat_interval_ns;
         let limit_ns = STALL_NS.max(interval_ns.saturating_mul(STALL_INTERVALS));
         let since_ns = needs.now.mono_ns.saturating_sub(limit_ns);
@@ -119,6 +126,28 @@ impl Component for CommitWatch {
 }
 
 impl CommitWatch {
+    /// Tells the followers how far the log is sent, if the commit position stands still so far behind
+    /// that the data after it is not retransmitted.
+    fn announce_sent_position(&mut self, needs: &mut CommitWatchNeeds<'_>) -> Option<()> {
+        let (election, now_ns) = (needs.election, needs.now.mono_ns);
+        let interval_ns = election.settings().leader_heartbeat_interval_ns;
+        self.waits.committing.waiting_since(now_ns - interval_ns)?;
+        let is_due =
+            now_ns >= self.sent_due_ns && election.leads() && election.settings().rules.ours();
+        let log = needs.leader_log.publication().filter(|_| is_due)?;
+        self.sent_due_ns = now_ns + interval_ns;
+        let counters = needs.aeron.counters();
+        let word = SentPosition {
+            leadership_term_id: election.state().leading()?.term,
+            log_position: counters
+                .get(counters.find(type_id::SENDER_POSITION, log.registration_id())?)?
+                .value(),
+        };
+        let reach = i64::from(log.shape().term_length() / 2);
+        (word.log_position - election.common().commit() > reach)
+            .then(|| needs.outbox.send(To::All, &word))
+    }
+
     /// Returns the problem of a service whose work has been waiting since `since_ns`.
     fn of_services(&self, since_ns: i64) -> Option<Problem> {
         let waits = &self.waits;

@@ -4,7 +4,10 @@
 use taranis_runtime::clock::Now;
 
 use super::duplicates::DuplicateWatch;
-use crate::consensus::election::ExecutorInput;
+use crate::consensus::{
+    election::{ExecutorInput, To},
+    lateness::LeaderRefusal,
+};
 use crate::module::{
     component::{Component, Create, Due, needs},
     error::ModuleError,
@@ -70,7 +73,12 @@ impl Component for Connections {
         let is_refused = before
             .zip(self.refusals)
             .is_some_and(|(old, new)| old != new);
-        if is_refused {
+        if is_refused && let Some(following) = needs.election.following() {
+            let (leadership_term_id, leader) = (following.term, needs.election.leader());
+            for other in needs.members.others().filter(|it| it.id != leader) {
+                let word = LeaderRefusal { leadership_term_id };
+                needs.outbox.send(To::Member(other.id), &word);
+            }
             needs.outbox.submit(ExecutorInput::Refused);
         }
         let (election, now_ns) = (needs.election, needs.now.mono_ns);
@@ -106,6 +114,12 @@ impl Component for Connections {
         match event {
             Event::MembersChanged => needs.notices.set_members(&needs.members.all().ids()),
             Event::Send(to, message) => needs.faults.check(needs.peers.send_bytes(*to, message)),
+            Event::LeaderRefusal(word)
+                if needs.election.following().map(|it| it.term)
+                    == Some(word.leadership_term_id) =>
+            {
+                needs.outbox.submit(ExecutorInput::Refused);
+            }
             _ => {}
         }
         Ok(())

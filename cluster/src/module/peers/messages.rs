@@ -148,11 +148,19 @@ pub(super) fn event_of(message: PeerMessage<'_>) -> Option<Event> {
         M::LogBytes(bytes) => Event::LogBytes(bytes.into()),
         M::OutputQuery(query) => Event::OutputRepair(OutputMessage::Query(query)),
         M::OutputBytes(bytes) => Event::OutputRepair(bytes.into()),
+        M::NewestSnapshotQuery(it) => Event::NewestSnapshotQuery {
+            member_id: it.member_id,
+        },
+        M::NewestSnapshot(it) => Event::NewestSnapshot {
+            log_position: it.log_position,
+        },
         M::SnapshotWanted(it) => Event::SnapshotWanted {
             log_position: it.log_position,
         },
         M::Lateness(word) => Event::Lateness(word),
         M::Resignation(word) => Event::Resignation(word),
+        M::LeaderRefusal(word) => Event::LeaderRefusal(word),
+        M::SentPosition(word) => Event::SentPosition(word),
         M::GetReady(word) => Event::GetReady(word),
         M::ChangeRequest(request) => Event::ChangeRequest(Request::of(&request)),
         M::ChangeAnswer(answer) => Event::ChangeAnswer {

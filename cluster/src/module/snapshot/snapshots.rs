@@ -3,6 +3,10 @@
 
 use super::taking::{PendingSnapshot, SnapshotProgress};
 use crate::{
+    consensus::{
+        codecs::repair::{NewestSnapshot, NewestSnapshotQuery},
+        election::To,
+    },
     module::{
         commands::outcome::OrderOutcome,
         component::{Component, Due, needs},
@@ -26,6 +30,9 @@ needs! {
 pub(crate) struct Snapshots {
     taking: Option<Box<PendingSnapshot>>,
     next: Option<At>,
+    /// The position of the newest snapshot that another member has reported. A member that catches
+    /// up leaves out the earlier ones.
+    superseded_before: i64,
 }
 
 impl Component for Snapshots {
@@ -64,7 +71,11 @@ impl Component for Snapshots {
             }
             Err(error) => {
                 self.give_up_acks(needs);
-                needs.faults.report(error);
+                let is_left_out = matches!(error, ModuleError::SnapshotFailed { .. })
+                    && log_position < self.superseded_before;
+                if !is_left_out {
+                    needs.faults.report(error);
+                }
                 OrderOutcome::Failed
             }
         };
@@ -96,8 +107,39 @@ impl Component for Snapshots {
         event: &Event,
         needs: &mut SnapshotsNeeds<'_>,
     ) -> Result<(), ModuleError> {
-        if let Event::TakeSnapshot(at) = event {
-            self.begin(*at, needs);
+        match *event {
+            Event::TakeSnapshot(at) => {
+                let is_catching_up = !needs.election.is_closed() && needs.context.rules.ours();
+                if is_catching_up && at.log_position > self.superseded_before {
+                    let member_id = needs.own.id;
+                    needs
+                        .outbox
+                        .send(To::All, &NewestSnapshotQuery { member_id });
+                }
+                self.begin(at, needs);
+            }
+            Event::NewestSnapshotQuery { member_id } => {
+                if let Some(newest) = needs.recording_log.snapshot() {
+                    let log_position = newest.log_position;
+                    needs
+                        .outbox
+                        .send(To::Member(member_id), &NewestSnapshot { log_position });
+                }
+            }
+            // Aeron's container takes every snapshot.
+            Event::NewestSnapshot { log_position }
+                if log_position > self.superseded_before && needs.services.read_from_archive() =>
+            {
+                let is_sent = needs
+                    .services
+                    .send_message(&NewestSnapshot { log_position })?;
+                self.superseded_before = if is_sent {
+                    log_position
+                } else {
+                    self.superseded_before
+                };
+            }
+            _ => {}
         }
         Ok(())
     }

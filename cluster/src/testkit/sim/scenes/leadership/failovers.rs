@@ -167,3 +167,25 @@ fn a_slow_disk_costs_a_failover_its_writes_and_no_ballot_timeout() {
     let waits = waits_ms(Stage::in_world(world), 5);
     assert!(waits[4] <= TIMEOUT_MS + WRITES * WRITE_MS, "{waits:?}");
 }
+
+/// A busy client on a follower's machine uses up the refusals that Linux grants to that address.
+#[test]
+fn a_follower_that_gets_no_refusals_learns_of_them_from_the_other() {
+    let mut stage = with_default_timeouts(false);
+    for deprived in [1, 2] {
+        stage.call(1);
+        let leader = stage.settle();
+        let (from, to) = (
+            stage.cluster.host(leader),
+            stage.cluster.host((leader + deprived) % 3),
+        );
+        stage.cluster.simulation.act(Act::Cut(from, to));
+        let killed_ns = stage.cluster.now_ns();
+        stage.kill(leader);
+        stage.call(3);
+        let took_ms = (stage.cluster.now_ns() - killed_ns).cast_signed() / MS;
+        assert!(took_ms <= 300, "{took_ms} ms");
+        stage.cluster.simulation.act(Act::Heal(from, to));
+        stage.start(leader);
+    }
+}
