@@ -19,7 +19,7 @@ initImage: ""
 # Further settings, by their variables. They override those of the chart. For example:
 #   AERON_CLUSTER_LEADER_HEARTBEAT_TIMEOUT: 2s
 # A new release takes a snapshot after each 1 GiB of log, keeps two, and gives a fifth of the volume to
-# the service's output stream. That suits 10Gi of storage:
+# the service's output stream. That suits 10Gi of storage. It also has a heartbeat timeout of 1 s.
 #   TARANIS_CLUSTER_SNAPSHOT_LOG_LENGTH: 1g
 #   TARANIS_CLUSTER_SNAPSHOTS_KEPT: 2
 #   TARANIS_OUTPUT_RETENTION_PERCENT: 20

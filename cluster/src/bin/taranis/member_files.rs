@@ -171,6 +171,8 @@ retention_percent = 20
 [cluster]
 dir = "node-{id}/cluster"
 member_id = {id}
+# Followers elect another leader after this much silence. Raise it on a slow or lossy network.
+leader_heartbeat_timeout = "1s"
 # Each entry is id,ingress,consensus,log,catchup,archive. The list is the same on every member.
 members = """\
     {entries}"""

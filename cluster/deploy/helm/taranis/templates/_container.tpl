@@ -9,9 +9,10 @@
   "TARANIS_MEMBERSHIP_MODE" "roster"
   "TARANIS_METRICS_ENDPOINT" "[::]:9404"
 }}
-{{- /* An upgrade does not begin to delete the log or the output of a release that has kept all of it. */}}
+{{- /* An upgrade does not begin to delete the log or the output of a release that has kept all of it,
+and it leaves the timeout alone. */}}
 {{- $live := include "taranis.live" . }}
-{{- range $name, $value := dict "TARANIS_CLUSTER_SNAPSHOTS_KEPT" "2" "TARANIS_CLUSTER_SNAPSHOT_LOG_LENGTH" "1g" "TARANIS_OUTPUT_RETENTION_PERCENT" "20" }}
+{{- range $name, $value := dict "AERON_CLUSTER_LEADER_HEARTBEAT_TIMEOUT" "1s" "TARANIS_CLUSTER_SNAPSHOTS_KEPT" "2" "TARANIS_CLUSTER_SNAPSHOT_LOG_LENGTH" "1g" "TARANIS_OUTPUT_RETENTION_PERCENT" "20" }}
 {{- if or (eq $live "{}") (contains (printf "\"name\":%q" $name) $live) }}
 {{- $_ := set $env $name $value }}
 {{- end }}

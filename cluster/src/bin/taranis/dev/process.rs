@@ -20,7 +20,7 @@ const SETTINGS: [&str; 5] = [
     "driver.term_buffer_length=4m",
     "driver.ipc_term_buffer_length=4m",
     "cluster.log_channel=aeron:udp?term-length=4m",
-    "cluster.leader_heartbeat_timeout=2s",
+    "cluster.leader_heartbeat_timeout=1s",
     "cluster.startup_canvass_timeout=4s",
 ];
 /// How long a killed node stays down. It is long enough for the others to elect a leader.
