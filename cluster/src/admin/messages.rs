@@ -30,7 +30,7 @@ sbe::messages! {
     }
 
     /// A member's state, and what it knows about the other members.
-    Report<'a> = 1041 version 20, block 248 {
+    Report<'a> = 1041 version 21, block 256 {
         token: i64,
         challenge: i64,
         cluster_id: i32,
@@ -73,6 +73,8 @@ sbe::messages! {
         missing_output_bytes: i64 = since 20 or 0,
         awaited_output_bytes: i64 = since 20 or 0,
         unverified_bytes: i64 = since 20 or 0,
+        /// The log position at which the services' state was last compared, or 0.
+        compared_position: Option<i64> = since 21 or None,
         ;
         members: Group<'a, Peer<'a>>,
         version: &'a str,

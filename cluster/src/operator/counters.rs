@@ -27,7 +27,9 @@ use crate::consensus::output::Gap;
 use crate::module::{
     MemberRole, ORDER_OUTCOME, OrderOutcome,
     monitoring::{
-        counters::{FOLLOWER_LAG, HIGHEST_VERSION, LOWEST_VERSION, SERVICE_VERSION},
+        counters::{
+            COMPARED_POSITION, FOLLOWER_LAG, HIGHEST_VERSION, LOWEST_VERSION, SERVICE_VERSION,
+        },
         problem::Area,
         statistics::{Key, MEMBER_ROLE, ROSTER_VERSION},
     },
@@ -132,6 +134,7 @@ impl View {
             roster_version: self.value(ROSTER_VERSION),
             recorded_position: self.recorded_position(streams),
             snapshot_bytes: self.snapshot_bytes(streams),
+            compared_position: self.value(COMPARED_POSITION),
             output_gap: Gap::read(|type_id| self.total(type_id)),
         }
     }

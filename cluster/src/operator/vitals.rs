@@ -27,6 +27,8 @@ pub(crate) struct Vitals {
     /// The total length of the snapshot recordings that are being written.
     pub(crate) snapshot_bytes: Option<i64>,
     pub(crate) output_gap: Gap,
+    /// The log position at which the services' state was last compared, or 0.
+    pub(crate) compared_position: i64,
 }
 
 /// The stream ids by which a node's recordings are told apart. A copy keeps its source's stream id.

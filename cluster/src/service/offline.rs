@@ -1,6 +1,7 @@
 //! The container's part in an offline replay. It runs a service as a member would, but has no
 //! consensus module and no clients.
 
+use taranis_runtime::sbe::Message as _;
 use taranis_transport::client::Aeron;
 
 use super::{
@@ -17,7 +18,10 @@ use super::{
 };
 use crate::{
     archive_ops::{login::ArchiveLogin, snapshot::SnapshotReplay},
-    consensus::versions::Validator,
+    consensus::{
+        codecs::log::NewLeadershipTermEvent,
+        versions::{Validator, with_service_version},
+    },
     storage::recording_log::At,
 };
 
@@ -91,6 +95,34 @@ impl OfflineContainer {
         // A member would only log these errors.
         while self.state.take_fault().is_some() {}
         applied.map(drop).map_err(error_of)
+    }
+
+    /// Returns the service version that is in force.
+    pub(crate) const fn version(&self) -> u16 {
+        self.state.standing().version
+    }
+
+    /// Applies the entry with which a leader would activate `version` now.
+    pub(crate) fn activate(
+        &mut self,
+        version: u16,
+        service: &mut dyn ClusteredService,
+        peers: &mut dyn PeerRunner,
+    ) -> Result<(), ContainerError> {
+        /// The length of that entry in the log.
+        const LENGTH: i64 = 96;
+        let (standing, convention) = (self.state.standing(), self.state.convention());
+        let event = NewLeadershipTermEvent {
+            leadership_term_id: standing.leadership_term_id,
+            log_position: standing.log_position.max(LENGTH).saturating_add(LENGTH),
+            timestamp: standing.time,
+            term_base_log_position: 0,
+            leader_member_id: 0,
+            log_session_id: 0,
+            time_unit: convention.time_unit,
+            app_version: with_service_version(convention.app_version, version),
+        };
+        self.apply((&event.to_vec(), event.log_position), service, peers)
     }
 
     /// Returns what the service has sent for the last entry.

@@ -150,6 +150,7 @@ impl Local {
             missing_output_bytes: vitals.output_gap.missing,
             awaited_output_bytes: vitals.output_gap.awaited,
             unverified_bytes: integrity.map_or(0, |it| it.unverified),
+            compared_position: Some(vitals.compared_position),
             members: peers.as_slice().into(),
             version: env!("CARGO_PKG_VERSION"),
         };

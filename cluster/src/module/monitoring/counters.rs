@@ -48,6 +48,9 @@ pub(crate) const FOLLOWER_LAG: i32 = 2_110;
 pub(crate) const SERVICE_VERSION: i32 = 2_118;
 pub(crate) const LOWEST_VERSION: i32 = 2_119;
 pub(crate) const HIGHEST_VERSION: i32 = 2_120;
+/// The type id of the counter with the log position at which the state of all services was last
+/// compared with another member's, or 0. Aeron has no such counter.
+pub(crate) const COMPARED_POSITION: i32 = 2_122;
 
 /// The module's counters, in the order of [`LABELS`].
 #[derive(Debug)]
@@ -91,6 +94,7 @@ enum CounterIndex {
     Version,
     LowestVersion,
     HighestVersion,
+    Compared,
     StandbySnapshots,
 }
 
@@ -100,7 +104,7 @@ pub(crate) type Row = (i32, &'static str, i64);
 /// The end of the label of an error counter.
 pub(crate) const VERSION: &str = concat!(" version=", env!("CARGO_PKG_VERSION"), " commit=taranis");
 
-const LABELS: [Row; 27] = [
+const LABELS: [Row; 28] = [
     (
         type_id::CONSENSUS_MODULE_STATE,
         "Consensus Module state",
@@ -172,6 +176,7 @@ const LABELS: [Row; 27] = [
         "Cluster highest supported service version",
         0,
     ),
+    (COMPARED_POSITION, "Cluster state compared at position", 0),
 ];
 
 /// The counter that is added after those of `LABELS` if standby snapshots are accepted.
@@ -318,6 +323,10 @@ impl ModuleCounters {
 
     pub(crate) fn on_error(&self) {
         self.add(CounterIndex::Errors);
+    }
+
+    pub(crate) fn set_compared(&self, position: i64) {
+        self.set(CounterIndex::Compared, position);
     }
 
     /// Counts a detected divergence between services.

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::{Event, Output, RecordedLog, Replay, ReplayError};
+use super::{Event, EventKind, Output, RecordedLog, Replay, ReplayError};
 use crate::{service::ClusteredService, testkit::testing::comparison::describe};
 
 /// The first event that two builds treat differently. The arrays have the old build's value first.
@@ -17,36 +17,112 @@ pub struct Difference {
     pub digests: [Option<u64>; 2],
 }
 
-/// Replays a log with two builds side by side, and returns the first event after which their output or
-/// their state differs. Run it before a release: `None` means that the new build can replay this log.
-///
-/// States are compared if both builds have a digest of the same version.
+/// The result of replaying a log with two builds side by side, and how much it proves.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[must_use]
+#[non_exhaustive]
+pub struct Comparison {
+    /// The first event after which the builds' output or state differs.
+    pub difference: Option<Difference>,
+    /// The number of client and service messages that both builds have applied.
+    pub messages: u64,
+    /// Whether states were compared after any message. That needs a digest of the same version in
+    /// both builds.
+    pub has_compared_state: bool,
+    /// The version that the new build was in at the end, if the log had not activated it.
+    pub activated: Option<u16>,
+}
+
+impl Comparison {
+    /// Replays `log` with both builds. If they agree, this also activates each later version that the
+    /// new build supports, so a fault in `on_version_change` shows here and not in the cluster.
+    ///
+    /// # Errors
+    /// Fails like [`Replay::new`] and [`Replay::step`], for either build.
+    ///
+    /// # Panics
+    /// Panics if a service does.
+    pub fn of(
+        log: &RecordedLog,
+        old: impl ClusteredService,
+        new: impl ClusteredService,
+    ) -> Result<Self, ReplayError> {
+        let has_same_digest = old.digest_version() == new.digest_version();
+        let (mut old, mut new) = (Replay::new(log, old)?, Replay::new(log, new)?);
+        let mut event = old.start.clone();
+        let mut this = Self {
+            difference: None,
+            messages: 0,
+            has_compared_state: false,
+            activated: None,
+        };
+        loop {
+            let digests = [old.service.digest(), new.service.digest()];
+            let states = digests[0].zip(digests[1]).filter(|_| has_same_digest);
+            this.has_compared_state |= states.is_some() && this.messages > 0;
+            let outputs = [old.container.outputs(), new.container.outputs()];
+            if states.is_some_and(|(a, b)| a != b) || outputs[0] != outputs[1] {
+                this.difference = Some(Difference {
+                    event,
+                    outputs: outputs.map(<[_]>::to_vec),
+                    digests,
+                });
+                return Ok(this);
+            }
+            match (old.step()?, new.step()?) {
+                (Some(step), Some(_)) => event.clone_from(step.event),
+                _ => break,
+            }
+            this.messages += u64::from(event.kind == EventKind::Message);
+        }
+        for version in (new.container.version()..=*new.service.versions().end()).skip(1) {
+            let (service, sandbox) = (&mut new.service, &mut new.sandbox);
+            new.container.activate(version, service, sandbox)?;
+            this.activated = Some(version);
+        }
+        Ok(this)
+    }
+}
+
+/// Returns only the difference that [`Comparison::of`] finds. `None` means that the new build can
+/// replay this log. It logs a warning if no state was compared.
 ///
 /// # Errors
-/// Fails like [`Replay::new`] and [`Replay::step`], for either build.
+/// Fails like [`Comparison::of`].
 pub fn compare(
     log: &RecordedLog,
     old: impl ClusteredService,
     new: impl ClusteredService,
 ) -> Result<Option<Difference>, ReplayError> {
-    let has_same_digest = old.digest_version() == new.digest_version();
-    let (mut old, mut new) = (Replay::new(log, old)?, Replay::new(log, new)?);
-    let mut event = old.start.clone();
-    loop {
-        let digests = [old.service.digest(), new.service.digest()];
-        let states_differ = matches!(digests, [Some(a), Some(b)] if a != b && has_same_digest);
-        let outputs = [old.container.outputs(), new.container.outputs()];
-        if states_differ || outputs[0] != outputs[1] {
-            return Ok(Some(Difference {
-                event,
-                outputs: outputs.map(<[_]>::to_vec),
-                digests,
-            }));
-        }
-        match (old.step()?, new.step()?) {
-            (Some(step), Some(_)) => event.clone_from(step.event),
-            _ => return Ok(None),
-        }
+    let comparison = Comparison::of(log, old, new)?;
+    if comparison.difference.is_none() && !comparison.has_compared_state {
+        tracing::warn!("{comparison}");
+    }
+    Ok(comparison.difference)
+}
+
+impl fmt::Display for Comparison {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (&self.difference, self.messages, self.has_compared_state) {
+            (Some(difference), ..) => return difference.fmt(f),
+            (None, 0, _) => f.write_str(
+                "no state was compared after a message, because the log has none after its start; \
+                 begin at an earlier snapshot",
+            ),
+            (None, count, false) => write!(
+                f,
+                "the builds send the same for {count} messages, but no state was compared, because \
+                 they have no digest of the same version"
+            ),
+            (None, count, true) => {
+                write!(
+                    f,
+                    "the builds have the same output and state for {count} messages"
+                )
+            }
+        }?;
+        let activated = |version| write!(f, "; the new build can activate version {version}");
+        self.activated.map_or(Ok(()), activated)
     }
 }
 

@@ -16,13 +16,13 @@
 //! # Ok::<(), taranis_cluster::replay::ReplayError>(())
 //! ```
 //!
-//! Start with [`RecordedLog`]. A [`Replay`] applies it to one service, and [`compare`] finds the first
+//! Start with [`RecordedLog`]. A [`Replay`] applies it to one service, and a [`Comparison`] finds the first
 //! event at which two builds differ.
 
 mod comparison;
 mod sandbox;
 
-pub use self::comparison::{Difference, compare};
+pub use self::comparison::{Comparison, Difference, compare};
 use self::sandbox::Sandbox;
 use crate::service::{ClusteredService, OfflineContainer, ServiceContext};
 pub use crate::{

@@ -13,7 +13,7 @@ use taranis::{
     },
     config::system_environment,
     node::{NodeError, NodeSettings, Supervisor, run_member},
-    replay::{RecordedLog, Replay, compare},
+    replay::{Comparison, RecordedLog, Replay},
     testing::{Failure, ServiceTest, TestCluster},
 };
 
@@ -178,8 +178,9 @@ fn debug_a_request() -> Result<(), Box<dyn Error>> {
 }
 
 fn compare_builds(log: &RecordedLog, old: Total, new: Total) -> Result<(), Box<dyn Error>> {
-    if let Some(difference) = compare(log, old, new)? {
-        return Err(difference.to_string().into());
+    let comparison = Comparison::of(log, old, new)?;
+    if comparison.difference.is_some() || !comparison.has_compared_state {
+        return Err(comparison.to_string().into());
     }
     Ok(())
 }

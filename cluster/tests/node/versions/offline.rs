@@ -11,7 +11,7 @@ use std::{
 use serde_json::Value;
 use taranis_cluster::{
     auction::{Auction, bid::Answer},
-    replay::{EventKind, Output, RecordedLog, Replay, ReplayError, compare},
+    replay::{Comparison, EventKind, Output, RecordedLog, Replay, ReplayError, compare},
     service::{ClusteredService as _, ContainerError},
     testing::ServiceTest,
 };
@@ -96,6 +96,11 @@ pub(super) fn check_totals(nodes: &Nodes, total: i64) {
     let old_part = log.clone().until_position(activation.unwrap() - 1);
     let versus_old = |log, build| compare(log, Adder::of(Build::Old), Adder::of(build));
     assert_eq!(versus_old(&old_part, Build::Versioned).unwrap(), None);
+    let check = |log| Comparison::of(log, Adder::of(Build::Old), Adder::of(Build::Versioned));
+    let whole = check(&old_part).unwrap();
+    assert_eq!((whole.has_compared_state, whole.activated), (true, Some(2)));
+    let empty = log.clone().until_position(0);
+    has(&check(&empty).unwrap().to_string(), "no state was compared");
     let difference = versus_old(&old_part, Build::Careless).unwrap().unwrap();
     assert_eq!(
         (Some(difference.event.position), difference.digests),

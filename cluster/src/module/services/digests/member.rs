@@ -11,6 +11,7 @@ use crate::{
     },
     module::{
         component::{Component, Due, needs},
+        context::SERVICES_MAX,
         error::ModuleError,
         events::Event,
     },
@@ -24,7 +25,11 @@ needs! {
 
 /// The component that exchanges and compares the services' digests.
 #[derive(Debug, Default)]
-pub(crate) struct DigestExchange(Digests);
+pub(crate) struct DigestExchange {
+    digests: Digests,
+    /// For each service, the log position at which its state was last compared.
+    compared: [i64; SERVICES_MAX],
+}
 
 impl Component for DigestExchange {
     type Needs<'a> = DigestExchangeNeeds<'a>;
@@ -77,7 +82,7 @@ impl Component for DigestExchange {
 
 impl DigestExchange {
     fn compare(&mut self, digest: ServiceDigest, needs: &mut DigestExchangeNeeds<'_>) {
-        for difference in self.0.take(digest, needs.members.all().len()) {
+        for difference in self.digests.take(digest, needs.members.all().len()) {
             needs.counters.on_difference();
             let ends = match needs.context.stop_diverged {
                 StopDiverged::Never => false,
@@ -90,6 +95,16 @@ impl DigestExchange {
             }
             let stops = ends && is_own;
             needs.faults.report(error(&difference, stops));
+        }
+        let service = usize::try_from(digest.service_id % DIGEST_VERSION_FACTOR).ok();
+        if self.digests.has_compared(&digest, needs.own.id)
+            && let Some(position) = service.and_then(|it| self.compared.get_mut(it))
+        {
+            *position = digest.to_position.max(*position);
+            let of_services = self.compared.iter().take(needs.context.service_count);
+            needs
+                .counters
+                .set_compared(of_services.copied().min().unwrap_or(0));
         }
     }
 }

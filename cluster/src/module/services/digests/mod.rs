@@ -113,6 +113,14 @@ impl Digests {
         new
     }
 
+    /// Returns whether the round of `digest` has compared the state of `member_id` with another's.
+    fn has_compared(&mut self, digest: &ServiceDigest, member_id: i32) -> bool {
+        let round = self
+            .round_of(digest)
+            .map(|it| it.iter().filter(|it| it.state.is_some()));
+        round.is_some_and(|mut it| it.clone().count() > 1 && it.any(|it| it.member_id == member_id))
+    }
+
     /// Returns the round for the digest's service and log range, creating it if necessary.
     fn round_of(&mut self, digest: &ServiceDigest) -> Option<&mut Vec<ServiceDigest>> {
         let stretch = |it: &ServiceDigest| (it.service_id, it.from_position, it.to_position);

@@ -28,7 +28,7 @@ const NARROWER_HEADS: [&[&str]; 3] = [
         "id", "endpoint", "role", "term", "commit", "lag", "contact", "health",
     ],
 ];
-const DATA_HEADS: [&str; 24] = [
+const DATA_HEADS: [&str; 25] = [
     "id",
     "endpoint",
     "answers",
@@ -53,6 +53,7 @@ const DATA_HEADS: [&str; 24] = [
     "lowest_service_version",
     "highest_service_version",
     "missing_output_bytes",
+    "compared_position",
 ];
 
 /// What a tool has heard from one member.
@@ -94,6 +95,7 @@ struct MemberStatus {
     versions: Option<[i64; 3]>,
     integrity: Option<Integrity>,
     output_gap: Option<Gap>,
+    compared_position: Option<i64>,
     health: Health,
 }
 
@@ -293,7 +295,24 @@ impl ClusterStatus {
             let shown = cells.filter_map(|(head, cell)| heads.contains(head).then_some(cell));
             table.add(shown.collect());
         }
-        table.to_text() + &self.versions()
+        table.to_text() + &self.versions() + &self.uncompared()
+    }
+
+    /// Names the members whose health says nothing about their services' state.
+    fn uncompared(&self) -> String {
+        let members = self
+            .members
+            .iter()
+            .filter(|it| it.compared_position == Some(0));
+        let ids: Vec<_> = members.map(|it| it.id.to_string()).collect();
+        if ids.is_empty() || self.members.len() == 1 {
+            return String::new();
+        }
+        format!(
+            "\nno state has been compared yet on member {}\n\
+             (that needs messages, and a Taranis service with a digest)\n",
+            ids.join(", ")
+        )
     }
 
     /// Describes the service versions, unless no member knows more than the first.
@@ -345,6 +364,7 @@ impl ClusterStatus {
                 number(member.versions.map(|[_, lowest, _]| lowest)),
                 number(member.versions.map(|[.., highest]| highest)),
                 number(member.output_gap.map(|it| it.missing)),
+                number(member.compared_position),
             ]);
         }
         table
@@ -425,6 +445,7 @@ impl MemberStatus {
                 .map(|it| [it.service_version, it.lowest_version, it.highest_version]),
             integrity: report.and_then(Report::integrity),
             output_gap: report.map(Report::output_gap),
+            compared_position: report.and_then(|it| it.compared_position),
             health,
         }
     }

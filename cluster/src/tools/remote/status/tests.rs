@@ -46,6 +46,7 @@ fn report<'a>(member_id: i32, election: Code, peers: &'a [Peer<'a>]) -> Report<'
         missing_output_bytes: 0,
         awaited_output_bytes: 0,
         unverified_bytes: 0,
+        compared_position: None,
         damaged_bytes: None,
         found_bytes: None,
         repaired_bytes: None,
@@ -163,8 +164,8 @@ fn a_gap_in_the_output_makes_the_cluster_unhealthy_only_while_a_member_may_fill_
 fn a_report_of_the_previous_release_has_no_problems() {
     let mut current = report(0, Code::Closed, &[]);
     let mut old = current.to_vec();
-    old.drain(8 + 224..8 + 248);
-    (old[0], old[6]) = (224, 19);
+    old.drain(8 + 224..8 + 256);
+    (old[0], old[1], old[6]) = (224, 0, 19);
     assert_eq!(Report::decode(&old), Ok(current));
     old.drain(8 + 192..8 + 224);
     (old[0], old[6]) = (192, 18);
