@@ -277,12 +277,34 @@ impl Process {
         let cores = pin::allowed_cores();
         let mut layout = self.layout_on(cores).map_err(NodeError::invalid)?;
         layout.threads.extend(self.archive_workers());
+        for key in self.unused_cores(&layout) {
+            tracing::warn!(
+                "process.{key} pins nothing, because that agent shares a thread here. Use \
+                 process.threading_mode=DEDICATED, or conductor_core for the shared thread"
+            );
+        }
         let misfits = layout.check_cores(cores);
         if misfits.is_empty() {
             Ok(())
         } else {
             Err(NodeError::Layout(misfits))
         }
+    }
+
+    /// Returns the settings that name a core to which no thread is pinned.
+    fn unused_cores(&self, layout: &Layout) -> Vec<&'static str> {
+        let settings = [
+            ("sender_core", self.sender_core),
+            ("receiver_core", self.receiver_core),
+            ("archive_core", self.archive_core),
+            ("consensus_core", self.consensus_core),
+            ("service_core", self.service_core),
+        ];
+        let is_unused = |core| layout.threads.iter().all(|it| it.core != Some(Core(core)));
+        let unused = settings
+            .iter()
+            .filter(|it| usize::try_from(it.1).is_ok_and(is_unused));
+        unused.map(|it| it.0).collect()
     }
 
     /// Returns the threads of the recorder and the replayer, which are the same in every mode. They
@@ -366,6 +388,22 @@ mod tests {
 
         fn do_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
             Ok(WorkStatus::Finished)
+        }
+    }
+
+    #[test]
+    fn a_core_is_reported_if_its_agent_has_no_thread_of_its_own() {
+        let mut process = Process {
+            consensus_core: 1,
+            ..Process::default()
+        };
+        for (mode, expected) in [
+            (ThreadingMode::Auto, &["consensus_core"][..]),
+            (ThreadingMode::Dedicated, &[]),
+        ] {
+            process.threading_mode = mode;
+            let layout = process.layout_on(&[Core(1)]).unwrap();
+            assert_eq!(process.unused_cores(&layout), expected);
         }
     }
 
