@@ -129,6 +129,7 @@ pub const NOTICE: &str = "taranis_cluster::notice";
 #[doc(hidden)]
 pub mod __private {
     pub use crate::node::{
+        checks::{example::check_example_service, memory::MemoryNeeds},
         encryption::check_driver_against_variables,
         low_latency::low_latency_buffer_length,
         secret_ids::{SECRET_SESSION_IDS, hide_session_ids},
@@ -146,5 +147,6 @@ pub mod __private {
     pub use crate::tools::recorded::snapshot::{
         describe_snapshot, time_unit_of, visit_service_pieces,
     };
+    pub use crate::tools::restore::{Restore, RestorePoint};
     pub use crate::tools::{remote::scrub::scrub_members, scrub::scrub_node};
 }

@@ -245,6 +245,7 @@ pub(crate) fn module(
         &listeners::of_module(settings),
     )?;
     mtu::check_at_start(settings, environment);
+    super::checks::memory::check_at_start(settings, environment);
     let context = settings.cluster.context.clone();
     let archive = archive_client(settings);
     let spec = context.mark(&settings.aeron_dir(), archive.control_stream_id);
@@ -342,6 +343,9 @@ pub(crate) fn service(
     let owners = (environment.me, start.before);
     let page_size = aeron.file_page_size();
     let mut mark = ClusterMark::create(&spec, page_size, &*environment.names, owners)?;
+    if !service.__is_example() {
+        mark.set_own_service();
+    }
     let relay = mark.relay();
     let container = ServiceContainer::new(aeron, context, Some(mark), service)?
         .with_validator(settings.app_version_validator)
@@ -362,7 +366,7 @@ pub(crate) fn service(
 }
 
 /// Returns the context for connecting to the node's archive through the driver that it uses.
-fn archive_client(settings: &NodeSettings) -> ArchiveContext {
+pub(crate) fn archive_client(settings: &NodeSettings) -> ArchiveContext {
     let server = &settings.archive.server;
     ArchiveContext {
         control_channel: server.local_control_channel.clone(),

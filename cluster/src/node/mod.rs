@@ -21,7 +21,7 @@ mod agents;
 mod builder;
 #[cfg(test)]
 mod builder_tests;
-mod checks;
+pub(crate) mod checks;
 pub(crate) mod directories;
 pub(crate) mod encryption;
 pub(crate) mod environment;
@@ -43,6 +43,7 @@ mod wakers;
 
 pub use crate::compat::node::*;
 pub use crate::consensus::members::{BadMembers, Member, Members};
+pub(crate) use agents::archive_client;
 pub use builder::NodeBuilder;
 pub(crate) use encryption::{encrypt_for_members, of_driver as encryption_of_driver};
 pub use error::NodeError;

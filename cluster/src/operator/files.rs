@@ -46,7 +46,7 @@ pub fn recording_log(cluster_dir: &Path) -> Result<Table, OperatorError> {
     Ok(table)
 }
 
-pub(super) fn entries_in(cluster_dir: &Path) -> Result<Vec<Entry>, OperatorError> {
+pub(crate) fn entries_in(cluster_dir: &Path) -> Result<Vec<Entry>, OperatorError> {
     let path = cluster_dir.join(layout::FILE_NAME);
     layout::entries(&verified_log(cluster_dir)?).map_err(of_file(&path))
 }

@@ -224,6 +224,12 @@ pub trait ClusteredService: Send {
         0
     }
 
+    /// Returns whether this is one of the services of `taranis node`. Do not override it.
+    #[doc(hidden)]
+    fn __is_example(&self) -> bool {
+        false
+    }
+
     /// Returns the versions of its logic that this build supports. It must not change while the
     /// service runs.
     ///

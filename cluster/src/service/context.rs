@@ -78,9 +78,7 @@ impl ServiceContext {
     /// Returns the path and contents of the service's mark file, for a media driver in `aeron_dir`.
     pub fn mark(&self, aeron_dir: &Path) -> MarkSpec {
         MarkSpec {
-            path: self
-                .cluster_dir
-                .join(format!("cluster-mark-service-{}.dat", self.service_id)),
+            path: self.cluster_dir.join(mark_name(self.service_id) + ".dat"),
             component: ClusterComponentType::Container,
             archive_stream_id: NONE,
             service_stream_id: self.service_stream_id,
@@ -119,4 +117,9 @@ impl ServiceContext {
         }
         Ok(())
     }
+}
+
+/// Returns the name of a service's mark file in the cluster directory, without `.dat`.
+pub(crate) fn mark_name(service_id: i32) -> String {
+    format!("cluster-mark-service-{service_id}")
 }

@@ -66,6 +66,7 @@ pub(crate) use cluster::PeerRunner;
 pub use clustered_service::{ClusteredService, Role, ServiceError};
 pub use container::ServiceContainer;
 pub use context::ServiceContext;
+pub(crate) use context::mark_name;
 pub use error::{ContainerError, NotSent};
 pub(crate) use failure::ServiceFailure;
 pub(crate) use module::joined_log;

@@ -23,6 +23,7 @@ use crate::consensus::{
         ServiceControl, SessionMessageHeader,
         digest::ServiceDigest,
         query::Query,
+        repair::NewestSnapshot,
         service::{CloseSession, JoinLog, ServiceAck, recording_of},
         snapshot::SnapshotMarker,
     },
@@ -267,6 +268,7 @@ pub(crate) enum ControlCommand {
     Ack { log_position: i64 },
     Checkpoint(CheckpointQuery),
     OutputSource(Source),
+    NewestSnapshot(NewestSnapshot),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -345,6 +347,11 @@ fn to_command(
             query
                 .map(ControlCommand::Checkpoint)
                 .or_else(|| source().map(ControlCommand::OutputSource))
+                .or_else(|| {
+                    NewestSnapshot::decode(message)
+                        .ok()
+                        .map(ControlCommand::NewestSnapshot)
+                })
         }
     })
 }

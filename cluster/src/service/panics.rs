@@ -33,16 +33,48 @@ pub(super) fn read_only<T>(callback: impl FnOnce() -> T) -> Option<T> {
 pub(super) fn name_entry(state: &mut ServiceState, now: Now, panic: &(dyn Any + Send)) -> ! {
     let text = panic.downcast_ref::<String>().map(String::as_str);
     let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
-    let at = state.standing().log_position;
     let text = format!(
-        "{}, while the service applied the entry at log position {at}. To see that entry, run \
-         `taranis cluster log --uncommitted --from {at} --to {at}` with this node's --config",
-        text.unwrap_or("no message")
+        "{}, while {}",
+        text.unwrap_or("no message"),
+        note_entry(state)
     );
     if let Some(mark) = state.mark() {
         mark.record(now, &format!("panicked: {text}"));
     }
     resume_unwind(Box::new(text))
+}
+
+/// Stores the position of the entry that has stopped the service, and describes that entry.
+#[cold]
+pub(super) fn note_entry(state: &mut ServiceState) -> String {
+    let at = state.standing().log_position;
+    if let Some(mark) = state.mark() {
+        mark.set_failed_entry(Some(at));
+    }
+    describe_entry(at)
+}
+
+/// Repeats where an earlier process has failed, because a start empties the error log.
+pub(super) fn recall_entry(state: &mut ServiceState, is_new_log: bool, now: Now) {
+    let Some(mark) = state.mark() else {
+        return;
+    };
+    if is_new_log {
+        mark.set_failed_entry(None);
+    } else if let Some(at) = mark.failed_entry() {
+        let text = format!(
+            "WARNING: an earlier run has failed while {}",
+            describe_entry(at)
+        );
+        mark.record(now, &text);
+    }
+}
+
+fn describe_entry(at: i64) -> String {
+    format!(
+        "the service applied the committed entry at log position {at}. To see that entry and its \
+         session, run `taranis cluster log --from {at} --to {at}` with this node's --config"
+    )
 }
 
 /// The panics of earlier processes, and the place to note the next one.

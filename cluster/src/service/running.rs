@@ -13,7 +13,7 @@ use super::{
     log::{JoinedLog, Joining, burst::Burst, commit::CommitPosition},
     module::{ControlAdapter, ControlCommand, Join, Termination},
     output::Publisher,
-    panics::name_entry,
+    panics::{name_entry, note_entry},
     queries::Queries,
     snapshot::Snapshots,
     state::{CallbackFailure, ServiceState},
@@ -158,6 +158,7 @@ impl Running {
             );
         }
         self.state.beat(cycle.now);
+        self.state.checkpoints().on_cycle(cycle.now.mono_ns);
         let Some(committed) = self.commit.read() else {
             self.state.report(ContainerError::CommitCounterGone);
             return Err(self.terminate(service, cycle));
@@ -175,6 +176,7 @@ impl Running {
             work = work.saturating_add(self.work_on_log(committed, service, cycle)?);
         }
         if self.state.checkpoints().is_idle(cycle.now.mono_ns) {
+            self.state.checkpoints().on_idle(cycle.now.mono_ns);
             self.state.checkpoint(service);
             work = work.saturating_add(1);
         }
@@ -271,6 +273,7 @@ impl Running {
             ControlCommand::Terminate(termination) => self.termination = Some(termination),
             ControlCommand::Ack { log_position } => self.requested_ack = Some(log_position),
             ControlCommand::OutputSource(source) => self.publisher.on_source(source),
+            ControlCommand::NewestSnapshot(it) => self.snapshots.leave_out_before(it.log_position),
             ControlCommand::Checkpoint(query) => {
                 if query.service_id == self.state.context().service_id {
                     self.state.checkpoints().request(query.position);
@@ -423,6 +426,15 @@ impl Running {
         }));
         let polled = polled.unwrap_or_else(|panic| name_entry(&mut self.state, cycle.now, &*panic));
         if let Some(cause) = broken {
+            if matches!(
+                cause,
+                CallbackFailure::Failed(ContainerError::Callback { .. })
+            ) {
+                tracing::error!(
+                    "the node stops because of an error while {}",
+                    note_entry(&mut self.state)
+                );
+            }
             return Err(cause.into());
         }
         self.burst.end(began_ns, polled);

@@ -36,6 +36,13 @@ pub(crate) const NONE: i32 = -1;
 /// Aeron ignores it.
 const NOTE_LEN: usize = 24;
 const NOTE_AT: usize = layout::HEADER_LEN - NOTE_LEN;
+/// Before the note stands the position of the entry at which a container's service has failed, followed
+/// by its complement. The next owner inherits it too.
+const FAILED_ENTRY_AT: usize = NOTE_AT - 16;
+const INHERITED_LEN: usize = layout::HEADER_LEN - FAILED_ENTRY_AT;
+/// Before that, a container writes [`OWN_SERVICE`] unless its service is an example.
+const SERVICE_KIND_AT: usize = FAILED_ENTRY_AT - 8;
+const OWN_SERVICE: [u8; 8] = *b"own svc\0";
 
 /// The path of a mark file and the header fields that describe its owner.
 #[derive(Clone, Debug)]
@@ -113,7 +120,7 @@ impl ClusterMark {
             .and_then(|note| {
                 end_link(names, spec, activation)?;
                 let mark = Self::create_file(spec, page_size, names, owner)?;
-                mark.file.region().write(NOTE_AT, &note)?;
+                mark.file.region().write(FAILED_ENTRY_AT, &note)?;
                 Ok(mark)
             })
             .map_err(|cause| ClusterMarkError {
@@ -148,7 +155,7 @@ impl ClusterMark {
         }
         file.set64(cluster::CANDIDATE_TERM_ID, NONE.into())?;
         let strings = strings(&spec.texts);
-        let max = NOTE_AT.saturating_sub(layout::VARIABLE_DATA_OFFSET);
+        let max = SERVICE_KIND_AT.saturating_sub(layout::VARIABLE_DATA_OFFSET);
         if strings.len() > max {
             return Err(Cause::TooLong {
                 len: strings.len(),
@@ -207,6 +214,28 @@ impl ClusterMark {
         let _ = self.file.set32(cluster::MEMBER_ID, member_id);
     }
 
+    /// Notes that the container runs a user's service.
+    pub(crate) fn set_own_service(&self) {
+        // The write cannot fail, because the offset lies within every header.
+        let _ = self.file.region().write(SERVICE_KIND_AT, &OWN_SERVICE);
+    }
+
+    pub(crate) fn failed_entry(&self) -> Option<i64> {
+        failed_entry_in(self.file.region())
+    }
+
+    /// Notes the log position of the entry that the service has failed to apply, or that there is none.
+    pub(crate) fn set_failed_entry(&self, position: Option<i64>) {
+        let words = position
+            .map_or([0; 2], |it| [it, !it])
+            .map(i64::to_le_bytes);
+        // As above, the write cannot fail.
+        let _ = self
+            .file
+            .region()
+            .write(FAILED_ENTRY_AT, words.as_flattened());
+    }
+
     /// Returns the last 24 bytes of the header, in which each owner of the file can leave a note
     /// for the next. They initially hold the previous owner's note.
     pub(crate) fn note(&self) -> Option<Region> {
@@ -226,11 +255,11 @@ fn take_over(
     path: &Path,
     spec: &MarkSpec,
     activation: Activation,
-) -> Result<[u8; NOTE_LEN], Cause> {
-    let mut note = [0; NOTE_LEN];
+) -> Result<[u8; INHERITED_LEN], Cause> {
+    let mut note = [0; INHERITED_LEN];
     let damaged = || {
         damage::report(path, "it is replaced");
-        Ok([0; NOTE_LEN])
+        Ok([0; INHERITED_LEN])
     };
     let region = match names.open_own(path) {
         Ok(region) => region,
@@ -273,7 +302,7 @@ fn take_over(
     if is(ClusterComponentType::Unknown) || found == wanted || is_seeded {
         // In Aeron's legacy layout, these bytes belong to the error log.
         if !file.is_legacy() {
-            file.region().read(NOTE_AT, &mut note)?;
+            file.region().read(FAILED_ENTRY_AT, &mut note)?;
         }
         return Ok(note);
     }
@@ -319,6 +348,39 @@ fn strings(texts: &[String; 6]) -> Vec<u8> {
         bytes.extend_from_slice(text.as_bytes());
     }
     bytes
+}
+
+fn word_at(file: &Region, at: usize) -> Option<[u8; 8]> {
+    let mut word = [0; 8];
+    file.read(at, &mut word).ok().map(|()| word)
+}
+
+/// Returns the log position of the entry that a container's service has failed to apply, if any.
+pub(crate) fn failed_entry_in(file: &Region) -> Option<i64> {
+    let word = |at| word_at(file, at).map(i64::from_le_bytes);
+    word(FAILED_ENTRY_AT).filter(|position| word(FAILED_ENTRY_AT + 8) == Some(!position))
+}
+
+/// Returns the image of a mark file that says only which service has used it, and that this has stopped.
+pub(crate) fn without_history(mark: &MarkFileReader) -> Option<Vec<u8>> {
+    /// The offset of the activity timestamp, which is -1 after a stop.
+    const ACTIVITY_AT: usize = 16;
+    let mut image = vec![0; mark.region().len()];
+    let header = image
+        .get_mut(..FAILED_ENTRY_AT)
+        .filter(|_| !mark.is_legacy())?;
+    mark.region().read(0, header).ok()?;
+    header[ACTIVITY_AT..][..8].fill(0xFF);
+    Some(image)
+}
+
+/// Returns whether a container's mark file shows that its service was no example. Only Aeron's
+/// container stores an archive stream id there.
+pub(crate) fn is_of_own_service(mark: &MarkFileReader) -> bool {
+    let is_aerons = mark
+        .get32(cluster::ARCHIVE_STREAM_ID)
+        .is_some_and(|it| it > 0);
+    is_aerons || word_at(mark.region(), SERVICE_KIND_AT) == Some(OWN_SERVICE)
 }
 
 #[cfg(test)]

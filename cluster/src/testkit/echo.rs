@@ -15,6 +15,10 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 pub struct Echo;
 
 impl ClusteredService for Echo {
+    fn __is_example(&self) -> bool {
+        true
+    }
+
     fn on_session_message(
         &mut self,
         cluster: &mut Cluster<'_>,

@@ -3,8 +3,10 @@
 #[cfg(feature = "cli")]
 #[doc(hidden)]
 pub(crate) mod client;
+mod private_driver;
 pub(crate) mod recorded;
 pub(crate) mod remote;
+pub(crate) mod restore;
 mod roster_files;
 pub(crate) mod scrub;
 pub(crate) mod stopped_member;

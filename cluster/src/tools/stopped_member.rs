@@ -337,7 +337,7 @@ fn keep_owner(directory: &Path) -> Result<(), OperatorError> {
     Ok(())
 }
 
-fn draw() -> Result<Incarnation, OperatorError> {
+pub(super) fn draw() -> Result<Incarnation, OperatorError> {
     let random = system_key(&OsDisk).and_then(|key| key.first_chunk().copied());
     let random = random.ok_or_else(|| refused("/dev/urandom cannot be read".to_owned()))?;
     Ok(Incarnation::drawn(u64::from_le_bytes(random)))

@@ -10,6 +10,7 @@ use taranis_cluster::{
     codecs::log::NewLeadershipTermEvent,
     node::{Flag, NodeBuilder, NodeSettings, Running},
     operator::ErrorLogs,
+    replay::RecordedLog,
     service::{ClientSession, Cluster, ClusteredService, Role, ServiceError, Snapshot},
 };
 use taranis_runtime::testing::{FreshDir, free_ports, until, wait_for};
@@ -165,11 +166,29 @@ fn a_panic_on_an_entry_of_the_log_names_that_entry() {
     let reason = until("the node stops", || node.reason());
     drop(node.wait());
     let logs = ErrorLogs::find(&directories.disk.join("cluster")).unwrap();
+    // The node had no time to store its commit position, but the entry counts as committed.
+    let log = RecordedLog::open(
+        directories.disk.join("cluster"),
+        directories.disk.join("archive"),
+    );
+    assert_eq!(log.unwrap().uncommitted_length(), 0);
     for text in [reason.why, logs.to_text()] {
         // The term's first event takes 96 bytes, and the timer's 64.
-        let names_it = text.contains("cluster log --uncommitted --from 160 --to 160");
+        let names_it = text.contains("cluster log --from 160 --to 160");
         assert!(names_it && text.contains("a planted panic"), "{text}");
     }
+    // The next process says so too, although its error log is new.
+    let (panics_in, (leads, has_led)) = ("nothing", channel());
+    let node = directories.start(&[], Fragile { panics_in, leads });
+    has_led.recv_timeout(TIMEOUT).unwrap();
+    node.stop().unwrap();
+    let text = ErrorLogs::find(&directories.disk.join("cluster"))
+        .unwrap()
+        .to_text();
+    assert!(
+        text.contains("an earlier run has failed") && text.contains("--from 160"),
+        "{text}"
+    );
 }
 
 #[test]

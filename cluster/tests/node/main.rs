@@ -42,6 +42,7 @@ mod recovery;
 mod remote;
 mod remount;
 mod restart;
+mod restore;
 mod roster;
 mod sessions;
 mod silent_clients;

@@ -39,7 +39,13 @@ pub(crate) fn await_own(java: &mut Peer, messages: usize) {
 
 #[test]
 fn our_module_feeds_a_java_service_and_replays_the_log_to_it_after_a_restart() {
-    let mut nodes = Nodes::start("node-java-service", 1, &[("cluster", "service = \"none\"")]);
+    // The driver would not notice a killed service during the test, so the kernel must tell.
+    let more = [
+        ("cluster", "service = \"none\""),
+        ("driver", "client_liveness_timeout = \"1000s\""),
+        ("driver", "publication_unblock_timeout = \"2000s\""),
+    ];
+    let mut nodes = Nodes::start("node-java-service", 1, &more);
     nodes.until("there is a driver", || nodes.counter(0, 0));
     let Some(mut java) = service(&nodes) else {
         return;

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 use taranis_cluster::{
-    __private::{Echo, refused},
+    __private::{Echo, check_example_service, refused},
     node::{NodeBuilder, NodeError, NodeSettings, ProcessRole, ServiceChoice, Supervisor},
     service::ClusteredService,
 };
@@ -46,6 +46,9 @@ impl Node {
             return Err(refused(
                 "--echo runs a service in this process, but cluster.service is `none`; remove one of them".to_owned(),
             ));
+        }
+        if !self.echo && settings.cluster.parts.service == ServiceChoice::Auction {
+            check_example_service(&settings)?;
         }
         if self.no_driver && settings.process.metrics_endpoint.is_some() {
             tracing::warn!(

@@ -386,7 +386,7 @@ pub enum ModuleError {
     #[error(
         "member {member_id} belongs to cluster {theirs:016x}, but this member's directory {} \
          belongs to cluster {ours:016x}, so its messages are dropped. Start the member that has \
-         the wrong directories on its own or on empty ones",
+         the wrong directories on the right ones, or on empty ones",
         cluster_dir.display()
     )]
     #[non_exhaustive]

@@ -517,13 +517,15 @@ impl Services {
         }
     }
 
-    /// Fails if a service that had started is gone.
+    /// Fails if a service that had started is gone. The process of the service `ended` is known to be.
     pub(super) fn check_alive(
         &mut self,
+        ended: Option<i32>,
         requests: &mut ServiceRequests,
     ) -> Result<(), ModuleError> {
-        self.acks
-            .check_alive(self.aeron.counters())
+        let gone = |service_id| Err(ModuleError::ServiceGone { service_id });
+        ended
+            .map_or_else(|| self.acks.check_alive(self.aeron.counters()), gone)
             .map_err(|gone| {
                 // The node stops now, so other errors on the stream no longer matter.
                 for _ in 0..LAST_POLLS {

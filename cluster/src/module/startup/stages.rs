@@ -426,7 +426,9 @@ impl Starting {
             return Ok(false);
         }
         // A service that started quickly may die before the last one has started.
-        recovering.services.check_alive(&mut recovering.requests)?;
+        recovering
+            .services
+            .check_alive(None, &mut recovering.requests)?;
         let restored = recovering.restored.as_ref();
         let from = restored.map_or(0, |restored| restored.set.at.log_position);
         recovering.services.take_acks(from, None)

@@ -1,7 +1,9 @@
 //! The checks that refuse to start a node whose settings cannot work on its machine.
 
 pub(super) mod channels;
+pub(crate) mod example;
 pub(super) mod listeners;
+pub(crate) mod memory;
 pub(super) mod mtu;
 pub(super) mod session_capacity;
 pub(super) mod shared_driver;

@@ -12,6 +12,11 @@ const BURST_NS: i64 = 1_000_000;
 /// times out.
 const DOUBLES_NS: i64 = 60_000_000_000;
 
+/// A duty cycle that takes longer than this has kept the snapshot from its work.
+const LONG_CYCLE_NS: i64 = 2_000_000;
+/// After such a cycle, the log waits for this fraction of its duration while pieces are due.
+const CYCLE_PER_TURN: i64 = 4;
+
 /// The rate limiter of one snapshot.
 pub(super) struct Pace {
     /// The limit in bytes per second, or 0 for no limit.
@@ -22,6 +27,13 @@ pub(super) struct Pace {
     burst_ns: i64,
     log_position: i64,
     quiet_from_ns: i64,
+    /// When the last duty cycle began.
+    cycle_ns: i64,
+    /// How much unused allowance may accumulate.
+    saved_ns: i64,
+    /// The time until which the snapshot goes before the log.
+    turn_until_ns: i64,
+    holds_log: bool,
 }
 
 impl Pace {
@@ -33,7 +45,34 @@ impl Pace {
             burst_ns: now_ns,
             log_position,
             quiet_from_ns: now_ns,
+            cycle_ns: now_ns,
+            saved_ns: BURST_NS,
+            turn_until_ns: now_ns,
+            holds_log: false,
         }
+    }
+
+    /// Begins a duty cycle. After a long one, the snapshot may make up for that time.
+    pub(super) fn on_cycle(&mut self, now_ns: i64) {
+        let took_ns = now_ns.saturating_sub(std::mem::replace(&mut self.cycle_ns, now_ns));
+        if !std::mem::take(&mut self.holds_log) {
+            let lost_ns = if took_ns > LONG_CYCLE_NS {
+                took_ns.min(QUIET_NS)
+            } else {
+                0
+            };
+            self.saved_ns = lost_ns.max(BURST_NS);
+            self.turn_until_ns = now_ns.saturating_add(lost_ns / CYCLE_PER_TURN);
+        }
+    }
+
+    /// Notes that more pieces are due than one duty cycle writes.
+    pub(super) const fn on_more(&mut self) {
+        self.holds_log = self.cycle_ns < self.turn_until_ns;
+    }
+
+    pub(super) const fn holds_log(&self) -> bool {
+        self.holds_log
     }
 
     /// Returns whether a piece may be written now, given the service's current log position.
@@ -59,7 +98,7 @@ impl Pace {
         let takes_ns = SECOND_NS
             .saturating_mul(length as u64)
             .checked_div(self.rate);
-        let from_ns = self.next_ns.max(now_ns.saturating_sub(BURST_NS));
+        let from_ns = self.next_ns.max(now_ns.saturating_sub(self.saved_ns));
         self.next_ns = from_ns.saturating_add_unsigned(takes_ns.unwrap_or(0));
     }
 }
@@ -106,6 +145,31 @@ mod tests {
             has_some
         });
         assert!((90..=100).contains(&turns_with_pieces.count()));
+    }
+
+    #[test]
+    fn a_busy_service_leaves_the_snapshot_a_share_of_the_thread_and_its_whole_rate() {
+        // The log takes 50 ms per duty cycle, and 64 pieces of 100 bytes take 100 µs.
+        let (mut pace, mut now_ns, mut bytes) = (Pace::new(4_000_000, 0, 0), 0, 0);
+        while now_ns < 1_000_000_000 {
+            pace.on_cycle(now_ns);
+            for piece in 0..=64 {
+                if !pace.is_due(now_ns, now_ns) {
+                    break;
+                } else if piece == 64 {
+                    pace.on_more();
+                } else {
+                    pace.on_written(100, now_ns);
+                    bytes += 100;
+                }
+            }
+            now_ns += if pace.holds_log() {
+                100_000
+            } else {
+                50_000_000
+            };
+        }
+        assert!((3_500_000..=4_100_000).contains(&bytes), "{bytes}");
     }
 
     #[test]

@@ -37,6 +37,8 @@ pub(crate) struct Snapshots {
     taking: Option<Box<ActiveSnapshot>>,
     /// The duration of the last snapshot, until it is written to the counters.
     took_ns: Option<i64>,
+    /// The position of a snapshot that the log has yet to reach, and that makes earlier ones needless.
+    superseded_before: i64,
 }
 
 struct ActiveSnapshot {
@@ -65,6 +67,7 @@ impl Snapshots {
             request: None,
             taking: None,
             took_ns: None,
+            superseded_before: 0,
         }
     }
 
@@ -72,13 +75,22 @@ impl Snapshots {
         self.request = Some(at);
     }
 
+    pub(in crate::service) const fn leave_out_before(&mut self, log_position: i64) {
+        self.superseded_before = log_position;
+    }
+
     pub(in crate::service) const fn take_duration_ns(&mut self) -> Option<i64> {
         self.took_ns.take()
     }
 
-    /// Returns whether reading the log must pause, because a snapshot needs the current state.
+    /// Returns whether reading the log must pause, because a snapshot needs the current state or its
+    /// share of the thread.
     pub(in crate::service) fn hold_log(&self) -> bool {
-        self.request.is_some() || self.taking.as_ref().is_some_and(|it| it.is_at_once)
+        self.request.is_some()
+            || self
+                .taking
+                .as_ref()
+                .is_some_and(|it| it.is_at_once || it.pace.holds_log())
     }
 
     pub(in crate::service) const fn is_taking(&self) -> bool {
@@ -98,6 +110,10 @@ impl Snapshots {
             let Some(at) = self.request.take() else {
                 return Ok(0);
             };
+            if at.log_position < self.superseded_before {
+                state.module().ack(at.log_position, at.timestamp, -1);
+                return Ok(1);
+            }
             if state.panics().should_skip_snapshot(at.timestamp) {
                 fail(state, at, PANICKED.into());
                 return Ok(1);
@@ -222,6 +238,7 @@ impl ActiveSnapshot {
         service: &mut dyn ClusteredService,
         cycle: &mut Cycle<'_>,
     ) -> Result<Step, Stop> {
+        self.pace.on_cycle(cycle.now.mono_ns);
         if !self.recording.poll(state.aeron(), cycle.now)? {
             return Ok(Step::InProgress(0));
         }
@@ -230,6 +247,9 @@ impl ActiveSnapshot {
             let is_due = self
                 .pace
                 .is_due(state.standing().log_position, cycle.now.mono_ns);
+            if is_due && written == PIECES_MAX {
+                self.pace.on_more();
+            }
             if !is_due || written == PIECES_MAX || !self.recording.offer(piece)? {
                 return Ok(Step::InProgress(written));
             }

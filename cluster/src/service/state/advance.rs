@@ -20,9 +20,10 @@ use crate::{
         dispatch::ensure_supported,
         error::ContainerError,
         module::{Join, joined_log},
-        panics::read_only,
+        panics::{read_only, recall_entry},
         snapshot::StoredState,
     },
+    storage::mark::ClusterMark,
 };
 
 impl ServiceState {
@@ -33,6 +34,8 @@ impl ServiceState {
         snapshot: Option<&mut StoredState>,
         peers: &mut dyn PeerRunner,
     ) -> Result<(), CallbackFailure> {
+        let is_new_log = snapshot.is_some() && self.standing.log_position == 0;
+        recall_entry(self, is_new_log, peers.now());
         if snapshot.is_some() {
             ensure_supported(service, self.standing.version, self.standing.log_position)?;
         }
@@ -113,17 +116,24 @@ impl ServiceState {
         self.answers.end_interval();
     }
 
-    /// Queues a checkpoint for the consensus module, unless the last event has one. Returns the state
-    /// digest if it has computed one.
+    /// Queues a checkpoint for the consensus module, unless the last event has one.
     #[cold]
-    pub(in crate::service) fn checkpoint(
+    pub(in crate::service) fn checkpoint(&mut self, service: &dyn ClusteredService) {
+        self.checkpoint_with(|this| this.state_digest(service));
+    }
+
+    fn checkpoint_with(
         &mut self,
-        service: &dyn ClusteredService,
+        state: impl FnOnce(&mut Self) -> StateDigest,
     ) -> Option<StateDigest> {
         // A callback that was told to stop may have applied only a part of its event.
         let is_wanted = self.answers.is_enabled && !self.was_stopped;
         let position = self.checkpoints.take().filter(|_| is_wanted)?;
-        let (interval, state) = (self.answers.interval(), self.state_digest(service));
+        let has_passed = |mark: &&ClusterMark| mark.failed_entry().is_some_and(|at| at <= position);
+        if let Some(mark) = self.mark.as_ref().filter(has_passed) {
+            mark.set_failed_entry(None);
+        }
+        let (interval, state) = (self.answers.interval(), state(self));
         self.module.queue_checkpoint(Checkpoint {
             from_position: interval.from.unwrap_or(NO_RANGE),
             position,
@@ -141,14 +151,25 @@ impl ServiceState {
     /// other members.
     #[cold]
     fn publish_digest(&mut self, log_position: i64, time: i64, service: &dyn ClusteredService) {
-        let state = self.checkpoint(service);
+        let second = self.convention().time_unit.of_nanos(1_000_000_000);
+        let seconds = [self.standing.time, time].map(|it| it.div_euclid(second));
+        let is_due = self.checkpoints.is_digest_due(seconds);
+        let digest = |this: &mut Self| match is_due {
+            true => this.state_digest(service),
+            // Members compare only digests of the same version, also those of the output.
+            false => StateDigest {
+                value: None,
+                ..this.last_digest
+            },
+        };
+        let state = self.checkpoint_with(digest);
         let stretch = self
             .answers
             .next(log_position, time, self.convention().time_unit);
         let Some(from_position) = stretch.from else {
             return;
         };
-        let state = state.unwrap_or_else(|| self.state_digest(service));
+        let state = state.unwrap_or_else(|| digest(self));
         let version = i32::from(state.version).saturating_mul(DIGEST_VERSION_FACTOR);
         self.module.send_digest(&ServiceDigest {
             from_position,
@@ -165,6 +186,7 @@ impl ServiceState {
     fn state_digest(&mut self, service: &dyn ClusteredService) -> StateDigest {
         let mut digest = None;
         if !self.panics.has_digest_panicked {
+            self.checkpoints.on_digest();
             digest = read_only(|| (service.digest(), service.digest_version()));
             if digest.is_none() {
                 self.panics.has_digest_panicked = true;
@@ -178,7 +200,8 @@ impl ServiceState {
             None => (Some(end.hash.cast_unsigned()), STREAM_ONLY),
         };
         let value = value.map(u64::cast_signed);
-        StateDigest { value, version }
+        self.last_digest = StateDigest { value, version };
+        self.last_digest
     }
 }
 
@@ -187,8 +210,8 @@ impl ServiceState {
 const STREAM_ONLY: u16 = u16::MAX;
 
 /// A digest of the state, which is compared only with those of the same version.
-#[derive(Clone, Copy)]
-pub(in crate::service) struct StateDigest {
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct StateDigest {
     value: Option<i64>,
     version: u16,
 }

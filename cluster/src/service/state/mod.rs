@@ -46,6 +46,7 @@ pub(crate) struct ServiceState {
     module: ModuleProxy,
     /// The digest of the service's output.
     answers: OutputDigest,
+    last_digest: advance::StateDigest,
     checkpoints: CheckpointSchedule,
     validator: Validator,
     /// Whether responses go to clients. They do on a leader, unless it is replayed offline.
@@ -138,6 +139,7 @@ impl ServiceState {
             sessions: Sessions::default(),
             module,
             answers: OutputDigest::default(),
+            last_digest: advance::StateDigest::default(),
             checkpoints: CheckpointSchedule::new(recovery.log_position, recovery.has_snapshot()),
             validator: Validator::default(),
             has_clients: false,

@@ -1,5 +1,5 @@
 //! Offline edits that an operator makes to the recording log of a stopped node: sorting,
-//! invalidating snapshots, and seeding a new log from a snapshot (08 §7.1).
+//! invalidating snapshots, ending the log early, and seeding a new log from a snapshot (08 §7.1).
 
 use std::cmp::Reverse;
 
@@ -41,6 +41,30 @@ pub(crate) fn seed(entries: &mut Vec<Entry>) -> Option<i64> {
     }
     sort(entries);
     Some(latest.1)
+}
+
+/// Keeps only the valid terms and snapshots of a log that ends at `end`. Returns the recordings that
+/// only the other entries have named.
+pub(crate) fn end_at(entries: &mut Vec<Entry>, end: i64) -> Vec<i64> {
+    let is_local = |it: &&Entry| it.kind == Kind::Snapshot;
+    let mut dropped: Vec<i64> = entries
+        .iter()
+        .filter(is_local)
+        .map(|it| it.recording_id)
+        .collect();
+    entries.retain(|it| match it.kind {
+        Kind::Term => it.is_valid && it.term_base_log_position < end,
+        Kind::Snapshot => it.is_valid && it.log_position <= end,
+        Kind::StandbySnapshot { .. } => false,
+    });
+    sort(entries);
+    if let Some(last) = entries.iter_mut().rfind(|it| it.kind == Kind::Term) {
+        last.log_position = end;
+    }
+    dropped.retain(|id| entries.iter().all(|it| it.recording_id != *id));
+    dropped.sort_unstable();
+    dropped.dedup();
+    dropped
 }
 
 /// Invalidates all entries of each snapshot that has a part for which `is_lost` is true. Returns

@@ -91,6 +91,10 @@ impl Auction {
 }
 
 impl ClusteredService for Auction {
+    fn __is_example(&self) -> bool {
+        true
+    }
+
     fn on_start(&mut self, cluster: &mut Cluster<'_>) -> Result<(), ServiceError> {
         let key = [cluster.cluster_id(), cluster.service_id()].map(i32::to_le_bytes);
         for (type_id, label) in COUNTERS {

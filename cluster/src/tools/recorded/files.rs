@@ -22,7 +22,9 @@ use crate::{
         files::{MODULE_MARK, mark_at, verified_log},
         plan::{ArchiveCatalog, end_of},
     },
+    service::mark_name,
     storage::{
+        mark::failed_entry_in,
         node_state,
         recording_log::{Part, RecordingLog, SnapshotSet},
     },
@@ -69,7 +71,11 @@ impl Files {
         let committed = if component == Some(ClusterComponentType::Backup as i32) {
             end
         } else {
-            known_commit(&entries, state.map(|(_, entry)| entry), end)
+            // A log that an operator has begun anew has other positions.
+            let failed = entries
+                .recording_id()
+                .map_or(0, |_| failed_entry(cluster_dir));
+            known_commit(&entries, state.map(|(_, entry)| entry), end).max(failed)
         };
         let of_services = |count| entries.snapshots(count).into_iter().rev().collect();
         Ok(Arc::new(Self {
@@ -171,6 +177,17 @@ impl Files {
             cause: cause.into(),
         }
     }
+}
+
+/// Returns the position of the entry at which a service has last stopped its node, or 0. The entry is
+/// committed, although the node had no time to store that.
+fn failed_entry(cluster_dir: &Path) -> i64 {
+    let marks = (0..crate::module::SERVICES_MAX as i32)
+        .filter_map(|id| mark_at(cluster_dir, &mark_name(id)).ok()?);
+    marks
+        .filter_map(|it| failed_entry_in(it.region()))
+        .max()
+        .unwrap_or(0)
 }
 
 /// Returns the highest position that a member's files show to be committed.

@@ -121,6 +121,33 @@ impl RecordedLog {
         }
     }
 
+    /// Returns the position of the chosen snapshot.
+    pub(super) const fn snapshot(&self) -> Option<i64> {
+        self.snapshot
+    }
+
+    /// Returns the position up to which the log is known to be committed.
+    pub(super) fn committed(&self) -> i64 {
+        self.files.committed
+    }
+
+    /// Reads what a start needs: the newest snapshot and the log after it. Returns the log's end.
+    pub(super) fn verify(mut self) -> Result<i64, ReplayError> {
+        self.snapshot = self.snapshots().pop();
+        let mut sets =
+            (0..crate::module::SERVICES_MAX as i32).flat_map(|id| self.files.snapshots(id));
+        let newest = sets.rfind(|set| Some(set.at.log_position) == self.snapshot);
+        for part in newest.iter().flat_map(|set| &set.parts) {
+            self.files.pieces(*part)?;
+        }
+        let (_, mut events) = self.clone().with_uncommitted().for_replay()?;
+        let mut end = self.snapshot.unwrap_or(0);
+        while let Some(event) = events.read()? {
+            end = event.position;
+        }
+        Ok(end)
+    }
+
     /// Returns what a replay needs: the service's part of the snapshot, and the events after it.
     pub(crate) fn for_replay(&self) -> Result<(Option<(At, SnapshotReplay)>, Events), ReplayError> {
         let Some(set) = self.chosen()? else {

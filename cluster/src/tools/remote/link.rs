@@ -179,6 +179,6 @@ impl Link {
 }
 
 /// Converts text from the network into one line that cannot control a terminal.
-pub(super) fn printable(text: &[u8]) -> String {
+pub(in crate::tools) fn printable(text: &[u8]) -> String {
     String::from_utf8_lossy(text).replace(char::is_control, " ")
 }

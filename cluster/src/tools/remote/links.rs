@@ -7,7 +7,6 @@ use taranis_transport::client::ClientError;
 
 use super::{
     RemoteContext,
-    driver::PrivateDriver,
     link::{Link, printable},
     parse_endpoint,
     replies::Replies,
@@ -15,7 +14,7 @@ use super::{
 };
 use crate::{
     admin::messages::Report, consensus::election::Code, module::MemberRole, node::NodeError,
-    operator::LEADER,
+    operator::LEADER, tools::private_driver::PrivateDriver,
 };
 
 /// The maximum number of members that are contacted.
@@ -82,6 +81,13 @@ impl Links {
     /// Returns whether any member has sent a report yet.
     pub(super) const fn knows_members(&self) -> bool {
         !self.members.is_empty()
+    }
+
+    /// Returns whether an endpoint that the user gave has neither answered nor failed. It may be the
+    /// address of a member whose own name does not resolve here.
+    pub(super) fn has_unanswered(&self) -> bool {
+        let mut given = self.links.iter().take(self.context.endpoints.len());
+        given.any(|link| link.report().is_none() && link.problem().is_none())
     }
 
     pub(super) fn member_ids(&self) -> impl Iterator<Item = i32> {

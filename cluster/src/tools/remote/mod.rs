@@ -1,8 +1,7 @@
 //! The tool's side of remote administration (`Remote`).
 
 mod change;
-mod driver;
-mod link;
+pub(super) mod link;
 mod links;
 mod replies;
 pub(crate) mod scrub;
@@ -106,7 +105,7 @@ pub fn parse_endpoint(text: &str) -> Result<String, &'static str> {
 }
 
 /// Returns a number that others cannot predict. The operating system seeds `RandomState`.
-fn random() -> i64 {
+pub(super) fn random() -> i64 {
     RandomState::new().hash_one(0).cast_signed()
 }
 
@@ -297,11 +296,14 @@ impl Remote {
         wait: Wait,
         progress: &mut Progress,
     ) -> Result<Option<(String, Option<i32>)>, NodeError> {
+        let may_answer_elsewhere = self.links.has_unanswered() && !wait.is_over();
         let link = self.links.get_mut(index);
         let endpoint = link.endpoint.clone();
         let failed = |why| NodeError::from(OperatorError::Remote { endpoint, why });
         let Some(report) = link.report() else {
-            return link.problem().map_or(Ok(None), |why| Err(failed(why)));
+            let is_final = link.refusal().is_some() || !may_answer_elsewhere;
+            let problem = link.problem().filter(|_| is_final);
+            return problem.map_or(Ok(None), |why| Err(failed(why)));
         };
         self.command_id += 1;
         let command = Command {

@@ -1,4 +1,4 @@
-//! The `taranis cluster` subcommands that decode a node's log and its snapshots.
+//! The `taranis cluster` subcommands that decode a node's log and its snapshots, or restore them.
 
 use std::{
     fs::OpenOptions,
@@ -9,15 +9,18 @@ use std::{
     time::Duration,
 };
 
-use clap::{Args, value_parser};
+use clap::{ArgGroup, Args, value_parser};
 use taranis_cluster::{
-    __private::{describe_snapshot, refused, time_unit_of, visit_service_pieces},
+    __private::{
+        self, RestorePoint, describe_snapshot, refused, time_unit_of, visit_service_pieces,
+    },
     codecs::ClusterTimeUnit,
     command_line::OutputError,
     node::NodeError,
     operator::{Cell, OperatorError},
     replay::{Event, EventKind, RecordedLog, ReplayError},
 };
+use taranis_runtime::clock::Now;
 use taranis_transport::tools::date;
 
 use super::{files::WithArchive, look::show};
@@ -38,7 +41,7 @@ pub(super) struct Log {
     /// End with the event at this log position.
     #[arg(long, value_name = "POSITION", value_parser = position)]
     to: Option<i64>,
-    /// Begin at this time: `YYYY-MM-DD HH:MM:SS[.mmm]` in UTC, or a number in the cluster's time unit.
+    /// Begin at this time: `YYYY-MM-DD[ HH:MM:SS[.mmm]]` in UTC, an age such as `5min`, or a number in the cluster's time unit.
     #[arg(long, value_name = "TIME", value_parser = time)]
     since: Option<Time>,
     /// End at this time.
@@ -71,6 +74,65 @@ pub(super) struct ShowSnapshot {
     extract: Option<PathBuf>,
 }
 
+/// The flags of `taranis cluster restore`.
+#[derive(Debug, Args)]
+#[command(
+    group(ArgGroup::new("end").required(true)),
+    after_help = "Example: taranis cluster restore --config node-0.toml --before 4320 --into restored"
+)]
+pub(super) struct Restore {
+    #[command(flatten)]
+    node: WithArchive,
+    /// Keep the log up to and including the event at this position.
+    #[arg(long, value_name = "POSITION", value_parser = position, group = "end")]
+    to: Option<i64>,
+    /// Keep the log before the event at this position.
+    #[arg(long, value_name = "POSITION", value_parser = position, group = "end")]
+    before: Option<i64>,
+    /// Keep the log up to this time: `YYYY-MM-DD[ HH:MM:SS[.mmm]]` in UTC, an age such as `5min`, or a number in the cluster's
+    /// time unit.
+    #[arg(long, value_name = "TIME", value_parser = time, group = "end")]
+    until: Option<Time>,
+    /// A new directory, which gets the subdirectories `cluster` and `archive`.
+    #[arg(long, value_name = "DIR")]
+    into: PathBuf,
+    /// Write the directories. Without this flag, the command only prints what it would drop, and
+    /// exits with status 1.
+    #[arg(long)]
+    accept_loss: bool,
+}
+
+impl Restore {
+    pub(super) fn run(self) -> Result<ExitCode, NodeError> {
+        let point = match self.until {
+            Some(time) => {
+                let unit = time_unit_of(&open(&self.node)?).map_err(failed)?;
+                RestorePoint::Time(time.range(unit).1)
+            }
+            None => RestorePoint::Position(self.to.unwrap_or_else(|| self.before.unwrap_or(0) - 1)),
+        };
+        let settings = self.node.settings()?;
+        let restore = __private::Restore::plan(&settings, point, &self.into)?;
+        crate::CLI.print(&match self.node.is_json() {
+            true => crate::json::table(&restore.to_table()),
+            false => restore.to_text(),
+        })?;
+        if !self.accept_loss {
+            crate::CLI.print_error("nothing was written. Add --accept-loss to drop all that");
+            return Ok(ExitCode::FAILURE);
+        }
+        crate::CLI.note(&restore.write()?);
+        crate::CLI.note(
+            "Stop all members, and move their directories aside. Then give each a copy of these \
+             two, and start them all. With a roster, run `taranis cluster force` on one copy \
+             instead, and add the others on empty directories. Backup nodes need empty ones too. \
+             The new identity does not keep out Java members, or \
+             directories that had no identity.",
+        );
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
 /// Parses a position, also with the commas that `status` prints.
 fn position(text: &str) -> Result<i64, &'static str> {
     let position = text.replace(',', "").parse().ok();
@@ -79,16 +141,55 @@ fn position(text: &str) -> Result<i64, &'static str> {
         .ok_or("expected a log position: a number from 0")
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Time {
     Cluster(i64),
     EpochMs(i64),
 }
 
 fn time(text: &str) -> Result<Time, &'static str> {
-    let date = || date::__private::parse(text).map(Time::EpochMs);
-    let time = text.parse().ok().map(Time::Cluster).or_else(date);
-    time.ok_or("expected YYYY-MM-DD HH:MM:SS[.mmm] in UTC, or a number in the cluster's time unit")
+    time_at(text.trim(), Now::read().epoch_ms())
+}
+
+fn time_at(text: &str, now_ms: i64) -> Result<Time, &'static str> {
+    let date = |text: &str| date::__private::parse(text);
+    let is_compact_date = |(year, rest): (&str, &str)| {
+        let day = |(month, day)| date(&format!("{year}-{month}-{day} 00:00:00"));
+        rest.len() == 4
+            && rest
+                .split_at_checked(2)
+                .and_then(day)
+                .is_some_and(|ms| ms > 0)
+    };
+    if text.split_at_checked(4).is_some_and(is_compact_date) {
+        return Err(
+            "this number looks like a date; expected YYYY-MM-DD, or +NUMBER for a cluster time",
+        );
+    }
+    let ago = |(unit, ms): (&str, i64)| {
+        let count: u32 = text.strip_suffix(unit)?.trim().parse().ok()?;
+        Some(now_ms - i64::from(count) * ms)
+    };
+    let units = [
+        ("s", 1_000),
+        ("min", 60_000),
+        ("h", 3_600_000),
+        ("d", 86_400_000),
+    ];
+    let epoch_ms = || {
+        let mut completed = ["", ":00", " 00:00:00"].iter();
+        let at = completed.find_map(|rest| date(&format!("{text}{rest}")));
+        at.or_else(|| units.into_iter().find_map(ago))
+    };
+    let time = text
+        .parse()
+        .ok()
+        .map(Time::Cluster)
+        .or_else(|| epoch_ms().map(Time::EpochMs));
+    time.ok_or(
+        "expected YYYY-MM-DD[ HH:MM[:SS[.mmm]]] in UTC, an age such as 30s, 5min, 2h or 1d, or a \
+         number in the cluster's time unit",
+    )
 }
 
 impl Time {
@@ -180,9 +281,10 @@ impl Log {
         if self.uncommitted {
             log = log.with_uncommitted();
         }
-        let mut events = log.events()?;
+        let (mut events, mut last) = (log.events()?, 0);
         loop {
             while let Some(event) = events.read()? {
+                last = event.position;
                 let is_its = self.session.is_none_or(|id| event.session_id == Some(id));
                 if is_its && event.position >= from && since.is_none_or(|it| event.time >= it) {
                     out.write_all(self.line(event, unit).as_bytes())?;
@@ -198,7 +300,10 @@ impl Log {
             }
         }
         let left_out = log.uncommitted_length();
-        if left_out > 0 && !self.uncommitted && self.to.is_none() && self.until.is_none() {
+        if left_out > 0
+            && !self.uncommitted
+            && (last < from || self.to.is_none() && self.until.is_none())
+        {
             crate::CLI.note(&format!(
                 "{left_out} more bytes are not known to be committed; --uncommitted shows them"
             ));
@@ -226,6 +331,12 @@ impl Log {
             ("event", Cell::Text(event.kind.name().to_owned())),
         ];
         fields.extend(event.session_id.map(|id| ("session_id", Cell::Number(id))));
+        // Programs such as jq round large numbers.
+        fields.extend(
+            event
+                .session_id
+                .map(|id| ("session", Cell::Text(id.to_string()))),
+        );
         let payload = || Cell::Text(event.payload.escape_ascii().to_string());
         let version = |version: u16| ("version", Cell::Number(version.into()));
         match event.kind {
@@ -283,4 +394,27 @@ fn extract(log: &RecordedLog, path: &Path) -> Result<(), Failure> {
         }
     })?;
     Ok(written.and_then(|()| out.flush())?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_time_may_be_a_date_or_an_age_and_a_compact_date_is_not_taken_for_a_number() {
+        const DAY_MS: i64 = 86_400_000;
+        for (text, expected) in [
+            ("1970-01-02", Some(Time::EpochMs(DAY_MS))),
+            ("1970-01-02 00:01", Some(Time::EpochMs(DAY_MS + 60_000))),
+            ("5min", Some(Time::EpochMs(DAY_MS - 300_000))),
+            ("1 d", Some(Time::EpochMs(0))),
+            ("20261231", None),
+            ("+20261231", Some(Time::Cluster(20_261_231))),
+            ("1798675200000", Some(Time::Cluster(1_798_675_200_000))),
+            ("5m", None),
+            ("-5min", None),
+        ] {
+            assert_eq!(time_at(text, DAY_MS).ok(), expected, "{text}");
+        }
+    }
 }

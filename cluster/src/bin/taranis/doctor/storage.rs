@@ -8,21 +8,18 @@ use std::{
 };
 
 use taranis_cluster::{
-    __private::low_latency_buffer_length,
+    __private::{MemoryNeeds, low_latency_buffer_length},
     command_line::{bytes, time},
     node::NodeSettings,
 };
 use taranis_runtime::{clock::Now, mem::space};
-use taranis_transport::uri::keys;
 
-use super::{Finding, Status, channel_size, host::Host};
+use super::{Finding, Status, host::Host};
 
 /// The types of the file systems that keep their files only in memory.
 const IN_MEMORY: [&str; 3] = ["tmpfs", "hugetlbfs", "ramfs"];
 /// The types of the file systems that write each change of a file's time to their journal.
 const JOURNALED: [&str; 3] = ["ext3", "ext4", "xfs"];
-/// The number of term buffers in a log buffer.
-const TERMS: u64 = 3;
 const MS: u64 = 1_000_000;
 /// The measurement ends after this many syncs, or after this time.
 const SYNCS: usize = 21;
@@ -36,7 +33,7 @@ fn existing(directory: &Path) -> PathBuf {
 }
 
 pub(super) fn shared_memory(host: &Host, settings: &NodeSettings) -> Finding {
-    let (directory, driver) = (existing(&settings.aeron_dir()), &settings.driver);
+    let directory = existing(&settings.aeron_dir());
     let place = directory.display();
     let free = match space::free_bytes(&directory) {
         Ok(free) => free,
@@ -45,30 +42,23 @@ pub(super) fn shared_memory(host: &Host, settings: &NodeSettings) -> Finding {
             return Status::Unknown.because(format!("{place}: {error}"), advice);
         }
     };
-    // A member's own IPC streams have short terms.
-    let other_term = match settings.cluster.context.members {
-        Some(_) => channel_size(settings, keys::TERM_LENGTH),
-        None => driver.ipc_term_buffer_length.0,
-    };
-    let largest = TERMS.saturating_mul(driver.term_buffer_length.0.max(other_term));
-    judge_memory(&directory, host.file_system(&directory), free, largest)
+    let needs = MemoryNeeds::of(settings);
+    judge_memory(&directory, host.file_system(&directory), free, needs)
 }
 
-/// Judges a driver's file system by the length of the largest log buffer.
-fn judge_memory(directory: &Path, kind: Option<String>, free: u64, largest: u64) -> Finding {
+/// Judges a driver's file system by what the node's log buffers need.
+fn judge_memory(directory: &Path, kind: Option<String>, free: u64, needs: MemoryNeeds) -> Finding {
     let place = directory.display();
     let room = match free {
         u64::MAX => "no size limit".to_owned(),
         _ => format!("{} free", bytes(free)),
     };
     let found = format!(
-        "{place} has {room}, and a log buffer takes up to {}",
-        bytes(largest)
+        "{place} has {room}, and the log buffers take up to {}",
+        bytes(needs.peak)
     );
-    // After an election, the old log buffer lingers beside the new one.
-    let needed = largest.saturating_mul(2);
-    if free < needed {
-        let status = if free < largest {
+    if free < needs.peak {
+        let status = if free < needs.least {
             Status::Fail
         } else {
             Status::Warn
@@ -76,7 +66,7 @@ fn judge_memory(directory: &Path, kind: Option<String>, free: u64, largest: u64)
         let advice = format!(
             "Provide at least {} (mount -o remount,size=SIZE, or a container's --shm-size), or \
              shorten the terms.",
-            bytes(needed)
+            bytes(needs.peak)
         );
         return status.because(found, advice);
     }
@@ -201,7 +191,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn shared_memory_must_hold_two_log_buffers() {
+    fn shared_memory_must_hold_the_least_need_and_should_hold_the_peak() {
+        let needs = MemoryNeeds {
+            least: 192,
+            peak: 384,
+        };
         for (kind, free, status) in [
             ("tmpfs", 191, Status::Fail),
             ("tmpfs", 383, Status::Warn),
@@ -209,7 +203,7 @@ mod tests {
             ("hugetlbfs", u64::MAX, Status::Ok),
             ("ext4", 384, Status::Warn),
         ] {
-            let finding = judge_memory(Path::new("/a"), Some(kind.to_owned()), free, 192);
+            let finding = judge_memory(Path::new("/a"), Some(kind.to_owned()), free, needs);
             assert_eq!(finding.status, status, "{finding:?}");
         }
     }

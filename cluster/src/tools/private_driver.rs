@@ -16,7 +16,7 @@ use taranis_transport::{
     driver::encryption::EncryptionSettings,
 };
 
-use super::{link::printable, random};
+use super::remote::{link::printable, random};
 use crate::node::{
     NodeBuilder, NodeError, NodeSettings, Running, ThreadingMode, encrypt_for_members,
 };
@@ -27,7 +27,7 @@ const DRIVER: &str = "driver";
 /// A driver and its only client. The fields are dropped in the order in which they must end.
 pub(super) struct PrivateDriver {
     client: Client,
-    _running: Running,
+    running: Running,
     directory: Directory,
 }
 
@@ -38,27 +38,50 @@ impl PrivateDriver {
     /// Starts the driver. It ignores the environment, whose variables may describe a node on the
     /// same machine, with ports and cores that are taken.
     pub(super) fn start(encryption: Option<&EncryptionSettings>) -> Result<Self, NodeError> {
-        let directory = Directory::create()?;
         let mut settings = NodeSettings::default();
+        if let Some(encryption) = encryption {
+            encrypt_for_members(&mut settings, encryption);
+        }
+        Self::launch(settings, |_, _| Ok(()))
+    }
+
+    /// Starts the driver together with the archive that `settings` describes.
+    pub(super) fn with_archive(settings: NodeSettings) -> Result<Self, NodeError> {
+        Self::launch(settings, NodeBuilder::add_archive)
+    }
+
+    fn launch(
+        mut settings: NodeSettings,
+        add: impl FnOnce(&mut NodeBuilder, &NodeSettings) -> Result<(), NodeError>,
+    ) -> Result<Self, NodeError> {
+        let directory = Directory::create()?;
         settings.process.threading_mode = ThreadingMode::Shared;
         settings.driver.dir = Some(directory.0.join(DRIVER));
         settings.driver.counters_buffer_length = Bytes(1 << 20);
         settings.driver.low_file_store_warning_threshold = Bytes(0);
-        if let Some(encryption) = encryption {
-            encrypt_for_members(&mut settings, encryption);
-        }
         let mut builder = NodeBuilder::without_signals();
         builder.add_driver(&settings)?;
+        add(&mut builder, &settings)?;
         let running = builder.run(&settings.process)?;
         Ok(Self {
             client: Client::launch(Context::new(settings.aeron_dir()), Handlers::default())?,
-            _running: running,
+            running,
             directory,
         })
     }
 
     pub(super) fn aeron(&self) -> &Aeron {
         self.client.aeron()
+    }
+
+    pub(super) const fn client(&mut self) -> &mut Client {
+        &mut self.client
+    }
+
+    /// Stops the driver and its archive in order, and reports their errors.
+    pub(super) fn stop(self) -> Result<(), NodeError> {
+        drop(self.client);
+        self.running.stop()
     }
 
     /// Returns the entries of the driver's error log, each as one printable line.
