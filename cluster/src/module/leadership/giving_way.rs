@@ -30,6 +30,10 @@ const REPEAT_WAITS: i64 = 20;
 /// to be the network, and the members need this time to report it.
 const AFTER_RESIGNATION_NS: i64 = 5_000_000_000;
 
+/// How much older a service's work may get if a snapshot has delayed it. The members' disks take
+/// different times for the same snapshot.
+const SNAPSHOT_GRACE_NS: i64 = 900_000_000;
+
 /// What a leader's work waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stall {
@@ -49,6 +53,8 @@ pub(crate) struct GivingWay {
     /// The time since which others could have done what this leader does not.
     outdone_ns: Option<i64>,
     has_tried_transfer: bool,
+    /// When this leader last took a snapshot that had found its services in time.
+    snapshot_ns: Option<i64>,
     /// When another leader last resigned.
     resignation_ns: Option<i64>,
     /// The wait before the next time that this member gives way, and until when it applies.
@@ -65,6 +71,10 @@ impl GivingWay {
             return;
         };
         self.starting_ns = (!election.leads()).then(|| self.starting_ns.unwrap_or(now_ns));
+        self.snapshot_ns = waits
+            .is_snapshot_the_cause
+            .then_some(now_ns)
+            .or(self.snapshot_ns);
         let Some(stall) = self.stall_that_others_avoid(leading, waits, needs) else {
             (self.outdone_ns, self.has_tried_transfer) = (None, false);
             return;
@@ -82,7 +92,16 @@ impl GivingWay {
         } else {
             wait_ns
         };
-        if now_ns - since_ns < needed_ns || needs.control.has(Activity::Transfer) {
+        // A service that works off a backlog stays, as long as no entry has waited for a whole timeout.
+        let follows_snapshot = self.snapshot_ns >= Some(since_ns - half_ns);
+        let oldest_ns = 2 * half_ns
+            + if follows_snapshot {
+                SNAPSHOT_GRACE_NS
+            } else {
+                0
+            };
+        let is_bearable = stall == Stall::Service && waits.applying.age_ns(now_ns) < oldest_ns;
+        if now_ns - since_ns < needed_ns || is_bearable || needs.control.has(Activity::Transfer) {
             return;
         }
         let may_transfer = stall == Stall::Service
