@@ -131,6 +131,11 @@ impl MixedCluster {
     fn end_and_start(&mut self, id: usize, kind: Kind) {
         self.nodes.terminate(id);
         self.end_service(id);
+        // The Java service is the same auction, which the operator confirms as the node's error says.
+        if (self.kinds[id], kind, self.service) == (Kind::Java, Kind::Ours, Service::Within) {
+            let dir = self.nodes.cluster_dir(id);
+            fs::remove_file(dir.join("cluster-mark-service-0.dat")).unwrap();
+        }
         self.kinds[id] = kind;
         self.start_member(id);
     }
