@@ -212,7 +212,8 @@ fn a_signal_in_the_middle_of_the_demo_leaves_nothing_behind() {
     let mut line = String::new();
     while !line.contains("was elected leader after") {
         line.clear();
-        assert_ne!(demo.output.read_line(&mut line).unwrap(), 0, "it ended");
+        let length = demo.output.read_line(&mut line).unwrap();
+        assert_ne!(length, 0, "it ended: {:?}", demo.ended());
     }
     demo.send("INT", demo.child.id());
     let (status, complaint) = demo.ended();
