@@ -152,7 +152,7 @@ fn a_cluster_that_is_killed_starts_from_its_snapshot_and_applies_only_what_came_
 }
 
 #[test]
-fn a_node_that_was_down_takes_the_missed_snapshots_while_it_catches_up() {
+fn a_node_that_was_down_takes_the_newest_missed_snapshot_while_it_catches_up() {
     let mut nodes = Nodes::start("node-snapshot-down", 3, &[]);
     nodes.await_first_leader();
     let bidder = Bidder::start("node-snapshot-down", &nodes, SIZES);
@@ -165,12 +165,20 @@ fn a_node_that_was_down_takes_the_missed_snapshots_while_it_catches_up() {
         bidder.await_more(&nodes, SOME);
     }
     nodes.start_node(away);
-    nodes.until("it has taken both", || {
-        (taken(&nodes, away) == 2).then_some(())
+    let newest = |id| {
+        let (cluster, archive) = (nodes.cluster_dir(id), nodes.archive_dir(id));
+        let log = taranis_cluster::replay::RecordedLog::open(cluster, archive).ok()?;
+        log.snapshots().pop()
+    };
+    nodes.until("it has taken the newest", || {
+        (newest(away)? == newest(there[0])?).then_some(())
     });
     bidder.hold_and_compare(&nodes);
-    let snapshots = [0, 1, 2].map(|id| module_snapshots(&nodes.archive_dir(id)));
-    assert!(snapshots.iter().all(|one| *one == snapshots[0]));
+    // It leaves out the first if it hears of the second in time.
+    let [own, one, other] =
+        [away, there[0], there[1]].map(|id| module_snapshots(&nodes.archive_dir(id)));
+    assert!(one.len() == 2 && one == other);
+    assert!(!own.is_empty() && own.iter().all(|it| one.contains(it)));
     restart_all(&mut nodes);
     bidder.resume();
     bidder.await_more(&nodes, SOME);
