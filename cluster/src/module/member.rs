@@ -4,8 +4,7 @@
 use std::collections::VecDeque;
 
 use taranis_runtime::{
-    __private::RunningClock,
-    __private::{Schedule, await_earlier_agents, checks_all_invariants, wake_others},
+    __private::{RunningClock, Schedule, await_earlier_agents, checks_all_invariants, wake_others},
     clock::Now,
     cycle::Cycle,
     scheduler::{Depth, Probe},

@@ -1,8 +1,7 @@
 //! Computes when a member needs its next duty cycle.
 
 use taranis_runtime::{
-    __private::RunningClock,
-    __private::{Schedule, wake_others},
+    __private::{RunningClock, Schedule, wake_others},
     clock::Now,
     io::{Wake, desk::TICK_NS},
 };

@@ -198,7 +198,8 @@ impl<'a> Restore<'a> {
     /// Writes the directories `cluster` and `archive`, and returns a description.
     ///
     /// # Errors
-    /// Fails if a file cannot be copied. No directory with one of those names is left then.
+    /// Fails if a file cannot be copied, or if the copy does not end at the chosen entry. The
+    /// directories get those names only after that check.
     pub fn write(&self) -> Result<String, NodeError> {
         let into = self.into;
         let draft = into.join("incomplete");

@@ -133,11 +133,9 @@ impl Component for Snapshots {
                 let is_sent = needs
                     .services
                     .send_message(&NewestSnapshot { log_position })?;
-                self.superseded_before = if is_sent {
-                    log_position
-                } else {
-                    self.superseded_before
-                };
+                if is_sent {
+                    self.superseded_before = log_position;
+                }
             }
             _ => {}
         }

@@ -71,7 +71,7 @@ impl Files {
         let committed = if component == Some(ClusterComponentType::Backup as i32) {
             end
         } else {
-            // A log that an operator has begun anew has other positions.
+            // A seeded log has no recording yet, and the failed entry belongs to the old log.
             let failed = entries
                 .recording_id()
                 .map_or(0, |_| failed_entry(cluster_dir));
