@@ -9,7 +9,7 @@ use std::{
 use crate::{
     agent::{Agent, Fault},
     cycle::Rng,
-    group::{AgentGroup, LONGEST_NS, ParkCheck, Turns},
+    group::{AgentGroup, LONGEST_NS, ParkCheck, TurnTimes, Turns},
     halt::Halt,
     heartbeat::{CycleClock, HeartbeatWriter},
     io::{Backend, IoWork},
@@ -51,6 +51,7 @@ struct Unbound {
     scheduler: Box<dyn Scheduler>,
     writers: Vec<Box<dyn HeartbeatWriter>>,
     has_brief_cycles: bool,
+    times: Vec<TurnTimes>,
 }
 
 /// The error for calling an invoker from a thread other than the one that it is bound to.
@@ -91,6 +92,7 @@ impl Invoker {
                 scheduler: Box::new(ReadyDriven),
                 writers: Vec::new(),
                 has_brief_cycles: false,
+                times: Vec::new(),
             }),
             on_fault,
             halt,
@@ -120,6 +122,12 @@ impl Invoker {
     pub(crate) fn allow_brief_cycles(&mut self) {
         if let State::Unbound(unbound) = &mut self.state {
             unbound.has_brief_cycles = true;
+        }
+    }
+
+    pub(crate) fn share_times(&mut self, times: Vec<TurnTimes>) {
+        if let State::Unbound(unbound) = &mut self.state {
+            unbound.times = times;
         }
     }
 
@@ -305,6 +313,7 @@ impl Invoker {
             clock,
         );
         group.has_brief_cycles |= unbound.has_brief_cycles;
+        group.share_times(unbound.times);
         group.register_waker(self.halt.wakers());
         let heartbeats = self.halt.heartbeats();
         group.take_heartbeats(heartbeats);

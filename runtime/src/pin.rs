@@ -84,6 +84,15 @@ pub(crate) fn unpinned_mask() -> Option<Mask> {
     UNPINNED.get()
 }
 
+/// Removes `reserved` from the calling thread's affinity mask, unless no core would remain.
+pub(crate) fn keep_off(reserved: &[Core]) {
+    if !reserved.is_empty() {
+        let others = present_cores().into_iter();
+        // The kernel refuses an empty mask.
+        let _ = set_mask(&mask_of(others.filter(|core| !reserved.contains(core))));
+    }
+}
+
 /// Returns the first `cpu_set_t` of the calling thread's affinity mask, for calls that take only
 /// one.
 pub(crate) fn present_mask() -> io::Result<libc::cpu_set_t> {

@@ -39,6 +39,8 @@ pub struct ThreadPlan {
 pub struct Runners {
     halt: Halt,
     threads: Vec<RunnerThread>,
+    /// The cores that unpinned threads leave to others.
+    pub(crate) reserved: Vec<Core>,
 }
 
 #[derive(Debug)]
@@ -78,6 +80,7 @@ impl Runners {
         Self {
             halt,
             threads: Vec::new(),
+            reserved: Vec::new(),
         }
     }
 
@@ -89,9 +92,12 @@ impl Runners {
         let halt = self.halt.clone();
         let name = plan.name.clone();
         let (clock, may_be_left) = (invoker.clock().clone(), invoker.may_be_left());
-        let unpinned = pin::unpinned_mask();
+        let (unpinned, reserved) = (pin::unpinned_mask(), self.reserved.clone());
         let thread = thread::Builder::new().name(name).spawn(move || {
             place(&plan, unpinned);
+            if plan.core.is_none() {
+                pin::keep_off(&reserved);
+            }
             run(plan, invoker, &halt);
         })?;
         self.threads.push(RunnerThread {

@@ -2,6 +2,7 @@
 
 mod cycle_time;
 mod file_damage;
+mod file_pacing;
 mod memory;
 mod process_watch;
 mod readiness;
@@ -9,11 +10,16 @@ mod refusals;
 mod running_clock;
 mod sim_action;
 mod socket_buffers;
+mod threads;
 
+pub use crate::group::{AGENT_TIMES_FILE, TurnTimes};
 pub use crate::sim::invariants::checks_all_invariants;
+pub use crate::testing::ports::reserve_ports;
+pub use crate::thread_bound::ThreadBound;
 pub use crate::wakers::descriptor::{WakeDescriptor, wake_listeners};
 pub use cycle_time::{CycleStatus, CycleTime};
 pub use file_damage::FileDamage;
+pub use file_pacing::{allocate, write_back};
 pub use memory::{lock_memory, locked_memory_limit, reserve_heap};
 pub use process_watch::ProcessWatch;
 pub use readiness::{
@@ -24,3 +30,6 @@ pub use refusals::{forge_refusal, refused_sockets, report_refusals};
 pub use running_clock::RunningClock;
 pub use sim_action::SimAction;
 pub use socket_buffers::granted_buffers;
+pub use threads::{
+    keep_off_cores, pinned_core, reserve_cores, share_turn_times, use_real_time_priority,
+};

@@ -1,6 +1,8 @@
 //! A scheduler's view of an agent group, which is the agents of one thread, during one cycle. The
 //! scheduler decides which of them run, and in which order.
 
+use std::time::Duration;
+
 use super::{AgentGroup, Lifecycle, Turns};
 use crate::{
     agent::{AgentProfile, Fault},
@@ -42,6 +44,19 @@ impl Agents<'_> {
     pub fn name(&self, index: usize) -> &str {
         let agent = self.group.slots[self.slot(index)].agent.as_ref();
         agent.map_or("", |agent| agent.name())
+    }
+
+    /// Returns the total duration of an agent's duty cycles so far, including the submission of its I/O.
+    /// It is zero in a simulation.
+    pub fn busy_time(&self, index: usize) -> Duration {
+        let times = &self.group.slots[self.slot(index)].times;
+        Duration::from_nanos(times.busy_ns.load_relaxed().unsigned_abs())
+    }
+
+    /// Returns the duration of an agent's longest duty cycle so far. It is zero in a simulation.
+    pub fn longest_turn(&self, index: usize) -> Duration {
+        let times = &self.group.slots[self.slot(index)].times;
+        Duration::from_nanos(times.longest_ns.load_relaxed().unsigned_abs())
     }
 
     /// Returns whether an agent has I/O completions, a deadline that is due, or other work.

@@ -3,6 +3,7 @@
 
 mod agents;
 mod brief;
+mod timing;
 mod waiting;
 
 use std::{
@@ -12,9 +13,12 @@ use std::{
     thread,
 };
 
-pub use self::agents::Agents;
-use self::brief::FullCycles;
 pub(crate) use self::waiting::{LONGEST_NS, ParkCheck};
+pub use self::{
+    agents::Agents,
+    timing::{AGENT_TIMES_FILE, TurnTimes},
+};
+use self::{brief::FullCycles, timing::TurnTimer};
 use crate::{
     agent::{Agent, AgentProfile, Fault, FaultClass, WorkStatus},
     clock::Now,
@@ -64,6 +68,7 @@ pub(crate) struct AgentGroup {
     wait_policy: WaitPolicy,
     /// Publishes when the running duty cycle began, so that other threads can detect a stall.
     clock: CycleClock,
+    timer: TurnTimer,
     /// The highest level of activity in this cycle.
     activity: Activity,
     next_cycle: NextCycle,
@@ -115,6 +120,7 @@ struct Slot {
     life: Lifecycle,
     profile: AgentProfile,
     progress: Progress,
+    times: TurnTimes,
 }
 
 /// The per-agent flags that decide whether the agent must run in a cycle.
@@ -190,6 +196,7 @@ impl AgentGroup {
             order,
             scheduler: Some(scheduler),
             audits: backend.audits_skipped_agents(),
+            timer: TurnTimer::new(backend.kind() != "simulated"),
             is_whole_node,
             has_brief_cycles: is_whole_node,
             slots,
@@ -216,6 +223,13 @@ impl AgentGroup {
             }
         }
         heartbeats.watch(names, self.clock.clone());
+    }
+
+    /// Makes the agents' times, in the order of the agents, visible to other threads.
+    pub(crate) fn share_times(&mut self, times: Vec<TurnTimes>) {
+        for (slot, times) in self.slots.iter_mut().zip(times) {
+            slot.times = times;
+        }
     }
 
     pub(crate) fn work(&self) -> IoWork {
@@ -253,6 +267,7 @@ impl AgentGroup {
     /// Collects completions, and lets the scheduler run the agents. Returns their work count.
     fn round(&mut self, turns: Turns, halt: &Halt, on_fault: &mut FaultHandler) -> usize {
         let purpose = mem::take(&mut self.next_cycle);
+        self.timer.pause();
         match purpose {
             NextCycle::BeforePark {
                 polls_sockets: false,
@@ -367,10 +382,7 @@ impl AgentGroup {
         let Some(mut agent) = slot.agent.take() else {
             return StepResult::default();
         };
-        let mut queues = slot
-            .queues
-            .take()
-            .expect("an agent in its slot has its queues there");
+        let mut queues = slot.queues.take().expect("an agent's queues are with it");
         // An audit runs an agent that reported no work, to verify the report. The agent must see
         // the same completions and time as when it reported, so neither is refreshed.
         if !mem::take(&mut slot.progress.has_completions)
@@ -393,6 +405,7 @@ impl AgentGroup {
         if may_be_held_up {
             self.clock.begin(at as u16, self.now.mono_ns);
         }
+        self.timer.begin();
         let result = {
             let now = self.now;
             let mut peers = Peers {
@@ -445,14 +458,14 @@ impl AgentGroup {
             }
         }
         let slot = &mut self.slots[at];
+        self.timer.end(&slot.times);
         if queues.wake.wakes_others
             || slot.profile.has(AgentProfile::KEEPS_HOUSE) && had_completions
         {
             self.full_cycles.request();
         }
         slot.progress.lacks_deadline = life == Lifecycle::New || has_failed;
-        slot.life = next;
-        slot.agent = Some(agent);
+        (slot.life, slot.agent) = (next, Some(agent));
         if next == Lifecycle::Gone {
             self.backend.retire(*queues);
             self.has_deliveries = true;
@@ -526,6 +539,7 @@ impl Slot {
             queues: Some(Box::new(queues)),
             life: Lifecycle::New,
             progress: Progress::default(),
+            times: TurnTimes::default(),
         }
     }
 }
@@ -543,10 +557,13 @@ impl PeerRunner for Peers<'_> {
     fn turn(&mut self) -> Result<(usize, Now), Stopping> {
         self.check()?;
         let group = &mut *self.group;
+        group.timer.end(&group.slots[usize::from(self.at)].times);
         // Other threads may be waiting for what the callback did before it idled.
         group.wake_others();
         let mut work = group.round(Turns::NoIdlers, self.halt, self.on_fault);
         work += group.backend.run_others();
+        group.timer.pause();
+        group.timer.begin();
         self.check()?;
         self.group.now = self.group.backend.now();
         self.group.clock.begin(self.at, self.group.now.mono_ns);

@@ -56,6 +56,17 @@ pub(crate) enum FileOp {
         /// If set, the file's blocks outside this byte range are deallocated after the sync.
         keep: Option<Range<u64>>,
     },
+    /// Allocates a range, and extends the file to its end.
+    Allocate {
+        ticket: Ticket,
+        file: File,
+        range: Range<u64>,
+    },
+    /// Starts to write a range to the disk. It has no completion, and delays no other operation.
+    WriteBack {
+        file: File,
+        range: Range<u64>,
+    },
     Release {
         ticket: Ticket,
         file: File,
@@ -255,6 +266,21 @@ impl FileOps {
         let ticket = self.ticket_for(file)?;
         self.staged.push(FileOp::Sync { ticket, file, keep });
         Ok(ticket)
+    }
+
+    pub(crate) fn allocate(&mut self, file: File, range: Range<u64>) -> Result<Ticket, Full> {
+        let ticket = self.ticket_for(file)?;
+        self.staged.push(FileOp::Allocate {
+            ticket,
+            file,
+            range,
+        });
+        Ok(ticket)
+    }
+
+    pub(crate) fn write_back(&mut self, file: File, range: Range<u64>) {
+        self.must_hold(file);
+        self.staged.push(FileOp::WriteBack { file, range });
     }
 
     /// Closes a file. The completion arrives once none of the file's operations is in flight.

@@ -47,6 +47,7 @@ mod table;
 pub mod ticket;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod uring;
+pub(crate) mod watches;
 
 pub use crate::compat::io::*;
 pub use backend::{Asking, Backend, IoWork};

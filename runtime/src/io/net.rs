@@ -1,12 +1,13 @@
 //! An agent's submission queue for network operations. Each operation returns a ticket that
 //! identifies its completion. A send takes a `Span`, which is a byte range of a memory region.
 
-use std::net::SocketAddr;
+use std::{marker, net::SocketAddr, os::fd::AsFd, sync::Arc};
 
 use super::{
     socket::{Interest, Socket, SocketToken},
     table::Slots,
     ticket::{AgentId, Full, Lane, Ticket, Tickets},
+    watches::{Watch, WatchOp},
 };
 use crate::mem::Span;
 
@@ -19,7 +20,7 @@ pub const SMALL_SEND_BYTES: usize = 2048;
 
 /// An agent's submission queue for network operations. After the agent's duty cycle, the backend
 /// performs the sends with `MSG_DONTWAIT`, in order per socket. Each ticket is returned in exactly
-/// one completion.
+/// one completion, except that of a [watch](Self::watch).
 ///
 /// # Threading
 /// The queue belongs to one agent on one thread.
@@ -31,6 +32,7 @@ pub struct NetOut {
     sends: usize,
     /// The bytes of the small frames that were copied in this duty cycle.
     pub(crate) small: Vec<u8>,
+    pub(crate) watches: Vec<WatchOp>,
 }
 
 /// A queued network operation.
@@ -78,6 +80,7 @@ impl NetOut {
             staged: Vec::with_capacity(SENDS_PER_TURN + 16),
             sends: 0,
             small: Vec::with_capacity(SENDS_PER_TURN * 256),
+            watches: Vec::new(),
         }
     }
 
@@ -179,6 +182,27 @@ impl NetOut {
         ticket
     }
 
+    /// Has the thread wait for a non-blocking descriptor of the application, such as a TCP socket. The
+    /// thread waits in its ring, or in `epoll` on the plain backend.
+    ///
+    /// A completion with the returned ticket and [`Outcome::Done`](super::Outcome::Done) arrives whenever
+    /// the descriptor becomes readable or writable, or its peer closes it. This is edge-triggered, so read,
+    /// write or accept until the call would block. If the descriptor cannot be watched, as in a
+    /// simulation, the only completion is a failure.
+    ///
+    /// The descriptor stays open until [`Self::unwatch`] is called or the agent ends.
+    pub fn watch(&mut self, descriptor: Arc<dyn AsFd + marker::Send + Sync>) -> Ticket {
+        let ticket = self.tickets.issue();
+        self.watches
+            .push(WatchOp::Add(Watch { ticket, descriptor }));
+        ticket
+    }
+
+    /// Ends a watch. Completions that it has already caused may still be delivered.
+    pub fn unwatch(&mut self, ticket: Ticket) {
+        self.watches.push(WatchOp::Remove(ticket));
+    }
+
     /// Returns how many more sends can be queued in this duty cycle.
     #[inline]
     pub fn remaining(&self) -> usize {
@@ -193,7 +217,7 @@ impl NetOut {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.staged.is_empty()
+        self.staged.is_empty() && self.watches.is_empty()
     }
 
     fn room(&self) -> Result<(), Full> {

@@ -3,8 +3,9 @@
 
 use std::{
     ffi::CString,
-    fs, io,
+    io,
     mem::MaybeUninit,
+    ops::Range,
     os::{fd::AsRawFd, unix::ffi::OsStrExt as _},
     path::Path,
     sync::Once,
@@ -98,19 +99,21 @@ pub(crate) fn keep_in_place(file: &impl AsRawFd) {
 /// Preallocates `len` bytes of a file, so that a full disk is detected now instead of at a later
 /// write. If the file system does not support this, as with some network file systems, only the
 /// length is set, and a warning is logged once.
-#[expect(
-    clippy::disallowed_types,
-    reason = "blocking operations and start-up code open real files"
-)]
-pub(crate) fn allocate(file: &fs::File, len: u64) -> io::Result<()> {
+pub(crate) fn allocate(file: &impl AsRawFd, len: u64) -> io::Result<()> {
+    allocate_range(file, &(0..len))
+}
+
+/// Like [`allocate`], for a range that ends at or after the end of the file.
+pub(crate) fn allocate_range(file: &impl AsRawFd, range: &Range<u64>) -> io::Result<()> {
     static WARNED: Once = Once::new();
-    if len == 0 {
+    if range.is_empty() {
         return Ok(());
     }
-    let length =
-        libc::off_t::try_from(len).map_err(|_| io::Error::from_raw_os_error(libc::EFBIG))?;
+    let offset =
+        |at| libc::off_t::try_from(at).map_err(|_| io::Error::from_raw_os_error(libc::EFBIG));
+    let (start, end) = (offset(range.start)?, offset(range.end)?);
     // SAFETY: a system call on an open descriptor, without pointers.
-    if unsafe { libc::fallocate(file.as_raw_fd(), 0, 0, length) } == 0 {
+    if unsafe { libc::fallocate(file.as_raw_fd(), 0, start, end - start) } == 0 {
         return Ok(());
     }
     let error = io::Error::last_os_error();
@@ -120,11 +123,17 @@ pub(crate) fn allocate(file: &fs::File, len: u64) -> io::Result<()> {
     WARNED.call_once(|| {
         tracing::warn!("fallocate: {error}; files are not preallocated, so a full disk is detected only when they are written");
     });
-    file.set_len(len)
+    // SAFETY: a system call on an open descriptor, without pointers.
+    match unsafe { libc::ftruncate(file.as_raw_fd(), end) } {
+        0 => Ok(()),
+        _ => Err(io::Error::last_os_error()),
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
     use crate::testing::{dir::FreshDir, refuse::refusing};
 

@@ -49,6 +49,10 @@ pub(super) enum Work {
         /// If set, the file's pages outside this byte range are deallocated after the sync.
         keep: Option<Range<u64>>,
     },
+    Allocate {
+        file: SimFile,
+        len: u64,
+    },
     BlockingOp(BlockingOp),
 }
 
@@ -133,6 +137,13 @@ impl WorldState {
                 });
                 Ok(Outcome::Done)
             }
+            Work::Allocate { file, len } => {
+                if len.saturating_sub(file.with(|inode| inode.len())) > self.room(host) {
+                    return (Outcome::Failed(errno(libc::ENOSPC)), Vec::new());
+                }
+                file.with(|inode| inode.allocate(len));
+                Ok(Outcome::Done)
+            }
             Work::BlockingOp(blocking_op) => self.blocking_op(process, blocking_op),
         };
         (outcome.unwrap_or_else(Outcome::Failed), Vec::new())
@@ -175,7 +186,7 @@ impl WorldState {
                     file.with(|inode| inode.synced(&pages, len));
                 }
             }
-            Work::Ready(_) | Work::Read { .. } | Work::BlockingOp(_) => {}
+            Work::Ready(_) | Work::Read { .. } | Work::Allocate { .. } | Work::BlockingOp(_) => {}
         }
     }
 

@@ -21,6 +21,7 @@ use crate::io::{
     files::{FileOp, FileSource},
     net::{NetOp, Payload, Send},
     socket::SocketSource,
+    watches::WatchOp,
 };
 
 /// The number of lookups that can run at once, as in a node with the default settings.
@@ -46,6 +47,13 @@ impl WorldState {
         for op in net.drain(..) {
             if self.survives_step(thread) {
                 self.net_op(thread, agent, op, &small, &mut full);
+            }
+        }
+        for change in queues.net.watches.drain(..) {
+            if let WatchOp::Add(watch) = change
+                && self.survives_step(thread)
+            {
+                self.plan(thread, self.now_ns, watch.ticket, refused(libc::EOPNOTSUPP));
             }
         }
         let mut files = std::mem::take(&mut queues.files.staged);
@@ -352,6 +360,19 @@ impl WorldState {
                 };
                 self.disk_op(thread, file, ticket, work, sync);
             }
+            FileOp::Allocate {
+                ticket,
+                file,
+                range,
+            } => {
+                let work = Work::Allocate {
+                    file: self.thread(thread).agent(agent).file(file).file.clone(),
+                    len: range.end,
+                };
+                self.disk_op(thread, file, ticket, work, direct);
+            }
+            // The simulated kernel may write any page back at any time.
+            FileOp::WriteBack { .. } => {}
             FileOp::Release { ticket, file } => {
                 let io = self.thread(thread).agent(agent);
                 let quiet_at = io.file(file).busy_until_ns;
@@ -367,7 +388,7 @@ impl WorldState {
         let is_sync = match op {
             FileOp::Write { durability, .. } => *durability == Durability::OnDisk,
             FileOp::Sync { .. } => true,
-            FileOp::Adopt { .. } | FileOp::Read { .. } | FileOp::Release { .. } => false,
+            _ => false,
         };
         let host = self.process(self.threads[thread].process).host;
         let failing_ppm = self.host(host).tree.faults.failed_syncs_ppm;

@@ -113,7 +113,7 @@ impl HeldQueues {
 
     /// Takes the queued file operations in order, as a backend does at the end of a duty cycle.
     pub fn take_file_ops(&mut self) -> Vec<HeldOp> {
-        let ops = self.files.staged.drain(..).map(HeldOp::of).collect();
+        let ops = self.files.staged.drain(..).filter_map(HeldOp::of).collect();
         self.files.taken();
         ops
     }
@@ -133,8 +133,8 @@ impl Default for HeldQueues {
 }
 
 impl HeldOp {
-    fn of(op: FileOp) -> Self {
-        match op {
+    fn of(op: FileOp) -> Option<Self> {
+        Some(match op {
             FileOp::Adopt { file, .. } => Self::Adopt { file },
             FileOp::Read {
                 ticket,
@@ -162,7 +162,9 @@ impl HeldOp {
             },
             FileOp::Sync { ticket, file, .. } => Self::Sync { ticket, file },
             FileOp::Release { ticket, file } => Self::Release { ticket, file },
-        }
+            // Only a whole recording session queues these.
+            FileOp::Allocate { .. } | FileOp::WriteBack { .. } => return None,
+        })
     }
 }
 

@@ -33,15 +33,20 @@ const LOCKED: &str = "/dev/zero";
 /// # Panics
 /// If there are not enough free ports.
 pub fn free_ports(count: usize) -> Vec<u16> {
+    let found = reserve_ports(count);
+    assert_eq!(found.len(), count, "free ports in {RANGE:?}");
+    found
+}
+
+/// Like [`free_ports`], but returns fewer ports if there are not enough.
+pub fn reserve_ports(count: usize) -> Vec<u16> {
     static RESERVATIONS: Mutex<Option<PortReservations>> = Mutex::new(None);
     let mut given = RESERVATIONS.lock().unwrap_or_else(PoisonError::into_inner);
     let mut ports: Vec<u16> = RANGE.collect();
     Rng::new().shuffle(&mut ports);
-    let found = given
+    given
         .get_or_insert_with(PortReservations::new)
-        .take(ports, count);
-    assert_eq!(found.len(), count, "free ports in {RANGE:?}");
-    found
+        .take(ports, count)
 }
 
 /// The ports reserved by this process. Each is a lock on the byte of `LOCKED` at that offset.

@@ -18,6 +18,12 @@ fn make(blocking_ops: Option<BlockingOpCounter>) -> BackendMaker {
 }
 
 conforms!(super::make);
+conforms! { super::make, super::SYSTEM, crate::conformance::always;
+    watches {
+        each_change_of_a_watched_descriptor_reaches_its_agent_alone,
+        a_descriptor_is_closed_when_its_watch_or_its_agent_ends,
+    }
+}
 
 #[test]
 fn carries_datagrams_in_order_and_copies_only_small_frames() {

@@ -35,6 +35,12 @@ fn is_here() -> bool {
 }
 
 conforms!(super::make, super::SYSTEM, super::is_here);
+conforms! { super::make, super::SYSTEM, super::is_here;
+    watches {
+        each_change_of_a_watched_descriptor_reaches_its_agent_alone,
+        a_descriptor_is_closed_when_its_watch_or_its_agent_ends,
+    }
+}
 
 /// With a deliberately undersized `io_uring`, queues fill up and completions overflow, but nothing
 /// may be lost.

@@ -11,6 +11,7 @@ use std::{
 
 use crossbeam_channel::{Receiver, Sender, bounded, unbounded};
 use taranis_runtime::{
+    __private::reserve_cores,
     agent::{Agent, Fault, WorkStatus},
     clock::Now,
     cycle::{Cycle, Rng},
@@ -72,10 +73,11 @@ impl Agent for AffinityReporter {
 }
 
 /// Returns the affinity of a thread that is started without a core.
-fn cores_of_a_thread_without_one() -> Vec<Core> {
+fn cores_of_a_thread_without_one(reserved: &[Core]) -> Vec<Core> {
     let (report, cores) = bounded(1);
     let halt = Halt::new();
     let mut runners = Runners::new(halt.clone());
+    reserve_cores(&mut runners, reserved);
     let plan = ThreadPlan {
         core: None,
         ..plan("anywhere")
@@ -95,11 +97,18 @@ fn a_thread_without_a_core_is_not_bound_to_that_of_its_starter() {
         let before = present_cores();
         for core in allowed_cores().iter().take(2) {
             pin_current_thread(*core).unwrap();
-            assert_eq!(cores_of_a_thread_without_one(), before);
+            assert_eq!(cores_of_a_thread_without_one(&[]), before);
             assert_eq!(present_cores(), [*core]);
         }
     });
     starter.unwrap().join().unwrap();
+}
+
+#[test]
+fn a_thread_without_a_core_keeps_off_reserved_ones_if_it_has_others() {
+    let all = present_cores();
+    assert_eq!(cores_of_a_thread_without_one(&all[1..]), all[..1]);
+    assert_eq!(cores_of_a_thread_without_one(&all), all);
 }
 
 /// Runs the datagram and file agents on a runner thread that is pinned to one core, and then to

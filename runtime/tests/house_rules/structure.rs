@@ -216,7 +216,7 @@ fn tuples_hide_no_parameters() {
 }
 
 /// The folders of `cluster/src`. Each may use only those before it.
-const LAYERS: [&str; 13] = [
+const LAYERS: [&str; 14] = [
     "command_line",
     "consensus",
     "storage",
@@ -230,6 +230,7 @@ const LAYERS: [&str; 13] = [
     "node",
     "tools",
     "testkit",
+    "program",
 ];
 
 /// Returns the first names of the paths at the start of `text`, which may be a list in braces.

@@ -10,6 +10,7 @@ use std::{
 };
 
 use taranis_runtime::{
+    __private::AGENT_TIMES_FILE,
     clock::Now,
     io::{Disk, OsDisk},
     mem::{
@@ -30,12 +31,13 @@ use crate::cnc::{
 pub const FOLDERS: [&str; 2] = ["publications", "images"];
 /// The files that a Taranis or Aeron driver creates. The CnC file is removed first, so that no
 /// client attaches while the others are being removed.
-const FILES: [&str; 5] = [
+const FILES: [&str; 6] = [
     CNC_FILE,
     "cnc.dat.new",
     crate::loss_report::LOSS_REPORT_FILE,
     GATE_FILES[0],
     GATE_FILES[1],
+    AGENT_TIMES_FILE,
 ];
 
 /// An error in preparing or removing a driver's directory.
@@ -219,7 +221,7 @@ pub fn remove_log_buffers(directory: &Path) -> Result<(), DirectoryError> {
         let path = directory.join(folder);
         unless_absent(fs::remove_dir_all(&path), &path)?;
     }
-    for file in GATE_FILES {
+    for file in GATE_FILES.into_iter().chain([AGENT_TIMES_FILE]) {
         let path = directory.join(file);
         unless_absent(fs::remove_file(&path), &path)?;
     }

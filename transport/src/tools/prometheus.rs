@@ -60,6 +60,8 @@ pub enum Value {
         /// The upper bound of each bucket, and the number of observations in that bucket alone.
         buckets: Vec<(f64, u64)>,
     },
+    /// A total in seconds, given in nanoseconds.
+    TotalNanos(i64),
 }
 
 /// The metrics of one scrape, ordered by name.
@@ -144,7 +146,7 @@ impl Value {
     fn kind(&self) -> MetricType {
         match self {
             Self::Gauge(_) | Self::Nanos(_) => MetricType::Gauge,
-            Self::Total(_) => MetricType::Counter,
+            Self::Total(_) | Self::TotalNanos(_) => MetricType::Counter,
             Self::Untyped(_) => MetricType::Unknown,
             Self::Histogram { .. } => MetricType::Histogram,
         }
@@ -156,6 +158,9 @@ impl Value {
             Self::Nanos(ns) => to.encode_gauge(&(*ns as f64 / 1e9)),
             Self::Total(count) => {
                 to.encode_counter::<NoLabelSet, u64, u64>(&u64::try_from(*count).unwrap_or(0), None)
+            }
+            Self::TotalNanos(ns) => {
+                to.encode_counter::<NoLabelSet, f64, u64>(&(*ns as f64 / 1e9), None)
             }
             Self::Histogram { sum, buckets } => {
                 let count = buckets.iter().map(|(_, count)| count).sum();

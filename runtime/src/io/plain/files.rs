@@ -54,6 +54,16 @@ impl AgentFiles {
                     (ticket, file, act)
                 }
                 FileOp::Sync { ticket, file, keep } => (ticket, file, FileAction::Sync { keep }),
+                FileOp::Allocate {
+                    ticket,
+                    file,
+                    range,
+                } => (ticket, file, FileAction::Allocate(range)),
+                FileOp::WriteBack { file, range } => {
+                    let (file, act) = (self.get(file), FileAction::WriteBack(range));
+                    flushes.perform_unawaited(FileCall { file, act });
+                    continue;
+                }
                 FileOp::Release { ticket, file } => (ticket, file, FileAction::Close),
             };
             let call = FileCall {

@@ -22,9 +22,10 @@ use super::{
     backend::{Asking, Backend, IoWork, park_ns},
     blocking::{BlockingOpCounter, BlockingOpLink},
     busy_poll::BusyPoll,
-    completions::{RECEIVE_BUFFER_BYTES, ReceiveBuffer},
+    completions::{Outcome, RECEIVE_BUFFER_BYTES, ReceiveBuffer},
     flushes::FlushLink,
     queues::IoQueues,
+    watches::{WatchOp, Watches},
 };
 use crate::{
     clock::{Clocks, Now},
@@ -45,6 +46,7 @@ pub struct PlainBackend {
     agents: Vec<AgentIo>,
     pool: Vec<ReceiveBuffer>,
     watch: Poller,
+    watches: Watches,
     work: IoWork,
     /// The loop iteration count. It rotates the start of each round of receives, so that no socket
     /// starves the others.
@@ -71,6 +73,7 @@ impl PlainBackend {
             agents: Vec::new(),
             pool,
             watch: Poller::new(),
+            watches: Watches::default(),
             work: IoWork::default(),
             first: 0,
             has_waker: false,
@@ -95,6 +98,37 @@ impl PlainBackend {
         self.flushes.turn(|ticket, outcome| {
             post(&mut self.agents, ticket, outcome);
         });
+    }
+
+    #[cold]
+    fn change_watches(&mut self, changes: &mut Vec<WatchOp>) {
+        for change in changes.drain(..) {
+            match change {
+                WatchOp::Add(watch) => {
+                    let (ticket, fd, index) = (watch.ticket, watch.fd(), self.watches.add(watch));
+                    if let Err(error) = self.watch.watch(fd, index) {
+                        self.watches.remove(index);
+                        post(&mut self.agents, ticket, Outcome::Failed(error.into()));
+                    }
+                }
+                WatchOp::Remove(ticket) => _ = self.unwatch(self.watches.index_of(ticket)),
+            }
+        }
+    }
+
+    /// Ends the watch with this index, and returns whether there was one.
+    fn unwatch(&mut self, index: Option<u32>) -> bool {
+        let watch = index.and_then(|index| self.watches.remove(index));
+        watch.map(|it| self.watch.unwatch(it.fd())).is_some()
+    }
+
+    /// Passes the events of watched descriptors to their agents.
+    fn post_watched(&mut self) {
+        while let Some(index) = self.watch.watched.pop() {
+            if let Some(watch) = self.watches.get(index) {
+                post(&mut self.agents, watch.ticket, Outcome::Done);
+            }
+        }
     }
 
     /// Tries to receive on every socket.
@@ -136,6 +170,9 @@ impl Backend for PlainBackend {
 
     fn submit(&mut self, queues: &mut IoQueues) {
         let at = index_of(&mut self.agents, queues);
+        if !queues.net.watches.is_empty() {
+            self.change_watches(&mut queues.net.watches);
+        }
         let io = &mut self.agents[at];
         self.busy_poll.apply_to_adopted(&queues.net);
         let net = (queues.agent.slot, &mut queues.net);
@@ -154,6 +191,7 @@ impl Backend for PlainBackend {
             Readiness::Unknown => self.receive(),
             Readiness::Ready(count) => (0..count).for_each(|at| self.receive_on(at)),
         }
+        self.post_watched();
         self.first = self.first.wrapping_add(1);
     }
 
@@ -189,6 +227,7 @@ impl Backend for PlainBackend {
             return;
         };
         let mut gone = self.agents.remove(at);
+        while self.unwatch(self.watches.any_of(gone.agent)) {}
         gone.inbox.recycle(&mut self.pool);
         gone.sockets.close_all(&mut self.watch);
     }
@@ -200,6 +239,7 @@ impl Backend for PlainBackend {
         let all_end_it = self.watch.is_empty() || self.has_waker && self.watch.sees_all();
         let is_quiet = all_end_it && self.blocking_ops.is_idle() && self.flushes.is_idle();
         self.watch.wait(park_ns(max_ns, is_quiet), &mut self.work);
+        self.post_watched();
         self.work.parks += 1;
     }
 

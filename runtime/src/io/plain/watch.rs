@@ -2,6 +2,7 @@
 //! the thread is parked.
 
 use std::{
+    io,
     os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd},
     ptr,
 };
@@ -18,6 +19,10 @@ pub(super) struct Poller {
     /// Whether `events` holds the result of a park that has not been consumed yet.
     is_fresh: bool,
     sockets: usize,
+    /// The number of registered descriptors of applications.
+    watches: usize,
+    /// The indexes of those that have had an event, which the backend takes after each poll.
+    pub(super) watched: Vec<u32>,
     /// Whether a socket could not be registered with epoll, so that every socket must be tried.
     has_unregistered: bool,
     pub(super) asking: Asking,
@@ -37,6 +42,8 @@ pub(super) enum Readiness {
 const FOUND_MAX: usize = 64;
 /// The epoll key of the waker.
 const WAKER: u64 = u64::MAX;
+/// The upper half of the epoll key of an application's descriptor.
+const WATCH: u64 = 1;
 
 impl Poller {
     pub(super) fn new() -> Self {
@@ -49,6 +56,8 @@ impl Poller {
             found: 0,
             is_fresh: false,
             sockets: 0,
+            watches: 0,
+            watched: Vec::new(),
             has_unregistered: epoll < 0,
             asking: Asking::First,
         }
@@ -65,6 +74,25 @@ impl Poller {
     /// Unregisters a socket that is about to be closed.
     pub(super) fn remove(&mut self, socket: RawFd) {
         self.sockets -= 1;
+        self.unregister(socket);
+    }
+
+    /// Registers an application's descriptor as edge-triggered.
+    pub(super) fn watch(&mut self, fd: RawFd, index: u32) -> io::Result<()> {
+        let events = libc::EPOLLIN | libc::EPOLLOUT | libc::EPOLLRDHUP | libc::EPOLLET;
+        if !self.register(fd, events as u32, WATCH << 32 | u64::from(index)) {
+            return Err(io::Error::last_os_error());
+        }
+        self.watches += 1;
+        Ok(())
+    }
+
+    pub(super) fn unwatch(&mut self, fd: RawFd) {
+        self.watches -= 1;
+        self.unregister(fd);
+    }
+
+    fn unregister(&self, socket: RawFd) {
         if let Some(epoll) = &self.epoll {
             // SAFETY: the descriptors are open, and the event pointer is not read. A failure means
             // that the socket was not registered.
@@ -101,6 +129,10 @@ impl Poller {
             return Readiness::Ready(self.found);
         }
         if self.has_unregistered || self.sockets < 2 || self.asking == Asking::Never {
+            if self.watches > 0 {
+                work.system_calls += 1;
+                self.ask(0);
+            }
             return Readiness::Unknown;
         }
         work.system_calls += 1;
@@ -118,7 +150,7 @@ impl Poller {
         }
     }
 
-    /// Returns the key of the ready socket at index `at`, or `None` if that event is the waker's.
+    /// Returns the key of the ready socket at index `at`, or `None` if that event is no socket's.
     pub(super) fn found(&self, at: usize) -> Option<u32> {
         u32::try_from(self.events[at].u64).ok()
     }
@@ -185,6 +217,11 @@ impl Poller {
             found = unsafe { libc::epoll_wait(epoll, events, room, 0) }.into();
         }
         self.found = usize::try_from(found).unwrap_or(0);
+        if self.watches > 0 {
+            let keys = self.events[..self.found].iter().map(|event| event.u64);
+            self.watched
+                .extend(keys.filter(|key| key >> 32 == WATCH).map(|key| key as u32));
+        }
     }
 }
 
@@ -211,5 +248,5 @@ fn timespec(ns: u64) -> libc::timespec {
 }
 
 fn is_interrupted() -> bool {
-    std::io::Error::last_os_error().raw_os_error() == Some(libc::EINTR)
+    io::Error::last_os_error().raw_os_error() == Some(libc::EINTR)
 }

@@ -147,9 +147,20 @@ impl Files {
                     self.accept(transfer, ring, work, post);
                 }
                 FileOp::Sync { ticket, file, keep } => {
-                    let file = Arc::clone(&self.at(self.place(file, held)).file);
-                    let act = FileAction::Sync { keep };
-                    self.call(ticket, FileCall { file, act }, work, post);
+                    let call = self.call_on(file, held, FileAction::Sync { keep });
+                    self.call(ticket, call, work, post);
+                }
+                FileOp::Allocate {
+                    ticket,
+                    file,
+                    range,
+                } => {
+                    let call = self.call_on(file, held, FileAction::Allocate(range));
+                    self.call(ticket, call, work, post);
+                }
+                FileOp::WriteBack { file, range } => {
+                    let call = self.call_on(file, held, FileAction::WriteBack(range));
+                    self.flushes.perform_unawaited(call);
                 }
                 FileOp::Release { ticket, file } => {
                     let at = self.place(file, held);
@@ -372,6 +383,11 @@ impl Files {
         if let Some(outcome) = self.flushes.perform(ticket, call, work) {
             post(ticket, outcome);
         }
+    }
+
+    fn call_on(&self, file: File, held: &AgentFiles, act: FileAction) -> FileCall {
+        let file = Arc::clone(&self.at(self.place(file, held)).file);
+        FileCall { file, act }
     }
 
     fn as_call(&self, transfer: &Transfer) -> FileCall {

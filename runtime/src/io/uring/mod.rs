@@ -43,10 +43,12 @@ use super::{
     backend::{Asking, Backend, IoWork, LONGEST_PARK_NS, park_ns},
     blocking::{BlockingOpCounter, BlockingOpLink},
     busy_poll::BusyPoll,
-    completions::Received,
+    completions::{Outcome, Received},
     flushes::FlushLink,
     plain::net::RECEIVES_PER_AGENT,
     queues::IoQueues,
+    socket::IoFailure,
+    watches::{WatchOp, Watches},
 };
 use crate::{
     clock::{Clocks, Now},
@@ -85,6 +87,8 @@ pub struct RingBackend {
     clocks: Clocks,
     asking: Asking,
     busy_poll: BusyPoll,
+    /// The watched descriptors. Each has a poll on the ring whose end has not been handled.
+    watches: Watches,
 }
 
 /// The ring, and all memory that the kernel may touch.
@@ -127,6 +131,7 @@ impl RingBackend {
             clocks: Clocks::new(),
             busy_poll: BusyPoll::default(),
             asking: Asking::First,
+            watches: Watches::default(),
         })
     }
 
@@ -164,11 +169,52 @@ impl RingBackend {
         shared.files.settle(ring, work, &mut |ticket, outcome| {
             post(agents, ticket, outcome);
         });
+        if !ring.watched.is_empty() {
+            self.post_watched();
+        }
+    }
+
+    /// Passes the events of watched descriptors to their agents, and renews the polls that have ended.
+    fn post_watched(&mut self) {
+        let ring = &mut self.shared.ring;
+        for at in 0..ring.watched.len() {
+            let (index, result, has_ended) = ring.watched[at];
+            let Some(watch) = self.watches.get(index) else {
+                continue;
+            };
+            let (ticket, mut outcome) = (watch.ticket, Outcome::Done);
+            if has_ended && result < 0 {
+                outcome = Outcome::Failed(IoFailure { errno: -result });
+                self.watches.remove(index);
+            } else if has_ended {
+                ring.watch(watch.fd(), index);
+            }
+            post(&mut self.agents, ticket, outcome);
+        }
+        ring.watched.clear();
+    }
+
+    #[cold]
+    fn change_watches(&mut self, changes: &mut Vec<WatchOp>) {
+        for change in changes.drain(..) {
+            match change {
+                WatchOp::Add(watch) => self.shared.ring.watch(watch.fd(), self.watches.add(watch)),
+                WatchOp::Remove(ticket) => _ = self.unwatch(self.watches.index_of(ticket)),
+            }
+        }
+    }
+
+    /// Ends the watch with this index, and returns whether there was one.
+    fn unwatch(&mut self, index: Option<u32>) -> bool {
+        let Some(index) = index else { return false };
+        self.shared.ring.unwatch(index);
+        self.watches.remove(index).is_some()
     }
 
     /// Closes an agent's sockets and files. Its last queued writes still happen.
     fn close_agent(&mut self, at: usize) {
         let mut gone = self.agents.remove(at);
+        while self.unwatch(self.watches.any_of(gone.agent)) {}
         let shared = &mut *self.shared;
         gone.inbox.recycle(shared.receives.pool());
         let ring = &mut shared.ring;
@@ -304,6 +350,9 @@ impl Backend for RingBackend {
 
     fn submit(&mut self, queues: &mut IoQueues) {
         let at = index_of(&mut self.agents, queues);
+        if !queues.net.watches.is_empty() {
+            self.change_watches(&mut queues.net.watches);
+        }
         let (io, work) = (&mut self.agents[at], &mut self.work);
         let SharedWithKernel {
             ring, sends, files, ..

@@ -30,7 +30,7 @@ const TRIES: usize = 10_000;
 
 /// One thread's `io_uring` instance.
 ///
-/// It carries four kinds of operation, which the user data of their completions tells apart:
+/// It carries five kinds of operation, which the user data of their completions tells apart:
 ///
 /// - A *round* is a batch of operations that the kernel performs inline (`MSG_DONTWAIT`,
 ///   cancellations). [`Self::finish_round`] returns when all have completed, so the kernel uses
@@ -38,6 +38,7 @@ const TRIES: usize = 10_000;
 /// - *Polls* of sockets. A poll is a multishot receive into [provided buffers](ProvidedBuffers) if
 ///   there are any, and otherwise only reports that the socket is readable.
 /// - Multishot polls of the thread's *wakers*, which stay armed.
+/// - Multishot polls of the descriptors that agents *watch*.
 /// - File *transfers*, which complete asynchronously. The caller keeps their memory alive.
 ///
 /// # Soundness
@@ -59,6 +60,8 @@ pub(super) struct Ring {
     /// The sockets whose polls have ended, with their owners.
     pub(super) ended_polls: Vec<((AgentId, Socket), i32)>,
     wakers: Vec<WakerPoll>,
+    /// The reaped completions of watches: the index, the result, and whether the poll has ended.
+    pub(super) watched: Vec<(u32, i32, bool)>,
     /// The number of file transfers whose completions have not been reaped.
     transfers: usize,
     /// The reaped completions of file transfers, for [`Self::take_transfer`].
@@ -136,6 +139,7 @@ const IN_ROUND: u64 = 1 << 32;
 const POLL: u64 = 2 << 32;
 const TRANSFER: u64 = 3 << 32;
 const WAKER: u64 = 4 << 32;
+const WATCH: u64 = 5 << 32;
 const INDEX: u64 = u32::MAX as u64;
 
 impl Ring {
@@ -168,6 +172,7 @@ impl Ring {
             round: Round::default(),
             polls: Polls::default(),
             wakers: Vec::new(),
+            watched: Vec::new(),
             transfers: 0,
             ended: VecDeque::with_capacity(sizes.transfers),
             calls: 0,
@@ -351,6 +356,24 @@ impl Ring {
         }
     }
 
+    /// Queues an edge-triggered poll of an application's descriptor.
+    pub(super) fn watch(&mut self, fd: RawFd, index: u32) {
+        let events = libc::POLLIN | libc::POLLOUT | libc::POLLRDHUP;
+        let poll = opcode::PollAdd::new(types::Fd(fd), events as u32).multi(true);
+        // SAFETY: a poll points to no memory.
+        unsafe { self.push(poll.build().user_data(WATCH | u64::from(index))) };
+    }
+
+    /// Cancels such a poll, waits until it has released its descriptor, and drops its completions.
+    pub(super) fn unwatch(&mut self, index: u32) {
+        self.cancel(CancelBuilder::user_data(WATCH | u64::from(index)));
+        while !self.watched.iter().any(|it| it.0 == index && it.2) {
+            self.enter(1);
+            self.reap();
+        }
+        self.watched.retain(|it| it.0 != index);
+    }
+
     /// Enters the kernel if there are queued entries, deferred task work or overflowed completions.
     pub(super) fn flush(&mut self) {
         let queue = self.uring.submission();
@@ -400,6 +423,10 @@ impl Ring {
                 }
                 WAKER => {
                     self.wakers[index as usize].armed = cqueue::more(completion.flags());
+                }
+                WATCH => {
+                    let has_ended = !cqueue::more(completion.flags());
+                    self.watched.push((index, result, has_ended));
                 }
                 _ => {
                     self.ended.push_back((index, result));

@@ -69,9 +69,14 @@ impl Inode {
     /// A file of `len` zeros whose blocks and length are on the device.
     pub(in crate::sim) fn allocated(len: u64) -> Self {
         let mut inode = Self::default();
-        inode.seen.len = len;
-        inode.synced.len = len;
+        inode.allocate(len);
         inode
+    }
+
+    /// Extends the file with zeros to at least `len` bytes.
+    pub(in crate::sim) fn allocate(&mut self, len: u64) {
+        self.seen.len = self.seen.len.max(len);
+        self.synced.len = self.synced.len.max(len);
     }
 
     pub(in crate::sim) fn len(&self) -> u64 {
