@@ -40,7 +40,12 @@ pub(super) fn keep(
             continue;
         };
         let (kept, earlier) = unused_path(disk, directory, recording_id, position)?;
-        if base == stop_base && earlier.is_some_and(|it| is_copy(disk, &segment, from..end, &it)) {
+        let is_equal = |it: &PathBuf| base == stop_base && is_copy(disk, &segment, from..end, it);
+        // The recovery that wrote an equal file may have been killed before it synced that file.
+        if earlier
+            .filter(is_equal)
+            .is_some_and(|it| disk.sync(&it).is_ok())
+        {
             continue;
         }
         let saved = if base == stop_base {

@@ -4,6 +4,9 @@
 //! releases take the last `.rec` file for the end of a recording. The recorder writes to it at once,
 //! while a blocking operation renames it. Blocking operations run in order, so one that opens the
 //! segment later finds it under its final name. After a crash, [`recover`] completes the rename.
+//!
+//! A large file is allocated in steps while the open segment fills, because allocating it at once
+//! takes a large share of a core for a while, on tmpfs most of all.
 
 use std::{
     io, mem,
@@ -11,12 +14,45 @@ use std::{
 };
 
 use taranis_runtime::{
+    __private::allocate,
     cycle::Cycle,
-    io::{BlockingOp, Completion, Disk, FileAccess, FileOps, FileToken, Opening, Outcome, Ticket},
+    io::{
+        BlockingOp, Completion, Disk, Durability, File, FileAccess, FileOps, Opening, Outcome,
+        Ticket,
+    },
 };
 
 use super::Writer;
 use crate::{catalog::Catalog, frame::HEADER, io_failure::failure_of, segment::SegmentName};
+
+/// The unit in which a large file is allocated.
+const STEP: u64 = 1 << 20;
+/// The length up to which a file is allocated at once.
+const WHOLE_MAX: u64 = 4 * STEP;
+
+/// The segment that follows the open one.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Upcoming {
+    pub(super) segment: SegmentName,
+    pub(super) length: u64,
+    /// The number of bytes in the open segment.
+    pub(super) filled: u64,
+    pub(super) access: FileAccess,
+    pub(super) durability: Durability,
+}
+
+impl Upcoming {
+    /// Returns how much of the file should be allocated by now. A small file is due at half of the open
+    /// segment. A large one grows between its first eighth and its last.
+    #[inline]
+    fn due(&self) -> u64 {
+        if self.length <= WHOLE_MAX {
+            return u64::from(self.filled >= self.length / 2) * self.length;
+        }
+        let due = self.filled.saturating_sub(self.length / 8) * 4 / 3;
+        due.next_multiple_of(STEP).min(self.length)
+    }
+}
 
 /// Returns the path that a segment file has until its recording reaches it.
 pub(crate) fn path_of(directory: &Path, segment: SegmentName) -> PathBuf {
@@ -67,7 +103,11 @@ pub(super) struct NextSegment {
 enum State {
     Absent,
     Creating(Ticket),
-    Ready(FileToken),
+    /// The file has this length, which may be less than a segment's.
+    Growing(File, u64),
+    /// The file is being extended to this length.
+    Allocating(Ticket, File, u64),
+    Ready(File),
     Renaming(Ticket),
     /// The file is not needed, and its removal has yet to be submitted.
     Unused,
@@ -95,7 +135,7 @@ impl NextSegment {
         matches!(self.state, State::Absent)
     }
 
-    /// Creates the file near the end of the open segment, and gives it to `writer` once that is full.
+    /// Creates the file while the open segment fills, and gives it to `writer` once that is full.
     /// Returns the work count.
     #[inline]
     pub(super) fn work(
@@ -104,36 +144,58 @@ impl NextSegment {
         is_stopping: bool,
         cycle: &mut Cycle<'_>,
     ) -> usize {
-        let wanted = writer.upcoming_segment().filter(|_| !is_stopping);
-        match (&self.state, self.segment) {
-            (State::Absent, last) => match wanted {
-                Some(segment) if wanted != last => self.create(segment, writer, cycle),
-                _ => 0,
-            },
-            (State::Ready(_), last) if wanted == last && !writer.may_roll() => 0,
-            (State::Ready(_), Some(segment)) if wanted == Some(segment) => {
-                self.hand_over(segment, writer, cycle)
+        let upcoming = writer.upcoming().filter(|_| !is_stopping);
+        let is_current = upcoming.map(|it| it.segment) == self.segment;
+        match (&self.state, upcoming) {
+            (State::Absent, Some(next)) if !is_current && next.due() > 0 => {
+                self.create(next, cycle)
             }
-            (State::Ready(_) | State::Unused, Some(segment)) => self.remove(segment, cycle),
+            (&State::Growing(file, length), Some(next)) if is_current => {
+                self.grow(file, length, next, cycle.files)
+            }
+            (State::Ready(_), Some(_)) if is_current && !writer.may_roll() => 0,
+            (State::Ready(_), Some(next)) if is_current => {
+                self.hand_over(next.segment, writer, cycle)
+            }
+            (State::Growing(..) | State::Ready(_) | State::Unused, _) => self.remove(cycle),
             _ => 0,
         }
     }
 
+    /// A synced write needs a file whose name is on disk, but either name will do.
     #[cold]
-    fn create(&mut self, segment: SegmentName, writer: &Writer, cycle: &mut Cycle<'_>) -> usize {
+    fn create(&mut self, next: Upcoming, cycle: &mut Cycle<'_>) -> usize {
+        let len = if next.length <= WHOLE_MAX {
+            next.length
+        } else {
+            STEP
+        };
         let create = BlockingOp::OpenFile {
-            path: path_of(&self.directory, segment),
-            access: FileAccess::Buffered,
-            opening: Opening::NewUnsynced {
-                len: writer.segment_length(),
+            path: path_of(&self.directory, next.segment),
+            access: next.access,
+            opening: match next.durability {
+                Durability::Taken => Opening::NewUnsynced { len },
+                Durability::OnDisk => Opening::New { len },
             },
         };
-        self.segment = Some(segment);
+        self.segment = Some(next.segment);
         self.state = cycle
             .chores
             .ask(create)
             .map_or(State::Absent, State::Creating);
         1
+    }
+
+    #[inline]
+    fn grow(&mut self, file: File, length: u64, next: Upcoming, files: &mut FileOps) -> usize {
+        let due = next.due();
+        if due > length
+            && let Ok(ticket) = allocate(files, file, length..due)
+        {
+            self.state = State::Allocating(ticket, file, due);
+            return 1;
+        }
+        0
     }
 
     #[cold]
@@ -157,9 +219,12 @@ impl NextSegment {
     }
 
     #[cold]
-    fn remove(&mut self, segment: SegmentName, cycle: &mut Cycle<'_>) -> usize {
-        if let State::Ready(file) = mem::replace(&mut self.state, State::Unused) {
-            close(file, cycle.files);
+    fn remove(&mut self, cycle: &mut Cycle<'_>) -> usize {
+        let Some(segment) = self.segment else {
+            return 0;
+        };
+        if let State::Growing(file, _) | State::Ready(file) = self.state {
+            cycle.files.release(file);
         }
         let path = path_of(&self.directory, segment);
         let removal = cycle.chores.ask(BlockingOp::Unlink { path });
@@ -173,21 +238,40 @@ impl NextSegment {
         &mut self,
         completion: Completion,
         writer: &mut Writer,
+        files: &mut FileOps,
     ) -> Option<Completion> {
-        let (State::Creating(ticket) | State::Renaming(ticket) | State::Removing(ticket)) =
-            self.state
+        let (State::Creating(ticket)
+        | State::Allocating(ticket, ..)
+        | State::Renaming(ticket)
+        | State::Removing(ticket)) = self.state
         else {
             return Some(completion);
         };
         if ticket != completion.ticket {
             return Some(completion);
         }
+        let whole = writer.upcoming().map(|it| it.length);
+        let with_length = |file, length| match whole == Some(length) {
+            true => State::Ready(file),
+            false => State::Growing(file, length),
+        };
         // If the creation fails, the writer tries again when it needs the file, and reports the cause.
         match (
             mem::replace(&mut self.state, State::Absent),
             completion.outcome,
         ) {
-            (State::Creating(_), Outcome::File(file)) => self.state = State::Ready(file),
+            (State::Creating(_), Outcome::File(token)) => {
+                let length = token.len();
+                let adopted = files.adopt(token);
+                self.state = adopted.map_or(State::Unused, |file| with_length(file, length));
+            }
+            (State::Allocating(_, file, length), Outcome::Done) => {
+                self.state = with_length(file, length);
+            }
+            (State::Allocating(_, file, _), _) => {
+                files.release(file);
+                self.state = State::Unused;
+            }
             (State::Renaming(_), outcome @ Outcome::Failed(_)) => {
                 writer.fail(
                     "naming a segment",
@@ -201,9 +285,29 @@ impl NextSegment {
     }
 }
 
-/// Closes a file through the backend, which does not wait for it.
-fn close(file: FileToken, files: &mut FileOps) {
-    if let Ok(file) = files.adopt(file) {
-        files.release(file);
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_large_file_grows_in_small_steps_and_is_whole_well_before_it_is_needed() {
+        let due_at = |length, filled| {
+            let (recording_id, base) = (0, 0);
+            let upcoming = Upcoming {
+                segment: SegmentName { recording_id, base },
+                length,
+                filled,
+                access: FileAccess::Buffered,
+                durability: Durability::Taken,
+            };
+            upcoming.due()
+        };
+        for length in [8 << 20, 128 << 20, 1 << 30] {
+            let filled = (0..=length / 8 * 7).step_by(256 << 10);
+            let due: Vec<_> = filled.map(|it| due_at(length, it)).collect();
+            assert!(due.windows(2).all(|it| it[1] - it[0] <= STEP));
+            assert_eq!((due[0], due.last()), (0, Some(&length)));
+        }
+        assert_eq!([32_767, 32_768].map(|it| due_at(65_536, it)), [0, 65_536]);
     }
 }

@@ -4,7 +4,7 @@
 use std::{io::ErrorKind, path::Path};
 
 use taranis_runtime::io::{
-    BlockingOps, Durability, File, FileAccess, FileOps, FileToken, IoFailure, Outcome, Ticket,
+    BlockingOps, Durability, File, FileAccess, FileOps, IoFailure, Outcome, Ticket,
 };
 
 use super::names::DirectorySync;
@@ -191,7 +191,13 @@ impl SegmentOpener {
             return Ok(None);
         };
         let failure = match outcome {
-            Outcome::File(token) => return self.adopt(base, opening, token, files).map(Some),
+            Outcome::File(token) => {
+                let Ok(file) = files.adopt(token) else {
+                    self.state = State::Closed;
+                    return Err(TOO_MANY_FILES);
+                };
+                return Ok(self.take(file));
+            }
             other => failure_of(&other),
         };
         if self.may_buffer && failure.kind() == ErrorKind::InvalidInput {
@@ -216,28 +222,21 @@ impl SegmentOpener {
         self.state = State::Closed;
     }
 
-    fn adopt(
-        &mut self,
-        base: i64,
-        opening: Opening,
-        token: FileToken,
-        files: &mut FileOps,
-    ) -> Result<OpenSegment, IoFailure> {
-        let access = self.access;
-        let Ok(file) = files.adopt(token) else {
-            self.state = State::Closed;
-            return Err(TOO_MANY_FILES);
+    /// Takes the file of the segment that is being opened.
+    pub(super) fn take(&mut self, file: File) -> Option<OpenSegment> {
+        let State::Opening { base, opening, .. } = self.state else {
+            return None;
         };
         let open = OpenSegment {
             base,
             file,
-            access,
+            access: self.access,
             is_new: opening == Opening::New,
         };
         if open.is_new && self.durability == Durability::Taken {
             self.names.added();
         }
         self.state = State::Open(open);
-        Ok(open)
+        Some(open)
     }
 }

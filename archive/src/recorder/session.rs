@@ -294,7 +294,7 @@ impl Session for RecordingSession {
             left = left.and_then(|left| map.ended(left));
         }
         if let Some(next) = &mut self.next {
-            left = left.and_then(|left| next.ended(left, &mut self.writer));
+            left = left.and_then(|left| next.ended(left, &mut self.writer, files));
         }
         if let Some(sums) = self.sums.as_mut().or(self.failed_sums.as_mut()) {
             left = left.and_then(|left| sums.ended(left, files));

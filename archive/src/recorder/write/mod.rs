@@ -4,9 +4,9 @@
 mod direct;
 
 use taranis_runtime::{
+    __private::write_back,
     io::{
-        BlockingOps, Completion, Durability, FileAccess, FileOps, FileToken, IoFailure, Outcome,
-        Ticket,
+        BlockingOps, Completion, Durability, File, FileAccess, FileOps, IoFailure, Outcome, Ticket,
     },
     mem::Span,
 };
@@ -14,6 +14,7 @@ use taranis_runtime::{
 pub use super::settings::WriterSettings;
 use super::{
     Recorded,
+    ahead::Upcoming,
     block::Piece,
     copies::Copies,
     flight::{Write, WriteBuffer, WriteQueue},
@@ -38,8 +39,9 @@ pub const BYTES_PER_TURN: usize = 128 * 1024;
 /// any sync level. They are the open segment and the full ones that are not yet synced.
 pub const UNSYNCED_SEGMENTS: usize = 16;
 
-/// How many bytes before the end of a segment the next one is created. Half a segment is the most.
-const AHEAD_BYTES: i64 = 8 << 20;
+/// The unit in which the kernel is asked to write buffered data back. It is a multiple of the largest
+/// folio, so the write-back never includes a page that the recording still appends to.
+const WRITE_BACK_BYTES: i64 = 2 << 20;
 
 /// The value of `WriteFailed::doing` for a failure to open or create a file.
 pub(crate) const OPENING: &str = "opening a segment";
@@ -63,6 +65,7 @@ const TURNS_OF_A_PAUSE: u32 = 64;
 ///   each page is written only once.
 /// * An extension continues in the existing file. In direct mode, it first reads the page in which
 ///   the recording stopped.
+/// * Buffered data that is not synced is written back as it arrives, so a sync finds little to do.
 /// * A full segment is synced at any sync level, in the stream's next pause or once several more
 ///   are full. At most [`UNSYNCED_SEGMENTS`] may be unsynced, so a recording that outruns its disk
 ///   for longer than that has to wait.
@@ -86,6 +89,8 @@ pub struct Writer {
     recorded: i64,
     /// The end of the last full segment that was synced, or 0.
     synced: i64,
+    /// The recorded position from which the next write-back is due.
+    write_back_at: i64,
     bytes_left: usize,
     flight: WriteQueue,
     /// Whether only one block of frames may be in flight. A completing direct write may hold the
@@ -167,6 +172,7 @@ impl Writer {
             is_paused: false,
             recorded: position,
             synced: 0,
+            write_back_at: i64::MAX,
             bytes_left: 0,
             flight: WriteQueue::new(settings.durability),
             is_one_at_a_time: false,
@@ -363,6 +369,9 @@ impl Writer {
         if self.failed.is_some() {
             return 0;
         }
+        if self.recorded >= self.write_back_at {
+            self.write_back(files);
+        }
         let mut work = self.flight.stage(files) + self.full.sync(self.deferred_syncs(), files);
         match self.segment.open() {
             Some(open) if self.is_full(&open) => {
@@ -379,20 +388,31 @@ impl Writer {
         self.recorded == self.geometry.next_base(open.base)
     }
 
-    pub(super) fn segment_length(&self) -> u64 {
-        self.geometry.segment_length().unsigned_abs().into()
+    /// Starts the write-back of the whole units that have been recorded since the last one.
+    #[cold]
+    fn write_back(&mut self, files: &mut FileOps) {
+        if let Some(open) = self.segment.open()
+            && self.recorded >= self.write_back_at
+        {
+            let from = self.write_back_at - WRITE_BACK_BYTES;
+            let to = self.recorded - (self.recorded - open.base) % WRITE_BACK_BYTES;
+            write_back(files, open.file, open.offset(from)..open.offset(to));
+            self.write_back_at = to + WRITE_BACK_BYTES;
+        }
     }
 
-    /// Returns the segment after the open one, if its file should be created ahead now. A synced write
-    /// needs a file whose name is on disk, and direct I/O may have to fall back.
+    /// Returns the segment after the open one, unless the writer has failed.
     #[inline]
-    pub(super) fn upcoming_segment(&self) -> Option<SegmentName> {
-        let open = self.segment.open()?;
+    pub(super) fn upcoming(&self) -> Option<Upcoming> {
+        let open = self.segment.open().filter(|_| self.failed.is_none())?;
         let (recording_id, base) = (self.recording_id, self.geometry.next_base(open.base));
-        let is_wanted = base - self.taken <= AHEAD_BYTES.min((base - open.base) / 2)
-            && (open.access, self.settings.durability) == (FileAccess::Buffered, Durability::Taken)
-            && self.failed.is_none();
-        is_wanted.then_some(SegmentName { recording_id, base })
+        Some(Upcoming {
+            segment: SegmentName { recording_id, base },
+            length: open.offset(base),
+            filled: open.offset(self.taken),
+            access: open.access,
+            durability: self.settings.durability,
+        })
     }
 
     /// Returns whether the open segment is full, and few enough are unsynced to begin another.
@@ -402,9 +422,11 @@ impl Writer {
     }
 
     /// Moves on to a file that was created ahead. The writer [must be ready](Self::may_roll).
-    pub(super) fn roll_to(&mut self, file: FileToken, files: &mut FileOps) {
+    pub(super) fn roll_to(&mut self, file: File, files: &mut FileOps) {
         self.roll(files);
-        self.on_open_outcome(Outcome::File(file), files);
+        if let Some(open) = self.segment.take(file) {
+            self.opened(open);
+        }
     }
 
     fn on_open_outcome(&mut self, outcome: Outcome, files: &mut FileOps) {
@@ -420,6 +442,8 @@ impl Writer {
         if !self.may_roll() {
             return 0;
         }
+        self.write_back(files);
+        self.write_back_at = i64::MAX;
         let Some(file) = self.segment.roll() else {
             return 0;
         };
@@ -528,6 +552,10 @@ impl Writer {
             FileAccess::Direct => PAGE,
         };
         self.flight.set_block(block);
+        if (open.access, self.settings.durability) == (FileAccess::Buffered, Durability::Taken) {
+            let unit_start = self.taken - (self.taken - open.base) % WRITE_BACK_BYTES;
+            self.write_back_at = unit_start + WRITE_BACK_BYTES;
+        }
         if let Some(pages) = &mut self.pages {
             let filled = open.offset(self.taken) % PAGE as u64;
             pages.begin(filled as usize);
