@@ -194,7 +194,7 @@ impl CliOutput {
 
     #[doc(hidden)]
     #[deprecated(note = "use `report_usage_error`")]
-    #[cfg(feature = "cli")]
+    #[cfg(feature = "main")]
     pub fn refuse(self, error: &clap::Error) -> ExitCode {
         self.report_usage_error(error)
     }

@@ -28,6 +28,7 @@
 //! | `node` | Runs a driver, an archive, a consensus module and services as agents of one process, on their own threads or in the caller's loop. |
 //! | `tools` | The remote tool, the reader of a recorded log, and the offline commands that read a node's settings. |
 //! | `testkit` | [`testing`], [`replay`], the simulator, the model test and the demo. |
+//! | `program` | The `main` of a program that runs a member, with the feature `main`. |
 //!
 //! An application implements [`ClusteredService`](service::ClusteredService), so start there. The
 //! function [`node::run_member`] runs the service as a cluster member, and [`client`] connects to
@@ -83,6 +84,8 @@ mod consensus;
 pub mod module;
 pub mod node;
 pub mod operator;
+#[cfg(feature = "main")]
+mod program;
 pub mod service;
 mod storage;
 mod testkit;
@@ -105,6 +108,8 @@ pub use consensus::recorded;
 pub use consensus::rules;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub use consensus::term_history;
+#[cfg(feature = "main")]
+pub use program::Program;
 pub use storage::mark;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub use storage::recording_log;
@@ -121,13 +126,20 @@ pub use testkit::testing;
 
 pub use compat::root::*;
 
+/// Connects a client with one call, which starts a media driver if none runs.
+pub mod connection {
+    pub use crate::tools::connection::{ClientDriver, ClusterConnection, client_of};
+}
+
 /// The `tracing` target for events that are not errors but that an operator should see, such as a
 /// change of leader, a wait for another member, or a retry. Its events have the level `info`.
 pub const NOTICE: &str = "taranis_cluster::notice";
 
-/// Items for the commands `taranis` and `taranis-bench`. They may change in any release.
+/// Items for the crate `taranis`, and for the commands `taranis` and `taranis-bench`. They may change in any release.
 #[doc(hidden)]
 pub mod __private {
+    pub use crate::consensus::output::{hash, mix};
+    pub use crate::node::metrics::agents::{AgentTable, AgentTimes};
     pub use crate::node::{
         checks::{example::check_example_service, memory::MemoryNeeds},
         encryption::check_driver_against_variables,
@@ -136,6 +148,15 @@ pub mod __private {
         settings::toml_text::to_reusable_toml,
     };
     pub use crate::operator::plan::loss_by_seeding;
+    #[cfg(feature = "main")]
+    pub use crate::program::{
+        dev::{Dev, DevProgram},
+        log::begin as begin_logging,
+        member_files,
+        node::NodeFlags,
+        settings::SettingsFlags,
+    };
+    pub use crate::service::cluster::last_snapshot_position;
     pub use crate::testkit::sim::{
         coverage::Coverage,
         plan::{Constraints, Plan, shrink_plan},

@@ -1,5 +1,7 @@
 //! The error type of the cluster client.
 
+use std::error::Error;
+
 use taranis_runtime::{config::Nanos, sbe::Malformed};
 use taranis_transport::{
     client::{ClientError, ErrorCode, Refused},
@@ -180,6 +182,12 @@ pub enum ClusterError {
         /// The id of a member that has refused it.
         member_id: i32,
     },
+    /// An environment variable is invalid, or no media driver could be started for the client.
+    #[error("{0}")]
+    Setup(Box<dyn Error + Send + Sync>),
+    /// A typed message cannot be encoded or decoded.
+    #[error("{0}")]
+    Codec(Box<dyn Error + Send + Sync>),
 }
 
 impl ClusterError {

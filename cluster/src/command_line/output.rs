@@ -6,7 +6,7 @@ use std::{
     process::ExitCode,
 };
 
-#[cfg(feature = "cli")]
+#[cfg(feature = "main")]
 use clap::error::{ContextKind, Error, ErrorKind};
 
 /// The exit status for an invalid flag, file, environment variable or setting.
@@ -44,7 +44,7 @@ impl CliOutput {
 
     /// Reports a `clap` error, and returns the exit status. Help and version texts are printed
     /// unchanged. A usage error takes one line, followed by a suggestion if there is one.
-    #[cfg(feature = "cli")]
+    #[cfg(feature = "main")]
     pub fn report_usage_error(self, error: &Error) -> ExitCode {
         if matches!(
             error.kind(),
@@ -117,7 +117,7 @@ pub fn write_and_flush(output: &mut dyn Write, text: &str) -> Result<(), OutputE
 }
 
 /// Returns the first paragraph of the parser's error message as a single line.
-#[cfg(feature = "cli")]
+#[cfg(feature = "main")]
 fn fault(error: &Error) -> String {
     let text = error.to_string();
     let lines: Vec<_> = text
@@ -130,7 +130,7 @@ fn fault(error: &Error) -> String {
 
 /// Returns a suggestion: the most similar flag, value or subcommand, or else the `--help` command.
 /// Returns `None` for errors without a usage text, which list the allowed values themselves.
-#[cfg(feature = "cli")]
+#[cfg(feature = "main")]
 fn suggestion(error: &Error) -> Option<String> {
     let suggested = [
         ContextKind::SuggestedArg,
@@ -150,7 +150,7 @@ fn suggestion(error: &Error) -> Option<String> {
 }
 
 #[cfg(test)]
-#[cfg(feature = "cli")]
+#[cfg(feature = "main")]
 mod tests {
     use clap::{Arg, ArgAction, Command};
 

@@ -88,7 +88,7 @@ pub(crate) const fn follows(position: i64, previous: i64, end: i64) -> bool {
 
 /// Continues the hash `begun` with `bytes`. Checkpoints and cursors store it, so it must never change.
 #[inline]
-pub(crate) fn hash(begun: u64, bytes: &[u8]) -> u64 {
+pub fn hash(begun: u64, bytes: &[u8]) -> u64 {
     let (words, rest) = bytes.as_chunks::<8>();
     let digest = words
         .iter()
@@ -101,8 +101,9 @@ pub(crate) fn hash(begun: u64, bytes: &[u8]) -> u64 {
     mix(mix(digest, u64::from_le_bytes(last)), length)
 }
 
+/// Continues the hash `digest` with one word.
 #[inline]
-pub(crate) const fn mix(digest: u64, word: u64) -> u64 {
+pub const fn mix(digest: u64, word: u64) -> u64 {
     let product = ((digest.rotate_left(23) ^ word) as u128 | 1 << 64).wrapping_mul(FACTOR);
     (product as u64) ^ (product >> 64) as u64
 }

@@ -28,6 +28,7 @@ use taranis_transport::{
 
 use super::{
     agents::{self, Agents, Connected, MODULE_ROLE, client_context, service_roles},
+    application::Placements,
     checks::shared_driver::DriverClaims,
     directories::{LockedDirectory, Role, hold},
     encryption::check_driver,
@@ -61,6 +62,7 @@ pub struct NodeBuilder {
     pub(super) supervisor: Halt,
     pub(crate) departure: Departure,
     pub(super) agents: Agents,
+    pub(super) placements: Placements,
     pub(super) blocking_ops: BlockingOpCounter,
     /// The driver's directory, and whether to delete it after the driver has stopped.
     pub(super) driver_directory: Option<(PathBuf, bool)>,
@@ -161,6 +163,7 @@ impl NodeBuilder {
                 ("chores", Box::new(worker)),
                 ("resolver", Box::new(resolver)),
             ],
+            placements: Placements::default(),
             blocking_ops,
             driver_directory: None,
             wakers: None,
@@ -245,7 +248,7 @@ impl NodeBuilder {
     }
 
     /// Prepares for a component that uses the driver which the settings name.
-    fn use_driver(&mut self, settings: &NodeSettings) -> Result<(), NodeError> {
+    pub(super) fn use_driver(&mut self, settings: &NodeSettings) -> Result<(), NodeError> {
         self.is_low_latency |= settings.added.tuning.low_latency;
         check_driver(self, settings)
     }

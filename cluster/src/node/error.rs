@@ -103,7 +103,7 @@ impl NodeError {
         Self::Settings(vec![fault])
     }
 
-    pub(super) fn system(what: impl Into<String>, cause: io::Error) -> Self {
+    pub(crate) fn system(what: impl Into<String>, cause: io::Error) -> Self {
         let what = what.into();
         Self::System { what, cause }
     }

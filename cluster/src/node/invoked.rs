@@ -51,7 +51,7 @@ pub struct Invoked {
 impl Invoked {
     /// Joins the threads that are running with the agents that the caller drives.
     pub(super) fn new(running: Running, agents: Agents) -> Result<Self, NodeError> {
-        let (layer, mut invoker) = running.invoker(agents)?;
+        let (layer, mut invoker) = running.invoker("invoker", agents)?;
         allow_brief_cycles(&mut invoker);
         Ok(Self {
             invoker,

@@ -18,6 +18,7 @@
 
 mod admin;
 mod agents;
+mod application;
 mod builder;
 #[cfg(test)]
 mod builder_tests;
@@ -28,8 +29,9 @@ pub(crate) mod environment;
 mod error;
 mod event_log;
 mod invoked;
+mod launch;
 pub(crate) mod low_latency;
-mod metrics;
+pub(crate) mod metrics;
 mod resolvers;
 mod run;
 #[cfg(test)]
@@ -44,6 +46,7 @@ mod wakers;
 pub use crate::compat::node::*;
 pub use crate::consensus::members::{BadMembers, Member, Members};
 pub(crate) use agents::archive_client;
+pub use application::AgentThread;
 pub use builder::NodeBuilder;
 pub(crate) use encryption::{encrypt_for_members, of_driver as encryption_of_driver};
 pub use error::NodeError;

@@ -9,7 +9,8 @@ use std::{
 };
 
 use taranis_runtime::{
-    agent::{Fault, FaultClass},
+    __private::{pinned_core, reserve_cores, share_turn_times},
+    agent::{Agent, Fault, FaultClass},
     clock::Now,
     cycle::Rng,
     halt::{
@@ -21,7 +22,7 @@ use taranis_runtime::{
     io::{Asking, Backends, BlockingOpCounter},
     log_limiter::LogLimiter,
     mem::{RegionMapper, dir_lock::DirectoryLock},
-    pin,
+    pin::{self, Core},
     runner::{BlockedThread, Runners, ThreadPlan},
     scheduler::Scheduler,
     signals::{SignalAgent, Signals},
@@ -31,18 +32,26 @@ use taranis_transport::{cnc::DriverHeartbeat, driver::directory};
 
 use super::{
     agents::{ARCHIVE_WORKERS, Agents},
+    application::Placements,
     builder::{BY_PROGRAM, NodeBuilder},
     error::NodeError,
-    invoked::{self, Invoked},
-    low_latency, metrics, resolvers,
-    settings::process::{AgentGroup, Process},
+    event_log, invoked, low_latency,
+    metrics::{
+        self,
+        agents::{AgentTable, LongTurnLog},
+    },
+    resolvers,
+    settings::{
+        process::{AgentGroup, Process},
+        threading_mode::HELPERS,
+    },
     wakers,
 };
 use crate::module::{Departure, NEEDS_RESTART};
 
 /// The role prefixes of the layers above the driver, in dependency order. A layer is a group of
 /// threads that are stopped together, before the layers that they depend on. All other roles belong
-/// to the driver's layer.
+/// to the driver's layer, except that an application's agents stop with the services.
 const ABOVE_DRIVER: [&str; 3] = ["archive", "consensus", "service"];
 /// The interval between checks for a shutdown request or a failure.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -83,6 +92,8 @@ pub struct Running {
     /// The driver's heartbeat handle, which is passed to the driver conductor's thread.
     driver_heartbeat: Option<DriverHeartbeat>,
     signals: Option<Signals>,
+    placements: Placements,
+    times: AgentTable,
     /// The Prometheus server's thread. Nothing depends on it, and the node keeps running if it
     /// stops.
     _metrics: Option<Runners>,
@@ -111,122 +122,47 @@ struct Layer {
 /// Creates the scheduler of one thread.
 pub(crate) type SchedulerFactory = Box<dyn Fn() -> Box<dyn Scheduler> + Send + Sync>;
 
-impl NodeBuilder {
-    /// Replaces the default [scheduler](taranis_runtime::scheduler). `make` is called once for each
-    /// thread that runs the node's agents, including the caller's own after `invoke`. A scheduler
-    /// can tell by the agents' names which thread it serves.
-    pub fn set_scheduler<S: Scheduler + 'static>(
-        &mut self,
-        make: impl Fn() -> S + Send + Sync + 'static,
-    ) {
-        self.make_scheduler = Some(Box::new(move || Box::new(make())));
-    }
-
-    /// Starts the node's threads. Without a [`Supervisor`](super::Supervisor), the caller must
-    /// start the node again if [`needs_restart`] returns true for the reason why it stopped.
-    ///
-    /// # Errors
-    /// [`NodeError`] if the thread layout does not fit the machine, or if a thread or an `io_uring`
-    /// instance cannot be created. Any threads that have already started are stopped.
-    pub fn run(self, process: &Process) -> Result<Running, NodeError> {
-        let may_be_held_up = self.may_be_held_up();
-        self.start(process, may_be_held_up)
-    }
-
-    /// Starts the node as [`Self::run`] does, except that the agents with the given roles get no
-    /// thread. The caller runs their duty cycles through the returned value.
-    ///
-    /// The roles are those of thread layouts: `conductor`, `sender`, `receiver`, `chores`,
-    /// `signals`, `archive-conductor`, `consensus-client`, `consensus`, `consensus-admin`,
-    /// `service-client` and `service`. Further services have `service-1-client`, `service-1` and so
-    /// on. A dedicated archive also has `archive-recorder` and `archive-replayer`. Invoking
-    /// `consensus` also invokes `consensus-admin`.
-    ///
-    /// A role that ends in `*` matches all roles with that prefix. Keep a component together with
-    /// its Aeron client, as `consensus*` does. `["*"]` also selects the agents that wait for the
-    /// disk, so prefer [`Self::invoke_data_path`]. The `pulse` thread always runs, so that
-    /// heartbeats continue while a callback or a disk blocks the caller.
-    ///
-    /// ```no_run
-    /// use taranis_cluster::node::{NodeSettings, NodeBuilder};
-    /// use taranis_runtime::{config::system_environment, invoker::CycleStatus};
-    ///
-    /// # fn my_own_work() -> usize { 0 }
-    /// let settings = NodeSettings::load(&["node.toml".into()], system_environment, &[])?;
-    /// let mut builder = NodeBuilder::new()?;
-    /// builder.add_driver(&settings)?;
-    /// builder.add_archive(&settings)?;
-    /// builder.add_member(&settings, None)?;
-    ///
-    /// let mut node = builder.invoke(&settings.process, &["consensus*"])?;
-    /// while let CycleStatus::Worked(work) = node.cycle()? {
-    ///     if work + my_own_work() == 0 {
-    ///         std::hint::spin_loop();
-    ///     }
-    /// }
-    /// let reason = node.wait()?;
-    /// println!("{}: {}", reason.by, reason.why);
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    ///
-    /// # Errors
-    /// [`NodeError::Layout`] if a role matches no agent or the thread layout does not fit the
-    /// machine. It also fails if a thread or an `io_uring` instance cannot be created.
-    pub fn invoke(mut self, process: &Process, roles: &[&str]) -> Result<Invoked, NodeError> {
-        self.add_marks();
-        let may_be_held_up = self.may_be_held_up();
-        let mine = invoked::take(&mut self.agents, roles)?;
-        let running = self.start(process, may_be_held_up)?;
-        Invoked::new(running, mine)
-    }
-
-    /// Like [`Self::invoke`], for the agents that a message passes through: those of the driver, the
-    /// archive, the consensus module and the services, as far as the node has them.
-    ///
-    /// A message then crosses no thread. Creating files, syncing them, resolving names and
-    /// checking passwords stay on other threads.
-    ///
-    /// # Errors
-    /// Fails like [`Self::invoke`].
-    pub fn invoke_data_path(self, process: &Process) -> Result<Invoked, NodeError> {
-        let roles = invoked::data_path(&self.agents);
-        self.invoke(process, &roles)
-    }
-
+impl Running {
     /// Starts threads for the agents that remain in the builder. `invoke` removes its agents first.
     pub(super) fn start(
-        mut self,
+        mut builder: NodeBuilder,
         process: &Process,
         may_be_held_up: bool,
-    ) -> Result<Running, NodeError> {
-        self.add_marks();
-        let heartbeats = if may_be_held_up {
-            self.add_heartbeats()
-        } else {
-            Heartbeats::default()
-        };
-        self.locks.iter().for_each(DirectoryLock::settle);
-        if self.is_low_latency {
+    ) -> Result<Self, NodeError> {
+        builder.add_marks();
+        let directory = builder.driver_directory.as_ref().map(|it| it.0.clone());
+        let times = AgentTable::create(directory.as_deref());
+        let mut heartbeats = Heartbeats::default();
+        if may_be_held_up {
+            let keeper;
+            (heartbeats, keeper) = Heartbeats::new();
+            builder.add("pulse", Box::new(keeper));
+            builder.add("pulse", Box::new(LongTurnLog::new(times.clone())));
+        }
+        builder.locks.iter().for_each(DirectoryLock::settle);
+        if builder.is_low_latency {
             low_latency::lock();
         }
-        let mut groups = process.place(self.agents, pin::allowed_cores())?;
-        if self.driver_directory.is_some() {
-            resolvers::add_spares(&mut groups, &self.blocking_ops, process.spare_resolvers);
+        let place = |agents| process.place(agents, pin::allowed_cores());
+        let mut groups = builder.placements.place(builder.agents, place)?;
+        if directory.is_some() {
+            resolvers::add_spares(&mut groups, &builder.blocking_ops, process.spare_resolvers);
         }
-        let directory = self.driver_directory.as_ref().map(|it| it.0.as_path());
-        let early = self.wakers.and_then(|it| it.into_wakers(process));
-        let wakers = early.unwrap_or_else(|| wakers::create(process, directory));
-        let metrics = match directory {
-            Some(directory) => metrics::serve(process, directory, &self.components)?,
+        let pinned = groups.iter().filter_map(|it| it.thread.core);
+        let pinned: Vec<_> = pinned.chain(pinned_core()).collect();
+        let early = builder.wakers.and_then(|it| it.into_wakers(process));
+        let wakers = early.unwrap_or_else(|| wakers::create(process, directory.as_deref()));
+        let metrics = match &directory {
+            Some(it) => metrics::serve(process, it, &builder.components, &times, &pinned)?,
             None => None,
         };
-        let mut running = Running {
+        let mut running = Self {
             layers: (0..=ABOVE_DRIVER.len())
-                .map(|_| Layer::new(&wakers, &heartbeats))
+                .map(|_| Layer::new(&wakers, &heartbeats, &pinned))
                 .collect(),
-            shutdown_request: self.halt,
-            supervisor: self.supervisor,
-            departure: self.departure,
+            shutdown_request: builder.halt,
+            supervisor: builder.supervisor,
+            departure: builder.departure,
             ending: None,
             unclean: Arc::default(),
             backends: Backends::choose(process.io.0)?
@@ -235,21 +171,23 @@ impl NodeBuilder {
                 } else {
                     Asking::Never
                 })
-                .busy_polling(self.busy_poll),
-            reserves_heap: self.is_low_latency,
-            make_scheduler: self.make_scheduler,
+                .busy_polling(builder.busy_poll),
+            reserves_heap: builder.is_low_latency,
+            make_scheduler: builder.make_scheduler,
             wakers,
-            blocking_ops: self.blocking_ops,
-            driver_directory: self.driver_directory,
-            locks: Arc::new(self.locks),
-            _claims: self.claims,
-            clean_stop: self.clean_stop,
-            driver_heartbeat: self.driver_heartbeat,
-            signals: self.signals,
+            blocking_ops: builder.blocking_ops,
+            driver_directory: builder.driver_directory,
+            locks: Arc::new(builder.locks),
+            _claims: builder.claims,
+            clean_stop: builder.clean_stop,
+            driver_heartbeat: builder.driver_heartbeat,
+            signals: builder.signals,
+            placements: builder.placements,
+            times,
             _metrics: metrics,
         };
         for AgentGroup { thread, agents } in groups {
-            let (layer, invoker) = running.invoker(agents)?;
+            let (layer, invoker) = running.invoker(&thread.name, agents)?;
             let plan = ThreadPlan {
                 name: thread.name.clone(),
                 core: thread.core,
@@ -260,28 +198,14 @@ impl NodeBuilder {
         }
         Ok(running)
     }
-
-    /// Returns whether application code or disk I/O may stall any agent's thread.
-    pub(super) fn may_be_held_up(&self) -> bool {
-        let mut agents = self.agents.iter();
-        agents.any(|(_, agent)| agent.may_be_held_up())
-    }
-
-    /// Adds the agent that keeps up the heartbeats of stalled threads.
-    fn add_heartbeats(&mut self) -> Heartbeats {
-        let (heartbeats, keeper) = Heartbeats::new();
-        self.add("pulse", Box::new(keeper));
-        heartbeats
-    }
 }
 
 impl Layer {
-    fn new(wakers: &Wakers, heartbeats: &Heartbeats) -> Self {
+    fn new(wakers: &Wakers, heartbeats: &Heartbeats, pinned: &[Core]) -> Self {
         let halt = Halt::with_wakers(wakers).with_heartbeats(heartbeats);
-        Self {
-            runners: Runners::new(halt.clone()),
-            halt,
-        }
+        let mut runners = Runners::new(halt.clone());
+        reserve_cores(&mut runners, pinned);
+        Self { halt, runners }
     }
 
     /// Returns the failure that has stopped this layer, if any. Before the shutdown begins, only a
@@ -365,13 +289,20 @@ impl Running {
 
     /// Builds the invoker for one thread's agents. Also returns the index of the thread's layer,
     /// which is the layer of its lowest agent.
-    pub(super) fn invoker(&self, agents: Agents) -> Result<(usize, Invoker), NodeError> {
+    pub(super) fn invoker(
+        &self,
+        thread: &str,
+        agents: Agents,
+    ) -> Result<(usize, Invoker), NodeError> {
         // An archive's recorder or replayer on its own thread goes into the driver's layer, which
         // stops last, because the archive's conductor may share the driver's thread.
         let roles = agents.iter().map(|(role, _)| *role);
         let lowest = roles
             .filter(|role| !ARCHIVE_WORKERS.contains(role))
-            .map(height)
+            .map(|role| match self.placements.has(role) {
+                true => ABOVE_DRIVER.len(),
+                false => height(role),
+            })
             .min();
         let layer = ABOVE_DRIVER.len() - lowest.unwrap_or(0);
         let blocking_ops = Some(self.blocking_ops.clone());
@@ -386,11 +317,20 @@ impl Running {
             backend = low_latency::with_reserved_heap(backend);
         }
         let has_driver = agents.iter().any(|(role, _)| *role == "conductor");
+        let row = |(role, agent): &(&'static str, Box<dyn Agent>)| {
+            self.times.add(
+                role,
+                thread,
+                agent.only_serves() || HELPERS.contains(role) || *role == event_log::ROLE,
+            )
+        };
+        let times = agents.iter().map(row).collect();
         let agents = agents.into_iter().map(|(_, agent)| agent).collect();
         let halt = self.layers[layer].halt.clone();
         let locks = Arc::clone(&self.locks);
         let on_fault = fault_handler(halt.clone(), self.unclean.clone(), locks);
         let mut invoker = Invoker::new(agents, backend, Rng::new(), halt, on_fault);
+        share_turn_times(&mut invoker, times);
         if let Some(make) = &self.make_scheduler {
             invoker = invoker.with_scheduler(make());
         }
@@ -556,31 +496,4 @@ fn fault_handler(
 /// create a new [`NodeBuilder`] with a new service instance.
 pub fn needs_restart(reason: &HaltReason) -> bool {
     reason.why == NEEDS_RESTART
-}
-
-#[cfg(test)]
-impl NodeBuilder {
-    /// Replaces the consensus module's agent with one that wraps it.
-    pub(crate) fn wrap_module(
-        &mut self,
-        wrap: impl FnOnce(
-            Box<dyn taranis_runtime::agent::Agent>,
-        ) -> Box<dyn taranis_runtime::agent::Agent>,
-    ) {
-        self.wrap_role(super::agents::MODULE_ROLE, wrap);
-    }
-
-    pub(crate) fn wrap_role(
-        &mut self,
-        of: &str,
-        wrap: impl FnOnce(
-            Box<dyn taranis_runtime::agent::Agent>,
-        ) -> Box<dyn taranis_runtime::agent::Agent>,
-    ) {
-        let mut roles = self.agents.iter().map(|(role, _)| *role);
-        let at = roles.position(|role| role == of);
-        let at = at.expect("a member has been added");
-        let (role, module) = self.agents.remove(at);
-        self.agents.insert(at, (role, wrap(module)));
-    }
 }

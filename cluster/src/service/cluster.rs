@@ -248,6 +248,12 @@ impl<'a> Cluster<'a> {
     }
 }
 
+/// Returns the position of the last snapshot request that a service has passed since its start, even if
+/// it has left that snapshot out.
+pub const fn last_snapshot_position(cluster: &Cluster<'_>) -> i64 {
+    cluster.state.standing().snapshot_position
+}
+
 const fn ensure_number(name: &'static str, value: i64) -> Result<(), NotSent> {
     if value == i64::MAX {
         return Err(NotSent::Timer { name });

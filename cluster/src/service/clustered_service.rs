@@ -1,6 +1,8 @@
 //! The trait that an application implements to run as a replicated state machine (08 §5.1).
 
-use std::{error::Error, ops::RangeInclusive};
+use std::{error::Error, ops::RangeInclusive, time::Duration};
+
+use taranis_runtime::clock::Now;
 
 use super::{
     cluster::Cluster,
@@ -199,6 +201,16 @@ pub trait ClusteredService: Send {
         Ok(())
     }
 
+    /// Does work that is no part of the replicated state, such as polling a gateway, as Aeron's
+    /// `doBackgroundWork` does. Returns the time after which it is to be called again, or `None` for never.
+    ///
+    /// The first call follows the start of the service. The calls come between events, at other log
+    /// positions on each member, and not in an offline replay. They must neither block nor change the
+    /// replicated state. With [`Duration::ZERO`], the thread never sleeps.
+    fn do_background_work(&mut self, _now: Now) -> Option<Duration> {
+        None
+    }
+
     /// Returns whether a client with this principal may consume the [output stream](Cluster::publish).
     /// It is called several times per second for each consumer, on that consumer's member.
     fn may_consume(&self, _encoded_principal: &[u8]) -> bool {
@@ -210,7 +222,7 @@ pub trait ClusteredService: Send {
     /// Members compare digests about once per second of cluster time, and report a member that
     /// differs from the majority. They also keep them, and compare every later replay of the log with
     /// them. The service's output is compared even without a state digest. The result must depend
-    /// only on the replicated state, and the call must be fast.
+    /// only on the log, and the call must be fast. A result of `None` is not compared.
     ///
     /// The output includes the responses of followers, which are never transmitted. A service that
     /// responds only while it leads does not count as diverged.

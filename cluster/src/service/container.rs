@@ -4,6 +4,7 @@ use taranis_archive::client::ArchiveContext;
 use taranis_runtime::{
     __private::wake_when_idle,
     agent::{Agent, AgentProfile, Fault, WorkStatus},
+    config::Nanos,
     cycle::Cycle,
     halt::Halt,
     scheduler::Probe,
@@ -89,6 +90,8 @@ pub struct ServiceContainer {
     archive: ArchiveLogin,
     validator: Validator,
     output: OutputSettings,
+    /// When the service's background work is due.
+    background_ns: Option<i64>,
 }
 
 enum Stage {
@@ -144,6 +147,7 @@ impl ServiceContainer {
             archive: ArchiveLogin::default(),
             validator: Validator::default(),
             output: OutputSettings::default(),
+            background_ns: Some(i64::MIN),
         })
     }
 
@@ -372,6 +376,20 @@ impl ServiceContainer {
         }
     }
 
+    /// Lets a running service do its background work if that is due. Returns the work count.
+    fn work_in_background(&mut self, due_ns: i64, cycle: &mut Cycle<'_>) -> usize {
+        let now_ns = cycle.now.mono_ns;
+        if !matches!(self.stage, Stage::Running(_)) {
+            return 0;
+        }
+        if due_ns <= now_ns {
+            let pause = self.service.do_background_work(cycle.now);
+            self.background_ns = pause.map(|it| now_ns.saturating_add(Nanos::from(it).0));
+        }
+        self.background_ns.inspect(|due_ns| cycle.wake.at(*due_ns));
+        usize::from(self.background_ns == Some(now_ns))
+    }
+
     /// Records and returns the next non-fatal error that an event has queued, if there is one.
     fn next_fault(&mut self, cycle: &Cycle<'_>) -> Result<(), Fault> {
         if let Stage::Running(running) = &mut self.stage
@@ -493,7 +511,9 @@ impl Agent for ServiceContainer {
         match worked {
             Ok(work) => {
                 self.count_snapshot();
-                Ok(WorkStatus::Worked(work))
+                let due_ns = self.background_ns;
+                let more = due_ns.map_or(0, |due_ns| self.work_in_background(due_ns, cycle));
+                Ok(WorkStatus::Worked(work.saturating_add(more)))
             }
             Err(end) => self.on_end(end, cycle),
         }

@@ -3,6 +3,7 @@
 #[cfg(feature = "cli")]
 #[doc(hidden)]
 pub(crate) mod client;
+pub(crate) mod connection;
 mod private_driver;
 pub(crate) mod recorded;
 pub(crate) mod remote;

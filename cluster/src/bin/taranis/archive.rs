@@ -3,10 +3,11 @@
 use std::process::ExitCode;
 
 use clap::Args;
+use taranis_cluster::__private::SettingsFlags;
 use taranis_cluster::node::{NodeBuilder, NodeError, ProcessRole};
 use taranis_runtime::config::Setting;
 
-use crate::{archive_tool::Tool, settings::SettingsFlags};
+use crate::archive_tool::Tool;
 
 /// Run an archive and its media driver until SIGTERM, SIGINT or a client stops it.
 ///

@@ -3,14 +3,13 @@
 use std::{process::ExitCode, thread, time::Duration};
 
 use clap::Args;
+use taranis_cluster::__private::SettingsFlags;
 use taranis_cluster::{
     command_line::Progress,
     node::{NodeBuilder, NodeError, NodeSettings, ProcessRole, Running},
     operator,
 };
 use taranis_runtime::config::Setting;
-
-use crate::settings::SettingsFlags;
 
 /// The interval between looks at the backup's counters.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);

@@ -4,10 +4,9 @@
 use std::{env, ffi::OsString, path::Path, process::ExitCode};
 
 use clap::Args;
+use taranis_cluster::__private::SettingsFlags;
 use taranis_cluster::node::{NodeBuilder, NodeError, ProcessRole};
 use taranis_runtime::{config::Setting, signals::signal_number};
-
-use crate::settings::SettingsFlags;
 
 /// Run a media driver until SIGTERM, SIGINT or a client stops it.
 ///

@@ -3,6 +3,7 @@
 use std::{path::PathBuf, process::ExitCode};
 
 use clap::Args;
+use taranis_cluster::__private::refused;
 use taranis_cluster::{
     command_line::number,
     node::{Members, NodeError},
@@ -11,7 +12,7 @@ use taranis_transport::security::Secret;
 
 use crate::{
     CLI, keys,
-    member_files::{self, Host, NewFile, ROSTER_MAX, quoted, refused},
+    member_files::{self, Host, NewFile, ROSTER_MAX, quoted},
 };
 
 /// The settings that `--roster` adds.

@@ -4,6 +4,7 @@
 use std::{io, path::PathBuf, process::ExitCode};
 
 use clap::{Args, Subcommand};
+use taranis_cluster::__private::refused;
 use taranis_cluster::{
     node::NodeError,
     operator::{Cell, Table},
@@ -15,10 +16,7 @@ use taranis_transport::{
     tools::sample::{Reading, Sample},
 };
 
-use crate::{
-    member_files::refused,
-    stat::{DriverDirFlag, confirmed_sample, status_of},
-};
+use crate::stat::{DriverDirFlag, confirmed_sample, status_of};
 
 /// Create and show the keys with which drivers encrypt their traffic, and list encrypted links.
 #[derive(Debug, Subcommand)]

@@ -22,16 +22,13 @@ mod health;
 mod init_config;
 mod json;
 mod keys;
-mod log;
 mod log_file;
 mod loss;
 mod manual;
-mod member_files;
 mod messages;
 mod node;
 #[cfg(test)]
 mod released;
-mod settings;
 mod sim;
 mod stat;
 mod streams;
@@ -41,6 +38,7 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 use taranis_cluster::{
+    __private::{begin_logging, member_files},
     auction::{self, application},
     command_line::CliOutput,
     demo::DemoError,
@@ -115,7 +113,7 @@ fn main() -> ExitCode {
         Sub::Sim(_) => Some(LevelFilter::WARN),
         _ => None,
     };
-    let log = log::begin(command.log_level.or(quiet));
+    let log = begin_logging(command.log_level.or(quiet));
     let done = match command.subcommand {
         Sub::Archive(archive) => archive.run(),
         Sub::Auction(auction) => auction.run(),

@@ -4,13 +4,12 @@ use std::process::ExitCode;
 
 use clap::Args;
 use taranis_cluster::{
-    __private::{Echo, check_example_service, refused},
-    node::{NodeBuilder, NodeError, NodeSettings, ProcessRole, ServiceChoice, Supervisor},
+    __private::{Echo, NodeFlags, check_example_service, refused},
+    node::{NodeError, NodeSettings, ServiceChoice},
     service::ClusteredService,
 };
-use taranis_runtime::{config::Setting, halt::HaltReason};
 
-use crate::{auction::Auction, settings::SettingsFlags};
+use crate::auction::Auction;
 
 /// Run a cluster member until SIGTERM, SIGINT, a client or its consensus module stops it.
 ///
@@ -26,11 +25,7 @@ use crate::{auction::Auction, settings::SettingsFlags};
 )]
 pub(crate) struct Node {
     #[command(flatten)]
-    settings: SettingsFlags,
-    /// Use the Taranis or Aeron driver that is running in the driver directory instead of starting
-    /// one.
-    #[arg(long)]
-    no_driver: bool,
+    flags: NodeFlags,
     /// Run a service that returns each message, instead of the auction. `taranis-bench load`
     /// measures a cluster of such nodes.
     #[arg(long)]
@@ -39,53 +34,27 @@ pub(crate) struct Node {
 
 impl Node {
     pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
-        let Some(settings) = self.settings.load(ProcessRole::Node)? else {
-            return Ok(ExitCode::SUCCESS);
-        };
-        if self.echo && settings.cluster.parts.service == ServiceChoice::None {
-            return Err(refused(
-                "--echo runs a service in this process, but cluster.service is `none`; remove one of them".to_owned(),
-            ));
-        }
-        if !self.echo && settings.cluster.parts.service == ServiceChoice::Auction {
-            check_example_service(&settings)?;
-        }
-        if self.no_driver && settings.process.metrics_endpoint.is_some() {
-            tracing::warn!(
-                "process.metrics_endpoint has no effect with --no-driver; set it for the driver"
-            );
-        }
-        let HaltReason { by, why } = Supervisor::new()?
-            .run(|builder| self.run_once(builder, &settings))
-            .map_err(|error| error.naming_setting(&settings))?;
-        crate::CLI.print_info(&format!("node ended: {by} {why}\n"));
-        Ok(ExitCode::SUCCESS)
+        self.flags.run(
+            |settings| self.check(settings),
+            |builder, settings| builder.add_member(settings, self.service(settings)),
+        )
     }
 
-    /// Starts a node, waits until it stops, and returns the reason.
-    fn run_once(
-        &self,
-        mut builder: NodeBuilder,
-        settings: &NodeSettings,
-    ) -> Result<HaltReason, NodeError> {
-        let service: Option<Box<dyn ClusteredService>> = match settings.cluster.parts.service {
+    fn check(&self, settings: &NodeSettings) -> Result<(), NodeError> {
+        match (self.echo, settings.cluster.parts.service) {
+            (true, ServiceChoice::None) => Err(refused(
+                "--echo runs a service in this process, but cluster.service is `none`; remove one of them".to_owned(),
+            )),
+            (false, ServiceChoice::Auction) => check_example_service(settings),
+            _ => Ok(()),
+        }
+    }
+
+    fn service(&self, settings: &NodeSettings) -> Option<Box<dyn ClusteredService>> {
+        match settings.cluster.parts.service {
             ServiceChoice::Auction if self.echo => Some(Box::new(Echo)),
             ServiceChoice::Auction => Some(Box::new(Auction::new())),
             ServiceChoice::None => None,
-        };
-        if !self.no_driver {
-            builder.add_driver(settings)?;
         }
-        builder.add_archive(settings)?;
-        builder.add_member(settings, service)?;
-        let running = builder.run(&settings.process)?;
-        crate::CLI.print_info(&format!(
-            "node {} on {}: {}, {}\n",
-            settings.cluster.context.member_id,
-            settings.aeron_dir().display(),
-            settings.process.threading_mode.show(),
-            running.backend()
-        ));
-        running.wait()
     }
 }

@@ -3,6 +3,7 @@
 //! The server has its own thread in every thread layout. It shares only the counters' memory with
 //! the node, and reads it as any external tool does.
 
+pub(crate) mod agents;
 mod archive;
 mod cluster;
 mod http;
@@ -14,6 +15,7 @@ use std::{
 };
 
 use taranis_runtime::{
+    __private::reserve_cores,
     agent::Fault,
     clock::Now,
     cycle::Rng,
@@ -31,7 +33,10 @@ use taranis_transport::tools::{
     stat::Stat,
 };
 
-use self::http::{BAD_REQUEST, NOT_FOUND, OK, Response, Server, UNAVAILABLE};
+use self::{
+    agents::AgentTable,
+    http::{BAD_REQUEST, NOT_FOUND, OK, Response, Server, UNAVAILABLE},
+};
 use super::{
     error::NodeError,
     secret_ids::hide_session_ids,
@@ -89,6 +94,8 @@ pub(super) fn serve(
     process: &Process,
     aeron_dir: &Path,
     components: &[Component],
+    agents: &AgentTable,
+    reserved: &[Core],
 ) -> Result<Option<Runners>, NodeError> {
     let Some(endpoint) = &process.metrics_endpoint else {
         return Ok(None);
@@ -101,6 +108,7 @@ pub(super) fn serve(
         stat: Stat::open(&names, aeron_dir)?,
         aeron_dir: aeron_dir.to_owned(),
         components: components.to_vec(),
+        agents: agents.clone(),
     };
     let handler = Box::new(move |path: &str, query: &str, now| endpoints.get(path, query, now));
     let server = Server::bind(endpoint, handler).map_err(refused)?;
@@ -122,6 +130,7 @@ pub(super) fn serve(
     // Start the thread through `Runners`, because a plain thread would inherit the CPU affinity of
     // a pinned caller.
     let mut runners = Runners::new(halt);
+    reserve_cores(&mut runners, reserved);
     runners.start(plan, invoker).map_err(refused)?;
     Ok(Some(runners))
 }
@@ -141,6 +150,7 @@ struct Endpoints {
     stat: Stat,
     aeron_dir: PathBuf,
     components: Vec<Component>,
+    agents: AgentTable,
 }
 
 impl Endpoints {
@@ -165,6 +175,7 @@ impl Endpoints {
         let mut metrics = metrics_of(sample, names);
         let (help, ready) = ("Whether /readyz succeeds.", Value::Gauge(is_ready.into()));
         metrics.add("taranis_ready", help, Labels::new(), ready);
+        self.agents.add_to(&mut metrics);
         add_disk(&mut metrics, "driver", &self.aeron_dir);
         for component in &self.components {
             add_disk(&mut metrics, component.section, &component.directory);

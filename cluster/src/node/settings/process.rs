@@ -232,7 +232,7 @@ impl Process {
     }
 
     /// Returns the cores that the settings name for the threads on a message's path.
-    fn pinned_cores(&self) -> Vec<Core> {
+    pub(crate) fn pinned_cores(&self) -> Vec<Core> {
         let cores = [
             self.conductor_core,
             self.sender_core,

@@ -28,6 +28,21 @@ pub enum Snapshot {
     /// [`ClusteredService::write_snapshot`](super::ClusteredService::write_snapshot). This needs no
     /// copy, but no message is processed until the call returns.
     AtOnce,
+    /// Like [`Self::InPieces`], but an error fails this snapshot. The cluster continues without it.
+    TryInPieces(Pieces),
+}
+
+pub(crate) type Pieces = Box<dyn Iterator<Item = Result<Vec<u8>, ServiceError>> + Send>;
+
+impl Snapshot {
+    /// Returns the pieces, or the snapshot itself if it has none.
+    pub(crate) fn into_pieces(self) -> Result<Pieces, Self> {
+        match self {
+            Self::InPieces(pieces) => Ok(Box::new(pieces.map(Ok))),
+            Self::TryInPieces(pieces) => Ok(pieces),
+            other => Err(other),
+        }
+    }
 }
 
 /// The writer to which a service saves its state during a snapshot.

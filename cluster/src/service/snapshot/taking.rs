@@ -5,7 +5,7 @@ use std::iter;
 
 use taranis_runtime::{cycle::Cycle, sbe::Message as _};
 
-use super::{Snapshot, SnapshotWriter, pace::Pace};
+use super::{Pieces, Snapshot, SnapshotWriter, pace::Pace};
 use crate::{
     archive_ops::{
         login::ArchiveLogin,
@@ -26,8 +26,6 @@ const PIECES_MAX: usize = 64;
 const PANICKED: &str = "the service panicked in this snapshot or a later one before its restart";
 const UNSYNCED: &str = "the output stream before it could not be written to disk";
 const OVERTAKEN: &str = "the service was asked to join a new log before the snapshot was complete";
-
-type Pieces = Box<dyn Iterator<Item = Vec<u8>> + Send>;
 
 /// Takes the service's snapshots, one at a time.
 pub(crate) struct Snapshots {
@@ -167,15 +165,15 @@ impl Snapshots {
             }
             Err(CallbackFailure::Stopped) => return Err(CallbackFailure::Stopped),
         }
-        let (pieces, is_at_once): (Pieces, _) = match given {
-            Snapshot::NotSupported => {
+        let (pieces, is_at_once): (Pieces, _) = match given.into_pieces() {
+            Ok(pieces) => (pieces, false),
+            Err(Snapshot::AtOnce) => (Box::new(iter::empty()), true),
+            Err(_) => {
                 state.module().ack(at.log_position, at.timestamp, -1);
                 let log_position = at.log_position;
                 state.report(ContainerError::SnapshotRefused { log_position });
                 return Ok(());
             }
-            Snapshot::InPieces(pieces) => (pieces, false),
-            Snapshot::AtOnce => (Box::new(iter::empty()), true),
         };
         let (aeron, context, now) = (state.aeron(), state.context(), cycle.now);
         let stream = (
@@ -194,7 +192,7 @@ impl Snapshots {
             }
         };
         let rate = context.snapshot_rate.0;
-        let pieces: Pieces = Box::new(section(state, at).into_iter().chain(pieces));
+        let pieces: Pieces = Box::new(section(state, at).into_iter().map(Ok).chain(pieces).fuse());
         self.taking = Some(Box::new(ActiveSnapshot {
             at,
             recording,
@@ -243,7 +241,7 @@ impl ActiveSnapshot {
             return Ok(Step::InProgress(0));
         }
         let mut written = 0_usize;
-        while let Some(piece) = self.pieces.peek() {
+        while let Some(Ok(piece)) = self.pieces.peek() {
             let is_due = self
                 .pace
                 .is_due(state.standing().log_position, cycle.now.mono_ns);
@@ -257,6 +255,7 @@ impl ActiveSnapshot {
             self.pieces.next();
             written = written.saturating_add(1);
         }
+        self.pieces.next().transpose()?;
         if self.is_at_once {
             let recording = &mut self.recording;
             let called = state.call_for_snapshot(cycle, "write_snapshot", |cluster| {

@@ -114,6 +114,7 @@ impl ServiceState {
     pub(in crate::service) fn on_snapshot(&mut self, service: &dyn ClusteredService) {
         self.checkpoint(service);
         self.answers.end_interval();
+        self.standing.snapshot_position = self.standing.log_position;
     }
 
     /// Queues a checkpoint for the consensus module, unless the last event has one.

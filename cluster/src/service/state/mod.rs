@@ -79,6 +79,8 @@ pub(super) struct Standing {
     pub(super) time: i64,
     pub(super) time_unit: Option<ClusterTimeUnit>,
     pub(super) version: u16,
+    /// The position of the last snapshot request that the service has passed, or -1.
+    pub(super) snapshot_position: i64,
 }
 
 /// What answering a session's queries needs.
@@ -135,6 +137,7 @@ impl ServiceState {
                 time: recovery.timestamp,
                 time_unit: None,
                 version: FIRST_VERSION,
+                snapshot_position: -1,
             },
             sessions: Sessions::default(),
             module,

@@ -6,7 +6,7 @@ use crate::service::{
     capture::Output,
     cluster::{Cluster, PeerRunner},
     clustered_service::ServiceError,
-    error::ContainerError,
+    error::{ContainerError, NotSent},
     session::{ClientSession, error_event},
     state::{CallbackFailure, ServiceState},
 };
@@ -50,6 +50,24 @@ impl Rejection {
         Self {
             reason: reason.into(),
         }
+    }
+}
+
+impl From<&str> for Rejection {
+    fn from(reason: &str) -> Self {
+        Self::new(reason)
+    }
+}
+
+impl From<String> for Rejection {
+    fn from(reason: String) -> Self {
+        Self::new(reason)
+    }
+}
+
+impl From<NotSent> for Rejection {
+    fn from(reason: NotSent) -> Self {
+        Self::new(reason)
     }
 }
 

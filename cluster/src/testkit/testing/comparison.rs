@@ -100,7 +100,7 @@ impl Difference {
         }
         let has_both = one.digest.is_some() && other.digest.is_some();
         let has_same_digest =
-            is_same_build || has_both && one.digest_version == other.digest_version;
+            has_both && (is_same_build || one.digest_version == other.digest_version);
         let visible = Self::of_outputs(one, other).or_else(|| Self::of_answers(one, other));
         visible.or_else(|| {
             let show = |digest: Option<u64>| digest.map(|it| format!("{it:#018x}"));

@@ -48,7 +48,7 @@
 mod client_host;
 mod clients;
 mod cluster;
-pub(super) mod comparison;
+pub(crate) mod comparison;
 mod failure;
 mod queries;
 mod random;

@@ -1,6 +1,8 @@
 //! The wrapper that runs the service under test, and reports what it does for each event.
 
-use std::{mem, ops::RangeInclusive, sync::mpsc::Sender};
+use std::{mem, ops::RangeInclusive, sync::mpsc::Sender, time::Duration};
+
+use taranis_runtime::clock::Now;
 
 use super::{
     comparison::{Instance, Record, quoted},
@@ -9,8 +11,8 @@ use super::{
 use crate::{
     consensus::codecs::{CloseReason, log::NewLeadershipTermEvent},
     service::{
-        ClientSession, Cluster, ClusteredService, Output, Query, QueryError, Rejection, Role,
-        ServiceError, Snapshot, SnapshotReader, SnapshotWriter,
+        ClientSession, Cluster, ClusteredService, Output, Pieces, Query, QueryError, Rejection,
+        Role, ServiceError, Snapshot, SnapshotReader, SnapshotWriter,
     },
 };
 
@@ -50,7 +52,7 @@ pub(super) struct Recorder<S> {
 
 /// Passes on a snapshot's pieces as the container asks for them, and reports them after the last.
 struct RecordedPieces {
-    pieces: Box<dyn Iterator<Item = Vec<u8>> + Send>,
+    pieces: Pieces,
     record: Option<Box<Record>>,
     notes: Sender<Note>,
 }
@@ -211,20 +213,23 @@ impl<S: ClusteredService> ClusteredService for Recorder<S> {
     fn on_take_snapshot(&mut self, cluster: &mut Cluster<'_>) -> Result<Snapshot, ServiceError> {
         self.state_at = (cluster.log_position(), cluster.time());
         let taken = self.service.on_take_snapshot(cluster);
-        match taken {
-            Ok(Snapshot::InPieces(pieces)) => {
+        let on_error =
+            |error: &ServiceError| report(&self.notes, Note::SnapshotError(error.to_string()));
+        match taken.inspect_err(on_error)?.into_pieces() {
+            Ok(pieces) => {
                 self.report_state(cluster, "saving a snapshot");
-                return Ok(Snapshot::InPieces(Box::new(RecordedPieces {
+                Ok(Snapshot::TryInPieces(Box::new(RecordedPieces {
                     pieces,
                     record: Some(self.pieces_record(cluster)),
                     notes: self.notes.clone(),
-                })));
+                })))
             }
-            Ok(Snapshot::AtOnce) => {}
-            Ok(Snapshot::NotSupported) => report(&self.notes, Note::NoSnapshots),
-            Err(ref error) => report(&self.notes, Note::SnapshotError(error.to_string())),
+            Err(Snapshot::NotSupported) => {
+                report(&self.notes, Note::NoSnapshots);
+                Ok(Snapshot::NotSupported)
+            }
+            Err(at_once) => Ok(at_once),
         }
-        taken
     }
 
     fn write_snapshot(
@@ -276,6 +281,10 @@ impl<S: ClusteredService> ClusteredService for Recorder<S> {
         self.service.on_query(query, answer)
     }
 
+    fn do_background_work(&mut self, now: Now) -> Option<Duration> {
+        self.service.do_background_work(now)
+    }
+
     fn may_consume(&self, encoded_principal: &[u8]) -> bool {
         self.service.may_consume(encoded_principal)
     }
@@ -298,18 +307,19 @@ impl<S: ClusteredService> ClusteredService for Recorder<S> {
 }
 
 impl Iterator for RecordedPieces {
-    type Item = Vec<u8>;
+    type Item = Result<Vec<u8>, ServiceError>;
 
-    fn next(&mut self) -> Option<Vec<u8>> {
+    fn next(&mut self) -> Option<Self::Item> {
         let piece = self.pieces.next();
         match (&piece, &mut self.record) {
-            (Some(piece), Some(record)) => record.outputs.push(Output::Message(piece.clone())),
+            (Some(Ok(piece)), Some(record)) => record.outputs.push(Output::Message(piece.clone())),
+            (Some(Err(error)), _) => report(&self.notes, Note::SnapshotError(error.to_string())),
             (None, record) => {
                 if let Some(record) = mem::take(record) {
                     report(&self.notes, Note::Record(record));
                 }
             }
-            (Some(_), None) => {}
+            (Some(Ok(_)), None) => {}
         }
         piece
     }

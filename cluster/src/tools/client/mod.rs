@@ -2,7 +2,6 @@
 //! and a cluster.
 
 mod connection;
-mod egress;
 mod flags;
 mod session;
 

@@ -6,14 +6,12 @@ use crate::{
     client::{ClusterContext, ClusterError, Connect, Requester},
     command_line::number,
     node::NodeError,
+    tools::connection::egress::egress_towards,
 };
 use clap::{ArgGroup, Args};
 use taranis_runtime::{clock::Now, config::Nanos};
 
-use super::{
-    ClusterFlags, Connection, DriverFlag, ENDPOINTS_VARIABLE, Endpoint, egress::egress_towards,
-    refused,
-};
+use super::{ClusterFlags, Connection, DriverFlag, ENDPOINTS_VARIABLE, Endpoint, refused};
 
 /// The timeout of one attempt to open a session.
 const ATTEMPT_NS: i64 = 5_000_000_000;
@@ -138,10 +136,7 @@ impl SessionPlan<'_> {
         let is_ipc = self.context.ingress_channel.starts_with("aeron:ipc");
         let keys = Some(&self.flags.cluster).filter(|it| it.has_key());
         let mut connection = Connection::open_with_keys(&self.flags.driver, is_ipc, keys)?;
-        let done = converse(&mut connection);
-        // A cluster has few sessions. Without the close, it would keep this one until its timeout.
-        connection.finish_sending();
-        done.map(|()| ExitCode::SUCCESS)
+        converse(&mut connection).map(|()| ExitCode::SUCCESS)
     }
 
     pub fn fault(&self, why: impl Display) -> NodeError {

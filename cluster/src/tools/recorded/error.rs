@@ -2,7 +2,7 @@
 
 use std::{error::Error, path::PathBuf};
 
-use crate::{operator::OperatorError, service::ContainerError};
+use crate::{node::NodeError, operator::OperatorError, service::ContainerError};
 
 /// The reason why a recorded log cannot be read or replayed.
 #[derive(Debug, thiserror::Error)]
@@ -67,5 +67,14 @@ fn list(snapshots: &[i64]) -> String {
     match positions.join(", ") {
         none if none.is_empty() => "the directories have no snapshot of this service".to_owned(),
         all => format!("the snapshots are at the positions {all}"),
+    }
+}
+
+impl From<ReplayError> for NodeError {
+    fn from(error: ReplayError) -> Self {
+        match error {
+            ReplayError::Files(error) => error.into(),
+            error => OperatorError::Recorded(error.into()).into(),
+        }
     }
 }

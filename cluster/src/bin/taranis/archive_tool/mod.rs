@@ -13,6 +13,7 @@ use taranis_archive::{
     codecs::RecordingState,
     tool::{ArchiveTool, ToolError, Verification},
 };
+use taranis_cluster::__private::refused;
 use taranis_cluster::node::{NodeError, NodeSettings};
 use taranis_runtime::{
     clock::Now,
@@ -29,7 +30,6 @@ use self::{
     progress::{Reading, WatchedDisk},
     report::Report,
 };
-use crate::member_files::refused;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Tool {

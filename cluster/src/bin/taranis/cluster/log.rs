@@ -106,7 +106,7 @@ impl Restore {
     pub(super) fn run(self) -> Result<ExitCode, NodeError> {
         let point = match self.until {
             Some(time) => {
-                let unit = time_unit_of(&open(&self.node)?).map_err(failed)?;
+                let unit = time_unit_of(&open(&self.node)?)?;
                 RestorePoint::Time(time.range(unit).1)
             }
             None => RestorePoint::Position(self.to.unwrap_or_else(|| self.before.unwrap_or(0) - 1)),
@@ -227,14 +227,7 @@ impl From<io::Error> for Failure {
 fn open(node: &WithArchive) -> Result<RecordedLog, NodeError> {
     let settings = node.settings()?;
     let (cluster_dir, archive_dir) = (&settings.cluster.context.dir, &settings.archive.storage.dir);
-    RecordedLog::open(cluster_dir, archive_dir).map_err(failed)
-}
-
-fn failed(error: ReplayError) -> NodeError {
-    match error {
-        ReplayError::Files(error) => error.into(),
-        error => OperatorError::Recorded(error.into()).into(),
-    }
+    Ok(RecordedLog::open(cluster_dir, archive_dir)?)
 }
 
 impl Log {
@@ -248,7 +241,7 @@ impl Log {
         let printed = self.print(open(&self.node)?, &mut out);
         let flushed = out.flush().map_err(Failure::from);
         match printed.and(flushed) {
-            Err(Failure::Log(error)) => Err(failed(error)),
+            Err(Failure::Log(error)) => Err(error.into()),
             Err(Failure::Output(error)) if error.kind() != io::ErrorKind::BrokenPipe => {
                 Err(OutputError::from(error).into())
             }
@@ -370,10 +363,10 @@ impl ShowSnapshot {
             .or(newest)
             .into_iter()
             .fold(log, RecordedLog::with_snapshot);
-        let table = describe_snapshot(&log).map_err(failed)?;
+        let table = describe_snapshot(&log)?;
         if let Some(path) = &self.extract {
             extract(&log, path).map_err(|failure| match failure {
-                Failure::Log(error) => failed(error),
+                Failure::Log(error) => NodeError::from(error),
                 Failure::Output(cause) => {
                     let (path, cause) = (path.clone(), cause.into());
                     OperatorError::File { path, cause }.into()

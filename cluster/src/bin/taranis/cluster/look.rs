@@ -4,14 +4,13 @@
 use std::process::ExitCode;
 
 use clap::Args;
+use taranis_cluster::__private::refused;
 use taranis_cluster::{
     node::NodeError,
     operator::{Backup, Cell, Control, Member, Members as Answer, Table},
 };
 use taranis_runtime::{clock::Now, mem::RegionMapper};
 use taranis_transport::{counters::type_id, tools::stat::Stat};
-
-use crate::member_files::refused;
 
 use super::NodeFlags;
 

@@ -7,12 +7,13 @@ use std::{
 };
 
 use clap::Args;
+use taranis_cluster::__private::refused;
 use taranis_cluster::node::{Flag, Member, Members, NodeError, NodeSettings};
 use taranis_transport::security::Secret;
 
 use crate::{
     CLI, keys,
-    member_files::{self, NewFile, ROSTER_MAX, quoted, refused},
+    member_files::{self, NewFile, ROSTER_MAX, quoted},
 };
 
 /// The flags that ask for the files of new nodes.

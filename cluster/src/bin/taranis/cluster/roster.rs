@@ -3,12 +3,13 @@
 use std::process::ExitCode;
 
 use clap::Args;
+use taranis_cluster::__private::SettingsFlags;
 use taranis_cluster::{
     node::{NodeError, NodeSettings, ProcessRole},
     operator::StoppedMember,
 };
 
-use crate::{CLI, settings::SettingsFlags};
+use crate::CLI;
 
 /// The flags of `taranis cluster init` and `taranis cluster static`.
 #[derive(Debug, Args)]

@@ -13,6 +13,7 @@ use std::{
 };
 
 use clap::Args;
+use taranis_cluster::__private::SettingsFlags;
 use taranis_cluster::{
     __private::hide_session_ids,
     node::{NodeError, NodeSettings},
@@ -25,7 +26,7 @@ use taranis_runtime::{
 };
 use taranis_transport::tools::{date, errors, printable, stat::Stat};
 
-use crate::{doctor, errors::of_marks, health, settings::SettingsFlags, stat::confirmed_sample};
+use crate::{doctor, errors::of_marks, health, stat::confirmed_sample};
 use secrets::Secrets;
 
 /// The permissions of the bundle and of its files. They name hosts, paths and channels.

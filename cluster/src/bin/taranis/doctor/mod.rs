@@ -8,6 +8,7 @@ mod storage;
 use std::{fmt::Write as _, process::ExitCode};
 
 use clap::Args;
+use taranis_cluster::__private::SettingsFlags;
 use taranis_cluster::{
     node::{NodeError, NodeSettings},
     operator::{Cell, Table},
@@ -18,7 +19,6 @@ use taranis_transport::{
     uri::{ChannelUri, quantity::parse_size},
 };
 
-use crate::settings::SettingsFlags;
 use host::Host;
 
 /// Check this host for low-latency use, and say what to change.

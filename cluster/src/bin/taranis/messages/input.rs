@@ -8,10 +8,10 @@ use std::{
     thread, vec,
 };
 
+use taranis_cluster::__private::refused;
 use taranis_cluster::node::NodeError;
 
 use super::Format;
-use crate::member_files::refused;
 
 /// The longest input for one message: Aeron's maximum of 16 MiB, in spaced hexadecimal digits.
 const INPUT_MAX: u64 = 3 * (16 << 20);

@@ -19,7 +19,7 @@ use std::{
 };
 
 use clap::Args;
-use taranis_cluster::node::NodeError;
+use taranis_cluster::{__private::AgentTable, node::NodeError};
 use taranis_runtime::{clock::Now, config::Nanos, signals::Signals};
 use taranis_transport::tools::{
     sample::{Life, Sample},
@@ -28,18 +28,18 @@ use taranis_transport::tools::{
 
 use crate::{
     errors::{duration, of_marks},
-    stat::{DriverDirFlag, confirmed_sample, status_of},
+    stat::{DriverDirFlag, confirmed_sample, driver_dir, status_of},
 };
-use picture::Picture;
+use picture::{Observation, Picture};
 use terminal::Terminal;
 use view::View;
 
 /// The longest interval between checks for signals and for a change of the window size.
 const POLL_INTERVAL_NS: i64 = 100_000_000;
 
-/// Monitor a driver or a node: stream rates, slow consumers, recordings, duty cycles and errors.
+/// Monitor a driver or a node: stream rates, slow consumers, recordings, agents and errors.
 ///
-/// Keys: 1 to 5 or Tab select a pane, s sorts by the next column, r reverses the order, / filters,
+/// Keys: 1 to 6 or Tab select a pane, s sorts by the next column, r reverses the order, / filters,
 /// the arrows scroll, and q quits. Without a terminal, the command prints a single report.
 #[derive(Debug, Args)]
 #[command(after_help = "Example: taranis top --dir /dev/shm/aeron-0 --marks node-0/cluster")]
@@ -60,7 +60,7 @@ pub(crate) struct Top {
 impl Top {
     pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
         let stat = self.place.open()?;
-        let first = stat.sample(Now::read());
+        let first = self.observe(stat.sample(Now::read()))?;
         let view = View::new(self.filter.clone().unwrap_or_default());
         if io::stdout().is_terminal() && io::stdin().is_terminal() {
             let picture = self.picture(&stat, &first, &first)?;
@@ -71,18 +71,18 @@ impl Top {
                 .map_err(|cause| NodeError::System { what, cause })?;
             return Ok(ExitCode::SUCCESS);
         }
-        if first.life == Life::Alive {
+        if first.sample.life == Life::Alive {
             thread::park_timeout(Duration::from_nanos(self.interval.0.unsigned_abs()));
         }
-        let second = confirmed_sample(&stat);
+        let second = self.observe(confirmed_sample(&stat))?;
         crate::CLI.print(&view.page(&self.picture(&stat, &first, &second)?))?;
-        Ok(status_of(second.life))
+        Ok(status_of(second.sample.life))
     }
 
-    fn watch(&self, mut view: View, mut picture: Picture, mut last: Sample) -> io::Result<()> {
+    fn watch(&self, mut view: View, mut picture: Picture, mut last: Observation) -> io::Result<()> {
         let signals = Signals::take_over()?;
         let mut terminal = Terminal::enter()?;
-        let (mut looked_ns, mut is_drawn) = (last.at.mono_ns, false);
+        let (mut looked_ns, mut is_drawn) = (last.sample.at.mono_ns, false);
         while signals.raised().is_none() {
             let now_ns = Now::read().mono_ns;
             if now_ns - looked_ns >= self.interval.0 {
@@ -108,13 +108,24 @@ impl Top {
     }
 
     /// Takes a new sample. It reopens the CnC file, so that the display follows a restarted driver.
-    fn refresh(&self, last: &mut Sample) -> Result<Picture, NodeError> {
+    fn refresh(&self, last: &mut Observation) -> Result<Picture, NodeError> {
         let stat = self.place.open()?;
-        let before = std::mem::replace(last, stat.sample(Now::read()));
+        let before = std::mem::replace(last, self.observe(stat.sample(Now::read()))?);
         self.picture(&stat, &before, last)
     }
 
-    fn picture(&self, stat: &Stat, before: &Sample, now: &Sample) -> Result<Picture, NodeError> {
+    fn observe(&self, sample: Sample) -> Result<Observation, NodeError> {
+        let table = AgentTable::open(&driver_dir(self.place.dir.clone())?);
+        let agents = table.map(|it| it.read()).unwrap_or_default();
+        Ok(Observation { sample, agents })
+    }
+
+    fn picture(
+        &self,
+        stat: &Stat,
+        before: &Observation,
+        now: &Observation,
+    ) -> Result<Picture, NodeError> {
         let errors = [stat.errors(), of_marks(&self.marks)?].concat();
         Ok(Picture::new(before, now, errors))
     }

@@ -5,6 +5,7 @@ use std::{cmp::Reverse, collections::BTreeMap};
 
 use ratatui::{style::Style, text::Line};
 use taranis_cluster::{
+    __private::AgentTimes,
     command_line::{bytes, time},
     node::NodeError,
     operator::Condition,
@@ -21,19 +22,28 @@ use taranis_transport::{
 
 use super::pane::{self, Field, Pane};
 
-pub(super) const PANES: usize = 5;
+pub(super) const PANES: usize = 6;
 /// The style of a line in the heading that needs attention.
 const ALARM: Style = Style::new().red().bold();
+
+/// One reading of a driver's counters, and of the times of its process's agents.
+#[derive(Clone, Debug)]
+pub(super) struct Observation {
+    pub(super) sample: Sample,
+    pub(super) agents: Vec<AgentTimes>,
+}
 
 #[derive(Debug)]
 pub(super) struct Picture {
     pub(super) heading: Vec<Line<'static>>,
-    /// The panes, in the order of their tabs. The counters pane is last.
+    /// The panes, in the order of their tabs.
     pub(super) panes: [Pane; PANES],
 }
 
 impl Picture {
-    pub(super) fn new(before: &Sample, now: &Sample, seen: Vec<DistinctError>) -> Self {
+    pub(super) fn new(before: &Observation, now: &Observation, seen: Vec<DistinctError>) -> Self {
+        let (agents, now) = ([&*before.agents, &now.agents], &now.sample);
+        let before = &before.sample;
         let change = Change { before, now };
         Self {
             heading: change.heading(),
@@ -43,6 +53,7 @@ impl Picture {
                 cycles(now),
                 errors(seen),
                 change.counters(),
+                change.agents(agents),
             ],
         }
     }
@@ -173,6 +184,26 @@ impl Change<'_> {
                 .of_type(type_id::RECORDING_POSITION)
                 .filter_map(row)
                 .collect(),
+        }
+    }
+
+    fn agents(&self, [before, now]: [&[AgentTimes]; 2]) -> Pane {
+        let duration = |ns| Field::number(Some(ns), |ns| time(ns.unsigned_abs()));
+        let row = |(at, it): (usize, &AgentTimes)| {
+            let busy = self.rate(before.get(at).map(|it| it.busy_ns), it.busy_ns);
+            vec![
+                Field::number(busy, |ns| format!("{:.1}%", ns as f64 / 1e7)),
+                duration(it.busy_ns),
+                duration(it.longest_ns),
+                Field::count(it.long_count),
+                Field::text(&it.role),
+                Field::text(&it.thread),
+            ]
+        };
+        Pane {
+            name: "agents",
+            heads: &["BUSY", "TOTAL", "LONGEST", "OVER 10MS", "ROLE", "THREAD"],
+            rows: now.iter().enumerate().map(row).collect(),
         }
     }
 

@@ -58,7 +58,7 @@ impl View {
             Key::Backspace | Key::Ctrl('h') if self.is_typing => _ = self.filter.pop(),
             Key::Char('q') | Key::Ctrl('c' | 'd') => return ControlFlow::Break(()),
             Key::Char('/') => (self.filter, self.is_typing) = (String::new(), true),
-            Key::Char(digit @ '1'..='5') => self.choose(digit as usize - '1' as usize),
+            Key::Char(digit @ '1'..='6') => self.choose(digit as usize - '1' as usize),
             Key::Char('s') => {
                 let next = order.column.map_or(0, |column| column + 1);
                 order.column = (next < picture.panes[self.pane].heads.len()).then_some(next);
@@ -141,9 +141,8 @@ impl View {
         let text = |lines: &[Line<'_>]| -> String {
             lines.iter().map(|line| format!("{line}\n")).collect()
         };
-        let [panes @ .., _counters] = &picture.panes;
-        let tables = panes
-            .iter()
+        let tables = (picture.panes.iter())
+            .filter(|pane| pane.name != "counters")
             .map(|pane| pane.lines(Order::default(), &self.filter));
         let mut parts = vec![text(&picture.heading)];
         parts.extend(
@@ -175,7 +174,7 @@ mod tests {
         };
         Picture {
             heading: vec![line("driver"); 3],
-            panes: ["a", "b", "c", "d", "e"].map(pane),
+            panes: ["a", "b", "c", "d", "e", "f"].map(pane),
         }
     }
 

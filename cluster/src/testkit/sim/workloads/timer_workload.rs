@@ -218,10 +218,12 @@ impl ClusteredService for TimerWorkload {
 
     fn on_take_snapshot(&mut self, cluster: &mut Cluster<'_>) -> Result<Snapshot, ServiceError> {
         let own = self.pieces();
-        Ok(match self.service.on_take_snapshot(cluster)? {
-            Snapshot::InPieces(pieces) => Snapshot::InPieces(Box::new(own.chain(pieces))),
-            other => other,
-        })
+        Ok(
+            match self.service.on_take_snapshot(cluster)?.into_pieces() {
+                Ok(pieces) => Snapshot::TryInPieces(Box::new(own.map(Ok).chain(pieces))),
+                Err(other) => other,
+            },
+        )
     }
 
     fn write_snapshot(

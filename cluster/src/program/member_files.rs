@@ -7,30 +7,31 @@ use std::{
     path::{Path, PathBuf},
 };
 
-pub(crate) use taranis_cluster::__private::refused;
-use taranis_cluster::{
+use crate::{
     command_line::number,
     node::{Member, Members, NodeError},
 };
 use taranis_runtime::io::OsSecrets;
 use taranis_transport::security::Secret;
 
+use super::refused;
+
 /// The number of consecutive ports that a member has.
-pub(crate) const PORTS_PER_MEMBER: u16 = 4;
+pub const PORTS_PER_MEMBER: u16 = 4;
 /// The first of those ports, unless the user chooses another.
-pub(crate) const FIRST_PORT: u16 = 9002;
+pub const FIRST_PORT: u16 = 9002;
 /// The maximum number of members in a roster.
-pub(crate) const ROSTER_MAX: usize = 16;
+pub const ROSTER_MAX: usize = 16;
 /// The distance between the first ports of members that share a host.
 const PORT_STEP: u16 = 100;
 
 /// A hostname or an IP address of one machine, as it appears in an endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Host(String);
+pub struct Host(String);
 
 impl Host {
     /// Parses a hostname or an address. An IPv6 address may have brackets.
-    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, String> {
         let text = text.trim();
         let bare = text.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
         match bare.unwrap_or(text).parse::<IpAddr>() {
@@ -45,17 +46,17 @@ impl Host {
     }
 
     /// Returns the IPv4 loopback address.
-    pub(crate) fn loopback() -> Self {
+    pub fn loopback() -> Self {
         Self("127.0.0.1".to_owned())
     }
 
     /// Returns whether no other machine can reach this host.
-    pub(crate) fn is_loopback(&self) -> bool {
+    pub fn is_loopback(&self) -> bool {
         let address = self.0.trim_matches(['[', ']']).parse::<IpAddr>();
         self.0 == "localhost" || address.is_ok_and(|address| address.is_loopback())
     }
 
-    pub(crate) fn as_str(&self) -> &str {
+    pub fn as_str(&self) -> &str {
         &self.0
     }
 }
@@ -73,7 +74,7 @@ fn is_hostname(text: &str) -> bool {
 
 /// Returns the ports of a member on each host. A member that shares its host with earlier ones gets
 /// higher ports.
-pub(crate) fn ports_from(first: u16, hosts: &[Host]) -> Result<Vec<u16>, NodeError> {
+pub fn ports_from(first: u16, hosts: &[Host]) -> Result<Vec<u16>, NodeError> {
     let mut ports = Vec::new();
     for (at, host) in hosts.iter().enumerate() {
         let earlier = hosts[..at].iter().filter(|other| *other == host).count();
@@ -90,7 +91,7 @@ pub(crate) fn ports_from(first: u16, hosts: &[Host]) -> Result<Vec<u16>, NodeErr
 }
 
 /// Returns the list of members, with `PORTS_PER_MEMBER` of `ports` for each host.
-pub(crate) fn members(hosts: &[Host], ports: &[u16]) -> Result<Members, NodeError> {
+pub fn members(hosts: &[Host], ports: &[u16]) -> Result<Members, NodeError> {
     let places = hosts.iter().zip(ports.chunks(PORTS_PER_MEMBER.into()));
     let members = (0..)
         .zip(places)
@@ -99,7 +100,7 @@ pub(crate) fn members(hosts: &[Host], ports: &[u16]) -> Result<Members, NodeErro
 }
 
 /// Parses one entry of `cluster.members`, or its short form `ID,HOST[:PORT]`.
-pub(crate) fn parse_member(text: &str) -> Result<Member, String> {
+pub fn parse_member(text: &str) -> Result<Member, String> {
     let Some((id, place)) = text.split_once(',').filter(|(_, rest)| !rest.contains(',')) else {
         let members = text.parse::<Members>().map_err(|fault| {
             format!("{fault}; expected ID,HOST[:PORT] or ID,INGRESS,CONSENSUS,LOG,CATCHUP,ARCHIVE")
@@ -137,12 +138,12 @@ fn member(id: i32, Host(host): &Host, ports: &[u16]) -> Member {
 }
 
 /// Returns the name of a member's settings file.
-pub(crate) fn name(id: i32) -> String {
+pub fn name(id: i32) -> String {
     format!("node-{id}.toml")
 }
 
 /// Returns the comment at the top of a member's settings file.
-pub(crate) fn heading(id: i32) -> String {
+pub fn heading(id: i32) -> String {
     format!(
         "# Member {id} of a Taranis cluster. `taranis node --print-config` explains every setting.\n\
          # Relative paths begin in the node's working directory.\n"
@@ -150,7 +151,7 @@ pub(crate) fn heading(id: i32) -> String {
 }
 
 /// Returns the content of a member's settings file.
-pub(crate) fn text(members: &Members, id: i32) -> String {
+pub fn text(members: &Members, id: i32) -> String {
     let (heading, entries) = (heading(id), members.to_string().replace('|', "|\\\n    "));
     format!(
         r#"{heading}
@@ -181,15 +182,15 @@ members = """\
 }
 
 /// A file to write for a new cluster.
-pub(crate) struct NewFile {
-    pub(crate) name: String,
-    pub(crate) text: Secret,
+pub struct NewFile {
+    pub name: String,
+    pub text: Secret,
     /// Whether only its owner may read it.
-    pub(crate) is_private: bool,
+    pub is_private: bool,
 }
 
 /// Returns the settings file of each member. `more` returns the text for the end of one.
-pub(crate) fn settings_files(members: &Members, more: impl Fn(i32) -> String) -> Vec<NewFile> {
+pub fn settings_files(members: &Members, more: impl Fn(i32) -> String) -> Vec<NewFile> {
     let file = |id| NewFile {
         name: name(id),
         text: Secret(text(members, id) + &more(id)),
@@ -200,7 +201,7 @@ pub(crate) fn settings_files(members: &Members, more: impl Fn(i32) -> String) ->
 
 /// Writes files into `dir`, and returns their paths. If any of them exists or cannot be written, it
 /// leaves the directory's files as they were.
-pub(crate) fn write_all(files: &[NewFile], dir: &Path) -> Result<Vec<PathBuf>, NodeError> {
+pub fn write_all(files: &[NewFile], dir: &Path) -> Result<Vec<PathBuf>, NodeError> {
     fs::create_dir_all(dir).map_err(system(dir))?;
     let mut written = Vec::new();
     for new in files {
@@ -234,13 +235,13 @@ pub(crate) fn write_all(files: &[NewFile], dir: &Path) -> Result<Vec<PathBuf>, N
 }
 
 /// Returns a closure for `map_err` that names the path in an I/O error.
-pub(crate) fn system(path: &Path) -> impl FnOnce(io::Error) -> NodeError {
+pub fn system(path: &Path) -> impl FnOnce(io::Error) -> NodeError {
     let what = path.display().to_string();
     |cause| NodeError::System { what, cause }
 }
 
 /// Returns a path as one word of a shell command.
-pub(crate) fn quoted(path: &Path) -> String {
+pub fn quoted(path: &Path) -> String {
     let text = path.display().to_string();
     if text
         .chars()

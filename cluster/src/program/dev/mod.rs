@@ -1,10 +1,10 @@
-//! The `taranis dev` command, which runs a local three-node cluster to try things on.
+//! The `dev` command, which runs a local three-node cluster to try things on.
 
 mod process;
 
 use std::{
     env,
-    ffi::OsString,
+    ffi::OsStr,
     fs,
     path::{Path, PathBuf},
     process::ExitCode,
@@ -12,21 +12,21 @@ use std::{
     time::Duration,
 };
 
-use clap::Args;
-use taranis_cluster::{
+use crate::{
     command_line::number,
-    demo::ports::{PORTS_NAME, free_ports},
     node::{Members, NodeError, NodeSettings},
     operator::StoppedMember,
+    testkit::demo::ports::{PORTS_NAME, free_ports},
 };
+use clap::Args;
 use taranis_runtime::{mem::space::free_bytes, signals::Signals};
 use tempfile::TempDir;
 
 use self::process::NodeProcess;
-use crate::{
+use super::{
     CLI,
-    member_files::{self, Host, NewFile, PORTS_PER_MEMBER, quoted, refused, system},
-    messages::EXAMPLE_BID,
+    member_files::{self, Host, NewFile, PORTS_PER_MEMBER, quoted, system},
+    refused,
 };
 use taranis_transport::security::Secret;
 
@@ -42,11 +42,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Run a local three-node cluster until Ctrl-C, and print how to use it.
 ///
-/// Each node is a process with the example auction service. A node that is killed starts again
-/// after a few seconds, so you can watch a failover.
+/// Each node is a process with this program's service. A node that is killed starts again after a few
+/// seconds, so you can watch a failover.
 #[derive(Debug, Args)]
-#[command(after_help = "Example: taranis dev --dir my-cluster")]
-pub(crate) struct Dev {
+#[group(skip)]
+pub struct Dev {
     /// Keep the nodes' settings, data and logs in this directory, and continue with those that it
     /// has. By default, they are removed at the end.
     #[arg(long, value_name = "DIR")]
@@ -55,13 +55,42 @@ pub(crate) struct Dev {
     /// are free ones. Default: 9002.
     #[arg(long, value_parser = number::<u16>(0..=65_332))]
     port: Option<u16>,
+    /// Set any setting of the nodes, such as cluster.snapshot_interval=10s.
+    #[arg(long, value_name = "SECTION.KEY=VALUE")]
+    set: Vec<String>,
+}
+
+/// The program whose service the nodes run.
+#[derive(Clone, Copy)]
+pub struct DevProgram<'a> {
+    /// The word by which it was started.
+    pub started_as: &'a OsStr,
+    /// The further arguments of its `node` command.
+    pub node_flags: &'a [&'a str],
+    /// Returns the commands that use the service, given the word for the program, the first node's driver
+    /// directory and the endpoints. It is `None` unless the program is `taranis`.
+    pub examples: Option<fn([&str; 3]) -> String>,
 }
 
 impl Dev {
-    pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
+    /// Runs the cluster until a signal arrives.
+    pub fn run(self, dev: DevProgram<'_>) -> Result<ExitCode, NodeError> {
         // Install the handlers first, so that a signal cannot leave processes or files behind.
         let signals = Signals::take_over().map_err(system(Path::new("signal handlers")))?;
-        let program = env::current_exe().map_err(system(Path::new("this program's path")))?;
+        let is_on_path = !dev.started_as.as_encoded_bytes().contains(&b'/');
+        let program = match is_on_path {
+            true => env::current_exe(),
+            false => std::path::absolute(dev.started_as),
+        };
+        let program = program.map_err(system(Path::new("this program's path")))?;
+        // The word must work in another terminal, whatever its working directory is.
+        let word = quoted(if is_on_path {
+            Path::new(dev.started_as)
+        } else {
+            &program
+        });
+        let set = self.set.iter().flat_map(|it| ["--set", it]);
+        let flags: Vec<_> = set.chain(dev.node_flags.iter().copied()).collect();
         let temporary = fresh_in(&env::temp_dir())?;
         let shm = Path::new("/dev/shm");
         let has_room = free_bytes(shm).is_ok_and(|free| free >= SHM_NEEDED);
@@ -72,9 +101,9 @@ impl Dev {
         let mut nodes = Vec::new();
         for id in members.ids() {
             let driver = drivers.path().join(format!("node-{id}"));
-            nodes.push(NodeProcess::start(&program, (&root, driver), id)?);
+            nodes.push(NodeProcess::start(&program, &flags, (&root, driver), id)?);
         }
-        let text = |nodes: &[NodeProcess]| self.instructions(&program, &root, &members, nodes);
+        let text = |nodes: &[NodeProcess]| self.instructions((&word, dev), &root, &members, nodes);
         let watched = watch(&mut nodes, &signals, text);
         let stopped = process::stop_all(&mut nodes);
         watched.and(stopped)?;
@@ -120,12 +149,12 @@ impl Dev {
     /// Returns the text for a running cluster.
     fn instructions(
         &self,
-        program: &Path,
+        (word, dev): (&str, DevProgram<'_>),
         root: &Path,
         members: &Members,
         nodes: &[NodeProcess],
     ) -> String {
-        let taranis = command_name(program);
+        let taranis = dev.examples.map_or("taranis", |_| word);
         let endpoints = format!("'{}'", members.ingress_endpoints());
         let driver = nodes
             .first()
@@ -152,13 +181,15 @@ impl Dev {
         } else {
             String::new()
         };
+        let examples = dev.examples.map(|text| text([word, &driver, &endpoints]));
+        let examples = examples.unwrap_or_default();
         let list: String = nodes.iter().map(|node| format!("  {node}\n")).collect();
         format!(
             "The cluster is ready. Its settings, data and logs are in {} ({fate}).\n{list}\n\
-             In another terminal, place bids, send a request of your own, and look at the nodes:\n  \
-             {taranis} auction bid --aeron-dir {driver} --endpoints {endpoints} --bids 3\n  \
-             {taranis} request --endpoints {endpoints} --hex {EXAMPLE_BID}\n  \
+             {examples}\
+             In another terminal, look at the nodes:\n  \
              {taranis} cluster status --endpoints {endpoints}\n  \
+             {taranis} top --aeron-dir {driver}\n  \
              {taranis} cluster describe --aeron-dir {driver}\n\n{administration}\
              Connect a client of your own with:\n  \
              export AERON_DIR={driver} AERON_CLUSTER_INGRESS_ENDPOINTS={endpoints}\n\n\
@@ -204,15 +235,4 @@ fn watch(
 
 fn fresh_in(parent: &Path) -> Result<TempDir, NodeError> {
     TempDir::with_prefix_in("taranis-dev-", parent).map_err(system(parent))
-}
-
-/// Returns the word that runs this program in another terminal, whatever its working directory is.
-fn command_name(program: &Path) -> String {
-    let typed = env::args_os().next().unwrap_or_else(|| OsString::from("/"));
-    let is_on_path = !typed.as_encoded_bytes().contains(&b'/');
-    quoted(if is_on_path {
-        Path::new(&typed)
-    } else {
-        program
-    })
 }

@@ -1,4 +1,4 @@
-//! The default egress channel of the commands that open a session.
+//! The default egress channel of a client that is given only the members' endpoints.
 
 use std::{
     net::{SocketAddr, ToSocketAddrs as _},
@@ -7,7 +7,7 @@ use std::{
 };
 
 /// Returns a channel on the local address from which a member would be reached.
-pub(super) fn egress_towards(endpoints: &str) -> Option<String> {
+pub(crate) fn egress_towards(endpoints: &str) -> Option<String> {
     let local = addresses(endpoints, look_up).find_map(source_towards)?;
     // With the members' default term length, the log buffer would not fit into the 64 MiB of
     // shared memory that a container has by default.

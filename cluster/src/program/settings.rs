@@ -2,20 +2,19 @@
 
 use std::path::PathBuf;
 
-use clap::Args;
-use taranis_cluster::{
-    __private::to_reusable_toml,
-    node::{
-        Flag, NodeError, NodeSettings, ProcessRole, Properties, unused_variables,
-        with_current_names,
-    },
+use crate::node::{
+    Flag, NodeError, NodeSettings, ProcessRole, Properties, settings::toml_text::to_reusable_toml,
+    unused_variables, with_current_names,
 };
+use clap::Args;
 use taranis_runtime::config::{Settings, system_environment, system_variables};
+
+use super::CLI;
 
 /// The sources of settings. In increasing order of precedence, they are configuration files,
 /// environment variables, properties and flags.
 #[derive(Clone, Debug, Args)]
-pub(crate) struct SettingsFlags {
+pub struct SettingsFlags {
     /// The driver's directory. Default: driver.dir, or else /dev/shm/aeron-$USER.
     #[arg(long = "aeron-dir", visible_alias = "dir", value_name = "DIR")]
     dir: Option<String>,
@@ -41,14 +40,14 @@ pub(crate) struct SettingsFlags {
 impl SettingsFlags {
     /// Loads and checks the settings for a process with the given role. With `--print-config`, it
     /// prints them and returns `None`.
-    pub(crate) fn load(&self, purpose: ProcessRole) -> Result<Option<NodeSettings>, NodeError> {
+    pub fn load(&self, purpose: ProcessRole) -> Result<Option<NodeSettings>, NodeError> {
         let flags = self.flags()?;
         let properties = Properties::load(&self.define, &self.properties)?;
         let lookup = |name: &str| properties.get(name).or_else(|| system_environment(name));
         let placed = |error| properties.place(error);
         if self.print_config {
             let settings = NodeSettings::read(&self.config, lookup, &flags).map_err(placed)?;
-            crate::CLI.print(&without_passwords(&to_reusable_toml(&settings)))?;
+            CLI.print(&without_passwords(&to_reusable_toml(&settings)))?;
             return Ok(None);
         }
         let mut settings = NodeSettings::load(&self.config, lookup, &flags).map_err(placed)?;
@@ -56,9 +55,9 @@ impl SettingsFlags {
             settings.fill_for_backup();
         }
         settings.check(purpose)?;
-        crate::log::pin_to(settings.process.chores_core);
+        super::log::place(&settings.process);
         if settings.process.print_configuration {
-            crate::CLI.print_info(
+            CLI.print_info(
                 &(values("process", &settings.process) + &values("driver", &settings.driver)),
             );
         }
@@ -77,7 +76,7 @@ impl SettingsFlags {
 
     /// Loads the settings of a process that this command only inspects, so they are not checked
     /// against each other or against this host. With `--print-config`, it acts as [`Self::load`].
-    pub(crate) fn load_unchecked(&self) -> Result<Option<NodeSettings>, NodeError> {
+    pub fn load_unchecked(&self) -> Result<Option<NodeSettings>, NodeError> {
         if self.print_config {
             return self.load(ProcessRole::Driver);
         }
@@ -88,7 +87,7 @@ impl SettingsFlags {
     }
 
     /// Adds a setting, which overrides all others.
-    pub(crate) fn set(&mut self, key: &str, value: &str) {
+    pub fn set(&mut self, key: &str, value: &str) {
         self.set.push(format!("{key}={value}"));
     }
 

@@ -1,4 +1,4 @@
-//! One node of `taranis dev`, as a child process.
+//! One node of the `dev` command, as a child process.
 
 use std::{
     fmt,
@@ -6,11 +6,11 @@ use std::{
     process::{Command, ExitStatus},
 };
 
-use taranis_cluster::{__private::LocalNode, node::NodeError, operator::Condition};
+use crate::{node::NodeError, operator::Condition, testkit::local_node::LocalNode};
 use taranis_runtime::{clock::Now, mem::RegionMapper};
 use taranis_transport::tools::stat::Stat;
 
-use crate::{
+use crate::program::{
     CLI,
     member_files::{self, system},
 };
@@ -44,6 +44,7 @@ impl NodeProcess {
     /// Starts the member `id`, whose settings file is in `root`.
     pub(super) fn start(
         program: &Path,
+        flags: &[&str],
         (root, driver): (&Path, PathBuf),
         id: i32,
     ) -> Result<Self, NodeError> {
@@ -52,6 +53,7 @@ impl NodeProcess {
             .args(["node", "--config", &member_files::name(id), "--dir"])
             .arg(&driver)
             .args(SETTINGS.iter().flat_map(|setting| ["--set", setting]))
+            .args(flags)
             .current_dir(root);
         let mut process = LocalNode::new(root.join(format!("node-{id}.log")));
         process
@@ -111,7 +113,7 @@ impl NodeProcess {
         let show = |line: &str| line.trim_start_matches("taranis: ").to_owned();
         let last = self.process.last_lines(LAST_LINES, show);
         let advice = if last.contains("UDP port") {
-            "\nFor a new cluster on free ports, run: taranis dev --port 0"
+            "\nFor a new cluster on free ports, run `dev --port 0`."
         } else {
             ""
         };

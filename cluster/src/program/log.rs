@@ -3,8 +3,11 @@
 
 use std::{io, sync::OnceLock};
 
-use taranis_cluster::NOTICE;
-use taranis_runtime::pin::{self, Core};
+use crate::{NOTICE, node::Process};
+use taranis_runtime::{
+    __private::keep_off_cores,
+    pin::{self, Core},
+};
 use taranis_transport::tools::printable;
 use tracing_appender::non_blocking::{NonBlocking, NonBlockingBuilder, WorkerGuard};
 use tracing_subscriber::{
@@ -18,8 +21,9 @@ const LINES_WAITING: usize = 4_096;
 
 /// The queue of the `log` thread.
 static QUEUE: OnceLock<NonBlocking> = OnceLock::new();
-/// The core for the `log` thread. It is known only after the thread has started.
-static CORE: OnceLock<Core> = OnceLock::new();
+/// The core for the `log` thread, and the cores of other threads. They are known only after the thread has
+/// started.
+static CORES: OnceLock<(Option<Core>, Vec<Core>)> = OnceLock::new();
 
 /// The writer through which the `log` thread writes to standard error. It also pins that thread
 /// once the core is known.
@@ -33,11 +37,12 @@ impl io::Write for Output {
     }
 
     fn write_all(&mut self, line: &[u8]) -> io::Result<()> {
-        if let Some(&core) = CORE.get().filter(|_| !self.is_pinned) {
+        if let Some((core, taken)) = CORES.get().filter(|_| !self.is_pinned) {
             self.is_pinned = true;
+            keep_off_cores(taken);
             // Ignore the error, because the node itself reports a core that the process may not
             // use.
-            let _ = pin::pin_current_thread(core);
+            let _ = core.map(pin::pin_current_thread);
         }
         // A line may quote a service or a peer.
         io::stderr().write_all(printable::lines(&String::from_utf8_lossy(line)).as_bytes())
@@ -48,10 +53,10 @@ impl io::Write for Output {
     }
 }
 
-/// Pins the `log` thread to the core of `process.helper_core`, unless that is -1.
-pub(crate) fn pin_to(core: i32) {
-    if let Ok(core) = usize::try_from(core)
-        && CORE.set(Core(core)).is_ok()
+/// Pins the `log` thread to the core of `process.helper_core`, or else keeps it off the pinned ones.
+pub(super) fn place(process: &Process) {
+    let core = usize::try_from(process.chores_core).ok().map(Core);
+    if CORES.set((core, process.pinned_cores())).is_ok()
         && let Some(queue) = QUEUE.get()
     {
         // An empty line wakes the thread. If the queue is full, the thread is awake anyway.
@@ -63,7 +68,7 @@ pub(crate) fn pin_to(core: i32) {
 /// neither a slow reader nor a full disk affects the agents.
 ///
 /// Dropping the returned guard flushes the remaining lines, with a short timeout.
-pub(crate) fn begin(level: Option<LevelFilter>) -> WorkerGuard {
+pub fn begin(level: Option<LevelFilter>) -> WorkerGuard {
     let (writer, guard) = NonBlockingBuilder::default()
         .lossy(true)
         .buffered_lines_limit(LINES_WAITING)
@@ -73,12 +78,13 @@ pub(crate) fn begin(level: Option<LevelFilter>) -> WorkerGuard {
     let wanted = Targets::new()
         .with_default(level.unwrap_or(LevelFilter::WARN))
         .with_target(NOTICE, level.unwrap_or(LevelFilter::INFO));
-    tracing_subscriber::fmt()
+    // An application may have installed a subscriber of its own.
+    let _ = tracing_subscriber::fmt()
         .with_max_level(level.unwrap_or(LevelFilter::INFO))
         .with_writer(writer)
         .with_target(false)
         .finish()
         .with(wanted)
-        .init();
+        .try_init();
     guard
 }

@@ -1,0 +1,150 @@
+//! The methods with which an application decides where and how a node's agents run, and starts them.
+
+use taranis_runtime::{agent::Agent, scheduler::Scheduler};
+use taranis_transport::client::Aeron;
+
+use super::{
+    application::{AgentThread, Watched},
+    builder::NodeBuilder,
+    error::NodeError,
+    invoked::{self, Invoked},
+    run::Running,
+    settings::{NodeSettings, process::Process},
+};
+
+impl NodeBuilder {
+    /// Adds an agent of the application, such as a gateway. Call this after adding the node's components.
+    ///
+    /// `make` receives a new client of the driver that the settings name. That client's conductor runs on
+    /// the agent's thread. `role` names the agent in [`Self::invoke`], in `taranis top` and in the metrics.
+    ///
+    /// The agent must not block. It can [watch its own
+    /// descriptors](taranis_runtime::io::NetOut::watch). At shutdown, it closes before the components.
+    ///
+    /// # Errors
+    /// [`NodeError::Settings`] if the role is invalid or taken, or if `thread` names an unknown one.
+    /// [`NodeError::Layout`] if the process may not use the core, and [`NodeError::Client`] if the driver
+    /// cannot be reached.
+    pub fn add_agent<A: Agent + 'static>(
+        &mut self,
+        settings: &NodeSettings,
+        role: &'static str,
+        thread: AgentThread,
+        make: impl FnOnce(Aeron) -> A,
+    ) -> Result<(), NodeError> {
+        self.use_driver(settings)?;
+        let (aeron, conductor) = self.connect(settings, role)?;
+        let client_role = self.placements.add(role, thread, &self.agents)?;
+        self.add(client_role, Box::new(conductor));
+        self.add(role, Box::new(Watched(make(aeron))));
+        Ok(())
+    }
+
+    /// Replaces the default [scheduler](taranis_runtime::scheduler). `make` is called once for each
+    /// thread that runs the node's agents, including the caller's own after `invoke`. A scheduler
+    /// can tell by the agents' names which thread it serves.
+    pub fn set_scheduler<S: Scheduler + 'static>(
+        &mut self,
+        make: impl Fn() -> S + Send + Sync + 'static,
+    ) {
+        self.make_scheduler = Some(Box::new(move || Box::new(make())));
+    }
+
+    /// Starts the node's threads. Without a [`Supervisor`](super::Supervisor), the caller must
+    /// start the node again if [`needs_restart`] returns true for the reason why it stopped.
+    ///
+    /// # Errors
+    /// [`NodeError`] if the thread layout does not fit the machine, or if a thread or an `io_uring`
+    /// instance cannot be created. Any threads that have already started are stopped.
+    pub fn run(self, process: &Process) -> Result<Running, NodeError> {
+        let may_be_held_up = self.may_be_held_up();
+        Running::start(self, process, may_be_held_up)
+    }
+
+    /// Starts the node as [`Self::run`] does, except that the agents with the given roles get no
+    /// thread. The caller runs their duty cycles through the returned value.
+    ///
+    /// The roles are those of thread layouts: `conductor`, `sender`, `receiver`, `chores`,
+    /// `signals`, `archive-conductor`, `consensus-client`, `consensus`, `consensus-admin`,
+    /// `service-client` and `service`. Further services have `service-1-client`, `service-1` and so
+    /// on. A dedicated archive also has `archive-recorder` and `archive-replayer`. Invoking
+    /// `consensus` also invokes `consensus-admin`.
+    ///
+    /// A role that ends in `*` matches all roles with that prefix. Keep a component together with
+    /// its Aeron client, as `consensus*` does. `["*"]` also selects the agents that wait for the
+    /// disk, so prefer [`Self::invoke_data_path`]. The `pulse` thread always runs, so that
+    /// heartbeats continue while a callback or a disk blocks the caller.
+    ///
+    /// ```no_run
+    /// use taranis_cluster::node::{NodeSettings, NodeBuilder};
+    /// use taranis_runtime::{config::system_environment, invoker::CycleStatus};
+    ///
+    /// # fn my_own_work() -> usize { 0 }
+    /// let settings = NodeSettings::load(&["node.toml".into()], system_environment, &[])?;
+    /// let mut builder = NodeBuilder::new()?;
+    /// builder.add_driver(&settings)?;
+    /// builder.add_archive(&settings)?;
+    /// builder.add_member(&settings, None)?;
+    ///
+    /// let mut node = builder.invoke(&settings.process, &["consensus*"])?;
+    /// while let CycleStatus::Worked(work) = node.cycle()? {
+    ///     if work + my_own_work() == 0 {
+    ///         std::hint::spin_loop();
+    ///     }
+    /// }
+    /// let reason = node.wait()?;
+    /// println!("{}: {}", reason.by, reason.why);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    /// [`NodeError::Layout`] if a role matches no agent or the thread layout does not fit the
+    /// machine. It also fails if a thread or an `io_uring` instance cannot be created.
+    pub fn invoke(mut self, process: &Process, roles: &[&str]) -> Result<Invoked, NodeError> {
+        self.add_marks();
+        let may_be_held_up = self.may_be_held_up();
+        let mut mine = invoked::take(&mut self.agents, roles)?;
+        self.placements.take_along(&mut mine, &mut self.agents);
+        let running = Running::start(self, process, may_be_held_up)?;
+        Invoked::new(running, mine)
+    }
+
+    /// Like [`Self::invoke`], for the agents that a message passes through: those of the driver, the
+    /// archive, the consensus module and the services, as far as the node has them.
+    ///
+    /// A message then crosses no thread. Creating files, syncing them, resolving names and
+    /// checking passwords stay on other threads.
+    ///
+    /// # Errors
+    /// Fails like [`Self::invoke`].
+    pub fn invoke_data_path(self, process: &Process) -> Result<Invoked, NodeError> {
+        let roles = invoked::data_path(&self.agents);
+        self.invoke(process, &roles)
+    }
+
+    /// Returns whether application code or disk I/O may stall any agent's thread.
+    pub(super) fn may_be_held_up(&self) -> bool {
+        let mut agents = self.agents.iter();
+        agents.any(|(_, agent)| agent.may_be_held_up())
+    }
+}
+
+#[cfg(test)]
+impl NodeBuilder {
+    /// Replaces the consensus module's agent with one that wraps it.
+    pub(crate) fn wrap_module(&mut self, wrap: impl FnOnce(Box<dyn Agent>) -> Box<dyn Agent>) {
+        self.wrap_role(super::agents::MODULE_ROLE, wrap);
+    }
+
+    pub(crate) fn wrap_role(
+        &mut self,
+        of: &str,
+        wrap: impl FnOnce(Box<dyn Agent>) -> Box<dyn Agent>,
+    ) {
+        let mut roles = self.agents.iter().map(|(role, _)| *role);
+        let at = roles.position(|role| role == of);
+        let at = at.expect("a member has been added");
+        let (role, module) = self.agents.remove(at);
+        self.agents.insert(at, (role, wrap(module)));
+    }
+}

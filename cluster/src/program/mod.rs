@@ -1,0 +1,148 @@
+//! The `main` of a program that runs a member, and the commands that it shares with `taranis`.
+//!
+//! | File | Contents |
+//! |---|---|
+//! | `node`, `dev/`, `replay` | The commands |
+//! | `settings`, `member_files` | The flags for settings, and the settings files of a new cluster |
+//! | `log` | The thread that writes log messages |
+
+#[doc(hidden)]
+pub(crate) mod dev;
+#[doc(hidden)]
+pub(crate) mod log;
+#[doc(hidden)]
+pub mod member_files;
+#[doc(hidden)]
+pub(crate) mod node;
+mod replay;
+#[doc(hidden)]
+pub(crate) mod settings;
+
+use std::{ffi::OsString, path::Path, process::ExitCode};
+
+use clap::{Parser, Subcommand};
+use tracing_subscriber::filter::LevelFilter;
+
+use self::{
+    dev::{Dev, DevProgram},
+    node::NodeFlags,
+    replay::ReplayFlags,
+};
+use crate::{
+    command_line::CliOutput,
+    node::{NodeBuilder, NodeError, NodeSettings},
+    service::{ClusteredService, ServiceError},
+};
+
+/// The output of the commands. They leave it to their caller to print errors, with the program's name.
+const CLI: CliOutput = CliOutput("taranis");
+
+type Setup<'a> = Box<dyn FnMut(&mut NodeBuilder, &NodeSettings) -> Result<(), ServiceError> + 'a>;
+
+/// The command line of a program that runs a clustered service.
+///
+/// | Command | What it does |
+/// |---|---|
+/// | `node` | Runs a member until a signal stops it. It has the flags and the log of `taranis node`. |
+/// | `dev` | Runs three members on this machine, each as a process of this program. |
+/// | `replay` | Runs the service over a recorded log, and prints what it does. |
+///
+/// ```no_run
+/// # use taranis_cluster::{Program, auction::Auction};
+/// fn main() -> std::process::ExitCode {
+///     Program::new(Auction::new).run(std::env::args_os())
+/// }
+/// ```
+#[must_use = "nothing happens before `run`"]
+#[non_exhaustive]
+pub struct Program<'a, F> {
+    make_service: F,
+    setup: Setup<'a>,
+}
+
+/// A member of a Taranis cluster.
+#[derive(Debug, Parser)]
+#[command(subcommand_required = true, arg_required_else_help = false)]
+struct Arguments {
+    /// The level of logging to standard error: error, warn, info, debug or trace. By default, the
+    /// log has warnings, leader changes, members being waited for, and retries.
+    #[arg(long, global = true, value_name = "LEVEL")]
+    log_level: Option<LevelFilter>,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Run a cluster member until SIGTERM, SIGINT, a client or its consensus module stops it.
+    Node(NodeFlags),
+    Dev(Dev),
+    Replay(ReplayFlags),
+}
+
+impl<'a, S: ClusteredService + 'static, F: FnMut() -> S> Program<'a, F> {
+    /// Creates a program. `make_service` is called whenever a member or a replay starts.
+    pub fn new(make_service: F) -> Self {
+        Self {
+            make_service,
+            setup: Box::new(|_, _| Ok(())),
+        }
+    }
+
+    /// Has `setup` add [agents](NodeBuilder::add_agent), further services or a scheduler whenever the
+    /// member starts. The builder has the member's components by then.
+    pub fn with_setup(
+        self,
+        setup: impl FnMut(&mut NodeBuilder, &NodeSettings) -> Result<(), ServiceError> + 'a,
+    ) -> Self {
+        let setup = Box::new(setup);
+        Self { setup, ..self }
+    }
+
+    /// Runs the command that `arguments` name, and prints any error. The first argument is the program, as
+    /// in [`std::env::args`]. The status is 2 for an invalid flag or setting, and 1 for other errors.
+    pub fn run(mut self, arguments: impl IntoIterator<Item = impl Into<OsString>>) -> ExitCode {
+        let arguments: Vec<OsString> = arguments.into_iter().map(Into::into).collect();
+        let started_as = arguments.first().cloned().unwrap_or_default();
+        let name = Path::new(&started_as).file_name().unwrap_or_default();
+        let cli = CliOutput(name.to_string_lossy().into_owned().leak());
+        let Arguments { log_level, command } = match Arguments::try_parse_from(arguments) {
+            Ok(arguments) => arguments,
+            Err(error) => return cli.report_usage_error(&error),
+        };
+        let log = log::begin(log_level);
+        let done = match command {
+            Command::Node(flags) => flags.run(
+                |_| Ok(()),
+                |builder, settings| {
+                    builder.add_member(settings, Some(Box::new((self.make_service)())))?;
+                    (self.setup)(builder, settings).map_err(setup_failed)
+                },
+            ),
+            Command::Dev(dev) => dev.run(DevProgram {
+                started_as: &started_as,
+                node_flags: &[],
+                examples: None,
+            }),
+            Command::Replay(flags) => flags.run((self.make_service)()),
+        };
+        // Flush the log before printing the final message.
+        drop(log);
+        cli.report_result(done, NodeError::is_config_error)
+    }
+}
+
+fn setup_failed(error: ServiceError) -> NodeError {
+    match error.downcast() {
+        Ok(own) => *own,
+        Err(other) => NodeError::Fault {
+            by: "the program's setup".to_owned(),
+            why: other.to_string(),
+        },
+    }
+}
+
+/// Returns the error for a flag with an invalid value.
+fn refused(text: String) -> NodeError {
+    NodeError::contradiction(text)
+}

@@ -1,0 +1,84 @@
+//! The `replay` command, which runs a program's service over a recorded log.
+
+use std::{
+    io::{self, BufWriter, Write},
+    path::PathBuf,
+    process::ExitCode,
+};
+
+use clap::Args;
+use taranis_runtime::config::system_environment;
+
+use crate::{
+    command_line::{OutputError, number},
+    node::{NodeError, NodeSettings},
+    service::ClusteredService,
+    testkit::{
+        replay::{RecordedLog, Replay},
+        testing::comparison::describe,
+    },
+};
+
+/// Run the service over the log of a member or a backup, and print each event with what the service sends.
+///
+/// The node may be running. Nothing is written, and nothing times out, so a debugger may stop the replay.
+#[derive(Debug, Args)]
+pub(super) struct ReplayFlags {
+    /// A directory with the subdirectories `cluster` and `archive`, such as DIR/node-0 after `dev --dir DIR`.
+    #[arg(
+        value_name = "DIR",
+        required_unless_present = "config",
+        conflicts_with = "config"
+    )]
+    dir: Option<PathBuf>,
+    /// The node's settings file. Run the command in the node's working directory.
+    #[arg(long, value_name = "FILE")]
+    config: Vec<PathBuf>,
+    /// Start from the snapshot at this log position. Default: the beginning of the log, or else the oldest
+    /// snapshot that the log continues.
+    #[arg(long, value_name = "POSITION", value_parser = number::<i64>(0..=i64::MAX as u64))]
+    snapshot: Option<i64>,
+    /// End with the event at this log position.
+    #[arg(long, value_name = "POSITION", value_parser = number::<i64>(0..=i64::MAX as u64))]
+    to: Option<i64>,
+}
+
+impl ReplayFlags {
+    pub(super) fn run(&self, service: impl ClusteredService) -> Result<ExitCode, NodeError> {
+        let mut replay = Replay::new(&self.open()?, service)?;
+        let mut out = BufWriter::new(io::stdout().lock());
+        let mut printed = Ok(());
+        while printed.is_ok()
+            && let Some(step) = replay.step()?
+        {
+            printed = writeln!(out, "{:>12}  {}", step.event.position, step.event).and_then(|()| {
+                let mut sent = step.outputs.iter().map(|it| describe(it, 0, false));
+                sent.try_for_each(|text| writeln!(out, "{:14}  sends {text}", ""))
+            });
+        }
+        let digest = replay.service().digest();
+        let digest = digest.map(|it| format!("the state's digest is {it:#018x}\n"));
+        let printed = printed.and_then(|()| out.write_all(digest.unwrap_or_default().as_bytes()));
+        match printed.and_then(|()| out.flush()) {
+            Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
+                Err(OutputError::from(error).into())
+            }
+            _ => Ok(ExitCode::SUCCESS),
+        }
+    }
+
+    fn open(&self) -> Result<RecordedLog, NodeError> {
+        let settings = match &self.dir {
+            Some(dir) => NodeSettings::default().with_data_dir(dir),
+            None => NodeSettings::load(&self.config, system_environment, &[])?,
+        };
+        let log = RecordedLog::open(&settings.cluster.context.dir, &settings.archive.storage.dir)?;
+        let oldest = || {
+            let mut usable = log.snapshots().into_iter();
+            usable.find(|at| log.ensure_kept(*at).is_ok() && log.ensure_kept(0).is_err())
+        };
+        let snapshot = self.snapshot.or_else(oldest);
+        let log = snapshot.into_iter().fold(log, RecordedLog::with_snapshot);
+        Ok(log.until_position(self.to.unwrap_or(i64::MAX)))
+    }
+}
