@@ -9,9 +9,11 @@
 //! | `cluster` | `cluster` | Clustered services, and a client for any Aeron cluster. Enables `driver` and `archive`. | `cluster::ClusteredService` |
 //! | `cluster` | `testing` | A test kit for your service | `testing::ServiceTest` |
 //! | `cluster` | `replay` | Runs your service over a recorded log, without a cluster | `replay::RecordedLog` |
+//! | `typed` | `typed` | Services and clients with your own types in place of bytes. Encoding, snapshots and digests follow from them. | `typed::Service` |
+//! | `main` | | The whole command line of a member | `Program` |
 //! | `cli` | `command_line` | Messages and exit statuses in the style of the `taranis` command. Depends on `clap`. | `command_line::CliOutput` |
 //!
-//! All features except `cli` are enabled by default. With no features, or with only `archive`, none
+//! All features except `typed`, `main` and `cli` are enabled by default. With no features, or with only `archive`, none
 //! of the cluster code is compiled. The `driver` feature compiles as much code as `cluster` does.
 //!
 //! The five programs below are complete and run without changes. Aeron's environment variables,
@@ -48,6 +50,11 @@
 #![doc = concat!("```no_run\n", include_str!("../examples/own_loop.rs"), "```")]
 #![warn(missing_docs)]
 
+#[cfg(feature = "typed")]
+pub mod typed;
+
+#[cfg(feature = "main")]
+pub use taranis_cluster::Program;
 #[cfg(feature = "cli")]
 pub use taranis_cluster::command_line;
 #[cfg(feature = "driver")]
@@ -97,6 +104,7 @@ pub mod cluster {
         codecs::{
             AdminResponseCode, CloseReason, ClusterTimeUnit, EventCode, log::NewLeadershipTermEvent,
         },
+        connection::*,
         diverged,
         members::Members,
         module, operator, rules,

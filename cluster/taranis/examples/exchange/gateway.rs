@@ -2,21 +2,20 @@
 
 use std::{error::Error, fs, io::ErrorKind, io::Write as _, path::Path, time::Duration};
 
-use taranis::cluster::{ClientEvent, ClusterClient, ClusterError};
-use taranis::{Now, client::SharedClient};
+use rustix::event::{PollFd, PollFlags, poll};
+use taranis::cluster::{ClientDriver, ClientEvent, ClusterError, client_of};
+use taranis::{Now, typed::encode};
 
-use super::{book::Order, check_driver, wait};
+use super::{ENDPOINTS, book::Order};
 
 const WINDOW: usize = 1_024;
 /// The example's orders arrive at this interval.
 const INTERVAL: Duration = Duration::from_micros(200);
 
 /// Sends orders until the cluster has `total` of them.
-pub fn run(
-    (shared, client): (SharedClient, ClusterClient),
-    id_file: &Path,
-    total: u64,
-) -> Result<(), Box<dyn Error>> {
+pub fn run(id_file: &Path, total: u64) -> Result<(), Box<dyn Error>> {
+    let driver = ClientDriver::find_or_start()?;
+    let (shared, client) = (driver.connect()?, client_of(ENDPOINTS)?);
     let mut client = match fs::read_to_string(id_file) {
         Ok(text) => client.resume(text.parse()?, WINDOW),
         Err(error) if error.kind() == ErrorKind::NotFound => client.with_window(WINDOW),
@@ -47,16 +46,22 @@ pub fn run(
                 return Ok(());
             }
             while *offered < total && due_ns <= now.mono_ns {
-                let order = Order::sample(*offered as i64 + 1).text();
-                if client.offer(order.as_bytes(), now).is_err() {
+                let order = encode(&Order::sample(*offered as i64 + 1))?;
+                if client.offer(&order, now).is_err() {
                     break;
                 }
                 (*offered, due_ns) = (*offered + 1, due_ns + INTERVAL.as_nanos() as i64);
             }
         }
-        check_driver(aeron)?;
-        let timeout = client.prepare_to_wait(aeron, now);
-        wait(client.descriptor()?, timeout.min(5 * INTERVAL))?;
+        if aeron.is_closed() {
+            return Err("the media driver is gone".into());
+        }
+        // An application would add its own sockets.
+        let timeout = client.prepare_to_wait(aeron, now).min(5 * INTERVAL);
+        let descriptor = PollFd::from_borrowed_fd(client.descriptor()?, PollFlags::IN);
+        rustix::io::retry_on_intr(|| {
+            poll(&mut [descriptor.clone()], timeout.try_into().ok().as_ref())
+        })?;
     }
 }
 

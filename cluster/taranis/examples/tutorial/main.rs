@@ -1,30 +1,68 @@
-//! A replicated key-value store.
+//! A replicated key-value store, and its client.
 
-mod client;
-mod member;
-mod store;
 #[cfg(test)]
 mod tests;
 
 use std::{env, error::Error, process::ExitCode};
 
-pub fn run(arguments: &[&str]) -> Result<(), Box<dyn Error>> {
-    match arguments {
-        ["member", id] => member::run(id),
-        ["snapshot", leader_id] => member::snapshot(leader_id),
-        ["send", requests @ ..] => client::run(requests),
-        _ => Err("usage: kv member ID | snapshot LEADER_ID | send KEY[=VALUE]...".into()),
+use serde::{Deserialize, Serialize};
+use taranis::Program;
+use taranis::cluster::{Query, QueryError, Rejection};
+use taranis::typed::{Client, Context, Service, Typed};
+
+const ENDPOINTS: &str = "0=127.0.0.1:9002,1=127.0.0.1:9102,2=127.0.0.1:9202";
+
+/// The state. A snapshot clones it, which takes no time with `imbl`.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct Store(imbl::HashMap<String, String>);
+
+#[derive(Serialize, Deserialize)]
+pub enum Request {
+    Set(String, String),
+    Delete(String),
+}
+
+impl Service for Store {
+    type Request = Request;
+    type Response = Option<String>;
+    type Query = String;
+    type Answer = Option<String>;
+    type Event = ();
+
+    /// Changes a key, and responds with its previous value.
+    fn apply(
+        &mut self,
+        _: &mut Context<'_, '_, Self>,
+        request: Request,
+    ) -> Result<Option<String>, Rejection> {
+        match request {
+            Request::Set(key, value) => Ok(self.0.insert(key, value)),
+            Request::Delete(key) => Ok(Some(self.0.remove(&key).ok_or("no such key")?)),
+        }
+    }
+
+    fn answer(&self, key: String, _: &Query<'_>) -> Result<Option<String>, QueryError> {
+        Ok(self.0.get(&key).cloned())
     }
 }
 
-fn main() -> ExitCode {
-    let arguments: Vec<String> = env::args().skip(1).collect();
-    let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-    match run(&arguments) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("error: {error}");
-            ExitCode::FAILURE
+pub fn run(arguments: &[String]) -> Result<ExitCode, Box<dyn Error>> {
+    let store = || Client::<Store>::connect(ENDPOINTS);
+    let value = match arguments {
+        [_, op, key] if op == "get" => store()?.query(key)?,
+        [_, op, key] if op == "delete" => store()?.request(&Request::Delete(key.into()))?,
+        [_, op, key, to] if op == "set" => {
+            store()?.request(&Request::Set(key.into(), to.into()))?
         }
-    }
+        _ => return Ok(Program::new(Typed::<Store>::default).run(arguments)),
+    };
+    println!("{value:?}");
+    Ok(ExitCode::SUCCESS)
+}
+
+fn main() -> ExitCode {
+    run(&env::args().collect::<Vec<_>>()).unwrap_or_else(|error| {
+        eprintln!("kv: {error}");
+        ExitCode::FAILURE
+    })
 }

@@ -1,27 +1,32 @@
 //! Tests of the store on three simulated members.
 
-use taranis::testing::{Failure, ServiceTest};
+use taranis::testing::Failure;
+use taranis::typed::{TestClient, Typed, encode, service_test};
 
-use super::store::Store;
+use super::{Request, Store};
 
 #[test]
 fn a_value_survives_the_leader() -> Result<(), Failure> {
-    ServiceTest::new(Store::default).run(|cluster| {
-        let client = cluster.connect()?;
-        cluster.request(client, "colour=red")?;
+    service_test(Typed::<Store>::default).run(|cluster| {
+        let client = TestClient::<Store>::connect(cluster)?;
+        client.request(cluster, &Request::Set("colour".into(), "red".into()))?;
         cluster.snapshot()?;
         let leader = cluster.leader()?;
         cluster.kill(leader)?;
-        assert_eq!(cluster.request(client, "colour")?, b"red");
+        assert_eq!(client.query(cluster, &"colour".into())?.unwrap(), "red");
         cluster.restart(leader)
     })
 }
 
 #[test]
 fn members_agree_whatever_fails() -> Result<(), Failure> {
-    let test = ServiceTest::new(Store::default).with_seeds(1..=3);
-    test.run_random(100, |rng| match rng.u8(..3) {
-        0 => "list".to_owned(),
-        _ => format!("{}={}", rng.char('a'..='j'), rng.u8(..)),
+    let test = service_test(Typed::<Store>::default).with_seeds(1..=3);
+    test.run_random(100, |rng| {
+        let key = rng.char('a'..='j').to_string();
+        let request = match rng.u8(..3) {
+            0 => Request::Delete(key),
+            _ => Request::Set(key, rng.u8(..).to_string()),
+        };
+        encode(&request).unwrap()
     })
 }

@@ -12,9 +12,10 @@ mod example;
 #[expect(dead_code, reason = "the test needs no hostnames")]
 mod hosts;
 
-use std::{env, fs, path::PathBuf};
+use std::{env, fs, path::PathBuf, process::ExitCode};
 
 use taranis::{
+    node::{NodeBuilder, NodeSettings},
     runtime::testing::{FreshDir, TIMEOUT, until},
     transport::counters::type_id,
 };
@@ -37,7 +38,15 @@ const LEADER: i64 = 2;
 #[ignore = "run by the test below, in a process of its own"]
 fn child() {
     let arguments = env::var(ARGUMENTS).unwrap();
-    example::run(&arguments.split(' ').collect::<Vec<_>>()).unwrap();
+    if arguments == "driver" {
+        let settings = NodeSettings::default().with_env().unwrap();
+        let mut builder = NodeBuilder::new().unwrap();
+        builder.add_driver(&settings).unwrap();
+        builder.run(&settings.process).unwrap().wait().unwrap();
+    }
+    let words = format!("exchange {arguments}");
+    let words: Vec<_> = words.split(' ').map(str::to_owned).collect();
+    assert_eq!(example::run(&words).unwrap(), ExitCode::SUCCESS);
 }
 
 struct Exchange {
@@ -106,7 +115,7 @@ impl Exchange {
             DRIVER => "driver",
             GATEWAY => "gateway caller.txt 1000000000",
             DROP_COPY => "drop-copy copy.txt",
-            _ => "member",
+            _ => "node",
         };
         self.start(at, arguments);
     }
@@ -205,7 +214,13 @@ fn every_order_is_applied_once_and_the_drop_copy_has_every_fill_once() {
         shm,
         disk,
     };
-    (0..=DROP_COPY).for_each(|at| exchange.start_again(at));
+    (0..=DRIVER).for_each(|at| exchange.start_again(at));
+    exchange.until("the clients' driver runs", |it| {
+        it.processes[DRIVER]
+            .counters(&it.driver_dir(DRIVER))
+            .is_some()
+    });
+    (GATEWAY..=DROP_COPY).for_each(|at| exchange.start_again(at));
     exchange.trade();
     let faults = env::var("TARANIS_EXCHANGE_FAULTS").map_or(5, |it| it.parse().unwrap());
     (0..faults).for_each(|round| exchange.inject(round));
@@ -223,6 +238,7 @@ fn every_order_is_applied_once_and_the_drop_copy_has_every_fill_once() {
     let mut book = Book::default();
     let expected: Vec<_> = (1..=committed)
         .flat_map(|id| book.submit(Order::sample(id)))
+        .map(|event| format!("{event:?}"))
         .collect();
     let read = |it: &Exchange| fs::read_to_string(it.disk.join("copy.txt")).unwrap();
     exchange.until("the drop copy is complete", |it| {

@@ -2,8 +2,10 @@
 
 mod clients;
 mod consumers;
+mod dev_cluster;
 mod excerpts;
 mod exchange;
+mod ledger;
 mod programs;
 mod reconnecting;
 mod released_paths;
@@ -13,4 +15,5 @@ mod settings_page;
 mod snippets;
 mod testing;
 mod tutorial;
+mod typed;
 mod upgrades;

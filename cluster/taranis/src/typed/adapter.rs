@@ -1,0 +1,251 @@
+//! Runs a typed service as a [`ClusteredService`], with the types of the version that is in force.
+
+use std::{marker::PhantomData, ops::RangeInclusive};
+
+use taranis_cluster::__private::last_snapshot_position;
+
+use super::{
+    decode,
+    digest::{self, SnapshotDigest},
+    encode_into,
+    service::{Context, Service},
+    snapshot,
+};
+use crate::cluster::{
+    ClientSession, CloseReason, Cluster, ClusteredService, NewLeadershipTermEvent, Query,
+    QueryError, Rejection, ServiceError, Snapshot, SnapshotReader,
+};
+
+/// A [`Service`] as a [`ClusteredService`]. Pass `Typed::<YourService>::default` to whatever makes services.
+///
+/// A request or query that does not decode is rejected.
+///
+/// Members compare a digest of the state, in which the order of maps and sets does not count. A state of up
+/// to 32 KiB is hashed about once per second. A larger one is hashed while each snapshot is written, so a
+/// difference shows after the next snapshot, or as soon as it changes a response or an event.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct Typed<S> {
+    state: S,
+    /// The service of the earlier versions, while one of them is in force. `state` is unused until then.
+    earlier: Option<Box<dyn Earlier<S>>>,
+    /// The lowest version, unless it is `S::VERSION`.
+    first_version: Option<u16>,
+    buffer: Vec<u8>,
+    snapshot_digest: SnapshotDigest,
+}
+
+/// A service whose state can be converted to an `S`.
+trait Earlier<S>: Send {
+    fn service(&self) -> &dyn ClusteredService;
+    fn service_mut(&mut self) -> &mut dyn ClusteredService;
+    fn convert(self: Box<Self>) -> S;
+}
+
+impl<P: Service, S, F: FnOnce(P) -> S + Send> Earlier<S> for (Typed<P>, F) {
+    fn service(&self) -> &dyn ClusteredService {
+        &self.0
+    }
+
+    fn service_mut(&mut self) -> &mut dyn ClusteredService {
+        &mut self.0
+    }
+
+    fn convert(self: Box<Self>) -> S {
+        let (typed, convert) = *self;
+        convert(typed.earlier.map_or(typed.state, Earlier::convert))
+    }
+}
+
+impl<S: Service> Typed<S> {
+    /// Adds the next version of the service, which has types of its own and a higher [`Service::VERSION`].
+    ///
+    /// Until an operator activates that version, the earlier types alone decide which requests are accepted
+    /// and how a snapshot is written, so that old and new builds agree. `convert` then makes the new state,
+    /// at the same log position on all members. A log that begins in the new version begins with its default.
+    ///
+    /// Clients are not converted. Those of the earlier version keep working if the types of the messages
+    /// have only gained variants at their ends.
+    pub fn then<N: Service>(self, convert: impl FnOnce(S) -> N + Send + 'static) -> Typed<N> {
+        const {
+            assert!(
+                N::VERSION > S::VERSION,
+                "the next service needs a higher VERSION"
+            )
+        };
+        Typed {
+            first_version: Some(*self.versions().start()),
+            earlier: Some(Box::new((self, convert))),
+            ..Typed::default()
+        }
+    }
+
+    /// Returns the state, or `None` while an earlier version is in force.
+    pub fn state(&self) -> Option<&S> {
+        self.earlier.is_none().then_some(&self.state)
+    }
+
+    /// Leaves the earlier versions out if a new log or a snapshot begins after them.
+    fn begin_in(&mut self, version: u16) {
+        self.earlier.take_if(|_| version >= S::VERSION);
+    }
+
+    #[inline]
+    fn on_event(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        session: Option<ClientSession>,
+        apply: impl FnOnce(&mut S, &mut Context<'_, '_, S>) -> Result<(), Rejection>,
+    ) -> Result<(), ServiceError> {
+        self.snapshot_digest
+            .on_event(last_snapshot_position(cluster));
+        let mut context = Context {
+            cluster,
+            session,
+            buffer: &mut self.buffer,
+            service: PhantomData,
+        };
+        Ok(apply(&mut self.state, &mut context)?)
+    }
+}
+
+/// Returns the result of the same call on the earlier service, if that is in force.
+macro_rules! defer {
+    ($this:ident . $service:ident () . $($call:tt)*) => {
+        if let Some(earlier) = defer!(@borrow $service $this) {
+            return earlier.$service().$($call)*;
+        }
+    };
+    (@borrow service $this:ident) => { &$this.earlier };
+    (@borrow service_mut $this:ident) => { &mut $this.earlier };
+}
+
+impl<S: Service> ClusteredService for Typed<S> {
+    #[inline]
+    fn on_session_message(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        session: Option<ClientSession>,
+        timestamp: i64,
+        message: &[u8],
+    ) -> Result<(), ServiceError> {
+        defer!(
+            self.service_mut()
+                .on_session_message(cluster, session, timestamp, message)
+        );
+        self.on_event(cluster, session, |state, context| {
+            let response = state.apply(context, decode(message)?)?;
+            if let Some(session) = session {
+                session.send(context.cluster, encode_into(&response, context.buffer)?)?;
+            }
+            Ok(())
+        })
+    }
+
+    fn on_session_open(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        session: ClientSession,
+        timestamp: i64,
+    ) -> Result<(), ServiceError> {
+        defer!(
+            self.service_mut()
+                .on_session_open(cluster, session, timestamp)
+        );
+        self.on_event(cluster, Some(session), S::on_session_open)
+    }
+
+    fn on_session_close(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        session: ClientSession,
+        timestamp: i64,
+        reason: CloseReason,
+    ) -> Result<(), ServiceError> {
+        defer!(
+            self.service_mut()
+                .on_session_close(cluster, session, timestamp, reason)
+        );
+        self.on_event(cluster, Some(session), |state, context| {
+            state.on_session_close(context, reason)
+        })
+    }
+
+    fn on_timer_event(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        id: i64,
+        timestamp: i64,
+    ) -> Result<(), ServiceError> {
+        defer!(self.service_mut().on_timer_event(cluster, id, timestamp));
+        self.on_event(cluster, None, |state, context| state.on_timer(context, id))
+    }
+
+    fn on_new_leadership_term_event(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        event: &NewLeadershipTermEvent,
+    ) -> Result<(), ServiceError> {
+        self.begin_in(cluster.version());
+        defer!(
+            self.service_mut()
+                .on_new_leadership_term_event(cluster, event)
+        );
+        self.on_event(cluster, None, |_, _| Ok(()))
+    }
+
+    fn on_version_change(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        previous: u16,
+    ) -> Result<(), ServiceError> {
+        if let Some(earlier) = self.earlier.take_if(|_| cluster.version() >= S::VERSION) {
+            self.state = earlier.convert();
+        }
+        defer!(self.service_mut().on_version_change(cluster, previous));
+        self.on_event(cluster, None, |_, _| Ok(()))
+    }
+
+    fn on_query(&self, query: &Query<'_>, answer: &mut Vec<u8>) -> Result<(), QueryError> {
+        defer!(self.service().on_query(query, answer));
+        let decoded = decode(query.bytes).map_err(QueryError::rejected)?;
+        encode_into(&self.state.answer(decoded, query)?, answer).map_err(QueryError::rejected)?;
+        Ok(())
+    }
+
+    fn on_take_snapshot(&mut self, cluster: &mut Cluster<'_>) -> Result<Snapshot, ServiceError> {
+        defer!(self.service_mut().on_take_snapshot(cluster));
+        let digest = self.snapshot_digest.on_snapshot(cluster.log_position());
+        snapshot::take(&self.state, digest)
+    }
+
+    fn on_load_snapshot(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        snapshot: &mut SnapshotReader<'_>,
+    ) -> Result<(), ServiceError> {
+        self.begin_in(cluster.version());
+        defer!(self.service_mut().on_load_snapshot(cluster, snapshot));
+        self.state = snapshot::load(cluster, snapshot)?;
+        Ok(())
+    }
+
+    fn may_consume(&self, encoded_principal: &[u8]) -> bool {
+        defer!(self.service().may_consume(encoded_principal));
+        self.state.may_consume(encoded_principal)
+    }
+
+    fn digest(&self) -> Option<u64> {
+        defer!(self.service().digest());
+        digest::of_small(&self.state).or_else(|| self.snapshot_digest.get())
+    }
+
+    fn digest_version(&self) -> u16 {
+        defer!(self.service().digest_version());
+        S::DIGEST_VERSION
+    }
+
+    fn versions(&self) -> RangeInclusive<u16> {
+        self.first_version.unwrap_or(S::VERSION)..=S::VERSION
+    }
+}

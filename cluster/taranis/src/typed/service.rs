@@ -1,0 +1,129 @@
+//! The trait of a typed service, and the handle that its functions receive.
+
+use std::{
+    marker::PhantomData,
+    ops::{Deref, DerefMut},
+};
+
+use serde::{Serialize, de::DeserializeOwned};
+
+use super::encode_into;
+use crate::cluster::{ClientSession, CloseReason, Cluster, Cursor, Query, QueryError, Rejection};
+
+/// The state of a replicated service, and the functions that change and read it. Run it as a
+/// [`Typed`](super::Typed).
+///
+/// A new cluster begins with the default value. What the functions do may depend only on the state, the
+/// arguments and the [`Context`], and not on a clock, random numbers or the order of a hash map.
+///
+/// A snapshot clones the state, which pauses the service, and then writes the clone in the background. Keep
+/// a large state in persistent collections, such as those of the crate `imbl`, whose clones share their
+/// data. The clone must not share anything that changes in place, as an `Arc<Mutex<_>>` does.
+///
+/// # Errors
+/// A [`Rejection`] refuses one event and stops nobody, so check a request before you change the state. `?`
+/// makes one of a `&str` or a `String`.
+#[expect(unused_variables, reason = "the names are documentation")]
+pub trait Service: Serialize + DeserializeOwned + Clone + Default + Send + 'static {
+    /// A message that changes the state, and goes through the log.
+    type Request: Serialize + DeserializeOwned;
+    /// The reply to a request.
+    type Response: Serialize + DeserializeOwned;
+    /// A message that only reads the state, or `()`.
+    type Query: Serialize + DeserializeOwned;
+    /// The reply to a query, or `()`.
+    type Answer: Serialize + DeserializeOwned;
+    /// A message in the output stream, or `()`.
+    type Event: Serialize + DeserializeOwned;
+
+    /// The [version](Cluster::version) from which these types and this logic are in force. See
+    /// [`Typed::then`](super::Typed::then).
+    const VERSION: u16 = 1;
+    /// Raise this in a build that keeps the format of the state, but replaces a collection by one of
+    /// another type. Members compare only digests of the same version.
+    const DIGEST_VERSION: u16 = 0;
+
+    /// Applies a committed request. The response goes to the client that has sent it.
+    fn apply(
+        &mut self,
+        context: &mut Context<'_, '_, Self>,
+        request: Self::Request,
+    ) -> Result<Self::Response, Rejection>;
+
+    /// Answers a query, on one member. `origin` says who has asked, and at which place in the log.
+    fn answer(&self, query: Self::Query, origin: &Query<'_>) -> Result<Self::Answer, QueryError> {
+        Err(QueryError::Unsupported)
+    }
+
+    /// Called when a [timer](Cluster::schedule_timer) expires.
+    fn on_timer(&mut self, context: &mut Context<'_, '_, Self>, id: i64) -> Result<(), Rejection> {
+        Ok(())
+    }
+
+    /// Called when the session in `context` has opened.
+    fn on_session_open(&mut self, context: &mut Context<'_, '_, Self>) -> Result<(), Rejection> {
+        Ok(())
+    }
+
+    /// Called when the session in `context` has closed.
+    fn on_session_close(
+        &mut self,
+        context: &mut Context<'_, '_, Self>,
+        reason: CloseReason,
+    ) -> Result<(), Rejection> {
+        Ok(())
+    }
+
+    /// Returns whether a client with this principal may consume the output stream.
+    fn may_consume(&self, encoded_principal: &[u8]) -> bool {
+        true
+    }
+}
+
+/// What a service can do during one event. It dereferences to the [`Cluster`], which has the time, the
+/// timers and the sessions.
+#[non_exhaustive]
+pub struct Context<'a, 'c, S> {
+    pub(super) cluster: &'a mut Cluster<'c>,
+    pub(super) session: Option<ClientSession>,
+    pub(super) buffer: &'a mut Vec<u8>,
+    pub(super) service: PhantomData<fn() -> S>,
+}
+
+impl<S: Service> Context<'_, '_, S> {
+    /// Returns the client that has caused the event. A timer and an [offer](Self::offer) have none.
+    pub const fn session(&self) -> Option<ClientSession> {
+        self.session
+    }
+
+    /// Appends an event to the output stream, and returns the cursor after it.
+    ///
+    /// # Errors
+    /// Fails like [`Cluster::publish`], or if the event cannot be encoded.
+    #[inline]
+    pub fn publish(&mut self, event: &S::Event) -> Result<Cursor, Rejection> {
+        Ok(self.cluster.publish(encode_into(event, self.buffer)?)?)
+    }
+
+    /// Sends a request through the log to this service. Its response goes nowhere.
+    ///
+    /// # Errors
+    /// Fails like [`Cluster::offer`], or if the request cannot be encoded.
+    pub fn offer(&mut self, request: &S::Request) -> Result<i64, Rejection> {
+        Ok(self.cluster.offer(encode_into(request, self.buffer)?)?)
+    }
+}
+
+impl<'c, S> Deref for Context<'_, 'c, S> {
+    type Target = Cluster<'c>;
+
+    fn deref(&self) -> &Cluster<'c> {
+        self.cluster
+    }
+}
+
+impl<'c, S> DerefMut for Context<'_, 'c, S> {
+    fn deref_mut(&mut self) -> &mut Cluster<'c> {
+        self.cluster
+    }
+}

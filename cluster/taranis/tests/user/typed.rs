@@ -1,0 +1,371 @@
+//! Tests of typed services: their versions, digests and snapshots.
+#![expect(
+    clippy::disallowed_types,
+    reason = "users keep their state in hash maps"
+)]
+
+use std::{
+    cell::Cell,
+    collections::{HashMap, HashSet},
+    time::Duration,
+};
+
+use serde::{Deserialize, Serialize, Serializer};
+use taranis::{
+    cluster::{ClusteredService as _, Query, QueryError, Rejection},
+    testing::{Failure, FailureKind, ServiceTest, TestCluster},
+    typed::{Context, Service, TestClient, Typed, decode, encode, service_test},
+};
+
+/// Implements a service without queries and events.
+macro_rules! service {
+    ($name:ty, $request:ty => $response:ty, |$this:ident, $context:pat, $it:pat_param| $body:expr $(, $more:item)*) => {
+        impl Service for $name {
+            type Request = $request;
+            type Response = $response;
+            type Query = ();
+            type Answer = ();
+            type Event = ();
+
+            fn apply(&mut self, $context: &mut Context<'_, '_, Self>, $it: $request) -> Result<$response, Rejection> {
+                let $this = self;
+                $body
+            }
+
+            $($more)*
+        }
+    };
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Groups(HashMap<u8, HashSet<u8>>);
+
+service!(Groups, (u8, u8) => usize, |this, _, (group, member)| {
+    this.0.entry(group).or_default().insert(member);
+    Ok(this.0.len())
+});
+
+#[test]
+fn members_with_hash_maps_agree_through_snapshots_and_faults() -> Result<(), Failure> {
+    let test = service_test(Typed::<Groups>::default);
+    test.run_random(100, |rng| encode(&(rng.u8(..20), rng.u8(..))).unwrap())
+}
+
+#[test]
+fn a_request_that_does_not_decode_is_rejected_with_the_reason() -> Result<(), Failure> {
+    service_test(Typed::<Groups>::default).run(|cluster| {
+        let client = TestClient::<Groups>::connect(cluster)?;
+        for (bytes, reason) in [
+            (&[][..], "end too early"),
+            (&[1], "end too early"),
+            (&[1, 2, 3], "1 are left over"),
+        ] {
+            let text = cluster.request(client.0, bytes).unwrap_err().to_string();
+            assert!(
+                text.contains("are not a `(u8, u8)`") && text.contains(reason),
+                "{text}"
+            );
+        }
+        assert_eq!(client.request(cluster, &(1, 2))?, 1);
+        Ok(())
+    })
+}
+
+/// Keeps the order of a hash set in a list, and never shows it to a client.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Leaky(Vec<u32>);
+
+service!(Leaky, u32 => (), |this, _, count| {
+    this.0.extend((0..count).collect::<HashSet<_>>());
+    Ok(())
+});
+
+#[test]
+fn a_difference_in_the_state_alone_is_found_at_once_or_after_a_snapshot() {
+    for (count, needs_snapshot) in [(50, false), (40_000, true)] {
+        let run = |takes_snapshot| {
+            service_test(Typed::<Leaky>::default).run(|cluster| {
+                TestClient::<Leaky>::connect(cluster)?.request(cluster, &count)?;
+                if takes_snapshot {
+                    cluster.snapshot()?;
+                }
+                cluster.connect().map(drop)
+            })
+        };
+        assert_eq!(run(false).is_ok(), needs_snapshot, "{count}");
+        assert_eq!(
+            run(true).unwrap_err().kind(),
+            FailureKind::NonDeterminism,
+            "{count}"
+        );
+    }
+}
+
+thread_local! {
+    /// The number of values that have been serialized, and cloned.
+    static COUNTS: Cell<(usize, usize)> = const { Cell::new((0, 0)) };
+}
+
+#[derive(Deserialize)]
+struct Counted(u32);
+
+impl Serialize for Counted {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        COUNTS.set((COUNTS.get().0 + 1, COUNTS.get().1));
+        self.0.serialize(serializer)
+    }
+}
+
+impl Clone for Counted {
+    fn clone(&self) -> Self {
+        COUNTS.set((COUNTS.get().0, COUNTS.get().1 + 1));
+        Self(self.0)
+    }
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Large(imbl::OrdMap<u32, Counted>);
+
+service!(Large, u32 => u64, |this, _, count| {
+    let length = this.0.len() as u32;
+    this.0.extend((length..length + count).map(|key| (key, Counted(key))));
+    Ok(this.0.values().map(|it| u64::from(it.0)).sum())
+});
+
+#[test]
+fn a_large_state_is_walked_only_for_a_snapshot_and_never_copied() -> Result<(), Failure> {
+    const COUNT: u32 = 50_000;
+    service_test(Typed::<Large>::default).run(|cluster| {
+        let client = TestClient::<Large>::connect(cluster)?;
+        let sum = client.request(cluster, &COUNT)?;
+        COUNTS.take();
+        for _ in 0..3 {
+            cluster.run_for(Duration::from_secs(1))?;
+            client.request(cluster, &0)?;
+        }
+        assert_eq!(COUNTS.take(), (0, 0));
+        cluster.snapshot()?;
+        // Each of three members writes and hashes it once.
+        assert_eq!(COUNTS.take(), (6 * COUNT as usize, 0));
+        for member in 0..3 {
+            cluster.kill(member)?;
+            cluster.restart(member)?;
+            assert_eq!(client.request(cluster, &0)?, sum);
+        }
+        Ok(())
+    })
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(untagged)]
+enum Untagged {
+    Number(u32),
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Sparse {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value: Option<u32>,
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Flattened {
+    #[serde(flatten)]
+    rest: HashMap<String, u32>,
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Unreadable(Vec<u8>, Vec<Untagged>, Vec<Sparse>, Vec<Flattened>);
+
+service!(Unreadable, (usize, u8) => (), |this, _, (padding, kind)| {
+    this.0.resize(padding, 0);
+    match kind {
+        0 => this.1.push(Untagged::Number(1)),
+        1 => this.2.push(Sparse::default()),
+        _ => this.3.push(Flattened::default()),
+    }
+    Ok(())
+});
+
+#[test]
+fn a_state_that_postcard_cannot_read_fails_its_snapshot() {
+    for request in [(0, 0), (0, 1), (0, 2), (100_000, 1), (100_000, 2)] {
+        let failure = service_test(Typed::<Unreadable>::default).run(|cluster| {
+            TestClient::<Unreadable>::connect(cluster)?.request(cluster, &request)?;
+            cluster.snapshot()
+        });
+        let text = failure.unwrap_err().to_string();
+        assert!(
+            text.contains("postcard supports none of"),
+            "{request:?}: {text}"
+        );
+    }
+}
+
+mod v1 {
+    use super::*;
+
+    #[derive(Clone, Default, Serialize, Deserialize)]
+    pub struct Total(pub u32);
+
+    #[derive(Serialize, Deserialize)]
+    pub enum Request {
+        Add(u32),
+    }
+
+    service!(Total, Request => u32, |this, _, Request::Add(amount)| {
+        this.0 += amount;
+        Ok(this.0)
+    });
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct History<const VERSION: u16>(Vec<u32>);
+
+#[derive(Serialize, Deserialize)]
+enum Request {
+    Add(u32),
+    Undo,
+}
+
+impl<const VERSION: u16> Service for History<VERSION> {
+    type Request = Request;
+    type Response = u32;
+    type Query = ();
+    type Answer = Vec<u32>;
+    type Event = ();
+    const VERSION: u16 = VERSION;
+
+    fn apply(&mut self, _: &mut Context<'_, '_, Self>, request: Request) -> Result<u32, Rejection> {
+        match request {
+            Request::Add(amount) => self.0.push(amount),
+            Request::Undo => _ = self.0.pop(),
+        }
+        Ok(self.0.iter().sum())
+    }
+
+    fn answer(&self, (): (), _: &Query<'_>) -> Result<Vec<u32>, QueryError> {
+        Ok(self.0.clone())
+    }
+}
+
+fn new_build() -> Typed<History<2>> {
+    Typed::<v1::Total>::default().then(|old| History(vec![old.0]))
+}
+
+fn restart_all(cluster: &mut TestCluster) -> Result<(), Failure> {
+    (0..3).try_for_each(|member| cluster.kill(member))?;
+    (0..3).try_for_each(|member| cluster.restart(member))
+}
+
+#[test]
+fn requests_and_snapshots_follow_the_version_of_the_cluster_and_not_the_build()
+-> Result<(), Failure> {
+    let old_build = Typed::<v1::Total>::default;
+    // The bytes of the snapshots are compared too.
+    ServiceTest::new(old_build).run(|cluster| {
+        let (old, new) = (
+            TestClient::<v1::Total>::connect(cluster)?,
+            TestClient::<History<2>>::connect(cluster)?,
+        );
+        assert_eq!(old.request(cluster, &v1::Request::Add(5))?, 5);
+        for member in 0..3 {
+            cluster.restart_with(member, new_build)?;
+            assert_eq!(
+                new.request(cluster, &Request::Undo).unwrap_err().kind(),
+                FailureKind::Client
+            );
+            new.request(cluster, &Request::Add(1))?;
+            cluster.snapshot()?;
+        }
+        cluster.restart_with(0, old_build)?;
+        assert_eq!(old.request(cluster, &v1::Request::Add(2))?, 10);
+        cluster.restart_with(0, new_build)?;
+
+        cluster.activate(2)?;
+        assert_eq!(old.request(cluster, &v1::Request::Add(3))?, 13);
+        restart_all(cluster)?;
+        assert_eq!(new.query(cluster, &())?, [10, 3]);
+        cluster.snapshot()?;
+        cluster.upgrade(Typed::<History<2>>::default)?;
+        assert_eq!(new.request(cluster, &Request::Undo)?, 10);
+        Ok(())
+    })
+}
+
+#[test]
+fn an_activation_converts_through_the_versions_that_it_leaves_out() -> Result<(), Failure> {
+    let build = || new_build().then(|old| History::<4>([old.0, vec![4]].concat()));
+    assert_eq!(build().versions(), 1..=4);
+    for steps in [&[4][..], &[2, 3, 4]] {
+        service_test(build).run(|cluster| {
+            let client = TestClient::<History<4>>::connect(cluster)?;
+            client.request(cluster, &Request::Add(7))?;
+            for version in steps {
+                cluster.snapshot()?;
+                restart_all(cluster)?;
+                cluster.activate(*version)?;
+            }
+            assert_eq!(client.query(cluster, &())?, [7, 4]);
+            Ok(())
+        })?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_log_that_begins_in_a_later_version_is_not_converted() -> Result<(), Failure> {
+    service_test(Typed::<History<2>>::default).run(|cluster| {
+        let client = TestClient::<History<2>>::connect(cluster)?;
+        client.request(cluster, &Request::Add(7))?;
+        cluster.upgrade(new_build)?;
+        assert_eq!(client.query(cluster, &())?, [7]);
+        Ok(())
+    })
+}
+
+#[test]
+fn a_changed_state_without_a_new_version_is_refused_with_advice() {
+    let failure = service_test(Typed::<v1::Total>::default).run(|cluster| {
+        TestClient::<v1::Total>::connect(cluster)?.request(cluster, &v1::Request::Add(5))?;
+        cluster.snapshot()?;
+        cluster.upgrade(Typed::<History<1>>::default)
+    });
+    let text = failure.unwrap_err().to_string();
+    assert!(text.contains("add the new one with Typed::then"), "{text}");
+}
+
+/// Sends itself a request when its timer expires, and counts sessions and those requests.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Alarm([u8; 3]);
+
+service!(Alarm, () => [u8; 3], |this, context, ()| {
+    this.0[2] += u8::from(context.session().is_none());
+    Ok(this.0)
+},
+fn on_session_open(&mut self, context: &mut Context<'_, '_, Self>) -> Result<(), Rejection> {
+    self.0[0] += 1;
+    let (id, deadline) = (context.session().ok_or("no session")?.id(), context.time() + 100);
+    Ok(context.schedule_timer(id, deadline).map(drop)?)
+},
+fn on_session_close(&mut self, _: &mut Context<'_, '_, Self>, _: taranis::cluster::CloseReason) -> Result<(), Rejection> {
+    self.0[1] += 1;
+    Ok(())
+},
+fn on_timer(&mut self, context: &mut Context<'_, '_, Self>, _: i64) -> Result<(), Rejection> {
+    context.offer(&()).map(drop)
+});
+
+#[test]
+fn sessions_timers_and_offers_reach_a_typed_service() -> Result<(), Failure> {
+    service_test(Typed::<Alarm>::default).run(|cluster| {
+        let (first, second) = (cluster.connect()?, cluster.connect()?);
+        cluster.close(first)?;
+        cluster.run_for(Duration::from_secs(1))?;
+        assert_eq!(
+            decode::<[u8; 3]>(&cluster.request(second, [])?).unwrap(),
+            [2, 1, 2]
+        );
+        Ok(())
+    })
+}
