@@ -1,7 +1,7 @@
 //! Builds JSON with `serde_json`, in the form that scripts know: keys stay in the given order, and
 //! numbers have a fixed count of decimals.
 
-use serde_core::{Serialize, Serializer};
+use serde::{Serialize, Serializer};
 use serde_json::value::{RawValue, to_raw_value};
 
 /// An encoded JSON value.

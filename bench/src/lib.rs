@@ -26,6 +26,7 @@ mod load;
 mod measured;
 mod pair;
 pub mod part;
+mod pauses;
 mod picture;
 mod report;
 mod rig;

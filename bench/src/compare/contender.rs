@@ -84,6 +84,7 @@ impl Contender {
         let (client, servers) = used.split_last().unwrap_or((&None, &[]));
         let all: Vec<_> = servers.iter().copied().flatten().collect();
         let cost = Cost {
+            pauses: None,
             servers_ns: (!all.is_empty()).then(|| all.iter().sum::<f64>() / messages),
             client_ns: client.map(|ns| ns / messages),
             shares: all.iter().map(|ns| ns / elapsed_ns as f64).collect(),

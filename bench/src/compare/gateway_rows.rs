@@ -29,6 +29,17 @@ pub(super) const WINDOW_FLOOD: Row = row(
 )
 .with_targets("with_window", &[Target(Rate, AtLeast(0.9), The(Reference))]);
 
+pub(super) const TYPED_FLOOD: Row = row(
+    "typed-flood",
+    "cluster, 32 B, flood with a window, to a typed service",
+    "throughput access=gateway case=typed size=32 steady_ms=1000",
+    &[reference(
+        "taranis with bytes",
+        "throughput access=gateway case=untyped size=32 steady_ms=1000",
+    )],
+)
+.with_targets("typed", &[Target(Rate, AtLeast(0.85), The(Reference))]);
+
 pub(super) const SLOW_CLIENT: Row = row(
     "slow-client",
     "cluster, 32 B, 1,000/s, beside a client that does not read",

@@ -5,7 +5,7 @@ use super::{
     sample::{Kind, Sample, merged},
     system::Entrant,
 };
-use crate::{error::BenchError, picture::Curve};
+use crate::{error::BenchError, pauses::Pauses, picture::Curve};
 
 /// The column of the results table that a system under test belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -56,6 +56,8 @@ pub(super) struct Cost {
     pub(super) client_ns: Option<f64>,
     /// The CPU usage of each server, as a fraction of one core.
     pub(super) shares: Vec<f64>,
+    /// The pauses of the machine, if they were watched.
+    pub(super) pauses: Option<Pauses>,
 }
 
 /// The measurements of one system in one scenario.
@@ -122,6 +124,11 @@ impl Entry {
 
     pub(super) fn kind(&self) -> Option<Kind> {
         self.samples.first().map(|(sample, _)| sample.kind)
+    }
+
+    pub(super) fn pauses(&self) -> Option<Pauses> {
+        let pauses = self.samples.iter().filter_map(|(_, cost)| cost.pauses);
+        pauses.reduce(Pauses::and)
     }
 
     pub(super) fn cost(&self, of: impl Fn(&Cost) -> Option<f64>) -> Option<f64> {

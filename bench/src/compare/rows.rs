@@ -180,7 +180,7 @@ const NO_OTHER_SESSION: &[Entrant] = &[Entrant {
 pub(super) const SPINNING: &str = "invoked, spinning";
 
 /// All scenarios.
-pub(super) static ROWS: [Row; 68] = [
+pub(super) static ROWS: [Row; 69] = [
     Row::new(
         "udp-1344",
         "UDP, 1,344 B",
@@ -464,6 +464,7 @@ pub(super) static ROWS: [Row; 68] = [
     gateways::OUTPUT_LIVE,
     gateways::OUTPUT_CATCH_UP,
     gateways::OUTPUT_CONSUMERS,
+    gateways::TYPED_FLOOD,
     Row::new(
         "cluster-cpu-idle",
         "CPU of a node without messages",

@@ -21,7 +21,7 @@ use super::{
     system::{Entrant, System},
     table,
 };
-use crate::{error::BenchError, rig};
+use crate::{error::BenchError, pauses::PauseWatch, rig};
 
 /// The default durations of a measurement's warm-up and steady phase.
 const DEFAULT_DURATIONS: &str = "warmup_ms=250 steady_ms=500";
@@ -228,7 +228,13 @@ impl<'a> Session<'a> {
         }
         match pass {
             Pass::Measure => {
-                let (sample, cost) = match row.metric {
+                let mut watch = None;
+                let (sample, mut cost) = match row.metric {
+                    // The watching threads would show in latencies of microseconds.
+                    Metric::Result if matches!(row.stage, Stage::Cluster(_)) => {
+                        let on_steady = &mut || watch = Some(PauseWatch::start(0));
+                        contender.measure(&command, timeout, on_steady)?
+                    }
                     Metric::Outage if entrant.column != Column::Machine => {
                         contender.measure_outage(&command, timeout)?
                     }
@@ -239,6 +245,7 @@ impl<'a> Session<'a> {
                     )?,
                     _ => contender.measure(&command, timeout, &mut || {})?,
                 };
+                cost.pauses = watch.and_then(PauseWatch::finish);
                 let (sample, cost) = match row.metric {
                     Metric::Cpu => sample.of_shares(cost),
                     _ => (sample, cost),

@@ -53,6 +53,7 @@ pub(super) fn costs(outcomes: &[Outcome]) -> String {
         "servers' CPU per message",
         "client's",
         "system calls per 1,000",
+        "the machine's pauses",
     ];
     let mut rows = vec![heads.map(str::to_owned)];
     for outcome in outcomes {
@@ -72,6 +73,7 @@ pub(super) fn costs(outcomes: &[Outcome]) -> String {
                 entry
                     .system_calls
                     .map_or_else(dash, |calls| format!("{calls:.1}")),
+                entry.pauses().map_or_else(dash, |it| it.to_string()),
             ]);
             title = "";
         }
@@ -179,6 +181,10 @@ fn entry_json(entry: &Entry) -> Json {
         ("servers_cpu_ns", entry.cost(|cost| cost.servers_ns)),
         ("client_cpu_ns", entry.cost(|cost| cost.client_ns)),
         ("system_calls_per_1000", entry.system_calls),
+        (
+            "machine_paused_ns",
+            entry.pauses().map(|it| it.total_ns as f64),
+        ),
     ];
     json::object(figures.chain(costs.map(|(name, value)| (name, json::fixed(value, 2)))))
 }

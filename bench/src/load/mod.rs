@@ -27,6 +27,7 @@ use self::{
 use crate::{
     error::BenchError,
     hgrm,
+    pauses::{PauseWatch, Pauses},
     settings::{IDLE_NAMES, MESSAGE_MIN, idle_strategy},
 };
 
@@ -75,6 +76,24 @@ struct Measured {
     summary: Summary,
     /// The times of the first responses of new leaders, from the start of the measurement.
     leader_changes: Vec<u64>,
+    pauses: Option<Pauses>,
+}
+
+/// Says how much of the tail is due to this machine.
+fn pauses(results: &[Measured]) -> String {
+    let line = |it: &Measured| {
+        Some(format!(
+            "  at {}/s: {}\n",
+            grouped(it.step.schedule().rate),
+            it.pauses?
+        ))
+    };
+    match results.iter().map(line).collect::<Option<String>>() {
+        Some(lines) => format!("Pauses of this whole machine, of over 5 ms:\n{lines}"),
+        None => {
+            "This machine's own pauses were not measured, which needs CAP_SYS_NICE.\n".to_owned()
+        }
+    }
 }
 
 fn duration(text: &str) -> Result<u64, &'static str> {
@@ -118,6 +137,7 @@ impl Load {
         })?;
         if !results.is_empty() {
             cli.print(&self.table(&results))?;
+            cli.print_info(&pauses(&results));
             self.write_files(&results)?;
         }
         ended
@@ -153,13 +173,16 @@ impl Load {
         let log = self.out.as_ref().map(|folder| folder.join(name));
         let mut intervals = Intervals::start(log, schedule.warmup_ns)?;
         let (mut step, mut leader_changes) = (Step::new(schedule), Vec::new());
+        let watch = PauseWatch::start(schedule.warmup_ns);
         let sent = sender.run(&mut step, &mut intervals, &mut leader_changes);
+        let pauses = watch.finish();
         let summary = intervals.finish()?;
         if sent.is_ok() || !summary.all.histogram().is_empty() {
             results.push(Measured {
                 step,
                 summary,
                 leader_changes,
+                pauses,
             });
         }
         sent

@@ -1,12 +1,14 @@
 //! The service and the clients of the measurements with a window, with queued responses, and with an
 //! output stream.
 
+use serde::{Deserialize, Serialize};
+use taranis::typed::{Context, Service, Typed};
 use taranis_cluster::{
     __private::Echo,
     client::{ClientEvent, ClusterClient, ClusterContext, Consumer, Cursor, QueryOptions},
     service::{
-        ClientSession, Cluster, ClusteredService, Query, QueryError, ServiceError, Snapshot,
-        SnapshotReader, SnapshotWriter,
+        ClientSession, Cluster, ClusteredService, Query, QueryError, Rejection, ServiceError,
+        Snapshot, SnapshotReader, SnapshotWriter,
     },
 };
 use taranis_runtime::clock::Now;
@@ -22,6 +24,7 @@ const SEND: u8 = 1;
 const PUBLISH: u8 = 2;
 /// Responds as the plain flood does. That flood has no window, so it would overflow a queue.
 const ECHO: u8 = 4;
+const TYPED: u8 = 8;
 /// The query for the end of the output stream.
 const END: &[u8] = b"end";
 const MEMBERS: i32 = 3;
@@ -31,8 +34,27 @@ const WINDOW: usize = 1 << 16;
 const FILLING: [u8; 1_024] = [MARK | SEND; 1_024];
 const FILLING_COUNT: usize = 64;
 
-/// [`Echo`], which also queues or publishes the messages that ask for it.
-pub(super) struct MarkedEcho;
+/// [`Echo`], which also queues, publishes or decodes the messages that ask for it.
+#[derive(Default)]
+pub(super) struct MarkedEcho(Typed<TypedEcho>);
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct TypedEcho;
+
+/// The fields as which a message of 32 bytes is read. They encode to the same bytes.
+type Order = ([u8; 17], u64, i64, u32, u8, [u16; 11]);
+
+impl Service for TypedEcho {
+    type Request = Order;
+    type Response = Order;
+    type Query = ();
+    type Answer = ();
+    type Event = ();
+
+    fn apply(&mut self, _: &mut Context<'_, '_, Self>, order: Order) -> Result<Order, Rejection> {
+        Ok(order)
+    }
+}
 
 impl ClusteredService for MarkedEcho {
     #[inline]
@@ -48,6 +70,10 @@ impl ClusteredService for MarkedEcho {
         };
         if let Some(session) = session.filter(|_| kind & SEND != 0) {
             session.send(cluster, message)?;
+        }
+        if kind & TYPED != 0 {
+            self.0
+                .on_session_message(cluster, session, timestamp, message)?;
         }
         if kind & PUBLISH != 0 {
             cluster.publish(message)?;
@@ -113,14 +139,15 @@ impl Gateways {
     pub(super) fn new(case: &str, context: ClusterContext) -> Result<Self, BenchError> {
         let (kind, counts) = match case {
             "window" => (0, (0, 0)),
-            "send" | "slow-client" => (MARK | SEND, (0, 0)),
+            "typed" => (MARK | TYPED, (0, 0)),
+            "send" | "slow-client" | "untyped" => (MARK | SEND, (0, 0)),
             "publish" | "catch-up" => (MARK | ECHO | PUBLISH, (0, 0)),
             "consumer" => (MARK | PUBLISH, (1, 1)),
             "consumers" => (MARK | ECHO | PUBLISH, (50, 40)),
             _ => return Err(BenchError::Settings(format!("unknown case {case:?}"))),
         };
         let mut sender = client(&context, 0, false)?;
-        if case == "window" {
+        if matches!(case, "window" | "typed" | "untyped") {
             sender = sender.with_window(WINDOW);
         }
         sender.begin_query(QueryOptions::default(), END, Now::read());

@@ -73,7 +73,7 @@ pub fn take(part: &str, arguments: &[String]) -> Result<(), BenchError> {
                 sync_level: sync_level.parse().map_err(|_| refused())?,
             };
             let service: Box<dyn ClusteredService> = match part {
-                "node" => Box::new(gateways::MarkedEcho),
+                "node" => Box::new(gateways::MarkedEcho::default()),
                 _ => Box::new(Auction::new()),
             };
             servers::node(&site(aeron_dir, dir), membership, service)
