@@ -1,5 +1,6 @@
 # The number of pods. After raising it, add the new members with `taranis cluster add`. Before
-# lowering it, remove the last ones with `taranis cluster remove`.
+# lowering it, remove the last ones with `taranis cluster remove`. Never roll a change of it back
+# with Helm: a rollback skips the chart's checks, and can delete the pods of a majority.
 members: 3
 
 # Build the image from cluster/deploy/Containerfile, and push it where your cluster can pull it.
