@@ -23,6 +23,9 @@ pub(crate) struct CommitPacing {
     /// The amount of committed log that is announced however recent the last message is. Otherwise a
     /// cluster could commit only one window per interval.
     urgent_bytes: i64,
+    /// The position of the last snapshot request. Its commit is sent at once, so that the members pause
+    /// together. A leader whose service pauses its thread could not send it until afterwards.
+    pub(super) snapshot_position: i64,
 }
 
 impl Default for CommitPacing {
@@ -31,6 +34,7 @@ impl Default for CommitPacing {
             gap_ns: 1_000_000,
             hold_ns: 0,
             urgent_bytes: URGENT_BYTES_MAX,
+            snapshot_position: 0,
         }
     }
 }
@@ -45,6 +49,7 @@ impl CommitPacing {
             gap_ns: interval_ns / 10,
             hold_ns: interval_ns,
             urgent_bytes: URGENT_BYTES_MAX,
+            snapshot_position: 0,
         }
     }
 
@@ -58,7 +63,9 @@ impl CommitPacing {
     pub(super) fn deadline_ns(self, leading: &Leading) -> Option<i64> {
         let held = leading.held?;
         let ahead = held.position - leading.announced_commit;
-        let Some(sent_ns) = leading.committed_ns.filter(|_| ahead < self.urgent_bytes) else {
+        let is_urgent = ahead >= self.urgent_bytes
+            || (leading.announced_commit + 1..=held.position).contains(&self.snapshot_position);
+        let Some(sent_ns) = leading.committed_ns.filter(|_| !is_urgent) else {
             return Some(held.since_ns);
         };
         let hold_ns = if ahead < HELD_BYTES_MAX {

@@ -174,7 +174,7 @@ pub struct Common {
     pub(crate) called: Option<TransferVote>,
     /// The end position of the `NewLeadershipTermEvent` of the last term that this node led.
     pub(super) term_event_end: Option<i64>,
-    commit_pacing: CommitPacing,
+    pub(super) commit_pacing: CommitPacing,
     pub(crate) gracefully_closed_leader: Option<usize>,
     pub(super) suspicion: Option<super::refusals::Suspicion>,
     /// The index of the last leader, if it has stepped down and is canvassing.

@@ -44,6 +44,8 @@ pub(crate) enum ExecutorInput<'a> {
     },
     /// The leader has just appended to its log, so its followers are about to be woken.
     LogAppended,
+    /// The leader has appended a snapshot request that ends at this position.
+    SnapshotAppended(i64),
     /// The machine of this member's leader has refused a datagram.
     Refused,
     /// The member cannot replay its log, and leaves the election that it is in (09 §19.4 V).
@@ -123,6 +125,9 @@ fn transition_any(
         }
         ExecutorInput::Refused => {
             refusals::on_refusal(&state, &mut StepContext { common, facts, out });
+        }
+        ExecutorInput::SnapshotAppended(position) => {
+            common.commit_pacing.snapshot_position = position
         }
         ExecutorInput::LogAppended => {
             if let State::Closed(Closed::Leader(leading)) = &mut state {

@@ -7,7 +7,10 @@ use taranis_runtime::{clock::Now, retry_backoff::RetryBackoff};
 
 use super::outcome::{OrderOutcome, PendingCommand};
 use crate::{
-    consensus::codecs::{ClusterAction, log::ClusterActionRequest},
+    consensus::{
+        codecs::{ClusterAction, log::ClusterActionRequest},
+        election::ExecutorInput,
+    },
     module::{
         component::{Component, Create, Due, needs},
         control::Activity,
@@ -291,6 +294,11 @@ impl Commands {
             });
         };
         let log_position = log.append_cluster_action(timestamp, action, flags)?;
+        if action == ClusterAction::Snapshot {
+            needs
+                .outbox
+                .submit(ExecutorInput::SnapshotAppended(log_position));
+        }
         self.before.retain(|(at, _)| *at > committed);
         self.before.push_back((log_position, needs.control.state()));
         Ok(At {

@@ -38,6 +38,30 @@ fn followers_get_commit_positions_at_the_configured_interval() {
     );
 }
 
+/// Otherwise the followers would begin to pause only after the leader's pause.
+#[test]
+fn the_commit_of_a_snapshot_request_is_not_held_back() {
+    let mut stage = Stage::new(1);
+    stage.set = |it| it.cluster.context.commit_position_interval = Nanos(100_000_000);
+    let leader = stage.start_all();
+    let committed =
+        |stage: &mut Stage, at| stage.cluster.observer.shown(at).unwrap().commit_position;
+    for _ in 0..3 {
+        stage.call(1);
+        stage.settle();
+        let before = committed(&mut stage, leader);
+        stage.until("it is ordered", |it| {
+            it.cluster.observer.order_snapshot().is_some()
+        });
+        let deadline_ns = stage.cluster.now_ns() + 1_000_000_000;
+        while committed(&mut stage, leader) == before && stage.cluster.now_ns() < deadline_ns {
+            stage.cluster.run_for(100_000);
+        }
+        stage.cluster.run_for(2_000_000);
+        assert!((0..3).all(|at| committed(&mut stage, at) > before));
+    }
+}
+
 /// A follower's window advances only with the commit position.
 #[test]
 fn a_long_commit_interval_does_not_limit_the_throughput() {
