@@ -1,6 +1,8 @@
 //! Copies one recording from another node's archive into the local archive. A copy fails if it
 //! stalls, and can resume an earlier attempt.
 
+use std::task::Poll;
+
 use taranis_archive::codecs::RecordingSignal;
 use taranis_runtime::{mem::counters::CountersReader, retry_backoff::RetryBackoff};
 
@@ -90,7 +92,7 @@ impl Copy {
         if !backoff.is_due(now_ns) {
             return Ok(false);
         }
-        let Some(own) = archive.describe(request, recording_id)? else {
+        let Poll::Ready(own) = archive.describe(request, recording_id)? else {
             return Ok(false);
         };
         let own = own.ok_or(ArchiveOpError::UnknownRecording { recording_id })?;

@@ -1,7 +1,7 @@
 //! The control session with the local archive. It sends requests, matches responses by correlation
 //! id, and collects recording signals.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, task::Poll};
 
 use taranis_archive::{
     client::{ArchiveError, Incoming, Replay, Response, ResponseRoute, Session, Signal},
@@ -217,13 +217,13 @@ impl ArchiveLink {
         }
     }
 
-    /// Advances a request for a recording's descriptor. Returns `None` while the request is
-    /// pending, and `Some(None)` if the archive has no such recording.
+    /// Advances a request for a recording's descriptor. The result is `None` if the archive has no such
+    /// recording.
     pub(crate) fn describe(
         &mut self,
         request: &mut Request,
         recording_id: i64,
-    ) -> Result<Option<Option<RecordingInfo>>, ArchiveOpError> {
+    ) -> Result<Poll<Option<RecordingInfo>>, ArchiveOpError> {
         self.list(request, |session| session.list_recording(recording_id))
     }
 
@@ -232,7 +232,7 @@ impl ArchiveLink {
         &mut self,
         request: &mut Request,
         stream_id: i32,
-    ) -> Result<Option<Option<RecordingInfo>>, ArchiveOpError> {
+    ) -> Result<Poll<Option<RecordingInfo>>, ArchiveOpError> {
         self.find_from(request, 0, (ANY_CHANNEL, stream_id))
     }
 
@@ -243,7 +243,7 @@ impl ArchiveLink {
         request: &mut Request,
         recording_id: i64,
         (fragment, stream_id): (&str, i32),
-    ) -> Result<Option<Option<RecordingInfo>>, ArchiveOpError> {
+    ) -> Result<Poll<Option<RecordingInfo>>, ArchiveOpError> {
         self.list(request, |session| {
             session.list_recordings_for_uri((recording_id, 1), fragment, stream_id)
         })
@@ -253,20 +253,20 @@ impl ArchiveLink {
         &mut self,
         request: &mut Request,
         send: impl FnOnce(&mut Session) -> Result<i64, ArchiveError>,
-    ) -> Result<Option<Option<RecordingInfo>>, ArchiveOpError> {
+    ) -> Result<Poll<Option<RecordingInfo>>, ArchiveOpError> {
         let sent = self.send(request, send)?;
         match sent.and_then(|correlation_id| self.take_answer(correlation_id)) {
-            Some(Answer::RecordingInfo(described)) => Ok(Some(Some(described))),
+            Some(Answer::RecordingInfo(described)) => Ok(Poll::Ready(Some(described))),
             Some(Answer::Response(response))
                 if response.code == ControlResponseCode::RecordingUnknown =>
             {
-                Ok(Some(None))
+                Ok(Poll::Ready(None))
             }
             Some(Answer::Response(response)) => {
                 response.into_result()?;
-                Ok(None)
+                Ok(Poll::Pending)
             }
-            None => Ok(None),
+            None => Ok(Poll::Pending),
         }
     }
 

@@ -7,7 +7,7 @@
 //!
 //! A purge waits for replays that are reading that part of the log.
 
-use std::mem;
+use std::{mem, task::Poll};
 
 use taranis_archive::{client::Session, error::ErrorCode};
 use taranis_runtime::retry_backoff::RetryBackoff;
@@ -209,7 +209,7 @@ impl Retention {
                     self.step = Step::Rest;
                     return Ok(None);
                 };
-                if let Some(log) = archive.describe(request, id)? {
+                if let Poll::Ready(log) = archive.describe(request, id)? {
                     self.log_start = log.map_or(0, |log| log.start_position);
                     let base = log.and_then(|log| {
                         let base = log.segment_base(*position)?;
@@ -239,7 +239,8 @@ impl Retention {
                 }
             }
             Step::Verify(base, request) => {
-                let Some(log) = archive.describe(request, recording_id.unwrap_or(-1))? else {
+                let Poll::Ready(log) = archive.describe(request, recording_id.unwrap_or(-1))?
+                else {
                     return Ok(None);
                 };
                 let log_start = log.map_or(0, |log| log.start_position);

@@ -4,7 +4,7 @@
 //! The backup node also reads the stream to find the first event of each leadership term, so that
 //! it can add the term to its recording log.
 
-use std::{collections::VecDeque, mem};
+use std::{collections::VecDeque, mem, task::Poll};
 
 use taranis_archive::{
     client::{ArchiveContext, Connect, Replay},
@@ -268,8 +268,8 @@ impl Live {
             Step::QueryLocalEnd(theirs, start, mut request, mut backoff) => {
                 let recording_id = self.wanted.recording_id.unwrap_or(-1);
                 match ctx.archive.describe(&mut request, recording_id)? {
-                    None => Step::QueryLocalEnd(theirs, start, request, backoff),
-                    Some(None) => {
+                    Poll::Pending => Step::QueryLocalEnd(theirs, start, request, backoff),
+                    Poll::Ready(None) => {
                         let recording_log = ctx.contexts.module.dir.join(layout::FILE_NAME);
                         return Err(BackupError::LogLost {
                             recording_log,
@@ -277,11 +277,11 @@ impl Live {
                         });
                     }
                     // The recording has not stopped yet.
-                    Some(Some(log)) if log.stop_position < 0 => {
+                    Poll::Ready(Some(log)) if log.stop_position < 0 => {
                         backoff.failed(ctx.now.mono_ns);
                         Step::QueryLocalEnd(theirs, start, Request::default(), backoff)
                     }
-                    Some(Some(log)) => self.subscribe(theirs, start, Some(log), ctx)?,
+                    Poll::Ready(Some(log)) => self.subscribe(theirs, start, Some(log), ctx)?,
                 }
             }
             Step::Subscribe(theirs, begin, mut pending) => match pending.poll()? {

@@ -12,7 +12,7 @@
 
 mod file;
 
-use std::path::Path;
+use std::{path::Path, task::Poll};
 
 use taranis_archive::error::ErrorCode;
 use taranis_runtime::{
@@ -268,7 +268,7 @@ impl Garbage {
         let Some((id, operation, mut request)) = self.in_flight.take() else {
             return Ok(());
         };
-        // The inner option is the fingerprint of the recording if the archive still has it.
+        // The option is the fingerprint of the recording if the archive still has it.
         let answer = match operation {
             Operation::Describe => archive.describe(&mut request, id).map(|answer| {
                 let fingerprint =
@@ -277,12 +277,12 @@ impl Garbage {
             }),
             Operation::Purge => archive
                 .ask(&mut request, |session| session.purge_recording(id))
-                .map(|answer| answer.map(|_| None)),
+                .map(|answer| answer.map_or(Poll::Pending, |_| Poll::Ready(None))),
         };
         match answer {
-            Ok(None) => self.in_flight = Some((id, operation, request)),
-            Ok(Some(Some(fingerprint))) => self.on_found(id, fingerprint),
-            Ok(Some(None)) => {
+            Ok(Poll::Pending) => self.in_flight = Some((id, operation, request)),
+            Ok(Poll::Ready(Some(fingerprint))) => self.on_found(id, fingerprint),
+            Ok(Poll::Ready(None)) => {
                 if matches!(operation, Operation::Purge) {
                     tracing::info!(recording_id = id, "deleted an unused recording");
                 }

@@ -1,7 +1,7 @@
 //! Lists the recordings of an output stream, and makes every change that removes data from them,
 //! except for the cut before an extension.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, task::Poll};
 
 use super::{Failure, Local, Probe, Recording};
 use crate::{
@@ -79,13 +79,13 @@ impl Listing {
         }
         let from = self.found.last().map_or(0, |it| it.id.saturating_add(1));
         match link.find_from(&mut self.request, from, (alias, STREAM_ID))? {
-            None => Ok(None),
-            Some(Some(info)) if self.found.len() < EXTENTS_MAX => {
+            Poll::Pending => Ok(None),
+            Poll::Ready(Some(info)) if self.found.len() < EXTENTS_MAX => {
                 (self.lacks_end, self.request) = (info.stop_position < 0, Request::Unsent);
                 self.found.push(Extent::of(info));
                 Ok(None)
             }
-            Some(_) => {
+            Poll::Ready(_) => {
                 self.found.sort_by_key(|it| it.start);
                 Ok(Some(std::mem::take(&mut self.found)))
             }
@@ -176,7 +176,6 @@ impl BaseSearch {
     }
 
     /// Returns `None` while it searches, and `Some(None)` if there is no such recording.
-    #[expect(clippy::option_option, reason = "as for the requests of `ArchiveLink`")]
     pub(crate) fn poll(&mut self, local: &mut Local<'_>) -> Option<Option<Base>> {
         let Some(&extent) = self.candidates.last() else {
             return Some(None);

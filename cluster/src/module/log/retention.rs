@@ -3,6 +3,8 @@
 //! A leader delays a purge for members that are behind ([`super::purge_hold`]). A member that still
 //! needs purged data installs a snapshot.
 
+use std::task::Poll;
+
 use super::purge_hold::{Follower, PurgeHolds, Verdict};
 use crate::{
     archive_ops::{
@@ -195,11 +197,11 @@ impl LogRetention {
         };
         let id = needs.recording.id().unwrap_or(-1);
         match needs.archive.describe(request, id) {
-            Ok(None) => return 0,
-            Ok(Some(Some(log))) if log.start_position > election.common().log_start => {
+            Ok(Poll::Pending) => return 0,
+            Ok(Poll::Ready(Some(log))) if log.start_position > election.common().log_start => {
                 needs.outbox.submit(Input::Purged(log.start_position));
             }
-            Ok(Some(_)) => {}
+            Ok(Poll::Ready(_)) => {}
             Err(error) => needs.faults.report(error),
         }
         self.lookup = None;

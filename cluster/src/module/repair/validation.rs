@@ -1,5 +1,7 @@
 //! Invalidates the snapshots whose recordings are missing, on an operator's command (09 §17.6).
 
+use std::task::Poll;
+
 use super::RepairNeeds;
 use crate::{
     archive_ops::link::Request,
@@ -80,11 +82,13 @@ impl Validation {
             return needs.recording_log.is_idle();
         };
         match needs.archive.describe(request, part.recording_id) {
-            Ok(None) => return false,
-            Ok(Some(Some(it))) if it.stop_position < 0 || Some(it.stop_position) >= part.end => {
+            Ok(Poll::Pending) => return false,
+            Ok(Poll::Ready(Some(it)))
+                if it.stop_position < 0 || Some(it.stop_position) >= part.end =>
+            {
                 set.parts.pop();
             }
-            Ok(Some(_)) => {
+            Ok(Poll::Ready(_)) => {
                 needs.recording_log.invalidate_snapshot(set.at);
                 needs.outbox.publish(Event::SnapshotLost);
                 needs.faults.report(ModuleError::SnapshotLost {

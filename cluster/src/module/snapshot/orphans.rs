@@ -11,7 +11,7 @@
 //!
 //! [`ServiceRecordings`] identifies the recordings that this search cannot find.
 
-use std::mem;
+use std::{mem, task::Poll};
 
 use super::ServiceRecordings;
 use crate::{
@@ -160,8 +160,8 @@ impl OrphanSearch {
         let from = needs.recording.id().map_or(i64::MAX, after);
         let wanted = (&*self.owner, *stream_id);
         let recording = match needs.archive.find_from(&mut self.request, from, wanted) {
-            Ok(None) => return Ok(None),
-            Ok(Some(Some(recording))) => recording,
+            Ok(Poll::Pending) => return Ok(None),
+            Ok(Poll::Ready(Some(recording))) => recording,
             // An error ends the search of this stream, too.
             ended => {
                 self.begin_stream(index + 1);

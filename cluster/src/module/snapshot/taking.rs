@@ -1,6 +1,8 @@
 //! The steps of taking a snapshot, from the snapshot action in the log to the recording log entries
 //! that make the snapshot valid.
 
+use std::task::Poll;
+
 use taranis_runtime::retry_backoff::RetryBackoff;
 
 use super::{
@@ -253,12 +255,12 @@ fn look_up_ends(
         }
         let recording_id = part.recording_id;
         match needs.archive.describe(request, recording_id)? {
-            None => return Ok(false),
-            Some(None) => return Err(ModuleError::UnknownRecording { recording_id }),
-            Some(Some(recording)) if recording.stop_position < 0 => {
+            Poll::Pending => return Ok(false),
+            Poll::Ready(None) => return Err(ModuleError::UnknownRecording { recording_id }),
+            Poll::Ready(Some(recording)) if recording.stop_position < 0 => {
                 backoff.failed(needs.now.mono_ns)
             }
-            Some(Some(recording)) => {
+            Poll::Ready(Some(recording)) => {
                 part.end = Some(recording.stop_position);
                 *index += 1;
                 *backoff = END_BACKOFF;

@@ -1,7 +1,7 @@
 //! The startup of the consensus module. It opens its streams, connects to the archive, recovers its
 //! state and waits for its services (09 §2).
 
-use std::{collections::VecDeque, mem, path::PathBuf};
+use std::{collections::VecDeque, mem, path::PathBuf, task::Poll};
 
 use taranis_archive::{
     client::{ArchiveContext, Connect},
@@ -347,17 +347,19 @@ impl Starting {
             (Step::Describe(_), Some(_)) if !recovering.backoff.is_due(now.mono_ns) => {}
             (Step::Describe(request), Some(recording_id)) => {
                 match archive.describe(request, recording_id)? {
-                    Some(None) => return Err(ModuleError::UnknownRecording { recording_id }),
+                    Poll::Ready(None) => {
+                        return Err(ModuleError::UnknownRecording { recording_id });
+                    }
                     // The recording has not stopped yet.
-                    Some(Some(log)) if log.stop_position < 0 => {
+                    Poll::Ready(Some(log)) if log.stop_position < 0 => {
                         *request = Request::default();
                         recovering.backoff.failed(now.mono_ns);
                     }
-                    Some(Some(log)) => {
+                    Poll::Ready(Some(log)) => {
                         recovering.log = Some(log);
                         recovering.step = restore(files, Some(log), faults);
                     }
-                    None => {}
+                    Poll::Pending => {}
                 }
             }
             (Step::LogReset(forget), _) => {
@@ -367,7 +369,7 @@ impl Starting {
                 }
             }
             (Step::Find(request), _) => {
-                if let Some(found) = archive.find(request, self.context.log_stream_id)? {
+                if let Poll::Ready(found) = archive.find(request, self.context.log_stream_id)? {
                     // If an operator has started a new log from a snapshot, the old log's recording
                     // is expected to be unlisted, so it is not reported.
                     let found = found.filter(|_| !files.log.is_seeded());

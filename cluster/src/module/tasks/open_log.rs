@@ -1,5 +1,7 @@
 //! The task that creates the leader's log publication for a new term (09 §13.1).
 
+use std::task::Poll;
+
 use taranis_transport::client::{ExclusivePublication, Pending};
 
 use super::{Polled, Progress, TaskNeeds};
@@ -41,9 +43,11 @@ impl OpenLog {
                 let shape = match needs.recording.id() {
                     None => None,
                     Some(recording_id) => match needs.archive.describe(request, recording_id)? {
-                        Some(Some(described)) => Some(described.shape),
-                        Some(None) => return Err(ModuleError::UnknownRecording { recording_id }),
-                        None => return Ok(Progress::Pending),
+                        Poll::Ready(Some(described)) => Some(described.shape),
+                        Poll::Ready(None) => {
+                            return Err(ModuleError::UnknownRecording { recording_id });
+                        }
+                        Poll::Pending => return Ok(Progress::Pending),
                     },
                 };
                 self.step = add(needs, shape, self.position)?;

@@ -4,7 +4,7 @@
 //! because it may stem from a part of the log that was lost, and the service publishes the rest again.
 //! If no recording can be read up to there, a new one begins, and the [`Backfill`] joins them later.
 
-use std::mem;
+use std::{mem, task::Poll};
 
 use taranis_archive::client::Connect;
 use taranis_runtime::clock::Now;
@@ -405,9 +405,9 @@ impl Active {
         let id = self.writer.id;
         match (&mut self.extent, &mut self.purge) {
             (Err(request), _) => match link.describe(request, id)? {
-                Some(Some(info)) => self.extent = Ok(Extent::of(info)),
-                Some(None) => return Err(Failure::RecordingStopped(id)),
-                None => {}
+                Poll::Ready(Some(info)) => self.extent = Ok(Extent::of(info)),
+                Poll::Ready(None) => return Err(Failure::RecordingStopped(id)),
+                Poll::Pending => {}
             },
             (Ok(extent), Some((position, request))) => {
                 match link.ask(request, |it| it.purge_segments(id, *position)) {

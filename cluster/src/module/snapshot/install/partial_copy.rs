@@ -1,7 +1,7 @@
 //! Tracks a partly copied snapshot, so that a snapshot install can resume after a failed attempt or
 //! a restart of the process.
 
-use std::mem;
+use std::{mem, task::Poll};
 
 use taranis_archive::{client::ArchiveError, error::ErrorCode};
 
@@ -87,9 +87,11 @@ impl PartialCopy {
             return;
         };
         let birth = match archive.describe(&mut self.request, replica.own) {
-            Ok(None) => return,
-            Ok(Some(Some(own))) => Some([own.start_timestamp, own.shape.initial_term_id.into()]),
-            Ok(Some(None)) | Err(_) => None,
+            Ok(Poll::Pending) => return,
+            Ok(Poll::Ready(Some(own))) => {
+                Some([own.start_timestamp, own.shape.initial_term_id.into()])
+            }
+            Ok(Poll::Ready(None)) | Err(_) => None,
         };
         self.request = Request::Unsent;
         self.seen += 1;
