@@ -2,10 +2,11 @@
 
 use super::{
     outcome::{
-        Column::{Java, Machine, Taranis},
+        Column::{Java, Machine, Reference, Taranis},
         Outcome,
     },
     rows::{Metric, Row, SPINNING, Setup, Stage},
+    system::Entrant,
     target::{
         Against::{Nothing, The, UnlessFloor},
         Bound::{AtMost, Below},
@@ -17,7 +18,7 @@ use crate::chart::Chart;
 
 const PROFILE: Setup = Setup {
     settings: &["tuning.low_latency=true"],
-    has_hostnames: false,
+    ..Setup::COMMON
 };
 const DEFAULT_TIMEOUTS: Setup = Setup {
     settings: &[
@@ -25,7 +26,7 @@ const DEFAULT_TIMEOUTS: Setup = Setup {
         "cluster.election_timeout=1s",
         "cluster.startup_canvass_timeout=60s",
     ],
-    has_hostnames: false,
+    ..Setup::COMMON
 };
 const WITH_HOSTNAMES: Setup = Setup {
     has_hostnames: true,
@@ -83,6 +84,39 @@ pub(super) const AT_300K: Row = at_rate(
     "rtt rate=300000 size=288 warmup_ms=500 steady_ms=2000",
 );
 
+const MINUTE: &str = "rtt rate=100000 size=288 warmup_ms=1000 steady_ms=60000";
+
+pub(super) const TAIL: Row = Row::new(
+    "cluster-tail",
+    "cluster, 288 B, 100,000/s for a minute, default terms and segments",
+    Stage::Cluster(0),
+    MINUTE,
+)
+.with_setup(Setup {
+    settings: &[
+        "cluster.log_channel=aeron:udp?term-length=64m",
+        "archive.segment_file_length=128m",
+    ],
+    // A segment holds at least one term.
+    reference: Some(&["archive.segment_file_length=4m"]),
+    ..Setup::COMMON
+})
+.with_floor(MINUTE)
+.with_further(&[Entrant {
+    column: Reference,
+    label: "taranis with segments of 4 MiB",
+    command: MINUTE,
+}])
+.with_targets(
+    "three nodes that sleep",
+    &[
+        Target(P99, AtMost(3.0), The(Machine)),
+        Target(P99, AtMost(2.0), The(Reference)),
+    ],
+)
+.with_metric(Metric::Stalls)
+.alone();
+
 /// Draws the p50 and the p99 of these three rows against their rates, if any of them was measured.
 pub(super) fn chart_by_rate(outcomes: &[Outcome]) -> Option<String> {
     let rows = [(1e4, AT_10K), (1e5, AT_100K), (3e5, AT_300K)];
@@ -138,8 +172,7 @@ pub(super) const FAILOVER_IDLE_NAMES: Row = failover(
 
 const fn at_rate(name: &'static str, title: &'static str, command: &'static str) -> Row {
     Row::new(name, title, Stage::Cluster(0), command)
-        // The floor does not batch, so it could not sustain the higher rates.
-        .with_floor("rtt rate=10000 steady_ms=2000")
+        .with_floor(command)
         .with_targets(
             "three nodes that sleep",
             &[

@@ -293,7 +293,10 @@ impl<'a> Launch<'a> {
             let node = self.own("bare-node", &arguments);
             self.serve(&format!("node {member}"), Some(node))?;
         }
-        Ok(self.own("bare-bidder", &[&endpoints]))
+        Ok(self.own(
+            "bare-bidder",
+            &[&endpoints, &text(&self.disk.join(".")), &level],
+        ))
     }
 }
 

@@ -46,6 +46,8 @@ pub(super) struct Row {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Setup {
     pub(super) settings: &'static [&'static str],
+    /// The settings of the reference, if they are others.
+    pub(super) reference: Option<&'static [&'static str]>,
     /// Whether the members' endpoints have hostnames instead of addresses.
     pub(super) has_hostnames: bool,
 }
@@ -53,8 +55,17 @@ pub(super) struct Setup {
 impl Setup {
     pub(super) const COMMON: Self = Self {
         settings: &[],
+        reference: None,
         has_hostnames: false,
     };
+
+    pub(super) fn of(self, column: Column) -> Self {
+        let own = self.reference.filter(|_| column == Reference);
+        Self {
+            settings: own.unwrap_or(self.settings),
+            ..self
+        }
+    }
 }
 
 /// The server processes that a scenario needs.
@@ -84,7 +95,7 @@ pub(super) enum Metric {
     Cpu,
     /// The outage that the client measures when the leader is killed.
     Outage,
-    /// The duty cycles of a thread during a whole minute, and how often it blocks.
+    /// The rare stalls of a whole minute, which only the first round measures.
     Stalls,
 }
 
@@ -180,7 +191,7 @@ const NO_OTHER_SESSION: &[Entrant] = &[Entrant {
 pub(super) const SPINNING: &str = "invoked, spinning";
 
 /// All scenarios.
-pub(super) static ROWS: [Row; 69] = [
+pub(super) static ROWS: [Row; 70] = [
     Row::new(
         "udp-1344",
         "UDP, 1,344 B",
@@ -448,12 +459,14 @@ pub(super) static ROWS: [Row; 69] = [
     latency::AT_10K,
     latency::AT_100K,
     latency::AT_300K,
+    latency::TAIL,
     Row::new(
         "cluster-flood",
         "cluster, 32 B, flood",
         Cluster(0),
-        "throughput size=32 steady_ms=1000",
-    ),
+        requests::WRITE_FLOOD,
+    )
+    .with_floor(requests::WRITE_FLOOD),
     requests::READS_1000,
     requests::READS_FLOOD,
     requests::EXACTLY_ONCE_1000,
@@ -518,6 +531,7 @@ pub(super) static ROWS: [Row; 69] = [
         "durable-flood",
         "cluster on disk (level 2), 32 B, flood",
         Cluster(2),
-        "throughput size=32 steady_ms=1000",
-    ),
+        requests::WRITE_FLOOD,
+    )
+    .with_floor(requests::WRITE_FLOOD),
 ];

@@ -220,7 +220,7 @@ impl<'a> Session<'a> {
     ) -> Result<(), BenchError> {
         let (row, timeout) = (outcome.row, self.extra.timeout);
         let (command, is_quick) = (self.command(entrant), self.options.is_quick);
-        let Some(contender) = self.contender(system, row)? else {
+        let Some(contender) = self.contender(system, row, row.setup.of(entrant.column))? else {
             return Ok(());
         };
         if !is_quick {
@@ -228,22 +228,19 @@ impl<'a> Session<'a> {
         }
         match pass {
             Pass::Measure => {
-                let mut watch = None;
+                // The watching threads would show in latencies of microseconds.
+                let (is_watched, mut watch) = (matches!(row.stage, Stage::Cluster(_)), None);
+                let on_steady = &mut || watch = is_watched.then(|| PauseWatch::start(0));
                 let (sample, mut cost) = match row.metric {
-                    // The watching threads would show in latencies of microseconds.
-                    Metric::Result if matches!(row.stage, Stage::Cluster(_)) => {
-                        let on_steady = &mut || watch = Some(PauseWatch::start(0));
-                        contender.measure(&command, timeout, on_steady)?
-                    }
                     Metric::Outage if entrant.column != Column::Machine => {
                         contender.measure_outage(&command, timeout)?
                     }
                     Metric::Stalls => contender.measure(
                         &command,
                         timeout.saturating_add(STALLS_TIME),
-                        &mut || {},
+                        on_steady,
                     )?,
-                    _ => contender.measure(&command, timeout, &mut || {})?,
+                    _ => contender.measure(&command, timeout, on_steady)?,
                 };
                 cost.pauses = watch.and_then(PauseWatch::finish);
                 let (sample, cost) = match row.metric {
@@ -271,6 +268,7 @@ impl<'a> Session<'a> {
         &mut self,
         system: System,
         row: &Row,
+        setup: Setup,
     ) -> Result<Option<&mut Contender>, BenchError> {
         let place = match self.running.entry(system) {
             Entry::Occupied(running) => return Ok(Some(running.into_mut())),
@@ -280,7 +278,7 @@ impl<'a> Session<'a> {
         let launch = Launch::new(
             &self.programs,
             system,
-            row.setup,
+            setup,
             settings,
             timeout.saturating_mul(2),
         )?;

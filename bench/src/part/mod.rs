@@ -87,7 +87,9 @@ pub fn take(part: &str, arguments: &[String]) -> Result<(), BenchError> {
             let member = member.parse().map_err(|_| refused())?;
             bare::cluster::node(file.as_ref(), member, endpoints, *sync_level != "0")
         }
-        ("bare-bidder", [endpoints]) => bare::cluster::bidder(endpoints),
+        ("bare-bidder", [endpoints, folder, sync_level]) => {
+            bare::cluster::bidder(endpoints, folder.as_ref(), *sync_level != "0")
+        }
         _ => Err(refused()),
     }
 }

@@ -109,7 +109,7 @@ fn clusters_are_measured_at_a_fixed_rate_under_a_flood_and_after_a_kill() {
     ];
     let (_, json) = compared(&fresh, &[&rows[..], &timeouts].concat(), false);
     assert_eq!(json.matches("\"taranis\":{").count(), rows.len(), "{json}");
-    assert_eq!(json.matches("\"bare machine\":{").count(), 4, "{json}");
+    assert_eq!(json.matches("\"bare machine\":{").count(), 5, "{json}");
     assert_eq!(
         json.matches("\"taranis with plain writes\":{").count(),
         3,
@@ -117,6 +117,8 @@ fn clusters_are_measured_at_a_fixed_rate_under_a_flood_and_after_a_kill() {
     );
     let rows = [
         "window-flood",
+        "typed-flood",
+        "cluster-tail",
         "slow-client",
         "output-live",
         "output-catch-up",

@@ -9,13 +9,13 @@ use std::{io, net::UdpSocket, path::Path, thread, time::Duration};
 
 use taranis_runtime::runner::end_waits_on_time;
 
-use super::{done, file::Log, socket_error};
+use super::{batches, done, file::Log, socket_error};
 use crate::{
     error::BenchError,
     measured::Trips,
     pair::Pair,
     part::{
-        command::{Program, TimedPlan},
+        command::TimedPlan,
         ports::free_endpoints,
         print_line, serve,
         timed::{self, Echoer, Pinger},
@@ -30,11 +30,8 @@ const CLIENT: usize = 3;
 /// The offset of the byte that holds the place of a datagram's sender.
 const SENDER_AT: usize = Log::ENTRY - 1;
 const TIMEOUT: Duration = Duration::from_secs(20);
-/// The messages that a flood keeps in flight. Their datagrams fit into the sockets' default buffers.
-const IN_FLIGHT: u64 = 32;
-/// The content of a flood's messages. The leader awaits both followers for them, because nothing else
-/// would keep the slower one from losing datagrams.
-const FLOODED: Datagram = [u8::MAX; Log::ENTRY];
+/// The highest rate that single datagrams can sustain.
+const RATE_MAX: u64 = 10_000;
 
 type Datagram = [u8; Log::ENTRY];
 
@@ -113,13 +110,7 @@ impl Echoer for Member {
             }
             follower => {
                 self.counts[follower] += 1;
-                let is_flooded = datagram[..SENDER_AT] == FLOODED[..SENDER_AT];
-                let awaited = if is_flooded {
-                    CLIENT - follower
-                } else {
-                    follower
-                };
-                if self.counts[follower].min(self.counts[awaited]) > self.counts[LEADER] {
+                if self.counts[follower] > self.counts[LEADER] {
                     self.counts[LEADER] += 1;
                     self.sockets.send(CLIENT, datagram)?;
                 }
@@ -210,13 +201,18 @@ pub(in crate::part) fn node(
 }
 
 /// Runs the client of three such members. It sleeps until a message is due or its response arrives.
-pub(in crate::part) fn bidder(endpoints: &str) -> Result<(), BenchError> {
+/// Floods and high rates have members of their own, which [batch](batches) and store in `folder`.
+pub(in crate::part) fn bidder(
+    endpoints: &str,
+    folder: &Path,
+    syncs: bool,
+) -> Result<(), BenchError> {
     let sockets = sleeping(CLIENT, endpoints)?;
     (sockets.inbound.set_read_timeout(Some(TIMEOUT))).map_err(socket_error)?;
     end_waits_on_time();
-    serve(|command| match command.program {
-        Program::Throughput => flood(&sockets, command.plan),
-        _ => round_trips(&sockets, command.plan),
+    serve(|command| match command.plan.rate {
+        Some(..=RATE_MAX) => round_trips(&sockets, command.plan),
+        _ => batches::measure(folder, syncs, command.plan),
     })
 }
 
@@ -225,30 +221,6 @@ fn await_response(sockets: &Sockets) -> Result<(), BenchError> {
         side: "the bare cluster",
         seconds: TIMEOUT.as_secs(),
     })
-}
-
-fn flood(sockets: &Sockets, plan: TimedPlan) -> Result<String, BenchError> {
-    let run_for = |length_ns| -> Result<_, BenchError> {
-        let (clock, mut count) = (Stopwatch::new(), 0);
-        while clock.ns() <= length_ns {
-            await_response(sockets)?;
-            sockets.send(LEADER, FLOODED)?;
-            count += 1;
-        }
-        Ok((count, clock.ns()))
-    };
-    (0..IN_FLIGHT).try_for_each(|_| sockets.send(LEADER, FLOODED))?;
-    let (before, _) = run_for(plan.warmup_ns)?;
-    print_line("STEADY")?;
-    let (messages, elapsed_ns) = run_for(plan.steady_ns)?;
-    (0..IN_FLIGHT).try_for_each(|_| await_response(sockets))?;
-    let (bytes, total) = (
-        messages * plan.longest() as u64,
-        IN_FLIGHT + before + messages,
-    );
-    Ok(format!(
-        "messages={messages} bytes={bytes} elapsed_ns={elapsed_ns} total={total}"
-    ))
 }
 
 fn round_trips(sockets: &Sockets, plan: TimedPlan) -> Result<String, BenchError> {

@@ -6,6 +6,7 @@
     reason = "the floors use raw sockets, files and atomics instead of the Taranis runtime"
 )]
 
+mod batches;
 pub(super) mod cluster;
 pub(super) mod file;
 pub(super) mod flow;
