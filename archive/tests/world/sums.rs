@@ -423,7 +423,7 @@ fn kills_power_failures_and_truncations_leave_nothing_that_looks_like_damage() {
 
 impl World {
     /// Returns the names of recording 0's segment files, with that of one which was created ahead.
-    fn segment_names(&self) -> Vec<String> {
+    pub(crate) fn segment_names(&self) -> Vec<String> {
         let mut names = self.names();
         names.retain(|it| it.ends_with(".rec") || it.ends_with(".next"));
         names

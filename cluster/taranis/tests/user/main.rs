@@ -1,5 +1,6 @@
 //! Tests of applications that depend only on the `taranis` crate.
 
+mod agents;
 mod clients;
 mod consumers;
 mod dev_cluster;
