@@ -1,7 +1,7 @@
 //! Recovery of a recording that has sector checksums. They tell damage from a torn tail, so the
 //! recording keeps its end if it is damaged before that, and no operator has to decide (07 §9.1).
 
-use std::{io, path::Path};
+use std::{io, ops::Range, path::Path};
 
 use taranis_runtime::io::{Disk, Durability};
 
@@ -11,11 +11,12 @@ use super::{
     losses::path_of,
     recover::{Decision, EntryState, Search, SummedFacts, decide, run_tag},
     repair::Repair,
-    walk::{FrameExpectations, Tail, walk_marked},
+    walk::{FrameExpectations, Obstacle, Tail, next_frame, obstacle_at, walk_marked},
 };
 use crate::{
     checksum::Checksum,
     context::is_snapshot,
+    frame::HEADER,
     recorder::{Evidence, UNSYNCED_SEGMENTS},
     segment::SegmentFiles,
     sums::{RecentCrcs, Unstored, recovery},
@@ -43,6 +44,8 @@ pub(crate) struct CheckedEnd {
     synced: i64,
     /// The position before which nothing is torn, if a power failure may have torn data.
     torn_from: Option<i64>,
+    /// Whether damage hides where the frames end.
+    is_hidden: bool,
 }
 
 impl CheckedEnd {
@@ -51,10 +54,11 @@ impl CheckedEnd {
         self.torn_from.unwrap_or(self.synced)
     }
 
-    /// Returns whether a power failure has cut a stopped recording, or may have torn it.
+    /// Returns whether a power failure has cut a stopped recording or may have torn it, or whether
+    /// damage hides a recording's end.
     pub(crate) fn is_doubtful(&self, recording: &Recording) -> bool {
         let stop = recording.stop.map(|it| it.position);
-        self.torn_from.is_some_and(|it| Some(it) < stop)
+        self.is_hidden || self.torn_from.is_some_and(|it| Some(it) < stop)
     }
 
     /// Completes the recording's checksum files. Call this before its data is cut.
@@ -139,6 +143,7 @@ impl Findings<'_> {
             recent: RecentCrcs::default(),
             synced,
             torn_from: None,
+            is_hidden: false,
         };
         let written_end = |range| recovery::written_end(disk, self.directory, recording, &range);
         if catalog.is_sealed(recording) {
@@ -164,7 +169,11 @@ impl Findings<'_> {
                 (found.certain_end.max(floor), lost.min(limit))
             }
         };
-        let position = self.walk(disk, recording, from, limit)?;
+        let (position, is_hidden) = if decision.search == Search::Written {
+            self.walk_past_damage(disk, recording, from..limit)?
+        } else {
+            (self.walk(disk, recording, from, limit)?, false)
+        };
         // An extension may have been undone, except for the entry of the last sector.
         let incomplete_from = if self.evidence.is_of_this_boot() {
             written.min(position - i64::from(decision.is_uncertain))
@@ -173,8 +182,48 @@ impl Findings<'_> {
         };
         Ok(CheckedEnd {
             torn_from: (decision.search == Search::Survivors).then_some(from),
+            is_hidden,
             ..end(position, written, incomplete_from, None)
         })
+    }
+
+    /// Returns the end of the frames in a range that has lost no completed write, and whether damage
+    /// hides the true end. The frames after an unreadable page are kept, so that it can be repaired.
+    fn walk_past_damage(
+        &self,
+        disk: &dyn Disk,
+        recording: &Recording,
+        mut range: Range<i64>,
+    ) -> io::Result<(i64, bool)> {
+        let (id, geometry, start) = (recording.id, &recording.geometry, recording.start_position);
+        let file_at = |position| {
+            let place = geometry.place(start, position);
+            let path = path_of(self.directory, id, place.base);
+            self.files
+                .file_length(id, place.base)
+                .map(|_| (path, place))
+        };
+        loop {
+            let end = self.walk(disk, recording, range.start, range.end)?;
+            let Some((path, place)) = file_at(end) else {
+                return Ok((end, false));
+            };
+            match obstacle_at(disk, &path, geometry, place)? {
+                None => return Ok((end, false)),
+                // A kill can interrupt a write at any byte.
+                Some(Obstacle::Malformed) => return Ok((end, !self.evidence.is_of_this_boot())),
+                Some(Obstacle::Unreadable) => {}
+            }
+            let (mut from, mut next) = (end + HEADER as i64, None);
+            while let (None, Some((path, place))) = (next, file_at(from)) {
+                next = next_frame(disk, &path, geometry, place)?;
+                from = geometry.next_base(place.base);
+            }
+            let Some(next) = next else {
+                return Ok((end, true));
+            };
+            range.start = next;
+        }
     }
 
     /// Returns the end of the intact frames from `from` on that do not pass `limit`.
@@ -190,6 +239,7 @@ impl Findings<'_> {
             marks = marks.after_power_failure(disk, self.directory);
         }
         (marks.cuts_torn_tail, marks.limit) = (true, Some(limit));
+        marks.tolerates_damage = true;
         let (geometry, mut intact_end) = (&recording.geometry, from);
         for base in geometry.bases(recording.start_position, from, limit) {
             if from >= limit || self.files.file_length(recording.id, base).is_none() {

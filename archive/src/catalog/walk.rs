@@ -10,7 +10,9 @@ use super::{losses::UnwrittenRanges, mapped_note, recording::Recording};
 use crate::{
     checksum::Checksum,
     frame::{FrameHeader, HEADER},
+    io_failure::is_damage,
     segment::{Geometry, SegmentPlace},
+    sums::scan,
 };
 
 /// The page size of the page cache. An interrupted write may leave only some of its pages.
@@ -83,6 +85,8 @@ pub(super) struct FrameExpectations {
     may_begin_torn: bool,
     /// A stream position that no intact frame passes.
     pub(super) limit: Option<i64>,
+    /// Whether an unreadable page counts as zeros instead of failing the scan.
+    pub(super) tolerates_damage: bool,
 }
 
 impl FrameExpectations {
@@ -116,6 +120,7 @@ pub(super) fn walk_marked(
     let limit = u64::from(geometry.segment_length().unsigned_abs());
     let unwritten = UnwrittenRanges::of(disk, path, limit)?;
     let mut file = Window::new(disk, path);
+    file.tolerates_damage = marks.tolerates_damage;
     let found = file.frames(geometry, from, limit, &unwritten, marks)?;
     let Frames { end, last, .. } = found;
     if let Some(begin) = found.doubtful {
@@ -130,6 +135,58 @@ pub(super) fn walk_marked(
         }),
         _ => Ok(Tail::Whole { end }),
     }
+}
+
+/// Damage at which a scan has ended. No interrupted write leaves it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Obstacle {
+    /// The disk cannot read the next frame.
+    Unreadable,
+    /// The next frame is invalid, although none of its sectors is empty.
+    Malformed,
+}
+
+/// Returns the damage, if any, that has ended a scan at `place`.
+pub(super) fn obstacle_at(
+    disk: &dyn Disk,
+    path: &Path,
+    geometry: &Geometry,
+    place: SegmentPlace,
+) -> io::Result<Option<Obstacle>> {
+    let mut file = Window::new(disk, path);
+    file.tolerates_damage = true;
+    let position = place.base.saturating_add_unsigned(place.offset);
+    let frame = file.frame(place.offset, position, geometry)?;
+    let bytes = frame.map_or(place.offset..place.offset + HEADER as u64, |it| it.bytes());
+    let found = file.get(bytes.start, (bytes.end - bytes.start) as usize)?;
+    let is_empty = found.iter().all(|byte| *byte == 0);
+    if file.is_unreadable(&bytes) {
+        return Ok(Some(Obstacle::Unreadable));
+    }
+    let is_unwritten = match frame {
+        Some(frame) => file.has_empty_part(&frame, SECTOR_LENGTH)?,
+        None => is_empty,
+    };
+    Ok((!is_unwritten).then_some(Obstacle::Malformed))
+}
+
+/// Returns the position of the first frame header from `from` on that matches its place.
+pub(super) fn next_frame(
+    disk: &dyn Disk,
+    path: &Path,
+    geometry: &Geometry,
+    from: SegmentPlace,
+) -> io::Result<Option<i64>> {
+    let mut file = Window::new(disk, path);
+    file.tolerates_damage = true;
+    let length = u64::from(geometry.segment_length().unsigned_abs());
+    for offset in (from.offset..length).step_by(HEADER) {
+        let position = from.base.saturating_add_unsigned(offset);
+        if file.frame(offset, position, geometry)?.is_some() {
+            return Ok(Some(position));
+        }
+    }
+    Ok(None)
 }
 
 /// A contiguous sequence of frames in a segment file.
@@ -199,6 +256,9 @@ pub(crate) struct Window<'a> {
     path: &'a Path,
     at: u64,
     bytes: Vec<u8>,
+    tolerates_damage: bool,
+    /// The parts of `bytes` that could not be read, and hold zeros.
+    gaps: Vec<Range<usize>>,
 }
 
 impl<'a> Window<'a> {
@@ -208,6 +268,8 @@ impl<'a> Window<'a> {
             path,
             at: 0,
             bytes: Vec::new(),
+            tolerates_damage: false,
+            gaps: Vec::new(),
         }
     }
 
@@ -217,12 +279,24 @@ impl<'a> Window<'a> {
         if at < self.at || end > self.at + self.bytes.len() as u64 {
             self.at = at;
             self.bytes.resize(CHUNK.max(length), 0);
-            let count = self.disk.read_at(self.path, at, &mut self.bytes)?;
-            self.bytes.truncate(count);
+            self.gaps.clear();
+            match self.disk.read_at(self.path, at, &mut self.bytes) {
+                Err(error) if self.tolerates_damage && is_damage(&error) => {
+                    self.gaps =
+                        scan::read(self.disk, self.path, at, &mut self.bytes)?.ok_or(error)?;
+                }
+                count => self.bytes.truncate(count?),
+            }
         }
         let from = (at - self.at) as usize;
         let to = (from + length).min(self.bytes.len());
         Ok(self.bytes.get(from..to).unwrap_or_default())
+    }
+
+    /// Returns whether the disk could not read some of the bytes that were last requested.
+    fn is_unreadable(&self, bytes: &Range<u64>) -> bool {
+        let [from, to] = [bytes.start, bytes.end].map(|it| (it - self.at) as usize);
+        self.gaps.iter().any(|it| it.start < to && from < it.end)
     }
 
     /// Scans the contiguous frames that start before `limit`, and returns the last one and its end.

@@ -111,7 +111,7 @@ pub(super) fn words(
 
 /// Fills a buffer from a file, if it exists. Returns the parts that could not be read, which are
 /// zeroed.
-fn read(
+pub(crate) fn read(
     disk: &dyn Disk,
     path: &Path,
     at: u64,
