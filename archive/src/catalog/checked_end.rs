@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     checksum::Checksum,
-    context::is_snapshot,
+    context::{is_snapshot, output_alias},
     frame::HEADER,
     recorder::{Evidence, UNSYNCED_SEGMENTS},
     segment::SegmentFiles,
@@ -46,6 +46,8 @@ pub(crate) struct CheckedEnd {
     torn_from: Option<i64>,
     /// Whether damage hides where the frames end.
     is_hidden: bool,
+    /// The durability of a completed write.
+    durability: Durability,
 }
 
 impl CheckedEnd {
@@ -61,14 +63,19 @@ impl CheckedEnd {
         self.is_hidden || self.torn_from.is_some_and(|it| Some(it) < stop)
     }
 
-    /// Completes the recording's checksum files. Call this before its data is cut.
+    /// Completes the recording's checksum files. Call this before its data is cut. Returns the position
+    /// from which that has left the recording unverified.
     pub(crate) fn complete(
         &self,
         disk: &mut dyn Disk,
         directory: &Path,
         recording: &Recording,
         coverage: Coverage,
-    ) -> io::Result<()> {
+    ) -> io::Result<Option<i64>> {
+        // Only a log is compared with other copies. Without syncs, its tail is copied again instead.
+        let channel = &recording.original_channel;
+        let may_be_log = !is_snapshot(channel) && output_alias(channel).is_none();
+        let is_synced = self.durability == Durability::OnDisk;
         let range = self.incomplete_from.max(recording.start_position)..self.repair.stop;
         let crash = recovery::Crash {
             unstored: self.unstored,
@@ -76,6 +83,7 @@ impl CheckedEnd {
             synced: self.synced,
             is_adopted: self.torn_from.is_some(),
             has_unchecked_part: coverage != Coverage::Whole,
+            is_unverified: may_be_log && is_synced && self.unstored.is_none(),
         };
         recovery::complete(disk, directory, recording, range, crash)
     }
@@ -144,6 +152,7 @@ impl Findings<'_> {
             synced,
             torn_from: None,
             is_hidden: false,
+            durability: self.durability,
         };
         let written_end = |range| recovery::written_end(disk, self.directory, recording, &range);
         if catalog.is_sealed(recording) {

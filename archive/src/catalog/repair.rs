@@ -9,7 +9,7 @@ use std::{
 use taranis_runtime::io::{Disk, Durability, Entry};
 
 use super::{
-    checked_end::Findings,
+    checked_end::{CheckedEnd, Findings},
     coverage::{self, Names},
     index::Catalog,
     layout::FILE_NAME,
@@ -22,7 +22,7 @@ use super::{
 use crate::{
     checksum::Checksum,
     codecs::RecordingState,
-    conductor::inspector::link::RecoveredEnd,
+    conductor::inspector::{describe_range, link::RecoveredEnd},
     context::TornTail,
     io_failure::{is_damage, is_full},
     recorder::{Evidence, ahead},
@@ -185,16 +185,7 @@ pub(crate) fn repair_at(
         catalog,
         doubtful.map(|it| it.0.id).collect(),
     )?;
-    let mut ends = Vec::new();
-    for (recording, end) in &checked {
-        ends.push(RecoveredEnd {
-            recording_id: recording.id,
-            certain_end: end.certain_end(),
-            is_uncertain: catalog.is_uncertain(recording.id),
-        });
-        end.complete(disk, directory, recording, catalog.coverage(recording.id))
-            .map_err(failed(directory))?;
-    }
+    let ends = complete(disk, directory, catalog, &checked).map_err(failed(directory))?;
     apply(disk, directory, catalog, &listing, &repairs, rules.now_ms)?;
     // Data follows a stop position that is older than the segments, and an extension would erase it.
     outdated.retain(|(id, _)| repairs.iter().all(|it| it.recording_id != *id));
@@ -207,6 +198,32 @@ pub(crate) fn repair_at(
     }
     coverage::check(disk, directory, catalog).map_err(failed(directory))?;
     Ok(Recovered { repairs, ends })
+}
+
+/// Completes the checksum files of the recordings, and describes their ends.
+fn complete(
+    disk: &mut dyn Disk,
+    directory: &Path,
+    catalog: &Catalog,
+    checked: &[(Recording, CheckedEnd)],
+) -> io::Result<Vec<RecoveredEnd>> {
+    let noted = sums::unverified::collect(disk, directory, catalog)?;
+    let mut ends = Vec::new();
+    for (recording, end) in checked {
+        let id = recording.id;
+        let new = end.complete(disk, directory, recording, catalog.coverage(id))?;
+        let from = new.into_iter().chain(noted.get(&id).copied()).min();
+        let range = from.map(|it| it.max(recording.start_position)..end.repair.stop);
+        ends.push(RecoveredEnd {
+            recording_id: id,
+            certain_end: end.certain_end(),
+            is_uncertain: catalog.is_uncertain(id),
+            unverified: range
+                .filter(|it| !it.is_empty())
+                .map(|it| describe_range(recording, it, None)),
+        });
+    }
+    Ok(ends)
 }
 
 /// The files in an archive directory.

@@ -26,6 +26,7 @@ pub(crate) mod recovery;
 pub(crate) mod scan;
 mod trim;
 mod unstored;
+pub(crate) mod unverified;
 mod writer;
 
 use std::{

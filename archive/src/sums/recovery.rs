@@ -8,7 +8,7 @@ use taranis_runtime::io::Disk;
 use super::{
     Entry, RecentCrcs, SECTOR, Unstored, offset_of, path_of,
     scan::{Sector, scan, words},
-    sectors, segment_of,
+    sectors, segment_of, unverified,
 };
 use crate::{
     catalog::{Catalog, Recording},
@@ -156,6 +156,7 @@ fn is_zero(bytes: &[u8]) -> bool {
 
 /// What is known about the entries that a crash has lost.
 #[derive(Clone, Copy)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 pub(crate) struct Crash<'a> {
     /// Their summary. If the data does not match it, they mark each sector as damaged that `recent`
     /// does not confirm.
@@ -167,17 +168,20 @@ pub(crate) struct Crash<'a> {
     pub(crate) is_adopted: bool,
     /// Whether the sectors before them may never have had entries.
     pub(crate) has_unchecked_part: bool,
+    /// Whether the data is noted as [`unverified`].
+    pub(crate) is_unverified: bool,
 }
 
 /// Makes the entries of a range cover it exactly. The recording stops at the range's end. The entries
-/// that a crash has lost are computed from the data.
+/// that a crash has lost are computed from the data. Returns the position from which that has left
+/// the recording unverified.
 pub(crate) fn complete(
     disk: &mut dyn Disk,
     directory: &Path,
     recording: &Recording,
     range: Range<i64>,
     crash: Crash<'_>,
-) -> io::Result<()> {
+) -> io::Result<Option<i64>> {
     let (mut changes, mut crc_sum) = (BTreeMap::<_, Vec<_>>::new(), 0_u32);
     scan(disk, directory, recording, range, |sector| {
         let new = completed(sector, crash.synced);
@@ -189,6 +193,11 @@ pub(crate) fn complete(
                 .push((sector.position, new));
         }
     })?;
+    let first = changes.values().next().map(|entries| entries[0].0);
+    let unverified_from = first.filter(|_| crash.is_unverified);
+    if let Some(position) = unverified_from {
+        unless_full(unverified::note(disk, directory, recording, position))?;
+    }
     let has_damage = crash.unstored.is_some_and(|it| it.crc_sum != crc_sum);
     for (segment, entries) in changes {
         let (path, whole) = (
@@ -230,7 +239,7 @@ pub(crate) fn complete(
                 .and_then(|()| disk.sync(&path))
         })?;
     }
-    Ok(())
+    Ok(unverified_from)
 }
 
 /// Returns the entry that a sector needs instead of its present one, if any.

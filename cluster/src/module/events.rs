@@ -10,7 +10,7 @@ use super::{
     },
     membership::{change_requests::Request, roster::RosterEvent},
     peers::backups::Proof,
-    repair::{OutputMessage, Supplied},
+    repair::{OutputMessage, Supplied, TailMessage},
     services::history::HistoryMessage,
     sessions::NodeRequest,
 };
@@ -119,6 +119,8 @@ pub(crate) enum Event {
     LogQuery(LogQuery),
     /// Another member has answered this one's query for a range of the log.
     LogBytes(Supplied),
+    /// Another member compares the unverified tail of its log, or answers this one's comparison.
+    Tail(TailMessage),
     /// Another member asks for a range of an output stream, or supplies one.
     OutputRepair(OutputMessage),
     /// A service asks how to reach a member that may have the output which it lacks.

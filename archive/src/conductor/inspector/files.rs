@@ -101,14 +101,23 @@ impl Files<'_> {
     /// Describes what a recording has of a range.
     pub(super) fn damage(&self, recording_id: i64, range: Range<i64>) -> Option<Damage> {
         let extent = self.extent(recording_id)?;
-        let recording = extent.recording;
-        Some(Damage {
-            recording_id,
-            range: extent.clip(range)?,
-            run: run_tag(recording),
-            format: format_of(recording, self.context.replay_checksum),
-            is_output: output_alias(&recording.original_channel).is_some(),
-        })
+        let (range, checksum) = (extent.clip(range)?, self.context.replay_checksum);
+        Some(describe_range(extent.recording, range, checksum))
+    }
+}
+
+/// Describes a range of a recording whose replays expect Aeron's `checksum` in the frames.
+pub(crate) fn describe_range(
+    recording: &Recording,
+    range: Range<i64>,
+    checksum: Option<Checksum>,
+) -> Damage {
+    Damage {
+        recording_id: recording.id,
+        range,
+        run: run_tag(recording),
+        format: format_of(recording, checksum),
+        is_output: output_alias(&recording.original_channel).is_some(),
     }
 }
 

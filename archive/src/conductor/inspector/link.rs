@@ -25,7 +25,7 @@ pub struct Damage {
 }
 
 /// What the archive's recovery knows about the end of a recording.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct RecoveredEnd {
     /// The recording id.
     pub recording_id: i64,
@@ -33,6 +33,8 @@ pub struct RecoveredEnd {
     pub certain_end: i64,
     /// Whether the recording may have been longer.
     pub is_uncertain: bool,
+    /// The tail whose checksums were computed from the data, and therefore cannot show damage.
+    pub unverified: Option<Damage>,
 }
 
 /// A request to the archive. Its range lies within one aligned block of 64 KiB.
@@ -51,6 +53,8 @@ pub enum Request {
     },
     /// Replaces a damaged range with these bytes.
     Write(Damage, Vec<u8>),
+    /// Replaces a part of an [unverified](RecoveredEnd::unverified) tail with these bytes.
+    Replace(Damage, Vec<u8>),
 }
 
 /// A message from the archive.
@@ -68,6 +72,8 @@ pub enum Report {
         position: i64,
         /// The bytes.
         bytes: Vec<u8>,
+        /// Whether the part is empty only because the range cannot be verified yet.
+        is_early: bool,
     },
 }
 

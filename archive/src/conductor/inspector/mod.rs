@@ -28,6 +28,7 @@ use taranis_runtime::{
 };
 
 pub(super) use self::files::Files;
+pub(crate) use self::files::describe_range;
 use self::{
     counters::{Counters, IntegrityCounter},
     damage::DamageSet,
@@ -264,13 +265,12 @@ impl Inspector {
                     id.filter(|id| files.can_supply(*id, range.clone(), format))
                 else {
                     // The range may only lack its entries, which the next request will then find.
-                    if let Some(id) = id {
-                        files.is_readable(id, range.end);
-                    }
+                    let is_early = id.is_some_and(|id| !files.is_readable(id, range.end));
                     self.link.send(Report::Read {
                         token,
                         position: range.start,
                         bytes: Vec::new(),
+                        is_early,
                     });
                     return true;
                 };
@@ -285,6 +285,13 @@ impl Inspector {
                     return true;
                 }
                 (id, range, Purpose::Repair(damage, bytes))
+            }
+            Some(Request::Replace(part, bytes)) => {
+                let (id, range) = (part.recording_id, part.range.clone());
+                if range.end - range.start != bytes.len() as i64 {
+                    return true;
+                }
+                (id, range, Purpose::Repair(part, bytes))
             }
             None if now_ns >= self.recheck_ns => {
                 self.recheck_ns = now_ns + RECHECK_NS;
@@ -404,6 +411,7 @@ impl Inspector {
                 token,
                 position,
                 bytes,
+                is_early: false,
             });
         }
     }

@@ -31,6 +31,43 @@ sbe::messages! {
         bytes: &'a [u8],
     }
 
+    /// A request for a range of the log, from a member whose own copy is unverified. The range lies within
+    /// one term and one aligned block of 64 KiB.
+    TailQuery = 1057, block 44 {
+        position: i64,
+        /// The leadership term of the range, and the position at which that term begins.
+        leadership_term_id: i64,
+        term_base_log_position: i64,
+        length: i32,
+        /// As in [`LogQuery`].
+        format: i32,
+        /// With these, the frame headers are recognised.
+        initial_term_id: i32,
+        term_length: i32,
+        member_id: i32,
+    }
+
+    /// The answer to a [`TailQuery`].
+    TailAnswer<'a> = 1058, block 36 {
+        /// The position from the query.
+        position: i64,
+        /// The end of what the sender has from that position on. If `bytes` is empty, the end of what it
+        /// lacks.
+        end: i64,
+        /// The CRC-32 of the log up to `end`, with zeros for the frames' session ids and stream ids.
+        crc: i32,
+        /// The sender's copy is 0 missing, 1 unverified, 2 verified, or 3 superseded by a later term.
+        status: i32,
+        member_id: i32,
+        /// The leader that the sender is or follows, or -1 during an election.
+        leader_member_id: i32,
+        /// Whether the sender is impaired: 1 or 0.
+        is_impaired: i32,
+        ;
+        /// The first bytes, up to the end of their page.
+        bytes: &'a [u8],
+    }
+
     /// Tells the leader that no member offers a snapshot at or after a position.
     SnapshotWanted = 1052, block 8 {
         log_position: i64,

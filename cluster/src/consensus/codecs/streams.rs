@@ -25,7 +25,7 @@ use super::{
     read_index::{Confirm, Echo, Grant, ReadIndex},
     repair::{
         LogBytes, LogQuery, NewestSnapshot, NewestSnapshotQuery, OutputBytes, OutputQuery,
-        SnapshotWanted,
+        SnapshotWanted, TailAnswer, TailQuery,
     },
     resumption::{AnswersPending, ResumeToken},
     roster::{ChangeAnswer, ChangeRequest, Hello, RosterMessage},
@@ -69,6 +69,8 @@ sbe::dispatch! {
         Grant,
         LogQuery,
         LogBytes<'a>,
+        TailQuery,
+        TailAnswer<'a>,
         SnapshotWanted,
         NewestSnapshotQuery,
         NewestSnapshot,

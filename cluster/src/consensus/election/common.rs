@@ -405,6 +405,23 @@ impl Common {
         self.startup == Startup::Canvassing
     }
 
+    /// Returns the ids of the other members.
+    pub(crate) fn other_ids(&self) -> impl Iterator<Item = i32> {
+        self.others().map(|at| self.members[at].id)
+    }
+
+    /// Returns whether a node without files has taken the place of member `id`.
+    pub(crate) fn is_wiped(&self, id: i32) -> bool {
+        self.index_of(id)
+            .is_some_and(|at| self.members[at].is_wiped)
+    }
+
+    /// Returns whether member `id` has claimed to be the leader.
+    pub(crate) fn claims_to_lead(&self, id: i32) -> bool {
+        self.index_of(id)
+            .is_some_and(|at| self.members[at].leads.is_some())
+    }
+
     /// Returns whether a message from member `id` has arrived at or after `since_ns`.
     pub(crate) fn is_heard_since(&self, id: i32, since_ns: i64) -> bool {
         let mut members = self.members.iter();

@@ -48,6 +48,10 @@ pub(crate) enum ExecutorInput<'a> {
     Refused,
     /// The member cannot replay its log, and leaves the election that it is in (09 §19.4 V).
     Abstain,
+    /// The frames of an abstaining member's log are wrong from this position on (09 §19.4 V 7).
+    Misframed {
+        position: i64,
+    },
     /// The member's services have replayed the log differently. It gives up any candidacy or
     /// leadership, and never stands again (09 §19.4 Y 3).
     Unfit,
@@ -105,6 +109,11 @@ fn transition_any(
         ExecutorInput::Abstain if matches!(state, State::Init(_) | State::Closed(_)) => {}
         ExecutorInput::Abstain => {
             return StepContext { common, facts, out }.enter_init(state.code(), Reason::Failed);
+        }
+        ExecutorInput::Misframed { position } => {
+            if matches!(state, State::Init(_)) {
+                return StepContext { common, facts, out }.cut_misframed(position);
+            }
         }
         ExecutorInput::Unfit => {
             common.unfit_ns = Some(facts.now_ns);

@@ -8,7 +8,9 @@ use super::{
     common::Recovered,
     effect::{Effect, NodeStateEntry, Report, Ticket, Truncation},
     facts::Settings,
+    init,
     message::{Message, NewLeadershipTerm, Proven},
+    state::State,
     step::Outcome,
     turn::StepContext,
 };
@@ -64,15 +66,23 @@ impl Impaired {
         let lost_bytes = above || (was_longer && !has_cut);
         let is_impaired = entry.impaired || forgot_files || lost_bytes;
         is_impaired.then_some(Self {
-            start_ns: now_ns,
             term_history_above_log: above,
             doubtful_from: recovered.doubtful_from,
+            ..Self::since(now_ns)
+        })
+    }
+
+    const fn since(start_ns: i64) -> Self {
+        Self {
+            start_ns,
+            term_history_above_log: false,
+            doubtful_from: None,
             given_up: None,
             goal: None,
             least_rank: None,
             clearing_flag: None,
             is_reported: false,
-        })
+        }
     }
 }
 
@@ -169,6 +179,20 @@ impl StepContext<'_> {
         impaired.term_history_above_log = true;
         let term = own.term;
         Some(Truncation { to, term })
+    }
+
+    /// Makes this node impaired, and returns the state that then truncates its log to `to`. The node
+    /// must not have left `INIT` since its start.
+    pub(super) fn cut_misframed(&mut self, to: i64) -> State {
+        let (now_ns, term) = (self.now(), self.rank().term);
+        let common = &mut *self.common;
+        let impaired = common
+            .impaired
+            .get_or_insert_with(|| Impaired::since(now_ns));
+        impaired.term_history_above_log = true;
+        common.entry.impaired = true;
+        common.entry.commit = common.entry.commit.min(to);
+        init::truncating(Truncation { to, term })
     }
 
     /// Reports which member a node without state is waiting for, once the startup canvass timeout

@@ -17,7 +17,7 @@ use crate::{
         commands::{activation::VersionsMessage, termination::TerminationMessage},
         events::Event,
         membership::{change_requests::Request, roster::RosterEvent},
-        repair::OutputMessage,
+        repair::{OutputMessage, TailMessage},
         services::history::HistoryMessage,
     },
 };
@@ -146,6 +146,8 @@ pub(super) fn event_of(message: PeerMessage<'_>) -> Option<Event> {
         M::Grant(it) => Event::Read(ReadMessage::Grant(it)),
         M::LogQuery(query) => Event::LogQuery(query),
         M::LogBytes(bytes) => Event::LogBytes(bytes.into()),
+        M::TailQuery(query) => Event::Tail(TailMessage::Query(query)),
+        M::TailAnswer(answer) => Event::Tail(TailMessage::of(&answer)?),
         M::OutputQuery(query) => Event::OutputRepair(OutputMessage::Query(query)),
         M::OutputBytes(bytes) => Event::OutputRepair(bytes.into()),
         M::NewestSnapshotQuery(it) => Event::NewestSnapshotQuery {

@@ -1,6 +1,6 @@
 //! Exchanges ranges of the log with the other members. Each message holds at most one page.
 
-use taranis_archive::__private::{Damage, PAGE, Request};
+use taranis_archive::__private::{Damage, PAGE, Request, SECTOR};
 
 use super::{
     RepairNeeds, Supplied,
@@ -17,7 +17,7 @@ use crate::{
 /// The most bytes of a query. Its answers fill at most half the window of a consensus stream.
 const QUERY_MAX: i64 = 4 * PAGE;
 /// The most bytes of one repair, which syncs its writes. Every segment consists of such blocks.
-const BLOCK: i64 = 16 * PAGE;
+pub(super) const BLOCK: i64 = 16 * PAGE;
 
 /// Both sides of the repair of logs.
 #[derive(Debug)]
@@ -129,21 +129,24 @@ impl LogRepair {
         }
     }
 
-    /// Has the archive read and verify what a member asks for.
-    pub(super) fn on_query(&self, query: &LogQuery, needs: &mut RepairNeeds<'_>) {
-        if query.member_id < 0 {
+    /// Has the archive read and verify what a member asks for, before the position `verified`.
+    pub(super) fn on_query(&self, query: &LogQuery, verified: i64, needs: &mut RepairNeeds<'_>) {
+        // An empty query looks for members of an earlier release, which answer it with position 0.
+        if query.member_id < 0 || query.length == 0 {
             return;
         }
         let token = i64::from(self.epoch) << 32 | i64::from(query.member_id);
-        let is_valid = (0..needs.election.append().position()).contains(&query.position)
+        let verified = verified & -SECTOR;
+        let is_valid = (0..needs.election.append().position().min(verified))
+            .contains(&query.position)
             && (1..=QUERY_MAX).contains(&query.length.into());
         let (Some(link), Some(recording_id), true) =
             (&needs.repair_start.link, needs.recording.id(), is_valid)
         else {
-            return self.supply(token, 0, &[], needs);
+            return self.supply(token, SECTOR, &[], needs);
         };
         let (range, format) = (
-            query.position..query.position + i64::from(query.length),
+            query.position..verified.min(query.position + i64::from(query.length)),
             query.format,
         );
         link.send(Request::Read {

@@ -4,28 +4,33 @@
 //! | Damage | Remedy |
 //! |---|---|
 //! | In the log | [`log`]: the same range from any member that has it in the same term |
+//! | In a tail of the log whose checksums were lost | [`tail`]: a comparison with the other members' copies, before the first election |
 //! | In a service's output stream | [`output`]: the same range from any member that has it, and is not known to differ |
 //! | In a snapshot, or in a range of the log that no member supplies | [`snapshot`]: a member's snapshot from that position on, or else a new one |
 //!
 //! A member that cannot replay its log stays out of elections, so that the others can elect one of
 //! themselves. It keeps its log, and goes on answering their queries.
 
+mod frames;
 mod log;
 mod output;
 mod ranges;
 mod snapshot;
 mod sources;
+mod tail;
+mod tail_supply;
 mod validation;
 
 use std::ops::Range;
 
-use taranis_archive::__private::{RecoveredEnd, RepairLink, Report};
+use taranis_archive::__private::{Damage, RecoveredEnd, RepairLink, Report};
 use taranis_runtime::clock::Now;
 
-pub(crate) use self::output::OutputMessage;
 use self::{
-    log::LogRepair, output::OutputRepair, snapshot::SnapshotRepair, validation::Validation,
+    log::LogRepair, output::OutputRepair, snapshot::SnapshotRepair, tail::TailCheck,
+    tail_supply::TailSupply, validation::Validation,
 };
+pub(crate) use self::{output::OutputMessage, tail_supply::TailMessage};
 use super::{
     component::{Component, Create, Due, needs},
     control::Activity,
@@ -33,6 +38,7 @@ use super::{
     events::Event,
 };
 use crate::{
+    archive_ops::link::{LogShape, RecordingInfo},
     consensus::{
         codecs::repair::LogBytes,
         election::{ExecutorInput, State},
@@ -55,6 +61,8 @@ pub(crate) struct RepairStart {
     lacks_state: bool,
     /// The snapshots that such a member has tried.
     unloadable: Vec<At>,
+    /// The tail of the log that must be compared with other copies.
+    unverified: Option<(Damage, LogShape)>,
 }
 
 impl RepairStart {
@@ -64,6 +72,7 @@ impl RepairStart {
             link,
             lacks_state: false,
             unloadable: Vec::new(),
+            unverified: None,
         }
     }
 
@@ -85,12 +94,16 @@ impl RepairStart {
         }
     }
 
-    /// Returns what the archive's recovery knows about the end of a recording. Call this once.
-    pub(crate) fn recovered_end(&self, recording_id: i64) -> Option<RecoveredEnd> {
+    /// Returns what the archive's recovery knows about the end of the log. Call this once.
+    pub(crate) fn on_log(&mut self, log: RecordingInfo) -> Option<RecoveredEnd> {
         let Report::Recovered(ends) = self.link.as_ref()?.receive()? else {
             return None;
         };
-        ends.into_iter().find(|it| it.recording_id == recording_id)
+        let mut end = ends
+            .into_iter()
+            .find(|it| it.recording_id == log.recording_id)?;
+        self.unverified = end.unverified.take().map(|it| (it, log.shape));
+        Some(end)
     }
 }
 
@@ -130,17 +143,29 @@ pub(crate) struct Repair {
     log: LogRepair,
     output: OutputRepair,
     snapshot: SnapshotRepair,
+    tail: Option<TailCheck>,
+    tail_supply: TailSupply,
     validation: Validation,
     /// The damaged ranges of the log that no member has supplied in time.
     unreadable: Vec<Range<i64>>,
 }
 
+impl Repair {
+    /// Returns the position before which the log's checksums can show damage.
+    fn verified(&self) -> i64 {
+        self.tail.as_ref().map_or(i64::MAX, TailCheck::position)
+    }
+}
+
 impl Create for Repair {
     fn new(needs: &mut RepairNeeds<'_>) -> Self {
-        needs
-            .control
-            .set(Activity::Abstaining, needs.repair_start.lacks_state);
+        let unverified = needs.repair_start.unverified.clone();
+        let tail = unverified.and_then(|(range, shape)| TailCheck::new(range, shape));
+        let abstains = needs.repair_start.lacks_state || tail.is_some();
+        needs.control.set(Activity::Abstaining, abstains);
         Self {
+            tail,
+            tail_supply: TailSupply::default(),
             log: LogRepair::default(),
             output: OutputRepair::default(),
             snapshot: SnapshotRepair::new(needs.repair_start.unloadable.clone(), needs.now.mono_ns),
@@ -158,6 +183,7 @@ impl Component for Repair {
         if self.snapshot.is_copying() || self.validation.is_busy() {
             Due::Busy
         } else if !self.log.damage.is_empty()
+            || self.tail.is_some()
             || self.output.has_damage()
             || self.snapshot.has_losses()
             || needs.repair_start.lacks_state
@@ -191,9 +217,18 @@ impl Component for Repair {
                 token,
                 position,
                 bytes,
+                is_early,
             }) => {
                 if OutputRepair::owns(token) {
                     OutputRepair::supply(token, position, &bytes, needs);
+                } else if token == tail::TOKEN {
+                    if let Some(tail) = &mut self.tail {
+                        tail.on_read(position, bytes, is_early);
+                    }
+                } else if TailSupply::owns(token) {
+                    let (read, verified) =
+                        ((!is_early).then_some((position, &*bytes)), self.verified());
+                    self.tail_supply.on_read(token, read, verified, needs);
                 } else {
                     self.log.supply(token, position, &bytes, needs);
                 }
@@ -210,6 +245,7 @@ impl Component for Repair {
             }
             Some(Report::Recovered(_)) | None => {}
         }
+        self.tail.take_if(|it| it.poll(needs));
         self.log.query(needs);
         self.output.query(needs);
         let unreadable = self.log.damage.unreadable(now_ns);
@@ -231,7 +267,7 @@ impl Component for Repair {
         // Under a leader, the member may learn that the damaged range was never committed.
         let follows =
             self.log.hears_leader(now_ns) && !lacks_state && !self.snapshot.has_offer(now_ns);
-        let abstains = is_blocked && !follows;
+        let abstains = is_blocked && !follows || self.tail.is_some();
         if abstains && !matches!(needs.election.state(), State::Init(_)) {
             needs.outbox.submit(ExecutorInput::Abstain);
         }
@@ -242,6 +278,7 @@ impl Component for Repair {
 
     fn on_election(&mut self, _: i64, needs: &mut RepairNeeds<'_>) {
         self.log.on_election();
+        self.tail_supply.on_election();
         self.validation.on_election();
         self.snapshot.abandon(needs);
     }
@@ -249,8 +286,19 @@ impl Component for Repair {
     fn on_event(&mut self, event: &Event, needs: &mut RepairNeeds<'_>) -> Result<(), ModuleError> {
         match event {
             Event::Elected { .. } => self.validation.on_elected(needs),
-            Event::LogQuery(query) => self.log.on_query(query, needs),
-            Event::LogBytes(supplied) => self.log.on_bytes(supplied, needs),
+            Event::LogQuery(query) => self.log.on_query(query, self.verified(), needs),
+            Event::LogBytes(supplied) => {
+                if let Some(tail) = &mut self.tail {
+                    tail.on_log_bytes(supplied, needs.now.mono_ns);
+                }
+                self.log.on_bytes(supplied, needs);
+            }
+            Event::Tail(TailMessage::Query(query)) => self.tail_supply.on_query(query, needs),
+            Event::Tail(TailMessage::Answer(answer)) => {
+                if let Some(tail) = &mut self.tail {
+                    tail.on_answer(answer, needs);
+                }
+            }
             Event::OutputRepair(message) => self.output.on_message(message, needs),
             Event::OutputSourceQuery(query) => sources::answer(*query, needs)?,
             Event::BackupInfo(response) => self.snapshot.on_response(response),
@@ -267,6 +315,14 @@ impl RepairNeeds<'_> {
         let covers = |set: &SnapshotSet| in_log.contains(&set.at.log_position);
         !self.election.is_truncating()
             && (end <= self.log.applied() || self.recording_log.snapshots(0).iter().any(covers))
+    }
+
+    /// Returns the position at which the own log leaves the term that it has at `position`, or ends.
+    fn term_end(&self, position: i64) -> i64 {
+        let entries = self.election.common().term_history().entries().iter();
+        let bounds = entries.flat_map(|it| [Some(it.base), it.end]).flatten();
+        let append = self.election.append().position();
+        bounds.filter(|it| *it > position).fold(append, i64::min)
     }
 
     /// Returns the term of the byte before `end`. It is unknown during a truncation, which changes

@@ -3,6 +3,7 @@
 
 use std::{collections::VecDeque, mem, path::PathBuf};
 
+use taranis_archive::__private::RecoveredEnd;
 use taranis_archive::{
     client::{ArchiveContext, Connect},
     error::ErrorCode,
@@ -476,6 +477,7 @@ impl Starting {
         // Use the newest snapshot even if it is beyond the end of the log, because that shows the
         // election that this node has lost log data.
         let snapshot = files.log.snapshot();
+        let end = recovering.log.and_then(|log| self.repair.on_log(log));
         let recovered = Recovered {
             node_state: recovering
                 .node_state
@@ -486,7 +488,7 @@ impl Starting {
             append,
             snapshot: snapshot.map_or(0, |newest| newest.log_position),
             snapshot_term: snapshot.map_or(-1, |newest| newest.leadership_term_id),
-            doubtful_from: (recovering.log).and_then(|log| self.doubtful_from(&files, log)),
+            doubtful_from: (recovering.log).and_then(|log| Self::doubtful_from(&files, log, end)),
         };
         let mut sessions = Sessions::new(self.session_settings(), self.aeron.clone());
         sessions.protect_streams(&self.context, self.archive.context(), &self.members);
@@ -562,8 +564,11 @@ impl Starting {
 
     /// Returns the position from which the log may be torn, if its end may have been lost. The log is
     /// kept up to there, because it may be the only sound copy.
-    fn doubtful_from(&self, files: &ModuleFiles, log: RecordingInfo) -> Option<i64> {
-        let end = self.repair.recovered_end(log.recording_id);
+    fn doubtful_from(
+        files: &ModuleFiles,
+        log: RecordingInfo,
+        end: Option<RecoveredEnd>,
+    ) -> Option<i64> {
         if files.may_have_lost_data() {
             return Some(end.map_or(0, |it| it.certain_end).max(log.forced()));
         }

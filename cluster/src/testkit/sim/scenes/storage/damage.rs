@@ -26,17 +26,20 @@ const SEGMENT: i64 = 64 << 10;
 const GARBAGE: FileDamage<'static> = FileDamage::Bytes(b"?");
 
 /// A cluster whose log has some messages.
-struct Scene {
-    stage: Stage,
+pub(super) struct Scene {
+    pub(super) stage: Stage,
     unsent: Shared,
     sent: i64,
-    leader: usize,
-    followers: [usize; 2],
+    pub(super) leader: usize,
+    pub(super) followers: [usize; 2],
 }
 
 impl Scene {
     fn new(messages: i64) -> Self {
-        let mut stage = Stage::new(1);
+        Self::on(Stage::new(1), messages)
+    }
+
+    pub(super) fn on(mut stage: Stage, messages: i64) -> Self {
         stage.service = |counting| Box::new(Checking(counting));
         let faults = DiskFaults {
             writeback_ns: 0,
@@ -61,7 +64,7 @@ impl Scene {
         scene
     }
 
-    fn send(&mut self, messages: i64) {
+    pub(super) fn send(&mut self, messages: i64) {
         self.sent += messages;
         self.unsent.add(messages);
         let (sent, leader) = (self.sent, self.leader);
@@ -75,7 +78,7 @@ impl Scene {
         self.stage.cluster.run_for(SECOND_NS / 10);
     }
 
-    fn log_end(&mut self, member: usize) -> i64 {
+    pub(super) fn log_end(&mut self, member: usize) -> i64 {
         self.stage
             .cluster
             .observer
@@ -84,7 +87,7 @@ impl Scene {
             .commit_position
     }
 
-    fn log_file(&self, member: usize, position: i64) -> PathBuf {
+    pub(super) fn log_file(&self, member: usize, position: i64) -> PathBuf {
         let mut entries = self.stage.entries(member).into_iter();
         let id = entries
             .find(|it| it.kind == Kind::Term)
@@ -93,7 +96,7 @@ impl Scene {
         segment(id, position / SEGMENT * SEGMENT)
     }
 
-    fn damage(&mut self, member: usize, path: &Path, at: i64, damage: FileDamage<'_>) {
+    pub(super) fn damage(&mut self, member: usize, path: &Path, at: i64, damage: FileDamage<'_>) {
         let (host, simulation) = (
             self.stage.cluster.host(member),
             &mut self.stage.cluster.simulation,
@@ -103,7 +106,7 @@ impl Scene {
             .unwrap();
     }
 
-    fn damage_log(&mut self, member: usize, position: i64, damage: FileDamage<'_>) {
+    pub(super) fn damage_log(&mut self, member: usize, position: i64, damage: FileDamage<'_>) {
         self.damage(
             member,
             &self.log_file(member, position),
@@ -128,7 +131,7 @@ impl Scene {
     }
 
     /// Runs for some seconds, and restarts the members that ask for it.
-    fn pass(&mut self, seconds: u64) {
+    pub(super) fn pass(&mut self, seconds: u64) {
         for _ in 0..seconds {
             let until_ns = self.stage.cluster.now_ns() + SECOND_NS;
             self.stage
@@ -147,7 +150,7 @@ impl Scene {
 
     /// Asserts that all members have every message, and that a further scrub finds nothing.
     #[track_caller]
-    fn assert_healed(&mut self) {
+    pub(super) fn assert_healed(&mut self) {
         self.assert_complete();
         for member in ALL {
             let value =

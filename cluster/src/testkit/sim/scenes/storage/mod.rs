@@ -14,3 +14,4 @@ mod seeds;
 mod small_files;
 mod terms;
 mod torn_log;
+mod unverified_tail;

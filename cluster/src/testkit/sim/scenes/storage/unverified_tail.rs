@@ -1,0 +1,202 @@
+//! Tests in which a power failure at sync level 1 loses the checksums of the log's tail (09 §19.4 V 7).
+//! The service panics if a damaged message reaches it.
+
+use std::ops::Range;
+
+use taranis_archive::{
+    __private::{PAGE, SECTOR},
+    checksum::Checksum,
+};
+use taranis_runtime::{__private::FileDamage, sim::Act};
+
+use super::damage::Scene;
+use crate::{
+    node::NodeSettings,
+    testkit::sim::scenes::fixtures::stage::{ALL, Stage},
+};
+
+const GARBAGE: FileDamage<'static> = FileDamage::Bytes(b"?");
+/// The number of messages before the tail, and in it.
+const BEFORE: i64 = 2;
+const IN_TAIL: i64 = 5;
+
+fn sync(settings: &mut NodeSettings) {
+    let storage = &mut settings.archive.storage;
+    (storage.file_sync_level, storage.catalog_file_sync_level) = (1, 1);
+}
+
+fn scene_with(set: fn(&mut NodeSettings)) -> Scene {
+    let mut stage = Stage::new(1);
+    stage.set = set;
+    Scene::on(stage, BEFORE)
+}
+
+/// Appends the tail, and returns its positions.
+fn append_tail(scene: &mut Scene) -> Range<i64> {
+    let from = scene.log_end(scene.leader);
+    scene.send(IN_TAIL);
+    scene.pass(1);
+    from..scene.log_end(scene.leader)
+}
+
+/// Cuts a member's power, which loses the checksums of the tail.
+fn lose_checksums(scene: &mut Scene, member: usize, tail: &Range<i64>) {
+    scene.stage.cut_power(member);
+    let sums = scene.log_file(member, 0).with_extension("sum");
+    let (first, last) = (tail.start / SECTOR, tail.end / SECTOR);
+    let zeros = vec![0; (last + 1 - first) as usize * 8];
+    scene.damage(member, &sums, first * 8, FileDamage::Bytes(&zeros));
+}
+
+/// Returns the position and the length of each frame in the tail.
+fn frames(scene: &Scene, member: usize, tail: &Range<i64>) -> Vec<(i64, i32)> {
+    let (cluster, path) = (&scene.stage.cluster, scene.log_file(member, 0));
+    let bytes = cluster
+        .simulation
+        .read_file(cluster.host(member), &path)
+        .unwrap();
+    let frame = |at: i64| {
+        let length = i32::from_le_bytes(*bytes[at as usize..].first_chunk().unwrap());
+        (at < tail.end).then_some((at, length))
+    };
+    let next = |&(at, length): &(i64, i32)| frame(at + i64::from((length + 31) & -32));
+    std::iter::successors(frame(tail.start), next).collect()
+}
+
+fn damage_payload(scene: &mut Scene, member: usize, tail: &Range<i64>, frame: usize) {
+    let (position, _) = frames(scene, member, tail)[frame];
+    scene.damage_log(member, position + 200, GARBAGE);
+}
+
+fn wait_for_all_messages(scene: &mut Scene, members: &[usize]) {
+    scene.stage.until("they have everything", |stage| {
+        members
+            .iter()
+            .all(|it| stage.count_of(*it) == BEFORE + IN_TAIL)
+    });
+}
+
+#[test]
+fn an_isolated_member_waits_for_a_verified_copy_even_after_another_restart() {
+    let mut scene = scene_with(sync);
+    let (tail, member) = (append_tail(&mut scene), scene.followers[0]);
+    lose_checksums(&mut scene, member, &tail);
+    damage_payload(&mut scene, member, &tail, 1);
+    scene.stage.set_links(member, Act::Cut);
+    scene.stage.start(member);
+    scene.pass(5);
+    scene.stage.terminate(member);
+    scene.stage.start(member);
+    scene.stage.set_links(member, Act::Heal);
+    scene.assert_healed();
+}
+
+#[test]
+fn members_that_all_lost_their_checksums_outvote_each_damaged_copy() {
+    let mut scene = scene_with(sync);
+    let tail = append_tail(&mut scene);
+    for member in ALL {
+        lose_checksums(&mut scene, member, &tail);
+        damage_payload(&mut scene, member, &tail, 3 * member);
+    }
+    ALL.into_iter().for_each(|member| scene.stage.start(member));
+    scene.assert_healed();
+}
+
+#[test]
+fn a_majority_resumes_alone_even_if_only_one_of_them_has_the_tail() {
+    for has_lagged in [false, true] {
+        let mut scene = scene_with(sync);
+        let majority = [scene.leader, scene.followers[0]];
+        if has_lagged {
+            scene.stage.cut_power(majority[1]);
+        }
+        let tail = append_tail(&mut scene);
+        ALL.into_iter()
+            .for_each(|it| lose_checksums(&mut scene, it, &tail));
+        majority.into_iter().for_each(|it| scene.stage.start(it));
+        wait_for_all_messages(&mut scene, &majority);
+    }
+}
+
+#[test]
+fn two_unverified_copies_that_differ_wait_for_a_third() {
+    let mut scene = scene_with(sync);
+    let tail = append_tail(&mut scene);
+    ALL.into_iter()
+        .for_each(|it| lose_checksums(&mut scene, it, &tail));
+    damage_payload(&mut scene, 0, &tail, 1);
+    [0, 1].into_iter().for_each(|it| scene.stage.start(it));
+    scene.pass(11);
+    assert_eq!([0, 1].map(|it| scene.stage.count_of(it)), [0, 0]);
+    scene.stage.start(2);
+    scene.assert_healed();
+}
+
+#[test]
+fn a_frame_checksum_decides_between_two_unverified_copies() {
+    let mut scene = scene_with(|settings| {
+        sync(settings);
+        settings.archive.storage.record_checksum = Some(Checksum::Crc32c);
+    });
+    let tail = append_tail(&mut scene);
+    ALL.into_iter()
+        .for_each(|it| lose_checksums(&mut scene, it, &tail));
+    damage_payload(&mut scene, 0, &tail, 1);
+    [0, 1].into_iter().for_each(|it| scene.stage.start(it));
+    wait_for_all_messages(&mut scene, &[0, 1]);
+}
+
+#[test]
+fn a_damaged_frame_length_does_not_move_the_end_of_the_log() {
+    for (is_last, change) in [(true, 64), (true, -32), (false, 64)] {
+        let mut scene = scene_with(sync);
+        let (tail, member) = (append_tail(&mut scene), scene.leader);
+        ALL.into_iter()
+            .for_each(|it| lose_checksums(&mut scene, it, &tail));
+        let frames = frames(&scene, member, &tail);
+        let (position, length) = frames[if is_last { frames.len() - 1 } else { 1 }];
+        let length = (length + change).to_le_bytes();
+        scene.damage_log(member, position, FileDamage::Bytes(&length));
+        ALL.into_iter().for_each(|it| scene.stage.start(it));
+        scene.assert_healed();
+    }
+}
+
+#[test]
+fn an_unreadable_page_inside_the_tail_is_repaired_by_a_bare_majority() {
+    let mut scene = scene_with(sync);
+    let tail = append_tail(&mut scene);
+    ALL.into_iter()
+        .for_each(|it| lose_checksums(&mut scene, it, &tail));
+    scene.damage_log(0, tail.start + 2 * PAGE, FileDamage::Unreadable);
+    [0, 1].into_iter().for_each(|it| scene.stage.start(it));
+    wait_for_all_messages(&mut scene, &[0, 1]);
+    scene.stage.start(2);
+    scene.assert_healed();
+}
+
+#[test]
+fn a_member_whose_end_is_hidden_by_damage_elects_no_shorter_log() {
+    for is_unreadable in [true, false] {
+        let mut scene = scene_with(sync);
+        let (keeper, [damaged, lagging]) = (scene.leader, scene.followers);
+        scene.stage.cut_power(lagging);
+        let tail = append_tail(&mut scene);
+        scene.stage.kill(keeper);
+        lose_checksums(&mut scene, damaged, &tail);
+        if is_unreadable {
+            scene.damage_log(damaged, tail.end - 1, FileDamage::Unreadable);
+        } else {
+            let (position, _) = frames(&scene, damaged, &tail)[1];
+            scene.damage_log(damaged, position + 11, GARBAGE);
+        }
+        [damaged, lagging]
+            .into_iter()
+            .for_each(|it| scene.stage.start(it));
+        scene.pass(11);
+        assert_eq!(scene.stage.cluster.observer.leader(), None);
+        scene.stage.start(keeper);
+        scene.assert_healed();
+    }
+}
