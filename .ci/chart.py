@@ -13,7 +13,6 @@ from pathlib import Path
 
 CHART = "cluster/deploy/helm/taranis"
 RELEASED, WORK = Path(sys.argv[1], CHART), Path(sys.argv[2])
-STATIC = Path(sys.argv[3], CHART)
 TIMEOUT = 120
 # The pods that are not ready.
 down = set()
@@ -171,7 +170,7 @@ def install(release):
 
 
 start_control_plane()
-upgrade_released("taranis-old", STATIC)
+upgrade_released("taranis-old", Path(sys.argv[3], CHART))
 scale("taranis-old")
 upgrade_released("taranis-last", RELEASED)
 install("taranis-new")

@@ -18,7 +18,7 @@ use crate::{error::BenchError, part::SET, rig::ScratchDir};
 const JAVA: &str = include_str!("MeasuringPeer.java");
 /// The source of the library that times the duty cycles of a spinning node.
 const CYCLE_TIMER: &str = include_str!("../../cycle-timer/timer.rs");
-/// The folder into which `docs/measuring.md` installs Aeron's C driver.
+/// The folder into which `bench/README.md` installs Aeron's C driver.
 const C_DRIVER: &str = "target/c-driver/bin";
 
 /// The locations of the executables that a comparison starts.

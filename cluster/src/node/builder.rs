@@ -532,6 +532,10 @@ impl NodeBuilder {
         service: Box<dyn ClusteredService>,
         before: Predecessors,
     ) -> Result<(), NodeError> {
+        if !service.__is_example() {
+            self.placements
+                .add_service(service_roles(context.service_id).1);
+        }
         let connected = self.connect(settings, &context.name())?;
         let start = self.component_start(settings, before);
         let made = agents::service(start, connected, context, service)?;

@@ -137,7 +137,8 @@ impl Running {
             let keeper;
             (heartbeats, keeper) = Heartbeats::new();
             builder.add("pulse", Box::new(keeper));
-            builder.add("pulse", Box::new(LongTurnLog::new(times.clone())));
+            let log = LongTurnLog::new(times.clone(), builder.placements.roles());
+            builder.add("pulse", Box::new(log));
         }
         builder.locks.iter().for_each(DirectoryLock::settle);
         if builder.is_low_latency {

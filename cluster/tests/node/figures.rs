@@ -1,5 +1,5 @@
 //! Measures the client latency during a snapshot and during a leader change. These tests print
-//! figures and are run manually; see `docs/measuring.md`. A "bid" here is a client message that the
+//! figures and are run manually; see `bench/README.md`. A "bid" here is a client message that the
 //! service echoes.
 
 use std::{

@@ -47,7 +47,11 @@ pub enum AgentThread {
 
 /// The roles of an application's agents and their threads, in the order in which they were added.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Placements(Vec<Placement>);
+pub(super) struct Placements {
+    agents: Vec<Placement>,
+    /// The roles of the application's services, which the threading mode places.
+    services: Vec<&'static str>,
+}
 
 #[derive(Clone, Copy, Debug)]
 struct Placement {
@@ -92,7 +96,7 @@ impl Placements {
             return Err(NodeError::Layout(misfits));
         }
         let client_role = format!("{role}-client").leak();
-        self.0.push(Placement {
+        self.agents.push(Placement {
             role,
             client_role,
             thread,
@@ -100,14 +104,24 @@ impl Placements {
         Ok(client_role)
     }
 
+    pub(super) fn add_service(&mut self, role: &'static str) {
+        self.services.push(role);
+    }
+
+    /// Returns the roles that run the application's code.
+    pub(super) fn roles(&self) -> Vec<&'static str> {
+        let agents = self.agents.iter().map(|it| it.role);
+        agents.chain(self.services.iter().copied()).collect()
+    }
+
     /// Returns whether a role is that of an application's agent or of its client.
     pub(super) fn has(&self, role: &str) -> bool {
-        self.0.iter().any(|it| it.has(role))
+        self.agents.iter().any(|it| it.has(role))
     }
 
     /// Moves the agents that belong with the `invoked` ones out of `agents`.
     pub(super) fn take_along(&self, invoked: &mut Agents, agents: &mut Agents) {
-        for placement in &self.0 {
+        for placement in &self.agents {
             let is_along =
                 |role| placement.has(role) || placement.thread == AgentThread::Beside(role);
             if invoked.iter().any(|(role, _)| is_along(*role)) {
@@ -125,9 +139,9 @@ impl Placements {
         mut agents: Agents,
         place: impl FnOnce(Agents) -> Result<Vec<AgentGroup>, NodeError>,
     ) -> Result<Vec<AgentGroup>, NodeError> {
-        let taken: Vec<_> = self.0.iter().map(|it| it.take(&mut agents)).collect();
+        let taken: Vec<_> = self.agents.iter().map(|it| it.take(&mut agents)).collect();
         let mut groups = place(agents)?;
-        for (placement, agents) in self.0.iter().zip(taken).filter(|it| !it.1.is_empty()) {
+        for (placement, agents) in self.agents.iter().zip(taken).filter(|it| !it.1.is_empty()) {
             let is_host = |group: &&mut AgentGroup| {
                 let mut roles = group.agents.iter();
                 roles.any(|(role, _)| placement.thread == AgentThread::Beside(role))

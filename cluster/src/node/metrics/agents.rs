@@ -143,17 +143,24 @@ impl AgentTable {
 /// heartbeat agent does.
 pub(in crate::node) struct LongTurnLog {
     table: AgentTable,
+    /// The roles whose long duty cycles are notices. Those of the node's own agents are mostly
+    /// preemptions, of which a busy machine has many.
+    application: Vec<&'static str>,
     /// For each row, the count that was logged last, and the time from which it may be logged again.
     logged: [(i64, i64); ROWS],
 }
 
 impl LongTurnLog {
-    pub(in crate::node) const fn new(table: AgentTable) -> Self {
+    pub(in crate::node) const fn new(table: AgentTable, application: Vec<&'static str>) -> Self {
         let logged = [(0, i64::MIN); ROWS];
-        Self { table, logged }
+        Self {
+            table,
+            application,
+            logged,
+        }
     }
 
-    fn report(&mut self, now_ns: i64, mut log: impl FnMut(String)) {
+    fn report(&mut self, now_ns: i64, mut log: impl FnMut(String, bool)) {
         for (at, (count, again_ns)) in self.logged.iter_mut().enumerate() {
             let Some((kind, times)) = self.table.row(at) else {
                 return;
@@ -164,10 +171,11 @@ impl LongTurnLog {
                 && let Some(agent) = self.table.read_row(at)
             {
                 let took = time(times.last_long_ns.load_relaxed().unsigned_abs());
-                log(format!(
+                let text = format!(
                     "agent {} has held thread {} for {took}; duty cycles of over 10 ms so far: {}",
                     agent.role, agent.thread, agent.long_count
-                ));
+                );
+                log(text, self.application.contains(&agent.role.as_str()));
                 (*count, *again_ns) = (agent.long_count, now_ns + LOG_INTERVAL_NS);
             }
         }
@@ -180,10 +188,10 @@ impl Agent for LongTurnLog {
     }
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-        self.report(
-            cycle.now.mono_ns,
-            |text| tracing::info!(target: NOTICE, "{text}"),
-        );
+        self.report(cycle.now.mono_ns, |text, is_notice| match is_notice {
+            true => tracing::info!(target: NOTICE, "{text}"),
+            false => tracing::info!("{text}"),
+        });
         Ok(WorkStatus::Worked(0))
     }
 
@@ -200,20 +208,22 @@ mod tests {
     fn long_turns_are_logged_once_a_minute_unless_their_agent_may_block() {
         let table = AgentTable::create(None);
         let agents = [true, false].map(|may_block| table.add("gateway", "node", may_block));
-        let (mut log, mut lines) = (LongTurnLog::new(table), Vec::new());
+        let (mut log, mut lines) = (LongTurnLog::new(table, vec!["gateway-2"]), Vec::new());
         for second in 0..200 {
             for times in agents.iter().filter(|_| second < 5) {
                 times.last_long_ns.store_relaxed(25_000_000);
                 times.long_count.add_release(1);
             }
-            log.report(second * 1_000_000_000, |line| lines.push((second, line)));
+            log.report(second * 1_000_000_000, |line, is_notice| {
+                lines.push((second, line, is_notice))
+            });
         }
         let start = format!(
             "agent gateway-2 has held thread node for {}",
             time(25_000_000)
         );
         let line = |count| format!("{start}; duty cycles of over 10 ms so far: {count}");
-        assert_eq!(lines, [(0, line(1)), (60, line(5))]);
+        assert_eq!(lines, [(0, line(1), true), (60, line(5), true)]);
     }
 
     #[test]

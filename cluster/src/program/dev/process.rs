@@ -113,9 +113,11 @@ impl NodeProcess {
         let show = |line: &str| line.trim_start_matches("taranis: ").to_owned();
         let last = self.process.last_lines(LAST_LINES, show);
         let advice = if last.contains("UDP port") {
-            "\nFor a new cluster on free ports, run `dev --port 0`."
+            let name = Path::new(self.command.get_program()).file_name();
+            let name = name.unwrap_or_default().display();
+            format!("\nFor a new cluster on free ports, run `{name} dev --port 0`.")
         } else {
-            ""
+            String::new()
         };
         NodeError::Fault {
             by: format!("node {}", self.id),

@@ -423,7 +423,10 @@ mod tests {
     #[test]
     fn the_digest_of_a_value_never_changes() {
         let map = BTreeMap::from([("a", vec![Some(-1), None]), ("b", vec![])]);
-        assert_eq!(of_small(&(map, 1.5, 'x', true, u128::MAX)), Some(0));
+        assert_eq!(
+            of_small(&(map, 1.5, 'x', true, u128::MAX)),
+            Some(9_341_785_022_268_333_987)
+        );
     }
 
     #[test]

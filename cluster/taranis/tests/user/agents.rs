@@ -1,7 +1,7 @@
 //! Tests of an application's own agents and background work, on a node in this process.
 
 use std::{
-    sync::mpsc::{self, Sender},
+    sync::mpsc::{self, Receiver, Sender},
     thread,
     time::Duration,
 };
@@ -98,21 +98,19 @@ fn an_agent_runs_beside_the_service_or_on_its_own_thread_in_every_mode() {
                 .unwrap();
             receiver
         });
-        let service = if is_invoked {
+        let [service, beside, own, pinned] = if is_invoked {
             let mut node = builder.invoke(&settings.process, &["service*"]).unwrap();
-            let service = until("the background work", || {
-                node.cycle().map(|_| service.try_recv().ok()).unwrap()
-            });
-            assert_eq!(service.0, thread::current().id());
-            service
+            let mut cycle = |receiver: &Receiver<_>| node.cycle().map(|_| receiver.try_recv().ok());
+            let places =
+                [service, beside, own, pinned].map(|it| until("it runs", || cycle(&it).unwrap()));
+            assert_eq!(places[0].0, thread::current().id());
+            places
         } else {
             let node = builder.run(&settings.process).unwrap();
-            let service = service.recv_timeout(TIMEOUT).unwrap();
+            let places = [service, beside, own, pinned].map(|it| it.recv_timeout(TIMEOUT).unwrap());
             node.stop().unwrap();
-            service
+            places
         };
-        let [beside, own, pinned] =
-            [beside, own, pinned].map(|it| it.recv_timeout(TIMEOUT).unwrap());
         assert_eq!(beside.0, service.0, "{mode:?}");
         assert!(
             own.0 != service.0 && pinned.0 != service.0 && own.0 != pinned.0,
