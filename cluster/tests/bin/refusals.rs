@@ -24,6 +24,7 @@ fn a_bad_flag_is_named() {
     );
     refused(&["driver", "--dirr", "/tmp"], "\ntry: --dir\n");
     refused(&["dirver"], "\ntry: driver\n");
+    refused(&["status"], "\ntry: taranis cluster status\n");
     refused(&["driver", "--what"], "\ntry: taranis driver --help\n");
     refused(
         &[],

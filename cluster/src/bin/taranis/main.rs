@@ -36,7 +36,7 @@ mod top;
 
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory as _, Parser, Subcommand};
 use taranis_cluster::{
     __private::{begin_logging, member_files},
     auction::{self, application},
@@ -102,10 +102,27 @@ enum Sub {
     Top(top::Top),
 }
 
+/// Reports invalid arguments. A command of `taranis cluster` is often typed without that word.
+fn refuse(error: &clap::Error) -> ExitCode {
+    let (all, word) = (
+        Command::command(),
+        std::env::args_os().nth(1).unwrap_or_default(),
+    );
+    let cluster = all.find_subcommand("cluster");
+    match cluster.and_then(|it| it.find_subcommand(&word)) {
+        Some(meant) if all.find_subcommand(&word).is_none() => {
+            CLI.print_error(&format!("unrecognized subcommand '{}'", meant.get_name()));
+            CLI.note(&format!("try: taranis cluster {}", meant.get_name()));
+            ExitCode::from(2)
+        }
+        _ => CLI.report_usage_error(error),
+    }
+}
+
 fn main() -> ExitCode {
     let command = match Command::try_parse_from(driver::arguments()) {
         Ok(command) => command,
-        Err(error) => return CLI.report_usage_error(&error),
+        Err(error) => return refuse(&error),
     };
     // Omit the notices about elections in a simulation, because they are meant for operators.
     let quiet = match &command.subcommand {

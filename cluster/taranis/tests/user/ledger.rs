@@ -14,6 +14,7 @@ use taranis::runtime::{
     signals,
     testing::{TIMEOUT, wait_for},
 };
+use taranis_cluster::__private::AgentTable;
 
 use crate::dev_cluster::{Project, run_child};
 
@@ -52,6 +53,21 @@ fn each_member_serves_tcp_clients_on_both_backends_and_a_consumer_gets_the_trans
     );
     assert_eq!(ask(&mut second, " 5\n"), "65\n");
     drop((first, second));
+    let text = project.read("dev.txt");
+    let driver = text
+        .split_whitespace()
+        .find(|it| it.ends_with("/node-0,"))
+        .unwrap();
+    let times = AgentTable::open(driver.trim_end_matches(',').as_ref())
+        .unwrap()
+        .read();
+    let [gateway, service] =
+        ["gateway", "service"].map(|role| times.iter().find(|it| it.role == role).unwrap());
+    assert_eq!(gateway.thread, service.thread);
+    assert!(
+        (1..gateway.busy_ns).contains(&gateway.longest_ns),
+        "{gateway:?}"
+    );
 
     assert!(project.stop_dev());
     project

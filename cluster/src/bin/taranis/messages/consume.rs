@@ -11,7 +11,7 @@ use taranis_cluster::{
 };
 use taranis_runtime::clock::Now;
 
-use super::{Format, output::Output};
+use super::{Format, Hint, output::Output};
 
 /// How long the members have to say where their output begins.
 const OLDEST_TIMEOUT_NS: i64 = 2_000_000_000;
@@ -81,6 +81,9 @@ impl Consume {
     ) -> Result<(), NodeError> {
         let (mut output, mut left) = (Output::new(self.format), self.count.unwrap_or(usize::MAX));
         let (mut has_begun, mut served_ns) = (self.from.is_some(), Now::read().mono_ns);
+        let mut hint = Hint::new(
+            "waiting for the service to publish. The services of `taranis dev` never do".to_owned(),
+        );
         while left > 0 && !connection.is_interrupted() {
             let now = Now::read();
             let polled = consumer.poll(connection.client.aeron(), now, |message, cursor| {
@@ -102,6 +105,7 @@ impl Consume {
                 }
                 Err(error) => return Err(fault(error.to_string())),
             }
+            hint.on_wait(!has_begun && consumer.member_id().is_some());
             if consumer.member_id().is_some() {
                 served_ns = Now::read().mono_ns;
             } else if now.mono_ns - served_ns > timeout_ns {

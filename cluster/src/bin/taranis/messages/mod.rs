@@ -8,7 +8,10 @@ mod publish;
 mod request;
 mod subscribe;
 
-use std::fmt::Display;
+use std::{
+    fmt::Display,
+    io::{self, IsTerminal as _},
+};
 
 use clap::Args;
 pub(crate) use consume::Consume;
@@ -16,10 +19,42 @@ pub(crate) use publish::Publish;
 pub(crate) use request::Request;
 pub(crate) use subscribe::Subscribe;
 use taranis_cluster::node::NodeError;
+use taranis_runtime::clock::Now;
 use taranis_transport::uri::ChannelUri;
 
 /// A request to the example auction: with bid 1, customer 7 offers 100.
 pub(crate) const EXAMPLE_BID: &str = "010000000000000007000000000000006400000000000000";
+
+/// A line that tells a person at a terminal why nothing has happened for two seconds.
+struct Hint {
+    text: Option<String>,
+    since_ns: Option<i64>,
+}
+
+impl Hint {
+    fn new(text: String) -> Self {
+        let text = io::stderr().is_terminal().then_some(text);
+        Self {
+            text,
+            since_ns: None,
+        }
+    }
+
+    fn on_wait(&mut self, is_waiting: bool) {
+        if self.text.is_some() {
+            let now_ns = Now::read().mono_ns;
+            self.since_ns = is_waiting.then(|| self.since_ns.unwrap_or(now_ns));
+            let is_due = self.since_ns.is_some_and(|it| now_ns - it >= 2_000_000_000);
+            if let Some(text) = self.text.take_if(|_| is_due) {
+                crate::CLI.print_error(&text);
+            }
+        }
+    }
+
+    fn dismiss(&mut self) {
+        self.text = None;
+    }
+}
 
 /// The flags that say how messages are written in the input and the output. By default, each is a
 /// line.

@@ -12,10 +12,13 @@ use taranis_cluster::{
 use taranis_runtime::clock::Now;
 
 use super::{
-    Format,
+    Format, Hint,
     input::{Input, Next},
     output::Output,
 };
+
+const AUCTION_HINT: &str =
+    "The example auction answers only bids, and `taranis dev --echo` anything";
 
 /// Send requests to a clustered service, and print its responses.
 ///
@@ -82,9 +85,18 @@ impl Request {
         let input = Input::open(&self.messages, self.format)?;
         plan.with_session(self.exactly_once, |requester, connection| {
             let querier = Querier::new(&plan.context);
-            self.converse(input, requester, querier, connection, &|error| {
-                plan.fault(error)
-            })
+            self.converse(
+                input,
+                requester,
+                querier,
+                connection,
+                &|error| match error {
+                    ClusterError::Unanswered { .. } => {
+                        plan.fault(format!("{error}. {AUCTION_HINT}"))
+                    }
+                    _ => plan.fault(error),
+                },
+            )
         })
     }
 
@@ -98,7 +110,8 @@ impl Request {
         fault: &impl Fn(ClusterError) -> NodeError,
     ) -> Result<(), NodeError> {
         let mut output = Output::new(self.format);
-        let mut is_waiting = false;
+        let (mut is_waiting, mut hint) =
+            (false, Hint::new(format!("no response yet. {AUCTION_HINT}")));
         loop {
             if !is_waiting {
                 match input.poll()? {
@@ -122,9 +135,11 @@ impl Request {
                 }
             };
             let Some(response) = response else {
+                hint.on_wait(is_waiting);
                 connection.wait()?;
                 continue;
             };
+            hint.dismiss();
             is_waiting = false;
             output.push(response);
             if !output.flush()? {

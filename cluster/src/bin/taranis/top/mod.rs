@@ -59,7 +59,14 @@ pub(crate) struct Top {
 
 impl Top {
     pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
-        let stat = self.place.open()?;
+        let stat = match self.place.open() {
+            Err(error) if self.place.dir.is_none() && !error.is_config_error() => {
+                crate::CLI.print_error(&error.to_string());
+                crate::CLI.note("try: taranis top --aeron-dir DIR, with a directory that `node` or `dev` has printed");
+                return Ok(ExitCode::FAILURE);
+            }
+            opened => opened?,
+        };
         let first = self.observe(stat.sample(Now::read()))?;
         let view = View::new(self.filter.clone().unwrap_or_default());
         if io::stdout().is_terminal() && io::stdin().is_terminal() {
