@@ -4,7 +4,6 @@
 mod direct;
 
 use taranis_runtime::{
-    __private::write_back,
     io::{
         BlockingOps, Completion, Durability, File, FileAccess, FileOps, IoFailure, Outcome, Ticket,
     },
@@ -39,10 +38,6 @@ pub const BYTES_PER_TURN: usize = 128 * 1024;
 /// any sync level. They are the open segment and the full ones that are not yet synced.
 pub const UNSYNCED_SEGMENTS: usize = 16;
 
-/// The unit in which the kernel is asked to write buffered data back. It is a multiple of the largest
-/// folio, so the write-back never includes a page that the recording still appends to.
-const WRITE_BACK_BYTES: i64 = 2 << 20;
-
 /// The value of `WriteFailed::doing` for a failure to open or create a file.
 pub(crate) const OPENING: &str = "opening a segment";
 
@@ -65,7 +60,6 @@ const TURNS_OF_A_PAUSE: u32 = 64;
 ///   each page is written only once.
 /// * An extension continues in the existing file. In direct mode, it first reads the page in which
 ///   the recording stopped.
-/// * Buffered data that is not synced is written back as it arrives, so a sync finds little to do.
 /// * A full segment is synced at any sync level, in the stream's next pause or once several more
 ///   are full. At most [`UNSYNCED_SEGMENTS`] may be unsynced, so a recording that outruns its disk
 ///   for longer than that has to wait.
@@ -89,8 +83,6 @@ pub struct Writer {
     recorded: i64,
     /// The end of the last full segment that was synced, or 0.
     synced: i64,
-    /// The recorded position from which the next write-back is due.
-    write_back_at: i64,
     bytes_left: usize,
     flight: WriteQueue,
     /// Whether only one block of frames may be in flight. A completing direct write may hold the
@@ -172,7 +164,6 @@ impl Writer {
             is_paused: false,
             recorded: position,
             synced: 0,
-            write_back_at: i64::MAX,
             bytes_left: 0,
             flight: WriteQueue::new(settings.durability),
             is_one_at_a_time: false,
@@ -369,9 +360,6 @@ impl Writer {
         if self.failed.is_some() {
             return 0;
         }
-        if self.recorded >= self.write_back_at {
-            self.write_back(files);
-        }
         let mut work = self.flight.stage(files) + self.full.sync(self.deferred_syncs(), files);
         match self.segment.open() {
             Some(open) if self.is_full(&open) => {
@@ -386,19 +374,6 @@ impl Writer {
 
     fn is_full(&self, open: &OpenSegment) -> bool {
         self.recorded == self.geometry.next_base(open.base)
-    }
-
-    /// Starts the write-back of the whole units that have been recorded since the last one.
-    #[cold]
-    fn write_back(&mut self, files: &mut FileOps) {
-        if let Some(open) = self.segment.open()
-            && self.recorded >= self.write_back_at
-        {
-            let from = self.write_back_at - WRITE_BACK_BYTES;
-            let to = self.recorded - (self.recorded - open.base) % WRITE_BACK_BYTES;
-            write_back(files, open.file, open.offset(from)..open.offset(to));
-            self.write_back_at = to + WRITE_BACK_BYTES;
-        }
     }
 
     /// Returns the segment after the open one, unless the writer has failed.
@@ -442,8 +417,6 @@ impl Writer {
         if !self.may_roll() {
             return 0;
         }
-        self.write_back(files);
-        self.write_back_at = i64::MAX;
         let Some(file) = self.segment.roll() else {
             return 0;
         };
@@ -552,10 +525,6 @@ impl Writer {
             FileAccess::Direct => PAGE,
         };
         self.flight.set_block(block);
-        if (open.access, self.settings.durability) == (FileAccess::Buffered, Durability::Taken) {
-            let unit_start = self.taken - (self.taken - open.base) % WRITE_BACK_BYTES;
-            self.write_back_at = unit_start + WRITE_BACK_BYTES;
-        }
         if let Some(pages) = &mut self.pages {
             let filled = open.offset(self.taken) % PAGE as u64;
             pages.begin(filled as usize);
