@@ -27,6 +27,9 @@ use crate::{
 const DELAY_NS: i64 = 250_000_000;
 /// The most entries in one write. The recording pauses while more are waiting.
 const BATCH: usize = 8192;
+/// The most entries that wait for their file instead. Its creation is queued behind the sync of the
+/// directory, which takes as long as the disk needs for all data in its cache.
+const AWAITING_FILE_MAX: usize = 16 * BATCH;
 const ZEROS: [u8; SECTOR as usize] = [0; _];
 
 /// The values that the writer shares with the readers of an active recording.
@@ -143,7 +146,9 @@ impl SumWriter {
 
     #[inline]
     pub(crate) fn has_room(&self) -> bool {
+        let half_segment = || self.geometry.segment_length() as usize / SECTOR as usize / 2;
         self.entries.len() < BATCH
+            || !self.file.is_open() && self.entries.len() < half_segment().min(AWAITING_FILE_MAX)
     }
 
     /// Adds the next frames, which end at the position `end`. For padding, `frames` is its header.

@@ -4,7 +4,10 @@ use taranis_archive::{
     codecs::RecordingSignal,
     context::{Context as Storage, WriteMode},
 };
-use taranis_runtime::{config::Bytes, sim::Settings};
+use taranis_runtime::{
+    config::Bytes,
+    sim::{Delay, Settings},
+};
 
 use crate::world::{MS, World};
 
@@ -62,4 +65,25 @@ fn a_power_cut_at_any_step_of_a_synced_roll_over_loses_nothing() {
         assert_eq!(world.scrub(), 0, "{steps}");
     }
     assert!((1..60).contains(&crossed), "{crossed}");
+}
+
+#[test]
+fn a_recording_goes_on_while_its_next_checksum_file_waits_for_a_slow_directory() {
+    let mut settings = Settings::seeded(1);
+    settings.chore = Delay::between(300 * MS, 300 * MS);
+    let change = |storage: &mut Storage| storage.segment_file_length = Bytes(16 << 20);
+    let mut world = World::with(settings, change).with_checksums(true);
+    let (mut publication, ..) = world.record();
+    let mut record = |world: &mut World, kib| {
+        let end = world.fill(&mut publication, &vec![992; kib])[kib - 1];
+        world.until_recorded(0, end);
+    };
+    record(&mut world, 15 << 10);
+    world.run_for(1_000 * MS);
+    record(&mut world, 7 << 10);
+    let has_sums = |world: &World| world.names().iter().any(|it| it == "0-16777216.sum");
+    assert!(!has_sums(&world));
+    world.run_for(2_000 * MS);
+    assert!(has_sums(&world));
+    assert_eq!(world.scrub(), 0);
 }
