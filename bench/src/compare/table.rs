@@ -261,7 +261,8 @@ mod tests {
     fn the_json_output_has_every_measurement() {
         let json = json(&outcomes(), &[]);
         assert!(json.starts_with("{\"rows\":{\"flow\":{\"taranis\":{\"messages_per_s\":[5000.0],\"bytes_per_s\":[160000.0],"));
-        assert!(json.contains("\"client_cpu_ns\":null,\"system_calls_per_1000\":1.50}"));
+        assert!(json.contains("\"client_cpu_ns\":null,\"system_calls_per_1000\":1.50,"));
+        assert!(json.contains("1.50,\"machine_paused_ns\":null}"));
         assert_eq!(json.matches('{').count(), json.matches('}').count());
     }
 }
