@@ -51,7 +51,8 @@ impl NodeBuilder {
     }
 
     /// Starts the node's threads. Without a [`Supervisor`](super::Supervisor), the caller must
-    /// start the node again if [`needs_restart`] returns true for the reason why it stopped.
+    /// start the node again if [`needs_restart`](super::needs_restart) returns true for the reason
+    /// why it stopped.
     ///
     /// # Errors
     /// [`NodeError`] if the thread layout does not fit the machine, or if a thread or an `io_uring`
