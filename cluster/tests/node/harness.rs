@@ -365,7 +365,14 @@ impl Nodes {
         let logs: Vec<String> = ids
             .map(|id| format!("--- node {id}\n{}{}", self.log(id), self.counter_lines(id)))
             .collect();
-        logs.join("\n")
+        // A summary of failures shows only the first lines.
+        let last_warning = |id| {
+            let log = self.log(id);
+            let last = log.lines().rfind(|it| !it.contains(" INFO "));
+            let state = self.counter(id, type_id::ELECTION_STATE);
+            format!("node {id}: election state {state:?}, last warning {last:?}\n")
+        };
+        (0..self.nodes.len()).map(last_warning).collect::<String>() + &logs.join("\n")
     }
 
     /// Waits for a condition. Panics with the nodes' logs on a timeout or if a node exits.

@@ -197,12 +197,13 @@ impl Disk for OsDisk {
         }
         // Zeroing a range fails on some file systems and on any full one. Overwrite only the
         // non-zero pages instead, which leaves allocated blocks and holes as they are.
-        for page in pages_with_data(&file, at)? {
-            if !is_zero(&file, &page)? {
-                file.write_all_at(
-                    &[0; ZERO_BYTES][..(page.end - page.start) as usize],
-                    page.start,
-                )?;
+        let mut buffer = Vec::new();
+        for chunk in chunks_with_data(&file, at)? {
+            let pages = read_range(&file, &chunk, &mut buffer)?.chunks(ZERO_BYTES);
+            for (at, page) in chunk.step_by(ZERO_BYTES).zip(pages) {
+                if !is_zero(page) {
+                    file.write_all_at(&[0; ZERO_BYTES][..page.len()], at)?;
+                }
             }
         }
         Ok(())
@@ -304,33 +305,44 @@ fn zero_range(file: &impl AsRawFd, from: u64, to: u64) -> io::Result<()> {
     }
 }
 
-/// Returns whether a file holds only zeros from offset `at` on. It reads only the written ranges.
+/// Returns whether a short look shows that a file holds only zeros from offset `at` on. It reads only
+/// the written ranges, and none if they exceed [`CHUNK_BYTES`], as they do in a file that `cp` has made.
 pub(super) fn is_zero_from(path: &Path, at: u64) -> io::Result<bool> {
     let file = OpenOptions::new().read(true).open(path)?;
-    for page in pages_with_data(&file, at)? {
-        if !is_zero(&file, &page)? {
+    let (chunks, mut buffer) = (chunks_with_data(&file, at)?, Vec::new());
+    if chunks.iter().map(|it| it.end - it.start).sum::<u64>() > CHUNK_BYTES as u64 {
+        return Ok(false);
+    }
+    for chunk in chunks {
+        let mut pages = read_range(&file, &chunk, &mut buffer)?.chunks(ZERO_BYTES);
+        if !pages.all(is_zero) {
             return Ok(false);
         }
     }
     Ok(true)
 }
 
-fn is_zero(file: &impl FileExt, page: &Range<u64>) -> io::Result<bool> {
-    let bytes = &mut [0; ZERO_BYTES][..(page.end - page.start) as usize];
-    file.read_exact_at(bytes, page.start)?;
-    Ok(*bytes == [0; ZERO_BYTES][..bytes.len()])
+fn read_range<'b>(
+    file: &impl FileExt,
+    range: &Range<u64>,
+    buffer: &'b mut Vec<u8>,
+) -> io::Result<&'b [u8]> {
+    buffer.resize((range.end - range.start) as usize, 0);
+    file.read_exact_at(buffer, range.start)?;
+    Ok(buffer)
+}
+
+fn is_zero(page: &[u8]) -> bool {
+    *page == [0; ZERO_BYTES][..page.len()]
 }
 
 /// Returns the ranges from offset `from` on that may hold data, in chunks of at most
-/// [`ZERO_BYTES`]. The rest of the file, which may be large, reads as zeros.
+/// [`CHUNK_BYTES`]. The rest of the file, which may be large, reads as zeros.
 ///
 /// All ranges are found before any is read, and read-ahead is disabled. `SEEK_DATA` reports any
 /// cached page of an allocated block as data, so alternating reads and seeks would end up reading
 /// the whole file.
-fn pages_with_data(
-    file: &impl AsRawFd,
-    mut from: u64,
-) -> io::Result<impl Iterator<Item = Range<u64>>> {
+fn chunks_with_data(file: &impl AsRawFd, mut from: u64) -> io::Result<Vec<Range<u64>>> {
     // SAFETY: a system call on an open descriptor, without pointers. A failure does not affect the
     // result.
     unsafe { libc::posix_fadvise(file.as_raw_fd(), 0, 0, libc::POSIX_FADV_RANDOM) };
@@ -342,14 +354,11 @@ fn pages_with_data(
     while let Some(data) = seek(file, from, libc::SEEK_DATA)?
         && let Some(hole) = seek(file, data, libc::SEEK_HOLE)?
     {
-        ranges.push(data..hole);
+        let starts = (data..hole).step_by(CHUNK_BYTES);
+        ranges.extend(starts.map(|at| at..hole.min(at + CHUNK_BYTES as u64)));
         from = hole;
     }
-    Ok(ranges.into_iter().flat_map(|Range { start, end }| {
-        (start..end)
-            .step_by(ZERO_BYTES)
-            .map(move |at| at..end.min(at + ZERO_BYTES as u64))
-    }))
+    Ok(ranges)
 }
 
 /// Returns the offset of the next data or the next hole, or `None` if there is none before the end
@@ -366,6 +375,8 @@ fn seek(file: &impl AsRawFd, from: u64, what: libc::c_int) -> io::Result<Option<
 
 /// The number of bytes zeroed per write.
 const ZERO_BYTES: usize = 4096;
+/// The number of bytes per read in a search for data.
+const CHUNK_BYTES: usize = 1 << 20;
 
 /// An in-memory `Disk` for tests, which never loses data.
 #[derive(Clone, Debug, Default)]

@@ -188,6 +188,35 @@ mod tests {
     use super::*;
     use crate::testing::{dir::FreshDir, skip::left_out};
 
+    /// Returns how many read calls this thread has made.
+    fn reads() -> u64 {
+        let text = fs::read_to_string("/proc/thread-self/io").unwrap();
+        let count = text.lines().find_map(|it| it.strip_prefix("syscr: "));
+        count.unwrap().parse().unwrap()
+    }
+
+    /// A restore copies a segment with its unused end. Every election extends the recording, and one
+    /// that takes too long for that is followed by another.
+    #[test]
+    #[cfg_attr(miri, ignore = "creates files")]
+    fn the_written_zeros_of_a_copied_file_are_not_read_page_by_page() {
+        const LENGTH: usize = 16 << 20;
+        for directory in [FreshDir::on_disk("copied"), FreshDir::in_shm("copied")] {
+            let (path, mut expected) = (directory.join("segment"), vec![0; LENGTH]);
+            expected[..100].fill(7);
+            for stale in [None, Some(100), Some(LENGTH - 1)] {
+                fs::write(&path, &expected).unwrap();
+                if let Some(at) = stale {
+                    OsDisk.write_at(&path, at as u64, &[7]).unwrap();
+                }
+                let before = reads();
+                zero_from(&path, 100, Durability::OnDisk).unwrap();
+                assert!(reads() - before < 32, "{path:?} {stale:?}");
+                assert!(fs::read(&path).unwrap() == expected, "{path:?} {stale:?}");
+            }
+        }
+    }
+
     /// Performs the blocking operations with which the archive extends a recording in direct I/O
     /// mode, on a sparse segment file.
     #[test]
