@@ -15,8 +15,9 @@ use super::{
     egress::Egress,
     error::ClusterError,
     event::{ClientEvent, EventRelay},
+    machine::Matcher,
     queries::{Level, Querier, QueryAnswer, QueryOptions},
-    requester::{Matcher, Requester},
+    requester::Requester,
     session::{ClusterSession, State},
 };
 
@@ -176,7 +177,8 @@ impl<'c> AeronCluster<'c> {
                 EventRelay::to(|event: ClientEvent<'_>| self.backlog.keep_all(event, -1, 0));
             let work = self
                 .requester
-                .work(now, &mut None, |egress| relay.on_egress(egress));
+                .machine
+                .work(None, now, &mut None, |egress| relay.on_egress(egress));
             relay.finish(self.requester.session().may_have_lost());
             let work = work?;
             if self.querier.advance(Some(self.requester.session()), now)? {
@@ -203,7 +205,10 @@ impl<'c> AeronCluster<'c> {
         let until_ns = Now::read().mono_ns.saturating_add(Nanos::from(time).0);
         loop {
             let now = Now::read();
-            let work = self.requester.work(now, &mut None, &mut handler)?;
+            let work = self
+                .requester
+                .machine
+                .work(None, now, &mut None, &mut handler)?;
             self.client.idle(work);
             if now.mono_ns >= until_ns {
                 return Ok(());
@@ -284,9 +289,12 @@ impl<'c> AeronCluster<'c> {
         self.client.expect_answer();
         loop {
             let now = Now::read();
-            let work = self.requester.work(now, &mut matcher, |_| {})?;
-            if self.requester.conclude(now)? {
-                return Ok(self.requester.answer());
+            let work = self
+                .requester
+                .machine
+                .work(None, now, &mut matcher, |_| {})?;
+            if self.requester.machine.conclude(now)? {
+                return Ok(self.requester.machine.answer());
             }
             self.client.idle(work);
         }

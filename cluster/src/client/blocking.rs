@@ -14,9 +14,9 @@ use super::{
     context::ClusterContext,
     error::ClusterError,
     event::{ClientEvent, Reconnection},
+    machine::Matcher,
     non_blocking::ClusterClient,
     queries::{Level, QueryAnswer, QueryOptions},
-    requester::Matcher,
     session::ClusterSession,
 };
 
@@ -93,7 +93,7 @@ impl BlockingClient {
         inner: ClusterClient,
     ) -> Result<Self, ClusterError> {
         let mut cluster = Self {
-            client: HeldClient::owned(aeron, inner.context().idle_strategy),
+            client: HeldClient::owned(aeron, inner.machine.context().idle_strategy),
             inner,
             driver,
             driver_check_ns: i64::MIN,
@@ -303,16 +303,16 @@ impl BlockingClient {
             let worked = self
                 .inner
                 .work(self.client.aeron(), now, &mut matcher, keep);
-            let work = worked.inspect_err(|_| self.inner.abandon())?;
-            if self.inner.conclude(now)? {
-                return Ok(self.inner.answer());
+            let work = worked.inspect_err(|_| self.inner.machine.abandon())?;
+            if self.inner.machine.conclude(now)? {
+                return Ok(self.inner.machine.answer());
             }
             self.client.idle(work);
         }
     }
 
     fn deadline_ns(&self) -> i64 {
-        let timeout_ns = self.inner.context().request_timeout.0;
+        let timeout_ns = self.inner.machine.context().request_timeout.0;
         Now::read().mono_ns.saturating_add(timeout_ns)
     }
 
@@ -346,7 +346,7 @@ impl BlockingClient {
         let (names, timeout_ns) = (RegionMapper::of_files(), driver.driver_timeout.as_ns());
         let state = driver_state(&names, &driver.aeron_dir, timeout_ns, now);
         if matches!(state, Ok(DriverState::Active)) {
-            let idle = self.inner.context().idle_strategy;
+            let idle = self.inner.machine.context().idle_strategy;
             match SharedClient::launch(driver.clone(), Handlers::default()) {
                 Ok(client) => self.client = HeldClient::owned(client.into(), idle),
                 Err(error) => tracing::warn!("cannot connect to the media driver yet: {error}"),

@@ -80,7 +80,7 @@ impl ClusterClient {
     /// for Aeron's drivers, and for an IPC egress channel.
     pub fn prepare_to_wait(&mut self, aeron: &Aeron, now: Now) -> Duration {
         let is_armed = self.waiter.arm(aeron, now);
-        let Some(egress) = self.session().map(|it| it.egress()) else {
+        let Some(egress) = self.session().and_then(|it| it.egress()) else {
             return POLL_INTERVAL;
         };
         if egress.has_work() {

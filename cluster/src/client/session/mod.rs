@@ -1,6 +1,7 @@
 //! An open cluster session, which sends messages, receives responses and reconnects to each new
 //! leader (08 §4.4, §4.5).
 
+mod link;
 pub(super) mod numbering;
 pub(super) mod resumption;
 #[cfg(test)]
@@ -11,7 +12,7 @@ use std::collections::VecDeque;
 
 use taranis_runtime::{clock::Now, sbe::Message};
 use taranis_transport::{
-    client::{Aeron, ExclusivePublication, Refused, Subscription},
+    client::{Aeron, ExclusivePublication, Image, Refused, Subscription},
     log::Action,
     security::CredentialsSupplier,
 };
@@ -24,8 +25,7 @@ use super::{
     endpoints::Endpoints,
     error::ClusterError,
     event::{ClientEvent, EventRelay},
-    opener::Unshared,
-    pending_ingress::PendingIngress,
+    machine::Unshared,
     poll_outcome::{Change, NewLeader, PollOutcome},
     queries::{Queries, QueryState},
 };
@@ -36,6 +36,9 @@ use crate::consensus::codecs::{
     transfer::{HandingOver, Invitation},
 };
 use crate::consensus::exactly_once::Window;
+use link::Link;
+pub(crate) use link::SessionInfo;
+pub use link::State;
 use numbering::Numbering;
 use resumption::Resumption;
 use transfer::{NOT_CARRIED, Transfer};
@@ -62,7 +65,8 @@ pub struct ClusterSession {
     context: ClusterContext,
     pub(super) endpoints: Endpoints,
     pub(super) queries: QueryState,
-    egress: Subscription,
+    /// It is closed with the session, because a subscription that is not read holds its stream back.
+    egress: Option<Subscription>,
     ingress: Option<ExclusivePublication>,
     opened: SessionInfo,
     new_leader_timeout_ns: i64,
@@ -70,11 +74,11 @@ pub struct ClusterSession {
     transfer: Transfer,
     resumption: Resumption,
     may_have_lost: bool,
-    /// The number of messages and admin requests sent, not counting the requests of `Requester`.
+    /// The number of messages and admin requests sent, not counting requests.
     pub(super) offered: u64,
     /// Set if the connect request was repeated, and may open further sessions.
     pub(super) spares: Option<Spares>,
-    /// The last `AnswersPending` notice received, until `Requester` takes it. In this notice, a
+    /// The last `AnswersPending` notice received, until the client takes it. In this notice, a
     /// leader that steps down reports which requests are committed and must not be resent.
     pub(super) answers_pending: Option<AnswersPending>,
     pub(super) admin_responses: VecDeque<AdminResponse>,
@@ -82,52 +86,6 @@ pub struct ClusterSession {
     pub(super) numbering: Option<Box<Numbering>>,
     /// The supplier that opened this session, with which such a client opens the next one.
     pub(super) credentials: Unshared<Option<Box<dyn CredentialsSupplier>>>,
-}
-
-/// The session's ids and timeout as the cluster reported them, updated at each leader change.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct SessionInfo {
-    pub(super) cluster_session_id: i64,
-    pub(super) leadership_term_id: i64,
-    pub(super) leader_member_id: i32,
-    pub(super) heartbeat_timeout_ns: i64,
-    /// The Aeron session id of the current leader's egress image.
-    pub(super) image_id: i32,
-}
-
-/// The connection state of a session.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum State {
-    /// The session is connected to the leader.
-    Connected,
-    /// The session has lost its leader, and is waiting for a new one.
-    AwaitNewLeader,
-    /// A new leader is known, and the session is connecting to it.
-    AwaitNewLeaderConnection,
-    /// The session is closed and cannot be used again.
-    Closed {
-        /// The reason.
-        why: &'static str,
-    },
-}
-
-#[derive(Debug)]
-enum Link {
-    Connected,
-    /// The leader takes no messages, but its egress is still there. It may only be paused.
-    Unreachable {
-        deadline_ns: i64,
-    },
-    AwaitNewLeader {
-        deadline_ns: i64,
-    },
-    AwaitConnection {
-        deadline_ns: i64,
-        pending_ingress: PendingIngress,
-    },
-    Closed {
-        why: &'static str,
-    },
 }
 
 impl ClusterSession {
@@ -146,7 +104,7 @@ impl ClusterSession {
             context,
             endpoints,
             queries: QueryState::new(&ingress),
-            egress,
+            egress: Some(egress),
             ingress: Some(ingress),
             opened,
             new_leader_timeout_ns,
@@ -165,12 +123,7 @@ impl ClusterSession {
 
     /// Returns the connection state.
     pub fn state(&self) -> State {
-        match self.link {
-            Link::Connected => State::Connected,
-            Link::Unreachable { .. } | Link::AwaitNewLeader { .. } => State::AwaitNewLeader,
-            Link::AwaitConnection { .. } => State::AwaitNewLeaderConnection,
-            Link::Closed { why } => State::Closed { why },
-        }
+        self.link.state()
     }
 
     /// Returns the id that the cluster has assigned to this session.
@@ -250,13 +203,20 @@ impl ClusterSession {
     /// leadership transfer, and the lost offers of a window.
     #[inline]
     fn carry_over(&mut self, now: Now) -> Result<(), Refused> {
-        while let Some(message) = self.transfer.untaken.pop_front() {
+        while let Some(message) = self.unsent().pop_front() {
             if let Err(refused) = self.send_message(&message, 0, now) {
-                self.transfer.untaken.push_front(message);
+                self.unsent().push_front(message);
                 return Err(refused);
             }
         }
-        numbering::resend(self, now)
+        Ok(())
+    }
+
+    /// Returns the messages that must be sent before any other. Only a window's outlive the session.
+    #[inline]
+    fn unsent(&mut self) -> &mut VecDeque<Box<[u8]>> {
+        let window = self.numbering.as_mut().and_then(|it| it.window.as_mut());
+        window.map_or(&mut self.transfer.untaken, |it| &mut it.unsent)
     }
 
     #[inline]
@@ -344,8 +304,16 @@ impl ClusterSession {
             && !self.queries.has_unsent()
     }
 
-    pub(super) const fn egress(&mut self) -> &mut Subscription {
-        &mut self.egress
+    pub(super) const fn egress(&mut self) -> Option<&mut Subscription> {
+        self.egress.as_mut()
+    }
+
+    #[inline]
+    pub(super) const fn close_reason(&self) -> Option<&'static str> {
+        match self.link {
+            Link::Closed { why } => Some(why),
+            _ => None,
+        }
     }
 
     pub(super) fn context(&self) -> &ClusterContext {
@@ -411,8 +379,10 @@ impl ClusterSession {
             defers_new_leader,
             ..PollOutcome::default()
         };
-        let known = &self.opened;
-        let polled = self.egress.controlled_poll(FRAGMENT_LIMIT, |message| {
+        let (known, Some(egress)) = (&self.opened, &mut self.egress) else {
+            return (0, poll_outcome);
+        };
+        let polled = egress.controlled_poll(FRAGMENT_LIMIT, |message| {
             let (payload, id) = (message.payload, known.cluster_session_id);
             let spares = self.spares.as_mut();
             let is_spare = spares.is_some_and(|it| it.on_message(payload, id));
@@ -429,9 +399,17 @@ impl ClusterSession {
     /// session's messages it accepted. The images of different leaders are read in any order.
     fn is_previous_leader_drained(&mut self, now: Now) -> bool {
         let is_awaited = self.transfer.still_awaits_final_notice(now.mono_ns);
-        let image = self.egress.image_by_session_id(self.opened.image_id);
-        image
-            .is_none_or(|image| image.is_closed() || !is_awaited && image.frames().next().is_none())
+        self.leader_image()
+            .is_none_or(|image| !is_awaited && image.frames().next().is_none())
+    }
+
+    /// Returns the egress image of the last known leader, unless it is closed.
+    fn leader_image(&mut self) -> Option<&mut Image> {
+        let image = self
+            .egress
+            .as_mut()?
+            .image_by_session_id(self.opened.image_id);
+        image.filter(|it| !it.is_closed())
     }
 
     fn heartbeat_from(&self, now: Now) -> i64 {
@@ -546,13 +524,7 @@ impl ClusterSession {
     }
 
     fn egress_is_gone(&mut self) -> bool {
-        if matches!(self.link, Link::AwaitNewLeader { .. }) {
-            return false;
-        }
-        let image_id = self.opened.image_id;
-        self.egress
-            .image_by_session_id(image_id)
-            .is_none_or(|image| image.is_closed())
+        !matches!(self.link, Link::AwaitNewLeader { .. }) && self.leader_image().is_none()
     }
 
     fn leave_ingress(&mut self) {
@@ -635,7 +607,7 @@ impl ClusterSession {
     }
 
     fn end(&mut self, why: &'static str) {
-        self.ingress = None;
+        (self.ingress, self.egress) = (None, None);
         self.transfer = Transfer::default();
         self.link = Link::Closed { why };
     }

@@ -42,9 +42,9 @@ pub(crate) struct Numbering {
     /// The number of carried-over messages that have yet to be sent.
     carried: usize,
     trouble: Option<Trouble>,
-    /// What has become of the pending request, until the `Requester` takes it.
+    /// What has become of the pending request, until the client takes it.
     pub(crate) fate: Option<Fate>,
-    /// The repeated answers to the pending request, until the `Requester` takes them.
+    /// The repeated answers to the pending request, until the client takes them.
     pub(crate) repeated: Vec<(AnswerKind, Vec<u8>)>,
     /// Set if the client sends its offers again.
     pub(crate) window: Option<Window>,
@@ -352,18 +352,4 @@ fn ask(session: &mut ClusterSession, now: Now) {
         let why = numbering.consent.map_or(SILENT, |_| NO_REPORT);
         numbering.trouble = Some(Trouble::Unavailable(why));
     }
-}
-
-/// Sends the offers of a window again that an earlier leader or session has lost.
-#[inline]
-pub(super) fn resend(session: &mut ClusterSession, now: Now) -> Result<(), Refused> {
-    while let Some(message) = session.window().and_then(|it| it.unsent.pop_front()) {
-        if let Err(refused) = session.send_message(&message, 0, now) {
-            if let Some(window) = session.window() {
-                window.unsent.push_front(message);
-            }
-            return Err(refused);
-        }
-    }
-    Ok(())
 }

@@ -4,4 +4,5 @@ mod faults;
 mod kept;
 mod limits;
 mod logins;
+mod modes;
 mod puppet;

@@ -1,0 +1,296 @@
+//! The state machine behind every client. It opens a session, sends the pending request, and decides
+//! what follows each loss of a leader or a session.
+//!
+//! | The client | After its session has ended | The request that was in flight |
+//! |---|---|---|
+//! | does not reconnect | stays closed | ends with that error |
+//! | reconnects | opens another, and reports it at once | is sent again |
+//! | is exactly-once | opens another, and reports it once the leader has said what was applied | is sent again only if it was not applied |
+
+mod opener;
+mod reports;
+mod request;
+
+use taranis_runtime::clock::Now;
+use taranis_transport::client::Aeron;
+
+use self::{opener::Opener, reports::Reports, request::Request};
+pub(super) use self::{opener::Unshared, request::Matcher};
+use super::{
+    context::ClusterContext,
+    egress::Egress,
+    error::ClusterError,
+    event::Reconnection,
+    session::{ClusterSession, numbering::Numbering},
+};
+use crate::archive_ops::login::Credentials;
+
+/// A client's sessions, one after the other, and its request.
+#[derive(Debug)]
+pub(super) struct Machine {
+    context: ClusterContext,
+    reconnects: bool,
+    /// The latest session. One that has ended stays until the next takes over its state.
+    session: Option<Box<ClusterSession>>,
+    /// The state of an exactly-once client, until its first session takes it.
+    numbering: Option<Box<Numbering>>,
+    opener: Opener,
+    reports: Reports,
+    request: Request,
+    keep_alive_ns: i64,
+}
+
+impl Machine {
+    /// Returns a client that reconnects, and has no session yet.
+    pub(super) fn new(context: ClusterContext) -> Self {
+        Self {
+            context,
+            reconnects: true,
+            session: None,
+            numbering: None,
+            opener: Opener::default(),
+            reports: Reports::default(),
+            request: Request::default(),
+            keep_alive_ns: 0,
+        }
+    }
+
+    /// Returns a client that does not reconnect.
+    pub(super) fn of(session: ClusterSession) -> Self {
+        let context = session.context().clone();
+        Self {
+            reconnects: false,
+            session: Some(Box::new(session)),
+            ..Self::new(context)
+        }
+    }
+
+    pub(super) const fn set_reconnects(&mut self, reconnects: bool) {
+        self.reconnects = reconnects;
+    }
+
+    pub(super) fn set_credentials(&mut self, credentials: Credentials) {
+        self.opener.set_credentials(credentials);
+    }
+
+    pub(super) fn set_exactly_once(&mut self) {
+        let current = self.session.as_mut().map(|it| &mut it.numbering);
+        current
+            .unwrap_or(&mut self.numbering)
+            .get_or_insert_default();
+    }
+
+    /// Starts again as a client with a window, which itself sends again what a transfer has lost.
+    pub(super) fn set_window(&mut self, numbering: Numbering) {
+        self.context.carry_over = false;
+        (self.session, self.numbering) = (None, Some(Box::new(numbering)));
+    }
+
+    /// Returns the latest session, even if it has ended.
+    pub(super) fn latest_session(&mut self) -> Option<&mut ClusterSession> {
+        self.session.as_deref_mut()
+    }
+
+    /// Returns the session, unless it is being replaced.
+    #[inline]
+    pub(super) fn session(&mut self) -> Option<&mut ClusterSession> {
+        let is_kept = |it: &&mut ClusterSession| !self.reconnects || it.close_reason().is_none();
+        self.session.as_deref_mut().filter(is_kept)
+    }
+
+    /// Starts a request, and abandons the pending one.
+    pub(super) fn begin(&mut self, request: &[u8], now: Now) {
+        let deadline_ns = now.mono_ns.saturating_add(self.context.request_timeout.0);
+        self.request.begin(request, deadline_ns);
+    }
+
+    /// Ends the pending request, so that it is neither sent again nor answered.
+    pub(super) fn abandon(&mut self) {
+        self.request.abandon();
+    }
+
+    /// Polls the session, or opens the next one, and returns the work count. Without `aeron`, the next
+    /// session has the Aeron client of the last.
+    pub(super) fn work(
+        &mut self,
+        aeron: Option<&Aeron>,
+        now: Now,
+        matcher: &mut Matcher<'_>,
+        handler: impl FnMut(Egress<'_>),
+    ) -> Result<usize, ClusterError> {
+        self.check_open().inspect_err(|_| self.abandon())?;
+        self.poll_session(now, matcher, handler)
+            .or_else(|error| self.recover(error, aeron, now))
+    }
+
+    /// Returns whether the response has arrived. A response or an error ends the request.
+    pub(super) fn conclude(&mut self, now: Now) -> Result<bool, ClusterError> {
+        if self.request.is_pending() && self.numbering().is_some_and(|it| it.window.is_some()) {
+            self.abandon();
+            return Err(ClusterError::ExactlyOnceUnavailable {
+                why: "a client with a window sends only offers and queries",
+                may_be_applied: false,
+            });
+        }
+        self.request.conclude(now, || {
+            let open = self
+                .session
+                .as_ref()
+                .filter(|it| it.close_reason().is_none());
+            let explained = open.and_then(|it| it.numbering.as_ref()?.explain_timeout());
+            let timeout = self.context.request_timeout;
+            explained.unwrap_or(ClusterError::Unanswered { timeout })
+        })
+    }
+
+    /// Removes and returns the report on the sessions that were replaced since the last call.
+    #[inline]
+    pub(super) fn take_reconnection(&mut self) -> Option<Reconnection> {
+        self.reports.take()
+    }
+
+    /// Removes and returns the reason why the last attempt to connect has failed.
+    pub(super) fn take_failure(&mut self) -> Option<ClusterError> {
+        self.opener.take_failure()
+    }
+
+    pub(super) fn close(self, now: Now) {
+        if let Some(session) = self.session {
+            session.close(now);
+        }
+    }
+
+    pub(super) fn answer(&self) -> &[u8] {
+        self.request.answer()
+    }
+
+    pub(super) const fn context(&self) -> &ClusterContext {
+        &self.context
+    }
+
+    /// Returns the state of an exactly-once client.
+    #[inline]
+    pub(super) fn numbering(&self) -> Option<&Numbering> {
+        let current = self.session.as_ref().map(|it| &it.numbering);
+        current.unwrap_or(&self.numbering).as_deref()
+    }
+
+    /// Fails if the client has ended, or if its session has and no other is to replace it.
+    #[inline]
+    pub(super) fn check_open(&self) -> Result<(), ClusterError> {
+        self.numbering().map_or(Ok(()), Numbering::check_final)?;
+        let only = self.session.as_ref().filter(|_| !self.reconnects);
+        let why = only.and_then(|it| it.close_reason());
+        why.map_or(Ok(()), |why| Err(ClusterError::Closed { why }))
+    }
+
+    /// Returns the time until which only a message from the cluster can give the client work, or
+    /// `None` if it must be polled.
+    pub(super) fn idle_until_ns(&self) -> Option<i64> {
+        let session = self.session.as_ref().filter(|it| it.is_settled())?;
+        let request_ns = self.request.idle_until_ns(session.leadership_term_id())?;
+        Some(request_ns.min(self.keep_alive_ns))
+    }
+
+    /// Polls the egress, and sends the request or a keep-alive if one is due. Returns the number of
+    /// fragments read.
+    #[inline]
+    fn poll_session(
+        &mut self,
+        now: Now,
+        matcher: &mut Matcher<'_>,
+        mut handler: impl FnMut(Egress<'_>),
+    ) -> Result<usize, ClusterError> {
+        let Some(session) = self.session.as_deref_mut() else {
+            return Err(ClusterError::Closed {
+                why: "it has not been opened yet",
+            });
+        };
+        let numbering = session.numbering.as_deref_mut();
+        let was_unbound = numbering.is_some_and(|it| self.request.before_poll(it));
+        let polled = session.poll_with_terms(now, |term, egress| {
+            self.reports.on_egress(egress);
+            self.request.on_egress(term, egress, matcher, now);
+            handler(egress);
+        })?;
+        if let Some(numbering) = &mut session.numbering {
+            self.request.after_poll(numbering, matcher);
+            if numbering.caller.is_bound() {
+                self.reports.settle(numbering.may_have_lost());
+                // Nothing may be sent before the application has seen the events of a new binding.
+                if was_unbound {
+                    return Ok(polled);
+                }
+            }
+        }
+        if self.request.send(session, polled, now)?
+            || now.mono_ns >= self.keep_alive_ns && session.keep_alive(now).is_ok()
+        {
+            self.keep_alive_ns = now
+                .mono_ns
+                .saturating_add(self.context.keep_alive_interval.0);
+        }
+        Ok(polled)
+    }
+
+    /// Decides what follows an error of the session, and returns the work count if there is a way on.
+    #[cold]
+    fn recover(
+        &mut self,
+        error: ClusterError,
+        aeron: Option<&Aeron>,
+        now: Now,
+    ) -> Result<usize, ClusterError> {
+        let has_had_session = self.session.is_some();
+        let is_numbered = has_had_session && self.numbering().is_some();
+        let error = match error {
+            ClusterError::Closed { why } if self.reconnects || !has_had_session => {
+                match self.connect(aeron, why, now) {
+                    Ok(work) => return Ok(work),
+                    // The request goes on if the application provides another Aeron client.
+                    Err(error @ ClusterError::Closed { .. }) => return Err(error),
+                    Err(error) => error,
+                }
+            }
+            // Another leader announces itself, or the session times out and is replaced.
+            error if (self.reconnects || is_numbered) && error.is_unknown_host() => {
+                tracing::warn!("waiting for a member that has no address: {error}");
+                return Ok(0);
+            }
+            error => error,
+        };
+        if is_numbered || matches!(error, ClusterError::Closed { .. }) {
+            self.abandon();
+        }
+        Err(error)
+    }
+
+    /// Advances the opening of a session. The last one, if any, has ended for the reason `why`.
+    fn connect(
+        &mut self,
+        aeron: Option<&Aeron>,
+        why: &'static str,
+        now: Now,
+    ) -> Result<usize, ClusterError> {
+        let own = || Some(self.session.as_ref()?.aeron.clone()).filter(|it| !it.is_closed());
+        let aeron = aeron.cloned().or_else(own);
+        let aeron = aeron.ok_or(ClusterError::Closed { why })?;
+        let old = self.session.as_deref_mut();
+        let Some(mut session) = self.opener.poll(&aeron, &self.context, old, now)? else {
+            return Ok(0);
+        };
+        session.numbering = self.numbering.take();
+        if let Some(old) = self.session.take() {
+            let resends_request = self.request.on_session_lost();
+            self.reports
+                .on_replaced(&old, &session, why, resends_request);
+            session.numbering = old.numbering;
+            match &mut session.numbering {
+                Some(numbering) => numbering.on_session_lost(),
+                None => self.reports.settle(true),
+            }
+        }
+        (self.session, self.keep_alive_ns) = (Some(Box::new(session)), 0);
+        Ok(1)
+    }
+}

@@ -1,0 +1,324 @@
+//! A client's pending request, and the matching of its response across leader changes (09 §19.4 O 4,
+//! O 5).
+//!
+//! Aeron's session messages carry no correlation id, but they do carry a leadership term id. A
+//! leader accepts only messages of its own term, and its service responds in that term. If a
+//! request was sent to two leaders, the term therefore distinguishes the two responses.
+
+use std::mem;
+
+use taranis_runtime::clock::Now;
+use taranis_transport::client::Refused;
+
+use crate::{
+    client::{
+        egress::Egress,
+        error::ClusterError,
+        session::{ClusterSession, numbering::Numbering, transfer::FINAL_NOTICE_TIMEOUT_NS},
+    },
+    consensus::{
+        codecs::{EventCode, callers::AnswerKind},
+        dropped,
+        exactly_once::Fate,
+    },
+};
+
+/// A predicate that identifies the response to a request. If `None`, responses are matched by
+/// order.
+pub(crate) type Matcher<'m> = Option<&'m mut dyn FnMut(&[u8]) -> bool>;
+
+/// One request at a time.
+#[derive(Debug, Default)]
+pub(super) struct Request {
+    bytes: Vec<u8>,
+    stage: Stage,
+    deadline_ns: i64,
+    /// The leadership term in which the last request was sent.
+    term: i64,
+    resending: Resending,
+    /// The number of unanswered requests in that term, including abandoned ones.
+    unanswered: usize,
+    answer: Vec<u8>,
+    /// For a short time after a leader change, the old leader's response may still be unread. Until
+    /// this deadline, a request is therefore resent only after a poll that found the egress empty.
+    reads_first_until_ns: Option<i64>,
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+enum Stage {
+    #[default]
+    Idle,
+    ToSend,
+    Sent,
+    Answered,
+    Unanswerable(String),
+    AppliedUnanswered,
+    Expired,
+}
+
+/// When a request that was sent is sent again.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Resending {
+    /// To each new leader and on each new session. It ends at this position of the ingress.
+    Always(i64),
+    /// Only on a new session, because a leader that stepped down has reported it as committed.
+    OnNewSession,
+    /// Only once the cluster has confirmed that it was not applied.
+    #[default]
+    IfNotApplied,
+}
+
+impl Request {
+    pub(super) fn begin(&mut self, request: &[u8], deadline_ns: i64) {
+        request.clone_into(&mut self.bytes);
+        (self.stage, self.deadline_ns) = (Stage::ToSend, deadline_ns);
+    }
+
+    pub(super) fn abandon(&mut self) {
+        self.stage = Stage::Idle;
+    }
+
+    /// Sends the request if it is new or may have been lost in a leader change. `polled` is the number
+    /// of fragments that the session has just read. Returns whether it was sent.
+    #[inline]
+    pub(super) fn send(
+        &mut self,
+        session: &mut ClusterSession,
+        polled: usize,
+        now: Now,
+    ) -> Result<bool, ClusterError> {
+        if let Some(pending) = session.answers_pending.take()
+            && pending.leadership_term_id == self.term
+            && matches!(self.resending, Resending::Always(end) if end <= pending.ingress_position)
+        {
+            self.resending = Resending::OnNewSession;
+        }
+        let term = session.leadership_term_id();
+        let is_due = match (&self.stage, self.resending) {
+            (Stage::ToSend, _) => session.window().is_none(),
+            // Images are read in any order, so the old leader's response may still be unread.
+            (Stage::Sent, Resending::Always(_)) => {
+                self.term != term && (polled == 0 || self.reads_first_until_ns <= Some(now.mono_ns))
+            }
+            _ => false,
+        };
+        if !is_due {
+            return Ok(false);
+        }
+        match session.offer_uncarried(&self.bytes, now) {
+            Ok(position) => {
+                self.resending = match session.numbering {
+                    Some(_) => Resending::IfNotApplied,
+                    None => Resending::Always(position),
+                };
+                self.unanswered = if self.term == term {
+                    self.unanswered + 1
+                } else {
+                    1
+                };
+                (self.stage, self.term) = (Stage::Sent, term);
+                Ok(true)
+            }
+            Err(Refused::MessageTooLong { .. }) => {
+                self.abandon();
+                let (length, max) = (self.bytes.len(), session.max_message_length());
+                Err(ClusterError::NotTaken(Refused::MessageTooLong {
+                    length,
+                    max,
+                }))
+            }
+            // Retry later. Either the session reconnects, or a later poll reports it closed.
+            Err(_) => Ok(false),
+        }
+    }
+
+    /// Notes that another session has taken over. Returns whether the request may now be applied twice.
+    pub(super) fn on_session_lost(&mut self) -> bool {
+        // The responses to earlier requests go to the old session.
+        (self.term, self.unanswered) = (-1, 0);
+        let resends = self.stage == Stage::Sent && self.resending != Resending::IfNotApplied;
+        if resends {
+            self.stage = Stage::ToSend;
+        }
+        resends
+    }
+
+    /// Prepares a poll of an exactly-once session. Returns whether the session waits to be bound.
+    #[inline]
+    pub(super) fn before_poll(&self, numbering: &mut Numbering) -> bool {
+        if self.stage != Stage::Sent {
+            numbering.caller.abandon_request();
+            numbering.fate = None;
+            numbering.repeated.clear();
+        }
+        !numbering.caller.is_bound()
+    }
+
+    /// Applies what a poll of an exactly-once session has revealed about the request.
+    #[inline]
+    pub(super) fn after_poll(&mut self, numbering: &mut Numbering, matcher: &mut Matcher<'_>) {
+        for (kind, answer) in numbering.repeated.drain(..) {
+            self.stage = match kind {
+                _ if self.stage != Stage::Sent => break,
+                AnswerKind::Message if matcher.as_mut().is_some_and(|it| !it(&answer)) => continue,
+                AnswerKind::Message => {
+                    self.answer = answer;
+                    Stage::Answered
+                }
+                AnswerKind::Rejection => {
+                    Stage::Unanswerable(String::from_utf8_lossy(&answer).into())
+                }
+                AnswerKind::End => Stage::AppliedUnanswered,
+            };
+        }
+        match (numbering.fate.take(), &self.stage) {
+            (Some(Fate::NotApplied), Stage::Sent) => self.stage = Stage::ToSend,
+            (Some(Fate::AnswerLost), Stage::Sent) => self.stage = Stage::AppliedUnanswered,
+            (Some(Fate::Unknown), Stage::Sent) => self.stage = Stage::Expired,
+            (_, Stage::Answered | Stage::Unanswerable(_) | Stage::AppliedUnanswered) => {
+                numbering.caller.on_answer();
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn on_egress(
+        &mut self,
+        term: i64,
+        egress: Egress<'_>,
+        matcher: &mut Matcher<'_>,
+        now: Now,
+    ) {
+        match egress {
+            Egress::Message { payload, .. } => {
+                let matches = matcher.as_mut().map(|is_answer| is_answer(payload));
+                if self.settles(term, matches) {
+                    payload.clone_into(&mut self.answer);
+                    self.stage = Stage::Answered;
+                }
+            }
+            Egress::Session {
+                code: EventCode::Error,
+                detail,
+                ..
+            } => {
+                let is_last = self.settles(term, None);
+                // The consensus module reports at once that it dropped an oversized message,
+                // possibly before the service has answered earlier ones. So the request is matched
+                // by its length, not by order.
+                let ends_request = dropped::length(detail).map_or(is_last, |length| {
+                    (term, length) == (self.term, self.bytes.len()) && self.stage == Stage::Sent
+                });
+                if ends_request {
+                    self.stage = Stage::Unanswerable(detail.to_owned());
+                }
+            }
+            Egress::NewLeader { .. } => {
+                self.reads_first_until_ns =
+                    Some(now.mono_ns.saturating_add(FINAL_NOTICE_TIMEOUT_NS));
+            }
+            Egress::Session { .. } => {}
+        }
+    }
+
+    /// Returns whether the response has arrived. A response or an error ends the request.
+    pub(super) fn conclude(
+        &mut self,
+        now: Now,
+        timeout: impl FnOnce() -> ClusterError,
+    ) -> Result<bool, ClusterError> {
+        match mem::take(&mut self.stage) {
+            Stage::Answered => Ok(true),
+            Stage::Unanswerable(detail) => Err(ClusterError::Unanswerable { detail }),
+            Stage::AppliedUnanswered => Err(ClusterError::AppliedUnanswered),
+            Stage::Expired => Err(ClusterError::Expired),
+            Stage::ToSend | Stage::Sent if now.mono_ns > self.deadline_ns => Err(timeout()),
+            stage => {
+                self.stage = stage;
+                Ok(false)
+            }
+        }
+    }
+
+    pub(super) fn answer(&self) -> &[u8] {
+        &self.answer
+    }
+
+    /// Returns whether a request has begun and has not been concluded.
+    pub(super) fn is_pending(&self) -> bool {
+        self.stage != Stage::Idle
+    }
+
+    /// Returns the time until which the request needs no poll in this term, if there is one.
+    pub(super) fn idle_until_ns(&self, leadership_term_id: i64) -> Option<i64> {
+        match self.stage {
+            Stage::Idle => Some(i64::MAX),
+            Stage::Sent if self.term == leadership_term_id => Some(self.deadline_ns),
+            _ => None,
+        }
+    }
+
+    /// Counts a response of the given term, and returns whether it answers the current request.
+    /// `matches` is the verdict of the application's predicate, or `None` to match by order.
+    fn settles(&mut self, term: i64, matches: Option<bool>) -> bool {
+        if term != self.term {
+            return false;
+        }
+        self.unanswered = match matches {
+            Some(true) => 0,
+            Some(false) => return false,
+            None => self.unanswered.saturating_sub(1),
+        };
+        self.unanswered == 0 && self.stage == Stage::Sent
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TERM: i64 = 3;
+
+    /// Returns the state after the leader drops a message of `length` bytes, while `unanswered`
+    /// requests are unanswered and the last of them has 9,000 bytes.
+    fn after_drop(unanswered: usize, length: usize) -> Request {
+        let mut request = Request {
+            stage: Stage::Sent,
+            term: TERM,
+            bytes: vec![0; 9_000],
+            unanswered,
+            ..Request::default()
+        };
+        let event = Egress::Session {
+            correlation_id: -1,
+            code: EventCode::Error,
+            detail: &dropped::detail(1, length, length - 1),
+        };
+        request.on_egress(
+            TERM,
+            event,
+            &mut None,
+            Now {
+                mono_ns: 0,
+                epoch_ns: 0,
+            },
+        );
+        request
+    }
+
+    #[test]
+    fn a_dropped_request_ends_although_an_earlier_answer_is_still_to_come() {
+        let request = after_drop(2, 9_000);
+        assert!(matches!(request.stage, Stage::Unanswerable(_)));
+        assert_eq!(request.unanswered, 1);
+    }
+
+    #[test]
+    fn another_dropped_message_does_not_end_the_request() {
+        for unanswered in [1, 2] {
+            let mut request = after_drop(unanswered, 20_000);
+            assert_eq!(request.stage, Stage::Sent);
+            assert!(request.settles(TERM, None));
+        }
+    }
+}

@@ -1,0 +1,248 @@
+//! Crosses every kind of client with every way to lose a leader or a session, while a message is
+//! applied and its response is lost.
+
+use std::sync::mpsc::{Receiver, Sender, channel};
+
+use taranis_runtime::{
+    agent::{Agent, Fault, WorkStatus},
+    clock::Now,
+    config::Nanos,
+    cycle::Cycle,
+    sim::Act,
+};
+use taranis_transport::{client::Aeron, counters::type_id::COMMIT_POSITION};
+
+use super::puppet::{MS, context, lose_egress, stage};
+use crate::{
+    client::{ClientEvent, ClusterClient, ClusterError, Connect, Requester},
+    testkit::sim::{
+        scenes::fixtures::stage::{ALL, Stage},
+        workloads::tally::Tally,
+    },
+};
+
+#[derive(Clone, Copy, Debug)]
+enum Mode {
+    Plain,
+    PlainOnOneSession,
+    ExactlyOnce,
+    ExactlyOnceOnOneSession,
+    Window,
+    Requester,
+    ExactlyOnceRequester,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Loss {
+    /// The session continues with the next leader.
+    LeaderDies,
+    /// The cluster times the session out.
+    ClientIsCutOff,
+    /// The client gives the session up.
+    MajorityIsAway,
+    ClusterRestarts,
+}
+
+/// What a client tells its application.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum News {
+    /// A response, with the number of messages that the service had applied.
+    Answer(i64),
+    ResponseLost,
+    Reconnected {
+        resends_request: bool,
+    },
+    Closed,
+}
+
+enum Client {
+    Connecting(Box<Connect>),
+    Requester(Box<Requester>),
+    Current(Box<ClusterClient>),
+    Closed,
+}
+
+struct Application {
+    aeron: Aeron,
+    mode: Mode,
+    client: Client,
+    ids: Receiver<i64>,
+    unsent: Option<Vec<u8>>,
+    news: Sender<News>,
+}
+
+impl Application {
+    fn poll(&mut self, now: Now) -> Result<(), ClusterError> {
+        let next = || Some(Tally::request(self.ids.try_recv().ok()?, false, 0));
+        self.unsent = self.unsent.take().or_else(next);
+        let tell = |news| self.news.send(news).unwrap();
+        let answered = |bytes: &[u8]| tell(News::Answer(Tally::decode(bytes).unwrap().sum));
+        let reconnected = |resends_request| tell(News::Reconnected { resends_request });
+        match (&mut self.client, self.mode) {
+            (Client::Connecting(connect), mode) => {
+                self.client = match (connect.poll(&self.aeron, now)?.map(Requester::from), mode) {
+                    (None, _) => return Ok(()),
+                    (Some(it), Mode::Requester) => Client::Requester(Box::new(it)),
+                    (Some(it), _) => Client::Requester(Box::new(it.exactly_once())),
+                };
+            }
+            (Client::Requester(client), _) => {
+                self.unsent.take().inspect(|it| client.begin(it, now));
+                let answer = client.poll(now)?.map(<[u8]>::to_vec);
+                client
+                    .take_reconnection()
+                    .inspect(|it| reconnected(it.resends_request));
+                answer.inspect(|it| answered(it));
+            }
+            (Client::Current(client), mode) => {
+                let has_window = matches!(mode, Mode::Window);
+                if has_window {
+                    self.unsent.take_if(|it| client.offer(it, now).is_ok());
+                } else {
+                    self.unsent.take().inspect(|it| client.begin(it, now));
+                }
+                let handler = |event: ClientEvent<'_>| match event {
+                    ClientEvent::Message { payload, .. } if has_window => answered(payload),
+                    ClientEvent::ResponsesLost { .. } => tell(News::ResponseLost),
+                    ClientEvent::Reconnected(it) => reconnected(it.resends_request),
+                    _ => {}
+                };
+                client
+                    .poll(&self.aeron, now, handler)?
+                    .inspect(|it| answered(it));
+            }
+            (Client::Closed, _) => {}
+        }
+        Ok(())
+    }
+}
+
+impl Agent for Application {
+    fn name(&self) -> &str {
+        "application"
+    }
+
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
+        cycle.wake.at(cycle.now.mono_ns + MS as i64);
+        if let Err(error) = self.poll(cycle.now) {
+            assert!(matches!(error, ClusterError::Closed { .. }), "{error}");
+            self.news.send(News::Closed).unwrap();
+            self.client = Client::Closed;
+        }
+        Ok(WorkStatus::Worked(0))
+    }
+}
+
+fn start(stage: &mut Stage, mode: Mode) -> (Sender<i64>, Receiver<News>) {
+    let (context, ids, news) = (context(stage), channel(), channel());
+    let client = ClusterClient::new(context.clone()).unwrap();
+    let client = match mode {
+        Mode::Plain => Some(client),
+        Mode::PlainOnOneSession => Some(client.without_reconnection()),
+        Mode::ExactlyOnce => Some(client.exactly_once()),
+        Mode::ExactlyOnceOnOneSession => Some(client.exactly_once().without_reconnection()),
+        Mode::Window => Some(client.with_window(4)),
+        Mode::Requester | Mode::ExactlyOnceRequester => None,
+    };
+    stage.start_client(context, |aeron, connect| Application {
+        aeron,
+        mode,
+        client: match client {
+            Some(client) => Client::Current(Box::new(client)),
+            None => Client::Connecting(Box::new(connect)),
+        },
+        ids: ids.1,
+        unsent: None,
+        news: news.0,
+    });
+    (ids.0, news.1)
+}
+
+/// Returns the news up to the end of the pending message.
+fn outcome(stage: &mut Stage, news: &Receiver<News>) -> Vec<News> {
+    let mut all = Vec::new();
+    stage.until("the message has ended", |_| {
+        all.extend(news.try_iter());
+        all.iter().any(|it| !matches!(it, News::Reconnected { .. }))
+    });
+    all
+}
+
+fn inflict(stage: &mut Stage, loss: Loss, leader: usize) {
+    let links = |stage: &mut Stage, act: fn(_, _) -> Act| {
+        for member in ALL.map(|it| stage.cluster.host(it)) {
+            stage.cluster.simulation.act(act(stage.client.host, member));
+            stage.cluster.simulation.act(act(member, stage.client.host));
+        }
+    };
+    let killed = match loss {
+        Loss::LeaderDies => vec![leader],
+        Loss::ClientIsCutOff => vec![],
+        Loss::MajorityIsAway => vec![leader, (leader + 1) % 3],
+        Loss::ClusterRestarts => ALL.to_vec(),
+    };
+    killed.iter().for_each(|it| stage.kill(*it));
+    stage.cluster.simulation.set_wire(None);
+    if killed.is_empty() {
+        links(stage, Act::Cut);
+    }
+    if !matches!(loss, Loss::LeaderDies) {
+        stage.cluster.run_for(8_000 * MS);
+    }
+    links(stage, Act::Heal);
+    killed.iter().for_each(|it| stage.start(*it));
+}
+
+fn cross_with_all_losses(mode: Mode, with_session: &[News], without_session: &[News]) {
+    use Loss::{ClientIsCutOff, ClusterRestarts, LeaderDies, MajorityIsAway};
+    for loss in [LeaderDies, ClientIsCutOff, MajorityIsAway, ClusterRestarts] {
+        let mut stage = stage();
+        stage.set = |it| it.cluster.context.session_timeout = Nanos(1_000_000_000);
+        stage.set_client = |it| it.driver.image_liveness_timeout = Nanos(2_000_000_000);
+        stage.start_all();
+        let (ids, news) = start(&mut stage, mode);
+        ids.send(1).unwrap();
+        assert_eq!(outcome(&mut stage, &news), [News::Answer(1)]);
+
+        let leader = stage.settle();
+        let before = stage.counter(leader, COMMIT_POSITION);
+        lose_egress(&mut stage);
+        ids.send(2).unwrap();
+        stage.until("it is committed", |it| {
+            it.counter(leader, COMMIT_POSITION) > before
+        });
+        inflict(&mut stage, loss, leader);
+        let expected = match loss {
+            LeaderDies => with_session,
+            ClientIsCutOff | MajorityIsAway | ClusterRestarts => without_session,
+        };
+        assert_eq!(outcome(&mut stage, &news), expected, "{mode:?} {loss:?}");
+
+        let applied = match expected.last() {
+            Some(News::Closed) => continue,
+            Some(News::Answer(applied)) => *applied,
+            _ => 2,
+        };
+        ids.send(3).unwrap();
+        let last = outcome(&mut stage, &news);
+        assert_eq!(last, [News::Answer(applied + 1)], "{mode:?} {loss:?}");
+    }
+}
+
+#[test]
+fn every_kind_of_client_keeps_its_promise_after_every_loss() {
+    use News::{Answer, Closed, Reconnected, ResponseLost};
+    let (once, twice) = (Answer(2), Answer(3));
+    let [kept, resent] = [false, true].map(|resends_request| Reconnected { resends_request });
+    for (mode, with_session, without_session) in [
+        (Mode::Plain, twice, &[resent, twice][..]),
+        (Mode::PlainOnOneSession, twice, &[Closed]),
+        (Mode::Requester, twice, &[Closed]),
+        (Mode::ExactlyOnce, once, &[kept, once]),
+        (Mode::ExactlyOnceOnOneSession, once, &[Closed]),
+        (Mode::ExactlyOnceRequester, once, &[kept, once]),
+        (Mode::Window, ResponseLost, &[kept, ResponseLost]),
+    ] {
+        cross_with_all_losses(mode, &[with_session], without_session);
+    }
+}
