@@ -48,12 +48,15 @@ sbe::messages! {
     }
 
     /// The answer to a [`TailQuery`].
-    TailAnswer<'a> = 1058, block 36 {
+    TailAnswer<'a> = 1058, block 52 {
         /// The position from the query.
         position: i64,
         /// The end of what the sender has from that position on. If `bytes` is empty, the end of what it
         /// lacks.
         end: i64,
+        /// The last term and the end of the sender's log.
+        log_leadership_term_id: i64,
+        log_position: i64,
         /// The CRC-32 of the log up to `end`, with zeros for the frames' session ids and stream ids.
         crc: i32,
         /// The sender's copy is 0 missing, 1 unverified, 2 verified, or 3 superseded by a later term.

@@ -38,15 +38,11 @@ impl Frames<'_> {
         self.position + (pairs.take_while(|(own, other)| own == other).count() * UNIT) as i64
     }
 
-    /// Returns whether both copies have a frame at `position`, and the next frames begin elsewhere.
-    pub(super) fn is_misframed(&self, bytes: &[u8], position: i64) -> bool {
-        let [own, other] = [self.bytes, bytes].map(|bytes| {
-            let unit = bytes
-                .get((position - self.position) as usize..)?
-                .first_chunk()?;
-            self.frame_units(position, unit)
-        });
-        own.zip(other).is_some_and(|(own, other)| own != other)
+    /// Returns the end of this part's first frame, if the other copy's first frame ends elsewhere.
+    pub(super) fn misframed_end(&self, bytes: &[u8]) -> Option<i64> {
+        let [own, other] =
+            [self.bytes, bytes].map(|it| self.frame_units(self.position, it.first_chunk()?));
+        (own? != other?).then_some(self.position + (own? * UNIT) as i64)
     }
 
     /// Returns this part as another copy has it. The intact headers keep their own ids, because a

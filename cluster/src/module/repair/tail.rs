@@ -283,28 +283,44 @@ impl TailCheck {
             self.advance(end);
             return None;
         }
-        // Recovery has found the log's end by following the frames. The term history is unchecked, so
-        // where a term's first event differs, the own log may not have that term at all.
+        // Recovery has found the log's end by following the frames, so the last one may be too long or
+        // too short. The term history is unchecked, so where a term's first event differs, the own log
+        // may not have that term at all.
         let base = needs.term_before(position + 1)?.base;
         let cut = if position < base + EVENT_LENGTH {
             Some(base)
         } else {
-            own.is_misframed(&answer.bytes, position)
-                .then_some(position)
+            let end = own.misframed_end(&answer.bytes);
+            (end >= Some(needs.election.append().position())).then_some(position)
         };
+        let cut = cut.filter(|it| *it >= needs.log.applied());
+        if cut.is_some() && !self.is_expendable(answer, needs) {
+            return Some(Finding::Differs);
+        }
         let member = needs.own.id;
         tracing::warn!(
             member,
             "the log is damaged at position {position}, where it differs from member {}'s",
             answer.member_id
         );
-        match cut.filter(|it| *it >= needs.log.applied()) {
+        match cut {
             Some(position) => needs.outbox.submit(ExecutorInput::Misframed { position }),
             None => self.replace(&own.corrected(&answer.bytes), needs),
         }
         // The position advances only once the files have changed.
         self.own = Own::Unread;
         Some(Finding::Differs)
+    }
+
+    /// Returns whether the other members have everything that is committed in the own log.
+    fn is_expendable(&self, answer: &Answer, needs: &RepairNeeds<'_>) -> bool {
+        let is_whole = |id: i32| match self.peers.get(&id) {
+            _ if id == answer.member_id => !answer.is_impaired,
+            peer => peer.is_some_and(|it| !it.is_impaired),
+        };
+        answer.leader_member_id >= 0
+            || answer.rank >= needs.election.common().rank(needs.election.append())
+            || needs.election.other_voters().all(is_whole)
     }
 
     /// Has the archive write the sectors that have these bytes at the current position.
@@ -384,8 +400,8 @@ impl TailCheck {
             let (member, to) = (needs.own.id, (from & -SECTOR) + SECTOR);
             tracing::warn!(
                 member,
-                "the log differs from member {other}'s at position {from}, and no checksum shows \
-                 which copy is damaged"
+                "the log differs from member {other}'s at position {from}, and cannot be corrected \
+                 until a further member answers"
             );
             needs.faults.report(ModuleError::LogDamaged { from, to });
         }

@@ -13,6 +13,7 @@ use super::{
 use crate::consensus::{
     codecs::repair::{TailAnswer, TailQuery},
     election::To,
+    evidence::Rank,
 };
 
 /// The time after which a read that the archive has not answered is requested again.
@@ -40,6 +41,7 @@ pub(crate) enum TailMessage {
 pub(crate) struct Answer {
     pub(super) position: i64,
     pub(super) end: i64,
+    pub(super) rank: Rank,
     pub(super) crc: i32,
     pub(super) status: Status,
     pub(super) member_id: i32,
@@ -62,6 +64,10 @@ impl TailMessage {
             Self::Answer(Answer {
                 position: answer.position,
                 end: answer.end,
+                rank: Rank {
+                    term: answer.log_leadership_term_id,
+                    position: answer.log_position,
+                },
                 crc: answer.crc,
                 status,
                 member_id: answer.member_id,
@@ -209,9 +215,12 @@ fn answer(
     end: i64,
     needs: &RepairNeeds<'_>,
 ) -> TailAnswer<'static> {
+    let rank = needs.election.common().rank(needs.election.append());
     TailAnswer {
         position: query.position,
         end,
+        log_leadership_term_id: rank.term,
+        log_position: rank.position,
         crc: 0,
         status: status as i32,
         member_id: needs.own.id,

@@ -57,7 +57,7 @@ fn frames(scene: &Scene, member: usize, tail: &Range<i64>) -> Vec<(i64, i32)> {
         .unwrap();
     let frame = |at: i64| {
         let length = i32::from_le_bytes(*bytes[at as usize..].first_chunk().unwrap());
-        (at < tail.end).then_some((at, length))
+        (at < tail.end && length > 0).then_some((at, length))
     };
     let next = |&(at, length): &(i64, i32)| frame(at + i64::from((length + 31) & -32));
     std::iter::successors(frame(tail.start), next).collect()
@@ -198,5 +198,38 @@ fn a_member_whose_end_is_hidden_by_damage_elects_no_shorter_log() {
         assert_eq!(scene.stage.cluster.observer.leader(), None);
         scene.stage.start(keeper);
         scene.assert_healed();
+    }
+}
+
+#[test]
+fn a_member_with_the_only_copy_of_later_entries_does_not_truncate_at_earlier_damage() {
+    for is_in_first_event in [false, true] {
+        let mut scene = scene_with(sync);
+        let (wiped, [damaged, lagging]) = (scene.leader, scene.followers);
+        let shared = 0..scene.log_end(wiped);
+        scene.stage.terminate(lagging);
+        let tail = 0..append_tail(&mut scene).end;
+        scene.stage.kill(wiped);
+        scene.stage.cluster.wipe(wiped);
+        lose_checksums(&mut scene, damaged, &tail);
+        let before = frames(&scene, damaged, &tail);
+        let frames = frames(&scene, damaged, &shared);
+        if is_in_first_event {
+            scene.damage_log(damaged, 50, GARBAGE);
+        } else {
+            let [.., (position, _), _, (next, _)] = frames[..] else {
+                panic!("{frames:?}");
+            };
+            let length = ((next - position) as i32).to_le_bytes();
+            scene.damage_log(damaged, position, FileDamage::Bytes(&length));
+        }
+        ALL.into_iter().for_each(|it| scene.stage.start(it));
+        if is_in_first_event {
+            scene.pass(11);
+            assert_eq!(scene.stage.cluster.observer.leader(), None);
+            assert_eq!(self::frames(&scene, damaged, &tail), before);
+        } else {
+            wait_for_all_messages(&mut scene, &ALL);
+        }
     }
 }
