@@ -5,7 +5,7 @@ use std::{marker::PhantomData, ops::RangeInclusive};
 use taranis_cluster::__private::last_snapshot_position;
 
 use super::{
-    decode,
+    decode_message,
     digest::{self, SnapshotDigest},
     encode_into,
     service::{Context, Service},
@@ -18,7 +18,7 @@ use crate::cluster::{
 
 /// A [`Service`] as a [`ClusteredService`]. Pass `Typed::<YourService>::default` to whatever makes services.
 ///
-/// A request or query that does not decode is rejected.
+/// A request or query that does not [decode](super::decode) is rejected.
 ///
 /// Members compare a digest of the state, in which the order of maps and sets does not count. A state of up
 /// to 32 KiB is hashed about once per second. A larger one is hashed while each snapshot is written, so a
@@ -134,7 +134,9 @@ impl<S: Service> ClusteredService for Typed<S> {
                 .on_session_message(cluster, session, timestamp, message)
         );
         self.on_event(cluster, session, |state, context| {
-            let response = state.apply(context, decode(message)?)?;
+            // Members compare rejections, and a type may have another name in the next build.
+            let request = decode_message(message, "a request of this service")?;
+            let response = state.apply(context, request)?;
             if let Some(session) = session {
                 session.send(context.cluster, encode_into(&response, context.buffer)?)?;
             }
@@ -208,7 +210,8 @@ impl<S: Service> ClusteredService for Typed<S> {
 
     fn on_query(&self, query: &Query<'_>, answer: &mut Vec<u8>) -> Result<(), QueryError> {
         defer!(self.service().on_query(query, answer));
-        let decoded = decode(query.bytes).map_err(QueryError::rejected)?;
+        let decoded =
+            decode_message(query.bytes, "a query of this service").map_err(QueryError::rejected)?;
         encode_into(&self.state.answer(decoded, query)?, answer).map_err(QueryError::rejected)?;
         Ok(())
     }

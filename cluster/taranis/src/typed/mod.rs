@@ -12,6 +12,7 @@
 //! |---|---|
 //! | `service` | The trait that an application implements |
 //! | `adapter` | [`Typed`], and its chain of versions |
+//! | `depth` | The bound on the nesting of a message |
 //! | `snapshot`, `digest`, `steps` | Saving and hashing the state, a little at a time |
 //! | `client`, `testing` | Clients and consumers, and the test kit and the replay with the same types |
 //!
@@ -19,6 +20,7 @@
 
 mod adapter;
 mod client;
+mod depth;
 mod digest;
 mod service;
 mod snapshot;
@@ -29,6 +31,7 @@ use std::{any::type_name, error::Error, fmt, mem};
 
 use serde::{Serialize, de::DeserializeOwned};
 
+use self::depth::{DEPTH_MAX, Shallow};
 pub use self::{
     adapter::Typed,
     client::{Client, Consumer},
@@ -55,17 +58,33 @@ pub fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, CodecError> {
 /// Returns the message that has exactly these bytes.
 ///
 /// # Errors
-/// Fails if the bytes are too few, too many, or invalid for the type.
+/// Fails if the bytes are too few, too many, invalid for the type, or nested more than 128 levels deep.
 #[inline]
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
-    match postcard::take_from_bytes(bytes) {
-        Ok((value, [])) => Ok(value),
-        Ok((_, rest)) => Err(CodecError::reading::<T>(
-            bytes,
-            &format!("{} are left over", rest.len()),
-        )),
-        Err(error) => Err(CodecError::reading::<T>(bytes, &explain(&error))),
-    }
+    decode_message(bytes, format_args!("a `{}`", type_name::<T>()))
+}
+
+/// Like [`decode`], and calls the message `what` in an error.
+#[inline]
+fn decode_message<T: DeserializeOwned>(
+    bytes: &[u8],
+    what: impl fmt::Display,
+) -> Result<T, CodecError> {
+    decode_any(bytes, what).map(|Shallow(message)| message)
+}
+
+/// Decodes a value of any depth.
+#[inline]
+fn decode_any<T: DeserializeOwned>(bytes: &[u8], what: impl fmt::Display) -> Result<T, CodecError> {
+    let why = match postcard::take_from_bytes(bytes) {
+        Ok((value, [])) => return Ok(value),
+        Ok((_, rest)) => format!("{} are left over", rest.len()),
+        Err(error) => explain(&error),
+    };
+    Err(CodecError(format!(
+        "{} bytes are not {what}: {why}",
+        bytes.len()
+    )))
 }
 
 /// Replaces the contents of `buffer`, whose capacity is kept.
@@ -86,21 +105,14 @@ fn explain(error: &postcard::Error) -> String {
                 .into()
         }
         postcard::Error::DeserializeUnexpectedEnd => "they end too early".into(),
-        postcard::Error::SerdeDeCustom => "they hold an unknown variant or an invalid value".into(),
+        postcard::Error::SerdeDeCustom => format!(
+            "they hold an unknown variant or an invalid value, or a message has over {DEPTH_MAX} levels"
+        ),
         other => other.to_string(),
     }
 }
 
 impl CodecError {
-    #[cold]
-    fn reading<T>(bytes: &[u8], why: &str) -> Self {
-        Self(format!(
-            "{} bytes are not a `{}`: {why}",
-            bytes.len(),
-            type_name::<T>()
-        ))
-    }
-
     #[cold]
     fn writing<T>(error: postcard::Error) -> Self {
         Self(format!(

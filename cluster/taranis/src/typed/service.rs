@@ -21,8 +21,8 @@ use crate::cluster::{ClientSession, CloseReason, Cluster, Cursor, Query, QueryEr
 /// data. The clone must not share anything that changes in place, as an `Arc<Mutex<_>>` does.
 ///
 /// # Errors
-/// A [`Rejection`] refuses one event and stops nobody, so check a request before you change the state. `?`
-/// makes one of a `&str` or a `String`.
+/// A [`Rejection`] refuses one event and the member continues, so check a request before you change the
+/// state. `?` makes one of a `&str` or a `String`.
 #[expect(unused_variables, reason = "the names are documentation")]
 pub trait Service: Serialize + DeserializeOwned + Clone + Default + Send + 'static {
     /// A message that changes the state, and goes through the log.

@@ -7,13 +7,14 @@ use corosensei::CoroutineResult::{Return, Yield};
 use postcard::{Error, ser_flavors::Flavor};
 
 use super::{
-    CodecError, decode, digest, encode,
+    CodecError, decode_any, digest, encode,
     service::Service,
     steps::{Pause, Steps},
 };
 use crate::cluster::{Cluster, ServiceError, Snapshot, SnapshotReader};
 
 const MAGIC: &[u8] = b"taranis postcard 1 ";
+const STATE: &str = "a state of this service";
 /// It fits the shortest term, and takes microseconds to fill.
 const PIECE_LENGTH: usize = 4 << 10;
 
@@ -72,7 +73,7 @@ pub(super) fn load<S: Service>(
     }
     let advice =
         "if the state's type has changed, restore it, and add the new one with Typed::then";
-    decode(&bytes).map_err(|error| format!("the snapshot's {error}; {advice}").into())
+    decode_any(&bytes, STATE).map_err(|error| format!("the snapshot's {error}; {advice}").into())
 }
 
 fn header<S: Service>() -> Vec<u8> {
@@ -83,7 +84,9 @@ fn header<S: Service>() -> Vec<u8> {
 /// snapshot would be the only copy.
 fn ensure_readable<S: Service>(state: &S) -> Result<(), ServiceError> {
     match digest::of_small(state) {
-        Some(before) if digest::of_small(&decode::<S>(&encode(state)?)?) != Some(before) => {
+        Some(before)
+            if digest::of_small(&decode_any::<S>(&encode(state)?, STATE)?) != Some(before) =>
+        {
             Err("the state differs after it has been encoded and decoded".into())
         }
         _ => Ok(()),

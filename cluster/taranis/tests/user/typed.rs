@@ -62,12 +62,60 @@ fn a_request_that_does_not_decode_is_rejected_with_the_reason() -> Result<(), Fa
         ] {
             let text = cluster.request(client.0, bytes).unwrap_err().to_string();
             assert!(
-                text.contains("are not a `(u8, u8)`") && text.contains(reason),
+                text.contains("are not a request of this service") && text.contains(reason),
                 "{text}"
             );
         }
         assert_eq!(client.request(cluster, &(1, 2))?, 1);
         Ok(())
+    })
+}
+
+/// Each variant contains the next value in another way.
+#[derive(Clone, Default, Serialize, Deserialize)]
+enum Nested {
+    #[default]
+    End,
+    Newtype(Box<Self>),
+    List(Vec<Self>),
+    Map(HashMap<u8, Self>),
+    Tuple(u8, Box<Self>),
+    Struct {
+        next: Option<Box<Self>>,
+    },
+}
+
+service!(Nested, Nested => (), |this, _, _| {
+    *this = (0..100).fold(std::mem::take(this), |it, _| Self::Newtype(Box::new(it)));
+    Ok(())
+});
+
+#[test]
+fn a_deeply_nested_message_is_rejected_but_a_state_may_be_deep() -> Result<(), Failure> {
+    service_test(Typed::<Nested>::default).run(|cluster| {
+        let client = cluster.connect()?;
+        for (step, levels) in [
+            (&[1][..], 1),
+            (&[2, 1], 2),
+            (&[3, 1, 0], 2),
+            (&[4, 0], 2),
+            (&[5, 1], 3),
+        ] {
+            let nested = |count: usize| [step.repeat(count), vec![0]].concat();
+            assert!(decode::<Nested>(&nested(127 / levels)).is_ok(), "{step:?}");
+            assert!(decode::<Nested>(&nested(1_000_000)).is_err(), "{step:?}");
+            let text = cluster
+                .request(client, nested(127 / levels + 1))
+                .unwrap_err()
+                .to_string();
+            assert!(text.contains("over 128 levels"), "{step:?}: {text}");
+        }
+        for _ in 0..2 {
+            cluster.request(client, [0])?;
+        }
+        cluster.snapshot()?;
+        restart_all(cluster)?;
+        cluster.request(client, [0]).map(drop)
     })
 }
 
