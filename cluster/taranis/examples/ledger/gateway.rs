@@ -13,14 +13,17 @@ use taranis::typed::{decode, encode};
 
 use super::Transfer;
 
+/// A socket, the ticket of its watch, and the input that has not been handled.
+type Connection = (Arc<TcpStream>, Ticket, Vec<u8>);
+
 /// It has one request in flight. The exchange's gateway shows how to have many.
 struct Gateway {
     aeron: Aeron,
     client: ClusterClient,
     listener: Arc<TcpListener>,
     /// The connections, in the order of their next turns.
-    waiting: VecDeque<(Arc<TcpStream>, Ticket)>,
-    served: Option<(Arc<TcpStream>, Ticket)>,
+    waiting: VecDeque<Connection>,
+    served: Option<Connection>,
     may_have_input: bool,
 }
 
@@ -49,23 +52,20 @@ pub fn add(builder: &mut NodeBuilder, settings: &NodeSettings) -> Result<(), Ser
 }
 
 /// Takes one line if it is complete, and fails if the connection is to be closed.
-fn read_transfer(mut stream: &TcpStream) -> Result<Option<Transfer>, ServiceError> {
-    let mut bytes = [0; 64];
-    let length = match stream.peek(&mut bytes) {
-        Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(None),
-        peeked => peeked?,
+fn read_transfer((stream, _, input): &mut Connection) -> Result<Option<Transfer>, ServiceError> {
+    let end = loop {
+        if let Some(end) = input.iter().position(|byte| *byte == b'\n') {
+            break end;
+        }
+        let mut bytes = [0; 64];
+        match (&**stream).read(&mut bytes) {
+            Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(None),
+            Ok(length @ 1..) if input.len() < bytes.len() => input.extend(&bytes[..length]),
+            _ => return Err("no line".into()),
+        }
     };
-    let Some(end) = bytes[..length].iter().position(|byte| *byte == b'\n') else {
-        return if (1..bytes.len()).contains(&length) {
-            Ok(None)
-        } else {
-            Err("no line".into())
-        };
-    };
-    stream.read_exact(&mut bytes[..=end])?;
-    let numbers = str::from_utf8(&bytes[..end])?
-        .split_whitespace()
-        .map(str::parse);
+    let line = String::from_utf8(input.drain(..=end).collect())?;
+    let numbers = line.split_whitespace().map(str::parse);
     match numbers.collect::<Result<Vec<_>, _>>()?[..] {
         [from, to, amount] => Ok(Some(Transfer { from, to, amount })),
         _ => Err("expected FROM TO AMOUNT".into()),
@@ -94,14 +94,14 @@ impl Agent for Gateway {
                 .map_err(Fault::count)?;
             let stream = Arc::new(stream);
             self.waiting
-                .push_back((stream.clone(), cycle.net.watch(stream)));
+                .push_back((stream.clone(), cycle.net.watch(stream), Vec::new()));
         }
         for _ in 0..self.waiting.len() {
             let is_free = self.may_have_input && self.served.is_none();
-            let Some(connection) = is_free.then(|| self.waiting.pop_front()).flatten() else {
+            let Some(mut connection) = is_free.then(|| self.waiting.pop_front()).flatten() else {
                 break;
             };
-            match read_transfer(&connection.0) {
+            match read_transfer(&mut connection) {
                 Ok(Some(transfer)) => {
                     self.client
                         .begin(&encode(&transfer).map_err(Fault::stop)?, cycle.now);

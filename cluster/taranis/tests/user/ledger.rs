@@ -6,7 +6,7 @@ mod example;
 
 use std::{
     io::{BufRead as _, BufReader, Write as _},
-    net::TcpStream,
+    net::{Shutdown, TcpStream},
 };
 
 use taranis::cluster::ClientDriver;
@@ -52,6 +52,9 @@ fn each_member_serves_tcp_clients_on_both_backends_and_a_consumer_gets_the_trans
         "it is closed"
     );
     assert_eq!(ask(&mut second, " 5\n"), "65\n");
+    first.get_mut().write_all(b"0 1").unwrap();
+    first.get_mut().shutdown(Shutdown::Write).unwrap();
+    assert_eq!(ask(&mut first, ""), "", "it is closed after half a line");
     drop((first, second));
     let text = project.read("dev.txt");
     let driver = text
