@@ -4,7 +4,7 @@ use taranis_runtime::{agent::Agent, scheduler::Scheduler};
 use taranis_transport::client::Aeron;
 
 use super::{
-    application::{AgentThread, Watched},
+    application::{AgentThread, Placements, Watched},
     builder::NodeBuilder,
     error::NodeError,
     invoked::{self, Invoked},
@@ -32,9 +32,10 @@ impl NodeBuilder {
         thread: AgentThread,
         make: impl FnOnce(Aeron) -> A,
     ) -> Result<(), NodeError> {
+        Placements::check(role, thread, &self.agents)?;
         self.use_driver(settings)?;
         let (aeron, conductor) = self.connect(settings, role)?;
-        let client_role = self.placements.add(role, thread, &self.agents)?;
+        let client_role = self.placements.add(role, thread);
         self.add(client_role, Box::new(conductor));
         self.add(role, Box::new(Watched(make(aeron))));
         Ok(())

@@ -14,8 +14,6 @@ use crate::{
 use taranis_runtime::io::OsSecrets;
 use taranis_transport::security::Secret;
 
-use super::refused;
-
 /// The number of consecutive ports that a member has.
 pub const PORTS_PER_MEMBER: u16 = 4;
 /// The first of those ports, unless the user chooses another.
@@ -81,7 +79,7 @@ pub fn ports_from(first: u16, hosts: &[Host]) -> Result<Vec<u16>, NodeError> {
         let own = usize::from(first) + earlier * usize::from(PORT_STEP);
         for port in own..own + usize::from(PORTS_PER_MEMBER) {
             ports.push(u16::try_from(port).map_err(|_| {
-                refused(format!(
+                NodeError::contradiction(format!(
                     "--port {first}: member {at} would need port {port}; expected a lower port"
                 ))
             })?);
@@ -96,7 +94,8 @@ pub fn members(hosts: &[Host], ports: &[u16]) -> Result<Members, NodeError> {
     let members = (0..)
         .zip(places)
         .map(|(id, (host, ports))| member(id, host, ports));
-    Members::new(members.collect()).ok_or_else(|| refused("expected at least one host".to_owned()))
+    Members::new(members.collect())
+        .ok_or_else(|| NodeError::contradiction("expected at least one host".to_owned()))
 }
 
 /// Parses one entry of `cluster.members`, or its short form `ID,HOST[:PORT]`.
@@ -223,7 +222,7 @@ pub fn write_all(files: &[NewFile], dir: &Path) -> Result<Vec<PathBuf>, NodeErro
                 let _ = fs::remove_file(path);
             }
             return Err(match cause.kind() {
-                io::ErrorKind::AlreadyExists => refused(format!(
+                io::ErrorKind::AlreadyExists => NodeError::contradiction(format!(
                     "{} exists, so nothing was written; remove it or choose another directory",
                     path.display()
                 )),

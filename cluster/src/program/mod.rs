@@ -141,8 +141,3 @@ fn setup_failed(error: ServiceError) -> NodeError {
         },
     }
 }
-
-/// Returns the error for a flag with an invalid value.
-fn refused(text: String) -> NodeError {
-    NodeError::contradiction(text)
-}

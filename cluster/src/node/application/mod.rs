@@ -62,13 +62,12 @@ struct Placement {
 }
 
 impl Placements {
-    /// Notes a new agent, and returns the role of its Aeron client.
-    pub(super) fn add(
-        &mut self,
+    /// Fails if a new agent cannot have this role or thread.
+    pub(super) fn check(
         role: &'static str,
         thread: AgentThread,
         agents: &Agents,
-    ) -> Result<&'static str, NodeError> {
+    ) -> Result<(), NodeError> {
         let roles: Vec<_> = agents.iter().map(|(role, _)| *role).collect();
         let is_word = |c: char| c.is_ascii_alphanumeric() || c == '-';
         if !(1..=ROLE_MAX).contains(&role.len())
@@ -95,13 +94,18 @@ impl Placements {
         if !misfits.is_empty() {
             return Err(NodeError::Layout(misfits));
         }
+        Ok(())
+    }
+
+    /// Notes a new agent, and returns the role of its Aeron client.
+    pub(super) fn add(&mut self, role: &'static str, thread: AgentThread) -> &'static str {
         let client_role = format!("{role}-client").leak();
         self.agents.push(Placement {
             role,
             client_role,
             thread,
         });
-        Ok(client_role)
+        client_role
     }
 
     pub(super) fn add_service(&mut self, role: &'static str) {

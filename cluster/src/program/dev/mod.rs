@@ -26,7 +26,6 @@ use self::process::NodeProcess;
 use super::{
     CLI,
     member_files::{self, Host, NewFile, PORTS_PER_MEMBER, quoted, system},
-    refused,
 };
 use taranis_transport::security::Secret;
 
@@ -117,13 +116,15 @@ impl Dev {
         if fs::exists(&first).is_ok_and(|exists| exists) {
             let name = first.display();
             if self.port.is_some() {
-                return Err(refused(format!(
+                return Err(NodeError::contradiction(format!(
                     "--port is only for a new cluster; this one has its ports in {name}"
                 )));
             }
             let settings = NodeSettings::read(std::slice::from_ref(&first), |_| None, &[])?;
             let members = settings.cluster.context.members;
-            return members.ok_or_else(|| refused(format!("{name}: cluster.members is not set")));
+            return members.ok_or_else(|| {
+                NodeError::contradiction(format!("{name}: cluster.members is not set"))
+            });
         }
         let hosts = vec![Host::loopback(); NODES.into()];
         let ports = match self.port {

@@ -5,8 +5,6 @@ mod connection;
 mod flags;
 mod session;
 
-use taranis_runtime::config::ConfigError;
-
 pub use self::{
     connection::{Connection, DriverFlag},
     flags::{ClusterFlags, ENDPOINTS_VARIABLE, Endpoint},
@@ -18,5 +16,5 @@ const CLI: CliOutput = CliOutput("taranis");
 
 /// Returns the error for a flag with an invalid value.
 pub fn refused(text: String) -> NodeError {
-    NodeError::Settings(vec![ConfigError::Contradiction(text)])
+    NodeError::contradiction(text)
 }
