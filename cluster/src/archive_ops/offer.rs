@@ -3,7 +3,7 @@
 
 use crate::{
     consensus::codecs::backup::{BackupResponse, Snapshot},
-    storage::recording_log::{At, Part, layout::NO_SERVICE},
+    storage::recording_log::{At, Part, SnapshotSet, layout::NO_SERVICE},
 };
 
 /// The maximum number of snapshot entries read from one response.
@@ -36,12 +36,10 @@ pub(crate) struct Offer {
 }
 
 impl Offer {
-    /// Returns the recording to copy after `copied` parts, with a stop position unless it is copied
-    /// whole.
-    pub(crate) fn recording(&self, copied: usize) -> (i64, Option<i64>) {
-        match self.parts.get(copied) {
-            Some(part) => (part.recording_id, None),
-            None => (self.log_recording_id, Some(self.at.log_position)),
+    pub(crate) fn set(&self) -> SnapshotSet {
+        SnapshotSet {
+            at: self.at,
+            parts: self.parts.clone(),
         }
     }
 

@@ -9,16 +9,16 @@
 
 use std::{mem, task::Poll};
 
-use taranis_archive::{client::Session, error::ErrorCode};
+use taranis_archive::error::ErrorCode;
 use taranis_runtime::retry_backoff::RetryBackoff;
 
 use super::{
+    deletion::{Deletion, Purging},
     error::ArchiveOpError,
     link::{ArchiveLink, Request},
-    purging::Purging,
     snapshot_ages::{MinimumAge, SnapshotAges},
 };
-use crate::storage::recording_log::RecordingLog;
+use crate::storage::recording_log::{At, RecordingLog};
 
 /// The backoff between attempts to purge a part of the log that is being read.
 const BACKOFF: RetryBackoff = RetryBackoff::forgiving(1_000_000_000, 60_000_000_000);
@@ -29,6 +29,8 @@ pub(crate) struct Retention {
     step: Step,
     /// The step that replaces `step` as soon as the outcome of the purge in flight is known.
     next: Option<Step>,
+    /// The oldest snapshot that is kept, which justifies the latest round.
+    kept: Option<At>,
     backoff: RetryBackoff,
     log_start: i64,
     ages: SnapshotAges,
@@ -71,6 +73,7 @@ impl Retention {
         Self {
             step: Step::Rest,
             next: None,
+            kept: None,
             backoff: BACKOFF,
             log_start: 0,
             ages: SnapshotAges::new(),
@@ -143,6 +146,7 @@ impl Retention {
         self.ages.update(&snapshots, age.now_ns);
         let mut kept = snapshots.iter().skip(last);
         if let Some(oldest) = kept.find(|set| self.ages.is_settled(set, age)) {
+            self.kept = Some(oldest.at);
             self.switch_to(Step::Due(oldest.at.log_position));
         }
     }
@@ -170,6 +174,10 @@ impl Retention {
         (log, recording_id): (&mut RecordingLog, Option<i64>),
         now_ns: i64,
     ) -> Result<Option<Purged>, ArchiveOpError> {
+        // The snapshot may have been invalidated, or the whole log replaced, while the round waited.
+        if !self.is_idle() && !self.kept.is_some_and(|at| log.has_snapshot(at)) {
+            self.cancel();
+        }
         let polled = self.advance(archive, (log, recording_id), now_ns);
         if polled.is_err() {
             self.step = Step::Rest;
@@ -221,8 +229,7 @@ impl Retention {
             Step::Log(..) if !self.backoff.is_due(now_ns) => {}
             Step::Log(base, request) => {
                 let (log_start, id) = (*base, recording_id.unwrap_or(-1));
-                let purge = |session: &mut Session| session.purge_segments(id, log_start);
-                match archive.ask(request, purge) {
+                match Deletion::expired_before(id, log_start).poll(archive, request) {
                     Ok(None) => {}
                     Ok(Some(files)) => {
                         self.step = Step::Rest;

@@ -18,8 +18,8 @@ use super::{
 };
 use crate::{
     archive_ops::{
-        garbage::Garbage,
         login::{ArchiveLogin, Credentials},
+        store::Store,
     },
     module::ModuleContext,
     service::OutputSettings,
@@ -122,9 +122,9 @@ impl ClusterBackup {
 
     /// Sets the list of recordings to delete, such as unfinished copies. The list is stored in a
     /// file, so those recordings are deleted even after a restart.
-    pub(crate) fn with_garbage(mut self, garbage: Garbage) -> Self {
+    pub(crate) fn with_store(mut self, store: Store) -> Self {
         if let Stage::Starting(starting) = &mut self.stage {
-            starting.garbage = garbage;
+            starting.store = store;
         }
         self
     }

@@ -19,14 +19,15 @@ use super::{
 };
 use crate::{
     archive_ops::{
-        garbage::Garbage,
+        fetch::Copies,
         link::ArchiveLink,
         offer::Offer,
         retention::{Purged, Retention},
+        store::{Lease, Store},
     },
     consensus::{election::Ticket, term_history::Change},
     module::ModuleError,
-    storage::recording_log::{RecordingLog, SnapshotSet, Stamp},
+    storage::recording_log::{RecordingLog, Stamp},
 };
 
 /// The polling interval while an operation is pending. `SLOW_TICK_NS` applies while the node only
@@ -50,6 +51,10 @@ pub(super) struct Backup {
     identity: BackupIdentity,
     step: Step,
     live: Option<Live>,
+    /// The recording of the live copy, if that was new.
+    live_lease: Option<Lease>,
+    /// The recordings of the snapshot that is being copied, or is `copied`.
+    copies: Copies,
     /// A fully copied snapshot that is not in the recording log yet. It is added there when the
     /// copy of the log reaches its position.
     copied: Option<Offer>,
@@ -57,8 +62,7 @@ pub(super) struct Backup {
     /// copied whatever its position.
     is_other_log: bool,
     output: OutputHistory,
-    /// Recordings to delete once the recording log on disk no longer refers to them.
-    garbage: Garbage,
+    store: Store,
     retention: Retention,
     backoff: RetryBackoff,
     now: Now,
@@ -102,10 +106,12 @@ impl Backup {
             identity: mem::take(&mut starting.identity),
             step: Step::Query,
             live: None,
+            live_lease: None,
+            copies: Copies::default(),
             copied: None,
             is_other_log: false,
             output: OutputHistory::default(),
-            garbage: mem::take(&mut starting.garbage),
+            store: mem::take(&mut starting.store),
             retention: Retention::new(),
             backoff: RetryBackoff::forgiving(longest_ns / FIRST_PAUSE, longest_ns),
             now,
@@ -158,7 +164,7 @@ impl Backup {
         self.archive.close();
         self.counters.set_state(BackupState::Closed);
         self.write(cycle)?;
-        let are_lists_stored = self.garbage.is_idle() && self.sources.known.is_idle();
+        let are_lists_stored = self.store.is_idle() && self.sources.known.is_idle();
         Ok(self.log.is_idle() && self.identity.is_idle() && are_lists_stored)
     }
 
@@ -166,7 +172,7 @@ impl Backup {
         let known = &mut self.sources.known;
         for completion in cycle.mail.take_completions() {
             if let Some(completion) = self.log.take(completion, cycle.files, cycle.chores)
-                && let Some(completion) = self.garbage.take(completion, cycle.files, cycle.chores)
+                && let Some(completion) = self.store.take(completion, cycle.files, cycle.chores)
                 && let Some(completion) = known.take(completion, cycle.files, cycle.chores)
             {
                 self.identity.take(completion, cycle.files, cycle.chores);
@@ -174,7 +180,7 @@ impl Backup {
         }
         known.work(cycle.files, cycle.chores)?;
         self.identity.work(cycle.files, cycle.chores)?;
-        self.garbage.work(cycle.files, cycle.chores);
+        self.store.work(cycle.files, cycle.chores);
         self.log.work(cycle.files, cycle.chores)?;
         while self.log.next_done().is_some() {}
         Ok(())
@@ -196,7 +202,7 @@ impl Backup {
     }
 
     fn schedule_wake(&self, cycle: &mut Cycle<'_>) {
-        let is_busy = self.retention.is_busy() || self.garbage.is_busy() || !self.log.is_idle();
+        let is_busy = self.retention.is_busy() || self.store.is_busy() || !self.log.is_idle();
         let pause_ns = match self.step {
             Step::Rest | Step::Pause if !is_busy => SLOW_TICK_NS,
             _ => SOON_NS,
@@ -204,8 +210,8 @@ impl Backup {
         cycle.wake.at(self.now.mono_ns.saturating_add(pause_ns));
     }
 
-    /// Queues a recoverable error for reporting, and retries with the next member after a backoff.
-    /// Completed copies are kept. A fatal error is returned.
+    /// Queues a recoverable error for reporting, and retries after a backoff: with the next member,
+    /// unless a snapshot's copy has made progress. A fatal error is returned.
     fn fail(&mut self, error: BackupError) -> Result<(), BackupError> {
         if error.ends_node() {
             return Err(error);
@@ -216,14 +222,14 @@ impl Backup {
             BackupError::Purged { .. } | BackupError::Answer { .. }
         );
         self.faults.push(error);
-        self.sources.next_member();
+        if !self.copies.take_interruption() {
+            self.sources.next_member();
+        }
         self.backoff.failed(self.now.mono_ns);
         if self.live.as_ref().is_some_and(|live| !live.follows()) {
             self.leave_log();
         }
-        if let Step::Retrieve(retrieval) = mem::replace(&mut self.step, Step::Pause) {
-            self.garbage.discard(retrieval.recording_ids());
-        }
+        self.step = Step::Pause;
         Ok(())
     }
 
@@ -246,9 +252,8 @@ impl Backup {
             },
             Step::Retrieve(mut retrieval) => {
                 if self.retrieve(&mut retrieval)? {
-                    let (source, copied) = retrieval.finish();
-                    self.copied = Some(copied);
-                    self.begin_log(source, cycle)?
+                    self.copied = Some(retrieval.offer);
+                    self.begin_log(retrieval.source, cycle)?
                 } else {
                     Step::Retrieve(retrieval)
                 }
@@ -344,17 +349,23 @@ impl Backup {
         let here = newest.max(named).unwrap_or(-1);
         match offer.filter(|offer| offer.at.log_position > here) {
             Some(offer) => {
-                self.forget_copied();
+                self.copied = None;
                 let mut ctx = CopyContext {
                     aeron: &self.aeron,
                     archive: &mut self.archive,
                     contexts: &self.contexts,
                     now: self.now,
                 };
-                let retrieval = Retrieval::begin(source, offer, &mut ctx)?;
+                let retrieval =
+                    Retrieval::begin(source, offer, &mut self.copies, &self.store, &mut ctx)?;
                 Ok(Step::Retrieve(Box::new(retrieval)))
             }
-            None => self.begin_log(source, cycle),
+            None => {
+                if self.copied.is_none() {
+                    self.copies = Copies::default();
+                }
+                self.begin_log(source, cycle)
+            }
         }
     }
 
@@ -366,12 +377,12 @@ impl Backup {
             contexts: &self.contexts,
             now: self.now,
         };
-        let polled = retrieval.poll(&mut ctx, &mut self.output);
-        self.garbage.hold(retrieval.recording_ids().last());
-        if polled.is_err() {
-            self.garbage.discard(retrieval.recording_ids());
-        }
-        polled
+        retrieval.poll(
+            &mut self.copies,
+            &mut self.store,
+            &mut ctx,
+            &mut self.output,
+        )
     }
 
     /// Starts the live copy of a member's log, unless one is already running.
@@ -407,9 +418,12 @@ impl Backup {
             contexts: &self.contexts,
             now: self.now,
         };
-        let read = live.poll(&mut ctx)?;
-        let is_new = |id: &i64| Some(*id) != self.log.recording_id();
-        self.garbage.hold(live.recording_id().filter(is_new));
+        let polled = live.poll(&mut ctx);
+        let is_new = |id: &i64| self.live_lease.is_none() && Some(*id) != self.log.recording_id();
+        if let Some(recording_id) = live.recording_id().filter(is_new) {
+            self.live_lease = Some(self.store.lease(recording_id));
+        }
+        let read = polled?;
         if let (Some(id), Some(recorded)) = (live.recording_id(), live.recorded()) {
             self.counters.set_position(recorded);
             self.name(id, recorded);
@@ -444,25 +458,20 @@ impl Backup {
         let named = self.log.recording_id();
         let is_named = named == Some(recording_id);
         let may_be_named = is_named || (named.is_none() && live.has_beginning());
-        let has_come = |copied: &mut Offer| copied.at.log_position <= recorded;
+        let has_come = |copied: &Offer| copied.at.log_position <= recorded;
         if !may_be_named {
-            let mut before = self.log.recordings_before(i64::MAX);
-            before.extend(self.log.recording_id());
-            let is_ready = |copied: &mut Offer| {
-                has_come(copied)
+            let is_replaced = |it: &mut Offer| {
+                has_come(it)
                     && self
-                        .garbage
-                        .prepare_replacement(&before, Some(recording_id))
+                        .store
+                        .replace_all(&mut self.log, named, it, Some(stamp))
             };
-            if let Some(copied) = self.copied.take_if(is_ready) {
-                let (base, log_position) = (copied.term_base_log_position, copied.at.log_position);
+            if let Some(copied) = self.copied.take_if(is_replaced) {
                 tracing::info!(
-                    log_position,
+                    log_position = copied.at.log_position,
                     "started a new backup from a snapshot, replacing any earlier one"
                 );
-                self.log.take_over(&set_of(copied), base, stamp);
-                self.garbage.discard(before);
-                self.is_other_log = false;
+                (self.copies, self.is_other_log) = (Copies::default(), false);
                 self.counters.on_snapshot();
             }
             return;
@@ -474,15 +483,13 @@ impl Backup {
             };
             self.log.write(UNUSED_TICKET, change, stamp);
         }
-        let is_known = |copied: &Offer| {
-            let term_history = self.log.term_history();
-            term_history.entry(copied.at.leadership_term_id).is_some()
+        let is_published = |it: &mut Offer| {
+            let term = self.log.term_history().entry(it.at.leadership_term_id);
+            term.is_some() && has_come(it) && self.store.publish(&mut self.log, &it.set())
         };
-        if self.copied.as_ref().is_some_and(is_known)
-            && let Some(copied) = self.copied.take_if(has_come)
-        {
+        if let Some(copied) = self.copied.take_if(is_published) {
             let log_position = copied.at.log_position;
-            self.log.write_snapshot(&set_of(copied));
+            self.copies = Copies::default();
             self.counters.on_snapshot();
             tracing::info!(log_position, "added a snapshot to the backup");
             let kept = (self.contexts.backup.snapshots_kept, 0);
@@ -491,29 +498,16 @@ impl Backup {
         }
     }
 
-    /// Abandons the live copy, and discards its recording unless the recording log refers to it.
+    /// Abandons the live copy. Its recording is deleted unless the recording log refers to it.
     fn leave_log(&mut self) {
-        let is_named = self.is_live_log_listed();
-        if let Some(live) = self.live.take()
-            && !is_named
-        {
-            self.garbage.discard(live.recording_id());
-        }
-    }
-
-    /// Discards the pending copied snapshot, which a newer one replaces.
-    fn forget_copied(&mut self) {
-        if let Some(copied) = self.copied.take() {
-            let parts = copied.parts.iter().map(|part| part.recording_id);
-            self.garbage.discard(parts);
-        }
+        (self.live, self.live_lease) = (None, None);
     }
 
     /// Deletes unreferenced recordings, and purges data beyond the retention limit.
     fn tidy(&mut self) {
         let now_ns = self.now.mono_ns;
         let polled = self
-            .garbage
+            .store
             .poll(&mut self.archive, (&self.log, true), now_ns);
         self.faults.extend(polled.err().map(Into::into));
         let recording_id = self.log.recording_id();
@@ -525,12 +519,5 @@ impl Backup {
             }
             Err(error) => self.faults.push(error.into()),
         }
-    }
-}
-
-fn set_of(copied: Offer) -> SnapshotSet {
-    SnapshotSet {
-        at: copied.at,
-        parts: copied.parts,
     }
 }

@@ -19,10 +19,10 @@ use super::{
 };
 use crate::{
     archive_ops::{
-        garbage::Garbage,
         link::ArchiveLink,
         login::{ArchiveLogin, Credentials},
         replication::{ArchiveRoutes, Origin},
+        store::Store,
     },
     consensus::members::Member,
     module::{
@@ -92,7 +92,7 @@ pub(super) struct Starting {
     pub(super) contexts: Contexts,
     log: Option<Box<RecordingLog>>,
     pub(super) identity: BackupIdentity,
-    pub(super) garbage: Garbage,
+    pub(super) store: Store,
     pub(super) known: KnownMembers,
     /// The pending requests for the counters, the subscription and the archive session. `None`
     /// until the first duty cycle.
@@ -148,7 +148,7 @@ impl Starting {
             contexts,
             log: Some(Box::new(log)),
             identity: BackupIdentity::default(),
-            garbage: Garbage::default(),
+            store: Store::default(),
             known: KnownMembers::default(),
             connecting: None,
         }

@@ -26,9 +26,7 @@ use super::{
     snapshot::install::NoteFile,
 };
 use crate::{
-    archive_ops::{
-        garbage::Garbage, link::ArchiveLink, login::ArchiveLogin, recording::LogRecording,
-    },
+    archive_ops::{link::ArchiveLink, login::ArchiveLogin, recording::LogRecording, store::Store},
     consensus::{members::Member, quorum::Committed, roster::Membership},
     storage::{
         checkpoints::CheckpointFile, identity_files::IdentityFiles, recording_log::RecordingLog,
@@ -54,7 +52,7 @@ macro_rules! resources {
 
             pub(crate) type recording_log = RecordingLog;
             pub(crate) type checkpoints = CheckpointFile;
-            pub(crate) type garbage = Garbage;
+            pub(crate) type store = Store;
             pub(crate) type install_note = NoteFile;
             pub(crate) type identity_files = IdentityFiles;
             /// `None` if the members are static.
@@ -111,8 +109,8 @@ macro_rules! place {
     ($all:ident.checkpoints) => {
         $all.files.checkpoints
     };
-    ($all:ident.garbage) => {
-        $all.files.garbage
+    ($all:ident.store) => {
+        $all.files.store
     };
     ($all:ident.install_note) => {
         $all.files.snapshot_install

@@ -189,9 +189,9 @@ components! {
     backups: super::peers::backups::BackupQueries,
     repair: super::repair::Repair,
     standby: super::snapshot::standby::StandbySnapshots,
-    orphans: super::snapshot::orphans::OrphanSearch,
     retention: super::log::retention::LogRetention,
-    garbage: super::snapshot::garbage_collector::Collector,
-    // It comes last, because the others must not act on the files that it has replaced.
+    // It follows all that must not act on the files that it has replaced.
     snapshot_install: super::snapshot::install::SnapshotInstaller,
+    // It follows all that lease recordings.
+    collector: super::snapshot::collector::Collector,
 }

@@ -24,8 +24,6 @@ pub(crate) enum Activity {
     Leaving,
     /// `Succession`: this member expects to become leader.
     Succession,
-    /// `OrphanSearch`: the archive is being searched for recordings of interrupted snapshots.
-    OrphanSearch,
     /// `SnapshotInstaller`: an install has written files that the election does not know. The
     /// member takes no part in the cluster until it restarts.
     FilesReplaced,

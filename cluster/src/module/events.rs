@@ -103,8 +103,6 @@ pub(crate) enum Event {
     SnapshotStored,
     /// The archive lacks a snapshot that the recording log named.
     SnapshotLost,
-    /// The archive has found damage in a recording that the recording log does not name.
-    UnnamedRecordingDamaged,
     /// A member has asked for a snapshot to install. `newest` is this member's newest one.
     SnapshotRequested { member: i32, newest: Rank },
     /// A member needs a snapshot at or after this position, which no member offers.

@@ -16,7 +16,7 @@ use super::{
     snapshot::install::NoteFile,
 };
 use crate::{
-    archive_ops::garbage::Garbage,
+    archive_ops::store::Store,
     consensus::{
         election::{NodeStateEntry, Outcome, Ticket},
         proposed::TermProposed,
@@ -41,7 +41,7 @@ pub struct ModuleFiles {
     pub(crate) log: RecordingLog,
     state: NodeState,
     pub(super) snapshot_install: NoteFile,
-    pub(super) garbage: Garbage,
+    pub(super) store: Store,
     pub(super) checkpoints: CheckpointFile,
     pub(super) entropy: Entropy,
     pub(crate) identity: IdentityFiles,
@@ -189,13 +189,13 @@ impl ModuleFiles {
         // its TERM entry, nor an entry without the entries before it.
         let log = RecordingLog::open(disk, directory, Durability::OnDisk)
             .map_err(|error| failed(layout::FILE_NAME)(error.into()))?;
-        let snapshot_install = NoteFile::open(disk, directory, &log, cache.known_id());
-        let garbage = Garbage::open(disk, directory, &log, |id| snapshot_install.names(id));
+        let mut store = Store::open(disk, directory, &log);
+        let snapshot_install = NoteFile::open(disk, directory, &log, &mut store, cache.known_id());
         Ok(Self {
             log,
             state,
             snapshot_install,
-            garbage,
+            store,
             checkpoints: CheckpointFile::open(disk, directory),
             entropy: Entropy::read(disk),
             identity,
@@ -233,7 +233,7 @@ impl ModuleFiles {
             if let Some(completion) = self.log.take(completion, files, chores)
                 && let Some(completion) = self.state.take(completion, files, chores)
                 && let Some(completion) = self.identity.take(completion, files, chores)
-                && let Some(completion) = self.garbage.take(completion, files, chores)
+                && let Some(completion) = self.store.take(completion, files, chores)
                 && let Some(completion) = self.checkpoints.take(completion, files, chores)
                 && let Some(completion) = note.take(completion, files, chores)
                 && let Some(roster) = &mut self.roster
@@ -245,7 +245,7 @@ impl ModuleFiles {
         self.state.work(files, chores)?;
         self.identity.work(files, chores)?;
         note.work(files, chores)?;
-        self.garbage.work(files, chores);
+        self.store.work(files, chores);
         self.checkpoints.work(files, chores);
         if let Some(roster) = &mut self.roster {
             roster.work(files, chores)?;
@@ -258,7 +258,7 @@ impl ModuleFiles {
         self.log.is_idle()
             && self.state.is_idle()
             && self.snapshot_install.writer.is_idle()
-            && self.garbage.is_idle()
+            && self.store.is_idle()
             && self.checkpoints.is_idle()
             && self.identity.is_idle()
             && self.roster.as_ref().is_none_or(RosterFile::is_idle)

@@ -39,7 +39,7 @@ use super::{
     settings::NodeSettings,
 };
 use crate::{
-    archive_ops::{garbage::Garbage, login::Credentials},
+    archive_ops::{login::Credentials, store::Store},
     backup::ClusterBackup,
     consensus::codecs::mark::ClusterComponentType,
     module::{ConsensusModule, Departure, ModuleError, ModuleFiles},
@@ -308,12 +308,12 @@ pub(super) fn backup(
         path: context.dir.join(layout::FILE_NAME),
         cause: cause.into(),
     })?;
-    let garbage = Garbage::open(&*environment.disk, &context.dir, &log, |_| false);
+    let store = Store::open(&*environment.disk, &context.dir, &log);
     let known = crate::backup::KnownMembers::open(&*environment.disk, &context.dir);
     let contexts = (settings.backup.clone(), context, archive);
     let backup = ClusterBackup::new(aeron, contexts, log, Some(mark))?
         .with_identity(identity)
-        .with_garbage(garbage)
+        .with_store(store)
         .with_known_members(known)
         .with_output(
             settings

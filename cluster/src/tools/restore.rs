@@ -23,6 +23,7 @@ use super::{
     stopped_member::draw,
 };
 use crate::{
+    archive_ops::deletion::{Deletion, Reason},
     consensus::identity::{Claim, Identity},
     node::{NodeError, NodeSettings, archive_client},
     operator::{
@@ -289,17 +290,20 @@ impl<'a> Restore<'a> {
         let context = archive_client(&settings);
         let mut driver = PrivateDriver::with_archive(settings)?;
         let log = self.entries.iter().find(|it| it.kind == Kind::Term);
+        let reason = Reason::AfterRestorePoint;
         let mut edit = || -> Result<(), ArchiveError> {
             let mut archive = Archive::connect(driver.client(), context.clone())?;
             for &id in &self.dropped_recordings {
                 let listed = archive.list_recordings(id, 1)?;
                 if listed.first().is_some_and(|it| it.recording_id == id) {
-                    let request = archive.session().purge_recording(id)?;
+                    let request = Deletion::whole(id, reason).send(archive.session())?;
                     archive.wait("purge recording", request)?;
                 }
             }
             if let Some(log) = log {
-                archive.truncate_recording(log.recording_id, self.cut.end)?;
+                let cut = Deletion::truncation(log.recording_id, self.cut.end, reason);
+                let request = cut.send(archive.session())?;
+                archive.wait("truncate recording", request)?;
             }
             archive.close();
             Ok(())

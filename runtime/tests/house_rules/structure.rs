@@ -413,3 +413,21 @@ fn a_resource_has_no_field_that_is_open_beyond_its_own_folder() {
     }
     assert!(checked > 15, "{checked}");
 }
+
+#[test]
+fn one_file_of_the_cluster_asks_an_archive_to_delete() {
+    let requests = [
+        ".purge_recording(",
+        ".purge_segments(",
+        ".truncate_recording(",
+        ".delete_detached_segments(",
+    ];
+    let mut files = sources("cluster");
+    files.retain(|(name, text)| {
+        name.starts_with("cluster/src/")
+            && !is_test_code(name)
+            && requests.iter().any(|it| text.contains(it))
+    });
+    let names: Vec<_> = files.iter().map(|(name, _)| name).collect();
+    assert_eq!(names, ["cluster/src/archive_ops/deletion.rs"]);
+}

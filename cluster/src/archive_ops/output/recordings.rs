@@ -1,11 +1,13 @@
-//! Lists the recordings of an output stream, and makes every change that removes data from them,
-//! except for the cut before an extension.
+//! Lists the recordings of an output stream, and changes them.
 
 use std::{collections::VecDeque, task::Poll};
 
 use super::{Failure, Local, Probe, Recording};
 use crate::{
-    archive_ops::link::{ArchiveLink, RecordingInfo, Request},
+    archive_ops::{
+        deletion::{Deletion, Reason},
+        link::{ArchiveLink, RecordingInfo, Request},
+    },
     consensus::output::{Cursor, STREAM_ID},
 };
 
@@ -46,10 +48,12 @@ impl Extent {
     pub(crate) fn expire(&mut self, expired: i64) -> Option<Change> {
         if self.end <= expired.max(self.start) {
             self.end = self.start;
-            return Some(Change::Delete(self.id));
+            return Some(Change::Delete(Deletion::whole(self.id, Reason::Expired)));
         }
         self.start = self.start_after(expired)?;
-        Some(Change::DeleteBefore(self.id, self.start))
+        Some(Change::Delete(Deletion::expired_before(
+            self.id, self.start,
+        )))
     }
 }
 
@@ -100,10 +104,7 @@ pub(crate) enum Change {
     StopReplays(i64),
     /// Syncs an active recording (`docs/deviations.md`, D-238).
     Sync(i64),
-    /// It has expired, a synced recording has all of it, or the service publishes it again.
-    Delete(i64),
-    /// The segment files before this position have expired.
-    DeleteBefore(i64, i64),
+    Delete(Deletion),
     /// A hash proves it to be from another history. It gets an alias that no node looks for.
     SetAside(i64),
 }
@@ -123,14 +124,16 @@ impl Changes {
             return Ok(true);
         };
         let aside = || local.alias.replacen('=', "=set-aside-", 1);
-        let response = local.link.ask(&mut self.1, |it| match change {
-            Change::Stop(id) => it.stop_recording_by_identity(id),
-            Change::StopReplays(id) => it.stop_all_replays(id),
-            Change::Sync(id) => it.max_recorded_position(id),
-            Change::Delete(id) => it.purge_recording(id),
-            Change::DeleteBefore(id, position) => it.purge_segments(id, position),
-            Change::SetAside(id) => it.update_channel(id, &format!("aeron:ipc?{}", aside())),
-        })?;
+        let (link, request) = (&mut *local.link, &mut self.1);
+        let response = match change {
+            Change::Stop(id) => link.ask(request, |it| it.stop_recording_by_identity(id)),
+            Change::StopReplays(id) => link.ask(request, |it| it.stop_all_replays(id)),
+            Change::Sync(id) => link.ask(request, |it| it.max_recorded_position(id)),
+            Change::Delete(deletion) => deletion.poll(link, request),
+            Change::SetAside(id) => link.ask(request, |it| {
+                it.update_channel(id, &format!("aeron:ipc?{}", aside()))
+            }),
+        }?;
         if response.is_some() {
             if let Change::SetAside(id) = change {
                 tracing::warn!(

@@ -9,6 +9,7 @@ use taranis_transport::{
 use super::{Extent, Failure, Local, TIMEOUT_NS};
 use crate::{
     archive_ops::{
+        deletion::{Deletion, Reason},
         link::{ArchiveLink, Request},
         orders::{Kind, Order},
     },
@@ -70,7 +71,8 @@ impl Opening {
                 }
             }
             Step::Cut(request) => {
-                match link.ask(request, |it| it.truncate_recording(id, self.position)) {
+                let cut = Deletion::truncation(id, self.position, Reason::Reproducible);
+                match cut.poll(link, request) {
                     Ok(None) => {}
                     Ok(Some(_)) => self.step = Step::Start(None),
                     Err(error) if error.is_refusal(ErrorCode::ActiveRecording) => {

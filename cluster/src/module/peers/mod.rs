@@ -6,7 +6,7 @@ mod duplicates;
 mod identity_filter;
 pub(super) mod introductions;
 pub(super) mod messages;
-mod origins;
+pub(super) mod origins;
 pub(super) mod retry;
 mod tail_probe;
 

@@ -4,7 +4,7 @@ use taranis_archive::conductor::expect_owner;
 use taranis_transport::uri::ChannelUri;
 
 use crate::{
-    archive_ops::{copying::Copy, link::ArchiveLink, login::ArchiveLogin, replication::Origin},
+    archive_ops::{link::ArchiveLink, login::ArchiveLogin, replication::Origin},
     consensus::members::Member,
     module::{
         channels, commands::member_queries::NO_MEMBER, context::ModuleContext, error::ModuleError,
@@ -61,16 +61,7 @@ impl Origin {
     }
 }
 
-impl Copy {
-    /// Creates a copy into a member's archive, with the timeout derived from its settings. `wanted`
-    /// is the source's recording id and the position at which to stop, if any.
-    pub(crate) fn for_member(
-        context: &ModuleContext,
-        archive: &ArchiveLink,
-        origin: Origin,
-        wanted: (i64, Option<i64>),
-    ) -> Self {
-        let timeout_ns = TIMEOUT * context.leader_heartbeat_timeout.0;
-        Self::new(archive.archive_id(), origin, wanted, timeout_ns)
-    }
+/// Returns how long a member's copy may make no progress.
+pub(crate) const fn copy_timeout_ns(context: &ModuleContext) -> i64 {
+    TIMEOUT * context.leader_heartbeat_timeout.0
 }

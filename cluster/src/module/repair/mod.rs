@@ -48,7 +48,7 @@ use crate::{
 
 needs! {
     struct RepairNeeds;
-    mut: archive, recording_log, garbage, control, faults, outbox;
+    mut: archive, recording_log, store, control, faults, outbox;
     ref: aeron, context, own, members, login, recording, log, now, election, peers, counters,
         repair_start, finding;
 }
@@ -276,11 +276,11 @@ impl Component for Repair {
         Ok(work)
     }
 
-    fn on_election(&mut self, _: i64, needs: &mut RepairNeeds<'_>) {
+    fn on_election(&mut self, _: i64, _: &mut RepairNeeds<'_>) {
         self.log.on_election();
         self.tail_supply.on_election();
         self.validation.on_election();
-        self.snapshot.abandon(needs);
+        self.snapshot.on_election();
     }
 
     fn on_event(&mut self, event: &Event, needs: &mut RepairNeeds<'_>) -> Result<(), ModuleError> {

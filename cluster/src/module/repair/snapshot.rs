@@ -3,13 +3,14 @@
 use super::RepairNeeds;
 use crate::{
     archive_ops::{
+        fetch::{Copies, Fetch, Source},
         offer::{BackupInfo, Offer},
         replication::Origin,
     },
     consensus::{codecs::repair::SnapshotWanted, election::To},
     module::{
         control::Activity, error::ModuleError, events::Event, monitoring::alarm::STALL_NS,
-        snapshot::set_copy::SetCopy,
+        peers::origins::copy_timeout_ns,
     },
     storage::recording_log::{At, SnapshotSet},
 };
@@ -20,12 +21,10 @@ const INTERVAL_NS: i64 = 500_000_000;
 /// The search for a snapshot, and its copy.
 #[derive(Debug)]
 pub(super) struct SnapshotRepair {
-    /// The positions and recordings of the damaged snapshots. They are deleted once replaced.
-    losses: Vec<(i64, Vec<i64>)>,
+    /// The positions of the damaged snapshots. They are deleted once replaced.
+    losses: Vec<i64>,
     /// The snapshots that could not be loaded at startup, and stay valid until a member offers one.
     unloadable: Vec<At>,
-    /// Whether a damaged recording may be the remains of an interrupted snapshot.
-    has_unnamed: bool,
     /// The number of queries so far, which selects the member to ask.
     queries: usize,
     query_due_ns: i64,
@@ -36,17 +35,15 @@ pub(super) struct SnapshotRepair {
     needed_ns: Option<i64>,
     offered_ns: Option<i64>,
     started_ns: i64,
-    /// The recordings that the next copy will replace.
-    replaced: Vec<i64>,
-    copy: Option<SetCopy>,
+    copies: Copies,
+    fetch: Option<(At, Fetch)>,
 }
 
 impl SnapshotRepair {
-    pub(super) const fn new(unloadable: Vec<At>, now_ns: i64) -> Self {
+    pub(super) fn new(unloadable: Vec<At>, now_ns: i64) -> Self {
         Self {
             losses: Vec::new(),
             unloadable,
-            has_unnamed: false,
             queries: 0,
             query_due_ns: now_ns,
             query: None,
@@ -54,17 +51,17 @@ impl SnapshotRepair {
             needed_ns: None,
             offered_ns: None,
             started_ns: now_ns,
-            replaced: Vec::new(),
-            copy: None,
+            copies: Copies::default(),
+            fetch: None,
         }
     }
 
     pub(super) const fn is_copying(&self) -> bool {
-        self.copy.is_some()
+        self.fetch.is_some()
     }
 
     pub(super) const fn has_losses(&self) -> bool {
-        !self.losses.is_empty() || self.has_unnamed
+        !self.losses.is_empty()
     }
 
     /// Returns whether a member has recently offered a snapshot that would help.
@@ -74,20 +71,17 @@ impl SnapshotRepair {
 
     /// Invalidates the snapshot to which a damaged recording belongs, if there is one.
     pub(super) fn on_damage(&mut self, recording_id: i64, needs: &mut RepairNeeds<'_>) {
-        self.has_unnamed |= !needs.recording_log.names(recording_id);
-        let is_known = self
-            .losses
-            .iter()
-            .any(|(_, ids)| ids.contains(&recording_id));
-        if let Some(at) = needs
-            .recording_log
-            .snapshot_with(recording_id)
-            .filter(|at| !is_known && !is_among(&self.unloadable, *at))
-        {
-            let position = at.log_position;
-            let recordings = needs.recording_log.recordings_at(position);
-            needs.garbage.prepare_removal(&recordings);
-            self.losses.push((position, recordings));
+        let log = &*needs.recording_log;
+        if !log.names(recording_id) {
+            // It may be the remains of an interrupted snapshot.
+            needs.store.search_again();
+        }
+        let is_new = |at: &At| log.has_snapshot(*at) || !self.losses.contains(&at.log_position);
+        let damaged = log.snapshot_with(recording_id).filter(is_new);
+        if let Some(at) = damaged.filter(|at| !is_among(&self.unloadable, *at)) {
+            needs.store.retire(&log.recordings_at(at.log_position));
+            self.losses.retain(|it| *it != at.log_position);
+            self.losses.push(at.log_position);
             needs.recording_log.invalidate_snapshot(at);
             needs.outbox.publish(Event::SnapshotLost);
         }
@@ -102,10 +96,9 @@ impl SnapshotRepair {
         }
     }
 
-    pub(super) fn abandon(&mut self, needs: &mut RepairNeeds<'_>) {
-        if let Some(copy) = self.copy.take() {
-            copy.abandon(needs.garbage);
-        }
+    /// An election waits for the archive to stop copying. What has been copied is kept.
+    pub(super) fn on_election(&mut self) {
+        self.fetch = None;
     }
 
     /// Works towards a snapshot at or after the position `needed`, and one for each damaged one.
@@ -122,13 +115,8 @@ impl SnapshotRepair {
             self.advance_copy(needs);
             return Ok(false);
         }
-        // No snapshot is being copied or installed, which the search for orphans would find.
-        if needs.election.is_closed() && std::mem::take(&mut self.has_unnamed) {
-            needs.outbox.publish(Event::UnnamedRecordingDamaged);
-            return Ok(false);
-        }
         if needed.is_none() && !self.has_losses() {
-            self.needed_ns = None;
+            (self.needed_ns, self.copies) = Default::default();
             return Ok(false);
         }
         if !needs.recording_log.is_idle() {
@@ -138,23 +126,24 @@ impl SnapshotRepair {
         sets.retain(|it| !is_among(&self.unloadable, it.at));
         let mut positions = sets.iter().map(|it| it.at.log_position);
         let newest = positions.find(|it| *it <= needs.election.append().position());
-        if needs.garbage.is_stored() {
+        if needs.store.is_stored() {
             self.drop_replaced(&sets, needs);
         }
-        let lost = self
-            .losses
-            .iter()
-            .map(|(position, _)| *position)
-            .max()
-            .filter(|_| !is_blocked);
+        let lost = self.losses.iter().max().copied().filter(|_| !is_blocked);
         let Some(position) = needed.filter(|_| needed > newest).max(lost) else {
-            self.needed_ns = None;
+            (self.needed_ns, self.copies) = Default::default();
             return Ok(is_blocked);
         };
         if let (Some(response), Some((_, member))) = (self.response.take(), self.query)
+            && let (term, _) = response.last_term
             && let Ok(offer) = response.into_offer(needs.context.service_count, position)
         {
-            self.on_offer(member, offer, is_blocked, needs)?;
+            self.on_offer(
+                Source::new(member, term, offer.at),
+                offer,
+                is_blocked,
+                needs,
+            )?;
         }
         let silent_ns = now_ns - self.offered_ns.unwrap_or(self.started_ns);
         let timeout_ns = if needs.members.others().count() == 0 {
@@ -180,12 +169,11 @@ impl SnapshotRepair {
     fn drop_replaced(&mut self, sets: &[SnapshotSet], needs: &mut RepairNeeds<'_>) {
         let positions = || sets.iter().map(|it| it.at.log_position);
         let is_replaced =
-            |(lost, _): &mut (i64, _)| positions().any(|it| it == *lost || it > *lost && *lost > 0);
-        for (lost, recordings) in self.losses.extract_if(.., is_replaced) {
+            |lost: &mut i64| positions().any(|it| it == *lost || it > *lost && *lost > 0);
+        for lost in self.losses.extract_if(.., is_replaced) {
             if positions().all(|it| it != lost) {
                 needs.recording_log.forget_within(&(lost..lost + 1));
             }
-            needs.garbage.discard(recordings);
             let member = needs.own.id;
             tracing::warn!(
                 member,
@@ -194,12 +182,17 @@ impl SnapshotRepair {
         }
     }
 
-    /// Asks the next member for its newest snapshot, and the leader for a new one if none has come.
+    /// Asks the next member for its newest snapshot, or the one whose copy was interrupted. Asks the
+    /// leader for a new snapshot if none has come.
     fn ask(&mut self, log_position: i64, needs: &mut RepairNeeds<'_>) {
         let now_ns = needs.now.mono_ns;
-        (self.queries, self.query_due_ns) = (self.queries + 1, now_ns + INTERVAL_NS);
+        self.query_due_ns = now_ns + INTERVAL_NS;
+        self.queries += 1;
         let place = self.queries % needs.members.others().count().max(1);
-        if let Some(member) = needs.members.others().nth(place) {
+        let begun = self.copies.resumable(needs.store);
+        let begun = begun.filter(|_| self.copies.take_interruption());
+        let same = begun.and_then(|it| needs.members.get(it.member_id));
+        if let Some(member) = same.or_else(|| needs.members.others().nth(place)) {
             let correlation_id = needs.aeron.next_correlation_id();
             let query = needs
                 .peers
@@ -217,7 +210,7 @@ impl SnapshotRepair {
 
     fn on_offer(
         &mut self,
-        member: i32,
+        source: Source,
         offer: Offer,
         is_blocked: bool,
         needs: &mut RepairNeeds<'_>,
@@ -249,60 +242,45 @@ impl SnapshotRepair {
             // The next offer is taken, once the recording log has been written.
             return Ok(());
         }
-        if is_in_log {
-            // The copy takes the entries of an invalid snapshot at its position.
-            let replaced = needs.recording_log.recordings_at(at.log_position);
-            // A recording that the archive lacks would be listed and dropped again for every offer.
-            if replaced != self.replaced {
-                needs.garbage.prepare_removal(&replaced);
-                self.replaced = replaced;
-            }
-        }
-        // An election waits for the archive to stop copying, and the search for orphans would find the copy.
+        // An election waits for the archive to stop copying.
         let is_held = needs.control.has(Activity::Abstaining) && needs.election.is_checking();
-        let may_copy = (is_held || needs.election.is_closed())
-            && !needs.control.has(Activity::OrphanSearch)
-            && needs.garbage.is_stored();
-        let Some(source) = needs.members.get(member).filter(|_| may_copy) else {
+        let may_copy = is_held || needs.election.is_closed();
+        let Some(member) = needs.members.get(source.member_id).filter(|_| may_copy) else {
             return Ok(());
         };
         needs.archive.routes().identity = needs.peers.identity().identity();
         if is_in_log {
-            let origin = Origin::of(source, needs.context, needs.login, needs.archive)?;
-            self.copy = Some(SetCopy::new(
-                origin,
-                SnapshotSet {
-                    at,
-                    parts: offer.parts,
-                },
-            ));
+            let origin = Origin::of(member, needs.context, needs.login, needs.archive)?;
+            let timeout_ns = copy_timeout_ns(needs.context);
+            let fetch = (self.copies).fetch(source, offer.parts, origin, timeout_ns, needs.store);
+            self.fetch = Some((at, fetch));
         } else {
+            self.copies = Copies::default();
+            let member = member.id;
             needs.outbox.publish(Event::InstallFrom { member });
         }
         Ok(())
     }
 
     fn advance_copy(&mut self, needs: &mut RepairNeeds<'_>) {
-        let Some(copy) = &mut self.copy else { return };
-        self.offered_ns = Some(needs.now.mono_ns);
-        match copy.poll(
-            needs.aeron,
-            needs.context,
-            needs.archive,
-            needs.garbage,
-            needs.now.mono_ns,
-        ) {
+        let Some((at, fetch)) = &mut self.fetch else {
+            return;
+        };
+        let (store, counters, now_ns) =
+            (&mut *needs.store, needs.aeron.counters(), needs.now.mono_ns);
+        self.offered_ns = Some(now_ns);
+        match fetch.poll(&mut self.copies, store, needs.archive, counters, now_ns) {
             Ok(None) => {}
-            Ok(Some(set)) => {
-                needs
-                    .garbage
-                    .discard(needs.recording_log.write_snapshot(&set));
-                needs.outbox.publish(Event::SnapshotStored);
-                self.copy = None;
+            Ok(Some(fetched)) => {
+                let (at, parts) = (*at, fetched.parts);
+                if store.publish(needs.recording_log, &SnapshotSet { at, parts }) {
+                    needs.outbox.publish(Event::SnapshotStored);
+                    (self.fetch, self.copies) = Default::default();
+                }
             }
             Err(error) => {
                 needs.faults.report(error);
-                self.abandon(needs);
+                self.fetch = None;
             }
         }
     }

@@ -7,19 +7,16 @@
 //!                                       └──► all are complete ──► listed in recording.log: valid
 //! ```
 
+pub(super) mod collector;
 mod content;
-pub(super) mod garbage_collector;
 pub(super) mod install;
-pub(super) mod orphans;
 pub(super) mod requests;
 mod restoring;
 mod service_recordings;
-pub(super) mod set_copy;
 mod snapshots;
 pub(super) mod standby;
 mod taking;
 
 pub(crate) use content::load;
 pub(crate) use restoring::{LoadedSnapshot, SnapshotLoader};
-pub(crate) use service_recordings::ServiceRecordings;
 pub(crate) use snapshots::Snapshots;

@@ -1,5 +1,5 @@
 //! Identifies services' snapshot recordings, so that they can be deleted if their snapshot is
-//! interrupted. It covers those that the search of the archive (`orphans`) cannot find: those of
+//! interrupted. It covers those that the store's search of the archive cannot find: those of
 //! Aeron's containers, whose channels do not name this member, and those on a stream that is not
 //! searched.
 //!
@@ -10,48 +10,46 @@ use taranis_archive::recorder::RecPosKey;
 use taranis_runtime::mem::counters::CountersReader;
 use taranis_transport::counters::{StreamKey, type_id};
 
-use super::orphans::OrphanSearchNeeds;
-use crate::archive_ops::snapshot::SERVICE_STREAM;
+use super::collector::CollectorNeeds;
+use crate::archive_ops::{snapshot::SERVICE_STREAM, store::Lease};
 
 /// The time between two searches through the counters.
 const LOOK_INTERVAL_NS: i64 = 1_000_000;
 
 /// The recordings that services have made since the end of the last snapshot.
 #[derive(Debug, Default)]
-pub(crate) struct ServiceRecordings {
-    recording_ids: Vec<i64>,
+pub(super) struct ServiceRecordings {
+    leases: Vec<Lease>,
     was_taking: bool,
     look_ns: i64,
 }
 
 impl ServiceRecordings {
     /// Returns whether `poll` has work although no snapshot is in progress.
-    pub(crate) fn has_work(&self, needs: &OrphanSearchNeeds<'_>) -> bool {
+    pub(super) fn has_work(&self, needs: &CollectorNeeds<'_>) -> bool {
         self.was_taking || needs.services.acks().has_recordings_of_aerons()
     }
 
-    /// Adds new recordings to the garbage, the list of recordings that may have to be deleted, and
-    /// schedules their deletion when the snapshot ends. Those of a complete snapshot stay, because
+    /// Leases new recordings until the snapshot ends. Those of a complete snapshot then stay, because
     /// the recording log names them.
-    pub(crate) fn poll(&mut self, needs: &mut OrphanSearchNeeds<'_>, is_taking: bool) {
+    pub(super) fn poll(&mut self, needs: &mut CollectorNeeds<'_>, is_taking: bool) {
         let mut found = needs.services.take_recordings_of_aerons();
         if is_taking && needs.now.mono_ns >= self.look_ns {
             self.look_ns = needs.now.mono_ns.saturating_add(LOOK_INTERVAL_NS);
             found.extend(being_recorded(needs));
         }
         for recording_id in found {
-            if !self.recording_ids.contains(&recording_id) {
-                self.recording_ids.push(recording_id);
-                needs.garbage.hold([recording_id]);
+            if self.leases.iter().all(|it| it.id() != recording_id) {
+                self.leases.push(needs.store.lease(recording_id));
             }
         }
         if std::mem::replace(&mut self.was_taking, is_taking) && !is_taking {
-            needs.garbage.discard(self.recording_ids.drain(..));
+            self.leases.clear();
         }
     }
 }
 
-fn being_recorded(needs: &OrphanSearchNeeds<'_>) -> Vec<i64> {
+fn being_recorded(needs: &CollectorNeeds<'_>) -> Vec<i64> {
     let acks = needs.services.acks();
     let searched = needs.context.snapshot_stream_id.unwrap_or(SERVICE_STREAM);
     let aerons = acks.clients_of_aerons().map(|client| (client, searched));

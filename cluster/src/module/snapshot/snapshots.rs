@@ -20,7 +20,7 @@ use crate::{
 
 needs! {
     struct SnapshotsNeeds;
-    mut: archive, services, requests, log, recording_log, garbage, counters, control, faults,
+    mut: archive, services, requests, log, recording_log, store, counters, control, faults,
         outbox;
     ref: aeron, context, own, local_login, now, sessions, election, finding;
 }

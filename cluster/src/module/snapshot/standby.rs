@@ -6,20 +6,23 @@ use std::collections::VecDeque;
 use taranis_runtime::clock::Now;
 
 use crate::{
-    archive_ops::{garbage::Garbage, replication::Origin},
+    archive_ops::{
+        fetch::{Copies, Fetch, Source},
+        replication::Origin,
+    },
     module::{
         commands::node_control::NodeToggle,
         component::{Component, Due, needs},
         error::ModuleError,
         events::Event,
-        snapshot::set_copy::SetCopy,
+        peers::origins::copy_timeout_ns,
     },
     storage::recording_log::{At, SnapshotSet},
 };
 
 needs! {
     struct StandbySnapshotsNeeds;
-    mut: archive, recording_log, garbage, sessions, counters, faults, outbox;
+    mut: archive, recording_log, store, sessions, counters, faults, outbox;
     ref: aeron, context, own, login, log, now, control, election;
 }
 
@@ -33,18 +36,20 @@ struct StandbyFetch {
     /// The candidate snapshots, each with its archive's endpoint. The first is being copied, and
     /// the next is tried if that fails.
     sources: VecDeque<(String, SnapshotSet)>,
-    copy: Option<SetCopy>,
+    copies: Copies,
+    attempt: Option<Fetch>,
     /// Whether a snapshot has been copied completely and its recording log entries are being
     /// written.
     is_named: bool,
 }
 
 impl StandbyFetch {
-    /// Abandons the copy, and moves on to the next source.
-    fn give_up(&mut self, garbage: &mut Garbage) {
-        self.sources.pop_front();
-        if let Some(copy) = self.copy.take() {
-            copy.abandon(garbage);
+    /// Ends a failed attempt, and moves on to the next source unless this one has made progress.
+    fn on_failure(&mut self) {
+        self.attempt = None;
+        if !self.copies.take_interruption() {
+            self.sources.pop_front();
+            self.copies = Copies::default();
         }
     }
 
@@ -53,23 +58,25 @@ impl StandbyFetch {
         &mut self,
         needs: &mut StandbySnapshotsNeeds<'_>,
     ) -> Result<Option<SnapshotSet>, ModuleError> {
-        let Some((endpoint, set)) = self.sources.front() else {
+        let Some((endpoint, SnapshotSet { at, parts })) = self.sources.front() else {
             return Ok(None);
         };
-        let copy = match &mut self.copy {
-            Some(copy) => copy,
+        let (copies, store) = (&mut self.copies, &mut *needs.store);
+        let attempt = match &mut self.attempt {
+            Some(attempt) => attempt,
             none => {
                 let origin = Origin::of_standby(endpoint, needs.context, needs.login)?;
-                none.insert(SetCopy::new(origin, set.clone()))
+                let source = Source::new(origin.member_id, at.leadership_term_id, *at);
+                let timeout_ns = copy_timeout_ns(needs.context);
+                none.insert(copies.fetch(source, parts.clone(), origin, timeout_ns, store))
             }
         };
-        copy.poll(
-            needs.aeron,
-            needs.context,
-            needs.archive,
-            needs.garbage,
-            needs.now.mono_ns,
-        )
+        let (counters, now_ns) = (needs.aeron.counters(), needs.now.mono_ns);
+        let fetched = attempt.poll(copies, store, needs.archive, counters, now_ns)?;
+        Ok(fetched.map(|it| SnapshotSet {
+            at: *at,
+            parts: it.parts,
+        }))
     }
 }
 
@@ -111,10 +118,8 @@ impl Component for StandbySnapshots {
 
     /// The copy is abandoned, because the election waits until the archive has stopped copying. The
     /// command stays in the toggle and restarts afterwards.
-    fn on_election(&mut self, _: i64, needs: &mut StandbySnapshotsNeeds<'_>) {
-        if let Some(mut fetching) = self.0.take() {
-            fetching.give_up(needs.garbage);
-        }
+    fn on_election(&mut self, _: i64, _: &mut StandbySnapshotsNeeds<'_>) {
+        self.0 = None;
     }
 }
 
@@ -186,14 +191,12 @@ impl StandbySnapshotsNeeds<'_> {
             return true;
         };
         match polled {
-            Ok(None) => {}
-            Ok(Some(set)) => {
+            Ok(Some(set)) if self.store.publish(self.recording_log, &set) => {
                 let (member, log_position) = (self.own.id, set.at.log_position);
                 tracing::info!(member, log_position, endpoint, "copied a standby snapshot");
-                self.garbage
-                    .discard(self.recording_log.write_snapshot(&set));
                 fetching.is_named = true;
             }
+            Ok(_) => {}
             Err(error) => {
                 let why = match error {
                     ModuleError::NotCopied { what, .. } => format!("the copy {what}"),
@@ -202,7 +205,7 @@ impl StandbySnapshotsNeeds<'_> {
                 let endpoint = endpoint.clone();
                 self.faults
                     .report(ModuleError::StandbySnapshotNotCopied { endpoint, why });
-                fetching.give_up(self.garbage);
+                fetching.on_failure();
             }
         }
         false

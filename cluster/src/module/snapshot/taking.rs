@@ -143,12 +143,11 @@ impl PendingSnapshot {
             self.step = Step::Ends(set, 0, Request::default(), END_BACKOFF);
         }
         if let Step::Ends(set, index, request, backoff) = &mut self.step {
-            if !look_up_ends(set, index, request, backoff, needs)? {
+            if !look_up_ends(set, index, request, backoff, needs)?
+                || !needs.store.publish(needs.recording_log, set)
+            {
                 return Ok(SnapshotProgress::InProgress { holds: false });
             }
-            needs
-                .garbage
-                .discard(needs.recording_log.write_snapshot(set));
             self.step = Step::Entries;
         }
         if needs.recording_log.has_written_snapshots() {

@@ -36,7 +36,7 @@ pub(crate) use truncate::TruncateLog;
 
 needs! {
     struct TaskNeeds;
-    mut: archive, services, recording, leader_log, log, replays, control, bound, garbage, faults,
+    mut: archive, services, recording, leader_log, log, replays, control, bound, store, faults,
         outbox;
     ref: aeron, context, own, members, login, now, counters;
 }

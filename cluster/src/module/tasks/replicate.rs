@@ -49,7 +49,7 @@ impl Replicate {
             // A new copy begins where the source does, which an application may just have purged.
             if signal.signal == RecordingSignal::Replicate && signal.position > needs.log.applied()
             {
-                needs.garbage.discard([signal.recording_id]);
+                drop(needs.store.lease(signal.recording_id));
                 return Err(ModuleError::NotCopied {
                     leader: self.leader,
                     recording_id: self.recording_id,

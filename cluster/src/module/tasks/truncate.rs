@@ -1,7 +1,13 @@
 //! The task that truncates the log recording (09 §11.6, §19.4 R).
 
 use super::{Polled, Progress, TaskNeeds, join_services::LATE_NS};
-use crate::{archive_ops::link::Request, consensus::election::Outcome};
+use crate::{
+    archive_ops::{
+        deletion::{Deletion, Reason},
+        link::Request,
+    },
+    consensus::election::Outcome,
+};
 
 /// A task that truncates the log recording. It does so even at the current end, because a crash may
 /// have interrupted an earlier truncation.
@@ -40,10 +46,8 @@ impl TruncateLog {
             return Ok(Progress::Pending);
         }
         let to = self.to;
-        let ask = needs.archive.ask(&mut self.request, |session| {
-            session.truncate_recording(recording_id, to)
-        });
-        if ask?.is_none() {
+        let truncation = Deletion::truncation(recording_id, to, Reason::Uncommitted);
+        if truncation.poll(needs.archive, &mut self.request)?.is_none() {
             return Ok(Progress::Pending);
         }
         needs.recording.stopped_at(to);

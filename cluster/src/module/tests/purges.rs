@@ -125,3 +125,17 @@ fn a_purge_is_reported_although_it_fails_after_the_start_has_moved() {
     assert_eq!(purger.run(), [SEGMENT]);
     assert!(!purger.retention.is_busy());
 }
+
+/// A backup replaces its whole recording log, and an election invalidates snapshots, without a word to
+/// the retention.
+#[test]
+fn a_round_ends_when_the_snapshot_that_it_keeps_is_gone() {
+    let mut purger = Purger::with_purge_in_flight("purge-replaced");
+    purger.take_snapshot(3);
+    let newest = purger.log.snapshots(0).remove(0);
+    purger.log.invalidate_snapshot(newest.at);
+    purger.world.archive.finish_purge(Ok(1));
+    assert_eq!(purger.run(), [SEGMENT]);
+    assert_eq!(purger.world.archive.start_position, SEGMENT);
+    assert_eq!(purger.log.recordings_before(i64::MAX), [1, 3]);
+}

@@ -6,9 +6,7 @@ use taranis_transport::client::{Aeron, ExclusivePublication, ImageHandlers, Subs
 
 use super::scripted_archive::{ARCHIVE_ID, ScriptedArchive};
 use crate::{
-    archive_ops::{
-        garbage::Garbage, link::ArchiveLink, login::ArchiveLogin, recording::LogRecording,
-    },
+    archive_ops::{link::ArchiveLink, login::ArchiveLogin, recording::LogRecording, store::Store},
     consensus::{
         codecs::service::ServiceAck,
         members::{Member, Members},
@@ -46,7 +44,7 @@ pub(super) struct World {
     pub(super) leader_log: LeaderLog,
     pub(super) log: Log,
     replays: Replays,
-    garbage: Garbage,
+    store: Store,
     pub(super) faults: Faults,
     pub(super) now: Now,
     counters: ModuleCounters,
@@ -117,7 +115,7 @@ impl World {
             log: Log::new(&context, context.convention(Validator::default()), None),
             context,
             replays: Replays::default(),
-            garbage: Garbage::default(),
+            store: Store::default(),
             faults: Faults::default(),
             now: Now::read(),
             counters,
@@ -142,7 +140,7 @@ impl World {
             leader_log: &mut self.leader_log,
             log: &mut self.log,
             replays: &mut self.replays,
-            garbage: &mut self.garbage,
+            store: &mut self.store,
             control: &mut self.control,
             bound: &mut self.bound,
             faults: &mut self.faults,

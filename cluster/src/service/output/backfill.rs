@@ -11,6 +11,7 @@ use taranis_runtime::{clock::Now, config::Nanos, retry_backoff::RetryBackoff};
 
 use crate::{
     archive_ops::{
+        deletion::{Deletion, Reason},
         login::ArchiveLogin,
         output::{
             Base, BaseSearch, Change, Changes, Extent, Failure, Listing, Local, Probe, Reader,
@@ -293,7 +294,8 @@ impl Backfill {
         let covered = all.extract_if(.., |it| it.start >= live.start);
         let covered = covered.filter(|it| it.end <= live.end);
         let mut changes: Vec<_> = covered
-            .flat_map(|it| [Change::Sync(live.id), Change::Delete(it.id)])
+            .map(|it| Change::Delete(Deletion::whole(it.id, Reason::Replaced)))
+            .flat_map(|delete| [Change::Sync(live.id), delete])
             .collect();
         changes.extend(all.iter_mut().filter_map(|it| it.expire(needs.expired)));
         all.retain(|it| it.start < it.end);

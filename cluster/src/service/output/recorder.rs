@@ -17,6 +17,7 @@ use super::{
 };
 use crate::{
     archive_ops::{
+        deletion::{Deletion, Reason},
         error::ArchiveOpError,
         link::{ArchiveLink, Request},
         login::ArchiveLogin,
@@ -275,7 +276,8 @@ fn prepare(found: &[Extent], start: Cursor) -> Stage {
         return Stage::Changing(Changes::of([Change::Stop(it.id)]));
     }
     if let Some(&Extent { id, .. }) = found.iter().find(|it| it.start >= start.position) {
-        return Stage::Changing(Changes::of([Change::StopReplays(id), Change::Delete(id)]));
+        let delete = Change::Delete(Deletion::whole(id, Reason::Reproducible));
+        return Stage::Changing(Changes::of([Change::StopReplays(id), delete]));
     }
     let reaching = found.iter().filter(|it| it.end >= start.position);
     Stage::Verifying(BaseSearch::new(reaching.copied(), start.position))
@@ -410,7 +412,7 @@ impl Active {
                 Poll::Pending => {}
             },
             (Ok(extent), Some((position, request))) => {
-                match link.ask(request, |it| it.purge_segments(id, *position)) {
+                match Deletion::expired_before(id, *position).poll(link, request) {
                     Ok(None) => return Ok(()),
                     Ok(Some(_)) => extent.start = *position,
                     // A replay still needs them, so they are deleted later.

@@ -40,7 +40,7 @@ pub(super) fn disk(sets: &[SnapshotSet]) -> MemoryDisk {
         timestamp: 1_000,
     };
     log.write(Ticket(1), Change::Term { term: 0, base: 0 }, stamp);
-    sets.iter().for_each(|set| drop(log.write_snapshot(set)));
+    sets.iter().for_each(|set| log.write_snapshot(set));
     let mut bench = Bench::new(disk, FILE_NAME);
     bench.run(&mut log.writer);
     bench.disk
@@ -81,7 +81,7 @@ fn a_snapshot_is_valid_only_once_its_last_entry_is_written() {
     };
     crash_at_every_point(
         &start,
-        &|log| drop(log.write_snapshot(&second)),
+        &|log| log.write_snapshot(&second),
         &|left, is_reported| {
             let left = left.snapshots(SERVICES);
             let is_old = left == both[1..] && !is_reported;
@@ -99,19 +99,15 @@ fn a_snapshot_is_valid_only_once_its_last_entry_is_written() {
 fn a_snapshot_that_is_taken_again_has_one_entry_for_each_part() {
     let (first, again) = (set(960, 1), set(960, 4));
     let start = disk(std::slice::from_ref(&first));
-    crash_at_every_point(
-        &start,
-        &|log| drop(log.write_snapshot(&again)),
-        &|left, _| {
-            let left = left.snapshots(SERVICES);
-            // The first snapshot and its repetition hold the same state, so each part may come from
-            // either.
-            assert_eq!(left.len(), 1);
-            for (at, part) in left[0].parts.iter().enumerate() {
-                assert!([first.parts[at], again.parts[at]].contains(part));
-            }
-        },
-    );
+    crash_at_every_point(&start, &|log| log.write_snapshot(&again), &|left, _| {
+        let left = left.snapshots(SERVICES);
+        // The first snapshot and its repetition hold the same state, so each part may come from
+        // either.
+        assert_eq!(left.len(), 1);
+        for (at, part) in left[0].parts.iter().enumerate() {
+            assert!([first.parts[at], again.parts[at]].contains(part));
+        }
+    });
     let mut log = open(&mut start.clone());
     let before = log.content.entries.len();
     log.invalidate_snapshot(first.at);

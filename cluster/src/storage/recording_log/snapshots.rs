@@ -131,13 +131,17 @@ impl RecordingLog {
     /// Queues the entries of a snapshot whose recordings are complete.
     /// [`Self::has_written_snapshots`] reports when they are written. An earlier snapshot at the
     /// same term and position is overwritten, since both hold the same state.
-    /// Returns the recordings of that earlier snapshot.
-    pub(crate) fn write_snapshot(&mut self, set: &SnapshotSet) -> Vec<i64> {
-        let replaced = self.recordings_at(set.at.log_position);
+    pub(crate) fn write_snapshot(&mut self, set: &SnapshotSet) {
         let steps = self.steps_of_snapshot(set);
         self.snapshots_under_way += 1;
         self.stage(steps, Some(PendingWrite::Snapshot));
-        replaced
+    }
+
+    /// Returns whether the consensus module's part of this snapshot is valid.
+    pub(crate) fn has_snapshot(&self, at: At) -> bool {
+        let place = (at.leadership_term_id, at.log_position);
+        self.valid()
+            .any(|it| it.service_id == NO_SERVICE && it.place() == place)
     }
 
     /// Returns whether all queued snapshot entries have been written.

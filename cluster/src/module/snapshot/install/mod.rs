@@ -13,17 +13,14 @@
 //! same snapshot from the same leader in the same term.
 
 mod note;
-mod partial_copy;
 
 use std::mem;
 
 pub(crate) use note::NoteFile;
-use note::Source;
-use partial_copy::PartialCopy;
 
 use crate::{
     archive_ops::{
-        copying::Copy,
+        fetch::{Copies, Fetch, Source},
         offer::{BackupInfo, Offer},
         replication::Origin,
     },
@@ -33,9 +30,10 @@ use crate::{
         control::Activity,
         error::ModuleError,
         events::Event,
+        peers::origins::copy_timeout_ns,
         services::replays::Replays,
     },
-    storage::recording_log::{Part, SnapshotSet, Stamp},
+    storage::recording_log::Stamp,
 };
 
 /// The interval between queries for the leader's snapshots.
@@ -45,7 +43,7 @@ const PURGING_NS: i64 = 5_000_000_000;
 
 needs! {
     struct SnapshotInstallerNeeds;
-    mut: archive, replays, recording_log, garbage, install_note, peers, control, faults, outbox;
+    mut: archive, replays, recording_log, store, install_note, peers, control, faults, outbox;
     ref: aeron, context, own, members, login, recording, now, election;
 }
 
@@ -54,7 +52,7 @@ needs! {
 pub(crate) struct SnapshotInstaller {
     /// The install in progress, if any.
     under_way: Option<SnapshotInstall>,
-    begun: PartialCopy,
+    copies: Copies,
     /// The latest backup response from a leader.
     response: Option<BackupInfo>,
 }
@@ -76,12 +74,9 @@ enum Step {
     /// Querying the leader. Holds the time and correlation id of the last query.
     Ask(i64, Option<i64>),
     /// Copying the snapshot's recordings, and then the log.
-    Copy(Offer, Vec<Part>, Box<Copy>),
-    /// Noting on disk the old recordings that the copies will replace. The `Option` is the
-    /// recording id of the copied log.
-    Note(Offer, Vec<Part>, Option<i64>),
-    /// Writing the recording log that lists the copies. Holds the replaced recordings.
-    Write(Vec<i64>),
+    Copy(Offer, Box<Fetch>),
+    /// Writing the recording log that lists the copies.
+    Write,
     /// Deleting the replaced recordings, until this deadline.
     Purge(i64),
     /// The node must restart on its new files.
@@ -91,22 +86,10 @@ enum Step {
 }
 
 impl SnapshotInstall {
-    fn leader_in_term(&self) -> (i64, i64) {
-        (self.leader.into(), self.leadership_term_id)
-    }
-
-    fn source_of(&self, offer: &Offer) -> Source {
-        Source {
-            leader: self.leader_in_term(),
-            log_position: offer.at.log_position,
-            timestamp: offer.at.timestamp,
-        }
-    }
-
     /// Whether the recording log has been replaced, so that it differs from what the running
     /// election knows.
     const fn has_named(&self) -> bool {
-        matches!(self.step, Step::Write(_) | Step::Purge(..) | Step::Done)
+        matches!(self.step, Step::Write | Step::Purge(..) | Step::Done)
     }
 }
 
@@ -114,7 +97,7 @@ impl Create for SnapshotInstaller {
     fn new(needs: &mut SnapshotInstallerNeeds<'_>) -> Self {
         Self {
             under_way: None,
-            begun: PartialCopy::found_in(needs.install_note),
+            copies: mem::take(&mut needs.install_note.found),
             response: None,
         }
     }
@@ -127,13 +110,10 @@ impl Component for SnapshotInstaller {
 
     #[inline]
     fn due(&self, needs: &SnapshotInstallerNeeds<'_>) -> Due {
-        Due::busy_if(
-            self.under_way.is_some() || !self.begun.is_checked() || self.is_unneeded(needs),
-        )
+        Due::busy_if(self.under_way.is_some() || self.is_unneeded(needs))
     }
 
     fn poll(&mut self, needs: &mut SnapshotInstallerNeeds<'_>) -> Result<usize, ModuleError> {
-        self.begun.check(needs.archive, needs.install_note);
         // A member that takes part in elections again may acknowledge more than the snapshot covers.
         let is_needless = |it: &mut SnapshotInstall| {
             it.ticket.is_none() && !it.has_named() && !needs.control.has(Activity::Abstaining)
@@ -142,16 +122,18 @@ impl Component for SnapshotInstaller {
         let Some(mut install) = self.under_way.take() else {
             let is_unneeded = self.is_unneeded(needs);
             if is_unneeded {
-                self.discard_partial_copy(needs);
+                self.copies = Copies::default();
+                needs.install_note.update(&self.copies, needs.store);
             }
             return Ok(is_unneeded.into());
         };
         let step = mem::replace(&mut install.step, Step::Taken);
         let before = mem::discriminant(&step);
-        match self.advance_install(&install, step, needs) {
+        let advanced = self.advance_install(&install, step, needs);
+        needs.install_note.update(&self.copies, needs.store);
+        match advanced {
             Ok(step) => install.step = step,
             Err(error) => {
-                self.begun.on_failure(&error);
                 needs.faults.report(error);
                 if let Some(ticket) = install.ticket {
                     needs.outbox.submit(Input::Done(ticket, Outcome::Failed));
@@ -215,14 +197,7 @@ impl SnapshotInstaller {
 
     /// Whether the member has joined its cluster without the partial copy that it has.
     fn is_unneeded(&self, needs: &SnapshotInstallerNeeds<'_>) -> bool {
-        !self.begun.is_empty() && self.begun.is_checked() && needs.election.is_closed()
-    }
-
-    /// Schedules the recordings of the partial copy for deletion. Their replications stop when
-    /// their `Order` handles are dropped.
-    fn discard_partial_copy(&mut self, needs: &mut SnapshotInstallerNeeds<'_>) {
-        let recordings = self.begun.forget(needs.install_note);
-        needs.garbage.discard(recordings);
+        !(self.copies.is_empty() && needs.install_note.is_empty()) && needs.election.is_closed()
     }
 
     /// Takes the leader's response to the last query, if it has arrived.
@@ -240,6 +215,7 @@ impl SnapshotInstaller {
         };
         let (member, leader) = (needs.own.id, install.leader);
         let offer = response.into_offer(needs.context.service_count, install.committed);
+        let offer = offer.inspect_err(|_| self.copies.on_refusal());
         let offer = offer.map_err(|what| ModuleError::SnapshotNotTaken { leader, what })?;
         let log_position = offer.at.log_position;
         tracing::info!(
@@ -259,46 +235,35 @@ impl SnapshotInstaller {
     ) -> Result<Step, ModuleError> {
         let now_ns = needs.now.mono_ns;
         Ok(match step {
-            // Wait for the search for orphaned snapshot recordings. It could mistake a copy for an
-            // orphan, and after the install it would miss the old orphans.
-            step @ Step::Ask(..) if needs.control.has(Activity::OrphanSearch) => step,
-            // Wait until the recordings that the previous process listed have been looked up in the
-            // archive. Otherwise one of them could be mistaken for a new copy.
-            step @ Step::Ask(..) if !needs.garbage.is_checked() => step,
-            step @ Step::Ask(..) if !self.begun.is_checked() => step,
+            // The copies that the previous process has left may be gone.
+            step @ Step::Ask(..) if !needs.store.is_checked() => step,
             Step::Ask(requested_ns, correlation_id) => {
-                let begun = self.begun.source();
                 match self.take_offer(install, correlation_id, needs)? {
-                    Some(offer) if begun.is_none_or(|it| it == install.source_of(&offer)) => {
-                        self.begin_copy(install, offer, Vec::new(), needs)?
-                    }
-                    // The leader has deleted the snapshot that was partly copied.
-                    Some(_) => {
-                        self.discard_partial_copy(needs);
-                        Step::Ask(0, None)
-                    }
+                    Some(offer) => self.begin_copy(install, offer, needs)?,
                     None if correlation_id.is_some() && now_ns < requested_ns + AGAIN_NS => {
                         Step::Ask(requested_ns, correlation_id)
                     }
                     None => Step::Ask(now_ns, Some(self.ask_for_snapshots(install, needs)?)),
                 }
             }
-            Step::Copy(offer, parts, copy) => {
-                self.advance_copy(install, offer, parts, copy, needs)?
+            Step::Copy(offer, mut fetch) => {
+                if self.advance_copy(&offer, &mut fetch, needs)? {
+                    Step::Write
+                } else {
+                    Step::Copy(offer, fetch)
+                }
             }
-            Step::Note(offer, parts, log) => Self::name(offer, parts, log, needs),
-            Step::Write(before) if needs.recording_log.has_written_snapshots() => {
-                self.begun.forget(needs.install_note);
+            Step::Write if needs.recording_log.has_written_snapshots() => {
                 // The replays that were kept for services belong to the old log.
                 *needs.replays = Replays::default();
-                needs.garbage.discard(before);
+                self.copies = Copies::default();
                 Step::Purge(now_ns.saturating_add(PURGING_NS))
             }
-            Step::Purge(until_ns) if now_ns < until_ns && needs.garbage.has_unwanted() => {
+            Step::Purge(until_ns) if now_ns < until_ns && needs.store.has_unleased() => {
                 Step::Purge(until_ns)
             }
             Step::Purge(_) => Step::Done,
-            step @ (Step::Write(_) | Step::Done | Step::Taken) => step,
+            step @ (Step::Write | Step::Done | Step::Taken) => step,
         })
     }
 
@@ -309,10 +274,11 @@ impl SnapshotInstaller {
         install: &SnapshotInstall,
         needs: &mut SnapshotInstallerNeeds<'_>,
     ) -> Result<i64, ModuleError> {
-        let begun = self.begun.source();
-        let begun = begun.filter(|it| it.leader == install.leader_in_term());
+        let leader = (install.leader, install.leadership_term_id);
+        let begun = self.copies.resumable(needs.store);
+        let begun = begun.filter(|it| (it.member_id, it.leadership_term_id) == leader);
         if begun.is_none() {
-            self.discard_partial_copy(needs);
+            self.copies = Copies::default();
         }
         let correlation_id = needs.aeron.next_correlation_id();
         let up_to = begun.map_or(i64::MAX, |begun| begun.log_position);
@@ -321,92 +287,54 @@ impl SnapshotInstaller {
         Ok(correlation_id)
     }
 
-    /// Starts copying the next part of the snapshot or, after the last part, the log that leads up
-    /// to it.
+    /// Starts copying the snapshot, and after it the log that leads up to it.
     fn begin_copy(
         &mut self,
         install: &SnapshotInstall,
         offer: Offer,
-        parts: Vec<Part>,
         needs: &mut SnapshotInstallerNeeds<'_>,
     ) -> Result<Step, ModuleError> {
-        let wanted = offer.recording(parts.len());
         let leader = install.leader;
+        let source = Source::new(leader, install.leadership_term_id, offer.at);
+        if (self.copies.resumable(needs.store)).is_some_and(|it| it != source) {
+            // The leader has deleted the snapshot that was partly copied.
+            self.copies = Copies::default();
+            return Ok(Step::Ask(0, None));
+        }
         let member = needs.members.get(leader).ok_or(ModuleError::NotCopied {
             leader,
-            recording_id: wanted.0,
+            recording_id: offer.log_recording_id,
             what: "has no source: there is no such member",
         })?;
         let origin = Origin::of(member, needs.context, needs.login, needs.archive)?;
-        let mut copy = Copy::for_member(needs.context, needs.archive, origin, wanted);
-        if let Some(recording_id) = self.begun.own(wanted.0) {
-            let member = needs.own.id;
-            tracing::info!(member, recording_id, "resuming an interrupted copy");
-            copy.resume(needs.archive.archive_id(), recording_id);
-        }
-        Ok(Step::Copy(offer, parts, Box::new(copy)))
+        let (parts, timeout_ns) = (offer.parts.clone(), copy_timeout_ns(needs.context));
+        let fetch = (self.copies).fetch(source, parts, origin, timeout_ns, needs.store);
+        let log = (!offer.is_seed()).then_some((offer.log_recording_id, offer.at.log_position));
+        Ok(Step::Copy(offer, Box::new(fetch.with_log(log))))
     }
 
+    /// Advances the copy. A single write of the recording log makes it valid, and this returns whether
+    /// that write has begun.
     fn advance_copy(
         &mut self,
-        install: &SnapshotInstall,
-        offer: Offer,
-        mut parts: Vec<Part>,
-        mut copy: Box<Copy>,
+        offer: &Offer,
+        fetch: &mut Fetch,
         needs: &mut SnapshotInstallerNeeds<'_>,
-    ) -> Result<Step, ModuleError> {
-        let begun = &mut self.begun;
-        let copied = copy.poll(needs.archive, needs.aeron.counters(), needs.now.mono_ns);
-        if let Some(own) = copy.recording_id() {
-            let (theirs, _) = offer.recording(parts.len());
-            begun.add(install.source_of(&offer), theirs, own);
-        }
-        if copy.has_grown() {
-            begun.on_growth();
-        }
-        let Some(recording) = copied? else {
-            return Ok(Step::Copy(offer, parts, copy));
+    ) -> Result<bool, ModuleError> {
+        let (store, counters, now_ns) =
+            (&mut *needs.store, needs.aeron.counters(), needs.now.mono_ns);
+        let Some(fetched) = fetch.poll(&mut self.copies, store, needs.archive, counters, now_ns)?
+        else {
+            return Ok(false);
         };
-        let Some(part) = offer.parts.get(parts.len()) else {
-            return Ok(Step::Note(offer, parts, Some(recording.id)));
-        };
-        parts.push(Part {
-            service_id: part.service_id,
-            recording_id: recording.id,
-            end: Some(recording.end),
-        });
-        if offer.is_seed() && parts.len() == offer.parts.len() {
-            return Ok(Step::Note(offer, parts, None));
-        }
-        self.begin_copy(install, offer, parts, needs)
-    }
-
-    /// Makes the complete copy valid with a single write of the recording log.
-    fn name(
-        offer: Offer,
-        parts: Vec<Part>,
-        log: Option<i64>,
-        needs: &mut SnapshotInstallerNeeds<'_>,
-    ) -> Step {
-        let files = &mut *needs.recording_log;
-        let mut before = files.recordings_before(i64::MAX);
-        before.extend(needs.recording.id());
-        let successor = log.or_else(|| parts.first().map(|part| part.recording_id));
-        if !needs.garbage.prepare_replacement(&before, successor) {
-            return Step::Note(offer, parts, log);
-        }
-        let set = SnapshotSet {
-            at: offer.at,
-            parts,
-        };
-        let stamp = log.map(|recording_id| Stamp {
+        let stamp = fetched.log_recording_id.map(|recording_id| Stamp {
             recording_id,
             timestamp: offer.at.timestamp,
         });
-        match stamp {
-            Some(stamp) => files.take_over(&set, offer.term_base_log_position, stamp),
-            None => files.take_seed(&set),
-        }
-        Step::Write(before)
+        let copied = Offer {
+            parts: fetched.parts,
+            ..*offer
+        };
+        Ok(store.replace_all(needs.recording_log, needs.recording.id(), &copied, stamp))
     }
 }

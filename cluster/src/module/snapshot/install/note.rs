@@ -1,5 +1,5 @@
 //! The file `healing.dat`, which lists the recordings of an unfinished snapshot install and their
-//! source.
+//! source, so that the next process can resume it.
 //!
 //! The file is always replaced as a whole. It is empty when there is no copy to resume. The page
 //! cache id changes whenever unsynced writes may have been lost, as after a reboot.
@@ -12,48 +12,32 @@
 //!   Then follows a CRC-32 (u32), which older releases omit and ignore.
 //! ```
 
-use std::path::Path;
+use std::{path::Path, task::Poll};
 
 use taranis_runtime::io::Disk;
 
-use crate::storage::{
-    damage,
-    file_writer::{FileWriter, Step},
-    recording_log::RecordingLog,
+use crate::{
+    archive_ops::{
+        fetch::{Copies, Source},
+        store::{Fingerprint, Store},
+    },
+    storage::{
+        damage,
+        file_writer::{FileWriter, Step},
+        recording_log::RecordingLog,
+    },
 };
 
 const FILE_NAME: &str = "healing.dat";
 const VERSION: i64 = 1;
 
-/// Identifies one snapshot in one archive.
-///
-/// A position or recording id alone would be ambiguous: members write different bytes for the same
-/// state, and an emptied archive reuses its recording ids. The leader and term resolve both cases,
-/// because no leader keeps its term after its archive is emptied.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Source {
-    /// The leader's member id and term.
-    pub(super) leader: (i64, i64),
-    pub(crate) log_position: i64,
-    pub(crate) timestamp: i64,
-}
-
-/// A local recording that holds some or all of a source recording.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Replica {
-    pub(super) theirs: i64,
-    pub(super) own: i64,
-    /// The start timestamp and initial term id, which distinguish the recording from a later one
-    /// with the same id.
-    pub(super) birth: Option<[i64; 2]>,
-}
-
-/// The contents of `healing.dat`: the recordings copied so far.
+/// The contents of `healing.dat`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Note {
+struct Note {
     /// The source snapshot, or `None` if the copy must not be resumed.
-    pub(super) source: Option<Source>,
-    pub(super) replicas: Vec<Replica>,
+    source: Option<Source>,
+    /// The id of each recording in the source archive, and the id and fingerprint of its copy.
+    recordings: Vec<(i64, i64, Fingerprint)>,
 }
 
 /// The file `healing.dat` and its writer.
@@ -61,8 +45,10 @@ pub(crate) struct Note {
 pub(crate) struct NoteFile {
     pub(crate) writer: FileWriter<()>,
     cache_id: Option<u128>,
-    /// The contents of the file at startup.
-    pub(super) found: Note,
+    /// The contents of the file once the writer is idle.
+    written: Note,
+    /// The copies that the previous process has left.
+    pub(super) found: Copies,
 }
 
 impl NoteFile {
@@ -71,31 +57,51 @@ impl NoteFile {
         disk: &mut dyn Disk,
         directory: &Path,
         log: &RecordingLog,
+        store: &mut Store,
         cache_id: Option<u128>,
     ) -> Self {
         let file = damage::read_words(disk, &directory.join(FILE_NAME));
-        let mut found = decode(&file, cache_id).unwrap_or_default();
-        let mut named = log.recordings_before(i64::MAX);
-        named.extend(log.recording_id());
-        // Ignore copies that the recording log already lists. The process may have died just after
-        // it completed the install.
-        found.replicas.retain(|one| !named.contains(&one.own));
+        let written = decode(&file, cache_id).unwrap_or_default();
+        // The process may have died just after it completed the install.
+        let unnamed = written.recordings.iter().filter(|it| !log.names(it.1));
+        let leases = unnamed.map(|&(theirs, own, it)| (theirs, store.resume(own, Some(it))));
+        let leases = leases.collect();
         Self {
             writer: FileWriter::new(directory.to_owned(), FILE_NAME),
             cache_id,
-            found,
+            found: (written.source.map(|it| Copies::left(it, leases))).unwrap_or_default(),
+            written,
         }
     }
 
-    /// Whether the previous process was copying into this recording.
+    /// Whether an install was copying into this recording.
     pub(crate) fn names(&self, recording_id: i64) -> bool {
-        let mut replicas = self.found.replicas.iter();
-        replicas.any(|one| one.own == recording_id)
+        self.written
+            .recordings
+            .iter()
+            .any(|it| it.1 == recording_id)
     }
 
-    pub(super) fn write(&mut self, note: &Note) {
-        let image = encode(note, self.cache_id);
-        self.writer.stage([Step::Replace { image }], None);
+    pub(super) const fn is_empty(&self) -> bool {
+        self.written.recordings.is_empty()
+    }
+
+    /// Writes the file if the copies differ from it.
+    pub(super) fn update(&mut self, copies: &Copies, store: &Store) {
+        let mut note = Note::default();
+        for (theirs, lease) in copies.recordings() {
+            let Poll::Ready(fingerprint) = store.fingerprint(lease) else {
+                return;
+            };
+            note.source = copies.resumable(store);
+            let listed = fingerprint.filter(|_| note.source.is_some());
+            (note.recordings).extend(listed.map(|it| (*theirs, lease.id(), it)));
+        }
+        if note != self.written {
+            let image = encode(&note, self.cache_id);
+            self.writer.stage([Step::Replace { image }], None);
+            self.written = note;
+        }
     }
 }
 
@@ -107,13 +113,12 @@ fn encode(note: &Note, cache_id: Option<u128>) -> Vec<u8> {
     let Some(source) = note.source else {
         return Vec::new();
     };
-    let ([low, high], (leader, term)) = (halves(cache_id.unwrap_or(0)), source.leader);
-    let mut words = vec![VERSION, low, high, leader, term];
+    let [low, high] = halves(cache_id.unwrap_or(0));
+    let mut words = vec![VERSION, low, high];
+    words.extend([source.member_id.into(), source.leadership_term_id]);
     words.extend([source.log_position, source.timestamp]);
-    for replica in &note.replicas {
-        if let Some([started, term_id]) = replica.birth {
-            words.extend([replica.theirs, replica.own, started, term_id]);
-        }
+    for &(theirs, own, [started, term_id]) in &note.recordings {
+        words.extend([theirs, own, started, term_id]);
     }
     damage::encode_words(&words)
 }
@@ -126,21 +131,18 @@ fn decode(file: &[u8], cache_id: Option<u128>) -> Option<Note> {
     else {
         return None;
     };
-    let replica = |&[theirs, own, started, term_id]: &[i64; 4]| Replica {
-        theirs,
-        own,
-        birth: Some([started, term_id]),
-    };
+    let recording = |&[theirs, own, started, term_id]: &[i64; 4]| (theirs, own, [started, term_id]);
     // Resume only if the page cache id is unchanged, which means that unsynced writes have
     // survived. Data torn by a power failure may look complete.
     let is_same_cache = cache_id.map(halves) == Some([low, high]);
     Some(Note {
         source: is_same_cache.then_some(Source {
-            leader: (leader, term),
+            member_id: leader.try_into().ok()?,
+            leadership_term_id: term,
             log_position,
             timestamp,
         }),
-        replicas: rest.as_chunks().0.iter().map(replica).collect(),
+        recordings: rest.as_chunks().0.iter().map(recording).collect(),
     })
 }
 
@@ -149,28 +151,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_install_resumes_only_in_the_same_boot_and_otherwise_lists_its_replicas_for_deletion() {
+    fn an_install_resumes_only_in_the_same_boot_and_otherwise_lists_its_copies_for_deletion() {
         let note = Note {
             source: Some(Source {
-                leader: (1, 2),
+                member_id: 1,
+                leadership_term_id: 2,
                 log_position: 960,
                 timestamp: 3,
             }),
-            replicas: vec![Replica {
-                theirs: 4,
-                own: 5,
-                birth: Some([6, -7]),
-            }],
+            recordings: vec![(4, 5, [6, -7])],
         };
         let file = encode(&note, Some(u128::MAX));
         assert_eq!(decode(&file, Some(u128::MAX)).as_ref(), Some(&note));
         for other in [None, Some(u128::MAX >> 1)] {
             let read = decode(&file, other).unwrap();
-            assert_eq!((read.source, &read.replicas), (None, &note.replicas));
+            assert_eq!((read.source, &read.recordings), (None, &note.recordings));
         }
         for length in 0..file.len() - size_of::<u32>() {
             let read = decode(&file[..length], None).unwrap_or_default();
-            assert_eq!(read.replicas, []);
+            assert_eq!(read.recordings, []);
         }
     }
 }

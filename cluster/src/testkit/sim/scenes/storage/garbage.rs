@@ -102,9 +102,11 @@ fn a_member_that_is_killed_just_after_an_install_deletes_its_old_log() {
 fn a_member_killed_before_an_install_completes_keeps_its_old_log_until_it_is_replaced() {
     let (mut stage, member) = begin_install(1);
     let old = stage.entries(member);
-    step_until(&mut stage, "the old recordings are listed", |stage| {
-        listed(stage, member) == 3
-    });
+    step_until(
+        &mut stage,
+        "the copies and the old ones are listed",
+        |stage| listed(stage, member) == 6,
+    );
     kill_now(&mut stage, member);
     assert_eq!(stage.entries(member), old);
 
@@ -146,6 +148,75 @@ fn a_backup_that_is_killed_deletes_its_unfinished_copies() {
     // wanted, so try several seeds.
     for copies in 1..=3 {
         assert!((1..=8).any(|seed| leaves_unfinished(copies, seed)));
+    }
+}
+
+/// Returns whether a machine's archive is recording something, and has a part of it.
+fn is_copying(stage: &Stage, at: usize) -> bool {
+    stage.counter(at, type_id::RECORDING_POSITION) > Some(0)
+}
+
+#[test]
+fn a_backup_continues_the_copy_of_a_snapshot_after_a_cut() {
+    let mut stage = Stage::new(1);
+    stage.pieces = 1_000;
+    stage.start_all();
+    stage.purge(&ALL);
+    stage.start_backup();
+    step_until(&mut stage, "it has a part", |it| {
+        listed(it, BACKUP) > 0 && is_copying(it, BACKUP)
+    });
+    stage.set_links(BACKUP, Act::Cut);
+    let errors = |stage: &Stage| stage.counter(BACKUP, type_id::BACKUP_ERRORS);
+    stage.until("the copy has failed", |it| errors(it) > Some(0));
+    stage.set_links(BACKUP, Act::Heal);
+    stage.until("it has the snapshot", |it| {
+        it.snapshots(BACKUP).last() == it.snapshots(0).last()
+    });
+    let ids: Vec<_> = stage
+        .entries(BACKUP)
+        .iter()
+        .map(|it| it.recording_id)
+        .collect();
+    assert!(
+        ids.contains(&0),
+        "its first recording was not continued: {ids:?}"
+    );
+    await_no_leaks(&mut stage, BACKUP);
+}
+
+#[test]
+fn a_kill_after_each_change_of_the_list_loses_and_leaks_nothing() {
+    for is_backup in [false, true] {
+        for changes in 1.. {
+            let (mut stage, mut at) = begin_install(1);
+            if is_backup {
+                stage.settle();
+                stage.start_backup();
+                at = BACKUP;
+            }
+            let other = (at + 1) % 3;
+            let has_snapshot = |it: &Stage| it.snapshots(at).last() == it.snapshots(other).last();
+            let mut counts = vec![0];
+            step_until(&mut stage, "the list changes", |stage| {
+                counts.push(listed(stage, at));
+                counts.dedup();
+                counts.len() > changes || counts.last() == Some(&0) && has_snapshot(stage)
+            });
+            if counts.last() == Some(&0) {
+                assert!(changes > 2, "{counts:?}");
+                break;
+            }
+            kill_now(&mut stage, at);
+            if is_backup {
+                stage.start_backup();
+            } else {
+                stage.start(at);
+            }
+            stage.until("it has the snapshot", |it| has_snapshot(it));
+            stage.settle();
+            await_no_leaks(&mut stage, at);
+        }
     }
 }
 

@@ -1,0 +1,116 @@
+//! Finds the recordings of snapshots that were interrupted.
+//!
+//! A kill, an election or a failed service can end a snapshot before the recording log names its
+//! recordings. The archive may also hold recordings of other clusters and of applications, so a
+//! recording is an orphan only if all of these conditions hold:
+//!
+//! - Its channel names this member as its [`Owner`].
+//! - It is newer than the log's recording. Older ones belong to a log that an operator has replaced
+//!   or whose recording log was lost, and they are the operator's to delete.
+//! - It has stopped, and the recording log does not name it while no snapshot is in progress.
+
+use std::{mem, task::Poll};
+
+use crate::{
+    archive_ops::{
+        error::ArchiveOpError,
+        link::{ArchiveLink, Request},
+        snapshot::Owner,
+    },
+    storage::recording_log::RecordingLog,
+};
+
+/// A search through the archive. It asks only for recordings that it has not seen yet.
+#[derive(Debug, Default)]
+pub(super) struct OrphanSearch {
+    owner: String,
+    /// Each snapshot stream id, and the recording id below which all its recordings are known to
+    /// have stopped.
+    streams: Vec<(i32, i64)>,
+    /// The index of the stream being searched, and the recording id at which the search continues.
+    cursor: (usize, i64),
+    /// Whether the search has passed an active recording on this stream, which the next search must
+    /// revisit.
+    has_passed_active: bool,
+    /// The recordings that the recording log named when they were seen. They are checked again
+    /// after each search, because an election can remove a snapshot's entries.
+    named: Vec<i64>,
+    request: Request,
+}
+
+impl OrphanSearch {
+    pub(super) fn new(owner: Owner, stream_ids: &[i32]) -> Self {
+        Self {
+            owner: owner.to_string(),
+            streams: stream_ids.iter().map(|id| (*id, 0)).collect(),
+            ..Self::default()
+        }
+    }
+
+    pub(super) const fn is_busy(&self) -> bool {
+        self.cursor.0 < self.streams.len()
+    }
+
+    pub(super) fn restart(&mut self) {
+        self.begin_stream(0);
+    }
+
+    /// Continues the search, and returns the orphans that it has found.
+    pub(super) fn poll(
+        &mut self,
+        archive: &mut ArchiveLink,
+        log: &RecordingLog,
+        log_recording_id: Option<i64>,
+    ) -> Result<Vec<i64>, ArchiveOpError> {
+        if !self.is_busy() {
+            return Ok(Vec::new());
+        }
+        let mut candidates = Vec::from_iter(self.next_stopped(archive, log_recording_id)?);
+        if !self.is_busy() {
+            candidates.extend(mem::take(&mut self.named));
+        }
+        for recording_id in candidates.extract_if(.., |it| log.names(*it)) {
+            if !self.named.contains(&recording_id) {
+                self.named.push(recording_id);
+            }
+        }
+        Ok(candidates)
+    }
+
+    fn begin_stream(&mut self, index: usize) {
+        (self.cursor, self.request) = ((index, 0), Request::Unsent);
+        self.has_passed_active = false;
+    }
+
+    /// Returns this member's next recording that has stopped and is newer than the log recording.
+    fn next_stopped(
+        &mut self,
+        archive: &mut ArchiveLink,
+        log_recording_id: Option<i64>,
+    ) -> Result<Option<i64>, ArchiveOpError> {
+        let (index, next) = self.cursor;
+        let Some((stream_id, seen_below)) = self.streams.get_mut(index) else {
+            return Ok(None);
+        };
+        let after = |log: i64| next.max(*seen_below).max(log.saturating_add(1));
+        let from = log_recording_id.map_or(i64::MAX, after);
+        let wanted = (&*self.owner, *stream_id);
+        let recording = match archive.find_from(&mut self.request, from, wanted) {
+            Ok(Poll::Pending) => return Ok(None),
+            Ok(Poll::Ready(Some(recording))) => recording,
+            // An error ends the search of this stream, too.
+            ended => {
+                self.begin_stream(index + 1);
+                return ended.map(|_| None);
+            }
+        };
+        let next = recording.recording_id.saturating_add(1);
+        (self.cursor, self.request) = ((index, next), Request::Unsent);
+        let has_stopped = recording.stop_position >= 0;
+        self.has_passed_active |= !has_stopped;
+        if !self.has_passed_active {
+            *seen_below = next;
+        }
+        Ok(has_stopped.then_some(recording.recording_id))
+    }
+}
