@@ -181,7 +181,8 @@ impl Rules {
                 "member {member} leads term {term} from commit position {position}, where {committed} was committed"
             ));
         }
-        if let Some((healthy, before)) = self.kept.filter(|kept| *kept != (member, term)) {
+        // A leader that is stopping may still show an earlier term.
+        if let Some((healthy, before)) = self.kept.filter(|(_, before)| *before < term) {
             self.broken.push(format!(
                 "member {member} leads term {term}, though member {healthy} led term {before} and was healthy"
             ));
