@@ -43,6 +43,10 @@ const HEARTBEAT_TIMEOUT_NS: i64 = 10_000_000_000;
 /// The longest wait before the first repetition. Each later wait is twice as long.
 const FIRST_PATIENCE_NS: i64 = 1_000_000_000;
 const LONGEST_PATIENCE_NS: i64 = 4_000_000_000;
+/// The bounds of the pause before a request that follows a second or later redirect. While the leader's
+/// name leads to a follower, each request is redirected, and costs that follower two log buffers.
+const FIRST_PAUSE_NS: i64 = 10_000_000;
+const LONGEST_PAUSE_NS: i64 = 250_000_000;
 
 /// A non-blocking attempt to open a session. Poll it once per duty cycle until it returns the
 /// session.
@@ -63,6 +67,9 @@ pub struct Connect {
     unanswered: usize,
     patience_ns: i64,
     repeat_ns: Option<i64>,
+    /// The pause after the next redirect or discarded request, and the end of the last one.
+    pause_ns: i64,
+    paused_until_ns: i64,
     /// Whether the session limit was reported while an earlier request may have held a place.
     has_met_limit: bool,
 }
@@ -123,6 +130,8 @@ impl Connect {
             unanswered: 0,
             patience_ns: FIRST_PATIENCE_NS.min(timeout_ns / 4),
             repeat_ns: None,
+            pause_ns: 0,
+            paused_until_ns: i64::MIN,
             has_met_limit: false,
         })
     }
@@ -212,8 +221,9 @@ impl Connect {
             self.wait_from(now);
             self.contacts.ask_again(&self.endpoints);
         }
-        self.contacts
-            .advance(aeron, (&self.context, &self.endpoints))?;
+        if now.mono_ns >= self.paused_until_ns {
+            self.contacts.advance(aeron, (&self.context, &self.endpoints))?;
+        }
         if self.contacts.needs_request()
             && let Some(response_channel) = egress.try_resolve_channel_endpoint_port()
         {
@@ -228,6 +238,11 @@ impl Connect {
 
     fn wait_from(&mut self, now: Now) {
         self.repeat_ns = Some(now.mono_ns.saturating_add(self.patience_ns));
+    }
+
+    fn pause(&mut self, now: Now) {
+        self.paused_until_ns = now.mono_ns.saturating_add(self.pause_ns);
+        self.pause_ns = (2 * self.pause_ns).clamp(FIRST_PAUSE_NS, LONGEST_PAUSE_NS);
     }
 
     fn request(&mut self, aeron: &Aeron, response_channel: &str) -> Vec<u8> {
@@ -267,6 +282,7 @@ impl Connect {
                 self.endpoints = Endpoints::parse(&endpoints)?;
                 self.settle_request();
                 self.contacts.seek(leader_member_id);
+                self.pause(now);
                 self.wait_from(now);
             }
             Answer::Challenge {
@@ -291,6 +307,7 @@ impl Connect {
             Answer::Discarded => {
                 self.settle_request();
                 self.contacts.seek_any(&self.endpoints);
+                self.pause(now);
             }
         }
         Ok(None)
