@@ -23,7 +23,8 @@ use crate::{
 };
 
 /// A leader that gives way again within this many of its waits doubles the next wait. Its trouble
-/// may come with the leadership, and would then make it circle.
+/// may come with the leadership, and would then make it circle. That does not hold for its archive,
+/// because every member records the same log.
 const REPEAT_WAITS: i64 = 20;
 
 /// How much longer a leader waits for a commit if another has just resigned. The cause is then likely
@@ -79,7 +80,10 @@ impl GivingWay {
             (self.outdone_ns, self.has_tried_transfer) = (None, false);
             return;
         };
-        let longer = self.longer_wait.filter(|(_, until_ns)| now_ns < *until_ns);
+        let may_circle = stall != Stall::Archive;
+        let longer = self
+            .longer_wait
+            .filter(|(_, until_ns)| may_circle && now_ns < *until_ns);
         let half_ns = election.settings().leader_heartbeat_timeout_ns / 2;
         let wait_ns = longer.map_or(half_ns, |(wait_ns, _)| wait_ns);
         let since_ns = *self.outdone_ns.get_or_insert(now_ns);
@@ -121,7 +125,9 @@ impl GivingWay {
         }
         needs.faults.report(self.error_of(stall, waits, now_ns));
         let until_ns = now_ns.saturating_add(needed_ns.saturating_mul(REPEAT_WAITS));
-        self.longer_wait = Some((wait_ns.saturating_mul(2), until_ns));
+        if may_circle {
+            self.longer_wait = Some((wait_ns.saturating_mul(2), until_ns));
+        }
     }
 
     pub(crate) const fn on_resignation(&mut self, now_ns: i64) {

@@ -77,6 +77,20 @@ fn a_leader_whose_service_or_disk_hangs_gives_way_after_one_heartbeat_timeout() 
 }
 
 #[test]
+fn a_disk_that_hangs_again_and_again_costs_one_heartbeat_timeout_each_time() {
+    let (mut stage, mut leader) = start_serving();
+    // One of the three members leads twice.
+    for _ in 0..4 {
+        hang_disk(&mut stage, leader, 2 * TIMEOUT_NS);
+        stage.call(1);
+        stage.cluster.run_for(TIMEOUT_NS);
+        leader = stage.settle();
+    }
+    let waited_ns = stage.calls.longest_ns.get().unsigned_abs();
+    assert!(waited_ns < TIMEOUT_NS * 13 / 10, "{waited_ns}");
+}
+
+#[test]
 fn members_that_are_equally_slow_keep_their_leader() {
     for hang in [hang_service as Hang, hang_disk] {
         let (mut stage, leader) = start_serving();
