@@ -2,6 +2,7 @@
 
 use std::{
     io::{self, BufWriter, Write},
+    panic::{self, AssertUnwindSafe},
     path::PathBuf,
     process::ExitCode,
 };
@@ -47,18 +48,16 @@ impl ReplayFlags {
     pub(super) fn run(&self, service: impl ClusteredService) -> Result<ExitCode, NodeError> {
         let mut replay = Replay::new(&self.open()?, service)?;
         let mut out = BufWriter::new(io::stdout().lock());
-        let mut printed = Ok(());
-        while printed.is_ok()
-            && let Some(step) = replay.step()?
-        {
-            printed = writeln!(out, "{:>12}  {}", step.event.position, step.event).and_then(|()| {
-                let mut sent = step.outputs.iter().map(|it| describe(it, 0, false));
-                sent.try_for_each(|text| writeln!(out, "{:14}  sends {text}", ""))
-            });
-        }
-        let digest = replay.service().digest();
-        let digest = digest.map(|it| format!("the state's digest is {it:#018x}\n"));
-        let printed = printed.and_then(|()| out.write_all(digest.unwrap_or_default().as_bytes()));
+        let run = AssertUnwindSafe(|| print_steps(&mut replay, &mut out));
+        // The panic's own message may come before lines that were still buffered.
+        let printed = panic::catch_unwind(run).map_err(|_| NodeError::Fault {
+            by: "the service".to_owned(),
+            why: format!(
+                "it has panicked in the entry at log position {0}. To see that entry, run `taranis \
+                 cluster log --from {0} --to {0}`",
+                replay.position
+            ),
+        })??;
         match printed.and_then(|()| out.flush()) {
             Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
                 Err(OutputError::from(error).into())
@@ -81,4 +80,23 @@ impl ReplayFlags {
         let log = snapshot.into_iter().fold(log, RecordedLog::with_snapshot);
         Ok(log.until_position(self.to.unwrap_or(i64::MAX)))
     }
+}
+
+/// Prints the rest of the replay and the final digest, until the output fails.
+fn print_steps(
+    replay: &mut Replay<impl ClusteredService>,
+    out: &mut impl Write,
+) -> Result<io::Result<()>, NodeError> {
+    let mut printed = Ok(());
+    while printed.is_ok()
+        && let Some(step) = replay.step()?
+    {
+        printed = writeln!(out, "{:>12}  {}", step.event.position, step.event).and_then(|()| {
+            let mut sent = step.outputs.iter().map(|it| describe(it, 0, false));
+            sent.try_for_each(|text| writeln!(out, "{:14}  sends {text}", ""))
+        });
+    }
+    let digest = replay.service().digest();
+    let digest = digest.map(|it| format!("the state's digest is {it:#018x}\n"));
+    Ok(printed.and_then(|()| out.write_all(digest.unwrap_or_default().as_bytes())))
 }

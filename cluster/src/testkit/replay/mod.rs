@@ -43,6 +43,8 @@ pub struct Replay<S> {
     events: Events,
     /// An event without content that stands for the start of the replay.
     start: Event,
+    /// The position of the last event that has been passed to the service.
+    pub(crate) position: i64,
 }
 
 /// An event that has been applied, and what the service has sent meanwhile.
@@ -86,6 +88,7 @@ impl<S: ClusteredService> Replay<S> {
             sandbox,
             events,
             start: Event::at(position, time, EventKind::Snapshot),
+            position,
         })
     }
 
@@ -129,6 +132,7 @@ impl<S: ClusteredService> Replay<S> {
         let Some((event, entry)) = self.events.read_before(position)? else {
             return Ok(None);
         };
+        self.position = event.position;
         let (service, sandbox) = (&mut self.service, &mut self.sandbox);
         self.container
             .apply((entry, event.position), service, sandbox)?;

@@ -8,6 +8,7 @@ mod kv;
 use std::{fs, path::Path, process::Command};
 
 use taranis::{
+    cluster::ClusteredService as _,
     replay::{RecordedLog, Replay},
     runtime::testing::wait_for,
     typed::{Step, Typed},
@@ -40,6 +41,34 @@ fn the_page_shows_the_files_of_the_example() {
 #[ignore = "run by the test below, in a process of its own"]
 fn child() {
     run_child(kv::run);
+}
+
+/// A build that panics in every request.
+mod buggy {
+    use taranis::{
+        Program,
+        cluster::{ClientSession, Cluster, ClusteredService, ServiceError},
+    };
+
+    struct Buggy;
+
+    impl ClusteredService for Buggy {
+        fn on_session_message(
+            &mut self,
+            _: &mut Cluster<'_>,
+            _: Option<ClientSession>,
+            _: i64,
+            _: &[u8],
+        ) -> Result<(), ServiceError> {
+            panic!("a bug");
+        }
+    }
+
+    #[test]
+    #[ignore = "run by the test below, in a process of its own"]
+    fn child() {
+        super::run_child(|arguments| Ok(Program::new(|| Buggy).run(arguments)));
+    }
 }
 
 /// Runs a command of the page, and expects the lines that the page shows, apart from log positions.
@@ -93,14 +122,32 @@ fn the_steps_print_what_the_page_shows() {
     let data = project.disk.join("data/node-0");
     let log = RecordedLog::open(data.join("cluster"), data.join("archive")).unwrap();
     let mut replay = Replay::new(&log, Typed::<kv::Store>::default()).unwrap();
-    let mut responses = Vec::new();
+    let (mut responses, mut positions) = (Vec::new(), Vec::new());
     let on_step = |step: taranis::replay::Step<'_>| {
+        let position = step.event.position;
         let step = Step::<kv::Store>::decode(step).unwrap();
+        positions.extend(step.request.as_ref().map(|_| position));
         responses.extend(step.request.and(step.response));
     };
     replay.run(on_step).unwrap();
     assert_eq!(responses, [None, Some("red".to_owned())]);
-    assert!(replay.service().state().is_some());
+    let snapshot = *log.snapshots().last().unwrap();
+    let mut restarted =
+        Replay::new(&log.with_snapshot(snapshot), Typed::<kv::Store>::default()).unwrap();
+    restarted.run(|_| {}).unwrap();
+    assert_eq!(
+        restarted.service().digest().unwrap(),
+        replay.service().digest().unwrap()
+    );
+
+    let arguments = format!("replay {}", data.display());
+    let output = Project::new("tutorial::buggy")
+        .command(&arguments)
+        .output()
+        .unwrap();
+    let text = String::from_utf8(output.stderr).unwrap();
+    let expected = format!("panicked in the entry at log position {}.", positions[0]);
+    assert!(text.contains(&expected), "{text}");
     assert!(
         steps.next().is_none(),
         "the page has a step that is not run"
