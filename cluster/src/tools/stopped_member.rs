@@ -311,7 +311,8 @@ fn check_empty(directory: &Path, both: Directories<'_>) -> Result<(), OperatorEr
         // One of the two directories may lie inside the other.
         if !is_harmless && !both.cluster.starts_with(&path) && !both.archive.starts_with(&path) {
             return Err(refused(format!(
-                "{} holds {name:?}; expected an empty directory. A cluster is founded only once",
+                "{} holds {name:?}; expected an empty directory. A cluster is founded only once, \
+                 and `taranis cluster force` starts one from restored directories",
                 directory.display()
             )));
         }

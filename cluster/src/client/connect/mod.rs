@@ -222,7 +222,8 @@ impl Connect {
             self.contacts.ask_again(&self.endpoints);
         }
         if now.mono_ns >= self.paused_until_ns {
-            self.contacts.advance(aeron, (&self.context, &self.endpoints))?;
+            self.contacts
+                .advance(aeron, (&self.context, &self.endpoints))?;
         }
         if self.contacts.needs_request()
             && let Some(response_channel) = egress.try_resolve_channel_endpoint_port()

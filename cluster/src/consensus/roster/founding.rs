@@ -98,7 +98,7 @@ impl Founding {
             (None, Some(_)) => return None,
             (None, None) => "no member of a cluster has answered. If the cluster is new, run \
                 `taranis cluster init` for one of its nodes, while that node is stopped. \
-                Otherwise, start its members, check that no other node has this node's \
+                After a restore, run `taranis cluster force` instead. Otherwise, start its members, check that no other node has this node's \
                 cluster.member_id, and `add` this node if they do not list it"
                 .to_owned(),
             (Some(_), Some((identity, _))) => format!(

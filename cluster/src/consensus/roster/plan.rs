@@ -143,7 +143,10 @@ impl Facts<'_> {
 /// What keeps a learner from being promoted.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 pub(crate) enum Lack {
-    #[error("has never been in contact; start it with `membership.mode = \"roster\"`")]
+    #[error(
+        "has never been in contact; start it with `membership.mode = \"roster\"`. If it runs, its \
+         log says whether it has another cluster's directories"
+    )]
     Contact,
     #[error("is not responding")]
     Answer,

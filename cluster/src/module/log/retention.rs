@@ -118,10 +118,13 @@ impl Component for LogRetention {
                 self.failure.take_if(|it| *it == Cause::SnapshotFailed);
                 self.begin(needs);
             }
+            // A member that catches up leaves snapshots out.
             Event::SnapshotEnded {
                 outcome: OrderOutcome::Failed,
                 ..
-            } if needs.context.snapshots_kept > 0 => self.failure = Some(Cause::SnapshotFailed),
+            } if needs.context.snapshots_kept > 0 && needs.election.is_closed() => {
+                self.failure = Some(Cause::SnapshotFailed)
+            }
             // The node may have been restarted with a lower retention.
             Event::Elected { .. } => self.begin(needs),
             // A pending purge may rely on that snapshot, so cancel the purge and plan it again.

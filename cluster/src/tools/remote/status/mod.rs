@@ -310,7 +310,7 @@ impl ClusterStatus {
         }
         format!(
             "\nno state has been compared yet on member {}\n\
-             (that needs messages, and a Taranis service with a digest)\n",
+             (that needs messages since the start, and a Taranis service with a digest)\n",
             ids.join(", ")
         )
     }
@@ -409,7 +409,7 @@ impl MemberStatus {
         let is_new = |report: &Report<'_>| report.roster_version == 0 && leader.is_none();
         let health = match (report, &sighting.problem) {
             (Some(report), _) if roster_role == MemberRole::Outside && is_new(report) => {
-                let detail = "it has no roster; a new cluster needs `taranis cluster init`";
+                let detail = "it has no roster; a new cluster needs `taranis cluster init`, and a restored one `force`";
                 Health::new("not a member", detail)
             }
             (Some(_), _) if roster_role == MemberRole::Outside => {
