@@ -170,6 +170,13 @@ impl Removal {
         self.ticket = None;
         match (&self.state, completion.outcome) {
             (State::Zeroing, Outcome::Done) => self.state = State::Listing,
+            // A lost segment has nothing to erase, and can be repaired only after the truncation.
+            (State::Zeroing, Outcome::Failed(failure))
+                if failure.kind() == std::io::ErrorKind::NotFound
+                    && matches!(self.then, RemovalWaiter::Cut(_)) =>
+            {
+                self.state = State::Listing;
+            }
             (State::Listing, Outcome::Entries(entries)) => {
                 let doomed = entries
                     .iter()
