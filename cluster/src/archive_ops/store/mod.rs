@@ -162,12 +162,15 @@ impl Store {
     ) -> bool {
         let first = copied.parts.first().map(|it| it.recording_id);
         let successor = stamp.map(|it| it.recording_id).or(first);
-        self.has_changed |= std::mem::replace(&mut self.successor, successor) != successor;
+        if self.successor != successor {
+            (self.successor, self.has_changed) = (successor, true);
+            // No later search finds what is older than the new log.
+            self.search.restart();
+        }
         self.retire(&log.recordings_before(i64::MAX));
         if let Some(recording_id) = old_log {
             self.set(recording_id, State::Retired(successor));
         }
-        // No search finds what is older than the new log.
         if self.search.is_busy() || !self.is_stored() {
             return false;
         }
