@@ -208,13 +208,15 @@ impl GivingWay {
             let due = waits.recording.waiting_since(now_ns - late_ns(settings))?;
             (keeping_up(due) > 0 && is_quorum(&|_| true)).then_some(Stall::Archive)
         } else {
-            // A member that has yet to join the log would not commit under another leader either.
+            // A member that has yet to join the log would not commit under another leader either,
+            // unless this leader's log reaches no member at all.
+            let reaches_none = keeping_up(common.commit() + 1) == 0;
             let follows = |member: usize| {
                 let report = common.evidence.get(member).copied().flatten();
                 let has_joined = report.is_some_and(|it| {
                     it.kind == Kind::Append && it.term == leading.term && it.at_ns >= heard_ns
                 });
-                has_joined && !common.is_late(member, now_ns)
+                (has_joined || reaches_none) && !common.is_late(member, now_ns)
             };
             let is_stalled = waits.committing.has_waited_since(since_ns)
                 && keeping_up(common.commit()) > 0
