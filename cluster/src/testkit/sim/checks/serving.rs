@@ -6,6 +6,9 @@ use crate::testkit::sim::observer::MemberState;
 /// The longest time for which a sound majority may owe the client an answer.
 pub(crate) const SERVE_NS: u64 = 20_000_000_000;
 
+/// How long a member may send to a peer's former address (`docs/configuration.md`).
+pub(crate) const STALE_ADDRESS_NS: u64 = 6_000_000_000;
+
 /// What the faults have left of a voter.
 #[derive(Clone, Copy)]
 pub(crate) struct Voter {
@@ -60,6 +63,11 @@ impl ServingCheck {
         self.owed.map_or(0, |(_, since_ns)| now_ns - since_ns)
     }
 
+    /// Notes a fault that may cause an election, and is in effect until `end_ns`.
+    pub(crate) fn excuse_elections(&mut self, end_ns: u64) {
+        self.calm_ns = self.calm_ns.max(end_ns + 3 * self.heartbeat_timeout_ns);
+    }
+
     /// Returns whether the current leader must stay. `may_elect` is whether a fault is in effect that
     /// is a reason for an election, whichever member it hits.
     pub(crate) fn must_keep_leader(
@@ -69,7 +77,7 @@ impl ServingCheck {
         may_elect: bool,
     ) -> bool {
         if may_elect {
-            self.calm_ns = now_ns + 3 * self.heartbeat_timeout_ns;
+            self.excuse_elections(now_ns);
         }
         let mut sound = voters.iter().filter(|it| it.is_sound);
         let leader = sound.find_map(|it| it.shown.filter(MemberState::is_leader));

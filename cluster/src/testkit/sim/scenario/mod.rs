@@ -24,11 +24,11 @@ pub use self::ending::Outcome;
 use self::{budget::Budget, clients::Clients, faults::Active, nodes::Nodes};
 use super::{
     bug::Bug,
-    checks::serving::{SERVE_NS, ServingCheck, Voter},
+    checks::serving::{SERVE_NS, STALE_ADDRESS_NS, ServingCheck, Voter},
     coverage::{Branch, Coverage},
     error::SimError,
     options::Options,
-    plan::{Constraints, Fault, Plan},
+    plan::{Constraints, Fault, Kind, Plan},
 };
 use crate::{service::ClusteredService, testkit::demo::Application};
 
@@ -234,6 +234,9 @@ impl<'p> Scenario<'p> {
         let kinds = || self.active.iter().map(|it| it.fault.kind);
         let rules = &mut self.nodes.cluster.observer.rules;
         let may_elect = kinds().any(|it| it.may_cause_election());
+        if kinds().any(|it| it == Kind::SwapAddresses) {
+            self.serving.excuse_elections(now_ns + STALE_ADDRESS_NS);
+        }
         if self.serving.must_keep_leader(now_ns, &voters, may_elect) {
             rules.keep_leader();
         } else {
