@@ -206,6 +206,13 @@ impl GivingWay {
             (keeping_up(common.floor()) >= common.quorum_size()).then_some(Stall::Start)
         } else if waits.recording.has_waited_since(since_ns) {
             let due = waits.recording.waiting_since(now_ns - late_ns(settings))?;
+            // While nothing is committed, a follower's window may end before this leader's log does.
+            let stands = waits.committing.has_waited_since(since_ns);
+            let due = if stands {
+                due.min(election.append().position() + 1)
+            } else {
+                due
+            };
             (keeping_up(due) > 0 && is_quorum(&|_| true)).then_some(Stall::Archive)
         } else {
             // A member that has yet to join the log would not commit under another leader either,

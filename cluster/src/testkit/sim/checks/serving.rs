@@ -6,8 +6,9 @@ use crate::testkit::sim::observer::MemberState;
 /// The longest time for which a sound majority may owe the client an answer.
 pub(crate) const SERVE_NS: u64 = 20_000_000_000;
 
-/// How long a member may send to a peer's former address (`docs/configuration.md`).
-pub(crate) const STALE_ADDRESS_NS: u64 = 6_000_000_000;
+/// How long a member may send to a peer's former address after that peer's restart has begun. Its
+/// driver looks once per second for peers that have been silent for 5 s (`docs/configuration.md`).
+pub(crate) const STALE_ADDRESS_NS: u64 = 8_000_000_000;
 
 /// What the faults have left of a voter.
 #[derive(Clone, Copy)]
