@@ -15,6 +15,12 @@ use crate::module::{
 /// small may be too old to retransmit.
 const REPAIR_NS: i64 = 1_000_000_000;
 
+/// Returns how far the sender may be ahead of a follower that is sure to hear of it. A driver drops what
+/// is over half a term beyond its last status message, and that can be an eighth of a term old.
+pub(crate) fn sender_reach(term_length: i64) -> i64 {
+    term_length / 2 - term_length / 8
+}
+
 /// A sample of a follower's log positions.
 #[derive(Clone, Copy, Debug)]
 struct Positions {
@@ -32,7 +38,7 @@ impl Positions {
     /// Measures against the position `sent`, if the follower is out of its reach. The commit position
     /// cannot show that while it waits for this follower.
     fn or_behind(mut self, sent: i64) -> Self {
-        if sent.saturating_sub(self.recorded) > self.term_length / 2 {
+        if sent.saturating_sub(self.recorded) > sender_reach(self.term_length) {
             self.committed = self.committed.max(sent);
         }
         self
@@ -201,7 +207,7 @@ mod tests {
 
     #[test]
     fn a_follower_that_the_commit_waits_for_is_overrun_if_the_sender_is_out_of_reach() {
-        for (sent, is_overrun) in [(TERM / 2, false), (TERM / 2 + 32, true)] {
+        for (sent, is_overrun) in [(TERM / 8 * 3, false), (TERM / 8 * 3 + 32, true)] {
             let at = Positions {
                 recorded: 0,
                 committed: 0,

@@ -24,6 +24,7 @@ use crate::{
         error::ModuleError,
         events::Event,
         leadership::giving_way::GivingWay,
+        log::lag::sender_reach,
     },
 };
 
@@ -143,7 +144,7 @@ impl CommitWatch {
                 .get(counters.find(type_id::SENDER_POSITION, log.registration_id())?)?
                 .value(),
         };
-        let reach = i64::from(log.shape().term_length() / 2);
+        let reach = sender_reach(log.shape().term_length().into());
         (word.log_position - election.common().commit() > reach)
             .then(|| needs.outbox.send(To::All, &word))
     }
