@@ -197,13 +197,28 @@ impl GivingWay {
             return counts.then_some(Stall::Service);
         }
         // Otherwise the others must be able to elect and commit without this member.
-        let is_quorum = |counts: &dyn Fn(usize) -> bool| {
+        let heard = || {
             let voters = common.other_voters().zip(election.other_voters());
-            let heard = voters.filter(|(at, id)| election.is_heard(*id, now_ns) && counts(*at));
-            heard.count() >= common.quorum_size()
+            voters.filter_map(|(at, id)| election.is_heard(id, now_ns).then_some(at))
+        };
+        let is_quorum = |counts: &dyn Fn(usize) -> bool| {
+            heard().filter(|at| counts(*at)).count() >= common.quorum_size()
+        };
+        // The log reaches no member beyond `position`. Such members begin their catch-up again and again,
+        // so their last reports count, whatever their kind.
+        let is_cut_off_at = |position: i64| {
+            let is_fit = |member: usize| !common.is_late(member, now_ns);
+            let reports = heard()
+                .filter(|at| is_fit(*at))
+                .filter_map(|at| common.evidence.get(at).copied().flatten())
+                .filter(|it| it.term == leading.term || !election.leads());
+            reports.map(|it| it.position).max() == Some(position) && is_quorum(&is_fit)
         };
         if self.starting_ns.is_some_and(|ns| ns <= since_ns) {
-            (keeping_up(common.floor()) >= common.quorum_size()).then_some(Stall::Start)
+            let has_tail = election.append().position() > common.floor();
+            let is_stalled = keeping_up(common.floor()) >= common.quorum_size()
+                || has_tail && is_cut_off_at(common.floor());
+            is_stalled.then_some(Stall::Start)
         } else if waits.recording.has_waited_since(since_ns) {
             let due = waits.recording.waiting_since(now_ns - late_ns(settings))?;
             // While nothing is committed, a follower's window may end before this leader's log does.
@@ -215,19 +230,17 @@ impl GivingWay {
             };
             (keeping_up(due) > 0 && is_quorum(&|_| true)).then_some(Stall::Archive)
         } else {
-            // A member that has yet to join the log would not commit under another leader either,
-            // unless this leader's log reaches no member at all.
-            let reaches_none = keeping_up(common.commit() + 1) == 0;
+            // A member that has yet to join the log would not commit under another leader either.
             let follows = |member: usize| {
                 let report = common.evidence.get(member).copied().flatten();
                 let has_joined = report.is_some_and(|it| {
                     it.kind == Kind::Append && it.term == leading.term && it.at_ns >= heard_ns
                 });
-                (has_joined || reaches_none) && !common.is_late(member, now_ns)
+                has_joined && !common.is_late(member, now_ns)
             };
             let is_stalled = waits.committing.has_waited_since(since_ns)
-                && keeping_up(common.commit()) > 0
-                && is_quorum(&follows);
+                && (keeping_up(common.commit()) > 0 && is_quorum(&follows)
+                    || is_cut_off_at(common.commit()));
             is_stalled.then_some(Stall::Commit)
         }
     }

@@ -8,7 +8,10 @@
 use std::collections::VecDeque;
 
 use super::commit_watch::CommitWatchNeeds;
-use crate::{consensus::election::Settings, module::control::Activity};
+use crate::{
+    consensus::election::{Code, Settings},
+    module::control::Activity,
+};
 
 /// The most samples that a backlog keeps. A longer backlog gets them further apart.
 const SAMPLES_MAX: usize = 64;
@@ -129,7 +132,13 @@ impl Waits {
             self.committing
                 .update_standstill(common.notified, is_waiting, now_ns);
         }
-        let readable = recorded.min(common.notified);
+        // A member that copies an earlier term may not replay its log yet.
+        let is_held = needs.election.state().code() == Code::FollowerLogReplication;
+        let readable = if is_held {
+            0
+        } else {
+            recorded.min(common.notified)
+        };
         self.reading.update(needs.log.applied(), readable, now_ns);
         self.measure_services(needs);
     }
