@@ -208,6 +208,9 @@ fn begin(scenario: &mut Scenario<'_>, active: &mut Active) -> Option<()> {
             nodes.wipe(node);
         }
         Kind::ForeignDisk => {
+            // Only a cluster with an identity is protected (`docs/durability.md`).
+            let mut others = (0..plan.shape.voters).filter(|it| *it != node);
+            others.find(|it| files::has_identity(&nodes.cluster, *it))?;
             let terms = nodes.cluster.observer.rules.leaders();
             let term = terms.last_key_value().map_or(0, |(term, _)| *term);
             nodes.wipe(node);

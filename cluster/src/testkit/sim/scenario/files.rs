@@ -83,13 +83,14 @@ pub(super) fn paths(cluster: &SimCluster, node: usize) -> Vec<PathBuf> {
     ["archive", "cluster"].into_iter().flat_map(list).collect()
 }
 
+/// Returns whether a node has confirmed the identity of its cluster.
 pub(super) fn has_identity(cluster: &SimCluster, node: usize) -> bool {
-    read(
+    let file = read(
         cluster,
         node,
         &path_of("cluster", identity_files::FILE_NAME),
-    )
-    .is_some()
+    );
+    file.is_some_and(|it| String::from_utf8_lossy(&it).contains("state=confirmed"))
 }
 
 /// Returns the log position of a node's latest snapshot.
