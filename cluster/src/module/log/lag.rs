@@ -28,21 +28,12 @@ struct Positions {
     recorded: i64,
     /// The leader's commit position.
     committed: i64,
+    /// How far the leader has said that it has sent the log.
+    sent: i64,
     /// The term buffer length of the log.
     term_length: i64,
     /// Whether the follower waits for its own disk or services. A catch-up would not help then.
     waits_for_itself: bool,
-}
-
-impl Positions {
-    /// Measures against the position `sent`, if the follower is out of its reach. The commit position
-    /// cannot show that while it waits for this follower.
-    fn or_behind(mut self, sent: i64) -> Self {
-        if sent.saturating_sub(self.recorded) > sender_reach(self.term_length) {
-            self.committed = self.committed.max(sent);
-        }
-        self
-    }
 }
 
 /// Watches how far a follower is behind its leader's commit position.
@@ -70,7 +61,12 @@ struct Gap {
 
 impl Lag {
     /// Updates the lag from a new sample of the positions.
-    fn update(&mut self, at: Positions, now_ns: i64, heartbeat_interval_ns: i64) {
+    fn update(&mut self, mut at: Positions, now_ns: i64, heartbeat_interval_ns: i64) {
+        // The commit position cannot show how far the sender is while it waits for this follower.
+        let is_sender_gone = at.sent.saturating_sub(at.recorded) > sender_reach(at.term_length);
+        if is_sender_gone {
+            at.committed = at.committed.max(at.sent);
+        }
         let missing = at.committed.saturating_sub(at.recorded);
         if missing <= 0 {
             *self = Self::default();
@@ -84,7 +80,7 @@ impl Lag {
         } else {
             self.is_late |= is_overdue;
         }
-        let is_out_of_reach = missing > at.term_length / 2;
+        let is_out_of_reach = is_sender_gone || missing > at.term_length / 2;
         self.bytes = if self.is_late || is_out_of_reach {
             missing
         } else {
@@ -144,9 +140,9 @@ impl Component for LagWatch {
             let slowest = (lag.bytes > 0)
                 .then(|| needs.services.slowest_position(needs.log))
                 .flatten();
-            if let Some(at) = positions(needs, election.common().notified, slowest) {
+            if let Some(at) = positions(needs, (election.common().notified, self.sent), slowest) {
                 let interval_ns = election.settings().leader_heartbeat_interval_ns;
-                lag.update(at.or_behind(self.sent), needs.now.mono_ns, interval_ns);
+                lag.update(at, needs.now.mono_ns, interval_ns);
             }
             // A standby reads a replay, which never skips data.
             let is_overrun = lag.is_overrun && !election.common().is_standby();
@@ -180,7 +176,7 @@ impl Component for LagWatch {
 /// Samples what a follower has of the live log, if it has an image.
 fn positions(
     needs: &mut LagWatchNeeds<'_>,
-    committed: i64,
+    (committed, sent): (i64, i64),
     slowest_service: Option<i64>,
 ) -> Option<Positions> {
     let recorded = needs.recording.recorded().position();
@@ -193,6 +189,7 @@ fn positions(
     Some(Positions {
         recorded,
         committed,
+        sent,
         term_length,
         waits_for_itself: is_held || image.block(recorded, longest_frame).is_some(),
     })
@@ -211,12 +208,13 @@ mod tests {
             let at = Positions {
                 recorded: 0,
                 committed: 0,
+                sent,
                 term_length: TERM,
                 waits_for_itself: false,
             };
             let mut lag = Lag::default();
-            for now_ns in [0, 2_000 * MS] {
-                lag.update(at.or_behind(sent), now_ns, 200 * MS);
+            for now_ns in [0, 100 * MS] {
+                lag.update(at, now_ns, 200 * MS);
             }
             assert_eq!(lag.is_overrun, is_overrun);
         }
@@ -226,6 +224,7 @@ mod tests {
         let at = Positions {
             recorded,
             committed,
+            sent: 0,
             term_length: TERM,
             waits_for_itself,
         };
