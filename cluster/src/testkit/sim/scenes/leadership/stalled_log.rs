@@ -1,7 +1,7 @@
 //! A test in which the leader's log buffer fills up with uncommitted messages, because no follower
 //! receives them.
 
-use taranis_runtime::sim::Fate;
+use taranis_runtime::{config::Bytes, sim::Fate};
 use taranis_transport::counters::{StreamKey, type_id};
 
 use crate::{
@@ -43,6 +43,9 @@ fn log_counter(stage: &Stage, member: usize, type_id: i32) -> i64 {
 #[test]
 fn a_leader_that_waits_for_followers_does_not_blame_its_service() {
     let mut stage = Stage::new(1);
+    // With a larger window the sender would get out of reach, and a catch-up would bring the log.
+    stage.set =
+        |settings| settings.driver.rcv_initial_window_length = Bytes(TERM_LENGTH as u64 / 4);
     let leader = stage.start_all();
     let unsent = stage.start_streamer();
     unsent.add(1);
