@@ -227,5 +227,8 @@ fn no_exactly_once_bid_is_applied_twice_during_a_rolling_upgrade() {
     for id in ALL {
         assert!(!nodes.log(id).contains("differ"), "{}", nodes.log(id));
     }
+    // The upgrade ends here. The old build has no version counter, which the restart compares.
+    nodes.terminate(1);
+    nodes.start_node(1);
     restart_all(&mut nodes);
 }
