@@ -74,7 +74,7 @@ pub struct ClusterSession {
     transfer: Transfer,
     resumption: Resumption,
     may_have_lost: bool,
-    /// The number of messages and admin requests sent, not counting requests.
+    /// The number of messages and admin requests sent, apart from those of the client's `begin`.
     pub(super) offered: u64,
     /// Set if the connect request was repeated, and may open further sessions.
     pub(super) spares: Option<Spares>,

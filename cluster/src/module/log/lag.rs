@@ -63,8 +63,8 @@ impl Lag {
     /// Updates the lag from a new sample of the positions.
     fn update(&mut self, mut at: Positions, now_ns: i64, heartbeat_interval_ns: i64) {
         // The commit position cannot show how far the sender is while it waits for this follower.
-        let is_sender_gone = at.sent.saturating_sub(at.recorded) > sender_reach(at.term_length);
-        if is_sender_gone {
+        let is_beyond_window = at.sent.saturating_sub(at.recorded) > sender_reach(at.term_length);
+        if is_beyond_window {
             at.committed = at.committed.max(at.sent);
         }
         let missing = at.committed.saturating_sub(at.recorded);
@@ -80,7 +80,7 @@ impl Lag {
         } else {
             self.is_late |= is_overdue;
         }
-        let is_out_of_reach = is_sender_gone || missing > at.term_length / 2;
+        let is_out_of_reach = is_beyond_window || missing > at.term_length / 2;
         self.bytes = if self.is_late || is_out_of_reach {
             missing
         } else {

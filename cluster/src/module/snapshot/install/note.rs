@@ -88,12 +88,14 @@ impl NoteFile {
 
     /// Writes the file if the copies differ from it.
     pub(super) fn update(&mut self, copies: &Copies, store: &Store) {
-        let mut note = Note::default();
+        let mut note = Note {
+            source: copies.resumable(store),
+            recordings: Vec::new(),
+        };
         for (theirs, lease) in copies.recordings() {
             let Poll::Ready(fingerprint) = store.fingerprint(lease) else {
                 return;
             };
-            note.source = copies.resumable(store);
             let listed = fingerprint.filter(|_| note.source.is_some());
             (note.recordings).extend(listed.map(|it| (*theirs, lease.id(), it)));
         }
