@@ -74,6 +74,28 @@ fn a_new_disk_gets_a_snapshot_after_an_application_has_purged_the_logs() {
     purge_and_wipe("own-purge", false);
 }
 
+#[test]
+fn members_elect_a_leader_after_an_application_has_purged_their_logs() {
+    let mut nodes = Nodes::start("purged-terms", 3, &SETTINGS[..2]);
+    nodes.await_first_leader();
+    // With their votes but no log, the members begin with an empty term, as after a failed ballot.
+    (0..3).for_each(|id| nodes.kill(id));
+    for id in 0..3 {
+        fs::remove_dir_all(nodes.archive_dir(id)).unwrap();
+    }
+    (0..3).for_each(|id| nodes.start_node(id));
+    nodes.until("all have settled", || {
+        (0..3).all(|id| nodes.has_settled(id)).then_some(())
+    });
+    let bidder = Bidder::start("purged-terms", &nodes, SIZES);
+    bidder.await_more(&nodes, SOME);
+    purge_as_application(&nodes);
+    let leader = nodes.await_leader();
+    nodes.kill(leader);
+    bidder.await_more(&nodes, SOME);
+    rejoin(nodes, &bidder, leader);
+}
+
 fn purge_and_wipe(test: &str, has_earlier_term: bool) {
     let mut nodes = Nodes::start(test, 3, &SETTINGS[..2]);
     let first = nodes.await_first_leader();
@@ -86,7 +108,15 @@ fn purge_and_wipe(test: &str, has_earlier_term: bool) {
         nodes.until("it has settled", || nodes.has_settled(first).then_some(()));
     }
     let id = (nodes.await_leader() + 1) % 3;
-    take_snapshot(&nodes, &[0, 1, 2], taken(&nodes, 0));
+    purge_as_application(&nodes);
+    nodes.kill(id);
+    nodes.wipe(id);
+    rejoin(nodes, &bidder, id);
+}
+
+/// Takes a snapshot, and purges each log's first segment with an archive client.
+fn purge_as_application(nodes: &Nodes) {
+    take_snapshot(nodes, &[0, 1, 2], taken(nodes, 0));
     for member in 0..3 {
         let context = Context::new(nodes.driver_dir(member));
         let mut client = Client::launch(context, Handlers::default()).unwrap();
@@ -99,7 +129,4 @@ fn purge_and_wipe(test: &str, has_earlier_term: bool) {
         let purge = archive.session().purge_segments(0, 64 << 10).unwrap();
         assert_eq!(archive.wait("the purge", purge).unwrap(), 1);
     }
-    nodes.kill(id);
-    nodes.wipe(id);
-    rejoin(nodes, &bidder, id);
 }

@@ -1,9 +1,10 @@
 //! Checks the term history (each leadership term's start and end position in `recording.log`)
 //! against the log itself, and has it repaired if they disagree (09 §19.4 R).
 
-use std::ops::Range;
+use std::{ops::Range, task::Poll};
 
 use crate::{
+    archive_ops::link::Request,
     consensus::{
         election::{Common, Effect, Input, Outcome, Ticket},
         term_history::{TermEntry, TermEvent, TermHistory},
@@ -37,6 +38,10 @@ pub(crate) struct HistoryCheck {
 #[derive(Debug)]
 struct Check {
     ticket: Ticket,
+    log_start: i64,
+    /// The request for the start of the log, until it is answered. An application may have purged the log
+    /// since the member has last asked.
+    lookup: Option<Request>,
     /// The term base positions still to check. They are taken from the end of the list.
     bases: Vec<i64>,
     found: Vec<TermEvent>,
@@ -79,7 +84,7 @@ impl Component for HistoryCheck {
         let mut term_history: TermHistory = common.term_history().clone();
         let term_history = if let Some(from) = check.from {
             term_history.rebuilt(from, append, &found)
-        } else if let Err(from) = term_history.check(common.log_start, append, |position| {
+        } else if let Err(from) = term_history.check(check.log_start, append, |position| {
             found.iter().find(|event| event.base == position).copied()
         }) {
             check.scan = Some(Scan::between(from, append));
@@ -153,11 +158,31 @@ impl Check {
         });
         Self {
             ticket,
+            log_start: common.log_start,
+            lookup: Some(Request::default()),
             bases,
             found: found.collect(),
             scan: None,
             from: None,
         }
+    }
+
+    /// Advances the lookup of the log's start, and returns whether it is complete.
+    fn knows_log_start(&mut self, needs: &mut HistoryCheckNeeds<'_>) -> Result<bool, ModuleError> {
+        let (Some(request), Some(id)) = (&mut self.lookup, needs.recording.id()) else {
+            return Ok(true);
+        };
+        let Poll::Ready(log) = needs.archive.describe(request, id)? else {
+            return Ok(false);
+        };
+        self.lookup = None;
+        let start = log.map_or(0, |it| it.start_position);
+        if start > self.log_start {
+            self.log_start = start;
+            self.bases.retain(|base| *base >= start);
+            needs.outbox.submit(Input::Purged(start));
+        }
+        Ok(true)
     }
 
     /// Advances the scan, and returns whether all term events have been looked up.
@@ -166,6 +191,9 @@ impl Check {
         needs: &mut HistoryCheckNeeds<'_>,
         append: i64,
     ) -> Result<bool, ModuleError> {
+        if !self.knows_log_start(needs)? {
+            return Ok(false);
+        }
         if let Some(scan) = &mut self.scan {
             let Some(found) = scan.poll(
                 needs.aeron,
