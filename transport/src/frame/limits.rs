@@ -27,7 +27,7 @@ pub const MAX_MESSAGE_LENGTH: i32 = 16 * 1024 * 1024;
 pub const SETUP_INTERVAL_NS: i64 = 100_000_000;
 /// The time between heartbeats of an idle sender.
 pub const HEARTBEAT_INTERVAL_NS: i64 = 100_000_000;
-/// How long a receiver waits for a SETUP frame that it requested.
+/// How long a receiver waits for a SETUP frame that it requested from a control address.
 pub const PENDING_SETUP_TIMEOUT_NS: i64 = 1_000_000_000;
 /// How long a destination, or a peer that an image hears from, may be silent before it counts as
 /// inactive.

@@ -13,7 +13,7 @@ use taranis_runtime::{
 use taranis_transport::{
     client::{ExclusivePublication, ImageHandlers, Subscription},
     counters::SystemCounter,
-    frame::DataHeader,
+    frame::{DataHeader, Frame},
 };
 
 use crate::world::{MS, World};
@@ -302,6 +302,36 @@ fn losing_the_frames_around_a_terms_end_does_not_stop_the_stream() {
         assert_eq!(line.got(SystemCounter::InvalidPackets), 0, "{case}");
         assert_eq!(line.sent(SystemCounter::InvalidPackets), 0, "{case}");
     }
+}
+
+/// A receiver that returns to a connected stream must ask for its SETUP.
+#[test]
+fn a_lost_request_for_a_setup_is_repeated_with_the_next_heartbeats() {
+    let mut line = StreamFixture::new(Settings::seeded(16), CHANNEL, CHANNEL);
+    line.exchange(10);
+    // As after a kill, the sender is not told that the receiver has gone.
+    let wire = |_: &mut OnWire<'_>| Fate::Lose;
+    line.world.simulation.set_wire(Some(Box::new(wire)));
+    drop(line.subscription);
+    line.world.run_for(1_500 * MS);
+    let requests = Rc::new(RefCell::new(0));
+    let count = Rc::clone(&requests);
+    let wire = move |datagram: &mut OnWire<'_>| {
+        let is_status = matches!(Frame::decode(datagram.bytes), Ok(Frame::StatusMessage(_)));
+        *count.borrow_mut() += u32::from(is_status);
+        if is_status && *count.borrow() == 1 {
+            Fate::Lose
+        } else {
+            Fate::Pass
+        }
+    };
+    line.world.simulation.set_wire(Some(Box::new(wire)));
+    let begun = line.world.simulation.now_ns();
+    line.subscription = line.world.subscribe(1, CHANNEL, STREAM);
+    line.connected();
+    let took = line.world.simulation.now_ns() - begun;
+    assert!(*requests.borrow() > 1);
+    assert!(took < 400 * MS, "{took} ns of virtual time");
 }
 
 /// An unreliable stream sends no NAKs. Gaps are filled when they are detected, and only the lost

@@ -13,7 +13,10 @@ use crate::{
         silence::is_silent,
         timestamps::ReceiveStamps,
     },
-    frame::{GroupTag, StatusMessage, limits::PENDING_SETUP_TIMEOUT_NS},
+    frame::{
+        GroupTag, StatusMessage,
+        limits::{PENDING_SETUP_TIMEOUT_NS, SETUP_INTERVAL_NS},
+    },
 };
 
 /// The receiver's state for a receive endpoint.
@@ -60,7 +63,8 @@ const PENDING_MAX: usize = 1024;
 struct PendingSetup {
     stream_id: i32,
     session_id: i32,
-    requested_ns: i64,
+    /// From this time on, data of the session causes another request. A sender answers no more often.
+    repeat_ns: i64,
 }
 
 /// The destination at which a datagram has arrived, and the address to which replies go.
@@ -115,7 +119,7 @@ impl Endpoint {
         self.pending.push(PendingSetup {
             stream_id,
             session_id,
-            requested_ns: now_ns,
+            repeat_ns: now_ns + SETUP_INTERVAL_NS,
         });
     }
 
@@ -136,13 +140,13 @@ impl Endpoint {
     pub(super) fn check_pending(&mut self, net: &mut Outlet<'_>, now_ns: i64) -> Option<i64> {
         let dispatcher = &mut self.dispatcher;
         self.pending.retain(|pending| {
-            let is_over = now_ns > pending.requested_ns + PENDING_SETUP_TIMEOUT_NS;
+            let is_over = now_ns >= pending.repeat_ns;
             if is_over {
                 dispatcher.forget_pending(pending.stream_id, pending.session_id);
             }
             !is_over
         });
-        let mut oldest_ns = self.pending.first().map(|pending| pending.requested_ns);
+        let mut due_ns = self.pending.first().map(|pending| pending.repeat_ns);
         if self.dispatcher.has_interest() {
             for at in 0..self.destinations.list.len() {
                 if now_ns > self.destinations.list[at].announced_ns + PENDING_SETUP_TIMEOUT_NS {
@@ -152,9 +156,10 @@ impl Endpoint {
             let all = self.destinations.list.iter();
             let explicit =
                 all.filter(|one| matches!(one.control, Some(ReceiveControl::Explicit(_))));
-            oldest_ns = explicit.map(|one| one.announced_ns).chain(oldest_ns).min();
+            let announcements = explicit.map(|one| one.announced_ns + PENDING_SETUP_TIMEOUT_NS + 1);
+            due_ns = announcements.chain(due_ns).min();
         }
-        oldest_ns.map(|ns| ns + PENDING_SETUP_TIMEOUT_NS + 1)
+        due_ns
     }
 
     /// Changes a destination's control address after re-resolution, and announces this receiver

@@ -59,7 +59,10 @@ impl ClusteredService for Timed {
         message: &[u8],
     ) -> Result<(), ServiceError> {
         cluster.schedule_timer(timestamp, timestamp + 2)?;
-        session.unwrap().offer(cluster, message)?;
+        while let Err(not_sent) = session.unwrap().offer(cluster, message) {
+            assert!(not_sent.is_retryable(), "{not_sent}");
+            cluster.idle()?;
+        }
         Ok(())
     }
 }
