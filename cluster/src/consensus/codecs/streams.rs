@@ -24,8 +24,8 @@ use super::{
     query::Query,
     read_index::{Confirm, Echo, Grant, ReadIndex},
     repair::{
-        LogBytes, LogQuery, NewestSnapshot, NewestSnapshotQuery, OutputBytes, OutputQuery,
-        SnapshotWanted, TailAnswer, TailQuery,
+        HashedOutputQuery, LogBytes, LogQuery, NewestSnapshot, NewestSnapshotQuery, OutputBytes,
+        OutputQuery, SnapshotWanted, TailAnswer, TailQuery,
     },
     resumption::{AnswersPending, ResumeToken},
     roster::{ChangeAnswer, ChangeRequest, Hello, RosterMessage},
@@ -75,6 +75,7 @@ sbe::dispatch! {
         NewestSnapshotQuery,
         NewestSnapshot,
         OutputQuery,
+        HashedOutputQuery,
         OutputBytes<'a>,
         CheckpointQuery,
         CheckpointAnswer<'a>,

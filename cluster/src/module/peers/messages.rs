@@ -149,6 +149,7 @@ pub(super) fn event_of(message: PeerMessage<'_>) -> Option<Event> {
         M::TailQuery(query) => Event::Tail(TailMessage::Query(query)),
         M::TailAnswer(answer) => Event::Tail(TailMessage::of(&answer)?),
         M::OutputQuery(query) => Event::OutputRepair(OutputMessage::Query(query)),
+        M::HashedOutputQuery(query) => Event::OutputRepair(OutputMessage::HashedQuery(query)),
         M::OutputBytes(bytes) => Event::OutputRepair(bytes.into()),
         M::NewestSnapshotQuery(it) => Event::NewestSnapshotQuery {
             member_id: it.member_id,

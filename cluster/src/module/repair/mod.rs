@@ -5,7 +5,7 @@
 //! |---|---|
 //! | In the log | [`log`]: the same range from any member that has it in the same term |
 //! | In a tail of the log whose checksums were lost | [`tail`]: a comparison with the other members' copies, before the first election |
-//! | In a service's output stream | [`output`]: the same range from any member that has it, and is not known to differ |
+//! | In a service's output stream | [`output`]: the same range from any member that has the same hash after it |
 //! | In a snapshot, or in a range of the log that no member supplies | [`snapshot`]: a member's snapshot from that position on, or else a new one |
 //!
 //! A member that cannot replay its log stays out of elections, so that the others can elect one of
@@ -220,7 +220,7 @@ impl Component for Repair {
                 is_early,
             }) => {
                 if OutputRepair::owns(token) {
-                    OutputRepair::supply(token, position, &bytes, needs);
+                    self.output.on_read(token, position, &bytes, needs);
                 } else if token == tail::TOKEN {
                     if let Some(tail) = &mut self.tail {
                         tail.on_read(position, bytes, is_early);

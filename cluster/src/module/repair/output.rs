@@ -1,23 +1,36 @@
-//! Exchanges ranges of the services' output streams with the other members. A stream stems from the
-//! committed log, so its positions mean the same on all of them, unless a service has diverged.
+//! Exchanges ranges of the services' output streams with the other members.
+//!
+//! Each message's header holds the hash of all messages before it. A query names the first sound header
+//! after the damage, and only a member that has the same hash there answers. The bytes therefore never
+//! come from a service that has diverged.
 
-use std::collections::BTreeMap;
-
-use taranis_archive::__private::{Damage, PAGE, Request};
-
-use super::{RepairNeeds, ranges::DamagedRanges};
-use crate::consensus::{
-    codecs::repair::{OutputBytes, OutputQuery},
-    election::To,
+use std::{
+    collections::{BTreeMap, VecDeque},
+    ops::Range,
 };
 
-/// The bit that marks the token of a read for another member's output stream.
+use taranis_archive::__private::{Damage, PAGE, Request};
+use taranis_transport::frame::DataHeader;
+
+use super::{RepairNeeds, frames::UNIT, log::BLOCK, ranges::DamagedRanges};
+use crate::consensus::{
+    codecs::repair::{HashedOutputQuery, OutputBytes, OutputQuery},
+    election::To,
+    output::{Cursor, MESSAGE_MAX, TERM_LENGTH},
+};
+
+/// The bit that marks the token of a read of an output stream.
 const TOKEN_MARK: i64 = 1 << 31;
+/// The most reads whose results are awaited. The archive's queue holds no more.
+const READS_MAX: usize = 32;
+/// The next message begins within this distance, even after the longest message and a term's padding.
+const SEARCH_LENGTH: i64 = 3 * MESSAGE_MAX as i64;
 
 /// An owned copy of a message of this repair.
 #[derive(Debug)]
 pub(crate) enum OutputMessage {
     Query(OutputQuery),
+    HashedQuery(HashedOutputQuery),
     Bytes {
         position: i64,
         format: i32,
@@ -40,6 +53,25 @@ impl From<OutputBytes<'_>> for OutputMessage {
 pub(super) struct OutputRepair {
     /// The damage by its recording's id.
     streams: BTreeMap<i64, DamagedRanges>,
+    /// The last cursor that was found in each of these recordings, and the end of the damage before it.
+    cursors: BTreeMap<i64, (i64, Cursor)>,
+    /// The reads that the archive has not answered, with their tokens.
+    reads: VecDeque<(i64, Purpose)>,
+    count: u16,
+}
+
+/// Why the archive reads a range.
+#[derive(Debug)]
+enum Purpose {
+    /// It looks for the cursor with which `wanted` is asked for. `range` is the part that is being read.
+    Search {
+        wanted: Damage,
+        damage_end: i64,
+        range: Range<i64>,
+    },
+    /// It reads the header that must have a query's cursor.
+    Compare(OutputQuery, Cursor),
+    Supply(OutputQuery),
 }
 
 impl OutputRepair {
@@ -55,41 +87,103 @@ impl OutputRepair {
             ranges.set(own.to_vec(), now_ns);
             self.streams.insert(id, ranges);
         }
+        self.cursors.retain(|id, _| self.streams.contains_key(id));
     }
 
     /// Asks all members for the next damaged range of each stream, if that is due.
     pub(super) fn query(&mut self, needs: &mut RepairNeeds<'_>) {
-        for ranges in self.streams.values_mut() {
-            if let Some(Damage { range, format, .. }) = ranges.next_query(needs.now.mono_ns) {
-                let query = OutputQuery {
-                    position: range.start,
-                    length: (range.end - range.start) as i32,
-                    format,
-                    member_id: needs.own.id,
-                };
-                needs.outbox.send(To::All, &query);
+        let due = self.streams.values_mut().filter_map(|ranges| {
+            let wanted = ranges.next_query(needs.now.mono_ns)?;
+            Some((ranges.end_at(wanted.range.start)?, wanted))
+        });
+        for (damage_end, wanted) in due.collect::<Vec<_>>() {
+            match self.cursors.get(&wanted.recording_id) {
+                Some(&(end, cursor)) if end == damage_end => ask(&wanted, cursor, needs),
+                _ => self.search(wanted, damage_end, damage_end, needs),
             }
         }
     }
 
+    /// Reads the next block in which a message may begin.
+    fn search(&mut self, wanted: Damage, damage_end: i64, from: i64, needs: &RepairNeeds<'_>) {
+        if from < damage_end + SEARCH_LENGTH {
+            let (range, format) = (from..(from & -BLOCK) + BLOCK, wanted.format);
+            let purpose = Purpose::Search {
+                wanted,
+                damage_end,
+                range: range.clone(),
+            };
+            self.read(range, format, purpose, needs);
+        }
+    }
+
     /// Has the archive read what a member asks for, or write what a member has supplied.
-    pub(super) fn on_message(&self, message: &OutputMessage, needs: &RepairNeeds<'_>) {
-        let request = match message {
-            OutputMessage::Query(_) if needs.finding.state_differs() => None,
-            OutputMessage::Query(query) => read_for(query),
+    pub(super) fn on_message(&mut self, message: &OutputMessage, needs: &RepairNeeds<'_>) {
+        match *message {
+            OutputMessage::Query(_) if needs.finding.state_differs() => {}
+            OutputMessage::Query(query) => self.read_for(query, needs),
+            OutputMessage::HashedQuery(hashed) => {
+                let (position, hash) = (hashed.cursor_position, hashed.cursor_hash);
+                let query = OutputQuery {
+                    position: hashed.position,
+                    length: hashed.length,
+                    format: hashed.format,
+                    member_id: hashed.member_id,
+                };
+                if (0..i64::MAX - BLOCK).contains(&position) && position % UNIT as i64 == 0 {
+                    let purpose = Purpose::Compare(query, Cursor { position, hash });
+                    self.read(
+                        position..position + UNIT as i64,
+                        query.format,
+                        purpose,
+                        needs,
+                    );
+                }
+            }
             OutputMessage::Bytes {
                 position,
                 format,
-                bytes,
+                ref bytes,
             } => {
                 let streams = self.streams.values();
-                let mut replaced = streams.filter_map(|it| it.replaced_by(*position, bytes));
-                let damage = replaced.find(|it| it.format == *format);
-                damage.map(|it| Request::Write(it, bytes.clone()))
+                let mut replaced = streams.filter_map(|it| it.replaced_by(position, bytes));
+                let damage = replaced.find(|it| it.format == format);
+                if let (Some(link), Some(damage)) = (&needs.repair_start.link, damage) {
+                    link.send(Request::Write(damage, bytes.clone()));
+                }
             }
+        }
+    }
+
+    /// Has the archive read the range of a query, if that is valid.
+    fn read_for(&mut self, query: OutputQuery, needs: &RepairNeeds<'_>) {
+        let length = i64::from(query.length);
+        let is_valid = query.position >= 0 && query.member_id >= 0 && (1..=PAGE).contains(&length);
+        if let Some(end) = query.position.checked_add(length).filter(|_| is_valid) {
+            self.read(
+                query.position..end,
+                query.format,
+                Purpose::Supply(query),
+                needs,
+            );
+        }
+    }
+
+    /// Sends a read to the archive. A lost one does no harm, because queries are repeated.
+    fn read(&mut self, range: Range<i64>, format: i32, purpose: Purpose, needs: &RepairNeeds<'_>) {
+        self.count = self.count.wrapping_add(1);
+        let token = TOKEN_MARK | i64::from(self.count);
+        let request = Request::Read {
+            token,
+            recording_id: None,
+            range,
+            format,
         };
-        if let (Some(link), Some(request)) = (&needs.repair_start.link, request) {
-            link.send(request);
+        if (needs.repair_start.link.as_ref()).is_some_and(|it| it.send(request)) {
+            if self.reads.len() > READS_MAX {
+                self.reads.pop_front();
+            }
+            self.reads.push_back((token, purpose));
         }
     }
 
@@ -97,29 +191,67 @@ impl OutputRepair {
         token & TOKEN_MARK != 0
     }
 
-    /// Sends the result of a read to the member that has asked for it.
-    pub(super) fn supply(token: i64, position: i64, bytes: &[u8], needs: &mut RepairNeeds<'_>) {
-        if !bytes.is_empty() {
-            let message = OutputBytes {
-                position,
-                format: (token >> 32) as i32,
-                bytes,
-            };
-            let member_id = (token & !TOKEN_MARK) as i32;
-            needs.outbox.send(To::Member(member_id), &message);
+    /// Takes the first sound part of a range that the archive has read.
+    pub(super) fn on_read(
+        &mut self,
+        token: i64,
+        position: i64,
+        bytes: &[u8],
+        needs: &mut RepairNeeds<'_>,
+    ) {
+        let index = self.reads.iter().position(|it| it.0 == token);
+        match index.and_then(|it| self.reads.remove(it)).map(|it| it.1) {
+            Some(Purpose::Search {
+                wanted,
+                damage_end,
+                range,
+            }) => match first_cursor(position, bytes) {
+                Some(cursor) => {
+                    self.cursors
+                        .insert(wanted.recording_id, (damage_end, cursor));
+                    ask(&wanted, cursor, needs);
+                }
+                None if bytes.is_empty() => self.search(wanted, damage_end, range.end, needs),
+                None => self.search(wanted, damage_end, position + bytes.len() as i64, needs),
+            },
+            Some(Purpose::Compare(query, cursor))
+                if first_cursor(position, bytes) == Some(cursor) =>
+            {
+                self.read_for(query, needs);
+            }
+            Some(Purpose::Supply(query)) if !bytes.is_empty() => {
+                let message = OutputBytes {
+                    position,
+                    format: query.format,
+                    bytes,
+                };
+                needs.outbox.send(To::Member(query.member_id), &message);
+            }
+            _ => {}
         }
     }
 }
 
-/// Returns the read that answers a query, if that is valid.
-fn read_for(query: &OutputQuery) -> Option<Request> {
-    let length = i64::from(query.length);
-    let is_valid = query.position >= 0 && query.member_id >= 0 && (1..=PAGE).contains(&length);
-    let end = query.position.checked_add(length).filter(|_| is_valid)?;
-    Some(Request::Read {
-        token: i64::from(query.format) << 32 | TOKEN_MARK | i64::from(query.member_id),
-        recording_id: None,
-        range: query.position..end,
-        format: query.format,
+fn ask(wanted: &Damage, cursor: Cursor, needs: &mut RepairNeeds<'_>) {
+    let query = HashedOutputQuery {
+        position: wanted.range.start,
+        cursor_position: cursor.position,
+        cursor_hash: cursor.hash,
+        length: (wanted.range.end - wanted.range.start) as i32,
+        format: wanted.format,
+        member_id: needs.own.id,
+    };
+    needs.outbox.send(To::All, &query);
+}
+
+/// Returns the cursor before the first message that begins in a part of a recording.
+fn first_cursor(start: i64, bytes: &[u8]) -> Option<Cursor> {
+    let mut units = (start..).step_by(UNIT).zip(bytes.chunks(UNIT));
+    units.find_map(|(position, unit)| {
+        let header = DataHeader::decode(unit).ok()?;
+        let is_first = !header.is_padding && header.flags & DataHeader::FLAG_BEGIN != 0;
+        let hash = header.reserved_value;
+        (is_first && i64::from(header.term_offset) == position % TERM_LENGTH)
+            .then_some(Cursor { position, hash })
     })
 }

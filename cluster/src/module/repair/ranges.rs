@@ -106,6 +106,12 @@ impl DamagedRanges {
         goes_on
     }
 
+    /// Returns the end of the damage that has this position.
+    pub(super) fn end_at(&self, position: i64) -> Option<i64> {
+        let damage = self.damage.iter().find(|it| it.range.contains(&position));
+        damage.map(|it| it.range.end)
+    }
+
     /// Returns whether a position has been fetched, and the queries have moved on.
     pub(super) fn has_passed(&self, position: i64) -> bool {
         self.passed.contains(&position)

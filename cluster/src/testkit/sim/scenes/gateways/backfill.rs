@@ -299,6 +299,36 @@ fn a_member_that_differs_supplies_neither_sectors_nor_a_gap() {
 }
 
 #[test]
+fn sectors_come_only_from_a_member_whose_stream_has_the_same_hash() {
+    let mut exchange = Exchange::start(|stage| {
+        stage.set = |settings| settings.cluster.context.stop_diverged = StopDiverged::Never;
+    });
+    let (differing, [leader, third]) = exchange.follower();
+    exchange.gateway.consume(Cursor::START, Some(leader as i32));
+    // Two members cannot tell which of them differs.
+    exchange.stage.kill(differing);
+    exchange.stage.service = |_| Box::new(Diverging::default());
+    exchange.stage.start(differing);
+    exchange.stage.service = |_| Box::new(Orders::default());
+    assert_eq!(exchange.stage.settle(), leader);
+    exchange.stage.kill(third);
+    exchange.trade(160, LONGEST);
+    exchange.gateway.command(Command::PauseConsumer(true));
+    exchange.damage(leader, 0, 1_024);
+    exchange.stage.cluster.observer.request_scrub(leader);
+    exchange.stage.cluster.run_for(3_000 * MS);
+    let damaged = |it: &Exchange| {
+        (it.stage.cluster.observer).integrity(leader, IntegrityCounter::DamagedBytes)
+    };
+    assert_eq!(damaged(&exchange), Some(512));
+
+    exchange.stage.start(third);
+    exchange.await_that("it is repaired", |it| damaged(it) == Some(0));
+    exchange.gateway.command(Command::PauseConsumer(false));
+    assert_eq!(exchange.read(Cursor::START, leader).fills, Some((1, 160)));
+}
+
+#[test]
 fn a_step_of_a_members_clock_expires_no_output() {
     let mut exchange = Exchange::start(|stage| {
         stage.set = |settings| settings.added.output.retention_age = Nanos(3_600_000_000_000);
