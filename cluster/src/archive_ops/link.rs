@@ -227,13 +227,14 @@ impl ArchiveLink {
         self.list(request, |session| session.list_recording(recording_id))
     }
 
-    /// Like `describe`, but finds the first recording of a stream.
+    /// Like `describe`, but finds the first recording of a stream that has at least this id.
     pub(crate) fn find(
         &mut self,
         request: &mut Request,
+        recording_id: i64,
         stream_id: i32,
     ) -> Result<Poll<Option<RecordingInfo>>, ArchiveOpError> {
-        self.find_from(request, 0, (ANY_CHANNEL, stream_id))
+        self.find_from(request, recording_id, (ANY_CHANNEL, stream_id))
     }
 
     /// Finds the first recording of a stream that has at least this id, and whose channel contains

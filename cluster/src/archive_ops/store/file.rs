@@ -1,7 +1,7 @@
 //! The file `garbage.dat`, which lists the recordings that a node must delete after a restart
 //! unless its recording log names them.
 //!
-//! The file is always replaced as a whole. It is absent or empty when there are none.
+//! The file is always replaced as a whole. It is absent or empty when there are none, and no log is announced.
 //!
 //! ```text
 //!   Every field is a little-endian i64.
@@ -15,6 +15,8 @@ use crate::storage::{damage, recording_log::RecordingLog};
 pub(super) const FILE_NAME: &str = "garbage.dat";
 const VERSION: i64 = 1;
 const NONE: i64 = -1;
+/// The successor that stands for a first log recording, whose id is not known yet.
+pub(super) const ANNOUNCED_LOG: i64 = -2;
 
 /// The start timestamp and the initial term id of a recording. They distinguish it from a recording
 /// with the same id in another archive.
@@ -33,10 +35,10 @@ pub(crate) struct Witnesses {
 }
 
 pub(super) fn encode(witnesses: Witnesses, recordings: &[(i64, Fingerprint)]) -> Vec<u8> {
-    if recordings.is_empty() {
+    let Witnesses { current, successor } = witnesses;
+    if recordings.is_empty() && successor != Some(ANNOUNCED_LOG) {
         return Vec::new();
     }
-    let Witnesses { current, successor } = witnesses;
     let mut words = vec![VERSION, current.unwrap_or(NONE), successor.unwrap_or(NONE)];
     for &(id, [started, term_id]) in recordings {
         words.extend([id, started, term_id]);
@@ -44,11 +46,21 @@ pub(super) fn encode(witnesses: Witnesses, recordings: &[(i64, Fingerprint)]) ->
     damage::encode_words(&words)
 }
 
+/// Returns whether a file announces a first log recording, and this recording log has never named one.
+pub(super) fn announces_log(file: &[u8], log: &RecordingLog) -> bool {
+    let is_announced = matches!(words(file)[..], [VERSION, _, ANNOUNCED_LOG, ..]);
+    is_announced && log.recording_id().is_none() && !log.is_new() && !log.is_seeded()
+}
+
+fn words(file: &[u8]) -> Vec<i64> {
+    let words = file.as_chunks().0.iter().copied();
+    words.map(i64::from_le_bytes).collect()
+}
+
 /// Returns the listed recordings. Returns none if the file's format is unknown, or if the file was
 /// written for another recording log.
 pub(super) fn decode(file: &[u8], log: &RecordingLog) -> Vec<(i64, Fingerprint)> {
-    let words = file.as_chunks().0.iter().copied();
-    let words: Vec<i64> = words.map(i64::from_le_bytes).collect();
+    let words = words(file);
     let Some((&[VERSION, current, successor], rest)) = words.split_first_chunk() else {
         return Vec::new();
     };

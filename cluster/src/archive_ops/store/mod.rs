@@ -6,6 +6,7 @@
 //! |---|---|---|
 //! | being made | [`Store::lease`] | its [`Lease`] is dropped, or after a restart |
 //! | about to be replaced | [`Store::retire`], [`Store::publish`], [`Store::replace_all`] | the recording log has forgotten it |
+//! | the first of the log | [`Store::announce_log`] | a restart finds it unnamed |
 //! | left by an interrupted snapshot | [`Store::search`] | no snapshot is in progress |
 //!
 //! The list is stored in `garbage.dat`. A recording is deleted only if this node has listed it, the
@@ -15,7 +16,7 @@ mod file;
 mod orphans;
 
 use std::{
-    path::Path,
+    path::{Path, PathBuf},
     sync::{Arc, Weak},
     task::Poll,
 };
@@ -28,7 +29,7 @@ use taranis_runtime::{
 
 pub(crate) use self::file::Fingerprint;
 use self::{
-    file::{FILE_NAME, Witnesses},
+    file::{ANNOUNCED_LOG, FILE_NAME, Witnesses},
     orphans::OrphanSearch,
 };
 use super::{
@@ -40,7 +41,7 @@ use super::{
 };
 use crate::storage::{
     damage,
-    file_writer::{self, FileWriter},
+    file_writer::{self, FileWriter, WriteFailed},
     recording_log::{RecordingLog, SnapshotSet, Stamp},
 };
 
@@ -55,14 +56,30 @@ pub(crate) struct Store {
     /// A recording that is named by the new recording log which is about to replace the present
     /// one.
     successor: Option<i64>,
+    first_log: FirstLog,
     /// The request about a recording. It is a lookup if there is no reason to delete.
     in_flight: Option<(i64, Option<Reason>, Request)>,
     search: OrphanSearch,
     sweep_ns: i64,
     writer: Option<FileWriter<()>>,
+    directory: PathBuf,
+    /// Why the file is outdated, and no longer written.
+    failure: Option<WriteFailed>,
     /// The contents of the file once the writer is idle.
     image: Vec<u8>,
     has_changed: bool,
+}
+
+/// What is known about log recordings that the recording log does not name.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum FirstLog {
+    /// The archive may have one that must be kept for the operator.
+    #[default]
+    Unknown,
+    /// The archive has none.
+    Absent,
+    /// Any that the archive has is this member's first one, of which it has acknowledged nothing.
+    Announced,
 }
 
 /// Keeps a recording that the recording log does not name yet. Dropping it has the recording
@@ -103,7 +120,12 @@ impl Store {
         };
         Self {
             entries: found.filter(|(id, _)| !log.names(*id)).map(entry).collect(),
+            first_log: match file::announces_log(&image, log) {
+                true => FirstLog::Announced,
+                false => FirstLog::Unknown,
+            },
             writer: Some(FileWriter::new(directory.to_owned(), FILE_NAME)),
+            directory: directory.to_owned(),
             has_changed: !image.is_empty(),
             image,
             ..Self::default()
@@ -128,6 +150,42 @@ impl Store {
             ..Entry::new(recording_id, State::Leased(Arc::downgrade(&lease.0)))
         });
         lease
+    }
+
+    /// Takes a log recording that the startup has found unnamed. Returns whether it will be deleted.
+    pub(crate) fn take_unnamed_log(&mut self, recording_id: i64) -> bool {
+        let is_announced = self.first_log == FirstLog::Announced;
+        if is_announced {
+            self.set(recording_id, State::Unwanted(Reason::Unused));
+        }
+        is_announced
+    }
+
+    /// Notes that the startup has found no other unnamed log recording.
+    pub(crate) fn on_no_unnamed_log(&mut self) {
+        if self.first_log == FirstLog::Unknown {
+            self.first_log = FirstLog::Absent;
+        }
+    }
+
+    /// Announces the member's first log recording, which the recording log can name only after it has
+    /// begun. Returns whether it may begin.
+    ///
+    /// # Errors
+    /// The file could not be written. The next call tries again.
+    pub(crate) fn announce_log(&mut self) -> Result<bool, WriteFailed> {
+        match self.first_log {
+            FirstLog::Unknown => return Ok(true),
+            FirstLog::Absent => (self.first_log, self.has_changed) = (FirstLog::Announced, true),
+            FirstLog::Announced => {}
+        }
+        if let Some(failed) = self.failure.take() {
+            self.writer = Some(FileWriter::new(self.directory.clone(), FILE_NAME));
+            self.image.clear();
+            self.first_log = FirstLog::Absent;
+            return Err(failed);
+        }
+        Ok(self.is_stored())
     }
 
     /// Lists recordings that the recording log is about to forget, and deletes them afterwards. It
@@ -228,7 +286,7 @@ impl Store {
             && let Err(failed) = writer.work(files, blocking_ops)
         {
             tracing::warn!("{failed}; unused recordings may remain if this process is killed");
-            self.writer = None;
+            (self.writer, self.failure) = (None, Some(failed));
         }
     }
 
@@ -244,6 +302,9 @@ impl Store {
         now_ns: i64,
     ) -> Result<(), ArchiveOpError> {
         self.advance(archive, now_ns)?;
+        if self.first_log == FirstLog::Announced && log.recording_id().is_some() {
+            (self.first_log, self.has_changed) = (FirstLog::Unknown, true);
+        }
         let has_work = self.has_changed || !self.entries.is_empty();
         // Wait while the recording log is being written: its file may still name a recording that
         // is already gone from the entries in memory.
@@ -299,7 +360,7 @@ impl Store {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.entries.is_empty()
+        self.entries.is_empty() && self.first_log != FirstLog::Announced
     }
 
     /// Returns whether the deletion of a recording may be tried at `now_ns`.
@@ -381,9 +442,10 @@ impl Store {
     fn store(&mut self, log: &RecordingLog) {
         self.has_changed = false;
         let any_snapshot = || log.recordings_before(i64::MAX).pop();
+        let announced = (self.first_log == FirstLog::Announced).then_some(ANNOUNCED_LOG);
         let witnesses = Witnesses {
             current: log.recording_id().or_else(any_snapshot),
-            successor: self.successor,
+            successor: self.successor.or(announced),
         };
         let listed = |it: &Entry| Some((it.recording_id, it.fingerprint?));
         let recordings: Vec<_> = self.entries.iter().filter_map(listed).collect();

@@ -1,17 +1,16 @@
-//! Recovery of a node that still has its cluster directory but has lost its log recording (09 §19.4
-//! D).
-//!
-//! The node keeps the record of its votes, marks itself as having lost data, and discards its term
-//! and snapshot entries.
+//! Recovery of a node whose recording log and archive disagree on whether it has a log (09 §19.4 D).
+
+use std::path::Path;
 
 use crate::{
+    archive_ops::link::RecordingInfo,
     consensus::{
         election::{NodeStateEntry, Outcome, Ticket},
         proposed::TermProposed,
         term_history::TermHistory,
     },
-    module::files::ModuleFiles,
-    storage::recording_log::Stamp,
+    module::{error::ModuleError, faults::Faults, files::ModuleFiles},
+    storage::recording_log::{Stamp, layout},
 };
 
 /// The request id for all writes here. One is enough, because nothing else writes to the files
@@ -81,6 +80,30 @@ impl LogReset {
         }
         None
     }
+}
+
+/// Handles the result of a search for a log recording, when the recording log names none. Returns the
+/// recording id from which the search goes on, if it does.
+pub(super) fn on_unnamed(
+    found: Option<RecordingInfo>,
+    files: &mut ModuleFiles,
+    (cluster_dir, archive_dir): (&Path, &Path),
+    faults: &mut Faults,
+) -> Option<i64> {
+    match found.map(|log| log.recording_id) {
+        Some(id) if files.snapshot_install.names(id) || files.store.take_unnamed_log(id) => {
+            return id.checked_add(1);
+        }
+        // An operator has started a new log from a snapshot, so the old log is unlisted.
+        Some(_) if files.log.is_seeded() => {}
+        Some(recording_id) => faults.report(ModuleError::FilesLost {
+            recording_log: cluster_dir.join(layout::FILE_NAME),
+            archive: archive_dir.to_owned(),
+            recording_id,
+        }),
+        None => files.store.on_no_unnamed_log(),
+    }
+    None
 }
 
 #[cfg(test)]

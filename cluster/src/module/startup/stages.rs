@@ -21,7 +21,11 @@ use taranis_transport::{
     uri::{ChannelUri, keys},
 };
 
-use super::{first_snapshot, lost_log::LogReset, slot::Slot};
+use super::{
+    first_snapshot,
+    lost_log::{self, LogReset},
+    slot::Slot,
+};
 use crate::{
     archive_ops::{
         link::{ArchiveLink, END_BACKOFF, RecordingInfo, Request},
@@ -132,8 +136,9 @@ enum Step {
     Describe(Request),
     /// Forgets the log, because the archive does not have its recording.
     LogReset(LogReset),
-    /// The recording log names no recording, so this checks whether the archive has one anyway.
-    Find(Request),
+    /// The recording log names no recording, so this checks whether the archive has one anyway, from
+    /// this recording id on.
+    Find(i64, Request),
     /// Loads the newest snapshot that is not beyond the end of the log.
     Restore(Box<SnapshotLoader>),
     Services,
@@ -324,7 +329,7 @@ impl Starting {
         let archive = &mut recovering.archive;
         match (&mut recovering.step, recording_id) {
             (Step::Stop(_) | Step::Describe(_), None) => {
-                recovering.step = Step::Find(Request::default());
+                recovering.step = Step::Find(0, Request::default());
             }
             (Step::Stop(request), Some(id)) => {
                 match archive.ask(request, |session| session.stop_recording_by_identity(id)) {
@@ -366,23 +371,17 @@ impl Starting {
             (Step::LogReset(forget), _) => {
                 if let Some(written) = forget.poll(files) {
                     recovering.node_state = Some(written);
-                    recovering.step = restore(files, None, faults);
+                    recovering.step = Step::Find(0, Request::default());
                 }
             }
-            (Step::Find(request), _) => {
-                if let Poll::Ready(found) = archive.find(request, self.context.log_stream_id)? {
-                    // If an operator has started a new log from a snapshot, the old log's recording
-                    // is expected to be unlisted, so it is not reported.
-                    let found = found.filter(|_| !files.log.is_seeded());
-                    let found = found.filter(|log| !files.snapshot_install.names(log.recording_id));
-                    if let Some(log) = found {
-                        faults.report(ModuleError::FilesLost {
-                            recording_log: self.context.dir.join(layout::FILE_NAME),
-                            archive: self.archive_dir.clone(),
-                            recording_id: log.recording_id,
-                        });
-                    }
-                    recovering.step = restore(files, None, faults);
+            (Step::Find(from, request), _) => {
+                if let Poll::Ready(found) = archive.find(request, *from, context.log_stream_id)? {
+                    let directories = (&*context.dir, &*self.archive_dir);
+                    recovering.step = match lost_log::on_unnamed(found, files, directories, faults)
+                    {
+                        Some(next) => Step::Find(next, Request::default()),
+                        None => restore(files, None, faults),
+                    };
                 }
             }
             (Step::Restore(restoring), _) => {

@@ -41,6 +41,14 @@ needs! {
     ref: aeron, context, own, members, login, now, counters;
 }
 
+impl TaskNeeds<'_> {
+    /// Returns whether the archive may be asked to record the log. A kill must not leave a first
+    /// recording that no file accounts for.
+    fn may_record(&mut self) -> Result<bool, ModuleError> {
+        Ok(self.recording.id().is_some() || self.store.announce_log()?)
+    }
+}
+
 /// The result of polling a task.
 #[derive(Debug)]
 pub(crate) enum Progress {

@@ -31,8 +31,8 @@ impl Record {
     /// Returns the recording id once the recording's position counter exists.
     pub(super) fn poll(&self, needs: &mut TaskNeeds<'_>) -> Result<Option<i64>, ModuleError> {
         let stream_id = needs.context.log_stream_id;
-        let is_granted =
-            needs
+        let is_granted = needs.may_record()?
+            && needs
                 .recording
                 .start(needs.archive, &self.channel, stream_id, self.source)?;
         let session_id = needs.log.session_id();

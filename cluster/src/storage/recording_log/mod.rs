@@ -93,6 +93,7 @@ pub struct RecordingLog {
     term_history: TermHistory,
     /// The number of snapshots whose entries are still being written.
     snapshots_under_way: usize,
+    is_new: bool,
 }
 
 /// What a queued write to the file stores. When a write of terms completes, the election receives
@@ -127,11 +128,13 @@ impl RecordingLog {
             Durability::OnDisk => copy::read_repaired(disk, directory).map_err(io)?,
             Durability::Taken => whole_file::read(disk, &path).map_err(io)?,
         };
-        if file.is_none() {
+        let is_new = file.is_none();
+        if is_new {
             disk.create(&path, &[], 0).map_err(io)?;
         }
         let file = file.unwrap_or_default();
         let mut log = Self::decode(directory, &file, durability)?;
+        log.is_new = is_new;
         // Write the file again and sync it: a killed process may have left unsynced data, which
         // this process is about to rely on.
         if durability == Durability::OnDisk {
@@ -161,7 +164,13 @@ impl RecordingLog {
             planned: term_history.planned(),
             term_history,
             snapshots_under_way: 0,
+            is_new: false,
         })
+    }
+
+    /// Returns whether the file was missing when it was opened.
+    pub(crate) const fn is_new(&self) -> bool {
+        self.is_new
     }
 
     /// Returns the term history that is on disk.

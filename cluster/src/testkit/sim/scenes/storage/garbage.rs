@@ -4,6 +4,7 @@
 use std::path::Path;
 
 use taranis_runtime::{
+    __private::SimAction,
     config::Nanos,
     sim::{Act, Simulation},
 };
@@ -15,7 +16,7 @@ use crate::testkit::sim::{
     scenes::{
         fixtures::{
             actors::{Counting, Shared},
-            stage::{ALL, BACKUP, Stage},
+            stage::{ALL, BACKUP, Stage, recording_log},
         },
         slow_names::SECOND_NS,
     },
@@ -121,6 +122,64 @@ fn a_member_killed_before_an_install_completes_keeps_its_old_log_until_it_is_rep
     let old = [(0, 100), (1, 106), (2, 107)];
     let old = old.map(|(id, stream)| format!("recording {id} of stream {stream}"));
     assert_eq!(leaks(&stage, member), old);
+}
+
+/// Returns the fixture and a member on a new disk. It has stopped because it could not write
+/// `recording.log`, after its archive had begun to record the log.
+fn interrupt_first_recording(has_earlier_term: bool) -> (Stage, usize) {
+    let mut stage = Stage::new(1);
+    let first = stage.start_all();
+    stage.call(5);
+    if has_earlier_term {
+        stage.kill(first);
+        stage.start(first);
+    }
+    let member = (stage.settle() + 1) % 3;
+    stage.replace_disk(member);
+    let host = stage.cluster.host(member);
+    SimAction::FailWrites(host, &recording_log()).apply(&mut stage.cluster.simulation);
+    step_until(&mut stage, "it stops", |it| !it.cluster.is_alive(member));
+    kill_now(&mut stage, member);
+    stage.cluster.simulation.take_faults();
+    SimAction::MendWrites(host).apply(&mut stage.cluster.simulation);
+    assert_eq!(leaks(&stage, member), ["recording 0 of stream 100"]);
+    (stage, member)
+}
+
+#[test]
+fn a_new_member_that_stops_as_it_begins_to_record_deletes_that_recording() {
+    for has_earlier_term in [false, true] {
+        let (mut stage, member) = interrupt_first_recording(has_earlier_term);
+        stage.start(member);
+        stage.settle();
+        await_no_leaks(&mut stage, member);
+        assert_eq!(stage.count_of(member), 5);
+    }
+}
+
+#[test]
+fn a_stale_list_deletes_no_log_after_the_loss_of_the_recording_log() {
+    let (mut stage, member) = interrupt_first_recording(false);
+    let host = stage.cluster.host(member);
+    let path = |name| Path::new(DATA_DIR).join("cluster").join(name);
+    let stale = (stage.cluster.simulation).read_file(host, &path("garbage.dat"));
+    stage.start(member);
+    stage.settle();
+    await_no_leaks(&mut stage, member);
+    stage.kill(member);
+    let simulation = &mut stage.cluster.simulation;
+    (simulation.write_file(host, &path("garbage.dat"), &stale.unwrap())).unwrap();
+    for name in ["recording.log", "recording.log.copy"] {
+        simulation.remove_file(host, &path(name)).unwrap();
+    }
+    // The second start finds a recording log again.
+    for _ in 0..2 {
+        stage.start(member);
+        stage.settle();
+        stage.cluster.run_for(SECOND_NS);
+        assert_eq!(leaks(&stage, member), ["recording 1 of stream 100"]);
+        stage.kill(member);
+    }
 }
 
 #[test]
