@@ -204,15 +204,21 @@ impl GivingWay {
         let is_quorum = |counts: &dyn Fn(usize) -> bool| {
             heard().filter(|at| counts(*at)).count() >= common.quorum_size()
         };
-        // The log reaches no member beyond `position`. Such members begin their catch-up again and again,
-        // so their last reports count, whatever their kind.
+        // The members that a quorum needs have the log up to `position`, and none has all that follows. Such
+        // members begin their catch-up again and again, so their last reports count, whatever their kind.
         let is_cut_off_at = |position: i64| {
             let is_fit = |member: usize| !common.is_late(member, now_ns);
-            let reports = heard()
-                .filter(|at| is_fit(*at))
-                .filter_map(|at| common.evidence.get(at).copied().flatten())
-                .filter(|it| it.term == leading.term || !election.leads());
-            reports.map(|it| it.position).max() == Some(position) && is_quorum(&is_fit)
+            let reaching = |position: i64| {
+                let reports = heard()
+                    .filter(|at| is_fit(*at))
+                    .filter_map(|at| common.evidence.get(at).copied().flatten())
+                    .filter(|it| it.term == leading.term || !election.leads());
+                reports.filter(|it| it.position >= position).count()
+            };
+            let (needed, end) = (common.quorum_size() - 1, election.append().position());
+            (reaching(position + 1) + 1..=reaching(position)).contains(&needed)
+                && reaching(end.max(position + 1)) == 0
+                && is_quorum(&is_fit)
         };
         if self.starting_ns.is_some_and(|ns| ns <= since_ns) {
             let has_tail = election.append().position() > common.floor();
