@@ -45,13 +45,16 @@ pub(super) fn disk_faults(plan: &Plan, node: usize) -> DiskFaults {
     if purges && plan.shape.sync_level == 0 || faults.writeback_ns == 5_000_000_000 {
         faults.writeback_ns = WRITEBACK_NS;
     }
+    // Other plans end with a power cut too, and keep the default of no frame checksums.
+    if !plan.has_fault(&[Kind::PowerCut, Kind::Remount]) {
+        faults.torn_ppm = 0;
+    }
     faults
 }
 
 /// Returns the checksum for a node's archive, which a disk that tears blocks needs.
 pub(super) fn checksum(plan: &Plan, node: usize) -> Option<Checksum> {
-    let is_torn = disk_faults(plan, node).torn_ppm > 0;
-    (is_torn && plan.has_fault(&[Kind::PowerCut, Kind::Remount])).then_some(Checksum::Crc32c)
+    (disk_faults(plan, node).torn_ppm > 0).then_some(Checksum::Crc32c)
 }
 
 /// Returns the list of the first `count` members.
