@@ -204,6 +204,13 @@ sbe::messages! {
         /// The channel on which that archive responds and replays.
         replay_channel: &'a str,
     }
+
+    /// A container tells its consensus module the cursor after its newest message, at most once per second.
+    OutputEnd = 1075, block 20 {
+        position: i64,
+        hash: i64,
+        service_id: i32,
+    }
 }
 
 /// The encoded lengths of an [`OutputRequest`] and an [`OutputChunk`].

@@ -50,7 +50,7 @@ needs! {
     struct RepairNeeds;
     mut: archive, recording_log, store, control, faults, outbox;
     ref: aeron, context, own, members, login, recording, log, now, election, peers, counters,
-        repair_start, finding;
+        repair_start, finding, services;
 }
 
 /// What a member's startup passes on to its repairs.

@@ -1,8 +1,8 @@
 //! Exchanges ranges of the services' output streams with the other members.
 //!
 //! Each message's header holds the hash of all messages before it. A query names the first sound header
-//! after the damage, and only a member that has the same hash there answers. The bytes therefore never
-//! come from a service that has diverged.
+//! after the damage, or else the service's end of the stream. Only a member that has the same hash there
+//! answers, so the bytes never come from a service that has diverged.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -104,9 +104,12 @@ impl OutputRepair {
         }
     }
 
-    /// Reads the next block in which a message may begin.
-    fn search(&mut self, wanted: Damage, damage_end: i64, from: i64, needs: &RepairNeeds<'_>) {
-        if from < damage_end + SEARCH_LENGTH {
+    /// Reads the next block in which a message may begin, unless the stream ends at `from`.
+    fn search(&mut self, wanted: Damage, damage_end: i64, from: i64, needs: &mut RepairNeeds<'_>) {
+        if let Some(hash) = needs.services.reports().output_hash_at(from) {
+            let position = from;
+            ask(&wanted, Cursor { position, hash }, needs);
+        } else if from < damage_end + SEARCH_LENGTH {
             let (range, format) = (from..(from & -BLOCK) + BLOCK, wanted.format);
             let purpose = Purpose::Search {
                 wanted,
@@ -130,7 +133,9 @@ impl OutputRepair {
                     format: hashed.format,
                     member_id: hashed.member_id,
                 };
-                if (0..i64::MAX - BLOCK).contains(&position) && position % UNIT as i64 == 0 {
+                if needs.services.reports().output_hash_at(position) == Some(hash) {
+                    self.read_for(query, needs);
+                } else if (0..i64::MAX - BLOCK).contains(&position) && position % UNIT as i64 == 0 {
                     let purpose = Purpose::Compare(query, Cursor { position, hash });
                     self.read(
                         position..position + UNIT as i64,

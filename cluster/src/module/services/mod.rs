@@ -40,7 +40,11 @@ use crate::{
         },
         snapshot::SnapshotMarker,
     },
-    consensus::{checkpoint::Checkpoint, output::OutputSourceQuery, versions::ServiceVersions},
+    consensus::{
+        checkpoint::Checkpoint,
+        output::{OutputEnd, OutputSourceQuery},
+        versions::ServiceVersions,
+    },
     service::ServiceFailure,
 };
 use acks::Acks;
@@ -82,6 +86,7 @@ sbe::dispatch! {
         Checkpoint,
         ServiceVersions,
         OutputSourceQuery,
+        OutputEnd,
     }
 }
 
@@ -239,6 +244,7 @@ impl Services {
                 {
                     self.source_queries.push(it);
                 }
+                Ok(FromService::OutputEnd(end)) => self.reports.on_output_end(end),
                 Ok(FromService::ChangeRequest(it)) => self.change_request = Some(Request::of(&it)),
                 Ok(FromService::ScheduleTimer(timer)) => {
                     if let Some(kept) = &mut self.kept {

@@ -1,11 +1,12 @@
-//! What the services report about themselves: their digests, their checkpoints, and the versions that
-//! they support.
+//! What the services report about themselves: their digests, their checkpoints, the ends of their output
+//! streams, and the versions that they support.
 
 use std::collections::VecDeque;
 
 use crate::consensus::{
     checkpoint::Checkpoint,
     codecs::digest::ServiceDigest,
+    output::OutputEnd,
     versions::{ServiceVersions, Supported},
 };
 
@@ -19,6 +20,8 @@ pub(crate) struct ServiceReports {
     checkpoints: VecDeque<Checkpoint>,
     /// By service id. It is `None` for a container of Aeron or of an earlier release.
     versions: Vec<Option<Supported>>,
+    /// By service id.
+    output_ends: Vec<Option<OutputEnd>>,
 }
 
 impl ServiceReports {
@@ -27,6 +30,7 @@ impl ServiceReports {
             digests: VecDeque::new(),
             checkpoints: VecDeque::new(),
             versions: vec![None; service_count],
+            output_ends: vec![None; service_count],
         }
     }
 
@@ -51,6 +55,21 @@ impl ServiceReports {
         {
             *supported = Some(Supported { lowest, highest });
         }
+    }
+
+    pub(super) fn on_output_end(&mut self, end: OutputEnd) {
+        if let Ok(id) = usize::try_from(end.service_id)
+            && let Some(known) = self.output_ends.get_mut(id)
+        {
+            *known = Some(end);
+        }
+    }
+
+    /// Returns the hash of the output stream that ends at `position`, or the sum if several do.
+    pub(crate) fn output_hash_at(&self, position: i64) -> Option<i64> {
+        let ends = self.output_ends.iter().flatten();
+        let hashes = ends.filter(|it| it.position == position).map(|it| it.hash);
+        hashes.reduce(i64::wrapping_add)
     }
 
     pub(super) fn has_digests(&self) -> bool {

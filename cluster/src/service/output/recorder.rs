@@ -26,7 +26,7 @@ use crate::{
             Writer,
         },
     },
-    consensus::output::{Cursor, alias},
+    consensus::output::{Cursor, OutputEnd, alias},
     service::state::{Publishing, ServiceState},
 };
 
@@ -79,6 +79,8 @@ struct Active {
     /// The position before which the output has expired.
     expired: i64,
     retention_ns: i64,
+    /// The end of the stream that the consensus module knows.
+    reported: Cursor,
     backfill: Backfill,
 }
 
@@ -178,6 +180,9 @@ impl Recorder {
         };
         let is_due = now.mono_ns >= active.retention_ns;
         work += active.work(link, &mut parts, now)?;
+        if is_due {
+            active.report_end(&parts);
+        }
         if is_due || active.backfill.is_busy() {
             let mut local = Local {
                 link,
@@ -304,6 +309,7 @@ impl Active {
             purge: None,
             expired: 0,
             retention_ns: i64::MIN,
+            reported: Cursor::START,
             backfill,
         }
     }
@@ -335,6 +341,20 @@ impl Active {
             }
         }
         Ok(BLOCKS_MAX)
+    }
+
+    /// Tells the consensus module the newest hash, with which it has the last messages repaired.
+    #[cold]
+    fn report_end(&mut self, parts: &Publishing<'_>) {
+        let end = parts.stream.end();
+        let message = OutputEnd {
+            position: end.position,
+            hash: end.hash,
+            service_id: parts.context.service_id,
+        };
+        if end != self.reported && parts.module.send(&message).is_ok() {
+            self.reported = end;
+        }
     }
 
     /// Runs the backfill, and changes to the recording that it has joined.
