@@ -329,6 +329,23 @@ fn sectors_come_only_from_a_member_whose_stream_has_the_same_hash() {
 }
 
 #[test]
+fn the_last_message_of_a_stream_that_has_stopped_growing_is_repaired() {
+    let mut exchange = Exchange::start(|_| {});
+    exchange.trade(160, LONGEST);
+    let end = exchange.read(Cursor::START, 0).cursor.position();
+    exchange.stage.cluster.run_for(2_000 * MS);
+    let last = (end - 32).cast_unsigned();
+    exchange.damage(0, (last >> 20) as usize, last % (1 << 20));
+    exchange.stage.cluster.observer.request_scrub(0);
+    exchange.await_that("it is repaired", |it| {
+        let counter = |counter| it.stage.cluster.observer.integrity(0, counter);
+        counter(IntegrityCounter::RepairedBytes) > Some(0)
+            && counter(IntegrityCounter::DamagedBytes) == Some(0)
+    });
+    exchange.assert_whole_everywhere();
+}
+
+#[test]
 fn a_step_of_a_members_clock_expires_no_output() {
     let mut exchange = Exchange::start(|stage| {
         stage.set = |settings| settings.added.output.retention_age = Nanos(3_600_000_000_000);
