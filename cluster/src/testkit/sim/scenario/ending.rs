@@ -11,7 +11,6 @@ use crate::{
         activation_toggle,
         monitoring::problem::{Area, Cause, Problem},
     },
-    storage::recording_log::layout,
     testkit::{
         demo::verify::verify,
         sim::{
@@ -156,6 +155,8 @@ fn scrub(scenario: &mut Scenario<'_>) -> Result<(), SimError> {
         .clone()
         .for_each(|voter| observer.request_scrub(voter));
     let mut snapshot_ns = scenario.now_ns() + SNAPSHOT_NS;
+    let may_stay = |voter| scenario.nodes.keeps_former_recordings(voter);
+    let may_stay: Vec<bool> = voters.clone().map(may_stay).collect();
     scenario.wait("a scrub to leave no damage", |it| {
         let (now_ns, observer) = (it.now_ns(), &mut it.nodes.cluster.observer);
         // Damage in a part of the log that the others have purged goes with the next purge.
@@ -166,8 +167,8 @@ fn scrub(scenario: &mut Scenario<'_>) -> Result<(), SimError> {
             if observer.integrity(voter, IntegrityCounter::RepairedBytes) > Some(0) {
                 it.coverage.on_branch(Branch::DamageRepaired);
             }
-            observer.has_scrubbed(voter)
-                && observer.integrity(voter, IntegrityCounter::DamagedBytes) == Some(0)
+            let damaged = observer.integrity(voter, IntegrityCounter::DamagedBytes);
+            observer.has_scrubbed(voter) && (damaged == Some(0) || may_stay[voter])
         })
     })
 }
@@ -244,11 +245,7 @@ fn check_leaks(scenario: &mut Scenario<'_>) -> Result<(), SimError> {
     let deadline_ns = scenario.now_ns() + CLEAN_UP_NS;
     loop {
         let cluster = &scenario.nodes.cluster;
-        // A member that has lost `recording.log` keeps its recordings for the operator.
-        let is_checked = |voter: &usize| {
-            let damaged = &scenario.nodes.all[*voter].damaged_files;
-            damaged.iter().all(|it| it != layout::FILE_NAME)
-        };
+        let is_checked = |voter: &usize| !scenario.nodes.keeps_former_recordings(*voter);
         let leaks = voters.clone().filter(is_checked).flat_map(|voter| {
             let (host, checksum) = (cluster.host(voter), settings::checksum(plan, voter));
             let leaked = leaked_recordings(&cluster.simulation, host, checksum).into_iter();

@@ -337,7 +337,9 @@ fn take_address(nodes: &mut Nodes<'_>, node: usize, rng: &mut Rng) {
     let (machine, simulation) = (&nodes.cluster.machines[node], &mut nodes.cluster.simulation);
     simulation.move_host(machine.host, &[]);
     let stale = [IpAddr::from(ip(nodes.all[node].address))];
-    simulation.set_name(&machine.name, &stale[..rng.usize(..=1)]);
+    let addresses = &stale[..rng.usize(..=1)];
+    simulation.set_name(&machine.name, addresses);
+    nodes.had_unknown_name |= addresses.is_empty();
 }
 
 /// Checks that the second version is activated only if every voter has the build for it. The operator

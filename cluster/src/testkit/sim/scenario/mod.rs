@@ -235,7 +235,9 @@ impl<'p> Scenario<'p> {
         let rules = &mut self.nodes.cluster.observer.rules;
         let may_elect = kinds().any(|it| it.may_cause_election());
         if kinds().any(|it| it == Kind::SwapAddresses) {
-            self.serving.excuse_elections(now_ns + STALE_ADDRESS_NS);
+            // A driver pauses after a lookup for as long as that has taken (`docs/deviations.md`, D-90).
+            let lookup_ns = u64::from(self.nodes.had_unknown_name) * 2 * settings::LOOKUP_NS;
+            (self.serving).excuse_elections(now_ns + STALE_ADDRESS_NS.max(lookup_ns));
         }
         if self.serving.must_keep_leader(now_ns, &voters, may_elect) {
             rules.keep_leader();

@@ -14,6 +14,7 @@ use crate::{
     module::monitoring::counters::SERVICE_VERSION,
     node::{ModuleChoice, NodeSettings},
     service::ClusteredService,
+    storage::recording_log::layout,
     testkit::{
         demo::CounterTypes,
         sim::{
@@ -51,6 +52,8 @@ pub(super) struct Nodes<'p> {
     pub(super) latest_leader: usize,
     /// Whether a leader has been seen with the service's second version.
     pub(super) is_activated: bool,
+    /// Whether a name has been unknown, so that its lookup may have hung.
+    pub(super) had_unknown_name: bool,
     encrypted: Option<Encrypted>,
     service: fn() -> Box<dyn ClusteredService>,
 }
@@ -147,6 +150,7 @@ impl<'p> Nodes<'p> {
             operators: [Operator::new(), Operator::second()],
             latest_leader: 0,
             is_activated: false,
+            had_unknown_name: false,
             encrypted: encrypted.transpose()?,
             service,
         })
@@ -396,6 +400,13 @@ impl<'p> Nodes<'p> {
     /// Applies an action to a node's machine.
     pub(super) fn apply<'a>(&mut self, node: usize, action: impl FnOnce(HostId) -> SimAction<'a>) {
         action(self.cluster.host(node)).apply(&mut self.cluster.simulation);
+    }
+
+    /// Returns whether a node may have lost `recording.log`. It then keeps its former recordings for the
+    /// operator, and does not repair them.
+    pub(super) fn keeps_former_recordings(&self, node: usize) -> bool {
+        let damaged = &self.all[node].damaged_files;
+        damaged.iter().any(|it| it == layout::FILE_NAME)
     }
 
     /// Keeps the thread of a node's service from running for this long from now on.

@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// The lookup of an unknown name takes up to this long, as with a name server that does not answer.
-const LOOKUP_NS: u64 = 10_000_000_000;
+pub(super) const LOOKUP_NS: u64 = 10_000_000_000;
 /// The longest time for which a thread parks.
 const IDLE_NS: u64 = 40_000_000;
 /// The time in which the kernels of a short run write back, and a purge delay that exceeds it.
