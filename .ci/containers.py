@@ -24,6 +24,7 @@ BINARY, WORK = Path(sys.argv[1]), Path(sys.argv[2])
 SUBNET, SUBNET6 = "192.0.2", "2001:db8:"
 TIMEOUT = 90
 NUMBERS = itertools.count(2)
+ROOTS = itertools.count()
 # With bid 1, customer 7 offers 100. The answer ends with the bid's number in the auction.
 BID = "010000000000000007000000000000006400000000000000"
 
@@ -169,8 +170,9 @@ def chart_specs(file):
 
 class Container:
     def __init__(self, spec):
-        self.spec, self.root = spec, WORK / spec.name
-        self.log = WORK / f"{spec.name}.log"
+        # Several clusters have the same names, because each is upgraded to the same chart.
+        self.spec, self.root = spec, WORK / f"{spec.name}.{next(ROOTS)}"
+        self.log = WORK / f"{self.root.name}.log"
         self.process = self.address = self.address6 = self.network = None
         needed = subprocess.run(["ldd", BINARY], capture_output=True, text=True).stdout
         libraries = [(it, it) for it in re.findall(r"/\S+", needed) if it != str(BINARY)]
