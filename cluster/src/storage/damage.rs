@@ -66,6 +66,12 @@ pub(crate) fn encode_words(words: &[i64]) -> Vec<u8> {
     file
 }
 
+/// Returns the words of a file from [`encode_words`], without its checksum.
+pub(crate) fn decode_words(file: &[u8]) -> Vec<i64> {
+    let words = file.as_chunks().0.iter().copied();
+    words.map(i64::from_le_bytes).collect()
+}
+
 /// Reads a file of words whose loss is harmless, and returns no bytes if it is damaged. A file of
 /// only whole words was written by an older release.
 pub(crate) fn read_words(disk: &dyn Disk, path: &Path) -> Vec<u8> {

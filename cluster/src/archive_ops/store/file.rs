@@ -48,19 +48,17 @@ pub(super) fn encode(witnesses: Witnesses, recordings: &[(i64, Fingerprint)]) ->
 
 /// Returns whether a file announces a first log recording, and this recording log has never named one.
 pub(super) fn announces_log(file: &[u8], log: &RecordingLog) -> bool {
-    let is_announced = matches!(words(file)[..], [VERSION, _, ANNOUNCED_LOG, ..]);
+    let is_announced = matches!(
+        damage::decode_words(file)[..],
+        [VERSION, _, ANNOUNCED_LOG, ..]
+    );
     is_announced && log.recording_id().is_none() && !log.is_new() && !log.is_seeded()
-}
-
-fn words(file: &[u8]) -> Vec<i64> {
-    let words = file.as_chunks().0.iter().copied();
-    words.map(i64::from_le_bytes).collect()
 }
 
 /// Returns the listed recordings. Returns none if the file's format is unknown, or if the file was
 /// written for another recording log.
 pub(super) fn decode(file: &[u8], log: &RecordingLog) -> Vec<(i64, Fingerprint)> {
-    let words = words(file);
+    let words = damage::decode_words(file);
     let Some((&[VERSION, current, successor], rest)) = words.split_first_chunk() else {
         return Vec::new();
     };

@@ -126,8 +126,7 @@ fn encode(note: &Note, cache_id: Option<u128>) -> Vec<u8> {
 }
 
 fn decode(file: &[u8], cache_id: Option<u128>) -> Option<Note> {
-    let words = file.as_chunks().0.iter().copied();
-    let words: Vec<i64> = words.map(i64::from_le_bytes).collect();
+    let words = damage::decode_words(file);
     let (&[VERSION, low, high, leader, term, log_position, timestamp], rest) =
         words.split_first_chunk()?
     else {

@@ -265,8 +265,8 @@ fn a_stream_of_another_history_is_set_aside_and_the_right_one_is_fetched() {
     exchange.assert_whole_everywhere();
 }
 
-#[test]
-fn a_member_that_differs_supplies_neither_sectors_nor_a_gap() {
+/// Starts a cluster in which one follower publishes other fills. Returns the leader and the other follower.
+fn start_with_a_diverging_follower() -> (Exchange, [usize; 2]) {
     let mut exchange = Exchange::start(|stage| {
         stage.set = |settings| settings.cluster.context.stop_diverged = StopDiverged::Never;
     });
@@ -276,7 +276,13 @@ fn a_member_that_differs_supplies_neither_sectors_nor_a_gap() {
     exchange.stage.service = |_| Box::new(Diverging::default());
     exchange.stage.start(differing);
     exchange.stage.service = |_| Box::new(Orders::default());
-    exchange.stage.settle();
+    assert_eq!(exchange.stage.settle(), leader);
+    (exchange, [leader, third])
+}
+
+#[test]
+fn a_member_that_differs_supplies_neither_sectors_nor_a_gap() {
+    let (mut exchange, [leader, third]) = start_with_a_diverging_follower();
     for _ in 0..4 {
         exchange.trade(20, 0);
         exchange.stage.cluster.run_for(1_000 * MS);
@@ -300,17 +306,8 @@ fn a_member_that_differs_supplies_neither_sectors_nor_a_gap() {
 
 #[test]
 fn sectors_come_only_from_a_member_whose_stream_has_the_same_hash() {
-    let mut exchange = Exchange::start(|stage| {
-        stage.set = |settings| settings.cluster.context.stop_diverged = StopDiverged::Never;
-    });
-    let (differing, [leader, third]) = exchange.follower();
-    exchange.gateway.consume(Cursor::START, Some(leader as i32));
+    let (mut exchange, [leader, third]) = start_with_a_diverging_follower();
     // Two members cannot tell which of them differs.
-    exchange.stage.kill(differing);
-    exchange.stage.service = |_| Box::new(Diverging::default());
-    exchange.stage.start(differing);
-    exchange.stage.service = |_| Box::new(Orders::default());
-    assert_eq!(exchange.stage.settle(), leader);
     exchange.stage.kill(third);
     exchange.trade(160, LONGEST);
     exchange.gateway.command(Command::PauseConsumer(true));
