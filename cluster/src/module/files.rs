@@ -190,6 +190,10 @@ impl ModuleFiles {
         let log = RecordingLog::open(disk, directory, Durability::OnDisk)
             .map_err(|error| failed(layout::FILE_NAME)(error.into()))?;
         let mut store = Store::open(disk, directory, &log);
+        // A truncated recording log looks like a new member's, so the node state must agree.
+        if !(state.recovered()).is_some_and(|(_, it)| it.impaired && it.commit == 0) {
+            store.ignore_announcement();
+        }
         let snapshot_install = NoteFile::open(disk, directory, &log, &mut store, cache.known_id());
         Ok(Self {
             log,

@@ -152,6 +152,11 @@ impl Store {
         lease
     }
 
+    /// Ignores the announcement in the file, because the member may have had a log since then.
+    pub(crate) const fn ignore_announcement(&mut self) {
+        self.first_log = FirstLog::Unknown;
+    }
+
     /// Takes a log recording that the startup has found unnamed. Returns whether it will be deleted.
     pub(crate) fn take_unnamed_log(&mut self, recording_id: i64) -> bool {
         let is_announced = self.first_log == FirstLog::Announced;

@@ -6,7 +6,7 @@ use std::path::Path;
 use taranis_runtime::{
     __private::SimAction,
     config::Nanos,
-    sim::{Act, Simulation},
+    sim::{Act, HostId, Simulation},
 };
 use taranis_transport::counters::type_id;
 
@@ -159,6 +159,16 @@ fn a_new_member_that_stops_as_it_begins_to_record_deletes_that_recording() {
 
 #[test]
 fn a_stale_list_deletes_no_log_after_the_loss_of_the_recording_log() {
+    keeps_its_log_after(|simulation, host, path| simulation.remove_file(host, path));
+}
+
+#[test]
+fn a_stale_list_deletes_no_log_after_the_truncation_of_the_recording_log() {
+    keeps_its_log_after(|simulation, host, path| simulation.write_file(host, path, &[]));
+}
+
+/// Brings back the announcement of a member's first recording, and harms the recording log and its copy.
+fn keeps_its_log_after(harm: fn(&mut Simulation, HostId, &Path) -> std::io::Result<()>) {
     let (mut stage, member) = interrupt_first_recording(false);
     let host = stage.cluster.host(member);
     let path = |name| Path::new(DATA_DIR).join("cluster").join(name);
@@ -170,7 +180,7 @@ fn a_stale_list_deletes_no_log_after_the_loss_of_the_recording_log() {
     let simulation = &mut stage.cluster.simulation;
     (simulation.write_file(host, &path("garbage.dat"), &stale.unwrap())).unwrap();
     for name in ["recording.log", "recording.log.copy"] {
-        simulation.remove_file(host, &path(name)).unwrap();
+        harm(simulation, host, &path(name)).unwrap();
     }
     // The second start finds a recording log again.
     for _ in 0..2 {
