@@ -9,7 +9,7 @@ use super::{
     event::{ClientEvent, EventRelay},
     machine::{Machine, Matcher},
     queries::{Querier, QueryAnswer, QueryOptions},
-    session::{ClusterSession, numbering::Numbering},
+    session::ClusterSession,
     waiting::Waiter,
 };
 use crate::{archive_ops::login::Credentials, consensus::codecs::callers::CallerId};
@@ -108,8 +108,7 @@ impl ClusterClient {
     /// members and the service must run Taranis, with `cluster.rules = "strict"`.
     #[must_use]
     pub fn with_window(mut self, window: usize) -> Self {
-        self.machine
-            .set_window(Numbering::with_window(window, None));
+        self.machine.set_window(window, None);
         self
     }
 
@@ -118,8 +117,7 @@ impl ClusterClient {
     /// and go on with the message after that count.
     #[must_use]
     pub fn resume(mut self, caller_id: CallerId, window: usize) -> Self {
-        self.machine
-            .set_window(Numbering::with_window(window, Some(caller_id)));
+        self.machine.set_window(window, Some(caller_id));
         self
     }
 
@@ -151,7 +149,7 @@ impl ClusterClient {
         self.machine.check_open().map_err(|_| Refused::Closed)?;
         let session = self.session().ok_or(Refused::NotConnected)?;
         let offered = session.offer(message, now);
-        if offered.is_err() && !session.window().is_some_and(|it| it.is_full()) {
+        if offered.is_err() && !session.unconfirmed.is_full() {
             self.waiter.on_refused_offer();
         }
         match offered {

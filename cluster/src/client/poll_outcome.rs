@@ -7,7 +7,9 @@ use taranis_transport::log::{Action, Fragment};
 use super::{
     admin::AdminResponse,
     egress::Egress,
-    session::{SessionInfo, numbering::Numbering, resumption::Resumption},
+    session::{
+        SessionInfo, numbering::Numbering, resumption::Resumption, unconfirmed::Unconfirmed,
+    },
 };
 use crate::consensus::codecs::{
     EventCode,
@@ -51,7 +53,7 @@ impl PollOutcome {
         message: &Fragment<'_>,
         known: &SessionInfo,
         resumption: &mut Resumption,
-        numbering: Option<&mut Numbering>,
+        numbering: Option<(&mut Numbering, &mut Unconfirmed)>,
         handler: &mut impl FnMut(i64, Egress<'_>),
     ) -> Action {
         // The session must apply a change of its state, such as a new leader, before it reads any
@@ -77,7 +79,8 @@ impl PollOutcome {
                 resumption.on_message(token);
             }
             Ok(ToClient::Unknown(_)) => {
-                let taken = numbering.map(|it| it.on_message(message.payload, known));
+                let taken =
+                    numbering.map(|(it, queue)| it.on_message(message.payload, known, queue));
                 self.malformed = taken.and_then(Result::err).or(self.malformed);
             }
             // An exactly-once session reports its new leader once it knows what was lost.
@@ -85,13 +88,14 @@ impl PollOutcome {
                 dispatch(&egress, (known, image_id), self, &mut |_, _| {});
             }
             Ok(egress) => {
-                if let (ToClient::SessionMessage(it), Some(numbering)) = (&egress, numbering)
+                if let (ToClient::SessionMessage(it), Some((numbering, queue))) =
+                    (&egress, numbering)
                     && it.header.cluster_session_id == known.cluster_session_id
                 {
                     if numbering.is_overtaken(it.header.leadership_term_id) {
                         return Action::Continue;
                     }
-                    numbering.on_response(message.header.reserved_value);
+                    numbering.on_response(message.header.reserved_value, queue);
                 }
                 dispatch(&egress, (known, image_id), self, handler);
             }

@@ -44,6 +44,26 @@ impl MessageQueue {
         Some((tag, [first, &second[..length - first.len()]]))
     }
 
+    /// Returns the message with this index, or no bytes. `offset` is the length of those before it.
+    #[inline]
+    pub(crate) fn get(&mut self, index: usize, offset: usize) -> &[u8] {
+        let length = self.messages.get(index).map_or(0, |it| it.0);
+        &self.bytes.make_contiguous()[offset..offset + length]
+    }
+
+    /// Moves all messages of `later` to the end of this queue.
+    pub(crate) fn append(&mut self, later: &mut Self) {
+        self.bytes.append(&mut later.bytes);
+        self.messages.append(&mut later.messages);
+    }
+
+    /// Removes the newest message.
+    #[inline]
+    pub(crate) fn remove_last(&mut self) {
+        let length = self.messages.pop_back().map_or(0, |it| it.0);
+        self.bytes.truncate(self.bytes.len() - length);
+    }
+
     /// Removes up to `count` of the oldest messages.
     #[inline]
     pub(crate) fn remove(&mut self, count: usize) {

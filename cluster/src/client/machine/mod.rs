@@ -21,9 +21,9 @@ use super::{
     egress::Egress,
     error::ClusterError,
     event::Reconnection,
-    session::{ClusterSession, numbering::Numbering},
+    session::{ClusterSession, numbering::Numbering, unconfirmed::Unconfirmed},
 };
-use crate::archive_ops::login::Credentials;
+use crate::{archive_ops::login::Credentials, consensus::codecs::callers::CallerId};
 
 /// A client's sessions, one after the other, and its request.
 #[derive(Debug)]
@@ -32,8 +32,9 @@ pub(super) struct Machine {
     reconnects: bool,
     /// The latest session. One that has ended stays until the next takes over its state.
     session: Option<Box<ClusterSession>>,
-    /// The state of an exactly-once client, until its first session takes it.
+    /// The state of an exactly-once client and the queue, until the first session takes them.
     numbering: Option<Box<Numbering>>,
+    unconfirmed: Unconfirmed,
     opener: Opener,
     reports: Reports,
     request: Request,
@@ -48,6 +49,7 @@ impl Machine {
             reconnects: true,
             session: None,
             numbering: None,
+            unconfirmed: Unconfirmed::default(),
             opener: Opener::default(),
             reports: Reports::default(),
             request: Request::default(),
@@ -81,8 +83,9 @@ impl Machine {
     }
 
     /// Starts again as a client with a window, which itself sends again what a transfer has lost.
-    pub(super) fn set_window(&mut self, numbering: Numbering) {
-        self.context.carry_over = false;
+    pub(super) fn set_window(&mut self, capacity: usize, caller: Option<CallerId>) {
+        let numbering = Numbering::with_window(caller);
+        (self.context.carry_over, self.unconfirmed) = (false, Unconfirmed::with_window(capacity));
         (self.session, self.numbering) = (None, Some(Box::new(numbering)));
     }
 
@@ -101,7 +104,9 @@ impl Machine {
     /// Starts a request, and abandons the pending one.
     pub(super) fn begin(&mut self, request: &[u8], now: Now) {
         let deadline_ns = now.mono_ns.saturating_add(self.context.request_timeout.0);
-        self.request.begin(request, deadline_ns);
+        let queue = self.session.as_mut().map(|it| &mut it.unconfirmed);
+        queue.unwrap_or(&mut self.unconfirmed).set_request(request);
+        self.request.begin(request.len(), deadline_ns);
     }
 
     /// Ends the pending request, so that it is neither sent again nor answered.
@@ -280,13 +285,15 @@ impl Machine {
             return Ok(0);
         };
         session.numbering = self.numbering.take();
+        session.unconfirmed = std::mem::take(&mut self.unconfirmed);
         if let Some(old) = self.session.take() {
             let resends_request = self.request.on_session_lost();
             self.reports
                 .on_replaced(&old, &session, why, resends_request);
-            session.numbering = old.numbering;
+            (session.numbering, session.unconfirmed) = (old.numbering, old.unconfirmed);
+            let has_dropped = session.unconfirmed.drop_carried();
             match &mut session.numbering {
-                Some(numbering) => numbering.on_session_lost(),
+                Some(numbering) => numbering.unbind(None, has_dropped),
                 None => self.reports.settle(true),
             }
         }

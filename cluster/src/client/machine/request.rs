@@ -27,10 +27,10 @@ use crate::{
 /// order.
 pub(crate) type Matcher<'m> = Option<&'m mut dyn FnMut(&[u8]) -> bool>;
 
-/// One request at a time.
+/// One request at a time. Its bytes are in the session's queue.
 #[derive(Debug, Default)]
 pub(super) struct Request {
-    bytes: Vec<u8>,
+    length: usize,
     stage: Stage,
     deadline_ns: i64,
     /// The leadership term in which the last request was sent.
@@ -69,9 +69,8 @@ enum Resending {
 }
 
 impl Request {
-    pub(super) fn begin(&mut self, request: &[u8], deadline_ns: i64) {
-        request.clone_into(&mut self.bytes);
-        (self.stage, self.deadline_ns) = (Stage::ToSend, deadline_ns);
+    pub(super) fn begin(&mut self, length: usize, deadline_ns: i64) {
+        (self.stage, self.length, self.deadline_ns) = (Stage::ToSend, length, deadline_ns);
     }
 
     pub(super) fn abandon(&mut self) {
@@ -105,7 +104,7 @@ impl Request {
         if !is_due {
             return Ok(false);
         }
-        match session.offer_uncarried(&self.bytes, now) {
+        match session.send_request(now) {
             Ok(position) => {
                 self.resending = match session.numbering {
                     Some(_) => Resending::IfNotApplied,
@@ -121,7 +120,7 @@ impl Request {
             }
             Err(Refused::MessageTooLong { .. }) => {
                 self.abandon();
-                let (length, max) = (self.bytes.len(), session.max_message_length());
+                let (length, max) = (self.length, session.max_message_length());
                 Err(ClusterError::NotTaken(Refused::MessageTooLong {
                     length,
                     max,
@@ -207,7 +206,7 @@ impl Request {
                 // possibly before the service has answered earlier ones. So the request is matched
                 // by its length, not by order.
                 let ends_request = dropped::length(detail).map_or(is_last, |length| {
-                    (term, length) == (self.term, self.bytes.len()) && self.stage == Stage::Sent
+                    (term, length) == (self.term, self.length) && self.stage == Stage::Sent
                 });
                 if ends_request {
                     self.stage = Stage::Unanswerable(detail.to_owned());
@@ -285,7 +284,7 @@ mod tests {
         let mut request = Request {
             stage: Stage::Sent,
             term: TERM,
-            bytes: vec![0; 9_000],
+            length: 9_000,
             unanswered,
             ..Request::default()
         };

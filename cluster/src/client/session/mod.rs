@@ -7,6 +7,8 @@ pub(super) mod resumption;
 #[cfg(test)]
 mod tests;
 pub(super) mod transfer;
+pub(super) mod unconfirmed;
+mod window;
 
 use std::collections::VecDeque;
 
@@ -35,13 +37,14 @@ use crate::consensus::codecs::{
     resumption::AnswersPending,
     transfer::{HandingOver, Invitation},
 };
-use crate::consensus::exactly_once::Window;
 use link::Link;
 pub(crate) use link::SessionInfo;
 pub use link::State;
 use numbering::Numbering;
 use resumption::Resumption;
 use transfer::{NOT_CARRIED, Transfer};
+use unconfirmed::Unconfirmed;
+use window::Window;
 
 /// The maximum number of fragments read in one poll.
 const FRAGMENT_LIMIT: usize = 10;
@@ -72,6 +75,7 @@ pub struct ClusterSession {
     new_leader_timeout_ns: i64,
     link: Link,
     transfer: Transfer,
+    pub(super) unconfirmed: Unconfirmed,
     resumption: Resumption,
     may_have_lost: bool,
     /// The number of messages and admin requests sent, apart from those of the client's `begin`.
@@ -110,6 +114,7 @@ impl ClusterSession {
             new_leader_timeout_ns,
             link: Link::Connected,
             transfer: Transfer::default(),
+            unconfirmed: Unconfirmed::default(),
             resumption: Resumption::default(),
             may_have_lost: false,
             offered: 0,
@@ -181,42 +186,39 @@ impl ClusterSession {
     /// Returns [`Refused`]. The refusal is temporary during back pressure or a leader change, and
     /// permanent if the message is too long or the session is closed.
     pub fn offer(&mut self, message: &[u8], now: Now) -> Result<i64, Refused> {
-        self.carry_over(now)?;
+        self.resend_offers(now)?;
+        if self.unconfirmed.is_full() && self.ingress.is_some() {
+            return Err(Refused::BackPressured);
+        }
         let position = self.send_message(message, 0, now)?;
+        self.unconfirmed.on_offer(message);
         self.offered += 1;
         Ok(position)
     }
 
-    /// Like `offer`, but the session never resends this message after a leadership transfer
-    /// (`carry_over`), because the caller resends it to each new leader.
-    pub(super) fn offer_uncarried(&mut self, message: &[u8], now: Now) -> Result<i64, Refused> {
-        self.carry_over(now)?;
-        let timestamp = if self.context.carry_over || self.numbering.is_some() {
-            NOT_CARRIED
-        } else {
-            0
-        };
-        self.send_message(message, timestamp, now)
+    /// Sends the queue's request. A leadership transfer does not carry it over, because the client
+    /// decides when it is sent again.
+    pub(super) fn send_request(&mut self, now: Now) -> Result<i64, Refused> {
+        self.resend_offers(now)?;
+        let is_marked = self.context.carry_over || self.numbering.is_some();
+        self.send_queued(if is_marked { NOT_CARRIED } else { 0 }, now)
     }
 
-    /// Resends (carries over) the messages that the previous leader did not accept during a
-    /// leadership transfer, and the lost offers of a window.
+    /// Sends the offers that an earlier leader or session has lost.
     #[inline]
-    fn carry_over(&mut self, now: Now) -> Result<(), Refused> {
-        while let Some(message) = self.unsent().pop_front() {
-            if let Err(refused) = self.send_message(&message, 0, now) {
-                self.unsent().push_front(message);
-                return Err(refused);
-            }
+    fn resend_offers(&mut self, now: Now) -> Result<(), Refused> {
+        while self.unconfirmed.has_unsent() {
+            self.send_queued(0, now)?;
+            self.unconfirmed.on_resent();
         }
         Ok(())
     }
 
-    /// Returns the messages that must be sent before any other. Only a window's outlive the session.
-    #[inline]
-    fn unsent(&mut self) -> &mut VecDeque<Box<[u8]>> {
-        let window = self.numbering.as_mut().and_then(|it| it.window.as_mut());
-        window.map_or(&mut self.transfer.untaken, |it| &mut it.unsent)
+    fn send_queued(&mut self, timestamp: i64, now: Now) -> Result<i64, Refused> {
+        let mut queue = std::mem::take(&mut self.unconfirmed);
+        let sent = self.send_message(queue.next(), timestamp, now);
+        self.unconfirmed = queue;
+        sent
     }
 
     #[inline]
@@ -242,7 +244,7 @@ impl ClusterSession {
         let position = self.send(&[&bytes, message], now)?;
         self.numbering
             .iter_mut()
-            .for_each(|it| it.on_sent(message, is_request));
+            .for_each(|it| it.on_sent(is_request));
         Ok(position)
     }
 
@@ -300,6 +302,7 @@ impl ClusterSession {
     pub(super) fn is_settled(&self) -> bool {
         matches!(self.link, Link::Connected)
             && self.transfer.is_idle()
+            && !self.unconfirmed.has_unsent()
             && self.numbering.as_ref().is_none_or(|it| it.is_settled())
             && !self.queries.has_unsent()
     }
@@ -389,7 +392,10 @@ impl ClusterSession {
             if is_spare || self.queries.on_egress(payload, id) {
                 return Action::Continue;
             }
-            let numbering = self.numbering.as_deref_mut();
+            let numbering = self
+                .numbering
+                .as_deref_mut()
+                .zip(Some(&mut self.unconfirmed));
             poll_outcome.on_message(&message, known, &mut self.resumption, numbering, handler)
         });
         (polled, poll_outcome)
@@ -438,7 +444,7 @@ impl ClusterSession {
         self.transfer.awaited_until_ns = None;
         self.lose_leader(now);
         self.transfer
-            .recover_unaccepted(word.ingress_session_id, position);
+            .recover_unaccepted(word.ingress_session_id, position, &mut self.unconfirmed);
     }
 
     /// Advances a leadership transfer: adds the publication to the expected leader, releases
@@ -460,13 +466,13 @@ impl ClusterSession {
             transfer.release_previous_ingress();
         }
         // Refused messages stay queued for the next poll.
-        let _ = self.carry_over(now);
+        let _ = self.resend_offers(now);
     }
 
     /// Closes the session. The close request is sent on a best-effort basis; without it, the
     /// cluster closes the session after its session timeout.
     pub fn close(mut self, now: Now) {
-        let _ = self.carry_over(now);
+        let _ = self.resend_offers(now);
         let message = SessionCloseRequest {
             leadership_term_id: self.opened.leadership_term_id,
             cluster_session_id: self.opened.cluster_session_id,
@@ -554,9 +560,12 @@ impl ClusterSession {
         self.resumption.on_new_leader(new_leader.leadership_term_id);
         self.leave_ingress();
         self.may_have_lost = !self.transfer.conclude() || !self.context.carry_over;
+        let has_dropped = self.may_have_lost && self.unconfirmed.drop_carried();
         if let Some(numbering) = &mut self.numbering {
-            let carried = (!self.may_have_lost).then_some(self.transfer.untaken.len());
-            numbering.on_new_leader(&self.opened, carried);
+            if !self.may_have_lost {
+                numbering.on_offers_carried();
+            }
+            numbering.unbind(Some(&self.opened), has_dropped);
         }
         if !self.endpoints.is_empty() {
             let endpoints = Endpoints::parse(&new_leader.ingress_endpoints)?;

@@ -4,12 +4,12 @@
 use taranis_runtime::{clock::Now, sbe::Malformed};
 use taranis_transport::client::Refused;
 
-use super::{ClusterSession, SessionInfo};
+use super::{ClusterSession, SessionInfo, unconfirmed::Unconfirmed, window::Window};
 use crate::{
     client::{egress::Egress, error::ClusterError},
     consensus::{
         codecs::callers::{AnswerKind, Applied, BindCode, Bound, CallerId, Stamp, ToCaller},
-        exactly_once::{Caller, Fate, RolledBack, Window},
+        exactly_once::{Caller, Fate, RolledBack},
     },
 };
 
@@ -39,8 +39,6 @@ pub(crate) struct Numbering {
     has_lost: bool,
     /// Whether a poll has ended since the session was bound, and so has reported that.
     is_reported: bool,
-    /// The number of carried-over messages that have yet to be sent.
-    carried: usize,
     trouble: Option<Trouble>,
     /// What has become of the pending request, until the client takes it.
     pub(crate) fate: Option<Fate>,
@@ -67,10 +65,10 @@ enum Trouble {
 
 impl Numbering {
     /// Returns the state of a client with a window, which takes over `caller` if that is given.
-    pub(crate) fn with_window(capacity: usize, caller: Option<CallerId>) -> Self {
+    pub(crate) fn with_window(caller: Option<CallerId>) -> Self {
         Self {
             caller: caller.map(Caller::resuming).unwrap_or_default(),
-            window: Some(Window::new(capacity)),
+            window: Some(Window::default()),
             ..Self::default()
         }
     }
@@ -81,9 +79,6 @@ impl Numbering {
     pub(super) fn stamp(&self, length: usize, is_request: bool) -> Result<i64, Refused> {
         let (number, max) = (self.caller.next_number(), self.max_length);
         let number = number.ok_or(Refused::BackPressured)?;
-        if self.window.as_ref().is_some_and(Window::is_full) {
-            return Err(Refused::BackPressured);
-        }
         if length > max {
             return Err(Refused::MessageTooLong { length, max });
         }
@@ -95,15 +90,11 @@ impl Numbering {
     }
 
     #[inline]
-    pub(super) fn on_sent(&mut self, message: &[u8], is_request: bool) {
-        if let Some(window) = &mut self.window {
-            window.on_sent(message);
-        }
+    pub(super) const fn on_sent(&mut self, is_request: bool) {
         if is_request {
             self.caller.on_request();
         } else {
             self.caller.on_offer();
-            self.carried = self.carried.saturating_sub(1);
         }
     }
 
@@ -119,10 +110,9 @@ impl Numbering {
             && (self.has_lost || !self.caller.is_bound() && self.caller.has_unconfirmed_offers())
     }
 
-    /// Returns whether nothing waits to be sent or reported.
-    pub(super) fn is_settled(&self) -> bool {
-        let has_unsent = self.window.as_ref().is_some_and(|it| !it.unsent.is_empty());
-        self.caller.is_bound() && self.trouble.is_none() && !has_unsent
+    /// Returns whether nothing waits to be reported.
+    pub(super) const fn is_settled(&self) -> bool {
+        self.caller.is_bound() && self.trouble.is_none()
     }
 
     /// Returns whether a response of this term comes too late for a window. The binding has reported
@@ -134,33 +124,26 @@ impl Numbering {
 
     /// Takes the reserved value of a response's frame.
     #[inline]
-    pub(crate) fn on_response(&mut self, reserved_value: i64) {
+    pub(crate) fn on_response(&mut self, reserved_value: i64, queue: &Unconfirmed) {
         if let Some(window) = &mut self.window {
-            window.on_response(Stamp::decode(reserved_value));
+            window.on_response(Stamp::decode(reserved_value), queue);
         }
     }
 
-    /// Notes a new leader. `carried` is the number of offers that the session will send again, if
-    /// the old leader has committed all others.
-    pub(super) fn on_new_leader(&mut self, session: &SessionInfo, carried: Option<usize>) {
-        if carried.is_some() && self.caller.is_bound() {
+    /// Notes that every offer so far is either committed or queued for the next leader.
+    pub(super) const fn on_offers_carried(&mut self) {
+        if self.caller.is_bound() {
             self.caller.on_offers_carried();
         }
-        self.unbind(carried);
-        self.new_leader = Some((session.leadership_term_id, session.leader_member_id));
     }
 
-    /// Notes that the session has ended, with the messages that it was carrying over.
-    pub(crate) fn on_session_lost(&mut self) {
-        self.unbind(None);
-        self.new_leader = None;
-    }
-
-    fn unbind(&mut self, carried: Option<usize>) {
+    /// Notes a new leader, or with `None` the end of the session. `has_dropped` says whether queued
+    /// offers were given up.
+    pub(crate) fn unbind(&mut self, session: Option<&SessionInfo>, has_dropped: bool) {
+        self.new_leader = session.map(|it| (it.leadership_term_id, it.leader_member_id));
         // A change that follows another before it was reported is reported with it.
         self.has_lost &= !std::mem::take(&mut self.is_reported);
-        self.has_lost |= carried.is_none() && self.carried > 0;
-        self.carried = carried.unwrap_or(0);
+        self.has_lost |= has_dropped;
         self.caller.unbind();
         (self.requested_ns, self.ask_again_ns, self.consent) = (None, None, None);
     }
@@ -170,17 +153,20 @@ impl Numbering {
         &mut self,
         message: &[u8],
         known: &SessionInfo,
+        queue: &mut Unconfirmed,
     ) -> Result<(), Malformed> {
         let session = known.cluster_session_id;
         match ToCaller::decode(message)? {
             ToCaller::Bound(bound) if bound.cluster_session_id == session => {
                 if self.window.is_some() {
-                    self.on_bound_with_window(&bound);
+                    self.on_bound_with_window(&bound, queue);
                 } else {
                     self.on_bound(&bound);
                 }
             }
-            ToCaller::Applied(it) if it.cluster_session_id == session => self.on_applied(&it),
+            ToCaller::Applied(it) if it.cluster_session_id == session => {
+                self.on_applied(&it, queue)
+            }
             ToCaller::Repeated(it)
                 if it.cluster_session_id == session && self.caller.wants(it.attempt) =>
             {
@@ -197,21 +183,21 @@ impl Numbering {
         Ok(())
     }
 
-    fn on_applied(&mut self, report: &Applied) {
+    fn on_applied(&mut self, report: &Applied, queue: &mut Unconfirmed) {
         let Some(window) = &mut self.window else {
             return;
         };
         if self.caller.is_bound() || report.attempt != self.caller.attempt() {
-            return window.on_applied(report.service_id, report.count);
+            return window.on_applied(report.service_id, report.count, queue);
         }
         window.on_service(report.service_id, report.count);
         self.reported_attempt = Some(report.attempt);
         if let Some(consent) = self.consent.take() {
-            self.on_bound_with_window(&consent);
+            self.on_bound_with_window(&consent, queue);
         }
     }
 
-    fn on_bound_with_window(&mut self, bound: &Bound) {
+    fn on_bound_with_window(&mut self, bound: &Bound, queue: &mut Unconfirmed) {
         let is_current = !self.caller.is_bound() && bound.attempt == self.caller.attempt();
         let has_ended = self.check_final().is_err();
         let Some(window) = self.window.as_mut().filter(|_| is_current && !has_ended) else {
@@ -226,7 +212,7 @@ impl Numbering {
                 self.consent = Some(*bound);
             }
             BindCode::Ok => {
-                window.settle(count);
+                window.settle(count, queue);
                 self.on_bound(bound);
             }
             BindCode::Expired | BindCode::OtherPrincipal => self.trouble = Some(Trouble::Expired),

@@ -1,13 +1,15 @@
-//! A session's state during a leadership transfer: the publication to the next leader, and the
-//! messages that the previous leader did not accept.
-
-use std::collections::VecDeque;
+//! A session's state during a leadership transfer: the publication to the next leader, and what is
+//! known about the messages that the previous leader was sent.
 
 use taranis_transport::{client::ExclusivePublication, log::Fragment};
 
+use super::unconfirmed::Unconfirmed;
 use crate::{
     client::pending_ingress::PendingIngress,
-    consensus::codecs::{IngressMessage, transfer::Invitation},
+    consensus::{
+        codecs::{IngressMessage, transfer::Invitation},
+        message_queue::MessageQueue,
+    },
 };
 
 /// The header timestamp that marks a message which the session must not resend after a transfer,
@@ -28,14 +30,12 @@ pub(crate) struct Transfer {
     pub(super) awaited_until_ns: Option<i64>,
     former: PreviousIngress,
     pub(super) invited: Option<InvitedIngress>,
-    /// The messages to resend to the next leader, oldest first.
-    pub(super) untaken: VecDeque<Box<[u8]>>,
 }
 
 /// What is known about the messages sent to the previous leader.
 #[derive(Debug, Default)]
 enum PreviousIngress {
-    /// Every message is either committed or queued in `untaken`.
+    /// Every message is either committed or queued for the next leader.
     #[default]
     Settled,
     /// The publication is kept, because the leader's final notice may still report what it
@@ -93,7 +93,7 @@ impl Transfer {
     }
 
     pub(super) fn is_idle(&self) -> bool {
-        self.awaited_until_ns.is_none() && self.invited.is_none() && self.untaken.is_empty()
+        self.awaited_until_ns.is_none() && self.invited.is_none()
     }
 
     #[inline]
@@ -118,37 +118,35 @@ impl Transfer {
     }
 
     /// Copies the messages after `position`, which the previous leader did not accept, from its
-    /// publication into `untaken`.
-    pub(super) fn recover_unaccepted(&mut self, session_id: i32, position: i64) {
+    /// publication into the queue.
+    pub(super) fn recover_unaccepted(
+        &mut self,
+        session_id: i32,
+        position: i64,
+        queue: &mut Unconfirmed,
+    ) {
         let PreviousIngress::Retained(former) = &self.former else {
             return;
         };
-        let mut untaken = VecDeque::new();
+        let mut unaccepted = MessageQueue::default();
         let keep = |message: Fragment<'_>| match IngressMessage::decode(message.payload) {
             Ok(IngressMessage::SessionMessage(it)) if it.header.timestamp > NOT_CARRIED => {
-                untaken.push_back(it.payload.into());
+                unaccepted.push(0, &[it.payload]);
             }
             _ => {}
         };
         let is_its = position == 0 || former.session_id() == session_id;
         if is_its && former.read_back(position, keep) {
-            // Append the messages left from an earlier transfer, which were never sent to this
-            // leader.
-            untaken.append(&mut self.untaken);
-            (self.untaken, self.former) = (untaken, PreviousIngress::Settled);
+            queue.carry(unaccepted);
+            self.former = PreviousIngress::Settled;
         } else {
             self.former = PreviousIngress::Unknown;
         }
     }
 
-    /// Ends the transfer, and returns true if no message was lost. If one may have been lost,
-    /// nothing is resent, because later messages would be applied after a gap.
+    /// Ends the transfer, and returns true if no message was lost.
     pub(crate) fn conclude(&mut self) -> bool {
         self.awaited_until_ns = None;
-        let is_settled = matches!(std::mem::take(&mut self.former), PreviousIngress::Settled);
-        if !is_settled {
-            self.untaken.clear();
-        }
-        is_settled
+        matches!(std::mem::take(&mut self.former), PreviousIngress::Settled)
     }
 }

@@ -13,8 +13,7 @@
 //!
 //! | File | State machine | Driven by |
 //! |---|---|---|
-//! | `caller` | [`Caller`], the client's side | `client/numbering.rs` |
-//! | `window` | [`Window`], the offers that a client sends again | `client/numbering.rs` |
+//! | `caller` | [`Caller`], the client's side | `client/session/numbering.rs` |
 //! | `table` | [`Table`], the counts | `module/sessions/callers` |
 //! | `kept` | [`KeptAnswers`], the latest answers of a service | `service/repeats.rs` |
 //!
@@ -25,10 +24,8 @@ mod directory;
 mod kept;
 mod settings;
 mod table;
-mod window;
 
 pub(crate) use caller::{Caller, Fate, RolledBack};
 pub(crate) use kept::KeptAnswers;
 pub(crate) use settings::CallerSettings;
 pub(crate) use table::{Change, Table, TornEntry};
-pub(crate) use window::Window;
