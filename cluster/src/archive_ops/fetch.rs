@@ -1,211 +1,186 @@
-//! Copies a snapshot from another archive, one recording after the other, for an install, a repair,
-//! a standby snapshot or a backup. An attempt continues after what an earlier one has copied.
+//! Copies one recording from another node's archive into the local archive, for installs, repairs,
+//! backups and output streams. A fetch fails if it stalls, and can resume an earlier attempt.
 
-use std::{mem, task::Poll};
+use std::task::Poll;
 
-use taranis_archive::error::ErrorCode;
-use taranis_runtime::mem::counters::CountersReader;
+use taranis_archive::codecs::RecordingSignal;
+use taranis_runtime::{mem::counters::CountersReader, retry_backoff::RetryBackoff};
 
 use super::{
-    copying::{CompletedCopy, Copy},
     error::ArchiveOpError,
-    link::ArchiveLink,
+    link::{ArchiveLink, END_BACKOFF, Request},
+    orders::{Kind, Order},
+    recording::LogRecording,
     replication::Origin,
-    store::{Lease, Store},
 };
-use crate::storage::recording_log::{At, Part};
 
-/// The number of consecutive rejections after which the copy starts over. The source may have purged
-/// the position at which the copy of its log ends.
-const REFUSALS_MAX: u32 = 3;
-
-/// Identifies one snapshot in one archive.
-///
-/// A position or recording id alone would be ambiguous: members write different bytes for the same
-/// state, and an emptied archive reuses its recording ids. No leader keeps its term after its archive
-/// is emptied. Another member can, but its new recordings have other initial term ids, with which the
-/// local archive refuses to extend a copy.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Source {
-    pub(crate) member_id: i32,
-    pub(crate) leadership_term_id: i64,
-    pub(crate) log_position: i64,
-    pub(crate) timestamp: i64,
-}
-
-/// The local recordings that hold some or all of a snapshot. They outlive an attempt, and are deleted
-/// when this is dropped, unless the recording log names them.
-#[derive(Debug, Default)]
-pub(crate) struct Copies {
-    source: Option<Source>,
-    /// The id of each recording in the source archive, and its copy.
-    recordings: Vec<(i64, Lease)>,
-    refusals: u32,
-    /// Whether the last attempt has copied data and then failed.
-    was_interrupted: bool,
-}
-
-/// One attempt to complete the [`Copies`]. Dropping it stops the archive's replication.
+/// A copy of a remote recording that is in progress.
 #[derive(Debug)]
 pub(crate) struct Fetch {
     origin: Origin,
-    /// How long a copy may make no progress.
+    recording_id: i64,
+    /// The position at which the copy ends. If the caller gave none, this is `None` until the
+    /// archive signals that the copy has caught up with the source.
+    to: Option<i64>,
+    /// How long the copy may make no progress.
     timeout_ns: i64,
-    parts: Vec<Part>,
-    /// The source's log recording, and the position up to which it is copied after the parts.
-    log: Option<(i64, i64)>,
-    complete: Vec<CompletedCopy>,
-    copy: Option<Box<Copy>>,
-    has_grown: bool,
+    order: Order,
+    recording: LogRecording,
+    /// The query for the position at which an earlier attempt stopped, while it is pending.
+    resume_query: Option<(Request, RetryBackoff)>,
+    /// The position at which the earlier attempt stopped.
+    resumed_at: Option<i64>,
+    has_ended: bool,
+    has_stopped: bool,
+    /// The position that the copy has reached, and the time when it last advanced.
+    grown: (i64, Option<i64>),
 }
 
-/// The local recordings of a complete snapshot.
-#[derive(Debug)]
-pub(crate) struct Fetched {
-    pub(crate) parts: Vec<Part>,
-    pub(crate) log_recording_id: Option<i64>,
-}
-
-impl Source {
-    pub(crate) const fn new(member_id: i32, leadership_term_id: i64, at: At) -> Self {
-        Self {
-            member_id,
-            leadership_term_id,
-            log_position: at.log_position,
-            timestamp: at.timestamp,
-        }
-    }
-}
-
-impl Copies {
-    /// Returns the copies that the previous process has left.
-    pub(crate) fn left(source: Source, recordings: Vec<(i64, Lease)>) -> Self {
-        Self {
-            source: Some(source),
-            recordings,
-            ..Self::default()
-        }
-    }
-
-    /// Begins an attempt to copy these parts of a snapshot. Copies of another one are dropped.
-    pub(crate) fn fetch(
-        &mut self,
-        source: Source,
-        parts: Vec<Part>,
-        origin: Origin,
-        timeout_ns: i64,
-        store: &Store,
-    ) -> Fetch {
-        if self.resumable(store) != Some(source) {
-            *self = Self::left(source, Vec::new());
-        }
-        Fetch {
-            origin,
-            timeout_ns,
-            parts,
-            log: None,
-            complete: Vec::new(),
-            copy: None,
-            has_grown: false,
-        }
-    }
-
-    /// Counts a sign that the copy cannot be continued.
-    pub(crate) const fn on_refusal(&mut self) {
-        self.refusals += 1;
-    }
-
-    /// Returns, once, whether the last attempt has failed after it had copied data. The next one should
-    /// then go to the same source, because any other begins again.
-    pub(crate) fn take_interruption(&mut self) -> bool {
-        mem::take(&mut self.was_interrupted)
-    }
-
-    /// Returns the snapshot of which something is copied, if the copy can be continued.
-    pub(crate) fn resumable(&self, store: &Store) -> Option<Source> {
-        let is_lost = |it: &(i64, Lease)| store.fingerprint(&it.1) == Poll::Ready(None);
-        let is_sound = !self.is_empty() && !self.recordings.iter().any(is_lost);
-        self.source
-            .filter(|_| is_sound && self.refusals < REFUSALS_MAX)
-    }
-
-    pub(crate) fn recordings(&self) -> &[(i64, Lease)] {
-        &self.recordings
-    }
-
-    pub(crate) const fn is_empty(&self) -> bool {
-        self.recordings.is_empty()
-    }
-
-    fn own(&self, theirs: i64) -> Option<i64> {
-        let copy = self.recordings.iter().find(|it| it.0 == theirs);
-        copy.map(|it| it.1.id())
-    }
+/// The local recording id and stop position of a completed copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct CompletedCopy {
+    pub(crate) id: i64,
+    pub(crate) end: i64,
 }
 
 impl Fetch {
-    /// Also copies the source's log up to a position.
-    pub(crate) fn with_log(self, log: Option<(i64, i64)>) -> Self {
-        Self { log, ..self }
+    /// Creates a copy without sending a request yet. `archive_id` is the id of the local archive.
+    pub(crate) const fn new(
+        archive_id: i64,
+        origin: Origin,
+        (recording_id, to): (i64, Option<i64>),
+        timeout_ns: i64,
+    ) -> Self {
+        Self {
+            origin,
+            recording_id,
+            to,
+            timeout_ns,
+            order: Order::new(Kind::Replication),
+            recording: LogRecording::stopped(archive_id, None, 0),
+            resume_query: None,
+            resumed_at: None,
+            has_ended: false,
+            has_stopped: false,
+            grown: (-1, None),
+        }
     }
 
-    /// Advances the copy. Once all recordings are complete, every call returns them.
+    /// Resumes an earlier attempt, which copied part of the same recording into the local recording
+    /// `own`.
+    pub(crate) fn resume(&mut self, archive_id: i64, own: i64) {
+        self.recording = LogRecording::stopped(archive_id, Some(own), 0);
+        self.resume_query = Some((Request::Unsent, END_BACKOFF));
+    }
+
+    /// Returns the length that this attempt has copied.
+    pub(crate) fn growth(&self) -> i64 {
+        (self.grown.0 - self.resumed_at.unwrap_or(0)).max(0)
+    }
+
+    /// Polls for the stop position of a resumed recording. Returns whether copying can begin.
+    fn poll_resume_position(
+        &mut self,
+        archive: &mut ArchiveLink,
+        now_ns: i64,
+    ) -> Result<bool, ArchiveOpError> {
+        let (Some((request, backoff)), Some(recording_id)) =
+            (&mut self.resume_query, self.recording.id())
+        else {
+            return Ok(true);
+        };
+        if !backoff.is_due(now_ns) {
+            return Ok(false);
+        }
+        let Poll::Ready(own) = archive.describe(request, recording_id)? else {
+            return Ok(false);
+        };
+        let own = own.ok_or(ArchiveOpError::UnknownRecording { recording_id })?;
+        if own.stop_position < 0 {
+            *request = Request::Unsent;
+            backoff.failed(now_ns);
+            return Ok(false);
+        }
+        self.recording.stopped_at(own.stop_position);
+        (self.resume_query, self.resumed_at) = (None, Some(own.stop_position));
+        Ok(true)
+    }
+
+    /// Returns the id of the local recording, once it exists.
+    pub(crate) const fn recording_id(&self) -> Option<i64> {
+        self.recording.id()
+    }
+
+    /// Advances the copy. Returns the local recording once it is complete.
     pub(crate) fn poll(
         &mut self,
-        copies: &mut Copies,
-        store: &mut Store,
         archive: &mut ArchiveLink,
         counters: &CountersReader,
         now_ns: i64,
-    ) -> Result<Option<Fetched>, ArchiveOpError> {
-        let parts = self.parts.iter().map(|it| (it.recording_id, None));
-        let mut wanted = parts.chain(self.log.map(|(id, end)| (id, Some(end))));
-        let Some(wanted @ (theirs, _)) = wanted.nth(self.complete.len()) else {
-            return Ok(Some(self.fetched()));
-        };
-        let copy = self.copy.get_or_insert_with(|| {
-            let (archive_id, origin) = (archive.archive_id(), self.origin.clone());
-            let mut copy = Box::new(Copy::new(archive_id, origin, wanted, self.timeout_ns));
-            if let Some(recording_id) = copies.own(theirs) {
-                tracing::info!(recording_id, "resuming an interrupted copy");
-                copy.resume(archive_id, recording_id);
-            }
-            copy
-        });
-        let polled = copy.poll(archive, counters, now_ns);
-        if let (None, Some(own)) = (copies.own(theirs), copy.recording_id()) {
-            copies.recordings.push((theirs, store.lease(own)));
+    ) -> Result<Option<CompletedCopy>, ArchiveOpError> {
+        if !self.poll_resume_position(archive, now_ns)? {
+            return self.watch(0, now_ns);
         }
-        if copy.has_grown() {
-            (self.has_grown, copies.refusals) = (true, 0);
+        if let Some(end) = self.to.filter(|to| Some(*to) == self.resumed_at) {
+            // The earlier attempt copied everything, so no recording will start or stop.
+            return self.conclude(end).map(Some);
         }
-        match polled {
-            Ok(None) => {}
-            Ok(Some(complete)) => {
-                self.complete.push(complete);
-                self.copy = None;
+        archive.check(&self.order)?;
+        let own = self.recording.id();
+        let wanted = (self.recording_id, self.to.unwrap_or(-1));
+        let started = self.origin.ask(&mut self.order, wanted, own, archive)?;
+        if let Some(replication_id) = started {
+            for signal in archive.take_signals_of(replication_id, self.origin.member_id) {
+                if signal.recording_id >= 0 {
+                    self.recording.attach_to(counters, signal.recording_id);
+                }
+                match signal.signal {
+                    RecordingSignal::Sync => _ = self.to.get_or_insert(signal.position),
+                    RecordingSignal::ReplicateEnd => self.has_ended = true,
+                    RecordingSignal::Stop => {
+                        self.recording.stopped_at(signal.position);
+                        self.has_stopped = true;
+                    }
+                    _ => {}
+                }
             }
-            Err(error) => {
-                // A broken connection says nothing about the local copy.
-                let is_break = matches!(error, ArchiveOpError::NotCopied { .. })
-                    || error.is_refusal(ErrorCode::ReplicationConnectionFailure);
-                copies.refusals += u32::from(!is_break);
-                copies.was_interrupted = self.has_grown && is_break;
-                return Err(error);
+        }
+        let position = self.recording.recorded().position();
+        if self.has_ended && self.has_stopped {
+            return self.conclude(position).map(Some);
+        }
+        self.watch(position, now_ns)
+    }
+
+    fn conclude(&self, end: i64) -> Result<CompletedCopy, ArchiveOpError> {
+        match self.recording.id() {
+            Some(id) if self.to == Some(end) => Ok(CompletedCopy { id, end }),
+            _ => Err(self.fault("ended before it was complete")),
+        }
+    }
+
+    /// Fails the copy if it has stalled. The archive itself would wait for the source forever.
+    fn watch(
+        &mut self,
+        position: i64,
+        now_ns: i64,
+    ) -> Result<Option<CompletedCopy>, ArchiveOpError> {
+        match self.grown {
+            (before, Some(at_ns)) if position <= before => {
+                if now_ns > at_ns.saturating_add(self.timeout_ns) {
+                    return Err(self.fault("has stalled"));
+                }
             }
+            _ => self.grown = (position, Some(now_ns)),
         }
         Ok(None)
     }
 
-    fn fetched(&self) -> Fetched {
-        let local = |(part, copy): (&Part, &CompletedCopy)| Part {
-            recording_id: copy.id,
-            end: Some(copy.end),
-            ..*part
-        };
-        Fetched {
-            parts: self.parts.iter().zip(&self.complete).map(local).collect(),
-            log_recording_id: self.complete.get(self.parts.len()).map(|it| it.id),
+    const fn fault(&self, what: &'static str) -> ArchiveOpError {
+        ArchiveOpError::NotCopied {
+            leader: self.origin.member_id,
+            recording_id: self.recording_id,
+            what,
         }
     }
 }

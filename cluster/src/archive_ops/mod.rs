@@ -1,14 +1,13 @@
 //! What consensus modules, services and backup nodes do with their local archive.
 //!
 //! Start with `link`, the control session. `orders` tracks what the archive was asked to start.
-//! `fetch` copies a snapshot from another archive, through `copying` and `replication`. `store` owns
+//! `fetch` copies a recording from another archive, for `snapshot_fetch` and `output`. `store` owns
 //! the recordings that the recording log does not name, and `retention` expires those that it does.
 //! Whatever removes data goes through `deletion`. `snapshot` records and replays snapshots.
 
-mod copying;
 pub(crate) mod deletion;
 pub(crate) mod error;
-pub(crate) mod fetch;
+mod fetch;
 pub(crate) mod link;
 pub(crate) mod login;
 pub(crate) mod offer;
@@ -20,4 +19,5 @@ pub(crate) mod retention;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod snapshot;
 pub(crate) mod snapshot_ages;
+pub(crate) mod snapshot_fetch;
 pub(crate) mod store;

@@ -11,8 +11,8 @@ use taranis_runtime::clock::Now;
 use super::{error::BackupError, live::CopyContext, response::Source};
 use crate::{
     archive_ops::output::{
-        Base, BaseSearch, Change, Changes, Extent, Failure, Goal, Listing, Local, Probe, Remote,
-        Transfer,
+        Base, BaseSearch, Change, Changes, Extent, Failure, Listing, Local, OutputFetch, Probe,
+        Remote,
     },
     consensus::output::{TERM_LENGTH, alias},
     service::Ages,
@@ -23,8 +23,6 @@ use crate::{
 pub(super) struct OutputHistory {
     /// How often in a row the streams could not be copied.
     pub(super) failures: u32,
-    /// The work count of the current duty cycle.
-    pub(super) work: usize,
     /// When the backup has seen each service's output, on its monotonic clock.
     ages: BTreeMap<i32, Ages>,
 }
@@ -51,7 +49,7 @@ enum Step {
     FindBase(Extent, i64, BaseSearch),
     /// The own recording reaches that far, and must have the same hash there.
     Compare(Extent, i64, Base, Box<Probe>),
-    Copy(Extent, i64, Box<Transfer>),
+    Copy(i64, Box<OutputFetch>),
     SetAside(Changes),
     Expire(Changes),
 }
@@ -63,9 +61,7 @@ impl OutputCopy {
         ctx: &mut CopyContext<'_>,
     ) -> Result<Self, BackupError> {
         let origin = ctx.contexts.origin(&source.member, ctx.archive.routes())?;
-        let channel = origin.response_channel.as_ref();
-        let channel = channel.unwrap_or(&origin.replication_channel).clone();
-        let remote = Remote::new(ctx.connect_to(origin)?, &channel);
+        let remote = Remote::new(ctx.connect_to(origin.clone())?, origin);
         Ok(Self {
             service_ids,
             remote: remote.map_err(|failure| not_copied(source, &failure))?,
@@ -106,7 +102,7 @@ impl OutputCopy {
                 ages.expired(settings, [end, mono_ms(now)], mono_ms(now))
             }
         };
-        let next = match self.advance(&mut local, expired, &mut history.work) {
+        let next = match self.advance(&mut local, expired) {
             Err(Failure::OtherHistory(id)) => {
                 Some(Step::SetAside(Changes::of([Change::SetAside(id)])))
             }
@@ -133,7 +129,6 @@ impl OutputCopy {
         &mut self,
         local: &mut Local<'_>,
         expired: impl FnOnce(i64) -> i64,
-        work: &mut usize,
     ) -> Result<Option<Step>, Failure> {
         let (aeron, now_ns) = (local.aeron, local.now_ns);
         Ok(match &mut self.step {
@@ -158,7 +153,7 @@ impl OutputCopy {
                     Some(it) if it.extent.end >= end => {
                         Step::Compare(theirs, end, it, Box::new(Probe::new(&theirs, end, now_ns)))
                     }
-                    _ => Step::Copy(theirs, end, Transfer::new(base, &theirs, 0, now_ns)),
+                    _ => Step::Copy(end, OutputFetch::new(base, &theirs, [0, end], now_ns)),
                 })
             }
             &mut Step::Compare(theirs, end, base, ref mut probe) => {
@@ -169,12 +164,9 @@ impl OutputCopy {
                     cursor => cursor.map(|_| self.go_on(end)),
                 }
             }
-            &mut Step::Copy(theirs, position, ref mut transfer) => {
-                let (id, hash) = (theirs.id, None);
-                let goal = Goal { position, hash };
-                *work += transfer.read(&mut self.remote.recording(aeron, id)?, goal, now_ns)?;
-                let written = transfer.write(local, goal)?;
-                written.map(|_| self.go_on(position))
+            &mut Step::Copy(end, ref mut fetch) => {
+                let is_complete = fetch.poll(&mut self.remote, local)?;
+                is_complete.then(|| self.go_on(end))
             }
             Step::SetAside(changes) => changes.poll(local)?.then(|| self.go_on(0)),
             Step::Expire(changes) => changes.poll(local)?.then(|| {

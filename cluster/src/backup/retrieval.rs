@@ -8,8 +8,8 @@ use super::{
 };
 use crate::{
     archive_ops::{
-        fetch::{self, Copies, Fetch},
         offer::Offer,
+        snapshot_fetch::{self, Copies, SnapshotFetch},
         store::Store,
     },
     storage::recording_log::layout::NO_SERVICE,
@@ -28,7 +28,7 @@ pub(super) struct Retrieval {
 }
 
 enum Step {
-    Parts(Box<Fetch>),
+    Parts(Box<SnapshotFetch>),
     Output(Box<OutputCopy>),
 }
 
@@ -40,7 +40,7 @@ impl Retrieval {
         store: &Store,
         ctx: &mut CopyContext<'_>,
     ) -> Result<Self, BackupError> {
-        let snapshot = fetch::Source::new(source.member.id, source.last_term.0, offer.at);
+        let snapshot = snapshot_fetch::Source::new(source.member.id, source.last_term.0, offer.at);
         let origin = ctx.contexts.origin(&source.member, ctx.archive.routes())?;
         let timeout_ns = ctx.contexts.backup.progress_timeout.0;
         let fetch = copies.fetch(snapshot, offer.parts.clone(), origin, timeout_ns, store);

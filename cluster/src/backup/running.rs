@@ -19,10 +19,10 @@ use super::{
 };
 use crate::{
     archive_ops::{
-        fetch::Copies,
         link::ArchiveLink,
         offer::Offer,
         retention::{Purged, Retention},
+        snapshot_fetch::Copies,
         store::{Lease, Store},
     },
     consensus::{election::Ticket, term_history::Change},
@@ -148,7 +148,7 @@ impl Backup {
         self.tidy();
         self.counters.set_state(self.state());
         self.schedule_wake(cycle);
-        Ok(work + mem::take(&mut self.output.work))
+        Ok(work)
     }
 
     /// Takes a queued recoverable error for reporting, and increments the error counter.

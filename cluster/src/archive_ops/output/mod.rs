@@ -3,17 +3,18 @@
 //! A node usually has one recording of a stream, and several while it lacks a part.
 //!
 //! ```text
-//!   any archive ──► Reader ──► Transfer: compares the hashes ──► Writer ──► the own archive
+//!   another archive ──► OutputFetch ──► an earlier recording ──► Join ──► the live recording
 //! ```
 #![expect(
     clippy::arithmetic_side_effects,
     reason = "the terms are buffer lengths, checked positions and times of the local clock"
 )]
 
+mod fetch;
+mod join;
 mod reader;
 mod recordings;
 mod remote;
-mod transfer;
 mod writer;
 
 use taranis_archive::client::ArchiveError;
@@ -23,10 +24,11 @@ use taranis_transport::{
 };
 
 pub(crate) use self::{
+    fetch::OutputFetch,
+    join::Join,
     reader::{Probe, Reader, Recording},
     recordings::{Base, BaseSearch, Change, Changes, Extent, Listing},
     remote::Remote,
-    transfer::{Goal, Transfer},
     writer::{Opening, Writer},
 };
 use super::{error::ArchiveOpError, link::ArchiveLink};
@@ -62,6 +64,8 @@ pub(crate) enum Failure {
     RecordingStopped(i64),
     #[error("the replay of recording {id} has stopped at position {position}")]
     ReplayStopped { id: i64, position: i64 },
+    #[error("the copy {0}")]
+    NotCopied(&'static str),
     #[error("a message ends at position {position}; expected {expected}")]
     Misplaced { position: i64, expected: i64 },
     /// The source contradicts itself, or the cursor that it should lead to.
@@ -77,9 +81,10 @@ impl From<ArchiveOpError> for Failure {
         match error {
             ArchiveOpError::Archive(error) => error.into(),
             ArchiveOpError::Channel(error) => error.into(),
-            ArchiveOpError::ArchiveGone
-            | ArchiveOpError::UnknownRecording { .. }
-            | ArchiveOpError::NotCopied { .. } => Self::Disconnected,
+            ArchiveOpError::NotCopied { what, .. } => Self::NotCopied(what),
+            ArchiveOpError::ArchiveGone | ArchiveOpError::UnknownRecording { .. } => {
+                Self::Disconnected
+            }
         }
     }
 }

@@ -5,11 +5,12 @@ use taranis_runtime::clock::Now;
 use taranis_transport::{client::Aeron, uri::ChannelUri};
 
 use super::{Extent, Failure, Listing, Recording};
-use crate::archive_ops::link::ArchiveLink;
+use crate::archive_ops::{link::ArchiveLink, replication::Origin};
 
 /// The session is closed when this value is dropped.
 #[derive(Debug)]
 pub(crate) struct Remote {
+    pub(crate) origin: Origin,
     connect: Connect,
     link: Option<ArchiveLink>,
     /// The channel on which the archive replays.
@@ -17,11 +18,14 @@ pub(crate) struct Remote {
 }
 
 impl Remote {
-    pub(crate) fn new(connect: Connect, channel: &str) -> Result<Box<Self>, Failure> {
+    pub(crate) fn new(connect: Connect, origin: Origin) -> Result<Box<Self>, Failure> {
+        let channel = origin.response_channel.as_ref();
+        let channel = ChannelUri::parse(channel.unwrap_or(&origin.replication_channel))?;
         Ok(Box::new(Self {
+            origin,
             connect,
             link: None,
-            channel: ChannelUri::parse(channel)?,
+            channel,
         }))
     }
 

@@ -3,9 +3,9 @@
 use super::RepairNeeds;
 use crate::{
     archive_ops::{
-        fetch::{Copies, Fetch, Source},
         offer::{BackupInfo, Offer},
         replication::Origin,
+        snapshot_fetch::{Copies, SnapshotFetch, Source},
     },
     consensus::{codecs::repair::SnapshotWanted, election::To},
     module::{
@@ -36,7 +36,7 @@ pub(super) struct SnapshotRepair {
     offered_ns: Option<i64>,
     started_ns: i64,
     copies: Copies,
-    fetch: Option<(At, Fetch)>,
+    fetch: Option<(At, SnapshotFetch)>,
 }
 
 impl SnapshotRepair {

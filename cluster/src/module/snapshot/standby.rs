@@ -7,8 +7,8 @@ use taranis_runtime::clock::Now;
 
 use crate::{
     archive_ops::{
-        fetch::{Copies, Fetch, Source},
         replication::Origin,
+        snapshot_fetch::{Copies, SnapshotFetch, Source},
     },
     module::{
         commands::node_control::NodeToggle,
@@ -37,7 +37,7 @@ struct StandbyFetch {
     /// the next is tried if that fails.
     sources: VecDeque<(String, SnapshotSet)>,
     copies: Copies,
-    attempt: Option<Fetch>,
+    attempt: Option<SnapshotFetch>,
     /// Whether a snapshot has been copied completely and its recording log entries are being
     /// written.
     is_named: bool,

@@ -8,15 +8,17 @@ use std::mem;
 
 use taranis_archive::client::ArchiveContext;
 use taranis_runtime::{clock::Now, config::Nanos, retry_backoff::RetryBackoff};
+use taranis_transport::uri::ChannelUri;
 
 use crate::{
     archive_ops::{
         deletion::{Deletion, Reason},
         login::ArchiveLogin,
         output::{
-            Base, BaseSearch, Change, Changes, Extent, Failure, Listing, Local, Probe, Reader,
-            Recording, Remote, TIMEOUT_NS, Transfer, Writer,
+            Base, BaseSearch, Change, Changes, Extent, Failure, Join, Listing, Local, OutputFetch,
+            Probe, Reader, Recording, Remote, TIMEOUT_NS, Writer,
         },
+        replication::Origin,
     },
     consensus::output::{Cursor, Gap, OutputSource, OutputSourceQuery},
     service::module::ModuleProxy,
@@ -76,7 +78,7 @@ pub(super) struct Backfill {
     /// The source that is being tried, the module's answer, and the session with its archive.
     query: OutputSourceQuery,
     answer: Option<Source>,
-    remote: Option<(i32, Box<Remote>)>,
+    remote: Option<Box<Remote>>,
     backoff: RetryBackoff,
     /// The length that was missing when this round began.
     missing: i64,
@@ -98,9 +100,8 @@ enum Step {
     ListTheirs(Listing),
     /// Their recording is read up to the anchor.
     Check(Extent, Box<Probe>),
-    /// The gap is copied from their recording with this id.
-    Fetch(i64, Box<Transfer>),
-    Join(Box<Transfer>),
+    Fetch(Box<OutputFetch>),
+    Join(Box<Join>),
 }
 
 impl Backfill {
@@ -133,12 +134,12 @@ impl Backfill {
     /// there.
     #[inline]
     pub(super) fn holds(&self, tail_start: Cursor) -> bool {
-        matches!(&self.step, Step::Join(it) if it.has_offered(tail_start.into()))
+        matches!(&self.step, Step::Join(it) if it.has_offered(tail_start))
     }
 
     pub(super) fn gap(&self) -> Gap {
         let fetched = match &self.step {
-            Step::Fetch(_, transfer) => transfer.position() - transfer.start,
+            Step::Fetch(fetch) => fetch.fetched(),
             _ => 0,
         };
         let missing = (self.missing - fetched).max(self.missing.min(1));
@@ -201,8 +202,8 @@ impl Backfill {
         let (mut work, mut joined, now_ns) = (0, None, local.now_ns);
         let mut step = mem::replace(&mut self.step, Step::Idle);
         let advanced = match &mut step {
-            Step::Fetch(id, transfer) => self.fetch(*id, transfer, local, needs, &mut work),
-            Step::Join(transfer) => join(transfer, local, needs, &mut work).map(|writer| {
+            Step::Fetch(fetch) => self.fetch(fetch, local, needs),
+            Step::Join(step) => join(step, local, needs, &mut work).map(|writer| {
                 joined = writer.zip(self.base.map(|it| it.extent));
                 joined.is_some().then(|| self.on_progress())
             }),
@@ -262,7 +263,7 @@ impl Backfill {
                 (self.base, self.query.index) = (base, 0);
                 match base {
                     Some(it) if it.cursor.hash == self.anchor.hash => {
-                        Step::Join(Transfer::new(base, live, 0, now_ns))
+                        Step::Join(Join::new(it, live.start, now_ns))
                     }
                     Some(it) if it.extent.end >= self.anchor.position => set_aside(it.extent.id),
                     _ if self.anchor.position <= needs.expired => self.end_round(now_ns),
@@ -314,14 +315,22 @@ impl Backfill {
             return Ok(self.end_round(local.now_ns));
         };
         let login = needs.login.with(ArchiveContext {
-            control_channel: source.control_channel,
+            control_channel: source.control_channel.clone(),
             control_stream_id: source.control_stream_id,
             control_response_channel: source.replay_channel.clone(),
             message_timeout: Nanos(ANSWER_NS),
             ..needs.login.context().clone()
         });
         let connect = login.connect(local.aeron, needs.now)?;
-        self.remote = Some((member_id, Remote::new(connect, &source.replay_channel)?));
+        let is_response = ChannelUri::parse(&source.replay_channel)?.has_control_mode_response();
+        let origin = Origin {
+            member_id,
+            control_channel: source.control_channel,
+            response_channel: is_response.then(|| source.replay_channel.clone()),
+            replication_channel: source.replay_channel,
+            login,
+        };
+        self.remote = Some(Remote::new(connect, origin)?);
         Ok(Step::ListTheirs(Listing::default()))
     }
 
@@ -332,7 +341,7 @@ impl Backfill {
         local: &Local<'_>,
         needs: &Needs<'_>,
     ) -> Result<Option<Step>, Failure> {
-        let (member_id, remote) = self.remote.as_mut().ok_or(Failure::Disconnected)?;
+        let remote = self.remote.as_mut().ok_or(Failure::Disconnected)?;
         let (Cursor { position, hash }, now_ns) = (self.anchor, local.now_ns);
         remote.poll(local.aeron, needs.now)?;
         Ok(match step {
@@ -351,14 +360,15 @@ impl Backfill {
                     }
                     Some(_) => {
                         let base = self.base.filter(|it| it.extent.end >= theirs.start);
-                        let transfer = Transfer::new(base, theirs, needs.expired, now_ns);
+                        let fetch =
+                            OutputFetch::new(base, theirs, [needs.expired, position], now_ns);
                         tracing::info!(
                             target: crate::NOTICE,
-                            "fetching the output stream from position {} to {position} from member \
-                             {member_id}",
-                            transfer.start
+                            "fetching the output stream from position {} to {position} from member {}",
+                            fetch.start,
+                            remote.origin.member_id
                         );
-                        Some(Step::Fetch(theirs.id, transfer))
+                        Some(Step::Fetch(fetch))
                     }
                 }
             }
@@ -368,19 +378,20 @@ impl Backfill {
 
     fn fetch(
         &mut self,
-        id: i64,
-        transfer: &mut Transfer,
+        fetch: &mut OutputFetch,
         local: &mut Local<'_>,
         needs: &Needs<'_>,
-        work: &mut usize,
     ) -> Result<Option<Step>, Failure> {
-        let (_, remote) = self.remote.as_mut().ok_or(Failure::Disconnected)?;
-        let goal = self.anchor.into();
-        if !transfer.has_offered(goal) {
-            remote.poll(local.aeron, needs.now)?;
-            *work += transfer.read(&mut remote.recording(local.aeron, id)?, goal, local.now_ns)?;
+        let remote = self.remote.as_mut().ok_or(Failure::Disconnected)?;
+        let polled = remote.poll(local.aeron, needs.now);
+        match polled.and_then(|_| fetch.poll(remote, local)) {
+            // The next attempt must find the new end of the own recording.
+            Err(failure) if fetch.fetched() > 0 => {
+                tracing::info!("the fetch of output is interrupted: {failure}");
+                Ok(Some(self.on_progress()))
+            }
+            is_complete => Ok(is_complete?.then(|| self.on_progress())),
         }
-        Ok(transfer.write(local, goal)?.map(|_| self.on_progress()))
     }
 
     /// Begins the next round at once.
@@ -397,7 +408,8 @@ impl Backfill {
     fn on_failure(&mut self, failure: &Failure, now_ns: i64) -> Step {
         match (failure, &self.remote) {
             (&Failure::OtherHistory(id), _) => set_aside(id),
-            (_, Some((member_id, _))) => {
+            (_, Some(remote)) => {
+                let member_id = remote.origin.member_id;
                 tracing::info!("cannot fetch output from member {member_id}: {failure}");
                 self.next_source()
             }
@@ -425,13 +437,12 @@ fn set_aside(id: i64) -> Step {
 
 /// Copies the live recording up to the tail.
 fn join(
-    transfer: &mut Transfer,
+    join: &mut Join,
     local: &mut Local<'_>,
     needs: &Needs<'_>,
     work: &mut usize,
 ) -> Result<Option<Writer>, Failure> {
-    let goal = needs.tail_start.into();
     let mut live = Recording::own(local.link, local.aeron, needs.live.id);
-    *work += transfer.read(&mut live, goal, local.now_ns)?;
-    transfer.write(local, goal)
+    *work += join.read(&mut live, needs.tail_start, local.now_ns)?;
+    join.write(local, needs.tail_start)
 }

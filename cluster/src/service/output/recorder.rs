@@ -172,8 +172,8 @@ impl Recorder {
         };
         let mut work = 0;
         if link.has_work() || link.is_stopping() {
-            work += link.poll(|error| tracing::warn!("output stream: {error}"))?;
             link.forget_signals();
+            work += link.poll(|error| tracing::warn!("output stream: {error}"))?;
         }
         let Stage::Recording(active) = &mut self.stage else {
             return Ok(work + self.advance(&parts, now.mono_ns)?);

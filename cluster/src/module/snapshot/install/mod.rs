@@ -20,9 +20,9 @@ pub(crate) use note::NoteFile;
 
 use crate::{
     archive_ops::{
-        fetch::{Copies, Fetch, Source},
         offer::{BackupInfo, Offer},
         replication::Origin,
+        snapshot_fetch::{Copies, SnapshotFetch, Source},
     },
     consensus::election::{Effect, Input, Outcome, Ticket, To},
     module::{
@@ -74,7 +74,7 @@ enum Step {
     /// Querying the leader. Holds the time and correlation id of the last query.
     Ask(i64, Option<i64>),
     /// Copying the snapshot's recordings, and then the log.
-    Copy(Offer, Box<Fetch>),
+    Copy(Offer, Box<SnapshotFetch>),
     /// Writing the recording log that lists the copies.
     Write,
     /// Deleting the replaced recordings, until this deadline.
@@ -318,7 +318,7 @@ impl SnapshotInstaller {
     fn advance_copy(
         &mut self,
         offer: &Offer,
-        fetch: &mut Fetch,
+        fetch: &mut SnapshotFetch,
         needs: &mut SnapshotInstallerNeeds<'_>,
     ) -> Result<bool, ModuleError> {
         let (store, counters, now_ns) =

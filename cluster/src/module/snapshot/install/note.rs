@@ -18,7 +18,7 @@ use taranis_runtime::io::Disk;
 
 use crate::{
     archive_ops::{
-        fetch::{Copies, Source},
+        snapshot_fetch::{Copies, Source},
         store::{Fingerprint, Store},
     },
     storage::{

@@ -175,6 +175,26 @@ fn a_fetch_resumes_after_a_kill_and_after_a_power_failure() {
 }
 
 #[test]
+fn a_fetch_goes_on_from_another_member_when_its_source_dies() {
+    let mut exchange = Exchange::start(|_| {});
+    exchange.trade(1_200, LONGEST);
+    exchange.purge_log(&ALL);
+    let (member, mut others) = exchange.follower();
+    others.sort_unstable();
+    exchange.stage.replace_disk(member);
+    exchange.await_that("it fetches", |it| (1..6 << 20).contains(&it.gap(member)[0]));
+    exchange.stage.kill(others[0]);
+    exchange.await_that("it has one recording", |it| {
+        let recordings = it.recordings(member, false);
+        assert!(recordings.len() <= 2, "it has begun again: {recordings:?}");
+        recordings == [(0, None)]
+    });
+    exchange.stage.start(others[0]);
+    exchange.stage.settle();
+    exchange.assert_whole_everywhere();
+}
+
+#[test]
 fn the_stream_is_fetched_over_the_response_endpoint_or_else_without_it() {
     for fate in [Fate::Pass, Fate::Lose] {
         let mut exchange = Exchange::start(|stage| {

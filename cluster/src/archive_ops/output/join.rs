@@ -1,34 +1,18 @@
-//! Copies a range of an output stream into the own archive. It stores a message only when the hash
-//! after it is confirmed, so a later transfer can resume from whatever it has stored.
+//! Appends the live recording of an output stream to the one before it, which then takes its place.
+//! It stores a message only when the hash after it is confirmed.
 
-use super::{Base, Extent, Failure, Local, Opening, Reader, Recording, TIMEOUT_NS, Writer};
-use crate::consensus::output::{Cursor, TERM_LENGTH};
+use super::{Base, Failure, Local, Opening, Reader, Recording, TIMEOUT_NS, Writer};
+use crate::consensus::output::Cursor;
 
 /// The length of the records after which one duty cycle stops reading.
 const BATCH_LENGTH: usize = 64 << 10;
 
-/// Where a transfer ends, and the hash there, if it is known.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Goal {
-    pub(crate) position: i64,
-    pub(crate) hash: Option<i64>,
-}
-
-impl From<Cursor> for Goal {
-    fn from(Cursor { position, hash }: Cursor) -> Self {
-        let hash = Some(hash);
-        Self { position, hash }
-    }
-}
-
 #[derive(Debug)]
-pub(crate) struct Transfer {
-    base: Option<Base>,
+pub(crate) struct Join {
+    base: Base,
     reader: Reader,
-    /// The position at which the first record is written.
-    pub(crate) start: i64,
     /// The cursor after the last record that was read, or else that of the base.
-    cursor: Option<Cursor>,
+    cursor: Cursor,
     /// The records that were read. Those before `offered` are stored, and those before `confirmed`
     /// may be.
     records: Vec<u8>,
@@ -41,17 +25,13 @@ pub(crate) struct Transfer {
     progress_ns: i64,
 }
 
-impl Transfer {
-    /// Extends `base`, which the source must continue. Without one, it begins a recording with the
-    /// source's first term that has not `expired`.
-    pub(crate) fn new(base: Option<Base>, source: &Extent, expired: i64, now_ns: i64) -> Box<Self> {
-        let first = source.start.max(expired & -TERM_LENGTH);
-        let start = base.map_or(first, |it| it.cursor.position);
+impl Join {
+    /// Extends `base`, which must lead to the first hash of the live recording.
+    pub(crate) fn new(base: Base, live_start: i64, now_ns: i64) -> Box<Self> {
         Box::new(Self {
             base,
-            reader: Reader::at(start.max(source.start), now_ns),
-            start,
-            cursor: base.map(|it| it.cursor),
+            reader: Reader::at(base.cursor.position.max(live_start), now_ns),
+            cursor: base.cursor,
             records: Vec::new(),
             offered: 0,
             confirmed: 0,
@@ -62,16 +42,11 @@ impl Transfer {
         })
     }
 
-    /// Returns the position after the last message that was read.
-    pub(crate) fn position(&self) -> i64 {
-        self.cursor.map_or(self.start, |it| it.position)
-    }
-
     /// Reads the next records, unless earlier ones wait. The goal may advance between calls.
     pub(crate) fn read(
         &mut self,
-        source: &mut Recording<'_>,
-        goal: Goal,
+        live: &mut Recording<'_>,
+        goal: Cursor,
         now_ns: i64,
     ) -> Result<usize, Failure> {
         if self.offered < self.confirmed {
@@ -82,37 +57,34 @@ impl Transfer {
         let (mut work, mut agrees) = (0, true);
         if !self.reader.has_reached(goal.position) {
             let reader = &mut self.reader;
-            work = reader.poll(source, goal.position, now_ns, |record, [position, end]| {
-                let hash = record.hash;
-                let before = *self.cursor.get_or_insert(Cursor { position, hash });
-                let after = before.after(record.message);
-                agrees = before.hash == hash && after.position == end;
+            work = reader.poll(live, goal.position, now_ns, |record, [_, end]| {
+                let after = self.cursor.after(record.message);
+                agrees = self.cursor.hash == record.hash && after.position == end;
                 if agrees {
-                    (self.cursor, self.confirmed) = (Some(after), self.records.len());
+                    (self.cursor, self.confirmed) = (after, self.records.len());
                     record.append_to(&mut self.records);
                 }
                 agrees && self.confirmed < BATCH_LENGTH
             })?;
         }
         if agrees && self.reader.has_reached(goal.position) {
-            let hashes = goal.hash.zip(self.cursor);
-            agrees = hashes.is_none_or(|(hash, cursor)| hash == cursor.hash);
+            agrees = goal.hash == self.cursor.hash;
             (self.confirmed, self.reached) = (self.records.len(), Some(goal.position));
         }
         if work > 0 {
             self.progress_ns = now_ns;
         }
-        match self.base {
-            _ if agrees => Ok(work),
-            Some(base) if self.position() == self.start => {
-                Err(Failure::OtherHistory(base.extent.id))
+        match agrees {
+            true => Ok(work),
+            false if self.cursor == self.base.cursor => {
+                Err(Failure::OtherHistory(self.base.extent.id))
             }
-            _ => Err(Failure::OtherHash(self.position())),
+            false => Err(Failure::OtherHash(self.cursor.position)),
         }
     }
 
     /// Returns whether everything before the goal has been handed to the archive.
-    pub(crate) fn has_offered(&self, goal: Goal) -> bool {
+    pub(crate) fn has_offered(&self, goal: Cursor) -> bool {
         self.reached == Some(goal.position) && self.offered == self.records.len()
     }
 
@@ -120,14 +92,14 @@ impl Transfer {
     pub(crate) fn write(
         &mut self,
         local: &mut Local<'_>,
-        goal: Goal,
+        goal: Cursor,
     ) -> Result<Option<Writer>, Failure> {
         if local.now_ns - self.progress_ns > TIMEOUT_NS {
             return Err(Failure::Timeout("the archive to record the copy"));
         }
         if self.writer.is_none() && (self.confirmed > 0 || self.reached.is_some()) {
-            let extended = self.base.as_ref().map(|it| &it.extent);
-            let begin = || Opening::new(extended, self.start, local.now_ns);
+            let Base { extent, cursor } = self.base;
+            let begin = || Opening::new(Some(&extent), cursor.position, local.now_ns);
             self.writer = self.opening.get_or_insert_with(begin).poll(local)?;
         }
         let Some(writer) = &mut self.writer else {
@@ -137,7 +109,8 @@ impl Transfer {
         self.opening = None;
         let records = self.records.get(self.offered..self.confirmed);
         self.offered += writer.offer(records.unwrap_or_default())?;
-        let is_done = writer.recorded(local.link)? >= self.position() && self.has_offered(goal);
+        let is_recorded = writer.recorded(local.link)? >= self.cursor.position;
+        let is_done = is_recorded && self.has_offered(goal);
         Ok(self.writer.take_if(|_| is_done))
     }
 }
