@@ -38,6 +38,17 @@ impl Frames<'_> {
         self.position + (pairs.take_while(|(own, other)| own == other).count() * UNIT) as i64
     }
 
+    /// Returns whether another copy of this part has the same frame header at `position`, and the same
+    /// start of the entry, which names its leadership term.
+    pub(super) fn has_same_entry_at(&self, position: i64, bytes: &[u8]) -> bool {
+        let other = Frames { bytes, ..*self };
+        let skipped = (position - self.position) as usize / UNIT;
+        let pairs = self.common_units().zip(other.common_units()).skip(skipped);
+        // Zeros follow the header of a padding frame.
+        let is_same = |(own, other): &(Unit, Unit)| own == other && *own != [0; UNIT];
+        pairs.take(2).filter(is_same).count() == 2
+    }
+
     /// Returns the end of this part's first frame, if the other copy's first frame ends elsewhere.
     pub(super) fn misframed_end(&self, bytes: &[u8]) -> Option<i64> {
         let [own, other] =

@@ -285,10 +285,10 @@ impl TailCheck {
         }
         // Recovery has found the log's end by following the frames, so the last one may be too long or
         // too short. The term history is unchecked, so where a term's first event differs, the own log
-        // may not have that term at all.
+        // may not have that term at all, unless the next entry is the same.
         let base = needs.term_before(position + 1)?.base;
         let cut = if position < base + EVENT_LENGTH {
-            Some(base)
+            Some(base).filter(|_| !own.has_same_entry_at(base + EVENT_LENGTH, &answer.bytes))
         } else {
             let end = own.misframed_end(&answer.bytes);
             (end >= Some(needs.election.append().position())).then_some(position)

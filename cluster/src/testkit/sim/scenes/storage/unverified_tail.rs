@@ -203,7 +203,7 @@ fn a_member_whose_end_is_hidden_by_damage_elects_no_shorter_log() {
 
 #[test]
 fn a_member_with_the_only_copy_of_later_entries_does_not_truncate_at_earlier_damage() {
-    for is_in_first_event in [false, true] {
+    for (is_in_first_event, is_in_next_entry) in [(false, false), (true, false), (true, true)] {
         let mut scene = scene_with(sync);
         let (wiped, [damaged, lagging]) = (scene.leader, scene.followers);
         let shared = 0..scene.log_end(wiped);
@@ -216,6 +216,9 @@ fn a_member_with_the_only_copy_of_later_entries_does_not_truncate_at_earlier_dam
         let frames = frames(&scene, damaged, &shared);
         if is_in_first_event {
             scene.damage_log(damaged, 50, GARBAGE);
+            if is_in_next_entry {
+                scene.damage_log(damaged, frames[1].0 + 41, GARBAGE);
+            }
         } else {
             let [.., (position, _), _, (next, _)] = frames[..] else {
                 panic!("{frames:?}");
@@ -224,7 +227,7 @@ fn a_member_with_the_only_copy_of_later_entries_does_not_truncate_at_earlier_dam
             scene.damage_log(damaged, position, FileDamage::Bytes(&length));
         }
         ALL.into_iter().for_each(|it| scene.stage.start(it));
-        if is_in_first_event {
+        if is_in_next_entry {
             scene.pass(11);
             assert_eq!(scene.stage.cluster.observer.leader(), None);
             assert_eq!(self::frames(&scene, damaged, &tail), before);
@@ -232,4 +235,19 @@ fn a_member_with_the_only_copy_of_later_entries_does_not_truncate_at_earlier_dam
             wait_for_all_messages(&mut scene, &ALL);
         }
     }
+}
+
+/// The other member is as long and has the first event, but not what follows it.
+#[test]
+fn damage_in_a_terms_first_event_does_not_cost_the_only_sound_copy_of_later_entries() {
+    let mut scene = scene_with(sync);
+    let (keeper, [damaged, lagging]) = (scene.leader, scene.followers);
+    scene.stage.terminate(lagging);
+    let tail = append_tail(&mut scene);
+    scene.stage.terminate(keeper);
+    lose_checksums(&mut scene, damaged, &(0..tail.end));
+    scene.damage_log(damaged, 50, GARBAGE);
+    damage_payload(&mut scene, keeper, &tail, 3);
+    ALL.into_iter().for_each(|it| scene.stage.start(it));
+    scene.assert_healed();
 }
