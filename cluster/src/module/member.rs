@@ -251,9 +251,13 @@ impl RunningMember {
             while self.all.files.next_done().is_some() {}
         } else {
             self.take_written();
-            self.poll_members()?;
+            if is_audit || self.all.peers.has_work() {
+                self.poll_members()?;
+            }
             let all = &mut self.all;
-            self.work += all.services.poll(&mut all.requests, &mut all.faults);
+            if is_audit || all.services.has_work() {
+                self.work += all.services.poll(&mut all.requests, &mut all.faults);
+            }
             let is_due = self.all.election.is_due(self.all.now.mono_ns);
             self.tick(is_due || is_audit);
         }
