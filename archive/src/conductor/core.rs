@@ -200,7 +200,10 @@ impl ConductorState {
         work += recordings.turn_recorders(services, cycle);
         work += self.replications.turn(services, recordings, segments);
         work += recordings.end_finished(services, segments);
-        for (id, position) in replays.damage().chain(segments.take_damage()) {
+        for (id, position) in replays
+            .take_damage(cycle.now.mono_ns)
+            .chain(segments.take_damage())
+        {
             self.inspector
                 .iter_mut()
                 .for_each(|it| it.suspect(id, position));

@@ -117,8 +117,23 @@ impl SectorReader {
 
     /// Advances the read. A missing file or a failed read is no error, but shows in the verdicts.
     pub(crate) fn poll(&mut self, cycle: &mut Cycle<'_>) -> Poll<Result<(), IoFailure>> {
-        ready!(self.sums.poll(self.is_direct, cycle))?;
+        ready!(self.poll_entries(cycle))?;
         self.data.poll(self.is_direct, cycle)
+    }
+
+    pub(crate) const fn capacity(&self) -> i64 {
+        self.data.bytes.len() as i64 - 2 * PAGE
+    }
+
+    /// Reads only the entries. [`Self::poll`] can still add the data.
+    pub(crate) fn poll_entries(&mut self, cycle: &mut Cycle<'_>) -> Poll<Result<(), IoFailure>> {
+        self.sums.poll(self.is_direct, cycle)
+    }
+
+    /// Reads the same range again, after a write that may have created the files.
+    pub(crate) fn repeat(&mut self) {
+        (self.sums.is_missing, self.data.is_missing) = (false, false);
+        self.begin(self.range());
     }
 
     pub(crate) const fn is_waiting(&self) -> bool {

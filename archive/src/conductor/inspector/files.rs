@@ -100,9 +100,25 @@ impl Files<'_> {
 
     /// Describes what a recording has of a range.
     pub(super) fn damage(&self, recording_id: i64, range: Range<i64>) -> Option<Damage> {
-        let extent = self.extent(recording_id)?;
-        let (range, checksum) = (extent.clip(range)?, self.context.replay_checksum);
-        Some(describe_range(extent.recording, range, checksum))
+        self.describe([(recording_id, range)]).next()
+    }
+
+    /// Describes what the recordings have of these ranges. It parses each recording's channel only once.
+    pub(super) fn describe(
+        &self,
+        ranges: impl IntoIterator<Item = (i64, Range<i64>)>,
+    ) -> impl Iterator<Item = Damage> {
+        let mut last: Option<(Extent<'_>, Damage)> = None;
+        ranges.into_iter().filter_map(move |(id, range)| {
+            if last.as_ref().is_none_or(|it| it.1.recording_id != id) {
+                let extent = self.extent(id)?;
+                let damage = describe_range(extent.recording, 0..0, self.context.replay_checksum);
+                last = Some((extent, damage));
+            }
+            let (extent, damage) = last.as_ref()?;
+            let range = extent.clip(range)?;
+            Some(Damage { range, ..*damage })
+        })
     }
 }
 
@@ -122,7 +138,7 @@ pub(crate) fn describe_range(
 }
 
 impl Extent<'_> {
-    fn clip(&self, range: Range<i64>) -> Option<Range<i64>> {
+    pub(super) fn clip(&self, range: Range<i64>) -> Option<Range<i64>> {
         Some(range.start.max(self.range.start)..range.end.min(self.range.end))
             .filter(|it| !it.is_empty())
     }

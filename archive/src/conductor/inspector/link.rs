@@ -37,7 +37,7 @@ pub struct RecoveredEnd {
     pub unverified: Option<Damage>,
 }
 
-/// A request to the archive. Its range lies within one aligned block of 64 KiB.
+/// A request to the archive. Except for a `Write`, its range lies within one aligned block of 64 KiB.
 #[derive(Debug)]
 pub enum Request {
     /// Reads a range for another copy. The archive answers with [`Report::Read`].
@@ -102,6 +102,11 @@ impl<S, R> End<S, R> {
     /// Returns whether the other end exists and takes messages.
     pub(crate) fn is_open(&self) -> bool {
         !self.2.is_alone() && !self.0.is_full()
+    }
+
+    /// Returns the number of sent messages that the other end has not taken.
+    pub fn backlog(&self) -> usize {
+        self.0.len()
     }
 
     /// Returns whether a message has arrived.

@@ -64,6 +64,8 @@ pub(crate) struct Inspector {
     job: Option<Job>,
     /// The scrub's reader between two of its reads.
     spare: Option<SectorReader>,
+    /// The reader of a job that has just ended. Only one that begins in the next turn may take it.
+    last: Option<SectorReader>,
     retry_ns: i64,
     recheck_ns: i64,
     /// The recording id and position from which the next recheck looks for damage.
@@ -87,6 +89,8 @@ enum Purpose {
     Repair(Damage, Vec<u8>),
     /// Verifies the result of a repair.
     Repaired,
+    /// Verifies a range that may not be replaced now.
+    Unwritable,
 }
 
 struct Job {
@@ -106,6 +110,7 @@ impl Inspector {
             queue: VecDeque::new(),
             job: None,
             spare: None,
+            last: None,
             retry_ns: 0,
             recheck_ns: i64::MAX,
             recheck_from: (0, 0),
@@ -158,15 +163,11 @@ impl Inspector {
         }) {
             self.close_spare(cycle.files);
         }
-        work += usize::from(
-            self.reported
-                .iter()
-                .any(|it| files.damage(it.recording_id, it.range.clone()).as_ref() != Some(it))
-                && self.link.is_open()
-                && self.queue.is_empty(),
-        );
         if self.job.is_none() {
             work += self.begin(files, cycle);
+            if let Some(mut reader) = self.last.take() {
+                reader.close(cycle.files);
+            }
         }
         if let Some(Poll::Ready(result)) = self.job.as_mut().map(|job| job.poll(files, cycle))
             && let Some(mut job) = self.job.take()
@@ -190,12 +191,22 @@ impl Inspector {
                 {
                     self.spare = Some(job.reader)
                 }
+                Purpose::Confirm | Purpose::Repaired | Purpose::Serve { .. } if result.is_ok() => {
+                    self.last = Some(job.reader);
+                }
                 _ => job.reader.close(cycle.files),
             }
             work += 1;
         }
-        if work > 0 {
-            self.publish(files, cycle.now.mono_ns);
+        // Both steps take time for each damaged range, so they wait for the end of the repairs.
+        if self.job.is_none() && !self.queue.front().is_some_and(Task::is_repair) {
+            let may_report = self.link.is_open() && self.queue.is_empty();
+            let ranges = (self.reported.iter()).map(|it| (it.recording_id, it.range.clone()));
+            let is_outdated = || files.describe(ranges).ne(self.reported.iter().cloned());
+            work += usize::from(!self.reported.is_empty() && may_report && is_outdated());
+            if work > 0 {
+                self.publish(files, cycle.now.mono_ns);
+            }
         }
         self.counters.show();
         work
@@ -238,10 +249,15 @@ impl Inspector {
             self.close_spare(cycle.files);
             spare.unwrap_or_else(|| SectorReader::new(directory, segment, CHUNK).direct())
         } else {
-            SectorReader::new(directory, segment, range.end - range.start)
+            let length = range.end - range.start;
+            let last = (self.last).take_if(|it| it.segment() == segment && it.capacity() >= length);
+            last.unwrap_or_else(|| SectorReader::new(directory, segment, length))
         };
         reader.need_sums(files.catalog.needs_sums(id));
-        reader.follow(range, extent.range.end);
+        match task.purpose {
+            Purpose::Scrub => reader.follow(range, extent.range.end),
+            _ => reader.begin(range),
+        }
         self.job = Some(Job {
             reader,
             purpose: task.purpose,
@@ -277,14 +293,8 @@ impl Inspector {
                 (recording_id, range, Purpose::Serve { token })
             }
             Some(Request::Write(damage, bytes)) => {
-                let (id, range) = (damage.recording_id, damage.range.clone());
-                let run = self.damage.run_at(id, range.start);
-                if run.is_none_or(|run| run.end < range.end)
-                    || range.end - range.start != bytes.len() as i64
-                {
-                    return true;
-                }
-                (id, range, Purpose::Repair(damage, bytes))
+                self.queue_repair(&damage, &bytes, files);
+                return true;
             }
             Some(Request::Replace(part, bytes)) => {
                 let (id, range) = (part.recording_id, part.range.clone());
@@ -342,6 +352,31 @@ impl Inspector {
         true
     }
 
+    /// Queues the jobs that replace the parts of a range that are still damaged.
+    fn queue_repair(&mut self, damage: &Damage, bytes: &[u8], files: &Files<'_>) {
+        let (recording_id, Range { start, end }) = (damage.recording_id, damage.range.clone());
+        let extent = files.extent(recording_id);
+        let Some(extent) = extent.filter(|_| end - start == bytes.len() as i64) else {
+            return;
+        };
+        for (_, run) in self.damage.iter().filter(|it| it.0 == recording_id) {
+            let mut rest = run.start.max(start)..run.end.min(end);
+            while let Some(range) = extent.first_chunk(rest.clone()) {
+                rest.start = range.end;
+                let part = &bytes[(range.start - start) as usize..(range.end - start) as usize];
+                let damage = Damage {
+                    range: range.clone(),
+                    ..*damage
+                };
+                self.queue.push_back(Task {
+                    recording_id,
+                    range,
+                    purpose: Purpose::Repair(damage, part.to_vec()),
+                });
+            }
+        }
+    }
+
     /// Takes the verdicts of a job.
     fn conclude(&mut self, job: &Job, files: &Files<'_>, health: &mut Health) {
         let (reader, directory) = (&job.reader, &files.context.dir);
@@ -383,13 +418,17 @@ impl Inspector {
                 });
             }
         }
+        // A replay would reveal a long range only piece by piece, after each repair.
+        if matches!(job.purpose, Purpose::Confirm) && !found.is_empty() {
+            self.suspect(recording_id, reader.range().end);
+        }
         for (_, run) in found.iter() {
             // A sector is found only once, so the log's limit on similar messages is not needed.
             let text = sums::describe(directory, segment, &run);
             tracing::warn!("{text}");
             health.count_error(&text);
         }
-        // A long range is repaired page by page, and is logged at its end.
+        // A long range is repaired piece by piece, and is logged at its end.
         for (_, run) in repaired
             .iter()
             .filter(|(id, run)| self.damage.run_at(*id, run.end).is_none())
@@ -418,21 +457,12 @@ impl Inspector {
 
     /// Forgets the damage in deleted data, and publishes the rest.
     fn publish(&mut self, files: &Files<'_>, now_ns: i64) {
-        let deleted = self
-            .damage
-            .retain(|id, run| Some(files.damage(id, run)?.range));
+        let deleted = self.damage.retain(|id, run| files.extent(id)?.clip(run));
         *self.counters.value(IntegrityCounter::RepairedBytes) += deleted;
         *self.counters.value(IntegrityCounter::DamagedBytes) = self.damage.length();
-        let all: Vec<_> = self
-            .damage
-            .iter()
-            .filter_map(|(id, run)| files.damage(id, run))
-            .collect();
+        let all: Vec<_> = files.describe(self.damage.iter()).collect();
         // Damage that is about to be repaired locally needs no other copy.
-        let queued = self.queue.iter().map(|it| &it.purpose);
-        let is_final = !queued
-            .chain(self.job.as_ref().map(|it| &it.purpose))
-            .any(|it| matches!(it, Purpose::Repair(..) | Purpose::Repaired));
+        let is_final = !self.queue.iter().any(Task::is_repair);
         if is_final && all != self.reported && self.link.send(Report::Damage(all.clone())) {
             self.reported = all;
         }
@@ -445,25 +475,28 @@ impl Inspector {
     }
 }
 
+impl Task {
+    const fn is_repair(&self) -> bool {
+        matches!(self.purpose, Purpose::Repair(..))
+    }
+}
+
 impl Job {
     fn poll(&mut self, files: &Files<'_>, cycle: &mut Cycle<'_>) -> Poll<Result<(), IoFailure>> {
         let directory = &files.context.dir;
-        ready!(self.reader.poll(cycle))?;
-        if let Purpose::Repair(damage, bytes) = &self.purpose
-            && let Some(extent) = files.extent(damage.recording_id)
-            && files.is_writable(damage)
-        {
-            self.patch = Some(Patch::new(directory, &extent, &self.reader, bytes));
-            self.purpose = Purpose::Repaired;
+        ready!(self.reader.poll_entries(cycle))?;
+        if let Purpose::Repair(damage, bytes) = &self.purpose {
+            let extent = files.extent(damage.recording_id);
+            let extent = extent.filter(|_| files.is_writable(damage));
+            self.patch = extent.map(|it| Patch::new(directory, &it, &self.reader, bytes));
+            self.purpose = match self.patch {
+                Some(_) => Purpose::Repaired,
+                None => Purpose::Unwritable,
+            };
         }
         if let Some(patch) = &mut self.patch {
             ready!(patch.poll(cycle))?;
-            // The patch may have created the files, so they are opened again.
-            let range = self.reader.range();
-            self.reader.close(cycle.files);
-            self.reader =
-                SectorReader::new(directory, self.reader.segment(), range.end - range.start);
-            self.reader.begin(range);
+            self.reader.repeat();
             self.patch = None;
         }
         self.reader.poll(cycle)

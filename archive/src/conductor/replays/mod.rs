@@ -26,6 +26,9 @@ use crate::{
 };
 use params::ReplayParams;
 
+/// The interval at which the damage that a replay waits at is passed on again.
+const SUSPICION_INTERVAL_NS: i64 = 100_000_000;
+
 /// The replays, and the replayer that runs them.
 pub(crate) struct Replays {
     replays: Vec<Replay>,
@@ -41,6 +44,8 @@ struct Replay {
     id: i64,
     recording: Recording,
     words: ReplayAtomics,
+    /// The position of the damage that was last passed on, and when it is passed on again.
+    suspected: (i64, i64),
     client_request: ClientRequest,
     stream: (String, i32),
     preparing: Option<Preparing>,
@@ -64,6 +69,7 @@ impl Replay {
             id: -1,
             recording,
             words: ReplayAtomics::new(settings.position),
+            suspected: (-1, 0),
             client_request,
             stream: (settings.channel.clone(), settings.stream_id),
             preparing: Some(preparing),
@@ -256,11 +262,16 @@ impl Replays {
         }
     }
 
-    /// Returns the recording ids and positions of the damage that replays have met.
-    pub(super) fn damage(&self) -> impl Iterator<Item = (i64, i64)> {
-        self.replays
-            .iter()
-            .filter_map(|one| Some((one.recording.id, one.words.damage()?)))
+    /// Returns the recording ids and positions of the damage that replays have met. A replay shows its
+    /// damage until it reads again, even if that is repaired, so a position is repeated only rarely.
+    pub(super) fn take_damage(&mut self, now_ns: i64) -> impl Iterator<Item = (i64, i64)> {
+        self.replays.iter_mut().filter_map(move |one| {
+            let position = one.words.damage()?;
+            (position != one.suspected.0 || now_ns >= one.suspected.1).then(|| {
+                one.suspected = (position, now_ns + SUSPICION_INTERVAL_NS);
+                (one.recording.id, position)
+            })
+        })
     }
 
     pub(super) fn abort_of(&self, recording_id: i64) {

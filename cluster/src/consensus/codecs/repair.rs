@@ -8,7 +8,7 @@ use super::CLUSTER;
 sbe::messages! {
     schema CLUSTER;
 
-    /// A request for up to four pages of the log. Release `957d1fb2` supplies nothing for more than one.
+    /// A request for up to 64 KiB of the log. Release `957d1fb2` supplies nothing for more than a page.
     LogQuery = 1050, block 20 {
         position: i64,
         length: i32,

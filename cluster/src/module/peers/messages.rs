@@ -17,7 +17,7 @@ use crate::{
         commands::{activation::VersionsMessage, termination::TerminationMessage},
         events::Event,
         membership::{change_requests::Request, roster::RosterEvent},
-        repair::{OutputMessage, TailMessage},
+        repair::{OutputMessage, Supplied, TailMessage},
         services::history::HistoryMessage,
     },
 };
@@ -125,7 +125,7 @@ pub(super) fn roster_event(
 }
 
 /// Converts a message for the components.
-pub(super) fn event_of(message: PeerMessage<'_>) -> Option<Event> {
+pub(super) fn event_of(message: PeerMessage<'_>, sender: Option<i32>) -> Option<Event> {
     use {PeerMessage as M, TerminationMessage as T};
     Some(match message {
         M::TerminationPosition(wanted) => Event::Termination(T::Wanted(wanted)),
@@ -145,7 +145,7 @@ pub(super) fn event_of(message: PeerMessage<'_>) -> Option<Event> {
         M::Echo(it) => Event::Read(ReadMessage::Echo(it)),
         M::Grant(it) => Event::Read(ReadMessage::Grant(it)),
         M::LogQuery(query) => Event::LogQuery(query),
-        M::LogBytes(bytes) => Event::LogBytes(bytes.into()),
+        M::LogBytes(bytes) => Event::LogBytes(Supplied::new(bytes, sender)),
         M::TailQuery(query) => Event::Tail(TailMessage::Query(query)),
         M::TailAnswer(answer) => Event::Tail(TailMessage::of(&answer)?),
         M::OutputQuery(query) => Event::OutputRepair(OutputMessage::Query(query)),

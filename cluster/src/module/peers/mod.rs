@@ -262,6 +262,15 @@ impl Peers {
         })
     }
 
+    /// Returns the least term length of the streams to the other nodes, or 0 if there is none.
+    pub(crate) fn term_length(&self) -> i64 {
+        let lengths = self.peers.iter().filter_map(|peer| match &peer.link {
+            Link::There(publication) => Some(publication.shape().term_length()),
+            Link::None(_) | Link::Adding { .. } => None,
+        });
+        lengths.min().map_or(0, i64::from)
+    }
+
     /// Returns a number that changes whenever a member's machine refuses a datagram.
     #[inline]
     pub(super) fn refusals(&self, member: i32) -> Option<i32> {
@@ -324,7 +333,9 @@ impl Peers {
             match decoded {
                 Ok(message) => match from_member(&message, stamp) {
                     Some(for_election) => self.received.push_back(for_election),
-                    None => self.events.extend(event_of(message)),
+                    None => self
+                        .events
+                        .extend(event_of(message, trailer.map(|it| it.member_id))),
                 },
                 Err(malformed) => faults.report(ModuleError::Malformed {
                     stream: "consensus stream",

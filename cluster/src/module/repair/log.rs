@@ -14,13 +14,15 @@ use crate::{
     module::monitoring::alarm::STALL_NS,
 };
 
-/// The most bytes of a query. Its answers fill at most half the window of a consensus stream.
-const QUERY_MAX: i64 = 4 * PAGE;
-/// The most bytes of one repair, which syncs its writes. Every segment consists of such blocks.
+/// The most bytes of one query. Every segment consists of such blocks.
 pub(super) const BLOCK: i64 = 16 * PAGE;
+/// The most bytes that a member is asked for in advance, and of one write, which is synced.
+const BATCH: i64 = 4 * BLOCK;
+/// The number of waiting requests to the archive from which nothing more is asked for.
+const BACKLOG_MAX: usize = 8;
 
 /// Both sides of the repair of logs.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct LogRepair {
     pub(super) damage: DamagedRanges,
     /// When a member last said that it has a leader.
@@ -28,26 +30,19 @@ pub(super) struct LogRepair {
     /// Counts the elections. A read from before one may be of data that has been truncated.
     epoch: i32,
     fetched: Option<Fetched>,
+    /// The member that has just answered a query in full, and that query's unit.
+    supplier: Option<(i32, i64)>,
+    /// The position up to which the log has been asked for.
+    asked: i64,
 }
 
-/// Verified bytes that wait for the rest of their block.
+/// Verified bytes that wait for the rest of their batch.
 #[derive(Debug)]
 struct Fetched {
     damage: Damage,
     bytes: Vec<u8>,
     /// When they are written even if no more have come.
     due_ns: i64,
-}
-
-impl Default for LogRepair {
-    fn default() -> Self {
-        Self {
-            damage: DamagedRanges::in_units_of(QUERY_MAX),
-            leader_ns: None,
-            epoch: 0,
-            fetched: None,
-        }
-    }
 }
 
 impl LogRepair {
@@ -60,21 +55,47 @@ impl LogRepair {
         self.epoch = self.epoch.wrapping_add(1);
     }
 
-    /// Asks all members for the next damaged range, if that is due.
+    /// Asks for the next damaged range, if that is due. A member that has supplied the last one is
+    /// asked alone, and also for those that follow, so that a long range does not wait for round trips.
     pub(super) fn query(&mut self, needs: &mut RepairNeeds<'_>) {
-        if (self.fetched.as_ref()).is_some_and(|it| needs.now.mono_ns >= it.due_ns) {
+        let (now_ns, window) = (needs.now.mono_ns, window(needs));
+        if (self.fetched.as_ref()).is_some_and(|it| now_ns >= it.due_ns) {
             self.write(needs);
         }
-        let Some(Damage { range, format, .. }) = self.damage.next_query(needs.now.mono_ns) else {
+        let link = needs.repair_start.link.as_ref();
+        let is_disk_behind = link.is_some_and(|it| it.backlog() >= BACKLOG_MAX);
+        if is_disk_behind && self.damage.has_passed(self.asked - 1) {
+            return;
+        }
+        let supplier = self.supplier.take();
+        let Some(Damage { range, format, .. }) = self.damage.next_query(window.min(BLOCK), now_ns)
+        else {
             return;
         };
-        let query = LogQuery {
-            position: range.start,
-            length: (range.end - range.start) as i32,
-            format,
-            member_id: needs.own.id,
+        let mut ask = |to, position: i64, end: i64| {
+            let query = LogQuery {
+                position,
+                length: (end - position) as i32,
+                format,
+                member_id: needs.own.id,
+            };
+            needs.outbox.send(to, &query);
+            end
         };
-        needs.outbox.send(To::All, &query);
+        let Some((member, unit)) = supplier else {
+            self.asked = ask(To::All, range.start, range.end);
+            return;
+        };
+        let damage_end = self.damage.end_at(range.start).unwrap_or(range.end);
+        let ahead = match is_disk_behind {
+            true => range.end,
+            false => (range.start & -unit) + window.min(4 * unit),
+        };
+        self.asked = self.asked.max(range.start);
+        while self.asked < damage_end.min(ahead) {
+            let end = damage_end.min((self.asked & -unit) + unit);
+            self.asked = ask(To::Member(member), self.asked, end);
+        }
     }
 
     /// Has the archive write a member's bytes, if they belong to this log and are still needed.
@@ -91,14 +112,14 @@ impl LogRepair {
                 |(own, other)| own == other,
             )
         {
-            self.collect(damage, &supplied.bytes, needs);
+            self.collect(damage, supplied, needs);
             self.query(needs);
         }
     }
 
-    /// Adds bytes to the block that is being fetched, and has it written once it is complete.
-    fn collect(&mut self, damage: Damage, bytes: &[u8], needs: &RepairNeeds<'_>) {
-        let (range, now_ns) = (damage.range.clone(), needs.now.mono_ns);
+    /// Adds bytes to the batch that is being fetched, and has it written once it is complete.
+    fn collect(&mut self, damage: Damage, supplied: &Supplied, needs: &RepairNeeds<'_>) {
+        let (range, bytes, now_ns) = (damage.range.clone(), &supplied.bytes, needs.now.mono_ns);
         let due_ns = now_ns + INTERVAL_NS;
         match &mut self.fetched {
             Some(it) if it.damage.range.end == range.start => {
@@ -110,7 +131,7 @@ impl LogRepair {
             Some(it) if it.damage.range.contains(&range.start) => return,
             _ => {
                 self.write(needs);
-                let bytes = bytes.to_vec();
+                let bytes = bytes.clone();
                 self.fetched = Some(Fetched {
                     damage,
                     bytes,
@@ -118,7 +139,9 @@ impl LogRepair {
                 });
             }
         }
-        if !self.damage.on_fetched(range.end, now_ns) || range.end % BLOCK == 0 {
+        let unit = self.damage.on_fetched(range.end, now_ns);
+        self.supplier = supplied.member_id.zip(unit);
+        if self.damage.end_at(range.end).is_none() || range.end % BATCH == 0 {
             self.write(needs);
         }
     }
@@ -139,7 +162,7 @@ impl LogRepair {
         let verified = verified & -SECTOR;
         let is_valid = (0..needs.election.append().position().min(verified))
             .contains(&query.position)
-            && (1..=QUERY_MAX).contains(&query.length.into());
+            && (1..=window(needs).min(BLOCK)).contains(&query.length.into());
         let (Some(link), Some(recording_id), true) =
             (&needs.repair_start.link, needs.recording.id(), is_valid)
         else {
@@ -189,4 +212,9 @@ impl LogRepair {
         };
         needs.outbox.send(To::Member(token as i32), &message);
     }
+}
+
+/// Returns the most bytes in flight. They fill at most half the window of a consensus stream.
+fn window(needs: &RepairNeeds<'_>) -> i64 {
+    (needs.peers.term_length() / 4).clamp(4 * PAGE, BATCH)
 }

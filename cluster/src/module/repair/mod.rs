@@ -110,6 +110,8 @@ impl RepairStart {
 /// An owned copy of a [`LogBytes`] message.
 #[derive(Debug)]
 pub(crate) struct Supplied {
+    /// The sender, if the message names it.
+    member_id: Option<i32>,
     position: i64,
     term: Option<Term>,
     is_committed: bool,
@@ -117,10 +119,11 @@ pub(crate) struct Supplied {
     bytes: Vec<u8>,
 }
 
-impl From<LogBytes<'_>> for Supplied {
-    fn from(message: LogBytes<'_>) -> Self {
+impl Supplied {
+    pub(crate) fn new(message: LogBytes<'_>, member_id: Option<i32>) -> Self {
         let (id, base) = (message.leadership_term_id, message.term_base_log_position);
         Self {
+            member_id,
             position: message.position,
             term: (id >= 0).then_some(Term { id, base }),
             is_committed: message.is_committed == 1,

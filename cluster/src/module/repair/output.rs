@@ -93,7 +93,7 @@ impl OutputRepair {
     /// Asks all members for the next damaged range of each stream, if that is due.
     pub(super) fn query(&mut self, needs: &mut RepairNeeds<'_>) {
         let due = self.streams.values_mut().filter_map(|ranges| {
-            let wanted = ranges.next_query(needs.now.mono_ns)?;
+            let wanted = ranges.next_query(PAGE, needs.now.mono_ns)?;
             Some((ranges.end_at(wanted.range.start)?, wanted))
         });
         for (damage_end, wanted) in due.collect::<Vec<_>>() {

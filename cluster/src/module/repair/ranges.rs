@@ -10,7 +10,7 @@ use crate::module::monitoring::alarm::STALL_NS;
 pub(super) const INTERVAL_NS: i64 = 50_000_000;
 
 /// The damaged ranges of one recording.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct DamagedRanges {
     damage: Vec<Damage>,
     /// When damage was first reported, or last shrank.
@@ -18,38 +18,16 @@ pub(super) struct DamagedRanges {
     query_due_ns: i64,
     /// The position from which the next query looks for damage.
     cursor: i64,
-    /// The unit of the first query for a position.
-    widest: i64,
-    /// The unit of the next query. It shrinks while nothing comes, because an earlier release supplies
-    /// only a page, and the other logs may continue in another term within one.
-    unit: i64,
+    /// The unit of the next query, unless it is the widest. It shrinks while nothing comes, because an
+    /// earlier release supplies only a page, and the other logs may continue in another term within one.
+    unit: Option<i64>,
     /// The end and the unit of the last query.
     queried: (i64, i64),
-    /// The positions that have been fetched in a row, up to the cursor.
+    /// The positions up to the cursor that have been fetched in a row, or are sound.
     passed: Range<i64>,
 }
 
-impl Default for DamagedRanges {
-    fn default() -> Self {
-        Self::in_units_of(PAGE)
-    }
-}
-
 impl DamagedRanges {
-    /// Creates an empty set whose queries have up to `widest` bytes, which is a power of two.
-    pub(super) const fn in_units_of(widest: i64) -> Self {
-        Self {
-            damage: Vec::new(),
-            progress_ns: 0,
-            query_due_ns: 0,
-            cursor: 0,
-            widest,
-            unit: widest,
-            queried: (0, widest),
-            passed: 0..0,
-        }
-    }
-
     pub(super) const fn is_empty(&self) -> bool {
         self.damage.is_empty()
     }
@@ -57,7 +35,11 @@ impl DamagedRanges {
     pub(super) fn set(&mut self, damage: Vec<Damage>, now_ns: i64) {
         let remains = |old: &Damage| damage.iter().any(|it| covers(it, &old.range));
         if self.is_empty() || !self.damage.iter().all(remains) {
-            (self.progress_ns, self.query_due_ns, self.unit) = (now_ns, now_ns, self.widest);
+            self.progress_ns = now_ns;
+            let goes_on = damage.iter().any(|it| it.range.contains(&self.cursor));
+            if !(goes_on && self.has_passed(self.cursor - 1)) {
+                (self.query_due_ns, self.unit) = (now_ns, None);
+            }
         }
         self.damage = damage;
     }
@@ -70,40 +52,45 @@ impl DamagedRanges {
             .collect()
     }
 
-    /// Returns the part to ask for, which lies within one unit, if a query is due.
-    pub(super) fn next_query(&mut self, now_ns: i64) -> Option<Damage> {
+    /// Returns the part to ask for, which lies within one unit, if a query is due. The first query
+    /// for a position has the unit `widest`, which is a power of two.
+    pub(super) fn next_query(&mut self, widest: i64, now_ns: i64) -> Option<Damage> {
         if self.damage.last()?.range.end <= self.cursor {
             (self.cursor, self.passed) = (0, 0..0);
         }
         let next = self.damage.iter().find(|it| it.range.end > self.cursor);
         let damage = next.filter(|_| now_ns >= self.query_due_ns)?;
         let position = damage.range.start.max(self.cursor);
+        if self.has_passed(self.cursor - 1) {
+            self.passed.end = position;
+        }
         let end_of = |unit: i64| (position & -unit) + unit;
-        let range = position..damage.range.end.min(end_of(self.unit));
-        (self.queried, self.query_due_ns) = ((range.end, self.unit), now_ns + INTERVAL_NS);
-        (self.cursor, self.unit) = match self.unit {
+        let unit = self.unit.unwrap_or(widest);
+        let range = position..damage.range.end.min(end_of(unit));
+        (self.queried, self.query_due_ns) = ((range.end, unit), now_ns + INTERVAL_NS);
+        (self.cursor, self.unit) = match unit {
             SECTOR => {
                 let end = (damage.range.end + SECTOR - 1) & -SECTOR;
-                (end.min(end_of(PAGE)), self.widest)
+                (end.min(end_of(PAGE)), None)
             }
-            _ if range.end > end_of(PAGE) => (position, PAGE),
-            _ => (position, SECTOR),
+            _ if range.end > end_of(PAGE) => (position, Some(PAGE)),
+            _ => (position, Some(SECTOR)),
         };
         Some(Damage { range, ..*damage })
     }
 
-    /// Notes that the data up to `end` has arrived. If that completes the last query, and the damage
-    /// goes on, the next query is due at once. Returns whether the damage goes on.
-    pub(super) fn on_fetched(&mut self, end: i64, now_ns: i64) -> bool {
-        let goes_on = self.damage.iter().any(|it| it.range.contains(&end));
-        if goes_on && end == self.queried.0 {
-            if self.passed.end != self.cursor {
-                self.passed.start = self.cursor;
-            }
-            self.passed.end = end;
-            (self.cursor, self.unit, self.query_due_ns) = (end, self.queried.1.max(PAGE), now_ns);
+    /// Notes that the data up to `end` has arrived. If that completes the last query, and more damage
+    /// follows, the next query is due at once, and this returns its unit.
+    pub(super) fn on_fetched(&mut self, end: i64, now_ns: i64) -> Option<i64> {
+        if end != self.queried.0 || self.damage.last()?.range.end <= end {
+            return None;
         }
-        goes_on
+        if self.passed.end != self.cursor {
+            self.passed.start = self.cursor;
+        }
+        (self.passed.end, self.cursor, self.query_due_ns) = (end, end, now_ns);
+        self.unit = Some(self.queried.1.max(PAGE));
+        self.unit
     }
 
     /// Returns the end of the damage that has this position.

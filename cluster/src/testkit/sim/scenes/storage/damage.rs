@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use taranis_archive::__private::IntegrityCounter::{DamagedBytes, FoundBytes, RepairedBytes};
 use taranis_runtime::{
     __private::FileDamage,
-    sim::{Act, DiskFaults},
+    sim::{Act, DiskFaults, Fate},
 };
 
 use super::torn_log::Checking;
@@ -234,6 +234,79 @@ fn a_missing_segment_and_unreadable_checksums_are_fetched_again() {
     scene.damage(member, &sums, 0, FileDamage::Unreadable);
     scene.stage.start(member);
     scene.assert_healed();
+}
+
+#[test]
+fn a_long_range_comes_from_one_member_and_from_another_once_that_one_fails() {
+    for kills_supplier in [false, true] {
+        let mut scene = Scene::new(150);
+        let [member, other] = scene.followers;
+        scene.stage.terminate(member);
+        let host = scene.stage.cluster.host(member);
+        for index in 0..8 {
+            let path = scene.log_file(member, index * SEGMENT);
+            let simulation = &mut scene.stage.cluster.simulation;
+            simulation.remove_file(host, &path).unwrap();
+        }
+        let sent = Shared::default();
+        let counted = sent.clone();
+        let simulation = &mut scene.stage.cluster.simulation;
+        simulation.set_wire(Some(Box::new(move |datagram| {
+            // Only the answers are this long.
+            counted.add(i64::from(datagram.bytes.len() > 1_000) * datagram.bytes.len() as i64);
+            Fate::Pass
+        })));
+        if kills_supplier {
+            scene.stage.kill(scene.leader);
+        }
+        scene.stage.start(member);
+        if kills_supplier {
+            scene.stage.until("it fetches", |_| sent.get() > SEGMENT);
+            scene.stage.kill(other);
+            assert!(sent.get() < 7 * SEGMENT);
+            scene.stage.start(scene.leader);
+            scene
+                .stage
+                .until("it goes on", |_| sent.get() > 8 * SEGMENT);
+            scene.stage.start(other);
+        }
+        scene.assert_healed();
+        assert!(
+            kills_supplier || sent.get() < 12 * SEGMENT,
+            "{}",
+            sent.get()
+        );
+    }
+}
+
+#[test]
+fn deleted_files_of_the_current_segment_are_fetched_again_once_it_is_full() {
+    for extensions in [&["rec"][..], &["sum"], &["rec", "sum"]] {
+        for is_leader in [false, true] {
+            let mut scene = Scene::new(3);
+            let member = [scene.followers[0], scene.leader][usize::from(is_leader)];
+            let (host, path) = (scene.stage.cluster.host(member), scene.log_file(member, 0));
+            for extension in extensions {
+                let (simulation, path) = (
+                    &mut scene.stage.cluster.simulation,
+                    path.with_extension(extension),
+                );
+                simulation.remove_file(host, &path).unwrap();
+            }
+            for messages in [2, 2, 20] {
+                scene.send(messages);
+                scene.scrub(member);
+            }
+            scene.assert_healed();
+            // The member now has the only copy.
+            ALL.into_iter().for_each(|it| scene.stage.terminate(it));
+            for other in ALL.into_iter().filter(|it| *it != member) {
+                scene.damage_log(other, 0, FileDamage::Bytes(&[7; SEGMENT as usize]));
+            }
+            ALL.into_iter().for_each(|it| scene.stage.start(it));
+            scene.assert_healed();
+        }
+    }
 }
 
 #[test]
