@@ -33,7 +33,7 @@ pub(super) struct LogRepair {
     /// The member that has just answered a query in full, and that query's unit.
     supplier: Option<(i32, i64)>,
     /// The position up to which the log has been asked for.
-    asked: i64,
+    requested: i64,
 }
 
 /// Verified bytes that wait for the rest of their batch.
@@ -64,7 +64,7 @@ impl LogRepair {
         }
         let link = needs.repair_start.link.as_ref();
         let is_disk_behind = link.is_some_and(|it| it.backlog() >= BACKLOG_MAX);
-        if is_disk_behind && self.damage.has_passed(self.asked - 1) {
+        if is_disk_behind && self.damage.has_passed(self.requested - 1) {
             return;
         }
         let supplier = self.supplier.take();
@@ -83,7 +83,7 @@ impl LogRepair {
             end
         };
         let Some((member, unit)) = supplier else {
-            self.asked = ask(To::All, range.start, range.end);
+            self.requested = ask(To::All, range.start, range.end);
             return;
         };
         let damage_end = self.damage.end_at(range.start).unwrap_or(range.end);
@@ -91,10 +91,10 @@ impl LogRepair {
             true => range.end,
             false => (range.start & -unit) + window.min(4 * unit),
         };
-        self.asked = self.asked.max(range.start);
-        while self.asked < damage_end.min(ahead) {
-            let end = damage_end.min((self.asked & -unit) + unit);
-            self.asked = ask(To::Member(member), self.asked, end);
+        self.requested = self.requested.max(range.start);
+        while self.requested < damage_end.min(ahead) {
+            let end = damage_end.min((self.requested & -unit) + unit);
+            self.requested = ask(To::Member(member), self.requested, end);
         }
     }
 
