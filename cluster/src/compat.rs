@@ -1,4 +1,5 @@
-//! The former names of released items, which keep older programs compiling.
+//! The former names of released items, and adapters for those that cannot grow, which keep older
+//! programs compiling.
 //!
 //! Each private module here is re-exported by the public module that it is named after. Enums,
 //! traits and tuple structs are re-exported rather than aliased, because a type alias cannot stand
@@ -55,11 +56,96 @@ pub(crate) mod command_line {
 }
 
 pub(crate) mod election {
+    use crate::consensus::{
+        election::{
+            AppendPosition, CanvassPosition, CatchupPosition, CommitPosition, Common, Effects,
+            ExecutorInput, NewLeadershipTerm, Outcome, Packet, RequestVote, State, StepInputs,
+            StopCatchup, Ticket, Vote, step_any,
+        },
+        term_history::TermEvent,
+    };
+
+    /// An input to an election step. Messages come from other members. The executor (the consensus
+    /// module, which performs the effects) has already decoded them and checked any application
+    /// version.
+    #[derive(Clone, Debug)]
+    pub enum Input<'a> {
+        /// A duty cycle.
+        Tick,
+        /// The `CanvassPosition` message (template 50).
+        CanvassPosition(&'a CanvassPosition),
+        /// The `RequestVote` message (template 51).
+        RequestVote(&'a RequestVote),
+        /// The `Vote` message (template 52).
+        Vote(&'a Vote),
+        /// The `NewLeadershipTerm` message (template 53).
+        NewLeadershipTerm(&'a NewLeadershipTerm),
+        /// The `AppendPosition` message (template 54).
+        AppendPosition(&'a AppendPosition),
+        /// The `CommitPosition` message (template 55).
+        CommitPosition(&'a CommitPosition),
+        /// The `CatchupPosition` message (template 56).
+        CatchupPosition(&'a CatchupPosition),
+        /// The `StopCatchup` message (template 57).
+        StopCatchup(&'a StopCatchup),
+        /// The consensus module has consumed a `NewLeadershipTermEvent`, from a replay, a catch-up or
+        /// the live log.
+        TermEvent(TermEvent),
+        /// The local archive has stopped recording the log, although the log stream continues.
+        RecordingStopped,
+        /// The local archive has purged the log before this position.
+        Purged(i64),
+        /// A request for this leader to transfer leadership. The executor appends nothing meanwhile,
+        /// and repeats the input until the leader has stepped down or the transfer is cancelled.
+        HandOver {
+            /// The successor's member id, or `None` for any member that has the whole log.
+            to: Option<i32>,
+            /// The end position of the leader's log.
+            log_position: i64,
+        },
+        /// The completion of an effect.
+        Done(Ticket, Outcome),
+    }
+
+    impl From<Input<'_>> for ExecutorInput {
+        fn from(input: Input<'_>) -> Self {
+            match input {
+                Input::Tick => Self::Tick,
+                Input::CanvassPosition(it) => Self::Message(Packet::CanvassPosition(*it)),
+                Input::RequestVote(it) => Self::Message(Packet::RequestVote(*it)),
+                Input::Vote(it) => Self::Message(Packet::Vote(*it)),
+                Input::NewLeadershipTerm(it) => Self::Message(Packet::NewLeadershipTerm(*it)),
+                Input::AppendPosition(it) => Self::Message(Packet::AppendPosition(*it)),
+                Input::CommitPosition(it) => Self::Message(Packet::CommitPosition(*it)),
+                Input::CatchupPosition(it) => Self::Message(Packet::CatchupPosition(*it)),
+                Input::StopCatchup(it) => Self::Message(Packet::StopCatchup(*it)),
+                Input::TermEvent(event) => Self::TermEvent(event),
+                Input::RecordingStopped => Self::RecordingStopped,
+                Input::Purged(position) => Self::Purged(position),
+                Input::HandOver { to, log_position } => Self::HandOver { to, log_position },
+                Input::Done(ticket, outcome) => Self::Done(ticket, outcome),
+            }
+        }
+    }
+
+    /// Processes one input, adds its effects to `out`, and returns the next state.
+    ///
+    /// This does no I/O and reads no clock. It allocates only when the term history grows.
+    pub fn step(
+        state: State,
+        common: &mut Common,
+        facts: &StepInputs<'_>,
+        input: Input<'_>,
+        out: &mut Effects,
+    ) -> State {
+        step_any(state, common, facts, input.into(), out)
+    }
+
     #[doc(hidden)]
     pub use crate::consensus::election::UnsentMessage as Draft;
     #[doc(hidden)]
     #[deprecated(note = "use `StepInputs`")]
-    pub type Facts<'a> = crate::consensus::election::StepInputs<'a>;
+    pub type Facts<'a> = StepInputs<'a>;
 }
 
 pub(crate) mod evidence {

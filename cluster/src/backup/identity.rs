@@ -8,7 +8,7 @@ use super::error::BackupError;
 use crate::{
     consensus::identity::{Claim, Identity},
     storage::{
-        file_writer::WriteFailed,
+        file_writer::{AsyncFile, WriteFailed},
         identity_files::{BACKUP, IdentityFiles},
     },
 };

@@ -10,7 +10,7 @@ use crate::{
     consensus::members::is_endpoint,
     storage::{
         damage,
-        file_writer::{FileWriter, Step, WriteFailed},
+        file_writer::{AsyncFile, FileWriter, Step, WriteFailed},
     },
 };
 

@@ -27,7 +27,10 @@ use crate::{
     },
     consensus::{election::Ticket, term_history::Change},
     module::ModuleError,
-    storage::recording_log::{RecordingLog, Stamp},
+    storage::{
+        file_writer::AsyncFile as _,
+        recording_log::{RecordingLog, Stamp},
+    },
 };
 
 /// The polling interval while an operation is pending. `SLOW_TICK_NS` applies while the node only
@@ -180,7 +183,7 @@ impl Backup {
         }
         known.work(cycle.files, cycle.chores)?;
         self.identity.work(cycle.files, cycle.chores)?;
-        self.store.work(cycle.files, cycle.chores);
+        self.store.work(cycle.files, cycle.chores)?;
         self.log.work(cycle.files, cycle.chores)?;
         while self.log.next_done().is_some() {}
         Ok(())

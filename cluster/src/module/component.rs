@@ -172,6 +172,9 @@ pub(crate) trait Component: Sized {
     /// Whether the component is still polled after a snapshot install has replaced the files.
     const OUTLIVES_FILES: bool = false;
 
+    /// Whether every message passes the component, which is therefore polled in brief duty cycles too.
+    const IS_ON_DATA_PATH: bool = false;
+
     /// Returns when the component must be polled, on the member's clock. It is asked before and after
     /// each duty cycle.
     fn due(&self, needs: &Self::Needs<'_>) -> Due;
@@ -180,6 +183,12 @@ pub(crate) trait Component: Sized {
     /// thread, so it may take only a few loads.
     #[inline]
     fn has_input(&mut self, _needs: &mut Self::Needs<'_>, _now: Now) -> bool {
+        false
+    }
+
+    /// Returns whether a client waits for this component, so that the next duty cycle must not be brief.
+    #[inline]
+    fn is_urgent(&mut self, _needs: &mut Self::Needs<'_>, _now: Now) -> bool {
         false
     }
 

@@ -75,6 +75,33 @@ macro_rules! components {
                 $(self.$name.has_input(&mut (&mut *all).into(), now))||+
             }
 
+            /// Returns whether a component on the data path has work.
+            #[inline]
+            pub(super) fn has_data(&mut self, all: &mut Resources, now: Now) -> bool {
+                $(<$type>::IS_ON_DATA_PATH && self.$name.has_input(&mut (&mut *all).into(), now))||+
+            }
+
+            /// Polls those components until one has filled the outbox, and returns the work count.
+            #[inline]
+            pub(super) fn poll_data(&mut self, all: &mut Resources) -> Result<usize, ModuleError> {
+                let (now, mut work) = (all.now, 0);
+                $(
+                    if <$type>::IS_ON_DATA_PATH
+                        && all.outbox.is_empty()
+                        && self.$name.has_input(&mut (&mut *all).into(), now)
+                    {
+                        work += Component::poll(&mut self.$name, &mut (&mut *all).into())?;
+                    }
+                )+
+                Ok(work)
+            }
+
+            /// Returns whether a client waits for a component that brief duty cycles leave out.
+            #[inline]
+            pub(super) fn has_urgent_work(&mut self, all: &mut Resources, now: Now) -> bool {
+                $(Component::is_urgent(&mut self.$name, &mut (&mut *all).into(), now))||+
+            }
+
             /// Adds each component's deadline to `schedule`.
             pub(super) fn add_deadlines(&self, all: &mut Resources, schedule: &mut Schedule) {
                 $(schedule.add(Component::due(&self.$name, &(&mut *all).into()));)+
@@ -118,38 +145,6 @@ macro_rules! components {
             }
         }
     };
-}
-
-impl Components {
-    /// Returns whether one of the two components that every message passes has work.
-    #[inline]
-    pub(super) fn has_data(&mut self, all: &mut Resources, now: Now) -> bool {
-        self.ingress.has_input(&mut (&mut *all).into(), now)
-            || self.log_reader.has_input(&mut (&mut *all).into(), now)
-    }
-
-    /// Polls those two components, and returns the work count.
-    #[inline]
-    pub(super) fn poll_data(&mut self, all: &mut Resources) -> Result<usize, ModuleError> {
-        let (now, mut work) = (all.now, 0);
-        if self.log_reader.has_input(&mut (&mut *all).into(), now) {
-            work += self.log_reader.poll(&mut (&mut *all).into())?;
-        }
-        if all.outbox.is_empty() && self.ingress.has_input(&mut (&mut *all).into(), now) {
-            work += self.ingress.poll(&mut (&mut *all).into())?;
-        }
-        Ok(work)
-    }
-
-    /// Returns whether a client waits for another component: for a timer, a query, its session or
-    /// the reply to an exactly-once request.
-    #[inline]
-    pub(super) fn has_urgent_work(&mut self, all: &mut Resources, now: Now) -> bool {
-        self.service_appends.has_input(&mut (&mut *all).into(), now)
-            || self.reads.due(&(&mut *all).into()) != Due::Idle
-            || self.clients.has_input(&mut (&mut *all).into(), now)
-            || self.callers.has_input(&mut (&mut *all).into(), now)
-    }
 }
 
 // Components are polled and informed in this order.

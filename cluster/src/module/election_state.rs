@@ -8,8 +8,8 @@ use crate::{
     consensus::election::Stage,
     consensus::{
         election::{
-            Closed, Common, Deadlines, Effect, Effects, ExecutorInput, Following, Image, Input,
-            Leading, Recovered, Settings, StartOptions, State, StepInputs, step_any,
+            Closed, Common, Deadlines, Effect, Effects, ExecutorInput, Following, Image, Leading,
+            Packet, Recovered, Settings, StartOptions, State, StepInputs, step_any,
         },
         recorded::Recorded,
     },
@@ -38,7 +38,7 @@ struct Observed {
     recorded: Recorded,
     is_recording: bool,
     image: Option<Image>,
-    /// The consumed position, while the end of the term waits for it.
+    /// The applied position, while the end of the term waits for it and no snapshot holds it.
     applied: Option<i64>,
 }
 
@@ -197,14 +197,14 @@ impl Election {
             recorded,
             is_recording: log.is_recorded_by(recording),
             image,
-            applied: is_ending.then(|| log.consumed()),
+            applied: (is_ending && !log.is_held()).then(|| log.applied()),
         }
     }
 
     /// Passes an input to the state machine, and returns the effects to perform.
     pub(crate) fn step(
         &mut self,
-        input: ExecutorInput<'_>,
+        input: ExecutorInput,
         recording: &mut LogRecording,
         log: &Log,
         now: Now,
@@ -218,24 +218,29 @@ impl Election {
             timestamp: log.timestamp(now),
             random,
             recorded: observed.recorded,
-            applied: log.consumed(),
+            applied: log.applied(),
             image: observed.image,
         };
         match input {
             // The member reports a stopped recording before a tick. If it has stopped only since
             // then, another tick must follow.
-            ExecutorInput::Public(Input::Tick) => {
+            ExecutorInput::Tick => {
                 let is_complete = self.is_closed() && observed.is_recording;
                 (self.ticked, self.ticked_ns) = (is_complete.then_some(observed), facts.now_ns);
             }
             ExecutorInput::LogAppended => {}
             // A report that is not beyond the commit position cannot move it.
-            ExecutorInput::Public(Input::AppendPosition(report))
-            | ExecutorInput::Stamped(_, Input::AppendPosition(report))
+            ExecutorInput::Message(Packet::AppendPosition(report))
+            | ExecutorInput::Stamped(_, Packet::AppendPosition(report))
                 if self.is_brief && report.log_position <= self.common.commit() => {}
             _ => self.ticked = None,
         }
-        let state = std::mem::replace(&mut self.state, State::FollowerBallot);
+        let mut state = std::mem::replace(&mut self.state, State::FollowerBallot);
+        let held = log.is_held().then_some(facts.applied);
+        if held != self.common.held {
+            let held = ExecutorInput::Held(held);
+            state = step_any(state, &mut self.common, &facts, held, &mut self.effects);
+        }
         self.state = step_any(state, &mut self.common, &facts, input, &mut self.effects);
         self.deadlines = self.ticked.filter(|_| !self.is_brief).and_then(|_| {
             Deadlines::after_tick(&self.state, &self.common, &self.settings, self.ticked_ns)

@@ -148,7 +148,7 @@ pub(crate) enum Event {
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
     events: VecDeque<Event>,
-    inputs: VecDeque<ExecutorInput<'static>>,
+    inputs: VecDeque<ExecutorInput>,
 }
 
 impl Outbox {
@@ -161,8 +161,8 @@ impl Outbox {
     }
 
     /// Queues an input for the election.
-    pub(super) fn submit(&mut self, input: impl Into<ExecutorInput<'static>>) {
-        self.inputs.push_back(input.into());
+    pub(super) fn submit(&mut self, input: ExecutorInput) {
+        self.inputs.push_back(input);
     }
 
     #[inline]
@@ -174,7 +174,7 @@ impl Outbox {
         self.events.pop_front()
     }
 
-    pub(super) fn next_input(&mut self) -> Option<ExecutorInput<'static>> {
+    pub(super) fn next_input(&mut self) -> Option<ExecutorInput> {
         self.inputs.pop_front()
     }
 }

@@ -25,6 +25,7 @@ use crate::{
     storage::{
         checkpoints::CheckpointFile,
         damage,
+        file_writer::AsyncFile,
         identity_files::IdentityFiles,
         node_state::{self, CleanStop, Format, NodeState, PageCache},
         recording_log::{RecordingLog, copy, layout},
@@ -229,43 +230,41 @@ impl ModuleFiles {
         Some((proposed, entry))
     }
 
+    /// The one list of the files that are written while the member runs.
+    #[inline(always)]
+    fn for_each(&mut self, mut action: impl FnMut(&mut dyn AsyncFile)) {
+        action(&mut self.log);
+        action(&mut self.state);
+        action(&mut self.identity);
+        action(&mut self.snapshot_install.writer);
+        action(&mut self.store);
+        action(&mut self.checkpoints);
+        if let Some(roster) = &mut self.roster {
+            action(roster);
+        }
+    }
+
     /// Handles this agent's I/O completions, and advances the pending writes.
     pub(crate) fn work(&mut self, cycle: &mut Cycle<'_>) -> Result<(), ModuleError> {
         let (files, chores) = (&mut *cycle.files, &mut *cycle.chores);
-        let note = &mut self.snapshot_install.writer;
         for completion in cycle.mail.take_completions() {
-            if let Some(completion) = self.log.take(completion, files, chores)
-                && let Some(completion) = self.state.take(completion, files, chores)
-                && let Some(completion) = self.identity.take(completion, files, chores)
-                && let Some(completion) = self.store.take(completion, files, chores)
-                && let Some(completion) = self.checkpoints.take(completion, files, chores)
-                && let Some(completion) = note.take(completion, files, chores)
-                && let Some(roster) = &mut self.roster
-            {
-                roster.take(completion, files, chores);
+            let mut left = Some(completion);
+            self.for_each(|file| left = left.take().and_then(|it| file.take(it, files, chores)));
+        }
+        let mut result = Ok(0);
+        self.for_each(|file| {
+            if result.is_ok() {
+                result = file.work(files, chores);
             }
-        }
-        self.log.work(files, chores)?;
-        self.state.work(files, chores)?;
-        self.identity.work(files, chores)?;
-        note.work(files, chores)?;
-        self.store.work(files, chores);
-        self.checkpoints.work(files, chores);
-        if let Some(roster) = &mut self.roster {
-            roster.work(files, chores)?;
-        }
-        Ok(())
+        });
+        Ok(result.map(drop)?)
     }
 
     /// Returns whether no writes are pending.
-    pub(crate) fn is_idle(&self) -> bool {
-        self.log.is_idle()
-            && self.state.is_idle()
-            && self.snapshot_install.writer.is_idle()
-            && self.store.is_idle()
-            && self.checkpoints.is_idle()
-            && self.identity.is_idle()
-            && self.roster.as_ref().is_none_or(RosterFile::is_idle)
+    pub(crate) fn is_idle(&mut self) -> bool {
+        let mut is_idle = true;
+        self.for_each(|file| is_idle = is_idle && file.is_idle());
+        is_idle
     }
 
     /// Returns the next completed write of `node-state.dat` or `recording.log`: the ticket that

@@ -25,7 +25,7 @@ use super::{
     wake::{Pacing, Urgency},
 };
 use crate::consensus::{
-    election::{Effect, ExecutorInput, Input, Outcome, Packet},
+    election::{Effect, ExecutorInput, Outcome, Packet},
     roster::Membership,
 };
 
@@ -310,7 +310,7 @@ impl RunningMember {
                 Outcome::Proposed(proof) => Some(proof),
                 _ => None,
             };
-            self.step(Input::Done(ticket, outcome).into());
+            self.step(ExecutorInput::Done(ticket, outcome));
             self.votes.send(ticket, proof, &mut self.all);
         }
     }
@@ -341,8 +341,8 @@ impl RunningMember {
                 _ => self.needs_full_turn = true,
             }
             self.step(match self.all.membership {
-                Some(_) => ExecutorInput::Stamped(stamp, packet.input()),
-                None => packet.input().into(),
+                Some(_) => ExecutorInput::Stamped(stamp, packet),
+                None => ExecutorInput::Message(packet),
             });
         }
         while let Some(event) = self.all.peers.next_event() {
@@ -361,13 +361,13 @@ impl RunningMember {
         // A member whose recording has stopped cannot count towards a quorum.
         if all.election.is_closed() && !all.log.is_recorded_by(&all.recording) {
             let refusal = all.recording.check(&mut all.archive);
-            self.step(Input::RecordingStopped.into());
+            self.step(ExecutorInput::RecordingStopped);
             if !self.all.election.is_closed() {
                 self.all.faults.check(refusal);
                 self.all.faults.report(ModuleError::RecordingStopped);
             }
         }
-        self.step(Input::Tick.into());
+        self.step(ExecutorInput::Tick);
     }
 
     fn poll_components(&mut self, mut pass: Pass) -> Result<(), ModuleError> {
@@ -392,13 +392,13 @@ impl RunningMember {
     }
 
     /// Steps the election with an input, and then with whatever the effects lead to.
-    fn step(&mut self, input: ExecutorInput<'_>) {
+    fn step(&mut self, input: ExecutorInput) {
         self.step_once(input);
         self.deliver();
     }
 
     /// Steps the election with an input, and performs the effects in order.
-    fn step_once(&mut self, input: ExecutorInput<'_>) {
+    fn step_once(&mut self, input: ExecutorInput) {
         let (all, mut effects) = (&mut self.all, std::mem::take(&mut self.effects));
         let random = all.rng.u64(..);
         effects.extend(

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     consensus::{
-        election::{Code, Effect, ExecutorInput, Input, Outcome, Reason, Report, Role, Ticket},
+        election::{Code, Effect, ExecutorInput, Outcome, Reason, Report, Role, Ticket},
         quorum::Committed,
         term_history::Change,
         versions::with_service_version,
@@ -64,9 +64,7 @@ impl RunningMember {
             // This ends the previous election attempt or term. A task does the longer steps.
             Effect::Prepare { log_position, .. } => {
                 all.counters.set_role(Role::Follower);
-                // The election's position is one too low while the log is held for a snapshot.
-                let applied = log_position.max(all.log.applied());
-                self.components.on_election(all, applied);
+                self.components.on_election(all, log_position);
                 all.outbox.publish(Event::Effect(effect));
             }
             Effect::Replicate { .. } | Effect::TakeSnapshot { .. } => {
@@ -138,7 +136,9 @@ impl RunningMember {
                 };
                 all.files.log.write(ticket, change, stamp);
             }
-            None => all.outbox.submit(Input::Done(ticket, Outcome::Failed)),
+            None => all
+                .outbox
+                .submit(ExecutorInput::Done(ticket, Outcome::Failed)),
         }
     }
 
@@ -174,7 +174,7 @@ impl RunningMember {
                 Outcome::Failed
             }
         };
-        all.outbox.submit(Input::Done(ticket, outcome));
+        all.outbox.submit(ExecutorInput::Done(ticket, outcome));
     }
 }
 

@@ -17,7 +17,7 @@ use taranis_runtime::{
 
 use super::{
     damage,
-    file_writer::{FileWriter, Step},
+    file_writer::{AsyncFile, FileWriter, Step, WriteFailed},
     whole_file,
 };
 use crate::consensus::checkpoint::{Checkpoint, NO_RANGE};
@@ -178,13 +178,10 @@ impl CheckpointFile {
         };
         writer.stage([step], None);
     }
+}
 
-    pub(crate) fn is_idle(&self) -> bool {
-        self.writer.as_ref().is_none_or(FileWriter::is_idle)
-    }
-
-    /// Handles a completion that belongs to this file, and returns any other.
-    pub(crate) fn take(
+impl AsyncFile for CheckpointFile {
+    fn take(
         &mut self,
         completion: Completion,
         files: &mut FileOps,
@@ -197,11 +194,21 @@ impl CheckpointFile {
     }
 
     /// Submits the next write. A failure does not stop the node, because the log needs no checkpoint.
-    pub(crate) fn work(&mut self, files: &mut FileOps, blocking_ops: &mut BlockingOps) {
+    fn work(
+        &mut self,
+        files: &mut FileOps,
+        blocking_ops: &mut BlockingOps,
+    ) -> Result<usize, WriteFailed> {
         if let Some(Err(failed)) = self.writer.as_mut().map(|it| it.work(files, blocking_ops)) {
             tracing::warn!("{failed}; no more checkpoints are stored until the next start");
             self.writer = None;
         }
+        Ok(0)
+    }
+
+    #[inline]
+    fn is_idle(&self) -> bool {
+        self.writer.as_ref().is_none_or(FileWriter::is_idle)
     }
 }
 

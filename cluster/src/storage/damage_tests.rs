@@ -21,6 +21,7 @@ use crate::consensus::{
     identity::{Claim, Identity},
     roster::{Incarnation, Standing, Stored},
 };
+use crate::storage::file_writer::AsyncFile as _;
 
 pub(crate) fn directory() -> &'static Path {
     Path::new("/cluster")

@@ -17,7 +17,7 @@ use taranis_runtime::io::{BlockingOps, Completion, Disk, FileOps};
 use super::{
     damage,
     error::StorageError,
-    file_writer::{FileWriter, Step, WriteFailed},
+    file_writer::{AsyncFile, FileWriter, Step, WriteFailed},
     whole_file,
 };
 use crate::consensus::identity::{Claim, Identity};
@@ -142,14 +142,22 @@ impl IdentityFiles {
             .filter(|(_, copy)| copy.content != content || copy.condition != Condition::Intact);
         self.queue.extend(stale.map(|(at, _)| (at, content)));
     }
+}
 
-    /// Returns whether all writes have completed.
-    pub(crate) fn is_idle(&self) -> bool {
-        self.queue.is_empty() && self.copies.iter().all(|copy| copy.writer.is_idle())
+impl AsyncFile for IdentityFiles {
+    fn take(
+        &mut self,
+        completion: Completion,
+        files: &mut FileOps,
+        blocking_ops: &mut BlockingOps,
+    ) -> Option<Completion> {
+        let mut copies = self.copies.iter_mut();
+        copies.try_fold(completion, |it, copy| {
+            copy.writer.take(it, files, blocking_ops)
+        })
     }
 
-    /// Advances the writes. Call it once per duty cycle, after handling completions.
-    pub(crate) fn work(
+    fn work(
         &mut self,
         files: &mut FileOps,
         blocking_ops: &mut BlockingOps,
@@ -175,17 +183,9 @@ impl IdentityFiles {
         Ok(work)
     }
 
-    /// Takes a completion if it belongs to one of these files, and returns it otherwise.
-    pub(crate) fn take(
-        &mut self,
-        completion: Completion,
-        files: &mut FileOps,
-        blocking_ops: &mut BlockingOps,
-    ) -> Option<Completion> {
-        let mut copies = self.copies.iter_mut();
-        copies.try_fold(completion, |it, copy| {
-            copy.writer.take(it, files, blocking_ops)
-        })
+    #[inline]
+    fn is_idle(&self) -> bool {
+        self.queue.is_empty() && self.copies.iter().all(|copy| copy.writer.is_idle())
     }
 }
 

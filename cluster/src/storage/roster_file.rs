@@ -17,7 +17,7 @@ use taranis_runtime::io::{BlockingOps, Completion, Disk, FileOps};
 use super::{
     damage,
     error::StorageError,
-    file_writer::{FileWriter, Step, WriteFailed},
+    file_writer::{AsyncFile, FileWriter, Step, WriteFailed},
     node_state::Format,
     whole_file,
 };
@@ -134,12 +134,19 @@ impl RosterFile {
     pub(crate) fn next_done(&mut self) -> Option<Stored> {
         self.0.next_done()
     }
+}
 
-    pub(crate) fn is_idle(&self) -> bool {
-        self.0.is_idle()
+impl AsyncFile for RosterFile {
+    fn take(
+        &mut self,
+        completion: Completion,
+        files: &mut FileOps,
+        blocking_ops: &mut BlockingOps,
+    ) -> Option<Completion> {
+        self.0.take(completion, files, blocking_ops)
     }
 
-    pub(crate) fn work(
+    fn work(
         &mut self,
         files: &mut FileOps,
         blocking_ops: &mut BlockingOps,
@@ -147,13 +154,8 @@ impl RosterFile {
         self.0.work(files, blocking_ops)
     }
 
-    /// Takes a completion if it belongs to this file, and returns it otherwise.
-    pub(crate) fn take(
-        &mut self,
-        completion: Completion,
-        files: &mut FileOps,
-        blocking_ops: &mut BlockingOps,
-    ) -> Option<Completion> {
-        self.0.take(completion, files, blocking_ops)
+    #[inline]
+    fn is_idle(&self) -> bool {
+        self.0.is_idle()
     }
 }

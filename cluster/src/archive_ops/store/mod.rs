@@ -41,7 +41,7 @@ use super::{
 };
 use crate::storage::{
     damage,
-    file_writer::{self, FileWriter, WriteFailed},
+    file_writer::{self, AsyncFile, FileWriter, WriteFailed},
     recording_log::{RecordingLog, SnapshotSet, Stamp},
 };
 
@@ -271,30 +271,6 @@ impl Store {
         Ok(())
     }
 
-    /// Consumes an I/O completion if it belongs to this file, and returns it otherwise.
-    pub(crate) fn take(
-        &mut self,
-        completion: Completion,
-        files: &mut FileOps,
-        blocking_ops: &mut BlockingOps,
-    ) -> Option<Completion> {
-        match &mut self.writer {
-            Some(writer) => writer.take(completion, files, blocking_ops),
-            None => Some(completion),
-        }
-    }
-
-    /// Continues to write the file. A failure does not stop the node, because a full disk must not
-    /// keep it from deleting recordings, and an outdated file is harmless.
-    pub(crate) fn work(&mut self, files: &mut FileOps, blocking_ops: &mut BlockingOps) {
-        if let Some(writer) = &mut self.writer
-            && let Err(failed) = writer.work(files, blocking_ops)
-        {
-            tracing::warn!("{failed}; unused recordings may remain if this process is killed");
-            (self.writer, self.failure) = (None, Some(failed));
-        }
-    }
-
     /// Does one duty cycle's work with the archive. `may_delete` must be false while a snapshot is
     /// being taken, because that snapshot may come to name a recording of a service that has no lease.
     ///
@@ -357,11 +333,6 @@ impl Store {
         let is_leased =
             |it: &Entry| matches!(&it.state, State::Leased(by) if by.strong_count() > 0);
         !self.entries.iter().all(is_leased)
-    }
-
-    /// Whether no write of the file is under way.
-    pub(crate) fn is_idle(&self) -> bool {
-        self.writer.as_ref().is_none_or(FileWriter::is_idle)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -461,6 +432,41 @@ impl Store {
             self.image.clone_from(&image);
             writer.stage([file_writer::Step::Replace { image }], None);
         }
+    }
+}
+
+impl AsyncFile for Store {
+    fn take(
+        &mut self,
+        completion: Completion,
+        files: &mut FileOps,
+        blocking_ops: &mut BlockingOps,
+    ) -> Option<Completion> {
+        match &mut self.writer {
+            Some(writer) => writer.take(completion, files, blocking_ops),
+            None => Some(completion),
+        }
+    }
+
+    /// Continues to write the file. A failure does not stop the node, because a full disk must not
+    /// keep it from deleting recordings, and an outdated file is harmless.
+    fn work(
+        &mut self,
+        files: &mut FileOps,
+        blocking_ops: &mut BlockingOps,
+    ) -> Result<usize, WriteFailed> {
+        if let Some(writer) = &mut self.writer
+            && let Err(failed) = writer.work(files, blocking_ops)
+        {
+            tracing::warn!("{failed}; unused recordings may remain if this process is killed");
+            (self.writer, self.failure) = (None, Some(failed));
+        }
+        Ok(0)
+    }
+
+    #[inline]
+    fn is_idle(&self) -> bool {
+        self.writer.as_ref().is_none_or(FileWriter::is_idle)
     }
 }
 

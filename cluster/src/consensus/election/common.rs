@@ -183,7 +183,9 @@ pub struct Common {
     /// leadership or its messages went unanswered.
     pub(crate) yields_until_ns: Option<i64>,
     /// When this node learned that its services replay the log differently. It must not lead.
-    pub(crate) unfit_ns: Option<i64>,
+    pub(crate) diverged_ns: Option<i64>,
+    /// The applied position, while its state is still being captured for a snapshot.
+    pub(crate) held: Option<i64>,
     /// The last term in which a member has refused this node its vote.
     pub(crate) refused_term: Option<i64>,
     pub(crate) leader_update_ns: Option<i64>,
@@ -294,7 +296,8 @@ impl Common {
             suspicion: None,
             abdicated: None,
             yields_until_ns: None,
-            unfit_ns: None,
+            diverged_ns: None,
+            held: None,
             refused_term: None,
             leader_update_ns: None,
             resumed_ns: None,

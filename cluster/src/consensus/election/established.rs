@@ -39,7 +39,7 @@ pub(crate) fn follower_tick(mut following: Following, turn: &mut StepContext<'_>
     if let Some(image) = turn
         .facts
         .image
-        .filter(|image| image.closed && turn.facts.applied >= readable)
+        .filter(|image| image.closed && turn.has_consumed(readable))
     {
         turn.common.gracefully_closed_leader = image.end_of_stream.then_some(following.leader);
         return turn.enter_init(Code::Closed, Reason::LogEnded);

@@ -1,27 +1,17 @@
-//! The inputs of a step as the executor gives them, and the options with which it starts the
-//! election. The public [`Input`] and [`Recovered`](super::Recovered) cannot grow, so whatever the
-//! election must learn beyond them is declared here.
+//! The inputs of a step as the executor (the consensus module, which performs the effects) gives them,
+//! and the options with which it starts the election. The public [`Input`](super::Input) and
+//! [`Recovered`](super::Recovered) cannot grow.
 
 use super::{
-    Reason,
-    commit_pacing::CommitPacing,
-    common::Common,
-    effect::{Effects, Ticket},
-    facts::StepInputs,
-    invariants::checked,
-    refusals,
-    state::{Closed, State},
-    step::{Input, Outcome, transition},
-    transfer,
-    turn::StepContext,
-    voters::{self, RosterInput},
+    commit_pacing::CommitPacing, effect::Ticket, packet::Packet, step::Outcome, voters::RosterInput,
 };
 use crate::consensus::{
     lateness::{Lateness, Resignation},
     roster::Stamp,
+    term_history::TermEvent,
 };
 
-/// The options of [`Common::start_with`].
+/// The options of [`Common::start_with`](super::Common::start_with).
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct StartOptions {
     /// The term of the snapshot from which an operator has restarted the log (09 §19.4 S 5).
@@ -31,8 +21,28 @@ pub(crate) struct StartOptions {
 
 /// Any input to an election step.
 #[derive(Clone, Debug)]
-pub(crate) enum ExecutorInput<'a> {
-    Public(Input<'a>),
+pub(crate) enum ExecutorInput {
+    /// A duty cycle.
+    Tick,
+    /// Another member's message, whose application version has been checked.
+    Message(Packet),
+    /// The completion of an effect.
+    Done(Ticket, Outcome),
+    /// The module has consumed a `NewLeadershipTermEvent`, from a replay, a catch-up or the live log.
+    TermEvent(TermEvent),
+    /// The local archive has stopped recording the log, although the log stream continues.
+    RecordingStopped,
+    /// The local archive has purged the log before this position.
+    Purged(i64),
+    /// The applied position at which a snapshot still holds the log, if any.
+    Held(Option<i64>),
+    /// A request for this leader to transfer leadership to a member, or to any that has the whole log.
+    /// The executor appends nothing after `log_position`, and repeats the input until the leader has
+    /// stepped down or the transfer is cancelled.
+    HandOver {
+        to: Option<i32>,
+        log_position: i64,
+    },
     /// The member has resumed after a pause of this length, which its clock excludes.
     Resumed {
         paused_ns: i64,
@@ -56,93 +66,12 @@ pub(crate) enum ExecutorInput<'a> {
     },
     /// The member's services have replayed the log differently. It gives up any candidacy or
     /// leadership, and never stands again (09 §19.4 Y 3).
-    Unfit,
+    Diverged,
     /// A member, which may be this one, says whether it is behind with its work (09 §19.4 L 2).
     Lateness(Lateness),
     /// A leader, which may be this member, steps down without a successor (09 §19.4 L 4).
     Resigned(Resignation),
     /// A message whose trailer has this stamp. A node with a roster gets all messages this way.
-    Stamped(Option<Stamp>, Input<'a>),
+    Stamped(Option<Stamp>, Packet),
     Roster(Box<RosterInput>),
-}
-
-impl<'a> From<Input<'a>> for ExecutorInput<'a> {
-    fn from(input: Input<'a>) -> Self {
-        Self::Public(input)
-    }
-}
-
-/// Like [`step`](super::step()), for any input.
-pub(crate) fn step_any(
-    state: State,
-    common: &mut Common,
-    facts: &StepInputs<'_>,
-    input: ExecutorInput<'_>,
-    out: &mut Effects,
-) -> State {
-    checked(common, facts, |common| {
-        transition_any(state, common, facts, input, out)
-    })
-}
-
-fn transition_any(
-    mut state: State,
-    common: &mut Common,
-    facts: &StepInputs<'_>,
-    input: ExecutorInput<'_>,
-    out: &mut Effects,
-) -> State {
-    match input {
-        ExecutorInput::Public(input) => return transition(state, common, facts, input, out),
-        ExecutorInput::Stamped(stamp, input) => {
-            common.roles.incoming = stamp;
-            let state = transition(state, common, facts, input, out);
-            return voters::watch_replay(state, &mut StepContext { common, facts, out });
-        }
-        ExecutorInput::Roster(input) => {
-            return voters::on_input(state, &mut StepContext { common, facts, out }, *input);
-        }
-        ExecutorInput::Resumed { paused_ns } => common.on_pause(facts.now_ns, paused_ns),
-        ExecutorInput::TermEventAppended { ticket, end } => {
-            common.term_event_end = Some(end);
-            let done = Input::Done(ticket, Outcome::Done);
-            return transition(state, common, facts, done, out);
-        }
-        ExecutorInput::Abstain if matches!(state, State::Init(_) | State::Closed(_)) => {}
-        ExecutorInput::Abstain => {
-            return StepContext { common, facts, out }.enter_init(state.code(), Reason::Failed);
-        }
-        ExecutorInput::Misframed { position } => {
-            if matches!(state, State::Init(_)) {
-                return StepContext { common, facts, out }.cut_misframed(position);
-            }
-        }
-        ExecutorInput::Unfit => {
-            common.unfit_ns = Some(facts.now_ns);
-            if state.stands_or_leads() {
-                return StepContext { common, facts, out }.enter_init(state.code(), Reason::Failed);
-            }
-        }
-        ExecutorInput::Lateness(word) => {
-            if let Some(member) = common.index_of(word.member_id) {
-                let until_ns = facts.now_ns + facts.settings.leader_heartbeat_timeout_ns;
-                common.members[member].late_until_ns = word.is_late.then_some(until_ns);
-            }
-        }
-        ExecutorInput::Resigned(word) => {
-            return transfer::on_resignation(state, &mut StepContext { common, facts, out }, word);
-        }
-        ExecutorInput::Refused => {
-            refusals::on_refusal(&state, &mut StepContext { common, facts, out });
-        }
-        ExecutorInput::SnapshotAppended(position) => {
-            common.commit_pacing.snapshot_position = position
-        }
-        ExecutorInput::LogAppended => {
-            if let State::Closed(Closed::Leader(leading)) = &mut state {
-                StepContext { common, facts, out }.announce_with_log(leading);
-            }
-        }
-    }
-    state
 }

@@ -145,7 +145,7 @@ impl StepContext<'_> {
     /// candidate must also have the committed data of the learners (K 13). An unfit node never
     /// elects itself (U 3).
     pub(crate) fn may_elect(&self, candidate: usize, rank: Rank) -> bool {
-        if self.common.unfit_ns.is_some() && candidate == self.common.own {
+        if self.common.diverged_ns.is_some() && candidate == self.common.own {
             return false;
         }
         let Some(impaired) = &self.common.impaired else {

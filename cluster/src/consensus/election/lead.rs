@@ -108,8 +108,8 @@ pub(crate) fn replay_tick(mut state: LeaderReplay, turn: &mut StepContext<'_>) -
     if let Some(reason) = turn.watch(&mut state.leading) {
         return turn.enter_init(Code::LeaderReplay, reason);
     }
-    if turn.facts.applied < state.leading.base {
-        if state.replay.is_none() {
+    if !turn.has_consumed(state.leading.base) {
+        if state.replay.is_none() && turn.common.held.is_none() {
             let (from, to) = (turn.facts.applied, state.leading.base);
             state.replay = Some(turn.issue(|ticket| Effect::Replay { ticket, from, to }));
         }

@@ -70,7 +70,7 @@ pub use edges::Code;
 pub use effect::{
     Effect, Effects, Fatal, NodeStateEntry, Report, Role, Source, Ticket, To, Truncation,
 };
-pub(crate) use executor_input::{ExecutorInput, StartOptions, step_any};
+pub(crate) use executor_input::{ExecutorInput, StartOptions};
 pub use facts::{Image, Settings, StepInputs};
 pub use message::{
     APPEND_POSITION_FLAG_CATCHUP, AppendPosition, CanvassPosition, CatchupPosition, CommitPosition,
@@ -84,5 +84,6 @@ pub use state::{
     FollowerReplay, Following, Init, Joining, LeaderInit, LeaderLogReplication, LeaderReady,
     LeaderReplay, Leading, Nominate, State, Subscribing,
 };
-pub use step::{Input, Outcome, step};
+pub use step::Outcome;
+pub(crate) use step::step_any;
 pub(crate) use voters::RosterInput;

@@ -5,7 +5,6 @@ use super::message::{
     AppendPosition, CanvassPosition, CatchupPosition, CommitPosition, Message, NewLeadershipTerm,
     RequestVote, StopCatchup, Vote,
 };
-use super::step::Input;
 
 /// A message in transit: its plain values, without the proofs that it was built from.
 #[derive(Clone, Copy, Debug)]
@@ -34,16 +33,20 @@ impl Packet {
         }
     }
 
-    pub(crate) const fn input(&self) -> Input<'_> {
+    /// Returns the greatest term in the message.
+    pub(super) fn term(&self) -> i64 {
         match self {
-            Self::CanvassPosition(message) => Input::CanvassPosition(message),
-            Self::RequestVote(message) => Input::RequestVote(message),
-            Self::Vote(message) => Input::Vote(message),
-            Self::NewLeadershipTerm(message) => Input::NewLeadershipTerm(message),
-            Self::AppendPosition(message) => Input::AppendPosition(message),
-            Self::CommitPosition(message) => Input::CommitPosition(message),
-            Self::CatchupPosition(message) => Input::CatchupPosition(message),
-            Self::StopCatchup(message) => Input::StopCatchup(message),
+            Self::CanvassPosition(it) => it.log_leadership_term_id.max(it.leadership_term_id),
+            Self::RequestVote(it) => it.log_leadership_term_id.max(it.candidate_term_id),
+            Self::Vote(it) => it.log_leadership_term_id.max(it.candidate_term_id),
+            Self::NewLeadershipTerm(it) => it
+                .log_leadership_term_id
+                .max(it.next_leadership_term_id)
+                .max(it.leadership_term_id),
+            Self::AppendPosition(it) => it.leadership_term_id,
+            Self::CommitPosition(it) => it.leadership_term_id,
+            Self::CatchupPosition(it) => it.leadership_term_id,
+            Self::StopCatchup(it) => it.leadership_term_id,
         }
     }
 

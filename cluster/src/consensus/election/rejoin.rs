@@ -31,7 +31,8 @@ pub(crate) fn replay_tick(mut state: FollowerReplay, turn: &mut StepContext<'_>)
             }
             turn.report(&mut state.following, 0);
             let (applied, append) = (turn.facts.applied, turn.append().position());
-            if state.replay.is_none() && applied == append && may_join(&state.following, turn) {
+            let is_idle = state.replay.is_none() && turn.common.held.is_none();
+            if is_idle && applied == append && may_join(&state.following, turn) {
                 return to_log(state.following, turn);
             }
             if turn.now()
@@ -40,7 +41,7 @@ pub(crate) fn replay_tick(mut state: FollowerReplay, turn: &mut StepContext<'_>)
                 return leave_silent_leader(&state, turn);
             }
             let limit = append.min(turn.common.notified);
-            if state.replay.is_none() && applied < limit {
+            if is_idle && applied < limit {
                 state.replay = Some(replay(turn, applied, limit));
             }
             State::FollowerReplay(state)
@@ -60,7 +61,7 @@ fn leave_silent_leader(state: &FollowerReplay, turn: &mut StepContext<'_>) -> St
 
 fn aeron_replay_tick(mut state: FollowerReplay, turn: &mut StepContext<'_>) -> State {
     let (applied, append) = (turn.facts.applied, turn.append().position());
-    if state.replay.is_some() {
+    if state.replay.is_some() || turn.common.held.is_some() {
         return State::FollowerReplay(state);
     }
     if applied >= append {
@@ -296,7 +297,7 @@ pub(crate) fn catchup_tick(mut state: FollowerCatchup, turn: &mut StepContext<'_
         Rules::Mixed | Rules::Strict => state.live_from.unwrap_or(target),
     };
     let is_live = state.live_from.is_some();
-    if !is_live || turn.facts.applied < end || !turn.common.writes.is_empty() {
+    if !is_live || !turn.has_consumed(end) || !turn.common.writes.is_empty() {
         return State::FollowerCatchup(state);
     }
     let next = FollowerLogInit {

@@ -8,68 +8,26 @@ use super::{
     edges::Code,
     effect::{Effect, Effects, NodeStateEntry, Report, Ticket},
     established,
+    executor_input::ExecutorInput,
     facts::StepInputs,
     follow, init,
     invariants::checked,
     lead,
-    message::{
-        AppendPosition, CanvassPosition, CatchupPosition, CommitPosition, NewLeadershipTerm,
-        RequestVote, StopCatchup, Vote,
-    },
+    message::{AppendPosition, CanvassPosition},
+    packet::Packet,
     precedence,
     reason::Reason,
-    rejoin,
+    refusals, rejoin,
     state::{Closed, State},
     transfer,
     turn::StepContext,
+    voters,
 };
 use crate::consensus::{
     evidence::{Kind, Rank},
     proposed::TermProposed,
-    term_history::{GAP_MAX, TermEvent, TermHistory, TermHistoryWritten},
+    term_history::{GAP_MAX, TermHistory, TermHistoryWritten},
 };
-
-/// An input to an election step. Messages come from other members. The executor (the consensus
-/// module, which performs the effects) has already decoded them and checked any application
-/// version.
-#[derive(Clone, Debug)]
-pub enum Input<'a> {
-    /// A duty cycle.
-    Tick,
-    /// The `CanvassPosition` message (template 50).
-    CanvassPosition(&'a CanvassPosition),
-    /// The `RequestVote` message (template 51).
-    RequestVote(&'a RequestVote),
-    /// The `Vote` message (template 52).
-    Vote(&'a Vote),
-    /// The `NewLeadershipTerm` message (template 53).
-    NewLeadershipTerm(&'a NewLeadershipTerm),
-    /// The `AppendPosition` message (template 54).
-    AppendPosition(&'a AppendPosition),
-    /// The `CommitPosition` message (template 55).
-    CommitPosition(&'a CommitPosition),
-    /// The `CatchupPosition` message (template 56).
-    CatchupPosition(&'a CatchupPosition),
-    /// The `StopCatchup` message (template 57).
-    StopCatchup(&'a StopCatchup),
-    /// The consensus module has consumed a `NewLeadershipTermEvent`, from a replay, a catch-up or
-    /// the live log.
-    TermEvent(TermEvent),
-    /// The local archive has stopped recording the log, although the log stream continues.
-    RecordingStopped,
-    /// The local archive has purged the log before this position.
-    Purged(i64),
-    /// A request for this leader to transfer leadership. The executor appends nothing meanwhile,
-    /// and repeats the input until the leader has stepped down or the transfer is cancelled.
-    HandOver {
-        /// The successor's member id, or `None` for any member that has the whole log.
-        to: Option<i32>,
-        /// The end position of the leader's log.
-        log_position: i64,
-    },
-    /// The completion of an effect.
-    Done(Ticket, Outcome),
-}
 
 /// The result of an effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -102,37 +60,6 @@ pub enum Outcome {
     Replicated,
 }
 
-impl Input<'_> {
-    /// Returns the greatest term in a message, or `None` if the input is not a message.
-    fn term(&self) -> Option<i64> {
-        Some(match self {
-            Self::CanvassPosition(message) => message
-                .log_leadership_term_id
-                .max(message.leadership_term_id),
-            Self::RequestVote(message) => message
-                .log_leadership_term_id
-                .max(message.candidate_term_id),
-            Self::Vote(message) => message
-                .log_leadership_term_id
-                .max(message.candidate_term_id),
-            Self::NewLeadershipTerm(message) => message
-                .log_leadership_term_id
-                .max(message.next_leadership_term_id)
-                .max(message.leadership_term_id),
-            Self::AppendPosition(message) => message.leadership_term_id,
-            Self::CommitPosition(message) => message.leadership_term_id,
-            Self::CatchupPosition(message) => message.leadership_term_id,
-            Self::StopCatchup(message) => message.leadership_term_id,
-            Self::Tick
-            | Self::TermEvent(_)
-            | Self::RecordingStopped
-            | Self::Purged(_)
-            | Self::HandOver { .. }
-            | Self::Done(..) => return None,
-        })
-    }
-}
-
 impl StepContext<'_> {
     /// Returns whether `term` is implausibly far above the terms that this node knows. Reports such
     /// a term to the operator, unless an equal or greater one was reported before.
@@ -157,33 +84,80 @@ impl StepContext<'_> {
 /// Processes one input, adds its effects to `out`, and returns the next state.
 ///
 /// This does no I/O and reads no clock. It allocates only when the term history grows.
-pub fn step(
+pub(crate) fn step_any(
     state: State,
     common: &mut Common,
     facts: &StepInputs<'_>,
-    input: Input<'_>,
+    input: ExecutorInput,
     out: &mut Effects,
 ) -> State {
     checked(common, facts, |common| {
-        transition(state, common, facts, input, out)
+        transition(state, &mut StepContext { common, facts, out }, input)
     })
 }
 
-/// Like [`step`], without the check of the invariants.
-pub(super) fn transition(
-    state: State,
-    common: &mut Common,
-    facts: &StepInputs<'_>,
-    input: Input<'_>,
-    out: &mut Effects,
-) -> State {
-    let turn = &mut StepContext { common, facts, out };
-    if input.term().is_some_and(|term| turn.is_out_of_reach(term)) {
+fn transition(mut state: State, turn: &mut StepContext<'_>, input: ExecutorInput) -> State {
+    use ExecutorInput as Input;
+    let (common, facts) = (&mut *turn.common, turn.facts);
+    match input {
+        Input::Tick => return tick(state, turn),
+        Input::Message(packet) => return on_message(state, turn, &packet),
+        Input::Stamped(stamp, packet) => {
+            common.roles.incoming = stamp;
+            let state = on_message(state, turn, &packet);
+            return voters::watch_replay(state, turn);
+        }
+        Input::Done(ticket, outcome) => return done(state, turn, ticket, outcome),
+        Input::TermEventAppended { ticket, end } => {
+            common.term_event_end = Some(end);
+            return done(state, turn, ticket, Outcome::Done);
+        }
+        Input::TermEvent(event) => return follow::term_event(state, turn, event),
+        Input::RecordingStopped => return recording_stopped(state, turn),
+        Input::Purged(log_start) => common.log_start = common.log_start.max(log_start),
+        Input::Held(position) => common.held = position,
+        Input::HandOver { to, log_position } => {
+            return transfer::hand_over(state, turn, to, log_position);
+        }
+        Input::Roster(input) => return voters::on_input(state, turn, *input),
+        Input::Resumed { paused_ns } => common.on_pause(facts.now_ns, paused_ns),
+        Input::Abstain if matches!(state, State::Init(_) | State::Closed(_)) => {}
+        Input::Abstain => return turn.enter_init(state.code(), Reason::Failed),
+        Input::Misframed { position } => {
+            if matches!(state, State::Init(_)) {
+                return turn.cut_misframed(position);
+            }
+        }
+        Input::Diverged => {
+            common.diverged_ns = Some(facts.now_ns);
+            if state.stands_or_leads() {
+                return turn.enter_init(state.code(), Reason::Failed);
+            }
+        }
+        Input::Lateness(word) => {
+            if let Some(member) = common.index_of(word.member_id) {
+                let until_ns = facts.now_ns + facts.settings.leader_heartbeat_timeout_ns;
+                common.members[member].late_until_ns = word.is_late.then_some(until_ns);
+            }
+        }
+        Input::Resigned(word) => return transfer::on_resignation(state, turn, word),
+        Input::Refused => refusals::on_refusal(&state, turn),
+        Input::SnapshotAppended(position) => common.commit_pacing.snapshot_position = position,
+        Input::LogAppended => {
+            if let State::Closed(Closed::Leader(leading)) = &mut state {
+                turn.announce_with_log(leading);
+            }
+        }
+    }
+    state
+}
+
+fn on_message(state: State, turn: &mut StepContext<'_>, packet: &Packet) -> State {
+    if turn.is_out_of_reach(packet.term()) {
         return state;
     }
-    match input {
-        Input::Tick => tick(state, turn),
-        Input::CanvassPosition(message) => {
+    match packet {
+        Packet::CanvassPosition(message) => {
             let Some(member) = heard(&state, turn, message.follower_member_id) else {
                 return state;
             };
@@ -198,7 +172,7 @@ pub(super) fn transition(
             );
             canvass_position(state, turn, member, message)
         }
-        Input::RequestVote(message) => {
+        Packet::RequestVote(message) => {
             let Some(member) = heard(&state, turn, message.candidate_member_id) else {
                 return state;
             };
@@ -211,35 +185,35 @@ pub(super) fn transition(
             }
             ballot::request_vote(state, turn, member, message)
         }
-        Input::Vote(message) => {
+        Packet::Vote(message) => {
             let Some(member) = heard(&state, turn, message.follower_member_id) else {
                 return state;
             };
             turn.note_term(member, message.candidate_term_id);
             ballot::vote(state, turn, member, message)
         }
-        Input::NewLeadershipTerm(message) => {
+        Packet::NewLeadershipTerm(message) => {
             let Some(member) = heard(&state, turn, message.leader_member_id) else {
                 return state;
             };
             turn.note_leader(member, message.leadership_term_id);
             follow::new_leadership_term(state, turn, member, message)
         }
-        Input::AppendPosition(message) => {
+        Packet::AppendPosition(message) => {
             let Some(member) = heard(&state, turn, message.follower_member_id) else {
                 return state;
             };
             turn.note_term(member, message.leadership_term_id);
             append_position(state, turn, member, message)
         }
-        Input::CommitPosition(message) => {
+        Packet::CommitPosition(message) => {
             let Some(member) = heard(&state, turn, message.leader_member_id) else {
                 return state;
             };
             turn.note_leader(member, message.leadership_term_id);
             follow::commit_position(state, turn, member, message)
         }
-        Input::CatchupPosition(message) => {
+        Packet::CatchupPosition(message) => {
             let Some(member) = heard(&state, turn, message.follower_member_id) else {
                 return state;
             };
@@ -247,15 +221,7 @@ pub(super) fn transition(
             lead::catchup_position(&state, turn, member, message);
             state
         }
-        Input::StopCatchup(message) => rejoin::stop_catchup(state, turn, message),
-        Input::TermEvent(event) => follow::term_event(state, turn, event),
-        Input::RecordingStopped => recording_stopped(state, turn),
-        Input::Purged(log_start) => {
-            turn.common.log_start = turn.common.log_start.max(log_start);
-            state
-        }
-        Input::HandOver { to, log_position } => transfer::hand_over(state, turn, to, log_position),
-        Input::Done(ticket, outcome) => done(state, turn, ticket, outcome),
+        Packet::StopCatchup(message) => rejoin::stop_catchup(state, turn, message),
     }
 }
 

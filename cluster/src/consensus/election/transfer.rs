@@ -155,7 +155,7 @@ impl TransferVote {
     /// voter's.
     fn holds(&self, common: &Common, own: Rank) -> bool {
         let is_unspent = self.term > common.promise && self.term > common.candidate_term;
-        is_unspent && own >= self.rank && common.impaired.is_none() && common.unfit_ns.is_none()
+        is_unspent && own >= self.rank && common.impaired.is_none() && common.diverged_ns.is_none()
     }
 }
 
@@ -165,7 +165,7 @@ impl StepContext<'_> {
     pub(crate) fn has_transfer_vote(&self) -> bool {
         let called = self.common.called.as_ref();
         called.is_some_and(|called| {
-            called.holds(self.common, self.rank()) && self.facts.applied >= called.rank.position
+            called.holds(self.common, self.rank()) && self.has_consumed(called.rank.position)
         })
     }
 

@@ -27,6 +27,11 @@ pub(crate) struct StepContext<'a> {
 }
 
 impl StepContext<'_> {
+    /// Returns whether the log is applied up to `position`, and no snapshot still holds it there.
+    pub(crate) fn has_consumed(&self, position: i64) -> bool {
+        self.facts.applied >= position && self.common.held != Some(position)
+    }
+
     pub(crate) const fn now(&self) -> i64 {
         self.facts.now_ns
     }

@@ -15,7 +15,7 @@ use taranis_runtime::clock::Now;
 use crate::{
     consensus::{
         codecs::transfer::GetReady,
-        election::{Input, To},
+        election::{ExecutorInput, To},
         rules::PROTOCOL_JAVA,
     },
     module::{
@@ -263,7 +263,9 @@ impl Transfers {
         }
         if waited_ns < timeout_ns {
             let to = to.or_else(|| favourite.filter(|_| waited_ns < NOTICE_NS));
-            return needs.outbox.submit(Input::HandOver { to, log_position });
+            return needs
+                .outbox
+                .submit(ExecutorInput::HandOver { to, log_position });
         }
         let (ids, common) = (needs.election.other_voters(), needs.election.common());
         let reports = ids.filter_map(|id| Some((id, common.evidence_of(id)?.position)));

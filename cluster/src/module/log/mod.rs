@@ -169,12 +169,6 @@ impl Log {
         self.version.on_appended(self.applied, end, version);
     }
 
-    /// Returns the consumed position to report to the election. A position whose state is still
-    /// being captured for a snapshot does not count as consumed.
-    pub(crate) fn consumed(&self) -> i64 {
-        self.applied - i64::from(self.is_held)
-    }
-
     /// Advances the applied position of a leader, which does not read its own log.
     pub(crate) fn on_leader_commit(&mut self, committed: Committed) {
         self.applied = self.applied.max(committed.position());

@@ -4,7 +4,7 @@
 use taranis_runtime::clock::Now;
 
 use crate::{
-    consensus::election::Input,
+    consensus::election::ExecutorInput,
     module::{
         component::{Component, Due, needs},
         error::ModuleError,
@@ -25,6 +25,8 @@ pub(crate) struct LogReader;
 
 impl Component for LogReader {
     type Needs<'a> = LogReaderNeeds<'a>;
+
+    const IS_ON_DATA_PATH: bool = true;
 
     #[inline]
     fn due(&self, _: &LogReaderNeeds<'_>) -> Due {
@@ -60,7 +62,7 @@ impl Component for LogReader {
         match read.event {
             Some(log::Event::Term(event)) => {
                 needs.counters.set_term(event.term);
-                needs.outbox.submit(Input::TermEvent(event));
+                needs.outbox.submit(ExecutorInput::TermEvent(event));
             }
             Some(log::Event::Action(action)) => needs.outbox.publish(Event::Action(action)),
             None => {}

@@ -11,7 +11,7 @@ use crate::{
         link::Request,
         retention::{Purged, Retention},
     },
-    consensus::election::Input,
+    consensus::election::ExecutorInput,
     module::{
         commands::outcome::OrderOutcome,
         component::{Component, Create, Due, needs},
@@ -174,7 +174,9 @@ impl LogRetention {
         }
         // Tell the election where the log now starts according to the archive.
         if retention.log_start() > needs.election.common().log_start {
-            needs.outbox.submit(Input::Purged(retention.log_start()));
+            needs
+                .outbox
+                .submit(ExecutorInput::Purged(retention.log_start()));
         }
         usize::from(retention.stage() != before)
     }
@@ -202,7 +204,9 @@ impl LogRetention {
         match needs.archive.describe(request, id) {
             Ok(Poll::Pending) => return 0,
             Ok(Poll::Ready(Some(log))) if log.start_position > election.common().log_start => {
-                needs.outbox.submit(Input::Purged(log.start_position));
+                needs
+                    .outbox
+                    .submit(ExecutorInput::Purged(log.start_position));
             }
             Ok(Poll::Ready(_)) => {}
             Err(error) => needs.faults.report(error),

@@ -14,7 +14,7 @@ use crate::{
         roster::Sender,
     },
     module::{context::ModuleContext, error::ModuleError, faults::Faults},
-    storage::identity_files::IdentityFiles,
+    storage::{file_writer::AsyncFile as _, identity_files::IdentityFiles},
 };
 
 /// The interval, while nothing changes, between introductions: the messages in which a member

@@ -10,6 +10,7 @@ use crate::{
         component::{Component, Create, Due, needs},
         error::ModuleError,
     },
+    storage::file_writer::AsyncFile as _,
 };
 
 needs! {

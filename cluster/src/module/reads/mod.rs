@@ -12,6 +12,8 @@
 mod pipeline;
 mod refusal;
 
+use taranis_runtime::clock::Now;
+
 use self::pipeline::Pipeline;
 use super::{
     component::{Component, Due, needs},
@@ -60,6 +62,11 @@ impl Component for Reads {
             Some(pipeline) => pipeline.due(needs),
             None => Due::Idle,
         }
+    }
+
+    #[inline]
+    fn is_urgent(&mut self, needs: &mut ReadsNeeds<'_>, _: Now) -> bool {
+        self.due(needs) != Due::Idle
     }
 
     fn poll(&mut self, needs: &mut ReadsNeeds<'_>) -> Result<usize, ModuleError> {

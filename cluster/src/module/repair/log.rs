@@ -5,6 +5,7 @@ use taranis_archive::__private::{Damage, PAGE, Request, SECTOR};
 use super::{
     RepairNeeds, Supplied,
     ranges::{DamagedRanges, INTERVAL_NS},
+    reads::Purpose,
 };
 use crate::{
     consensus::{
@@ -28,7 +29,7 @@ pub(super) struct LogRepair {
     /// When a member last said that it has a leader.
     leader_ns: Option<i64>,
     /// Counts the elections. A read from before one may be of data that has been truncated.
-    epoch: i32,
+    elections: u32,
     fetched: Option<Fetched>,
     /// The member that has just answered a query in full, and that query's unit.
     supplier: Option<(i32, i64)>,
@@ -52,7 +53,7 @@ impl LogRepair {
 
     pub(super) fn on_election(&mut self) {
         self.fetched = None;
-        self.epoch = self.epoch.wrapping_add(1);
+        self.elections = self.elections.wrapping_add(1);
     }
 
     /// Asks for the next damaged range, if that is due. A member that has supplied the last one is
@@ -158,39 +159,39 @@ impl LogRepair {
         if query.member_id < 0 || query.length == 0 {
             return;
         }
-        let token = i64::from(self.epoch) << 32 | i64::from(query.member_id);
+        let (member_id, elections) = (query.member_id, self.elections);
         let verified = verified & -SECTOR;
         let is_valid = (0..needs.election.append().position().min(verified))
             .contains(&query.position)
             && (1..=window(needs).min(BLOCK)).contains(&query.length.into());
-        let (Some(link), Some(recording_id), true) =
-            (&needs.repair_start.link, needs.recording.id(), is_valid)
-        else {
-            return self.supply(token, SECTOR, &[], needs);
+        let id = needs.recording.id();
+        if !is_valid || id.is_none() || needs.repair_start.link.is_none() {
+            return self.supply((member_id, elections), SECTOR, &[], needs);
+        }
+        let range = query.position..verified.min(query.position + i64::from(query.length));
+        let purpose = Purpose::Log {
+            member_id,
+            elections,
         };
-        let (range, format) = (
-            query.position..verified.min(query.position + i64::from(query.length)),
-            query.format,
-        );
-        link.send(Request::Read {
-            token,
-            recording_id: Some(recording_id),
-            range,
-            format,
-        });
+        needs.repair_start.read((id, query.format), range, purpose);
     }
 
     /// Sends the result of a read to the member that has asked for it.
     pub(super) fn supply(
         &self,
-        token: i64,
+        (member_id, elections): (i32, u32),
         mut position: i64,
-        mut bytes: &[u8],
+        bytes: &[u8],
         needs: &mut RepairNeeds<'_>,
     ) {
+        let mut bytes = if elections == self.elections {
+            bytes
+        } else {
+            &[]
+        };
         loop {
             let (page, rest) = bytes.split_at(bytes.len().min((PAGE - position % PAGE) as usize));
-            self.supply_page(token, position, page, needs);
+            Self::supply_page(member_id, position, page, needs);
             (position, bytes) = (position + page.len() as i64, rest);
             if bytes.is_empty() {
                 return;
@@ -198,19 +199,18 @@ impl LogRepair {
         }
     }
 
-    fn supply_page(&self, token: i64, position: i64, bytes: &[u8], needs: &mut RepairNeeds<'_>) {
+    fn supply_page(member_id: i32, position: i64, bytes: &[u8], needs: &mut RepairNeeds<'_>) {
         let end = position + bytes.len() as i64;
         let term = needs.term_before(end);
-        let is_current = token >> 32 == i64::from(self.epoch);
         let message = LogBytes {
             position,
             leadership_term_id: term.map_or(-1, |it| it.id),
             term_base_log_position: term.map_or(-1, |it| it.base),
             leader_member_id: needs.election.leader(),
             is_committed: needs.is_committed(end).into(),
-            bytes: if is_current { bytes } else { &[] },
+            bytes,
         };
-        needs.outbox.send(To::Member(token as i32), &message);
+        needs.outbox.send(To::Member(member_id), &message);
     }
 }
 

@@ -15,6 +15,7 @@ mod frames;
 mod log;
 mod output;
 mod ranges;
+mod reads;
 mod snapshot;
 mod sources;
 mod tail;
@@ -27,8 +28,13 @@ use taranis_archive::__private::{Damage, RecoveredEnd, RepairLink, Report};
 use taranis_runtime::clock::Now;
 
 use self::{
-    log::LogRepair, output::OutputRepair, snapshot::SnapshotRepair, tail::TailCheck,
-    tail_supply::TailSupply, validation::Validation,
+    log::LogRepair,
+    output::OutputRepair,
+    reads::{Purpose, Reads},
+    snapshot::SnapshotRepair,
+    tail::TailCheck,
+    tail_supply::TailSupply,
+    validation::Validation,
 };
 pub(crate) use self::{output::OutputMessage, tail_supply::TailMessage};
 use super::{
@@ -48,15 +54,16 @@ use crate::{
 
 needs! {
     struct RepairNeeds;
-    mut: archive, recording_log, store, control, faults, outbox;
+    mut: archive, recording_log, store, control, faults, outbox, repair_start;
     ref: aeron, context, own, members, login, recording, log, now, election, peers, counters,
-        repair_start, finding, services;
+        finding, services;
 }
 
 /// What a member's startup passes on to its repairs.
 #[derive(Debug, Default)]
 pub(crate) struct RepairStart {
     link: Option<RepairLink>,
+    reads: Reads,
     /// Whether no snapshot that the log continues could be loaded.
     lacks_state: bool,
     /// The snapshots that such a member has tried.
@@ -67,13 +74,16 @@ pub(crate) struct RepairStart {
 
 impl RepairStart {
     /// `link` leads to an archive with checksums in this process.
-    pub(crate) const fn new(link: Option<RepairLink>) -> Self {
+    pub(crate) fn new(link: Option<RepairLink>) -> Self {
         Self {
             link,
-            lacks_state: false,
-            unloadable: Vec::new(),
-            unverified: None,
+            ..Self::default()
         }
+    }
+
+    /// Has the archive read a range, unless it is busy. Returns the read's token.
+    fn read(&mut self, of: (Option<i64>, i32), range: Range<i64>, purpose: Purpose) -> Option<i64> {
+        self.reads.send(self.link.as_ref()?, of, range, purpose)
     }
 
     /// Notes that the member has no state to start from. Returns whether it can copy one.
@@ -221,21 +231,30 @@ impl Component for Repair {
                 position,
                 bytes,
                 is_early,
-            }) => {
-                if OutputRepair::owns(token) {
-                    self.output.on_read(token, position, &bytes, needs);
-                } else if token == tail::TOKEN {
+            }) => match needs.repair_start.reads.take(token) {
+                Some(Purpose::Log {
+                    member_id,
+                    elections,
+                }) => {
+                    self.log
+                        .supply((member_id, elections), position, &bytes, needs);
+                }
+                Some(Purpose::OwnTail) => {
                     if let Some(tail) = &mut self.tail {
                         tail.on_read(position, bytes, is_early);
                     }
-                } else if TailSupply::owns(token) {
+                }
+                Some(Purpose::Tail { member_id }) => {
                     let (read, verified) =
                         ((!is_early).then_some((position, &*bytes)), self.verified());
-                    self.tail_supply.on_read(token, read, verified, needs);
-                } else {
-                    self.log.supply(token, position, &bytes, needs);
+                    self.tail_supply
+                        .on_read((member_id, token), read, verified, needs);
                 }
-            }
+                Some(Purpose::Output(purpose)) => {
+                    self.output.on_read(purpose, position, &bytes, needs)
+                }
+                None => {}
+            },
             Some(Report::Damage(mut damage)) => {
                 let in_output: Vec<_> = damage.extract_if(.., |it| it.is_output).collect();
                 self.output.set_damage(&in_output, now_ns);

@@ -4,25 +4,18 @@
 //! after the damage, or else the service's end of the stream. Only a member that has the same hash there
 //! answers, so the bytes never come from a service that has diverged.
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    ops::Range,
-};
+use std::{collections::BTreeMap, ops::Range};
 
 use taranis_archive::__private::{Damage, PAGE, Request};
 use taranis_transport::frame::DataHeader;
 
-use super::{RepairNeeds, frames::UNIT, log::BLOCK, ranges::DamagedRanges};
+use super::{RepairNeeds, frames::UNIT, log::BLOCK, ranges::DamagedRanges, reads};
 use crate::consensus::{
     codecs::repair::{HashedOutputQuery, OutputBytes, OutputQuery},
     election::To,
     output::{Cursor, MESSAGE_MAX, TERM_LENGTH},
 };
 
-/// The bit that marks the token of a read of an output stream.
-const TOKEN_MARK: i64 = 1 << 31;
-/// The most reads whose results are awaited. The archive's queue holds no more.
-const READS_MAX: usize = 32;
 /// The next message begins within this distance, even after the longest message and a term's padding.
 const SEARCH_LENGTH: i64 = 3 * MESSAGE_MAX as i64;
 
@@ -55,14 +48,11 @@ pub(super) struct OutputRepair {
     streams: BTreeMap<i64, DamagedRanges>,
     /// The last cursor that was found in each of these recordings, and the end of the damage before it.
     cursors: BTreeMap<i64, (i64, Cursor)>,
-    /// The reads that the archive has not answered, with their tokens.
-    reads: VecDeque<(i64, Purpose)>,
-    count: u16,
 }
 
 /// Why the archive reads a range.
 #[derive(Debug)]
-enum Purpose {
+pub(super) enum Purpose {
     /// It looks for the cursor with which `wanted` is asked for. `range` is the part that is being read.
     Search {
         wanted: Damage,
@@ -99,32 +89,16 @@ impl OutputRepair {
         for (damage_end, wanted) in due.collect::<Vec<_>>() {
             match self.cursors.get(&wanted.recording_id) {
                 Some(&(end, cursor)) if end == damage_end => ask(&wanted, cursor, needs),
-                _ => self.search(wanted, damage_end, damage_end, needs),
+                _ => search(wanted, damage_end, damage_end, needs),
             }
         }
     }
 
-    /// Reads the next block in which a message may begin, unless the stream ends at `from`.
-    fn search(&mut self, wanted: Damage, damage_end: i64, from: i64, needs: &mut RepairNeeds<'_>) {
-        if let Some(hash) = needs.services.reports().output_hash_at(from) {
-            let position = from;
-            ask(&wanted, Cursor { position, hash }, needs);
-        } else if from < damage_end + SEARCH_LENGTH {
-            let (range, format) = (from..(from & -BLOCK) + BLOCK, wanted.format);
-            let purpose = Purpose::Search {
-                wanted,
-                damage_end,
-                range: range.clone(),
-            };
-            self.read(range, format, purpose, needs);
-        }
-    }
-
     /// Has the archive read what a member asks for, or write what a member has supplied.
-    pub(super) fn on_message(&mut self, message: &OutputMessage, needs: &RepairNeeds<'_>) {
+    pub(super) fn on_message(&self, message: &OutputMessage, needs: &mut RepairNeeds<'_>) {
         match *message {
             OutputMessage::Query(_) if needs.finding.state_differs() => {}
-            OutputMessage::Query(query) => self.read_for(query, needs),
+            OutputMessage::Query(query) => read_for(query, needs),
             OutputMessage::HashedQuery(hashed) => {
                 let (position, hash) = (hashed.cursor_position, hashed.cursor_hash);
                 let query = OutputQuery {
@@ -134,10 +108,10 @@ impl OutputRepair {
                     member_id: hashed.member_id,
                 };
                 if needs.services.reports().output_hash_at(position) == Some(hash) {
-                    self.read_for(query, needs);
+                    read_for(query, needs);
                 } else if (0..i64::MAX - BLOCK).contains(&position) && position % UNIT as i64 == 0 {
                     let purpose = Purpose::Compare(query, Cursor { position, hash });
-                    self.read(
+                    read(
                         position..position + UNIT as i64,
                         query.format,
                         purpose,
@@ -160,71 +134,32 @@ impl OutputRepair {
         }
     }
 
-    /// Has the archive read the range of a query, if that is valid.
-    fn read_for(&mut self, query: OutputQuery, needs: &RepairNeeds<'_>) {
-        let length = i64::from(query.length);
-        let is_valid = query.position >= 0 && query.member_id >= 0 && (1..=PAGE).contains(&length);
-        if let Some(end) = query.position.checked_add(length).filter(|_| is_valid) {
-            self.read(
-                query.position..end,
-                query.format,
-                Purpose::Supply(query),
-                needs,
-            );
-        }
-    }
-
-    /// Sends a read to the archive. A lost one does no harm, because queries are repeated.
-    fn read(&mut self, range: Range<i64>, format: i32, purpose: Purpose, needs: &RepairNeeds<'_>) {
-        self.count = self.count.wrapping_add(1);
-        let token = TOKEN_MARK | i64::from(self.count);
-        let request = Request::Read {
-            token,
-            recording_id: None,
-            range,
-            format,
-        };
-        if (needs.repair_start.link.as_ref()).is_some_and(|it| it.send(request)) {
-            if self.reads.len() > READS_MAX {
-                self.reads.pop_front();
-            }
-            self.reads.push_back((token, purpose));
-        }
-    }
-
-    pub(super) const fn owns(token: i64) -> bool {
-        token & TOKEN_MARK != 0
-    }
-
     /// Takes the first sound part of a range that the archive has read.
     pub(super) fn on_read(
         &mut self,
-        token: i64,
+        purpose: Purpose,
         position: i64,
         bytes: &[u8],
         needs: &mut RepairNeeds<'_>,
     ) {
-        let index = self.reads.iter().position(|it| it.0 == token);
-        match index.and_then(|it| self.reads.remove(it)).map(|it| it.1) {
-            Some(Purpose::Search {
+        match purpose {
+            Purpose::Search {
                 wanted,
                 damage_end,
                 range,
-            }) => match first_cursor(position, bytes) {
+            } => match first_cursor(position, bytes) {
                 Some(cursor) => {
                     self.cursors
                         .insert(wanted.recording_id, (damage_end, cursor));
                     ask(&wanted, cursor, needs);
                 }
-                None if bytes.is_empty() => self.search(wanted, damage_end, range.end, needs),
-                None => self.search(wanted, damage_end, position + bytes.len() as i64, needs),
+                None if bytes.is_empty() => search(wanted, damage_end, range.end, needs),
+                None => search(wanted, damage_end, position + bytes.len() as i64, needs),
             },
-            Some(Purpose::Compare(query, cursor))
-                if first_cursor(position, bytes) == Some(cursor) =>
-            {
-                self.read_for(query, needs);
+            Purpose::Compare(query, cursor) if first_cursor(position, bytes) == Some(cursor) => {
+                read_for(query, needs);
             }
-            Some(Purpose::Supply(query)) if !bytes.is_empty() => {
+            Purpose::Supply(query) if !bytes.is_empty() => {
                 let message = OutputBytes {
                     position,
                     format: query.format,
@@ -235,6 +170,41 @@ impl OutputRepair {
             _ => {}
         }
     }
+}
+
+/// Reads the next block in which a message may begin, unless the stream ends at `from`.
+fn search(wanted: Damage, damage_end: i64, from: i64, needs: &mut RepairNeeds<'_>) {
+    if let Some(hash) = needs.services.reports().output_hash_at(from) {
+        let position = from;
+        ask(&wanted, Cursor { position, hash }, needs);
+    } else if from < damage_end + SEARCH_LENGTH {
+        let (range, format) = (from..(from & -BLOCK) + BLOCK, wanted.format);
+        let purpose = Purpose::Search {
+            wanted,
+            damage_end,
+            range: range.clone(),
+        };
+        read(range, format, purpose, needs);
+    }
+}
+
+/// Has the archive read the range of a query, if that is valid.
+fn read_for(query: OutputQuery, needs: &mut RepairNeeds<'_>) {
+    let length = i64::from(query.length);
+    let is_valid = query.position >= 0 && query.member_id >= 0 && (1..=PAGE).contains(&length);
+    if let Some(end) = query.position.checked_add(length).filter(|_| is_valid) {
+        read(
+            query.position..end,
+            query.format,
+            Purpose::Supply(query),
+            needs,
+        );
+    }
+}
+
+fn read(range: Range<i64>, format: i32, purpose: Purpose, needs: &mut RepairNeeds<'_>) {
+    let purpose = reads::Purpose::Output(purpose);
+    needs.repair_start.read((None, format), range, purpose);
 }
 
 fn ask(wanted: &Damage, cursor: Cursor, needs: &mut RepairNeeds<'_>) {

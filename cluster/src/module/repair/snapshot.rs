@@ -12,7 +12,10 @@ use crate::{
         control::Activity, error::ModuleError, events::Event, monitoring::alarm::STALL_NS,
         peers::origins::copy_timeout_ns,
     },
-    storage::recording_log::{At, SnapshotSet},
+    storage::{
+        file_writer::AsyncFile as _,
+        recording_log::{At, SnapshotSet},
+    },
 };
 
 /// The interval between queries for the members' snapshots.

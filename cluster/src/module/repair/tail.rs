@@ -21,6 +21,7 @@ use super::{
     frames::Frames,
     log::BLOCK,
     ranges::INTERVAL_NS,
+    reads::Purpose,
     tail_supply::{Answer, READ_TIMEOUT_NS, Status},
 };
 use crate::{
@@ -32,9 +33,6 @@ use crate::{
     },
     module::{error::ModuleError, monitoring::alarm::STALL_NS, tasks::EVENT_LENGTH},
 };
-
-/// The token of the reads of the own copy.
-pub(super) const TOKEN: i64 = i64::MIN | 1 << 16;
 
 /// The comparison, which advances from the tail's start to the end of the log.
 #[derive(Debug)]
@@ -170,14 +168,15 @@ impl TailCheck {
         let (position, now_ns) = (self.position(), needs.now.mono_ns);
         let Some(length) = self.frames().map(|it| it.bytes.len() as i64) else {
             let end = tail_end.min((position & -BLOCK) + BLOCK);
-            let read = Request::Read {
-                token: TOKEN,
-                recording_id: Some(self.rest.recording_id),
-                range: position & -SECTOR..end,
-                format: self.rest.format,
-            };
+            let (of, range) = (
+                (Some(self.rest.recording_id), self.rest.format),
+                position & -SECTOR..end,
+            );
             if !matches!(self.own, Own::Reading { timeout_ns, .. } if now_ns < timeout_ns)
-                && (needs.repair_start.link.as_ref()).is_some_and(|it| it.send(read))
+                && needs
+                    .repair_start
+                    .read(of, range, Purpose::OwnTail)
+                    .is_some()
             {
                 let timeout_ns = now_ns + READ_TIMEOUT_NS;
                 self.own = Own::Reading { end, timeout_ns };

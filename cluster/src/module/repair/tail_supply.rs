@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use taranis_archive::__private::{PAGE, Request};
+use taranis_archive::__private::PAGE;
 use taranis_transport::log::Shape;
 
 use super::{
     RepairNeeds, Term,
     frames::{Frames, UNIT},
     log::BLOCK,
+    reads::Purpose,
 };
 use crate::consensus::{
     codecs::repair::{TailAnswer, TailQuery},
@@ -83,7 +84,6 @@ impl TailMessage {
 #[derive(Debug, Default)]
 pub(super) struct TailSupply {
     reads: BTreeMap<i32, Read>,
-    count: u16,
 }
 
 #[derive(Debug)]
@@ -96,11 +96,6 @@ struct Read {
 }
 
 impl TailSupply {
-    /// Returns whether a token is one of these reads', if it is not for an output stream.
-    pub(super) const fn owns(token: i64) -> bool {
-        token < 0
-    }
-
     /// A read from before an election may be of data that has been truncated.
     pub(super) fn on_election(&mut self) {
         self.reads.clear();
@@ -141,18 +136,15 @@ impl TailSupply {
                 needs,
             );
         }
-        let (Some(link), Some(recording_id)) = (&needs.repair_start.link, needs.recording.id())
-        else {
+        let (id, member_id) = (needs.recording.id(), query.member_id);
+        if id.is_none() || needs.repair_start.link.is_none() {
             return send(query, answer(query, Status::Missing, end, needs), needs);
-        };
-        self.count = self.count.wrapping_add(1);
-        let (token, end) = (i64::MIN | i64::from(self.count), end.min(position + length));
-        if link.send(Request::Read {
-            token,
-            recording_id: Some(recording_id),
-            range: position..end,
-            format: query.format,
-        }) {
+        }
+        let (end, purpose) = (end.min(position + length), Purpose::Tail { member_id });
+        if let Some(token) = needs
+            .repair_start
+            .read((id, query.format), position..end, purpose)
+        {
             let read = Read {
                 token,
                 query: *query,
@@ -168,17 +160,16 @@ impl TailSupply {
     /// own log is unverified from the position `verified` on.
     pub(super) fn on_read(
         &mut self,
-        token: i64,
+        (member_id, token): (i32, i64),
         sound: Option<(i64, &[u8])>,
         verified: i64,
         needs: &mut RepairNeeds<'_>,
     ) {
-        let member = self
+        let is_current = self
             .reads
-            .iter()
-            .find(|it| it.1.token == token)
-            .map(|it| *it.0);
-        let read = member.and_then(|it| self.reads.remove(&it));
+            .get(&member_id)
+            .is_some_and(|it| it.token == token);
+        let read = is_current.then(|| self.reads.remove(&member_id)).flatten();
         let (Some(read), Some((position, bytes))) = (read, sound) else {
             return;
         };

@@ -6,7 +6,7 @@ use super::RepairNeeds;
 use crate::{
     archive_ops::link::Request,
     module::{NodeToggle, OrderOutcome, error::ModuleError, events::Event},
-    storage::recording_log::SnapshotSet,
+    storage::{file_writer::AsyncFile as _, recording_log::SnapshotSet},
 };
 
 /// The validation of the recording log against the archive.

@@ -56,6 +56,11 @@ impl Component for ServiceAppends {
         needs.requests.timers().next_deadline().is_some_and(is_due) && needs.may_append()
     }
 
+    #[inline]
+    fn is_urgent(&mut self, needs: &mut ServiceAppendsNeeds<'_>, now: Now) -> bool {
+        self.has_input(needs, now)
+    }
+
     fn poll(&mut self, needs: &mut ServiceAppendsNeeds<'_>) -> Result<usize, ModuleError> {
         let (may_append, time) = (needs.may_append(), needs.log.time(*needs.now));
         let Some(log) = needs.leader_log.publisher_mut().filter(|_| may_append) else {

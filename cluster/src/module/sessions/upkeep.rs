@@ -57,6 +57,11 @@ impl Component for Clients {
         needs.sessions.awaits_log() && needs.may_append() && needs.leader_log.has_room()
     }
 
+    #[inline]
+    fn is_urgent(&mut self, needs: &mut ClientsNeeds<'_>, now: Now) -> bool {
+        self.has_input(needs, now)
+    }
+
     fn poll(&mut self, needs: &mut ClientsNeeds<'_>) -> Result<usize, ModuleError> {
         let (may_append, time) = (needs.may_append(), needs.log.time(*needs.now));
         // A pause extends the timeouts. If it restarted them, frequent pauses would keep dead

@@ -6,7 +6,7 @@ use std::{ops::Range, task::Poll};
 use crate::{
     archive_ops::link::Request,
     consensus::{
-        election::{Common, Effect, Input, Outcome, Ticket},
+        election::{Common, Effect, ExecutorInput, Outcome, Ticket},
         term_history::{TermEntry, TermEvent, TermHistory},
     },
     module::{
@@ -77,7 +77,9 @@ impl Component for HistoryCheck {
             Err(error) => {
                 needs.faults.report(error);
                 self.check = None;
-                needs.outbox.submit(Input::Done(ticket, Outcome::Failed));
+                needs
+                    .outbox
+                    .submit(ExecutorInput::Done(ticket, Outcome::Failed));
                 return Ok(1);
             }
         };
@@ -180,7 +182,7 @@ impl Check {
         if start > self.log_start {
             self.log_start = start;
             self.bases.retain(|base| *base >= start);
-            needs.outbox.submit(Input::Purged(start));
+            needs.outbox.submit(ExecutorInput::Purged(start));
         }
         Ok(true)
     }

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     consensus::{
-        election::{Effect, Input, Ticket},
+        election::{Effect, ExecutorInput, Ticket},
         quorum::Committed,
     },
     module::{
@@ -38,7 +38,7 @@ impl Component for RunningTasks {
                 Progress::Done(outcome) => (outcome, false),
             };
             outcomes += 1;
-            needs.outbox.submit(Input::Done(*ticket, outcome));
+            needs.outbox.submit(ExecutorInput::Done(*ticket, outcome));
             stays
         });
         self.show(needs.control);

@@ -4,52 +4,15 @@
 use std::path::{Path, PathBuf};
 
 use taranis_runtime::{
-    io::{
-        BlockingOp, BlockingOps, Completion, Disk as _, FileAccess, FileOps, MemoryDisk, Opening,
-        Outcome, Ticket,
-    },
+    io::{BlockingOp, Completion, Disk as _, FileAccess, MemoryDisk, Opening, Outcome, Ticket},
     testing::held::{HeldOp, HeldQueues},
 };
 
-use super::{FileWriter, WriteFailed};
+use super::AsyncFile;
 
 pub(crate) const DIRECTORY: &str = "/cluster";
 /// The unit that a disk writes atomically.
 const SECTOR: u64 = 512;
-
-/// A file whose writes are driven by an agent's duty cycle.
-pub(crate) trait AsyncFile {
-    fn work(
-        &mut self,
-        files: &mut FileOps,
-        blocking_ops: &mut BlockingOps,
-    ) -> Result<usize, WriteFailed>;
-    fn take(
-        &mut self,
-        completion: Completion,
-        files: &mut FileOps,
-        blocking_ops: &mut BlockingOps,
-    ) -> Option<Completion>;
-}
-
-impl<D> AsyncFile for FileWriter<D> {
-    fn work(
-        &mut self,
-        files: &mut FileOps,
-        blocking_ops: &mut BlockingOps,
-    ) -> Result<usize, WriteFailed> {
-        self.work(files, blocking_ops)
-    }
-
-    fn take(
-        &mut self,
-        completion: Completion,
-        files: &mut FileOps,
-        blocking_ops: &mut BlockingOps,
-    ) -> Option<Completion> {
-        self.take(completion, files, blocking_ops)
-    }
-}
 
 /// A crash point. The first `after` operations complete and are reported. If the next one is a
 /// write, only its first `torn` bytes reach the file.

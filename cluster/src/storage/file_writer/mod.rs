@@ -135,61 +135,6 @@ impl<D> FileWriter<D> {
         self.completed.pop_front()
     }
 
-    /// Returns whether all jobs have completed or the writer has failed.
-    pub(crate) fn is_idle(&self) -> bool {
-        match self.state {
-            State::Idle => self.jobs.is_empty(),
-            State::Busy(..) => false,
-            State::Failed(_) => true,
-        }
-    }
-
-    /// Submits the next operation, if any. Call it once per duty cycle, after handling completions.
-    pub(crate) fn work(
-        &mut self,
-        files: &mut FileOps,
-        blocking_ops: &mut BlockingOps,
-    ) -> Result<usize, WriteFailed> {
-        match mem::replace(&mut self.state, State::Idle) {
-            State::Failed(failed) => {
-                self.state = State::Failed(failed);
-                Err(failed)
-            }
-            State::Busy(doing, Some(ticket)) => {
-                self.state = State::Busy(doing, Some(ticket));
-                Ok(0)
-            }
-            State::Busy(doing, None) => Ok(self.start_operation(doing, files, blocking_ops)),
-            State::Idle => match self.next_step() {
-                Some(doing) => Ok(self.start_operation(doing, files, blocking_ops)),
-                None => Ok(0),
-            },
-        }
-    }
-
-    /// Handles a completion that belongs to this writer, and returns any other to the caller.
-    pub(crate) fn take(
-        &mut self,
-        completion: Completion,
-        files: &mut FileOps,
-        blocking_ops: &mut BlockingOps,
-    ) -> Option<Completion> {
-        match mem::replace(&mut self.state, State::Idle) {
-            State::Busy(doing, Some(ticket)) if ticket == completion.ticket => {
-                match self.next(doing, completion.outcome, files) {
-                    Ok(Some(doing)) => _ = self.start_operation(doing, files, blocking_ops),
-                    Ok(None) => self.step_done(files, blocking_ops),
-                    Err(failed) => self.state = State::Failed(failed),
-                }
-                None
-            }
-            state => {
-                self.state = state;
-                Some(completion)
-            }
-        }
-    }
-
     fn start_operation(
         &mut self,
         doing: Operation,
@@ -319,6 +264,82 @@ impl<D> FileWriter<D> {
             && let Some(job) = self.jobs.pop_front()
         {
             self.completed.extend(job.done);
+        }
+    }
+}
+
+/// A file whose writes are driven by an agent's duty cycle.
+pub(crate) trait AsyncFile {
+    /// Takes an I/O completion if it belongs to this file, and returns it otherwise.
+    fn take(
+        &mut self,
+        completion: Completion,
+        files: &mut FileOps,
+        blocking_ops: &mut BlockingOps,
+    ) -> Option<Completion>;
+
+    /// Advances the writes, and returns the work count. Call it in each duty cycle, after the completions.
+    fn work(
+        &mut self,
+        files: &mut FileOps,
+        blocking_ops: &mut BlockingOps,
+    ) -> Result<usize, WriteFailed>;
+
+    /// Returns whether no write is pending.
+    fn is_idle(&self) -> bool;
+}
+
+impl<D> AsyncFile for FileWriter<D> {
+    fn take(
+        &mut self,
+        completion: Completion,
+        files: &mut FileOps,
+        blocking_ops: &mut BlockingOps,
+    ) -> Option<Completion> {
+        match mem::replace(&mut self.state, State::Idle) {
+            State::Busy(doing, Some(ticket)) if ticket == completion.ticket => {
+                match self.next(doing, completion.outcome, files) {
+                    Ok(Some(doing)) => _ = self.start_operation(doing, files, blocking_ops),
+                    Ok(None) => self.step_done(files, blocking_ops),
+                    Err(failed) => self.state = State::Failed(failed),
+                }
+                None
+            }
+            state => {
+                self.state = state;
+                Some(completion)
+            }
+        }
+    }
+
+    fn work(
+        &mut self,
+        files: &mut FileOps,
+        blocking_ops: &mut BlockingOps,
+    ) -> Result<usize, WriteFailed> {
+        match mem::replace(&mut self.state, State::Idle) {
+            State::Failed(failed) => {
+                self.state = State::Failed(failed);
+                Err(failed)
+            }
+            State::Busy(doing, Some(ticket)) => {
+                self.state = State::Busy(doing, Some(ticket));
+                Ok(0)
+            }
+            State::Busy(doing, None) => Ok(self.start_operation(doing, files, blocking_ops)),
+            State::Idle => match self.next_step() {
+                Some(doing) => Ok(self.start_operation(doing, files, blocking_ops)),
+                None => Ok(0),
+            },
+        }
+    }
+
+    #[inline]
+    fn is_idle(&self) -> bool {
+        match self.state {
+            State::Idle => self.jobs.is_empty(),
+            State::Busy(..) => false,
+            State::Failed(_) => true,
         }
     }
 }

@@ -36,7 +36,7 @@ pub(crate) use self::{
     inspect::inspect,
 };
 use super::{
-    file_writer::{FileWriter, Step, WriteFailed, write_again},
+    file_writer::{AsyncFile, FileWriter, Step, WriteFailed, write_again},
     whole_file,
 };
 use crate::consensus::{
@@ -269,11 +269,6 @@ impl NodeState {
         self.writer.stage(vec![step], None);
     }
 
-    /// Returns whether no writes are pending.
-    pub(crate) fn is_idle(&self) -> bool {
-        self.writer.is_idle()
-    }
-
     /// Returns the next completed write: the ticket that the election queued it with, and its
     /// outcome.
     pub(crate) fn next_done(&mut self) -> Option<(Ticket, Outcome)> {
@@ -283,23 +278,6 @@ impl NodeState {
             PendingWrite::Entry(entry) => Outcome::Written(entry),
         };
         Some((ticket, outcome))
-    }
-
-    pub(crate) fn work(
-        &mut self,
-        files: &mut FileOps,
-        blocking_ops: &mut BlockingOps,
-    ) -> Result<usize, WriteFailed> {
-        self.writer.work(files, blocking_ops)
-    }
-
-    pub(crate) fn take(
-        &mut self,
-        completion: Completion,
-        files: &mut FileOps,
-        blocking_ops: &mut BlockingOps,
-    ) -> Option<Completion> {
-        self.writer.take(completion, files, blocking_ops)
     }
 
     /// Returns a step that writes `bytes` in place, or that creates the whole file if it is
@@ -318,6 +296,30 @@ impl NodeState {
         let sector = sector_with(&image, 0, &self.format.version().to_le_bytes());
         image[..SECTOR].copy_from_slice(self.sector.insert(sector));
         Step::Replace { image }
+    }
+}
+
+impl AsyncFile for NodeState {
+    fn take(
+        &mut self,
+        completion: Completion,
+        files: &mut FileOps,
+        blocking_ops: &mut BlockingOps,
+    ) -> Option<Completion> {
+        self.writer.take(completion, files, blocking_ops)
+    }
+
+    fn work(
+        &mut self,
+        files: &mut FileOps,
+        blocking_ops: &mut BlockingOps,
+    ) -> Result<usize, WriteFailed> {
+        self.writer.work(files, blocking_ops)
+    }
+
+    #[inline]
+    fn is_idle(&self) -> bool {
+        self.writer.is_idle()
     }
 }
 

@@ -15,7 +15,7 @@ use taranis_runtime::io::{BlockingOps, Completion, Disk, Durability, FileOps};
 use super::layout::{self, Entry, Kind};
 use crate::storage::{
     damage,
-    file_writer::{FileWriter, Step, WriteFailed, write_again},
+    file_writer::{AsyncFile, FileWriter, Step, WriteFailed, write_again},
     whole_file,
 };
 
@@ -58,12 +58,19 @@ impl LogCopy {
             }
         }
     }
+}
 
-    pub(super) fn is_writing(&self) -> bool {
-        !self.writer.is_idle()
+impl AsyncFile for LogCopy {
+    fn take(
+        &mut self,
+        completion: Completion,
+        files: &mut FileOps,
+        blocking_ops: &mut BlockingOps,
+    ) -> Option<Completion> {
+        self.writer.take(completion, files, blocking_ops)
     }
 
-    pub(super) fn work(
+    fn work(
         &mut self,
         files: &mut FileOps,
         blocking_ops: &mut BlockingOps,
@@ -75,13 +82,8 @@ impl LogCopy {
         self.writer.work(files, blocking_ops)
     }
 
-    pub(super) fn take(
-        &mut self,
-        completion: Completion,
-        files: &mut FileOps,
-        blocking_ops: &mut BlockingOps,
-    ) -> Option<Completion> {
-        self.writer.take(completion, files, blocking_ops)
+    fn is_idle(&self) -> bool {
+        self.writer.is_idle()
     }
 }
 

@@ -4,29 +4,12 @@
 use taranis_runtime::{io::MemoryDisk, testing::forgetful::ForgetfulDisk};
 
 use super::*;
-use crate::storage::file_writer::bench::{
-    AsyncFile, Bench, CrashPoint, DIRECTORY, for_each_crash_point,
-};
+use crate::storage::file_writer::bench::{Bench, CrashPoint, DIRECTORY, for_each_crash_point};
 
 const STAMP: Stamp = Stamp {
     recording_id: 7,
     timestamp: 1_000,
 };
-
-impl AsyncFile for LogCopy {
-    fn work(&mut self, files: &mut FileOps, ops: &mut BlockingOps) -> Result<usize, WriteFailed> {
-        self.work(files, ops)
-    }
-
-    fn take(
-        &mut self,
-        completion: Completion,
-        files: &mut FileOps,
-        ops: &mut BlockingOps,
-    ) -> Option<Completion> {
-        self.take(completion, files, ops)
-    }
-}
 
 type TermTuples = Vec<(i64, i64, Option<i64>)>;
 

@@ -25,7 +25,7 @@ use taranis_runtime::__private::checks_all_invariants;
 use taranis_runtime::io::{BlockingOps, Completion, Disk, Durability, FileOps};
 
 use super::{
-    file_writer::{FileWriter, Step, WriteFailed, write_again},
+    file_writer::{AsyncFile, FileWriter, Step, WriteFailed, write_again},
     whole_file,
 };
 use crate::consensus::{
@@ -225,7 +225,7 @@ impl RecordingLog {
     }
 
     fn is_copying(&self) -> bool {
-        self.copy.as_ref().is_some_and(LogCopy::is_writing)
+        self.copy.as_ref().is_some_and(|it| !it.is_idle())
     }
 
     /// Returns a step that replaces the file with the contents in memory.
@@ -256,39 +256,6 @@ impl RecordingLog {
                     continue;
                 }
             });
-        }
-    }
-
-    /// Returns whether no writes are pending.
-    pub(crate) fn is_idle(&self) -> bool {
-        self.writer.is_idle() && !self.is_copying()
-    }
-
-    pub(crate) fn work(
-        &mut self,
-        files: &mut FileOps,
-        blocking_ops: &mut BlockingOps,
-    ) -> Result<usize, WriteFailed> {
-        if checks_all_invariants() && !self.is_idle() {
-            invariants::check_invariants(&self.content, &self.planned);
-        }
-        let mut work = self.writer.work(files, blocking_ops)?;
-        if let Some(copy) = &mut self.copy {
-            work += copy.work(files, blocking_ops)?;
-        }
-        Ok(work)
-    }
-
-    pub(crate) fn take(
-        &mut self,
-        completion: Completion,
-        files: &mut FileOps,
-        blocking_ops: &mut BlockingOps,
-    ) -> Option<Completion> {
-        let completion = self.writer.take(completion, files, blocking_ops)?;
-        match &mut self.copy {
-            Some(copy) => copy.take(completion, files, blocking_ops),
-            None => Some(completion),
         }
     }
 
@@ -346,6 +313,41 @@ impl RecordingLog {
         invalid.sort_by_key(|(term, _)| Reverse(*term));
         steps.extend(invalid.into_iter().map(|(_, step)| step));
         steps
+    }
+}
+
+impl AsyncFile for RecordingLog {
+    fn take(
+        &mut self,
+        completion: Completion,
+        files: &mut FileOps,
+        blocking_ops: &mut BlockingOps,
+    ) -> Option<Completion> {
+        let completion = self.writer.take(completion, files, blocking_ops)?;
+        match &mut self.copy {
+            Some(copy) => copy.take(completion, files, blocking_ops),
+            None => Some(completion),
+        }
+    }
+
+    fn work(
+        &mut self,
+        files: &mut FileOps,
+        blocking_ops: &mut BlockingOps,
+    ) -> Result<usize, WriteFailed> {
+        if checks_all_invariants() && !self.is_idle() {
+            invariants::check_invariants(&self.content, &self.planned);
+        }
+        let mut work = self.writer.work(files, blocking_ops)?;
+        if let Some(copy) = &mut self.copy {
+            work += copy.work(files, blocking_ops)?;
+        }
+        Ok(work)
+    }
+
+    #[inline]
+    fn is_idle(&self) -> bool {
+        self.writer.is_idle() && !self.is_copying()
     }
 }
 

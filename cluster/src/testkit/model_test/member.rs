@@ -142,7 +142,7 @@ impl ModelMember {
         &mut self,
         now_ns: i64,
         random: u64,
-        input: ExecutorInput<'_>,
+        input: ExecutorInput,
         out: &mut Effects,
     ) {
         let Some(process) = &mut self.process else {

@@ -217,7 +217,7 @@ impl World {
         self.due = due;
     }
 
-    pub(crate) fn step<'a>(&mut self, index: usize, input: impl Into<ExecutorInput<'a>>) {
+    pub(crate) fn step(&mut self, index: usize, input: impl Into<ExecutorInput>) {
         let now_ns = self.now_ns();
         let random = self.rng.next();
         let mut effects = std::mem::take(&mut self.effects);

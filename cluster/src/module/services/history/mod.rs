@@ -142,7 +142,7 @@ impl Component for History {
             }
         }
         if needs.must_step_down() {
-            needs.outbox.submit(ExecutorInput::Unfit);
+            needs.outbox.submit(ExecutorInput::Diverged);
         }
         self.review(needs);
         Ok(work)
@@ -226,7 +226,7 @@ impl History {
                 needs.report(DigestKind::Answers, own.from_position, &own, whose);
             }
             if was_fit && needs.finding.unfit_from().is_some() {
-                needs.outbox.submit(ExecutorInput::Unfit);
+                needs.outbox.submit(ExecutorInput::Diverged);
                 needs.invalidate_snapshots_after(service.agreed, self.start);
             }
         }

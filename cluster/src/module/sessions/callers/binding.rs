@@ -54,6 +54,11 @@ impl Component for CallerBinding {
         self.replies.has_committed(needs.sessions.open.committed()) || self.can_append(needs)
     }
 
+    #[inline]
+    fn is_urgent(&mut self, needs: &mut CallerBindingNeeds<'_>, now: Now) -> bool {
+        self.has_input(needs, now)
+    }
+
     fn poll(&mut self, needs: &mut CallerBindingNeeds<'_>) -> Result<usize, ModuleError> {
         let (time, rules) = (needs.log.time(*needs.now), needs.context.rules);
         let Sessions { callers, open, .. } = &mut *needs.sessions;

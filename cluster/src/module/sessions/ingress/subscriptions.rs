@@ -75,6 +75,8 @@ impl Create for ClientIngress {
 impl Component for ClientIngress {
     type Needs<'a> = ClientIngressNeeds<'a>;
 
+    const IS_ON_DATA_PATH: bool = true;
+
     #[inline]
     fn due(&self, needs: &ClientIngressNeeds<'_>) -> Due {
         match &self.stream {

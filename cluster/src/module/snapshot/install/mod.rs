@@ -24,7 +24,7 @@ use crate::{
         replication::Origin,
         snapshot_fetch::{Copies, SnapshotFetch, Source},
     },
-    consensus::election::{Effect, Input, Outcome, Ticket, To},
+    consensus::election::{Effect, ExecutorInput, Outcome, Ticket, To},
     module::{
         component::{Component, Create, Due, needs},
         control::Activity,
@@ -136,7 +136,9 @@ impl Component for SnapshotInstaller {
             Err(error) => {
                 needs.faults.report(error);
                 if let Some(ticket) = install.ticket {
-                    needs.outbox.submit(Input::Done(ticket, Outcome::Failed));
+                    needs
+                        .outbox
+                        .submit(ExecutorInput::Done(ticket, Outcome::Failed));
                 }
                 return Ok(1);
             }

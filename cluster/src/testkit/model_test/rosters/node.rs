@@ -3,7 +3,7 @@
 use super::Flaw;
 use crate::{
     consensus::{
-        election::{ExecutorInput, Input, Packet, RosterInput},
+        election::{ExecutorInput, Packet, RosterInput},
         evidence::Rank,
         identity::Identity,
         members::{Member, Members},
@@ -150,7 +150,7 @@ impl Rosters {
     /// Passes a message to the receiver's election, unless its membership refuses the sender.
     pub(crate) fn deliver(world: &mut World, flight: &InFlight) {
         if process(world, flight.to).is_none() {
-            return world.step(flight.to, flight.packet.input());
+            return world.step(flight.to, ExecutorInput::Message(flight.packet));
         }
         if !Self::admits(world, (flight.from, flight.sender), flight.to) {
             return;
@@ -166,7 +166,7 @@ impl Rosters {
         } else {
             flight.sender
         };
-        let input = ExecutorInput::Stamped(sender.and_then(|it| it.stamp), flight.packet.input());
+        let input = ExecutorInput::Stamped(sender.and_then(|it| it.stamp), flight.packet);
         world.step(flight.to, input);
         if has_flaw(world, Flaw::LearnersCount) {
             count_as_voter(world, flight);
@@ -226,7 +226,7 @@ fn count_as_voter(world: &mut World, flight: &InFlight) {
         let stamp = flight.sender.and_then(|it| it.stamp);
         world.step(
             flight.to,
-            ExecutorInput::Stamped(stamp, Input::AppendPosition(&report)),
+            ExecutorInput::Stamped(stamp, Packet::AppendPosition(report)),
         );
     }
 }

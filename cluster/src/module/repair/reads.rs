@@ -1,0 +1,66 @@
+//! The reads of verified data that the repairs have asked the archive for.
+
+use std::{collections::VecDeque, ops::Range};
+
+use taranis_archive::__private::{RepairLink, Request};
+
+use super::output;
+
+/// The most reads whose results are awaited. The queues to and from the archive hold no more.
+const READS_MAX: usize = 64;
+
+/// What a read is for.
+#[derive(Debug)]
+pub(super) enum Purpose {
+    /// A member's query for the log, which came after this number of elections.
+    Log {
+        member_id: i32,
+        elections: u32,
+    },
+    /// The own copy of an unverified tail.
+    OwnTail,
+    /// This member's comparison of its tail.
+    Tail {
+        member_id: i32,
+    },
+    Output(output::Purpose),
+}
+
+/// The reads that the archive has not answered. A lost one does no harm, because queries are repeated.
+#[derive(Debug, Default)]
+pub(super) struct Reads {
+    pending: VecDeque<(i64, Purpose)>,
+    last_token: i64,
+}
+
+impl Reads {
+    /// Sends a read of a recording, or of the output stream with this format, and returns its token.
+    pub(super) fn send(
+        &mut self,
+        link: &RepairLink,
+        (recording_id, format): (Option<i64>, i32),
+        range: Range<i64>,
+        purpose: Purpose,
+    ) -> Option<i64> {
+        self.last_token += 1;
+        let token = self.last_token;
+        let request = Request::Read {
+            token,
+            recording_id,
+            range,
+            format,
+        };
+        link.send(request).then(|| {
+            if self.pending.len() > READS_MAX {
+                self.pending.pop_front();
+            }
+            self.pending.push_back((token, purpose));
+            token
+        })
+    }
+
+    pub(super) fn take(&mut self, token: i64) -> Option<Purpose> {
+        let index = self.pending.iter().position(|it| it.0 == token)?;
+        self.pending.remove(index).map(|it| it.1)
+    }
+}
