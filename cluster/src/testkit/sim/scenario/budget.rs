@@ -4,9 +4,12 @@
 use std::{collections::VecDeque, ops::Range};
 
 use super::{faults::Active, files::Stream, nodes::Nodes, settings::disk_faults};
-use crate::testkit::sim::{
-    observer::MemberState,
-    plan::{Kind, Plan},
+use crate::{
+    module::monitoring::statistics::IMPAIRED,
+    testkit::sim::{
+        observer::MemberState,
+        plan::{Kind, Plan},
+    },
 };
 
 /// All positions of a recording.
@@ -36,6 +39,8 @@ struct Data {
     /// This lasts until the voter has caught up with `goal`, and votes.
     harm: Harm,
     goal: i64,
+    /// Whether the voter has shown since then that it is not impaired. That can take a further heartbeat.
+    has_recovered: bool,
     /// The position after which the voter could take damage in its log for a lost write.
     synced: i64,
     /// The most advanced state that the copy is known to hold.
@@ -54,6 +59,7 @@ impl<'p> Budget<'p> {
             // A member that has never followed a leader does not vote (09 §19.4 D).
             harm: Harm::Lost,
             goal: 0,
+            has_recovered: false,
             synced: 0,
             held: None,
             written: None,
@@ -86,6 +92,8 @@ impl<'p> Budget<'p> {
                     copy.forget();
                 }
             }
+            let is_unimpaired = || nodes.cluster.observer.counter(voter, IMPAIRED) == Some(0);
+            copy.has_recovered = copy.harm == Harm::None && (copy.has_recovered || is_unimpaired());
             copy.note(now_ns, shown.filter(|_| copy.harm == Harm::None));
         }
     }
@@ -94,6 +102,11 @@ impl<'p> Budget<'p> {
     pub(super) fn is_whole(&self, voter: usize) -> bool {
         let copy = &self.copies[voter];
         copy.harm == Harm::None && copy.damage.iter().all(|it| it.0 == Stream::Output)
+    }
+
+    /// Returns whether a voter that is new or has lost data has stopped waiting for absent members.
+    pub(super) fn has_recovered(&self, voter: usize) -> bool {
+        self.copies[voter].has_recovered
     }
 
     /// Returns whether the promises cover one more fault, and then accounts for it.

@@ -226,6 +226,7 @@ impl<'p> Scenario<'p> {
         let voter = |voter| Voter {
             is_sound: self.nodes.is_up(voter)
                 && self.budget.is_whole(voter)
+                && self.budget.has_recovered(voter)
                 && !self.active.iter().any(|it| it.disables(voter)),
             shown: self.nodes.shown(voter),
             unreachable: links::unreachable_from(voter, &self.active, self.plan),
