@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "aeronc.h"
 #include "client/aeron_archive.h"
@@ -20,6 +21,8 @@
 #define OK(call) MUST((call) >= 0)
 #define UNTIL(holds) \
     for (int64_t deadline = aeron_nano_clock() + 30000000000; !(holds); sched_yield()) MUST(aeron_nano_clock() < deadline)
+// Aeron's client gives up after three refused offers in a row, so requests must not outrun the driver's conductor.
+#define UNTIL_ANSWERED(holds) UNTIL((usleep(1000), holds))
 
 enum { MESSAGES = 2000, LONGEST = 3000, CHANNEL_MAX = 256, STREAM = 1001, REPLAY_STREAM = 1002 };
 
@@ -79,7 +82,7 @@ static void round_trip(const char *transport, const char *any_channel) {
     UNTIL(aeron_async_add_publication_poll(&publication, publishing) != 0);
     MUST(publication != NULL);
     int32_t session_id = aeron_publication_session_id(publication);
-    UNTIL(is_listed(session_id, &recording) && aeron_subscription_is_connected(live));
+    UNTIL_ANSWERED(is_listed(session_id, &recording) && aeron_subscription_is_connected(live));
 
     received = 0;
     for (int number = 0; number < MESSAGES; number++) {
@@ -88,9 +91,9 @@ static void round_trip(const char *transport, const char *any_channel) {
         UNTIL(!has_all(live) && (end = aeron_publication_offer(publication, message, length, NULL, NULL)) > 0);
     }
     UNTIL(has_all(live));
-    UNTIL(aeron_archive_get_max_recorded_position(&recorded, archive, recording.recording_id) == 0 && recorded == end);
+    UNTIL_ANSWERED(aeron_archive_get_max_recorded_position(&recorded, archive, recording.recording_id) == 0 && recorded == end);
     OK(aeron_archive_stop_recording_subscription(archive, subscription_id));
-    UNTIL(is_listed(session_id, &recording) && recording.stop_position == end);
+    UNTIL_ANSWERED(is_listed(session_id, &recording) && recording.stop_position == end);
     MUST(recording.start_position == 0 && recording.stream_id == STREAM);
 
     aeron_archive_replay_params_t whole;

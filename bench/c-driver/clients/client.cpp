@@ -27,6 +27,11 @@ template <typename Look> static auto until(const char *what, Look look) {
     }
 }
 
+// Aeron's client gives up after three refused offers in a row, so requests must not outrun the driver's conductor.
+template <typename Ask> static auto untilAnswered(const char *what, Ask ask) {
+    return until(what, [&] { return std::this_thread::sleep_for(std::chrono::milliseconds(1)), ask(); });
+}
+
 static std::string message(int number) { return std::to_string(number) + std::string(number * 37 % 3000, 'a' + number % 26); }
 
 struct Reader {
@@ -56,7 +61,7 @@ static void follow(aeron::Aeron &aeron, client::AeronArchive &archive, const cha
     const auto publishing = aeron.addExclusivePublication(channel, STREAM);
     const auto publication = until("published", [&] { return aeron.findExclusivePublication(publishing); });
     std::int64_t id;
-    until("recorded", [&] { return (id = archive.findLastMatchingRecording(0, transport, STREAM, publication->sessionId())) >= 0; });
+    untilAnswered("recorded", [&] { return (id = archive.findLastMatchingRecording(0, transport, STREAM, publication->sessionId())) >= 0; });
     until("connected", [&] { return live.subscription->isConnected(); });
 
     client::ReplayParams whole;
@@ -70,7 +75,7 @@ static void follow(aeron::Aeron &aeron, client::AeronArchive &archive, const cha
     until("all received", bothHaveAll);
 
     archive.stopRecording(recorder);
-    until("stopped", [&] { return archive.getStopPosition(id) == publication->position(); });
+    untilAnswered("stopped", [&] { return archive.getStopPosition(id) == publication->position(); });
     std::string listed;
     archive.listRecording(id, [&](client::RecordingDescriptor &one) { listed = one.m_originalChannel; });
     must("listed as " + channel, listed == channel);
