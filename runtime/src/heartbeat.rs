@@ -128,6 +128,20 @@ impl Heartbeats {
 
 impl HeartbeatAgent {
     fn check(&mut self, now: Now) -> usize {
+        self.take_registrations();
+        let threads = self.threads.iter_mut();
+        threads.filter_map(|thread| thread.check(now)).count()
+    }
+
+    /// Writes the heartbeats of all threads, whether or not they are inside a duty cycle.
+    pub(crate) fn beat_all(&mut self, now: Now) {
+        self.take_registrations();
+        for thread in &mut self.threads {
+            thread.writers.retain_mut(|writer| writer.beat(now));
+        }
+    }
+
+    fn take_registrations(&mut self) {
         for registration in self.registration.try_iter() {
             match registration {
                 Registration::Thread(thread) => self.threads.push(thread),
@@ -139,8 +153,6 @@ impl HeartbeatAgent {
                 }
             }
         }
-        let threads = self.threads.iter_mut();
-        threads.filter_map(|thread| thread.check(now)).count()
     }
 }
 

@@ -2,10 +2,12 @@
 
 use std::path::Path;
 
-use crate::sim::{HostId, ProcessId, Simulation};
+use crate::{
+    heartbeat::HeartbeatAgent,
+    sim::{HostId, ProcessId, Simulation},
+};
 
 /// An external action on a simulation, beside those of [`crate::sim::Act`].
-#[derive(Clone, Copy, Debug)]
 pub enum SimAction<'a> {
     /// Sets whether the threads that start from now on also run the agents that report no work, and stop
     /// if those find some. They do by default.
@@ -17,6 +19,9 @@ pub enum SimAction<'a> {
     /// Keeps a process's thread with this index from running for this many nanoseconds from now on. It
     /// ends an earlier stall of one of that process's threads.
     StallThread(ProcessId, u32, u64),
+    /// Writes the heartbeats of a host's threads that have registered with this agent. The agent does not
+    /// see a simulated stall itself, because that begins between two duty cycles.
+    KeepHeartbeats(HostId, &'a mut HeartbeatAgent),
     /// Makes the writes to a file fail with `EIO`, if it exists.
     FailWrites(HostId, &'a Path),
     /// Lets the writes to all files of a host succeed again.

@@ -251,6 +251,7 @@ impl Simulation {
                 let until_ns = world.now_ns.saturating_add(ns);
                 world.process_mut(process).stalled_thread = (thread, until_ns);
             }
+            SimAction::KeepHeartbeats(host, agent) => agent.beat_all(world.now_of(host)),
             SimAction::FailWrites(host, path) => {
                 if let Ok(file) = world
                     .host_mut(host)

@@ -7,6 +7,7 @@ use taranis_runtime::{
     __private::SimAction,
     agent::Agent,
     halt::Halt,
+    heartbeat::{HeartbeatAgent, Heartbeats},
     invoker::Invoker,
     mem::dir_lock::{Owner, Predecessors},
     sim::{Act, HostId, Place, ProcessId, Simulation},
@@ -44,6 +45,8 @@ pub(crate) struct Machine {
     pub(super) departure: Departure,
     /// The index of the process's thread that runs the service.
     service_thread: u32,
+    /// Has the heartbeats of that thread.
+    pulse: Option<HeartbeatAgent>,
 }
 
 impl Machine {
@@ -58,6 +61,7 @@ impl Machine {
             adjust: Box::new(|_| {}),
             departure: Departure::default(),
             service_thread: 0,
+            pulse: None,
         }
     }
 
@@ -73,6 +77,7 @@ impl Machine {
             adjust: Box::new(|_| {}),
             departure: Departure::default(),
             service_thread: 0,
+            pulse: None,
         }
     }
 
@@ -97,7 +102,10 @@ impl Machine {
             (self.adjust)(&mut environment);
             let mut builder = NodeBuilder::within(environment, place.halt());
             self.departure.clone_from(&builder.departure);
-            let threads = add(&mut builder).and_then(|()| threads(place, builder, settings));
+            let (heartbeats, pulse) = Heartbeats::new();
+            self.pulse = Some(pulse);
+            let threads =
+                add(&mut builder).and_then(|()| threads(place, builder, settings, &heartbeats));
             let threads = threads.map_err(|cause| refused = Some(cause));
             let (invokers, service_thread) = threads.unwrap_or_default();
             self.service_thread = service_thread;
@@ -169,6 +177,13 @@ impl Machine {
     pub(super) fn stall_service(&self, simulation: &mut Simulation, ns: u64) {
         if let Some(process) = self.process {
             SimAction::StallThread(process, self.service_thread, ns).apply(simulation);
+        }
+    }
+
+    /// Writes the heartbeats of the service's thread, as the `pulse` thread does during a long callback.
+    pub(super) fn keep_heartbeats(&mut self, simulation: &mut Simulation) {
+        if let (true, Some(pulse)) = (self.is_alive(simulation), &mut self.pulse) {
+            SimAction::KeepHeartbeats(self.host, pulse).apply(simulation);
         }
     }
 
@@ -255,15 +270,19 @@ fn threads(
     place: &mut Place,
     builder: NodeBuilder,
     settings: &NodeSettings,
+    heartbeats: &Heartbeats,
 ) -> Result<(Vec<Invoker>, u32), NodeError> {
     let groups = settings.process.place(builder.into_agents(), &[])?;
     let service = groups
         .iter()
         .position(|it| it.agents.iter().any(|(role, _)| *role == "service"));
-    let thread = groups.into_iter().map(|group| {
+    let thread = groups.into_iter().enumerate().map(|(at, group)| {
         let agents = group.agents.into_iter().map(|(_, agent)| agent).collect();
-        let (backend, rng) = (place.backend(), place.rng());
-        Invoker::new(agents, backend, rng, place.halt(), place.fault_handler())
+        let (backend, rng, mut halt) = (place.backend(), place.rng(), place.halt());
+        if service == Some(at) {
+            halt = halt.with_heartbeats(heartbeats);
+        }
+        Invoker::new(agents, backend, rng, halt, place.fault_handler())
     });
     Ok((thread.collect(), service.unwrap_or(0) as u32))
 }

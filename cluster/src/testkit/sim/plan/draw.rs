@@ -8,12 +8,12 @@ use taranis_runtime::{
     cycle::Rng,
 };
 
-use super::{Fault, Feature, Kind, Plan, Shape, Target};
+use super::{Fault, Feature, Kind, Plan, Shape, Target, circumstance::Circumstance};
 use crate::{node::ThreadingMode, testkit::sim::bug::Bug};
 
 /// Mixed into the seed so that the plan's random numbers differ from the simulator's.
 const PLAN: u64 = 0x5EED_0F57;
-const MS: u64 = 1_000_000;
+pub(super) const MS: u64 = 1_000_000;
 pub(super) const MODES: [ThreadingMode; 4] = [
     ThreadingMode::OneCore,
     ThreadingMode::Shared,
@@ -88,9 +88,11 @@ impl Plan {
             Some(it) => it.at_ns + it.lasts_ns * rng.u64(..3) / 2 + rng.u64(..3) * MS,
             None => rng.u64(..span_ns / MS) * MS,
         };
+        let circumstance = Circumstance::draw(kind, self, rng);
+        let at_ns = at_ns.max(circumstance.earliest_ns());
         let fault = |rng: &mut Rng, kind: Kind, at_ns, target| Fault {
             at_ns,
-            lasts_ns: duration(rng, kind, timeout_ns),
+            lasts_ns: duration(rng, kind, timeout_ns).max(circumstance.shortest_ns(kind)),
             kind,
             target,
             detail: rng.u16(..),
@@ -104,7 +106,8 @@ impl Plan {
         }
         let first = rng.usize(..voters);
         let voter = |index: usize| Target::Node((first + index) % voters);
-        match self.spread(kind, rng) {
+        let before = self.faults.len();
+        match self.spread(kind, circumstance, rng) {
             Spread::One => {
                 let target = self.target(kind, earlier, rng);
                 self.faults.push(fault(rng, kind, at_ns, target));
@@ -117,7 +120,8 @@ impl Plan {
                 let mut next_ns = at_ns;
                 for index in 0..voters {
                     let one = fault(rng, kind, next_ns, voter(index));
-                    next_ns += one.lasts_ns.min(2 * timeout_ns) + rng.u64(..timeout_ns / MS) * MS;
+                    let longest_ns = circumstance.shortest_ns(kind).max(2 * timeout_ns);
+                    next_ns += one.lasts_ns.min(longest_ns) + rng.u64(..timeout_ns / MS) * MS;
                     self.faults.push(one);
                     if kind == Kind::NewBuild && index + 2 >= voters {
                         self.faults
@@ -127,13 +131,23 @@ impl Plan {
                 }
             }
         }
+        let around = circumstance.around(&self.faults[before..], self, rng);
+        self.faults.extend(around);
     }
 
-    fn spread(&self, kind: Kind, rng: &mut Rng) -> Spread {
+    fn spread(&self, kind: Kind, circumstance: Circumstance, rng: &mut Rng) -> Spread {
         let voters = self.shape.voters;
         let is_damage = matches!(kind, Kind::DamageLog | Kind::DamageOutput);
         match rng.u8(..10) {
             _ if matches!(kind, Kind::NewBuild | Kind::TurnOn) => Spread::InTurn,
+            0..6 if circumstance == Circumstance::Purges => Spread::InTurn,
+            _ if matches!(
+                circumstance,
+                Circumstance::Election | Circumstance::BareMajority
+            ) =>
+            {
+                Spread::One
+            }
             0..6 if is_damage => Spread::Together(voters),
             _ if kind.is_instant() || kind == Kind::DeafClient => Spread::One,
             0 | 1 => Spread::InTurn,
@@ -190,7 +204,7 @@ fn shape(rng: &mut Rng, constraints: &Constraints) -> Shape {
 const fn percent_with(feature: Feature) -> u8 {
     use Feature::*;
     match feature {
-        Roster | ExactlyOnce | Gateway | Purges | LimitedIcmp => 50,
+        Roster | ExactlyOnce | Gateway | Purges | ImpatientPurges | LimitedIcmp => 50,
         Learner | AutomaticSnapshots => 35,
         Backup | Encryption | ServiceProcesses | Hostnames | SmallMtu => 25,
         LateRoster | ShortWrites => 20,
@@ -218,7 +232,12 @@ fn kinds(rng: &mut Rng, plan: &Plan) -> Vec<Kind> {
     kinds.truncate(rng.usize(2..=6));
     kinds.extend(COMMON.into_iter().filter(|_| rng.bool()));
     // What few plans can have is likely in those.
-    let special = [Kind::TurnOn, Kind::SwapAddresses, Kind::KillService];
+    let special = [
+        Kind::TurnOn,
+        Kind::SwapAddresses,
+        Kind::KillService,
+        Kind::DamageOutput,
+    ];
     kinds.extend(
         special
             .into_iter()

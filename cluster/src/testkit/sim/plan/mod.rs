@@ -3,6 +3,7 @@
 //! A seed draws a plan (`draw`). Its text (`text`) can be saved, edited and run again, and a failing
 //! plan can be reduced to the faults that matter (`shrink`).
 
+mod circumstance;
 mod draw;
 mod kind;
 mod shrink;
@@ -105,6 +106,8 @@ listed! {
         ShortWrites,
         /// Members keep two snapshots, and purge the log before them.
         Purges,
+        /// The leader delays a purge for only 50 ms, so a short absence needs a snapshot install.
+        ImpatientPurges,
         /// The leader takes a snapshot for every 64 KiB of log.
         AutomaticSnapshots,
         /// A snapshot has 512 KiB.
@@ -193,6 +196,7 @@ impl Plan {
         let (is_possible, needs) = match feature {
             Feature::Encryption => (cfg!(feature = "encryption"), "a build with encryption"),
             Feature::Learner => (self.has(Feature::Roster), "the feature roster"),
+            Feature::ImpatientPurges => (self.has(Feature::Purges), "the feature purges"),
             Feature::LateRoster => (!self.has(Feature::Roster), "a plan without roster"),
             Feature::LatePurges => (!self.has(Feature::Purges), "a plan without purges"),
             _ => return None,

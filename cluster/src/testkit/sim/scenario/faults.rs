@@ -35,6 +35,8 @@ const TIMEOUTS_NS: u64 = 4_000 * MS;
 const STEP_BITS: u32 = 27;
 /// Long enough for a cluster of one member to begin a term.
 const TERM_NS: u64 = 100 * MS;
+/// The interval of the heartbeats that are written for a hung service.
+const HEARTBEAT_NS: u64 = 1_000 * MS;
 
 /// A fault that is in effect.
 pub(super) struct Active {
@@ -55,6 +57,8 @@ enum State {
     Files(Copies),
     /// The time at which a slow service has run for long enough.
     SlowService(u64),
+    /// The time of a hung service's next heartbeat.
+    HungService(u64),
     /// The terms that the other cluster has yet to see, and the time at which one is over.
     Founding(i64, u64),
     Procedure(Procedure),
@@ -218,7 +222,10 @@ fn begin(scenario: &mut Scenario<'_>, active: &mut Active) -> Option<()> {
             active.state = State::Founding(term + 3, active.began_ns + TERM_NS);
         }
         Kind::SlowService => active.state = State::SlowService(0),
-        Kind::HungService => nodes.stall_service(node, FOR_GOOD_NS),
+        Kind::HungService => {
+            nodes.stall_service(node, FOR_GOOD_NS);
+            active.state = State::HungService(active.began_ns + HEARTBEAT_NS);
+        }
         Kind::KillService => nodes.kill_service(node),
         Kind::DeafClient => scenario.clients.pause_reading(lasts_ns),
         Kind::Snapshot => _ = nodes.cluster.observer.order_snapshot()?,
@@ -261,6 +268,10 @@ fn proceed(scenario: &mut Scenario<'_>, active: &mut Active, is_over: bool) -> b
             let stall_ns = active.rng.u64(10 * MS..200 * MS);
             nodes.stall_service(node, stall_ns);
             *next_ns = now_ns + stall_ns + MS;
+        }
+        State::HungService(next_ns) if now_ns >= *next_ns => {
+            nodes.keep_heartbeats(node);
+            *next_ns = now_ns + HEARTBEAT_NS;
         }
         State::Founding(terms, next_ns) => {
             if !nodes.is_up(node) || !files::has_identity(&nodes.cluster, node) {

@@ -416,6 +416,12 @@ impl<'p> Nodes<'p> {
         machine.stall_service(&mut self.cluster.simulation, ns);
     }
 
+    pub(super) fn keep_heartbeats(&mut self, node: usize) {
+        let machine = self.all[node].service.as_mut();
+        let machine = machine.unwrap_or(&mut self.cluster.machines[node]);
+        machine.keep_heartbeats(&mut self.cluster.simulation);
+    }
+
     pub(super) fn kill_service(&mut self, node: usize) {
         if let Some(service) = &mut self.all[node].service {
             service.kill(&mut self.cluster.simulation);

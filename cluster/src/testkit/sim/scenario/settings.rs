@@ -94,6 +94,9 @@ pub(super) fn member(plan: &Plan, node: usize, is_turned_on: bool) -> NodeSettin
             Nanos(0)
         };
     }
+    if plan.has(Feature::ImpatientPurges) {
+        cluster.purge_patience = Nanos(50_000_000);
+    }
     if plan.has(Feature::AutomaticSnapshots) {
         cluster.snapshot_log_length = Bytes(64 << 10);
     }

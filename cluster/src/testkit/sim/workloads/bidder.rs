@@ -144,6 +144,7 @@ impl Bidder {
                 ClientCommand::KeepOnly(count) => {
                     bids.forget_above(count);
                     self.order.forget_above(count);
+                    self.reader.forget_session();
                     let answered = bids.acknowledged();
                     self.link = Link::Idle;
                     self.report(ClientEvent::Answered(answered));

@@ -68,6 +68,11 @@ impl Reader {
         }
     }
 
+    /// Takes the next session for a new one. A cluster that has lost its log may give it the same id.
+    pub(crate) const fn forget_session(&mut self) {
+        self.session_id = -1;
+    }
+
     /// Checks the answers and sends the reads that are due. Returns the work count. Once the bids
     /// are done, it reads until every member has answered.
     pub(crate) fn work(
