@@ -9,7 +9,7 @@
 //!   or whose recording log was lost, and they are the operator's to delete.
 //! - It has stopped, and the recording log does not name it while no snapshot is in progress.
 
-use std::{mem, task::Poll};
+use std::{collections::BTreeSet, task::Poll};
 
 use crate::{
     archive_ops::{
@@ -34,7 +34,7 @@ pub(super) struct OrphanSearch {
     has_passed_active: bool,
     /// The recordings that the recording log named when they were seen. They are checked again
     /// after each search, because an election can remove a snapshot's entries.
-    named: Vec<i64>,
+    named: BTreeSet<i64>,
     request: Request,
 }
 
@@ -65,16 +65,15 @@ impl OrphanSearch {
         if !self.is_busy() {
             return Ok(Vec::new());
         }
-        let mut candidates = Vec::from_iter(self.next_stopped(archive, log_recording_id)?);
+        let mut orphans = Vec::from_iter(self.next_stopped(archive, log_recording_id)?);
+        self.named
+            .extend(orphans.extract_if(.., |it| log.names(*it)));
         if !self.is_busy() {
-            candidates.extend(mem::take(&mut self.named));
+            let all = log.recordings().collect();
+            orphans.extend(self.named.difference(&all));
+            orphans.iter().for_each(|it| _ = self.named.remove(it));
         }
-        for recording_id in candidates.extract_if(.., |it| log.names(*it)) {
-            if !self.named.contains(&recording_id) {
-                self.named.push(recording_id);
-            }
-        }
-        Ok(candidates)
+        Ok(orphans)
     }
 
     fn begin_stream(&mut self, index: usize) {

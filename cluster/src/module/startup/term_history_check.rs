@@ -71,7 +71,7 @@ impl Component for HistoryCheck {
         let common = needs.election.common();
         let append = needs.recording.recorded().position();
         let ticket = check.ticket;
-        let found = match check.poll(needs, append) {
+        let mut found = match check.poll(needs, append) {
             Ok(false) => return Ok(0),
             Ok(true) => std::mem::take(&mut check.found),
             Err(error) => {
@@ -83,11 +83,16 @@ impl Component for HistoryCheck {
                 return Ok(1);
             }
         };
+        found.sort_by_key(|event| event.base);
         let mut term_history: TermHistory = common.term_history().clone();
         let term_history = if let Some(from) = check.from {
             term_history.rebuilt(from, append, &found)
         } else if let Err(from) = term_history.check(check.log_start, append, |position| {
-            found.iter().find(|event| event.base == position).copied()
+            let at = found.partition_point(|event| event.base < position);
+            found
+                .get(at)
+                .copied()
+                .filter(|event| event.base == position)
         }) {
             check.scan = Some(Scan::between(from, append));
             check.from = Some(from);
@@ -128,6 +133,7 @@ impl Component for HistoryCheck {
                 ticket,
                 needs.election.common(),
                 append,
+                checked_before(needs, append),
                 &self.unreadable,
             ));
         }
@@ -136,34 +142,75 @@ impl Component for HistoryCheck {
     }
 }
 
+/// Returns the term before which an earlier process has checked the term history. That is the term of a
+/// snapshot which Taranis has taken under the strict rules, because each start and each consumed term event
+/// checks it.
+fn checked_before(needs: &HistoryCheckNeeds<'_>, append: i64) -> i64 {
+    let strict_from = needs.election.common().entry.strict_from;
+    let mut sets = needs.recording_log.snapshots(0).into_iter();
+    let newest = sets.find(|set| set.at.log_position <= append);
+    let ours = newest.filter(|set| set.parts.iter().all(|part| part.end.is_some()));
+    let term = ours.map(|set| set.at.leadership_term_id);
+    term.filter(|term| (0..=*term).contains(&strict_from))
+        .unwrap_or(0)
+}
+
+/// Returns the events of the terms in `log` that need no read, and the positions of the others. An empty term
+/// has no event.
+fn sort_out(
+    entries: &[TermEntry],
+    log: Range<i64>,
+    checked_before: i64,
+    unreadable: &[Range<i64>],
+) -> (Vec<TermEvent>, Vec<i64>) {
+    let (mut known, mut bases) = (Vec::new(), Vec::new());
+    for (at, entry) in entries.iter().enumerate() {
+        let TermEntry { term, base, .. } = *entry;
+        if !log.contains(&base) || entries.get(at + 1).is_some_and(|next| next.base == base) {
+            continue;
+        }
+        let is_unreadable = unreadable
+            .iter()
+            .any(|it| it.start < base + EVENT_LENGTH && base < it.end);
+        // The file has each base twice, so damage to one of them shows.
+        let follows_on = entries[..at].last().is_some_and(|it| it.end == Some(base));
+        if is_unreadable && entry.end == Some(base) {
+            continue;
+        }
+        if entry.event_in_log || is_unreadable || term < checked_before && follows_on {
+            known.push(TermEvent { term, base });
+        } else {
+            bases.push(base);
+        }
+    }
+    (known, bases)
+}
+
 impl Check {
     /// Starts checking that each `TERM` entry of the recording log has its term event in the log.
     /// Term events already found are not looked up again, because a member that copies many terms
     /// checks after each one.
-    fn new(ticket: Ticket, common: &Common, append: i64, unreadable: &[Range<i64>]) -> Self {
-        let is_unreadable = |base| {
-            unreadable
-                .iter()
-                .any(|it| it.start < base + EVENT_LENGTH && base < it.end)
-        };
-        let entries = common.term_history().entries().iter();
-        let (seen, unseen): (Vec<&TermEntry>, Vec<_>) = entries
-            .filter(|entry| entry.base >= common.log_start && entry.base < append)
-            .filter(|entry| entry.end != Some(entry.base) || !is_unreadable(entry.base))
-            .partition(|entry| entry.event_in_log || is_unreadable(entry.base));
-        let mut bases: Vec<i64> = unseen.iter().map(|entry| entry.base).collect();
-        bases.dedup();
+    fn new(
+        ticket: Ticket,
+        common: &Common,
+        append: i64,
+        checked_before: i64,
+        unreadable: &[Range<i64>],
+    ) -> Self {
+        let entries = common.term_history().entries();
+        let (found, mut bases) = sort_out(
+            entries,
+            common.log_start..append,
+            checked_before,
+            unreadable,
+        );
         bases.reverse();
-        let found = seen.iter().map(|entry| TermEvent {
-            term: entry.term,
-            base: entry.base,
-        });
         Self {
             ticket,
             log_start: common.log_start,
             lookup: Some(Request::default()),
             bases,
-            found: found.collect(),
+            found,
             scan: None,
             from: None,
         }
@@ -216,5 +263,43 @@ impl Check {
             }
             None => Ok(true),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns terms with these bases, none of whose events has been seen.
+    fn terms(bases: &[i64]) -> Vec<TermEntry> {
+        let entry = |(at, &base): (usize, _)| TermEntry {
+            term: at as i64,
+            base,
+            end: bases.get(at + 1).copied(),
+            event_in_log: false,
+        };
+        bases.iter().enumerate().map(entry).collect()
+    }
+
+    fn reads(entries: &[TermEntry], checked_before: i64) -> Vec<i64> {
+        sort_out(entries, 0..1_000, checked_before, &[]).1
+    }
+
+    #[test]
+    fn an_empty_term_costs_no_read_in_later_elections() {
+        let mut entries = terms(&[0, 96, 96, 96, 192]);
+        assert_eq!(reads(&entries, 0), [0, 96, 192]);
+        [0, 3, 4]
+            .into_iter()
+            .for_each(|at| entries[at].event_in_log = true);
+        assert!(reads(&entries, 0).is_empty());
+    }
+
+    #[test]
+    fn a_checked_term_is_read_only_if_no_earlier_one_ends_at_its_base() {
+        let mut entries = terms(&[0, 96, 192, 288, 384]);
+        assert_eq!(reads(&entries, 3), [0, 288, 384]);
+        entries[2].base = 224;
+        assert_eq!(reads(&entries, 3), [0, 224, 288, 384]);
     }
 }

@@ -1,7 +1,7 @@
 //! Selects the entries and recordings that go when old snapshots are removed from the recording log
 //! (09 §19.4 S).
 
-use std::ops::Range;
+use std::{collections::BTreeSet, ops::Range};
 
 use super::{
     content_from_entries,
@@ -25,11 +25,13 @@ impl<'a> Expiry<'a> {
 
     /// Returns the ids of the recordings to which only expired entries refer.
     pub(super) fn recordings(&self) -> Vec<i64> {
-        let mut ids: Vec<i64> = own_recordings(&self.expired).collect();
-        ids.sort_unstable();
-        ids.dedup();
-        ids.retain(|id| *id >= 0 && own_recordings(&self.kept).all(|kept| kept != *id));
-        ids
+        let [expired, kept] = [&self.expired, &self.kept]
+            .map(|it| BTreeSet::from_iter(own_recordings(it.iter().copied())));
+        expired
+            .difference(&kept)
+            .copied()
+            .filter(|id| *id >= 0)
+            .collect()
     }
 
     /// Returns the content without the expired entries.
@@ -39,10 +41,12 @@ impl<'a> Expiry<'a> {
 }
 
 /// Omits the recording ids of standby snapshots, which belong to other archives.
-fn own_recordings(entries: &[&Entry]) -> impl Iterator<Item = i64> {
-    let is_own = |entry: &&&Entry| !matches!(entry.kind, Kind::StandbySnapshot { .. });
+pub(super) fn own_recordings<'a>(
+    entries: impl IntoIterator<Item = &'a Entry>,
+) -> impl Iterator<Item = i64> {
+    let is_own = |entry: &&Entry| !matches!(entry.kind, Kind::StandbySnapshot { .. });
     entries
-        .iter()
+        .into_iter()
         .filter(is_own)
         .map(|entry| entry.recording_id)
 }

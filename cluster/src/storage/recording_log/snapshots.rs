@@ -9,7 +9,7 @@ use std::ops::Range;
 use super::{
     PendingWrite, RecordingLog, Stamp, content_from_entries, entry_of, invalidate,
     layout::{self, Content, Entry, Kind, NO_SERVICE},
-    retention::Expiry,
+    retention::{Expiry, own_recordings},
     standby::StandbyEntries,
     write,
 };
@@ -70,11 +70,15 @@ impl RecordingLog {
     /// Returns the valid snapshots for the given number of services, newest first. A snapshot that
     /// lacks one of the services is omitted.
     pub(crate) fn snapshots(&self, services: usize) -> Vec<SnapshotSet> {
-        let modules = self.valid().filter(|entry| entry.service_id == NO_SERVICE);
-        let mut sets: Vec<SnapshotSet> = modules
-            .filter_map(|module| self.set_of(module, services))
-            .collect();
-        sets.sort_by_key(|set| (set.at.leadership_term_id, set.at.log_position));
+        // The sort is stable, so the entries of one snapshot keep the order of the file.
+        let mut entries: Vec<_> = self.valid().collect();
+        entries.sort_by_key(|entry| entry.place());
+        let set = |own: &[&Entry]| {
+            let module = own.iter().find(|entry| entry.service_id == NO_SERVICE)?;
+            set_of(module, own.iter().copied(), services)
+        };
+        let by_place = entries.chunk_by(|a, b| a.place() == b.place());
+        let mut sets: Vec<_> = by_place.filter_map(set).collect();
         sets.dedup_by_key(|set| set.at.log_position);
         sets.reverse();
         sets
@@ -100,27 +104,6 @@ impl RecordingLog {
             Some(set) => log_start <= set.at.log_position,
             None => log_start == 0 && !self.is_seeded(),
         }
-    }
-
-    fn set_of(&self, module: &Entry, services: usize) -> Option<SnapshotSet> {
-        let part = |service_id| {
-            let is_its = |entry: &&Entry| {
-                entry.is_valid
-                    && entry.kind == module.kind
-                    && entry.service_id == service_id
-                    && entry.place() == module.place()
-            };
-            self.content.entries.iter().rfind(is_its).map(|entry| Part {
-                service_id,
-                recording_id: entry.recording_id,
-                end: entry.end,
-            })
-        };
-        let ids = (0..).take(services).chain([NO_SERVICE]);
-        Some(SnapshotSet {
-            at: At::of(module),
-            parts: ids.map(part).collect::<Option<_>>()?,
-        })
     }
 
     fn valid(&self) -> impl Iterator<Item = &Entry> {
@@ -234,6 +217,32 @@ impl RecordingLog {
     }
 }
 
+/// Returns the snapshot of a consensus module's entry, if `entries` have all of its parts.
+fn set_of<'a>(
+    module: &Entry,
+    entries: impl DoubleEndedIterator<Item = &'a Entry> + Clone,
+    services: usize,
+) -> Option<SnapshotSet> {
+    let part = |service_id| {
+        let is_its = |entry: &&Entry| {
+            entry.is_valid
+                && entry.kind == module.kind
+                && entry.service_id == service_id
+                && entry.place() == module.place()
+        };
+        entries.clone().rfind(is_its).map(|entry| Part {
+            service_id,
+            recording_id: entry.recording_id,
+            end: entry.end,
+        })
+    };
+    let ids = (0..).take(services).chain([NO_SERVICE]);
+    Some(SnapshotSet {
+        at: At::of(module),
+        parts: ids.map(part).collect::<Option<_>>()?,
+    })
+}
+
 /// Standby snapshots, and the removal of snapshots. These changes replace the file atomically, so a
 /// crash leaves either the old file or the new one.
 impl RecordingLog {
@@ -251,7 +260,9 @@ impl RecordingLog {
             .snapshots(services)
             .first()
             .map(|set| set.at.log_position);
-        StandbyEntries(&self.content.entries).newest(own, |module| self.set_of(module, services))
+        StandbyEntries(&self.content.entries).newest(own, |module| {
+            set_of(module, self.content.entries.iter(), services)
+        })
     }
 
     /// Returns the recording ids of the valid and invalid snapshots taken before `log_position`,
@@ -280,11 +291,12 @@ impl RecordingLog {
 
     /// Whether any entry, valid or not, refers to this recording of the member's own archive.
     pub(crate) fn names(&self, recording_id: i64) -> bool {
-        let mut entries = self.content.entries.iter();
-        entries.any(|entry| {
-            entry.recording_id == recording_id
-                && !matches!(entry.kind, Kind::StandbySnapshot { .. })
-        })
+        self.recordings().any(|id| id == recording_id)
+    }
+
+    /// Returns the recordings that this log [names](Self::names), some of them several times.
+    pub(crate) fn recordings(&self) -> impl Iterator<Item = i64> {
+        own_recordings(&self.content.entries)
     }
 
     /// Removes the entries of all snapshots taken before `log_position`, including standby

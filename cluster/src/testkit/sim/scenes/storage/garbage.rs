@@ -390,25 +390,12 @@ fn a_snapshot_costs_no_more_archive_requests_when_many_are_kept() {
         settings.cluster.context.snapshot_interval = Nanos(0);
     };
     let leader = stage.start_all();
-    let sent = |stage: &Stage| {
-        let counters = stage.counters(leader);
-        let requests = counters.iter().filter(|counter| {
-            counter.type_id() == type_id::PUBLISHER_POSITION
-                && counter.label().contains(" 10 aeron")
-        });
-        // Of the publications for archive requests (stream 10), the consensus module's is the
-        // oldest.
-        requests
-            .min_by_key(|it| it.registration_id())
-            .unwrap()
-            .value()
-    };
     let costs: Vec<i64> = (0..8)
         .map(|_| {
-            let before = sent(&stage);
+            let before = stage.archive_requests(leader);
             stage.snapshot(&ALL);
             stage.cluster.run_for(SECOND_NS / 10);
-            sent(&stage) - before
+            stage.archive_requests(leader) - before
         })
         .collect();
     assert!(costs[0] > 0 && costs[7] < costs[0] * 3 / 2, "{costs:?}");
