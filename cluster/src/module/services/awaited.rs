@@ -1,7 +1,10 @@
 //! Measures how long the member has waited for its services, so that a long wait is reported
 //! (09 §10.1).
 
-use crate::module::context::ModuleContext;
+use taranis_runtime::mem::counters::CountersReader;
+
+use super::replays::subscribers;
+use crate::{archive_ops::snapshot::SERVICE_STREAM, module::context::ModuleContext};
 
 /// The longest wait before late services are reported, and the interval between further reports.
 const TIMEOUT_NS: i64 = 10_000_000_000;
@@ -47,6 +50,8 @@ struct WaitTimer {
     place: (Step, i64),
     began_ns: i64,
     next_ns: i64,
+    /// The measure of progress when the last report was due.
+    progress: i64,
 }
 
 /// Returns how long services may keep a node waiting before they are reported.
@@ -55,10 +60,25 @@ pub(super) fn patience_ns(context: &ModuleContext) -> i64 {
     timeouts_ns.min(TIMEOUT_NS)
 }
 
+/// Returns how much the archive has read of the services' snapshots that are being written.
+pub(super) fn snapshot_bytes(counters: &CountersReader, context: &ModuleContext) -> i64 {
+    // A service in another process may not have the configured stream id.
+    let streams = [Some(SERVICE_STREAM), context.snapshot_stream_id];
+    let readers = subscribers(counters).filter(|((_, id), _)| streams.contains(&Some(*id)));
+    readers.fold(0, |sum, (_, it)| sum.saturating_add(it.value()))
+}
+
 impl ServiceWait {
     /// Notes that some services have not completed `step` at `log_position`.
     pub(super) const fn on_wait(&mut self, step: Step, log_position: i64) {
         self.current = Some((step, log_position));
+    }
+
+    /// Returns whether a measure of progress has changed since the last call in this wait.
+    pub(super) fn has_progressed(&mut self, progress: i64) -> bool {
+        self.since
+            .as_mut()
+            .is_some_and(|it| std::mem::replace(&mut it.progress, progress) != progress)
     }
 
     /// Returns the step, its log position and the milliseconds waited, if a report is due.
@@ -73,6 +93,7 @@ impl ServiceWait {
                 place,
                 began_ns: now_ns,
                 next_ns: now_ns.saturating_add(patience_ns),
+                progress: 0,
             }),
         };
         if now_ns < since.next_ns {
@@ -114,6 +135,15 @@ mod tests {
                 (38, 12_000)
             ]
         );
+    }
+
+    #[test]
+    fn progress_counts_only_since_the_last_report() {
+        let mut awaited = ServiceWait::default();
+        awaited.on_wait(Step::Snapshot, 96);
+        awaited.check(0, SECOND_NS);
+        let progressed = [0, 64, 64, 128].map(|bytes| awaited.has_progressed(bytes));
+        assert_eq!(progressed, [false, true, false, true]);
     }
 
     #[test]

@@ -575,7 +575,9 @@ impl Services {
             Step::Reach => self.acks.unreached(log_position).collect(),
             Step::Start | Step::Join | Step::Snapshot | Step::End => self.acks.silent().collect(),
         };
-        if services.is_empty() {
+        // A large snapshot takes long in the background, which is no error.
+        let written = awaited::snapshot_bytes(self.aeron.counters(), context);
+        if services.is_empty() || step == Step::Snapshot && self.awaited.has_progressed(written) {
             return Ok(());
         }
         Err(ModuleError::ServicesAwaited {

@@ -1,12 +1,16 @@
 //! Tests that leadership depends on progress (09 §19.4 L).
 
-use taranis_runtime::config::Nanos;
+use taranis_runtime::config::{Bytes, Nanos};
 
+use super::stalled_log::errors_of;
 use crate::{
     consensus::rules::Rules,
     node::{NodeSettings, ThreadingMode},
     testkit::sim::scenes::{
-        fixtures::stage::{ALL, Stage},
+        fixtures::{
+            actors::Shared,
+            stage::{ALL, Stage},
+        },
         health::{REPORT_NS, causes, condition},
         slow_names::SECOND_NS,
     },
@@ -188,4 +192,52 @@ fn a_backlog_back_pressures_clients_long_before_the_log_is_full() {
     assert!(shown.commit_position < 512 << 10, "{shown:?}");
     stage.until("all is applied", |stage| stage.count() == 401);
     assert_eq!(stage.settle(), leader);
+}
+
+/// Begins a snapshot that the services write in the background, for four seconds if messages keep coming.
+fn begin_long_snapshot() -> (Stage, usize, Shared) {
+    let mut stage = Stage::new(1);
+    (stage.mode, stage.pieces) = (ThreadingMode::Dedicated, 256);
+    stage.log_channel = "aeron:udp?term-length=4m";
+    stage.set = |settings| {
+        set_timeout(settings);
+        settings.cluster.parts.snapshot_rate = Bytes(256 << 10);
+    };
+    let (leader, unsent) = (stage.start_all(), stage.start_streamer());
+    unsent.add(1);
+    stage.until("it is applied", |stage| stage.count() == 1);
+    stage.cluster.observer.order_snapshot().unwrap();
+    trickle(&mut stage, &unsent, SECOND_NS / 2);
+    (stage, leader, unsent)
+}
+
+fn trickle(stage: &mut Stage, unsent: &Shared, ns: u64) {
+    for _ in 0..20 * ns / SECOND_NS {
+        unsent.add(1);
+        stage.cluster.run_for(SECOND_NS / 20);
+    }
+}
+
+#[test]
+fn a_backlog_back_pressures_clients_during_a_background_snapshot_too() {
+    let (mut stage, leader, unsent) = begin_long_snapshot();
+    hang_service(&mut stage, leader, TIMEOUT_NS * 4 / 5);
+    unsent.add(400);
+    stage.cluster.run_for(TIMEOUT_NS * 3 / 4);
+    let shown = stage.cluster.observer.shown(leader).unwrap();
+    assert!(
+        shown.snapshots == 0 && shown.commit_position < 512 << 10,
+        "{shown:?}"
+    );
+    stage.until("all is done", |it| {
+        it.count() == 411 && it.snapshots(leader).len() == 1
+    });
+}
+
+#[test]
+fn a_long_snapshot_that_makes_progress_is_no_error() {
+    let (mut stage, leader, unsent) = begin_long_snapshot();
+    trickle(&mut stage, &unsent, 2 * TIMEOUT_NS);
+    assert!(stage.snapshots(leader).is_empty());
+    assert_eq!(ALL.map(|member| errors_of(&stage, member)), [0; 3]);
 }

@@ -19,7 +19,7 @@ const MESSAGES: i64 = 40;
 
 /// Returns how many errors a member's consensus module has reported. The report that a service is
 /// blocking the log counts as one.
-fn errors_of(stage: &Stage, member: usize) -> i64 {
+pub(super) fn errors_of(stage: &Stage, member: usize) -> i64 {
     let counters = stage.counters(member);
     let mut all = counters.iter();
     let errors = all.find(|counter| counter.type_id() == type_id::CONSENSUS_MODULE_ERRORS);
