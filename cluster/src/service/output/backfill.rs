@@ -202,6 +202,7 @@ impl Backfill {
         let (mut work, mut joined, now_ns) = (0, None, local.now_ns);
         let mut step = mem::replace(&mut self.step, Step::Idle);
         let advanced = match &mut step {
+            Step::Idle => Ok(None),
             Step::Fetch(fetch) => self.fetch(fetch, local, needs),
             Step::Join(step) => join(step, local, needs, &mut work).map(|writer| {
                 joined = writer.zip(self.base.map(|it| it.extent));

@@ -115,7 +115,7 @@ impl Exchange {
             DRIVER => "driver",
             GATEWAY => "gateway caller.txt 1000000000",
             DROP_COPY => "drop-copy copy.txt",
-            _ => "node",
+            _ => "node --log-level info",
         };
         self.start(at, arguments);
     }
@@ -222,6 +222,12 @@ fn every_order_is_applied_once_and_the_drop_copy_has_every_fill_once() {
     });
     (GATEWAY..=DROP_COPY).for_each(|at| exchange.start_again(at));
     exchange.trade();
+    for log in exchange.processes[..DRIVER].iter().map(LocalNode::log) {
+        assert!(
+            log.contains("CANVASS") && !log.contains("cannot complete the output"),
+            "{log}"
+        );
+    }
     let faults = env::var("TARANIS_EXCHANGE_FAULTS").map_or(5, |it| it.parse().unwrap());
     (0..faults).for_each(|round| exchange.inject(round));
 
