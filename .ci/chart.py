@@ -161,6 +161,7 @@ def install(release):
     expect("initContainers" in first, "a new release founds a cluster")
     expect("TARANIS_CLUSTER_SNAPSHOTS_KEPT" in variables(release), "a new release purges")
     expect("AERON_CLUSTER_LEADER_HEARTBEAT_TIMEOUT" in variables(release), "it fails over in a second")
+    expect("AERON_CLUSTER_EGRESS_CHANNEL" in variables(release), "it bounds a session's memory")
     expect("TARANIS_OUTPUT_RETENTION_PERCENT" in variables(release), "its output fits its volume")
     run(f"helm upgrade {release} {CHART} --set encryption.secretName=keys")
     expect(template(release) == first, "an upgrade with the same values changes nothing")

@@ -141,7 +141,7 @@ pub mod __private {
     pub use crate::consensus::output::{hash, mix};
     pub use crate::node::metrics::agents::{AgentTable, AgentTimes};
     pub use crate::node::{
-        checks::{example::check_example_service, memory::MemoryNeeds},
+        checks::{example::check_example_service, space::SpaceNeeds},
         encryption::check_driver_against_variables,
         low_latency::low_latency_buffer_length,
         secret_ids::{SECRET_SESSION_IDS, hide_session_ids},

@@ -245,7 +245,7 @@ pub(crate) fn module(
         &listeners::of_module(settings),
     )?;
     mtu::check_at_start(settings, environment);
-    super::checks::memory::check_at_start(settings, environment);
+    super::checks::space::check_at_start(settings, environment);
     let context = settings.cluster.context.clone();
     let archive = archive_client(settings);
     let spec = context.mark(&settings.aeron_dir(), archive.control_stream_id);

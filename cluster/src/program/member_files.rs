@@ -173,6 +173,8 @@ dir = "node-{id}/cluster"
 member_id = {id}
 # Followers elect another leader after this much silence. Raise it on a slow or lossy network.
 leader_heartbeat_timeout = "1s"
+# The responses to a session take three terms of shared memory. One may be an eighth of a term long.
+egress_channel = "aeron:udp?term-length=1m"
 # Each entry is id,ingress,consensus,log,catchup,archive. The list is the same on every member.
 members = """\
     {entries}"""

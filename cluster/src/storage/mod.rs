@@ -14,3 +14,13 @@ mod whole_file;
 
 #[cfg(test)]
 pub(crate) mod damage_tests;
+
+use std::path::Path;
+
+use taranis_runtime::mem::space::total_bytes;
+
+/// Returns the size of the file system for a directory, which need not exist yet.
+pub(crate) fn volume_size(dir: &Path) -> Option<u64> {
+    let mut paths = dir.ancestors().chain([Path::new(".")]);
+    paths.find_map(|it| total_bytes(it).ok())
+}

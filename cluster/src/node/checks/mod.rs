@@ -3,7 +3,7 @@
 pub(super) mod channels;
 pub(crate) mod example;
 pub(super) mod listeners;
-pub(crate) mod memory;
 pub(super) mod mtu;
 pub(super) mod session_capacity;
 pub(super) mod shared_driver;
+pub(crate) mod space;

@@ -16,8 +16,10 @@ use crate::program::{
 };
 
 /// The settings that suit three nodes on one machine: small buffers, and a quick failover.
-const SETTINGS: [&str; 5] = [
+const SETTINGS: [&str; 6] = [
     "driver.term_buffer_length=4m",
+    // The line above bounds the egress, and a local client may ask for IPC.
+    "cluster.egress_channel=",
     "driver.ipc_term_buffer_length=4m",
     "cluster.log_channel=aeron:udp?term-length=4m",
     "cluster.leader_heartbeat_timeout=1s",

@@ -4,9 +4,10 @@ use std::path::Path;
 
 use taranis_runtime::{
     config::{Bytes, Nanos},
-    mem::space::total_bytes,
     settings,
 };
+
+use crate::storage::volume_size;
 
 settings! {
     /// The limits on what a service sends: its queues to clients, and its output stream. They may
@@ -37,9 +38,8 @@ impl OutputSettings {
     /// Returns the settings for an archive in this directory, which need not exist yet.
     pub(crate) fn for_archive(&self, dir: &Path) -> Self {
         let mut settings = self.clone();
-        let mut paths = dir.ancestors().chain([Path::new(".")]);
         if self.retention_percent > 0
-            && let Some(total) = paths.find_map(|it| total_bytes(it).ok())
+            && let Some(total) = volume_size(dir)
         {
             let (share, size) = (
                 total / 100 * u64::from(self.retention_percent),
@@ -60,7 +60,7 @@ mod tests {
     #[test]
     fn the_retained_size_is_at_most_its_percentage_of_the_volume() {
         let fresh = FreshDir::in_shm("output-percent");
-        let total = total_bytes(fresh.path()).unwrap();
+        let total = volume_size(fresh.path()).unwrap();
         let size = |retention_percent, size| {
             let settings = OutputSettings {
                 retention_percent,

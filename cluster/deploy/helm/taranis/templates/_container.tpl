@@ -10,9 +10,9 @@
   "TARANIS_METRICS_ENDPOINT" "[::]:9404"
 }}
 {{- /* An upgrade does not begin to delete the log or the output of a release that has kept all of it,
-and it leaves the timeout alone. */}}
+and it leaves the timeout and the egress alone. */}}
 {{- $live := include "taranis.live" . }}
-{{- range $name, $value := dict "AERON_CLUSTER_LEADER_HEARTBEAT_TIMEOUT" "1s" "TARANIS_CLUSTER_SNAPSHOTS_KEPT" "2" "TARANIS_CLUSTER_SNAPSHOT_LOG_LENGTH" "1g" "TARANIS_OUTPUT_RETENTION_PERCENT" "20" }}
+{{- range $name, $value := dict "AERON_CLUSTER_EGRESS_CHANNEL" "aeron:udp?term-length=1m" "AERON_CLUSTER_LEADER_HEARTBEAT_TIMEOUT" "1s" "TARANIS_CLUSTER_SNAPSHOTS_KEPT" "2" "TARANIS_CLUSTER_SNAPSHOT_LOG_LENGTH" "1g" "TARANIS_OUTPUT_RETENTION_PERCENT" "20" }}
 {{- if or (eq $live "{}") (contains (printf "\"name\":%q" $name) $live) }}
 {{- $_ := set $env $name $value }}
 {{- end }}

@@ -24,8 +24,8 @@ use host::Host;
 /// Check this host for low-latency use, and say what to change.
 ///
 /// It checks isolated cores, the CPU governor, the clock source, socket buffer limits, the MTU of
-/// the routes to the members, io_uring, shared memory, mount options and the fsync time. Give it
-/// the node's settings to check the cores, sizes and directories that they name. It changes
+/// the routes to the members, io_uring, shared memory, mount options, the fsync time and disk space.
+/// Give it the node's settings to check the cores, sizes and directories that they name. It changes
 /// nothing, and exits with status 1 if a check fails.
 #[derive(Debug, Args)]
 #[command(after_help = "Example: taranis doctor --config node.toml")]
@@ -129,6 +129,7 @@ impl Report {
                 storage::mount_options(&host, &settings.archive.storage.dir),
             ),
             ("fsync", storage::fsync(&host, settings)),
+            ("disk-space", storage::disk_space(settings)),
         ])
     }
 

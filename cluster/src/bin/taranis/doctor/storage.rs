@@ -2,13 +2,13 @@
 
 use std::{
     fs, io,
-    os::unix::fs::FileExt as _,
+    os::unix::fs::{FileExt as _, MetadataExt as _},
     path::{self, Path, PathBuf},
     process,
 };
 
 use taranis_cluster::{
-    __private::{MemoryNeeds, low_latency_buffer_length},
+    __private::{SpaceNeeds, low_latency_buffer_length},
     command_line::{bytes, time},
     node::NodeSettings,
 };
@@ -42,12 +42,12 @@ pub(super) fn shared_memory(host: &Host, settings: &NodeSettings) -> Finding {
             return Status::Unknown.because(format!("{place}: {error}"), advice);
         }
     };
-    let needs = MemoryNeeds::of(settings);
+    let needs = SpaceNeeds::of(settings);
     judge_memory(&directory, host.file_system(&directory), free, needs)
 }
 
 /// Judges a driver's file system by what the node's log buffers need.
-fn judge_memory(directory: &Path, kind: Option<String>, free: u64, needs: MemoryNeeds) -> Finding {
+fn judge_memory(directory: &Path, kind: Option<String>, free: u64, needs: SpaceNeeds) -> Finding {
     let place = directory.display();
     let room = match free {
         u64::MAX => "no size limit".to_owned(),
@@ -77,6 +77,48 @@ fn judge_memory(directory: &Path, kind: Option<String>, free: u64, needs: Memory
         ),
         _ => Finding::ok(found),
     }
+}
+
+pub(super) fn disk_space(settings: &NodeSettings) -> Finding {
+    let directory = existing(&settings.archive.storage.dir);
+    // What the archive already has is part of its needs.
+    let files = fs::read_dir(&settings.archive.storage.dir)
+        .into_iter()
+        .flatten();
+    let used = files.filter_map(|it| Some(it.ok()?.metadata().ok()?.blocks() * 512));
+    match space::free_bytes(&directory) {
+        Ok(free) => judge_disk(
+            &directory,
+            free.saturating_add(used.sum()),
+            SpaceNeeds::of(settings),
+        ),
+        Err(error) => Status::Unknown.because(
+            format!("{}: {error}", directory.display()),
+            "Run this command as the node's user.",
+        ),
+    }
+}
+
+/// Judges the room for an archive. The settings do not tell how large snapshots are.
+fn judge_disk(directory: &Path, size: u64, needs: SpaceNeeds) -> Finding {
+    let volume = format!("{} has room for {}", directory.display(), bytes(size));
+    let Some(log) = needs.log else {
+        return Finding::ok(format!(
+            "{volume}, and no setting bounds the size of the log"
+        ));
+    };
+    let output = needs.output.map_or_else(|| "any amount".to_owned(), bytes);
+    let found = format!(
+        "{volume}; besides snapshots, the log may take {}, and output streams {output}",
+        bytes(log)
+    );
+    if size >= log.saturating_add(needs.output.unwrap_or(0)) {
+        return Finding::ok(found);
+    }
+    Status::Warn.because(
+        found,
+        "Enlarge the volume, or lower cluster.snapshot_log_length, cluster.snapshots_kept or output.retention_size.",
+    )
 }
 
 /// Checks that the low-latency profile can lock the node's memory. `limit` is that of this process.
@@ -190,12 +232,24 @@ mod tests {
 
     use super::*;
 
+    const NEEDS: SpaceNeeds = SpaceNeeds {
+        least: 192,
+        peak: 384,
+        log: Some(24),
+        output: Some(16),
+    };
+
+    #[test]
+    fn the_volume_should_hold_the_log_and_the_output() {
+        let status =
+            |size, log| judge_disk(Path::new("/a"), size, SpaceNeeds { log, ..NEEDS }).status;
+        assert_eq!(status(39, NEEDS.log), Status::Warn);
+        assert_eq!(status(40, NEEDS.log), Status::Ok);
+        assert_eq!(status(1, None), Status::Ok);
+    }
+
     #[test]
     fn shared_memory_must_hold_the_least_need_and_should_hold_the_peak() {
-        let needs = MemoryNeeds {
-            least: 192,
-            peak: 384,
-        };
         for (kind, free, status) in [
             ("tmpfs", 191, Status::Fail),
             ("tmpfs", 383, Status::Warn),
@@ -203,7 +257,7 @@ mod tests {
             ("hugetlbfs", u64::MAX, Status::Ok),
             ("ext4", 384, Status::Warn),
         ] {
-            let finding = judge_memory(Path::new("/a"), Some(kind.to_owned()), free, needs);
+            let finding = judge_memory(Path::new("/a"), Some(kind.to_owned()), free, NEEDS);
             assert_eq!(finding.status, status, "{finding:?}");
         }
     }
