@@ -11,9 +11,12 @@ use taranis_transport::{
     __private::Announcement,
     client::{ClientError, Context},
     cnc::{CNC_FILE, CncProbe, probe_cnc},
-    driver::encryption::{Cipher, Encryption, EncryptionMode, EncryptionSettings, Peers},
+    driver::encryption::{
+        Cipher, Encryption, EncryptionMode, EncryptionSettings, Peers, PrivateKey,
+    },
     uri::{ChannelUri, keys},
 };
+use zeroize::Zeroizing;
 
 use super::{
     builder::NodeBuilder, environment::Environment, error::NodeError, settings::NodeSettings,
@@ -96,8 +99,33 @@ pub(super) fn load(
     let Some(settings) = of_driver(node)? else {
         return Ok(None);
     };
+    if node.cluster.context.members.is_some()
+        && let Ok(file) = environment
+            .secrets
+            .read_private(&settings.key)
+            .map(Zeroizing::new)
+        && PrivateKey::parse(&file).is_ok_and(|key| is_only_a_clients(&key, &node.added.encryption))
+    {
+        tracing::warn!(
+            "{} is a client's key, so the other members may refuse this one. Check encryption.key, and \
+             TARANIS_ENCRYPTION_KEY, which overrides it",
+            settings.key.display()
+        );
+    }
     let loaded = Encryption::load(settings, environment.secrets.clone())?;
     Ok(loaded.map(&environment.adjust_encryption))
+}
+
+/// Returns whether a key's name and groups admit it to the ingress, but not to the members' channels.
+fn is_only_a_clients(key: &PrivateKey, section: &EncryptionSection) -> bool {
+    let line = key.trust_line();
+    let is_among = |peers: &Peers| {
+        peers
+            .show()
+            .split(',')
+            .any(|peer| line.split([' ', ',']).any(|it| it == peer))
+    };
+    is_among(&section.clients) && !is_among(&members(section))
 }
 
 /// Returns the settings of the driver's encryption, unless that is off.
@@ -250,4 +278,31 @@ fn compare(
     }
     tracing::warn!("{text}");
     Ok(())
+}
+
+#[cfg(all(test, feature = "encryption"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_is_a_clients_unless_its_name_or_a_group_is_among_the_peers() {
+        for (groups, peers, expected) in [
+            ("clients", "", true),
+            ("clients,members", "", false),
+            ("clients", "a,b", false),
+            ("", "", false),
+        ] {
+            let key =
+                PrivateKey::generate("a", groups, &taranis_runtime::io::OsSecrets::new()).unwrap();
+            let section = EncryptionSection {
+                peers: Peers::parse(peers).unwrap(),
+                ..EncryptionSection::default()
+            };
+            assert_eq!(
+                is_only_a_clients(&key, &section),
+                expected,
+                "{groups} {peers}"
+            );
+        }
+    }
 }

@@ -92,7 +92,7 @@ pub enum OperatorError {
         needed: &'static str,
     },
     /// The leadership was not transferred as requested.
-    #[error("{} does not lead: {why}", member(*to))]
+    #[error("the leadership has not moved to {}: {why}", member(*to))]
     NotTransferred {
         /// The requested leader, or `None` for any other member.
         to: Option<i32>,

@@ -51,7 +51,7 @@ fn repeated_leadership_transfers_under_load_lose_no_answered_bid() {
         (
             leader,
             "7",
-            "member 7 does not lead: there is no such member; the members are 0, 1, 2",
+            "has not moved to member 7: there is no such member; the members are 0, 1, 2",
         ),
         (
             leader,
@@ -79,7 +79,7 @@ fn a_leader_stays_if_the_transfer_target_is_down() {
     let (is_done, output_text) = transfer(&nodes, leader, &away.to_string());
     assert!(!is_done, "{output_text}");
     assert!(
-        output_text.contains(&format!("member {away} does not lead")),
+        output_text.contains(&format!("has not moved to member {away}")),
         "{output_text}"
     );
     bidder.await_more(&nodes, SOME);

@@ -155,13 +155,17 @@ fn time_at(text: &str, now_ms: i64) -> Result<Time, &'static str> {
     let date = |text: &str| date::__private::parse(text);
     let is_compact_date = |(year, rest): (&str, &str)| {
         let day = |(month, day)| date(&format!("{year}-{month}-{day} 00:00:00"));
-        rest.len() == 4
-            && rest
+        // Hours, minutes and seconds may follow.
+        [4, 8, 10].contains(&rest.len())
+            && rest[..4]
                 .split_at_checked(2)
                 .and_then(day)
                 .is_some_and(|ms| ms > 0)
     };
-    if text.split_at_checked(4).is_some_and(is_compact_date) {
+    let is_unix_time = text.len() == 10;
+    if text.bytes().all(|it| it.is_ascii_digit())
+        && (is_unix_time || text.split_at_checked(4).is_some_and(is_compact_date))
+    {
         return Err(
             "this number looks like a date; expected YYYY-MM-DD, or +NUMBER for a cluster time",
         );
@@ -402,6 +406,9 @@ mod tests {
             ("5min", Some(Time::EpochMs(DAY_MS - 300_000))),
             ("1 d", Some(Time::EpochMs(0))),
             ("20261231", None),
+            ("202612311930", None),
+            ("20261231193000", None),
+            ("1798745440", None),
             ("+20261231", Some(Time::Cluster(20_261_231))),
             ("1798675200000", Some(Time::Cluster(1_798_675_200_000))),
             ("5m", None),

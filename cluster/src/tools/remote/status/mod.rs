@@ -406,9 +406,9 @@ impl MemberStatus {
             None if leader == Some(id) => Some("LEADER"),
             None => in_contact.and(leader).map(|_| "FOLLOWER"),
         };
-        let is_new = |report: &Report<'_>| report.roster_version == 0 && leader.is_none();
+        let is_new = leader.is_none() && reports.iter().all(|it| it.roster_version == 0);
         let health = match (report, &sighting.problem) {
-            (Some(report), _) if roster_role == MemberRole::Outside && is_new(report) => {
+            (Some(_), _) if roster_role == MemberRole::Outside && is_new => {
                 let detail = "it has no roster; a new cluster needs `taranis cluster init`, and a restored one `force`";
                 Health::new("not a member", detail)
             }

@@ -279,3 +279,19 @@ fn damage_is_a_warning_and_the_last_scrub_has_a_column() {
     assert!(text.contains(expected), "{text}");
     assert!(status.members[0].health.is_healthy());
 }
+
+#[test]
+fn a_node_without_a_roster_is_told_to_found_a_cluster_only_if_no_member_has_one() {
+    let own = [Peer {
+        roster_role: MemberRole::Outside as i32,
+        ..heard(1, 0, 0)
+    }];
+    for (roster_version, is_advised) in [(0, true), (5, false)] {
+        let other = Report {
+            roster_version,
+            ..report(2, Code::Canvass, &[])
+        };
+        let status = status([None, Some(report(1, Code::Canvass, &own)), Some(other)]);
+        assert_eq!(status.to_text().contains("cluster init"), is_advised);
+    }
+}
