@@ -62,7 +62,8 @@ public class MeasuringPeer
                 }
                 break;
             case "node":
-                node(args[1], args[2], Integer.parseInt(args[3]), args[4], Integer.parseInt(args[5]));
+            case "default-node":
+                node(args[1], args[2], Integer.parseInt(args[3]), args[4], Integer.parseInt(args[5]), args[0].equals("node"));
                 break;
             case "client":
                 serve(args[1]);
@@ -96,8 +97,8 @@ public class MeasuringPeer
      * implementations.
      */
     static void node(
-        final String aeronDirectory, final String directory, final int member, final String members, final int syncLevel)
-        throws Exception
+        final String aeronDirectory, final String directory, final int member, final String members, final int syncLevel,
+        final boolean hasShortTerms) throws Exception
     {
         final String archiveEndpoint = members.split("\\|")[member].split(",")[5];
         final int termLength = 4 * 1024 * 1024;
@@ -106,12 +107,8 @@ public class MeasuringPeer
             .controlRequestChannel("aeron:ipc?term-length=64k")
             .controlResponseChannel("aeron:ipc?term-length=64k");
         final File clusterDirectory = new File(directory, "cluster");
-        final MediaDriver.Context driver = new MediaDriver.Context()
-            .aeronDirectoryName(aeronDirectory)
-            .publicationTermBufferLength(termLength)
-            .ipcTermBufferLength(termLength);
+        final MediaDriver.Context driver = new MediaDriver.Context().aeronDirectoryName(aeronDirectory);
         final Archive.Context archive = archive(aeronDirectory, directory, "aeron:udp?endpoint=" + archiveEndpoint)
-            .segmentFileLength(64 * 1024 * 1024)
             .catalogFileSyncLevel(syncLevel)
             .fileSyncLevel(syncLevel);
         final ConsensusModule.Context module = new ConsensusModule.Context()
@@ -120,7 +117,6 @@ public class MeasuringPeer
             .clusterMemberId(member)
             .clusterMembers(members)
             .ingressChannel("aeron:udp?term-length=1m")
-            .logChannel("aeron:udp?term-length=4m")
             .replicationChannel("aeron:udp?endpoint=127.0.0.1:0")
             .leaderHeartbeatTimeoutNs(TimeUnit.SECONDS.toNanos(1))
             .electionTimeoutNs(TimeUnit.MILLISECONDS.toNanos(500))
@@ -132,6 +128,12 @@ public class MeasuringPeer
             .clusterDir(clusterDirectory)
             .archiveContext(local.clone())
             .clusteredService(new Back());
+        if (hasShortTerms)
+        {
+            driver.publicationTermBufferLength(termLength).ipcTermBufferLength(termLength);
+            archive.segmentFileLength(64 * 1024 * 1024);
+            module.logChannel("aeron:udp?term-length=4m");
+        }
         try (ClusteredMediaDriver node = ClusteredMediaDriver.launch(driver, archive, module);
             ClusteredServiceContainer container = ClusteredServiceContainer.launch(service))
         {

@@ -89,7 +89,7 @@ pub(super) const OUTPUT_CONSUMERS: Row = Row {
 }
 .with_targets("publish", WITHIN_SPREAD);
 
-const fn reference(label: &'static str, command: &'static str) -> Entrant {
+pub(super) const fn reference(label: &'static str, command: &'static str) -> Entrant {
     Entrant {
         column: Reference,
         label,

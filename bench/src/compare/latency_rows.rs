@@ -1,10 +1,12 @@
-//! The scenarios for the low-latency profile, the tail of the latency, and failovers.
+//! The scenarios for the low-latency profile, the tail of the latency, direct writes, and failovers.
 
 use super::{
+    gateway_rows::reference,
     outcome::{
         Column::{Java, Machine, Reference, Taranis},
         Outcome,
     },
+    request_rows::{WRITE_FLOOD, WRITES_1000},
     rows::{Metric, Row, SPINNING, Setup, Stage},
     system::Entrant,
     target::{
@@ -115,6 +117,32 @@ pub(super) const TAIL: Row = Row::new(
     ],
 )
 .with_metric(Metric::Stalls)
+.alone();
+
+const DIRECT: Setup = Setup {
+    settings: &["archive.write_mode=direct"],
+    reference: Some(&[]),
+    ..Setup::COMMON
+};
+const BUFFERED: &str = "taranis with buffered writes";
+
+pub(super) const DIRECT_1000: Row = Row::new(
+    "direct-1000",
+    "cluster on disk (level 2), direct writes, 32 B, 1,000/s",
+    Stage::Cluster(2),
+    WRITES_1000,
+)
+.with_setup(DIRECT)
+.with_further(&[reference(BUFFERED, WRITES_1000)])
+.alone();
+pub(super) const DIRECT_FLOOD: Row = Row::new(
+    "direct-flood",
+    "cluster on disk (level 2), direct writes, 32 B, flood",
+    Stage::Cluster(2),
+    WRITE_FLOOD,
+)
+.with_setup(DIRECT)
+.with_further(&[reference(BUFFERED, WRITE_FLOOD)])
 .alone();
 
 /// Draws the p50 and the p99 of these three rows against their rates, if any of them was measured.

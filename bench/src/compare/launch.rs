@@ -98,7 +98,8 @@ impl<'a> Launch<'a> {
     pub(super) fn start(mut self, stage: Stage) -> Result<Option<Contender>, BenchError> {
         let client = match (stage, self.system) {
             (Stage::Cluster(sync_level), System::Machine) => Some(self.bare_cluster(sync_level)?),
-            (Stage::Roster, System::Machine) => Some(self.bare_cluster(0)?),
+            (Stage::Roster | Stage::Scale, System::Machine) => Some(self.bare_cluster(0)?),
+            (Stage::Scale, _) => self.scale_client()?,
             (Stage::Roster, _) => {
                 let (aeron, disk) = (self.place.join("aeron"), self.disk.join("files"));
                 Some(self.own("roster", &[&text(&aeron), &text(&disk)]))
@@ -164,6 +165,22 @@ impl<'a> Launch<'a> {
     fn own_client(&self) -> Command {
         let (aeron, disk) = (self.place.join("aeron"), self.disk.join("files"));
         self.own("client", &[&text(&aeron), &text(&disk)])
+    }
+
+    /// Returns the client that starts its own nodes. For Java's, it gets their command line.
+    fn scale_client(&self) -> Result<Option<Command>, BenchError> {
+        let (aeron, disk) = (self.place.join("aeron"), self.disk.join("files"));
+        let mut client = self.own("scale", &[&text(&aeron), &text(&disk)]);
+        if self.system != System::Taranis {
+            let Some(node) = java(&self.place, "default-node", &[])? else {
+                return Ok(None);
+            };
+            client
+                .arg("--")
+                .arg(node.get_program())
+                .args(node.get_args());
+        }
+        Ok(Some(client))
     }
 
     fn driver(&mut self) -> Result<Option<Command>, BenchError> {

@@ -34,7 +34,7 @@ pub(super) fn touch(folder: &Path, row: &Row) -> io::Result<()> {
         (Stage::Archives, true) => OF_RECORDINGS,
         (Stage::Cluster(_), true) => OF_THREE_NODES,
         // The disk activity from pre-faulting would disturb a cluster's latency.
-        (Stage::Cluster(_) | Stage::Roster, false) => return Ok(()),
+        (Stage::Cluster(_) | Stage::Roster | Stage::Scale, false) => return Ok(()),
         _ => OF_LOGS,
     };
     let text = fs::read_to_string("/proc/meminfo")?;

@@ -24,6 +24,7 @@ mod request_rows;
 mod roster_rows;
 mod rows;
 mod sample;
+mod scale_rows;
 mod session;
 mod system;
 mod table;

@@ -3,7 +3,7 @@
 use super::{
     encryption_rows as encryption, gateway_rows as gateways, latency_rows as latency,
     outcome::Column::{self, Baseline, Machine, Reference},
-    request_rows as requests, roster_rows as rosters,
+    request_rows as requests, roster_rows as rosters, scale_rows as scale,
     system::Entrant,
     target::{
         Against::{BetterPeer, Nothing, PeersInEveryRound, The},
@@ -81,6 +81,8 @@ pub(super) enum Stage {
     Cluster(u32),
     /// A cluster with a roster, which the client starts again for each measurement.
     Roster,
+    /// A cluster at production size, which the client starts for one measurement.
+    Scale,
 }
 
 /// The kind of result that a scenario reports.
@@ -97,6 +99,9 @@ pub(super) enum Metric {
     Outage,
     /// The rare stalls of a whole minute, which only the first round measures.
     Stalls,
+    /// The CPU time and the memory of a whole procedure, against those of a smaller one. Only the first
+    /// round measures them.
+    Usage,
 }
 
 impl Row {
@@ -191,7 +196,7 @@ const NO_OTHER_SESSION: &[Entrant] = &[Entrant {
 pub(super) const SPINNING: &str = "invoked, spinning";
 
 /// All scenarios.
-pub(super) static ROWS: [Row; 70] = [
+pub(super) static ROWS: [Row; 79] = [
     Row::new(
         "udp-1344",
         "UDP, 1,344 B",
@@ -405,7 +410,8 @@ pub(super) static ROWS: [Row; 70] = [
         Embedded,
         "three-members spin=true size=32",
     )
-    .with_floor("bare-three-members spin=true size=32"),
+    .with_floor("bare-three-members spin=true size=32")
+    .with_targets(SPINNING, &[Target(P50, AtMost(2.2), The(Machine))]),
     // The pause lets the second follower finish, so that it does not delay the next message.
     Row::new(
         "leader-own-core",
@@ -515,6 +521,13 @@ pub(super) static ROWS: [Row; 70] = [
     rosters::REPLACE,
     rosters::REPLACE_LEADER,
     rosters::MOVE,
+    scale::FOLLOWER_RETURNS,
+    scale::LARGE_SNAPSHOT,
+    scale::NEW_MEMBER,
+    scale::STATE,
+    scale::LOG,
+    scale::SESSIONS,
+    scale::TERMS,
     encryption::THROUGHPUT,
     encryption::WORK,
     encryption::ROUND_TRIP,
@@ -534,4 +547,6 @@ pub(super) static ROWS: [Row; 70] = [
         requests::WRITE_FLOOD,
     )
     .with_floor(requests::WRITE_FLOOD),
+latency::DIRECT_1000,
+latency::DIRECT_FLOOD,
 ];

@@ -24,6 +24,8 @@ pub(super) struct Sample {
     pub(super) allocations: Option<u64>,
     /// The number of times that the measured thread has blocked, if the client has counted them.
     pub(super) blocks: Option<u64>,
+    /// The messages per second that a client has sent beside the measured work.
+    pub(super) offered: Option<u64>,
 }
 
 /// The meaning of a sample's two figures.
@@ -35,6 +37,8 @@ pub(super) enum Kind {
     Times,
     /// The mean and maximum CPU usage of the servers, in percent of one core. Lower is better.
     Shares,
+    /// CPU time in nanoseconds, and peak memory in bytes. Lower is better.
+    Usage,
 }
 
 impl Sample {
@@ -60,6 +64,12 @@ impl Sample {
                 let figures = [trips.at(0.5) as f64, trips.at(0.99) as f64];
                 (Kind::Times, figures, Some(trips))
             }
+            None if words.contains_key("cpu_ns") => {
+                let (ns, bytes) = number("cpu_ns")
+                    .zip(number("peak_bytes"))
+                    .ok_or_else(refused)?;
+                (Kind::Usage, [ns as f64, bytes as f64], None)
+            }
             None => {
                 let bytes = number("bytes").ok_or_else(refused)?;
                 let per_second = |count: u64| count as f64 * 1e9 / elapsed_ns as f64;
@@ -74,6 +84,7 @@ impl Sample {
             messages,
             allocations: number("allocations"),
             blocks: number("blocks"),
+            offered: number("offered"),
         })
     }
 }

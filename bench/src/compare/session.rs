@@ -31,8 +31,10 @@ const QUICK: &str = "warmup_ms=50 steady_ms=100";
 const WARM_UP: &str = "throughput size=32 warmup_ms=0 steady_ms=1000";
 /// The time that a count of stalls gets in addition to the timeout.
 const STALLS_TIME: Duration = Duration::from_secs(60);
+/// The same for a scenario at production size.
+const SCALE_TIME: Duration = Duration::from_secs(900);
 const FIRST_STREAM: i32 = 1_001;
-const STAGES: [Stage; 7] = [
+const STAGES: [Stage; 8] = [
     Stage::SpinningNode,
     Stage::Embedded,
     Stage::Drivers,
@@ -40,6 +42,7 @@ const STAGES: [Stage; 7] = [
     Stage::Cluster(0),
     Stage::Roster,
     Stage::Cluster(2),
+    Stage::Scale,
 ];
 
 /// The purpose of one run of a command. Counting and profiling slow the processes down, so each
@@ -128,7 +131,7 @@ impl<'a> Session<'a> {
     /// Restarts each system in each round, because they would compete for the cores.
     fn one_at_a_time(&mut self, stage: Stage, outcomes: &mut [Outcome]) -> Result<(), BenchError> {
         for round in 0..self.options.rounds {
-            if stage == Stage::Embedded {
+            if matches!(stage, Stage::Embedded | Stage::Scale) {
                 for outcome in &mut *outcomes {
                     for system in System::all(stage, round) {
                         self.take_turn(system, outcome, round)?;
@@ -183,8 +186,11 @@ impl<'a> Session<'a> {
                     (self.on_progress)(&format!("{}, {} failed: {error}", row.name, entrant.label));
                     outcome.fail(entrant, &error);
                 }
-                // An embedded set-up needs new directories, and an outage leaves a node dead.
-                if row.stage == Stage::Embedded || row.metric == Metric::Outage || has_own_setup {
+                // A client's own nodes need new directories, and an outage leaves a node dead.
+                if matches!(row.stage, Stage::Embedded | Stage::Scale)
+                    || row.metric == Metric::Outage
+                    || has_own_setup
+                {
                     self.stop_all();
                 }
             }
@@ -193,8 +199,8 @@ impl<'a> Session<'a> {
     }
 
     fn passes(&self, row: &Row, entrant: Entrant, round: usize) -> Vec<Pass> {
-        // The count of stalls takes a minute, so only the first round has it.
-        if row.metric == Metric::Stalls && round > 0 {
+        // These take minutes, so only the first round has them.
+        if matches!(row.metric, Metric::Stalls | Metric::Usage) && round > 0 {
             return Vec::new();
         }
         let mut passes = vec![Pass::Measure];
@@ -218,7 +224,10 @@ impl<'a> Session<'a> {
         pass: Pass,
         outcome: &mut Outcome,
     ) -> Result<(), BenchError> {
-        let (row, timeout) = (outcome.row, self.extra.timeout);
+        let (row, mut timeout) = (outcome.row, self.extra.timeout);
+        if row.stage == Stage::Scale {
+            timeout = timeout.saturating_add(SCALE_TIME);
+        }
         let (command, is_quick) = (self.command(entrant), self.options.is_quick);
         let Some(contender) = self.contender(system, row, row.setup.of(entrant.column))? else {
             return Ok(());
@@ -229,7 +238,8 @@ impl<'a> Session<'a> {
         match pass {
             Pass::Measure => {
                 // The watching threads would show in latencies of microseconds.
-                let (is_watched, mut watch) = (matches!(row.stage, Stage::Cluster(_)), None);
+                let (is_watched, mut watch) =
+                    (matches!(row.stage, Stage::Cluster(_) | Stage::Scale), None);
                 let on_steady = &mut || watch = is_watched.then(|| PauseWatch::start(0));
                 let (sample, mut cost) = match row.metric {
                     Metric::Outage if entrant.column != Column::Machine => {
@@ -308,7 +318,11 @@ impl<'a> Session<'a> {
         };
         let stream = self.next_stream;
         self.next_stream += 2;
-        let quick = if self.options.is_quick { QUICK } else { "" };
+        let quick = match program {
+            _ if !self.options.is_quick => "",
+            "scale" => &format!("{QUICK} divisor=200"),
+            _ => QUICK,
+        };
         // The command may repeat a key. The last value wins, so a scenario overrides the default
         // durations, and `QUICK` overrides both.
         format!("{program} {DEFAULT_DURATIONS} {rest} {cores} {quick} stream={stream}")

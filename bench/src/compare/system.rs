@@ -35,7 +35,7 @@ impl System {
     /// none of them.
     pub(super) fn all(stage: Stage, round: usize) -> Vec<Self> {
         let mut all = vec![Self::Taranis];
-        if !matches!(stage, Stage::Embedded | Stage::Roster) {
+        if !matches!(stage, Stage::Embedded | Stage::Roster | Stage::Scale) {
             all.insert(1 - round % 2, Self::Baseline);
         }
         all.insert((1 - round % 2) * all.len(), Self::Encrypted);
@@ -44,7 +44,7 @@ impl System {
             Stage::Drivers => {
                 all.extend([Self::C, Self::COurClient, Self::Java, Self::JavaOurClient]);
             }
-            Stage::Archives | Stage::Cluster(_) => all.push(Self::JavaOurClient),
+            Stage::Archives | Stage::Cluster(_) | Stage::Scale => all.push(Self::JavaOurClient),
             Stage::Embedded | Stage::SpinningNode | Stage::Roster => {}
         }
         all

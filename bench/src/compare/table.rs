@@ -98,6 +98,7 @@ pub(super) fn format_figures(kind: Kind, [first, second]: [f64; 2]) -> String {
     match kind {
         Kind::Flow => format!("{}/s, {:.0} MB/s", grouped(first as u64), second / 1e6),
         Kind::Times => format!("{} / {}", time(first as u64), time(second as u64)),
+        Kind::Usage => format!("{} / {:.0} MB", time(first as u64), second / 1e6),
         Kind::Shares => format!("{first:.1} %, busiest {second:.1} %"),
     }
 }
@@ -114,7 +115,7 @@ pub(super) fn format_ratio(ratio: f64) -> String {
 fn ratio(entry: &Entry, [first, second]: [f64; 2]) -> String {
     let (first, second) = (format_ratio(first), format_ratio(second));
     match entry.kind() {
-        Some(Kind::Times) => format!("{first} / {second} ×"),
+        Some(Kind::Times | Kind::Usage) => format!("{first} / {second} ×"),
         _ => format!("{first} ×"),
     }
 }
@@ -169,6 +170,7 @@ pub(super) fn json(outcomes: &[Outcome], settings: &[String]) -> String {
 fn entry_json(entry: &Entry) -> Json {
     let names = match entry.kind() {
         Some(Kind::Times) => ["p50_ns", "p99_ns"],
+        Some(Kind::Usage) => ["cpu_ns", "peak_bytes"],
         Some(Kind::Shares) => ["mean_percent", "busiest_percent"],
         _ => ["messages_per_s", "bytes_per_s"],
     };

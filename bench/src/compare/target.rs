@@ -28,6 +28,11 @@ pub(super) enum Figure {
     Blocks,
     /// Messages per second.
     Rate,
+    /// That rate over the one at which a client sends meanwhile.
+    OverOffered,
+    /// The CPU time and the peak memory of a whole procedure.
+    TotalCpu,
+    Memory,
     /// The CPU time per message of all processes.
     Cpu,
     /// The system calls per message of all processes.
@@ -80,7 +85,9 @@ impl Figure {
             Self::MostRounds => "19 of 20",
             Self::Blocks => "blocks",
             Self::Rate => "messages/s",
-            Self::Cpu => "CPU time",
+            Self::OverOffered => "rate over the client's",
+            Self::Cpu | Self::TotalCpu => "CPU time",
+            Self::Memory => "memory",
             Self::SystemCalls => "system calls",
             Self::Busiest => "busiest node",
             Self::Allocations => "allocations",
@@ -89,7 +96,7 @@ impl Figure {
 
     /// Returns the index of this figure in a sample.
     fn index(self) -> usize {
-        usize::from(matches!(self, Self::P99 | Self::Busiest))
+        usize::from(matches!(self, Self::P99 | Self::Busiest | Self::Memory))
     }
 
     fn median(self, entry: &Entry) -> Option<f64> {
@@ -98,6 +105,10 @@ impl Figure {
             Self::P999 => {
                 let times = samples().filter_map(|it| Some(it.trips.as_ref()?.at(0.999) as f64));
                 Spread::of(times).map(|spread| spread.median)
+            }
+            Self::OverOffered => {
+                let ratios = samples().filter_map(|it| ratio(it.figures[0], it.offered? as f64));
+                Spread::of(ratios).map(|spread| spread.median)
             }
             Self::Longest => merged(samples()).map(|all| all.max() as f64),
             Self::MostRounds => merged(samples()).map(|all| all.value_at_quantile(0.95) as f64),
@@ -208,7 +219,9 @@ impl Target {
     fn format_value(&self, value: f64) -> String {
         match (self.2, self.0) {
             (Against::Nothing, Figure::Busiest) => format!("{value:.2} %"),
-            (Against::Nothing, Figure::SystemCalls | Figure::Rate) => format!("{value:.1}"),
+            (Against::Nothing, Figure::SystemCalls | Figure::Rate | Figure::OverOffered) => {
+                format!("{value:.1}")
+            }
             (Against::Nothing, Figure::Allocations | Figure::Blocks) => format!("{value:.0}"),
             (Against::Nothing | Against::UnlessFloor, _) => time(value as u64),
             _ if value < 0.1 => format!("1/{:.1} ×", value.recip()),
@@ -312,7 +325,7 @@ mod tests {
     use crate::{
         compare::{
             outcome::tests::{entry, times},
-            rows::ROWS,
+            rows::{Metric, ROWS},
         },
         error::BenchError,
     };
@@ -386,8 +399,11 @@ mod tests {
     }
 
     #[test]
-    fn every_scenario_with_a_target_has_a_floor() {
-        for row in ROWS.iter().filter(|row| !row.targets.is_empty()) {
+    fn every_scenario_with_a_speed_target_has_a_floor() {
+        for row in ROWS
+            .iter()
+            .filter(|row| !row.targets.is_empty() && row.metric != Metric::Usage)
+        {
             assert!(row.floor.is_some(), "{}", row.name);
         }
     }

@@ -5,6 +5,7 @@
 //! the auction of `taranis node`.
 
 use std::{
+    collections::VecDeque,
     io, mem,
     path::PathBuf,
     slice,
@@ -44,6 +45,10 @@ const BURST: u64 = 32;
 const FLOOD_BURST: u64 = 640;
 /// The longest sleep between commands, and while a message is overdue.
 const PAUSE_NS: u64 = 1_000_000;
+/// The step by which a measurement goes on until its condition holds.
+const EXTENSION_NS: u64 = 50_000_000;
+/// The number of idle sessions that are opened at once.
+const CONNECTS_MAX: usize = 16;
 
 /// The time that the parent process gets to kill the leader.
 const KILL_NS: u64 = 20_000_000;
@@ -81,6 +86,10 @@ pub(super) struct ClusterBenchmark {
     reads: Option<Reads>,
     /// The clients that send in place of the session, if the measurement has its own.
     gateways: Option<Gateways>,
+    /// Sessions that only stay open. The first has the oldest keep-alive, whose time it comes with.
+    idle: VecDeque<(i64, Requester)>,
+    /// Whether the end of a warm-up goes unreported.
+    is_silent: bool,
     // Field order matters: the client must close while its driver still exists.
     client: Client,
     driver: Invoked,
@@ -168,9 +177,71 @@ impl ClusterBenchmark {
             cycles_file: node_cycles::cycles_file(&site.aeron_dir),
             reads: None,
             gateways: None,
+            idle: VecDeque::new(),
+            is_silent: false,
             client,
             driver,
         })
+    }
+
+    pub(super) fn silent(self) -> Self {
+        Self {
+            is_silent: true,
+            ..self
+        }
+    }
+
+    pub(super) fn term(&mut self) -> i64 {
+        self.requester.session().leadership_term_id()
+    }
+
+    pub(super) fn open_idle_sessions(&mut self, count: usize) -> Result<(), BenchError> {
+        let mut connects = Vec::new();
+        while self.idle.len() < count {
+            if connects.len() < CONNECTS_MAX.min(count - self.idle.len()) {
+                connects.push(Connect::new(context(&self.endpoints), self.now)?);
+            }
+            for mut connect in mem::take(&mut connects) {
+                match connect.poll(self.client.aeron(), self.now)? {
+                    Some(session) => self.idle.push_back((self.now.mono_ns, session.into())),
+                    None => connects.push(connect),
+                }
+            }
+            self.keep_session()?;
+        }
+        Ok(())
+    }
+
+    /// Sends `count` messages as fast as it can, and waits for their responses.
+    pub(super) fn send(&mut self, plan: TimedPlan, count: u64) -> Result<(), BenchError> {
+        let (clock, mut message, term) =
+            (Stopwatch::new(), Message::of(plan.longest()), self.term());
+        let (end, mut taken, mut sent_ns) = (self.next + count, self.responses(), 0);
+        while taken.next < end {
+            self.check_progress(term, &taken, clock.ns(), sent_ns)?;
+            if self.burst(&mut message, plan, end, &mut taken)? {
+                sent_ns = clock.ns();
+            }
+        }
+        Ok(())
+    }
+
+    /// Offers a flood's next messages before number `end`, and takes the responses. Returns whether any
+    /// message was accepted.
+    fn burst(
+        &mut self,
+        message: &mut Message,
+        plan: TimedPlan,
+        end: u64,
+        taken: &mut Responses,
+    ) -> Result<bool, BenchError> {
+        let before = self.next;
+        while self.next < end.min(before + FLOOD_BURST) && self.offer(message, plan) {}
+        let sleep_ns = if self.next > before { 0 } else { PAUSE_NS };
+        self.poll(sleep_ns, |answer| taken.take(answer))?;
+        // One poll reads only a few of the responses that a duty cycle has received.
+        while self.receive(|answer| taken.take(answer))? > 0 {}
+        Ok(self.next > before)
     }
 
     /// Runs the driver, polls for responses, and sends a keep-alive if the session has been idle.
@@ -208,7 +279,16 @@ impl ClusterBenchmark {
         Ok(polled)
     }
 
-    fn keep_session(&mut self) -> Result<(), BenchError> {
+    pub(super) fn keep_session(&mut self) -> Result<(), BenchError> {
+        while let Some((sent_ns, idle)) = self.idle.front_mut()
+            && self.now.mono_ns - *sent_ns > KEEP_ALIVE_NS
+        {
+            idle.session().poll(self.now, |_| {})?;
+            let closed = |error| BenchError::Failed(format!("an idle session has failed: {error}"));
+            idle.session().keep_alive(self.now).map_err(closed)?;
+            *sent_ns = self.now.mono_ns;
+            self.idle.rotate_left(1);
+        }
         self.poll(PAUSE_NS, |_| {})
     }
 
@@ -285,7 +365,7 @@ impl ClusterBenchmark {
     /// message on.
     fn catch_up(&mut self, mut taken: Responses, plan: TimedPlan) -> Result<String, BenchError> {
         let (clock, first, mut began_ns) = (Stopwatch::new(), taken.next, 0);
-        let term = self.requester.session().leadership_term_id();
+        let term = self.term();
         self.gateways.iter_mut().for_each(Gateways::begin_catch_up);
         while taken.next < self.next {
             self.check_progress(term, &taken, clock.ns(), 0)?;
@@ -303,6 +383,9 @@ impl ClusterBenchmark {
     }
 
     fn print_steady(&mut self) -> Result<(), BenchError> {
+        if self.is_silent {
+            return Ok(());
+        }
         print_line(&format!(
             "STEADY {}",
             self.requester.session().leader_member_id()
@@ -317,7 +400,7 @@ impl ClusterBenchmark {
         now_ns: u64,
         end_ns: u64,
     ) -> Result<(), BenchError> {
-        let current = self.requester.session().leadership_term_id();
+        let current = self.term();
         let problem = if current != term {
             // The messages that an election has lost are not sent again.
             format!(
@@ -350,19 +433,32 @@ impl ClusterBenchmark {
     /// Measures latency at a fixed rate, from each message's scheduled send time to the response
     /// that follows its commit.
     pub(super) fn round_trips(&mut self, plan: TimedPlan) -> Result<String, BenchError> {
+        self.round_trips_until(plan, || Ok(true))
+    }
+
+    /// Like [`Self::round_trips`], but goes on after the plan's time until `may_end`.
+    pub(super) fn round_trips_until(
+        &mut self,
+        plan: TimedPlan,
+        mut may_end: impl FnMut() -> Result<bool, BenchError>,
+    ) -> Result<String, BenchError> {
         let (mut message, mut trips) = (Message::of(plan.longest()), Trips::new());
-        let (warm_ns, end_ns) = (plan.warmup_ns, plan.warmup_ns + plan.steady_ns);
+        let (warm_ns, mut end_ns) = (plan.warmup_ns, plan.warmup_ns + plan.steady_ns);
+        let mut is_ending = false;
         let (first, mut taken, mut is_steady) = (self.next, self.responses(), false);
         let due_ns = |number: u64| plan.due_ns(number.saturating_sub(first));
-        let (clock, term) = (
-            Stopwatch::new(),
-            self.requester.session().leadership_term_id(),
-        );
+        let (clock, term) = (Stopwatch::new(), self.term());
         loop {
             let now_ns = clock.ns();
             if !is_steady && now_ns >= warm_ns {
                 self.print_steady()?;
                 is_steady = true;
+            }
+            if now_ns >= end_ns && !is_ending {
+                is_ending = may_end()?;
+                if !is_ending {
+                    end_ns = now_ns + EXTENSION_NS;
+                }
             }
             if now_ns >= end_ns && due_ns(self.next) >= end_ns && self.next == taken.next {
                 break;
@@ -397,7 +493,7 @@ impl ClusterBenchmark {
         let (clock, end_ns) = (Stopwatch::new(), plan.warmup_ns + plan.steady_ns);
         let mut message = Message::of(plan.longest());
         let (first, mut taken, mut steady) = (self.next, self.responses(), None);
-        let (mut result, term) = (None, self.requester.session().leadership_term_id());
+        let (mut result, term) = (None, self.term());
         // Drain the remaining responses so that the next command starts with none in flight.
         while result.is_none() || taken.next < self.next {
             let now_ns = clock.ns();
@@ -417,17 +513,8 @@ impl ClusterBenchmark {
                 }
                 _ => {}
             }
-            let before = self.next;
-            while result.is_none()
-                && self.next < before + FLOOD_BURST
-                && self.offer(&mut message, plan)
-            {}
-            let sleep_ns = if self.next > before { 0 } else { PAUSE_NS };
-            self.poll(sleep_ns, |answer| {
-                taken.take(answer);
-            })?;
-            // One poll reads only a few of the responses that a duty cycle has received.
-            while self.receive(|answer| taken.take(answer))? > 0 {}
+            let end = if result.is_none() { u64::MAX } else { 0 };
+            self.burst(&mut message, plan, end, &mut taken)?;
         }
         let total = self.next - first;
         Ok(format!("{} total={total}", result.unwrap_or_default()))

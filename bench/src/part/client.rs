@@ -81,6 +81,7 @@ fn measure(site: &Site, command: &Command) -> Result<String, BenchError> {
         Program::BareLeaderApart => bare::cluster::leader_apart(pair, disk, plan),
         Program::Learner
         | Program::Change
+        | Program::Scale
         | Program::Outage
         | Program::NodeCycles
         | Program::Replay

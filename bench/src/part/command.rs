@@ -41,6 +41,8 @@ pub(super) enum Program {
     Learner,
     /// The longest time without a response during a membership change.
     Change,
+    /// A scenario at production size.
+    Scale,
     /// The floors of the programs above.
     BareThroughput,
     BareInvokedThroughput,
@@ -61,7 +63,7 @@ pub(super) enum Program {
     BareStalls,
 }
 
-const PROGRAMS: [(&str, Program); 37] = [
+const PROGRAMS: [(&str, Program); 38] = [
     ("throughput", Program::Throughput),
     ("batch-throughput", Program::BatchThroughput),
     ("rtt", Program::RoundTrip),
@@ -82,6 +84,7 @@ const PROGRAMS: [(&str, Program); 37] = [
     ("stalls", Program::Stalls),
     ("learner", Program::Learner),
     ("change", Program::Change),
+    ("scale", Program::Scale),
     ("bare-throughput", Program::BareThroughput),
     ("bare-invoked-throughput", Program::BareInvokedThroughput),
     (
@@ -123,6 +126,9 @@ pub(super) struct Command {
     /// The variant of a program that has several.
     pub(super) case: String,
     pub(super) access: Access,
+    /// The size of a case, in MiB or as a count, and the number by which a quick run divides it.
+    pub(super) amount: usize,
+    pub(super) divisor: usize,
 }
 
 /// What a benchmark client does to its datagrams.
@@ -221,6 +227,8 @@ impl Command {
             treatment: Treatment::Plain,
             case: String::new(),
             access: Access::Write,
+            amount: 1,
+            divisor: 1,
         };
         for word in words {
             let (key, value) = word.split_once('=').ok_or_else(refused)?;
@@ -244,6 +252,8 @@ impl Command {
             "steady_ms" => self.plan.steady_ns = ns(value)?,
             "rate" => self.plan.rate = Some(value.parse().ok().filter(|rate| *rate > 0)?),
             "pause_us" => self.plan.pause_ns = ns(value)? / 1_000,
+            "amount" => self.amount = value.parse().ok()?,
+            "divisor" => self.divisor = value.parse().ok().filter(|it| *it > 0)?,
             "idle" => self.idle = value.parse().ok()?,
             "pad" if value == "true" => self.treatment = Treatment::Padded,
             "seal" if value == "true" => self.treatment = Treatment::Sealed,

@@ -25,9 +25,11 @@ mod node_cycles;
 pub(crate) mod ports;
 mod reads;
 mod roster;
+mod scale;
 mod servers;
 pub(crate) mod site;
 mod stalls;
+mod store;
 mod streams;
 mod timed;
 
@@ -35,6 +37,7 @@ use std::io;
 
 use command::Command;
 use site::{Membership, Site};
+use store::Store;
 use taranis_cluster::{auction::Auction, command_line::write_and_flush, service::ClusteredService};
 
 use crate::error::BenchError;
@@ -66,15 +69,22 @@ pub fn take(part: &str, arguments: &[String]) -> Result<(), BenchError> {
         ("archive", [aeron_dir, dir, channel]) => servers::archive(&site(aeron_dir, dir), channel),
         ("keeper", [aeron_dir, channel]) => archive::client(&site(aeron_dir, aeron_dir), channel),
         ("keeper", [aeron_dir, channel, dir]) => archive::client(&site(aeron_dir, dir), channel),
-        ("node" | "auction-node", [aeron_dir, dir, member, members, sync_level]) => {
+        (
+            "node" | "auction-node" | "store-node",
+            [aeron_dir, dir, member, members, sync_level, more @ ..],
+        ) => {
             let membership = Membership {
                 member: member.parse().map_err(|_| refused())?,
                 members,
                 sync_level: sync_level.parse().map_err(|_| refused())?,
             };
-            let service: Box<dyn ClusteredService> = match part {
-                "node" => Box::new(gateways::MarkedEcho::default()),
-                _ => Box::new(Auction::new()),
+            let service: Box<dyn ClusteredService> = match (part, more) {
+                ("node", []) => Box::new(gateways::MarkedEcho::default()),
+                ("auction-node", []) => Box::new(Auction::new()),
+                ("store-node", [mib]) => {
+                    Box::new(Store::of_mib(mib.parse().map_err(|_| refused())?))
+                }
+                _ => return Err(refused()),
             };
             servers::node(&site(aeron_dir, dir), membership, service)
         }
@@ -83,6 +93,10 @@ pub fn take(part: &str, arguments: &[String]) -> Result<(), BenchError> {
         }
         ("replay", [cluster_dir, archive_dir]) => servers::replay(cluster_dir, archive_dir),
         ("roster", [aeron_dir, disk]) => roster::client(&site(aeron_dir, disk)),
+        ("scale", [aeron_dir, disk, java @ ..]) => scale::client(&site(aeron_dir, disk), java),
+        ("store", [mib, command @ ..]) => {
+            servers::store(mib.parse().map_err(|_| refused())?, command)
+        }
         ("bare-node", [file, member, endpoints, sync_level]) => {
             let member = member.parse().map_err(|_| refused())?;
             bare::cluster::node(file.as_ref(), member, endpoints, *sync_level != "0")

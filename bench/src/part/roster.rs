@@ -67,11 +67,11 @@ pub(super) fn client(site: &Site) -> Result<(), BenchError> {
     })
 }
 
-fn failed(error: OperatorError) -> BenchError {
+pub(super) fn failed(error: OperatorError) -> BenchError {
     BenchError::Failed(error.to_string())
 }
 
-fn unknown_case(command: &Command) -> BenchError {
+pub(super) fn unknown_case(command: &Command) -> BenchError {
     BenchError::Settings(format!("case={} is unknown", command.case))
 }
 

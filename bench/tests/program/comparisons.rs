@@ -12,6 +12,13 @@ use taranis_runtime::testing::{FreshDir, peer::Peer, skip::skipped};
 
 use crate::text;
 
+/// With the benchmark's timeouts, a pause of this machine would cause an election.
+const LONG_TIMEOUTS: [&str; 3] = [
+    "--set=cluster.leader_heartbeat_timeout=10s",
+    "--set=cluster.election_timeout=5s",
+    "--set=cluster.startup_canvass_timeout=20s",
+];
+
 /// Runs one quick round of the given scenarios, and returns the tables and the JSON.
 fn compared(fresh: &FreshDir, rows: &[&str], has_peers: bool) -> (String, String) {
     let json = fresh.join("result.json");
@@ -101,13 +108,7 @@ fn clusters_are_measured_at_a_fixed_rate_under_a_flood_and_after_a_kill() {
         "cluster-cpu-idle",
         "durable-1000",
     ];
-    // With the benchmark's timeouts, a pause of this machine would cause an election.
-    let timeouts = [
-        "--set=cluster.leader_heartbeat_timeout=10s",
-        "--set=cluster.election_timeout=5s",
-        "--set=cluster.startup_canvass_timeout=20s",
-    ];
-    let (_, json) = compared(&fresh, &[&rows[..], &timeouts].concat(), false);
+    let (_, json) = compared(&fresh, &[&rows[..], &LONG_TIMEOUTS].concat(), false);
     assert_eq!(json.matches("\"taranis\":{").count(), rows.len(), "{json}");
     assert_eq!(json.matches("\"bare machine\":{").count(), 5, "{json}");
     assert_eq!(
@@ -124,7 +125,7 @@ fn clusters_are_measured_at_a_fixed_rate_under_a_flood_and_after_a_kill() {
         "output-catch-up",
         "output-consumers",
     ];
-    let (_, json) = compared(&fresh, &[&rows[..], &timeouts].concat(), false);
+    let (_, json) = compared(&fresh, &[&rows[..], &LONG_TIMEOUTS].concat(), false);
     assert_eq!(json.matches("\"taranis\":{").count(), rows.len(), "{json}");
     let (_, json) = compared(&fresh, &["cluster-outage"], false);
     assert_eq!(json.matches("\"taranis\":{").count(), 1, "{json}");
@@ -146,6 +147,25 @@ fn a_distant_learner_and_a_membership_change_are_measured_beside_their_reference
     for reference in ["taranis with no learner", "taranis during a transfer"] {
         assert!(json.contains(reference), "{json}");
     }
+}
+
+#[test]
+fn scenarios_at_production_size_get_verdicts_on_a_small_scale() {
+    let fresh = FreshDir::on_disk("compare-scale");
+    let rows = [
+        "follower-returns",
+        "large-snapshot",
+        "new-member",
+        "tenfold-sessions",
+    ];
+    let (_, json) = compared(&fresh, &[&rows[..], &LONG_TIMEOUTS].concat(), false);
+    for row in rows {
+        assert!(
+            ["met", "missed"].contains(&&*verdict(&json, row)),
+            "{row}: {json}"
+        );
+    }
+    assert_eq!(json.matches("\"peak_bytes\":[").count(), 4, "{json}");
 }
 
 #[cfg(feature = "encryption")]

@@ -9,7 +9,11 @@ use std::{io, net::UdpSocket, path::Path, thread, time::Duration};
 
 use taranis_runtime::runner::end_waits_on_time;
 
-use super::{batches, done, file::Log, socket_error};
+use super::{
+    batches, done,
+    file::{Log, beside_snapshots},
+    socket_error,
+};
 use crate::{
     error::BenchError,
     measured::Trips,
@@ -211,7 +215,10 @@ pub(in crate::part) fn bidder(
     (sockets.inbound.set_read_timeout(Some(TIMEOUT))).map_err(socket_error)?;
     end_waits_on_time();
     serve(|command| match command.plan.rate {
-        Some(..=RATE_MAX) => round_trips(&sockets, command.plan),
+        _ if command.case == "snapshot" => {
+            beside_snapshots(folder, || batches::measure(folder, syncs, command.plan))
+        }
+        Some(..=RATE_MAX) if command.case.is_empty() => round_trips(&sockets, command.plan),
         _ => batches::measure(folder, syncs, command.plan),
     })
 }

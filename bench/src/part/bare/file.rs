@@ -6,14 +6,16 @@ use std::{
     io::{self, Read as _, Seek as _, Write as _},
     os::unix::fs::FileExt as _,
     path::Path,
+    thread,
+    time::Duration,
 };
 
-use nix::fcntl::posix_fallocate;
+use nix::fcntl::{FcntlArg, OFlag, fcntl, posix_fallocate};
 use taranis_runtime::mem::RegionMapper;
 
 use crate::{
     error::BenchError,
-    part::{command::TimedPlan, print_line},
+    part::{command::TimedPlan, print_line, timed::with_third_thread},
     stopwatch::Stopwatch,
     wire::HEADER,
 };
@@ -30,6 +32,38 @@ pub(in crate::part) fn writes(dir: &Path, plan: TimedPlan) -> Result<String, Ben
         let (mut file, block) = (File::create(path)?, vec![7; BLOCK]);
         flow(plan, BLOCKS, |_| file.write_all(&block))
     })
+}
+
+/// Runs `measure` while three files are written as the members' snapshots are: with direct I/O where that is
+/// possible, and at the default `cluster.snapshot_rate`.
+pub(super) fn beside_snapshots<T>(
+    dir: &Path,
+    measure: impl FnOnce() -> Result<T, BenchError>,
+) -> Result<T, BenchError> {
+    const RATE: f64 = (32 << 20) as f64;
+    const PIECE: usize = 128 << 10;
+    let failed = || BenchError::system("a snapshot's file");
+    let create = |_| {
+        tempfile::tempfile_in(dir)
+            .inspect(|file| _ = fcntl(file, FcntlArg::F_SETFL(OFlag::O_DIRECT)))
+    };
+    let files = (0..3)
+        .map(create)
+        .collect::<io::Result<Vec<_>>>()
+        .map_err(failed())?;
+    let (bytes, clock, mut length) = (vec![7_u8; 2 * PIECE], Stopwatch::new(), 0);
+    let piece = &bytes[bytes.as_ptr().align_offset(4_096)..][..PIECE];
+    let write = || {
+        let due = Duration::from_secs_f64(length as f64 / RATE);
+        thread::park_timeout(due.saturating_sub(Duration::from_nanos(clock.ns())));
+        files
+            .iter()
+            .try_for_each(|file| file.write_all_at(piece, length))
+            .map_err(failed())?;
+        length += PIECE as u64;
+        Ok(1)
+    };
+    with_third_thread(write, measure)
 }
 
 /// Measures the throughput of reading blocks from a file that was just written. The result counts
