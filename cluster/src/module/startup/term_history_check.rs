@@ -173,7 +173,8 @@ fn sort_out(
             .iter()
             .any(|it| it.start < base + EVENT_LENGTH && base < it.end);
         // The file has each base twice, so damage to one of them shows.
-        let follows_on = entries[..at].last().is_some_and(|it| it.end == Some(base));
+        let previous = at.checked_sub(1).and_then(|at| entries.get(at));
+        let follows_on = previous.is_some_and(|it| it.end == Some(base));
         if is_unreadable && entry.end == Some(base) {
             continue;
         }
