@@ -5,7 +5,6 @@
 //! the auction of `taranis node`.
 
 use std::{
-    collections::VecDeque,
     io, mem,
     path::PathBuf,
     slice,
@@ -23,6 +22,7 @@ use taranis_transport::client::Client;
 use super::{
     command::{Access, Command, Program, TimedPlan},
     gateways::Gateways,
+    idle_sessions::IdleSessions,
     invoked, node_cycles, print_line,
     reads::Reads,
     site::Site,
@@ -38,7 +38,7 @@ use crate::{
 /// The timeout for the cluster to become available or to respond.
 const TIMEOUT: Nanos = Nanos(60_000_000_000);
 /// The idle time after which the session sends a keep-alive.
-const KEEP_ALIVE_NS: i64 = 1_000_000_000;
+pub(super) const KEEP_ALIVE_NS: i64 = 1_000_000_000;
 /// The maximum number of messages sent between two polls for responses.
 const BURST: u64 = 32;
 /// The same for a flood, where the messages of one duty cycle should fill a segmented send.
@@ -47,8 +47,6 @@ const FLOOD_BURST: u64 = 640;
 const PAUSE_NS: u64 = 1_000_000;
 /// The step by which a measurement goes on until its condition holds.
 const EXTENSION_NS: u64 = 50_000_000;
-/// The number of idle sessions that are opened at once.
-const CONNECTS_MAX: usize = 16;
 
 /// The time that the parent process gets to kill the leader.
 const KILL_NS: u64 = 20_000_000;
@@ -86,8 +84,7 @@ pub(super) struct ClusterBenchmark {
     reads: Option<Reads>,
     /// The clients that send in place of the session, if the measurement has its own.
     gateways: Option<Gateways>,
-    /// Sessions that only stay open. The first has the oldest keep-alive, whose time it comes with.
-    idle: VecDeque<(i64, Requester)>,
+    idle: IdleSessions,
     /// Whether the end of a warm-up goes unreported.
     is_silent: bool,
     // Field order matters: the client must close while its driver still exists.
@@ -177,7 +174,7 @@ impl ClusterBenchmark {
             cycles_file: node_cycles::cycles_file(&site.aeron_dir),
             reads: None,
             gateways: None,
-            idle: VecDeque::new(),
+            idle: IdleSessions::default(),
             is_silent: false,
             client,
             driver,
@@ -196,17 +193,11 @@ impl ClusterBenchmark {
     }
 
     pub(super) fn open_idle_sessions(&mut self, count: usize) -> Result<(), BenchError> {
-        let mut connects = Vec::new();
-        while self.idle.len() < count {
-            if connects.len() < CONNECTS_MAX.min(count - self.idle.len()) {
-                connects.push(Connect::new(context(&self.endpoints), self.now)?);
-            }
-            for mut connect in mem::take(&mut connects) {
-                match connect.poll(self.client.aeron(), self.now)? {
-                    Some(session) => self.idle.push_back((self.now.mono_ns, session.into())),
-                    None => connects.push(connect),
-                }
-            }
+        let context = context(&self.endpoints);
+        while !self
+            .idle
+            .grow_to(count, &context, self.client.aeron(), self.now)?
+        {
             self.keep_session()?;
         }
         Ok(())
@@ -280,15 +271,7 @@ impl ClusterBenchmark {
     }
 
     pub(super) fn keep_session(&mut self) -> Result<(), BenchError> {
-        while let Some((sent_ns, idle)) = self.idle.front_mut()
-            && self.now.mono_ns - *sent_ns > KEEP_ALIVE_NS
-        {
-            idle.session().poll(self.now, |_| {})?;
-            let closed = |error| BenchError::Failed(format!("an idle session has failed: {error}"));
-            idle.session().keep_alive(self.now).map_err(closed)?;
-            *sent_ns = self.now.mono_ns;
-            self.idle.rotate_left(1);
-        }
+        self.idle.keep_alive(self.now)?;
         self.poll(PAUSE_NS, |_| {})
     }
 

@@ -75,6 +75,16 @@ pub(super) fn unknown_case(command: &Command) -> BenchError {
     BenchError::Settings(format!("case={} is unknown", command.case))
 }
 
+/// Waits until all members vote, as the one with this ingress endpoint reports.
+pub(super) fn await_health(endpoint: &str) -> Result<(), BenchError> {
+    let mut context = RemoteContext::default();
+    context.endpoints = vec![endpoint.to_owned()];
+    let status = Remote::connect(context, Signals::default())?.await_health(TIMEOUT)?;
+    let unhealthy =
+        || BenchError::Failed(format!("the cluster is not healthy:\n{}", status.to_text()));
+    status.is_healthy().then_some(()).ok_or_else(unhealthy)
+}
+
 /// Three voters, of which member 0 leads, and a node that may join them.
 struct Cluster<'a> {
     site: &'a Site,
@@ -106,7 +116,7 @@ impl<'a> Cluster<'a> {
     /// Founds the cluster, and waits until its three members vote.
     fn found(&mut self) -> Result<(), BenchError> {
         (0..VOTERS).try_for_each(|id| self.start(id))?;
-        self.await_health()
+        await_health(&self.members[0].ingress)
     }
 
     /// Starts the node with the next id. Node 0 first founds the cluster.
@@ -144,15 +154,6 @@ impl<'a> Cluster<'a> {
         node.ready(TIMEOUT)?;
         self.nodes.push(node);
         Ok(())
-    }
-
-    fn await_health(&self) -> Result<(), BenchError> {
-        let mut context = RemoteContext::default();
-        context.endpoints = vec![self.members[0].ingress.clone()];
-        let status = Remote::connect(context, Signals::default())?.await_health(TIMEOUT)?;
-        let unhealthy =
-            || BenchError::Failed(format!("the cluster is not healthy:\n{}", status.to_text()));
-        status.is_healthy().then_some(()).ok_or_else(unhealthy)
     }
 
     fn member(&self, id: usize) -> Result<operator::Member, OperatorError> {

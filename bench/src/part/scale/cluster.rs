@@ -7,7 +7,12 @@ use taranis_cluster::operator::{AdminCommand, Control};
 use super::nodes::{COUNT, Nodes, Program};
 use crate::{
     error::BenchError,
-    part::{bidder::ClusterBenchmark, command::TimedPlan, roster::failed, site::Site},
+    part::{
+        bidder::ClusterBenchmark,
+        command::TimedPlan,
+        roster::{await_health, failed},
+        site::Site,
+    },
     stopwatch::Stopwatch,
 };
 
@@ -23,10 +28,15 @@ pub(super) struct Cluster<'a> {
 
 impl<'a> Cluster<'a> {
     pub(super) fn start(site: &'a Site, program: Program<'a>) -> Result<Self, BenchError> {
+        let is_java = matches!(program, Program::Java(..));
         let (mut nodes, clock) = (Nodes::new(site, program)?, Stopwatch::new());
         while !nodes.are_level() {
             check("the first election", &clock, &mut nodes)?;
             thread::park_timeout(Duration::from_nanos(LOOK_NS));
+        }
+        // A new member of Taranis can neither vote nor lead until it has caught up once.
+        if !is_java {
+            await_health(nodes.endpoints.ingress[0].trim_start_matches("0="))?;
         }
         let client =
             ClusterBenchmark::connect(&site.named("client"), &nodes.endpoints.ingress.join(","))?;
