@@ -36,7 +36,6 @@ pub(crate) struct Observer {
     members: Vec<Option<MemberCounters>>,
     /// What the members showed at the last look.
     seen: Vec<Option<MemberState>>,
-    looks: u64,
     pub(super) rules: Rules,
 }
 
@@ -80,7 +79,6 @@ impl Observer {
             types,
             members: (0..members).map(|_| None).collect(),
             seen: vec![None; members],
-            looks: 0,
             rules: Rules::new(members),
         }
     }
@@ -117,15 +115,8 @@ impl Observer {
     /// Reads the counters of all members and checks them against the invariants.
     pub(super) fn look(&mut self) {
         let mut has_changed = false;
-        self.looks += 1;
         for member in 0..self.members.len() {
-            // The search for a starting member's counters is too slow for every round.
-            let is_known = self.members[member]
-                .as_ref()
-                .is_some_and(|it| it.handles.is_some());
-            let shown = (is_known || self.looks.is_multiple_of(8))
-                .then(|| self.shown(member))
-                .flatten();
+            let shown = self.shown(member);
             has_changed |= std::mem::replace(&mut self.seen[member], shown) != shown;
         }
         if has_changed {
