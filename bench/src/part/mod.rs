@@ -18,7 +18,6 @@ mod client;
 mod command;
 mod gaps;
 mod gateways;
-mod idle_sessions;
 mod invoked;
 mod long_link;
 mod members;

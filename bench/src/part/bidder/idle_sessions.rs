@@ -6,7 +6,7 @@ use taranis_cluster::client::{ClusterContext, ClusterSession, Connect};
 use taranis_runtime::clock::Now;
 use taranis_transport::client::Aeron;
 
-use super::bidder::KEEP_ALIVE_NS;
+use super::KEEP_ALIVE_NS;
 use crate::error::BenchError;
 
 /// The number of sessions that are opened at once.

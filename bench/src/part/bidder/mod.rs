@@ -4,6 +4,8 @@
 //! arrives. A response begins with the number of its message, both from the echo service and from
 //! the auction of `taranis node`.
 
+mod idle_sessions;
+
 use std::{
     io, mem,
     path::PathBuf,
@@ -19,10 +21,10 @@ use taranis_cluster::{
 use taranis_runtime::{clock::Now, config::Nanos, runner::end_waits_on_time};
 use taranis_transport::client::Client;
 
+use self::idle_sessions::IdleSessions;
 use super::{
     command::{Access, Command, Program, TimedPlan},
     gateways::Gateways,
-    idle_sessions::IdleSessions,
     invoked, node_cycles, print_line,
     reads::Reads,
     site::Site,
@@ -38,7 +40,7 @@ use crate::{
 /// The timeout for the cluster to become available or to respond.
 const TIMEOUT: Nanos = Nanos(60_000_000_000);
 /// The idle time after which the session sends a keep-alive.
-pub(super) const KEEP_ALIVE_NS: i64 = 1_000_000_000;
+const KEEP_ALIVE_NS: i64 = 1_000_000_000;
 /// The maximum number of messages sent between two polls for responses.
 const BURST: u64 = 32;
 /// The same for a flood, where the messages of one duty cycle should fill a segmented send.
