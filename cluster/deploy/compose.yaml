@@ -7,7 +7,6 @@ x-environment: &environment
     0,node-0:9002,node-0:9003,node-0:9004,node-0:0,node-0:9005|\
     1,node-1:9002,node-1:9003,node-1:9004,node-1:0,node-1:9005|\
     2,node-2:9002,node-2:9003,node-2:9004,node-2:0,node-2:9005"
-  AERON_CLUSTER_EGRESS_CHANNEL: aeron:udp?term-length=1m
   AERON_CLUSTER_LEADER_HEARTBEAT_TIMEOUT: 1s
   TARANIS_METRICS_ENDPOINT: 0.0.0.0:9404
   TARANIS_OUTPUT_RETENTION_PERCENT: "20"

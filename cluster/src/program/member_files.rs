@@ -174,6 +174,7 @@ member_id = {id}
 # Followers elect another leader after this much silence. Raise it on a slow or lossy network.
 leader_heartbeat_timeout = "1s"
 # The responses to a session take three terms of shared memory. One may be an eighth of a term long.
+# With this, a client gets them over IPC only if ingress_ipc_allowed is true.
 egress_channel = "aeron:udp?term-length=1m"
 # Each entry is id,ingress,consensus,log,catchup,archive. The list is the same on every member.
 members = """\
