@@ -131,6 +131,14 @@ impl Invoker {
         }
     }
 
+    pub(crate) fn set_timing(&mut self, is_on: bool) {
+        if let State::Bound(group) = &mut self.state
+            && let Some(group) = group.get()
+        {
+            group.set_timing(is_on);
+        }
+    }
+
     /// Returns the clock that shows how long this invoker's thread has been stalled.
     pub(crate) fn clock(&self) -> &CycleClock {
         &self.clock

@@ -1,4 +1,4 @@
-//! A file operation with which a writer spreads the kernel's work over time.
+//! File operations with which a writer spreads the kernel's work over time.
 
 use std::ops::Range;
 
@@ -10,4 +10,10 @@ use crate::io::{File, FileOps, Full, Ticket};
 /// As [`FileOps::read`].
 pub fn allocate(files: &mut FileOps, file: File, range: Range<u64>) -> Result<Ticket, Full> {
     files.allocate(file, range)
+}
+
+/// Has the kernel start to write a range to the disk, so that a later sync has less to do. This has
+/// no completion, and makes nothing durable. The file's earlier pages leave the page cache.
+pub fn write_back(files: &mut FileOps, file: File, range: Range<u64>) {
+    files.write_back(file, range);
 }

@@ -2,6 +2,11 @@
 
 use std::{hint, io, ptr, sync::OnceLock};
 
+use crate::{
+    io::{BlockingOp, BlockingOps},
+    mem::Region,
+};
+
 /// The number of bytes by which [`reserve_heap`] grows a thread's heap.
 const HEAP_RESERVE: usize = 16 << 20;
 /// The length of one allocation of the reserve. The allocator would map a much longer one by itself.
@@ -69,4 +74,10 @@ pub fn reserve_heap() {
     // The allocator returns only the top of a heap to the kernel, so the highest piece is kept.
     pieces.sort_unstable_by_key(|it| it.as_ptr());
     pieces.pop().map(Vec::leak);
+}
+
+/// Has the blocking worker drop a value that takes long to free. If the queue is full, it is dropped here.
+pub fn free_in_background(blocking_ops: &mut BlockingOps, value: Box<dyn Send>) {
+    let region = Region::owning(value);
+    let _ = blocking_ops.ask(BlockingOp::Free { region });
 }

@@ -19,8 +19,8 @@ pub use crate::thread_bound::ThreadBound;
 pub use crate::wakers::descriptor::{WakeDescriptor, wake_listeners};
 pub use cycle_time::{CycleStatus, CycleTime};
 pub use file_damage::FileDamage;
-pub use file_pacing::allocate;
-pub use memory::{lock_memory, locked_memory_limit, reserve_heap};
+pub use file_pacing::{allocate, write_back};
+pub use memory::{free_in_background, lock_memory, locked_memory_limit, reserve_heap};
 pub use process_watch::ProcessWatch;
 pub use readiness::{
     Due, Readiness, Schedule, allow_brief_cycles, await_earlier_agents, omit_brief_cycles,
@@ -31,5 +31,6 @@ pub use running_clock::RunningClock;
 pub use sim_action::SimAction;
 pub use socket_buffers::granted_buffers;
 pub use threads::{
-    keep_off_cores, pinned_core, reserve_cores, share_turn_times, use_real_time_priority,
+    keep_off_cores, pinned_core, reserve_cores, set_timing, share_turn_times,
+    use_real_time_priority,
 };

@@ -30,6 +30,11 @@ pub fn share_turn_times(invoker: &mut Invoker, times: Vec<TurnTimes>) {
     invoker.share_times(times);
 }
 
+/// Turns the timing of an invoker's agents off or on again, so that a benchmark can measure its cost.
+pub fn set_timing(invoker: &mut Invoker, is_on: bool) {
+    invoker.set_timing(is_on);
+}
+
 /// Lets the calling thread preempt all threads that have an ordinary priority.
 ///
 /// # Errors

@@ -7,6 +7,8 @@
 
 mod guard;
 mod mappings;
+#[cfg(all(target_arch = "x86_64", not(miri)))]
+pub(crate) mod probe;
 
 use std::{io, mem, sync::OnceLock};
 
@@ -58,6 +60,11 @@ extern "C" fn on_bus_error(
     // positive, which means that an access has raised the signal.
     let (code, address) = unsafe { ((*info).si_code, (*info).si_addr().addr()) };
     if code > 0 && guard::recover(address) {
+        return;
+    }
+    #[cfg(all(target_arch = "x86_64", not(miri)))]
+    // SAFETY: the context comes from the kernel.
+    if code > 0 && unsafe { probe::recover(context.cast()) } {
         return;
     }
     if EXPLAINS.get().is_some() {

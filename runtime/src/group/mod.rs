@@ -232,6 +232,10 @@ impl AgentGroup {
         }
     }
 
+    pub(crate) fn set_timing(&mut self, is_on: bool) {
+        self.timer = TurnTimer::new(is_on);
+    }
+
     pub(crate) fn work(&self) -> IoWork {
         let mut work = self.backend.work();
         work.system_calls += self.waker.as_ref().map_or(0, |waker| waker.wakes_sent());

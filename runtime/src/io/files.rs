@@ -62,6 +62,11 @@ pub(crate) enum FileOp {
         file: File,
         range: Range<u64>,
     },
+    /// Starts to write a range to the disk. It has no completion, and delays no other operation.
+    WriteBack {
+        file: File,
+        range: Range<u64>,
+    },
     Release {
         ticket: Ticket,
         file: File,
@@ -271,6 +276,11 @@ impl FileOps {
             range,
         });
         Ok(ticket)
+    }
+
+    pub(crate) fn write_back(&mut self, file: File, range: Range<u64>) {
+        self.must_hold(file);
+        self.staged.push(FileOp::WriteBack { file, range });
     }
 
     /// Closes a file. The completion arrives once none of the file's operations is in flight.

@@ -42,13 +42,12 @@ pub struct FsyncWorker {
 /// a thread stops.
 #[derive(Debug)]
 pub(crate) struct Request {
-    ticket: Ticket,
     /// The call, or `None` once it has been performed.
     call: Option<FileCall>,
     file: RawFd,
     from: ThreadId,
     /// `None` if nobody waits for the call.
-    reply: Option<Sender<Reply>>,
+    reply: Option<(Ticket, Sender<Reply>)>,
 }
 
 #[derive(Debug)]
@@ -126,20 +125,29 @@ impl Agent for FsyncWorker {
 }
 
 impl Request {
+    fn new(call: FileCall, reply: Option<(Ticket, Sender<Reply>)>) -> Self {
+        Self {
+            file: call.file.fd.as_raw_fd(),
+            call: Some(call),
+            from: thread::current().id(),
+            reply,
+        }
+    }
+
     fn perform(&mut self) {
         let Some(call) = self.call.take() else { return };
         let outcome = call.perform();
         // Drop the call, and with it the reference to its buffer, before the agent sees the
         // completion.
         drop(call);
-        let reply = Reply {
-            ticket: self.ticket,
-            file: self.file,
-            outcome,
-        };
         // If the requesting thread has ended, the reply is dropped.
-        if let Some(sender) = &self.reply {
-            let _ = sender.send(reply);
+        if let Some((ticket, sender)) = &self.reply {
+            let (ticket, file) = (*ticket, self.file);
+            let _ = sender.send(Reply {
+                ticket,
+                file,
+                outcome,
+            });
         }
     }
 }
@@ -199,33 +207,25 @@ impl FlushLink {
     ) -> Option<Outcome> {
         let file = call.file.fd.as_raw_fd();
         let is_free = !self.is_busy(file);
-        let closes = is_free && self.worker.is_some() && matches!(call.act, FileAction::Close);
-        if is_free
-            && !closes
-            && let Some(outcome) = self.perform_here(&call, work)
-        {
-            return Some(outcome);
-        }
-        let request = Request {
-            ticket,
-            call: Some(call),
-            file,
-            from: thread::current().id(),
-            reply: (!closes).then(|| self.reply.clone()),
-        };
-        if closes {
-            self.close_elsewhere(request);
+        // The last close of a deleted file waits for the disk.
+        if is_free && self.worker.is_some() && matches!(call.act, FileAction::Close) {
+            self.perform_unawaited(call);
             return Some(Outcome::Done);
         }
+        if is_free && let Some(outcome) = self.perform_here(&call, work) {
+            return Some(outcome);
+        }
+        let request = Request::new(call, Some((ticket, self.reply.clone())));
         self.busy.push(file);
         self.waiting.push_back(request);
         self.hand_over();
         None
     }
 
-    /// Lets the worker close a file, because the last close of a deleted file waits for the disk. If
-    /// the worker has stopped, the file is closed here.
-    fn close_elsewhere(&self, request: Request) {
+    /// Lets the worker make a call for which neither the agent nor the file's later calls wait. Without
+    /// a worker, the call is made here, as its request is dropped.
+    pub(super) fn perform_unawaited(&self, call: FileCall) {
+        let request = Request::new(call, None);
         if let Some((worker, _)) = &self.worker
             && worker.send(request).is_ok()
         {

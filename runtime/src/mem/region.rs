@@ -5,6 +5,7 @@ use std::{
     alloc::{Layout, alloc_zeroed, dealloc, handle_alloc_error},
     fmt, fs, io,
     os::unix::fs::FileExt as _,
+    panic::AssertUnwindSafe,
     ptr::NonNull,
     slice,
     sync::{
@@ -22,6 +23,9 @@ const WORD: usize = size_of::<AtomicI32>();
 
 /// A heap region of at least this length gets its pages only when they are used.
 const LAZY_FROM: usize = 1 << 20;
+
+/// The number of bytes that a helper thread unmaps at once.
+const UNMAP_STEP: usize = 8 << 20;
 
 /// Alignment of a heap region: a page, so that its spans may be written with `O_DIRECT`.
 pub const REGION_ALIGNMENT: usize = 4096;
@@ -179,6 +183,42 @@ impl Region {
         }
     }
 
+    /// Like [`Self::prefault`], for a helper thread. Single faults are slower than one system call, but since
+    /// Linux 6.6 they do not take the mmap lock, for which a thread that grows its heap would wait.
+    pub(crate) fn prefault_for_others(&self) {
+        #[cfg(all(target_arch = "x86_64", not(miri)))]
+        if self.is_mapped() && crate::bus_error::probe::touch_if_handled(self) {
+            return;
+        }
+        self.prefault();
+    }
+
+    /// Drops this handle. If it is the last of a file mapping, the pages leave the page tables in steps first,
+    /// because `munmap` would hold the mmap lock for all of them.
+    pub(crate) fn free_for_others(mut self) {
+        let Some(Backing::Mapped { map }) = Arc::get_mut(&mut self.backing) else {
+            return;
+        };
+        let mut offsets = (UNMAP_STEP..map.len()).step_by(UNMAP_STEP);
+        // Locked memory refuses this, and is then unmapped at once.
+        let _ = offsets.try_for_each(|offset| {
+            let len = UNMAP_STEP.min(map.len() - offset);
+            // SAFETY: nothing refers to the mapping. It is shared, so the file keeps all changes.
+            unsafe { map.unchecked_advise_range(memmap2::UncheckedAdvice::DontNeed, offset, len) }
+        });
+    }
+
+    /// Returns a region without bytes that owns `value`, which a blocking operation can thus free.
+    pub(crate) fn owning(value: Box<dyn Send>) -> Self {
+        Self {
+            base: NonNull::<u64>::dangling().cast(),
+            len: 0,
+            backing: Arc::new(Backing::Value {
+                _value: AssertUnwindSafe(value),
+            }),
+        }
+    }
+
     /// Asks for transparent huge pages for the pages of this region that are not allocated yet. The
     /// system may ignore or refuse the request.
     pub fn advise_huge_pages(&self) {
@@ -218,7 +258,7 @@ impl Region {
     pub fn flush(&self) -> io::Result<()> {
         match &*self.backing {
             Backing::Mapped { map } => map.flush(),
-            Backing::Heap { .. } | Backing::Anonymous { .. } => Ok(()),
+            Backing::Heap { .. } | Backing::Anonymous { .. } | Backing::Value { .. } => Ok(()),
             Backing::Copy { file, .. } => {
                 self.write_out()?;
                 file.sync_data()
@@ -393,6 +433,9 @@ enum Backing {
     Heap {
         base: NonNull<u8>,
         layout: Layout,
+    },
+    Value {
+        _value: AssertUnwindSafe<Box<dyn Send>>,
     },
     /// An in-memory copy of a whole file.
     Copy {

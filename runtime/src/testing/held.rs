@@ -162,8 +162,8 @@ impl HeldOp {
             },
             FileOp::Sync { ticket, file, .. } => Self::Sync { ticket, file },
             FileOp::Release { ticket, file } => Self::Release { ticket, file },
-            // Only a whole recording session queues this.
-            FileOp::Allocate { .. } => return None,
+            // Only a whole recording session queues these.
+            FileOp::Allocate { .. } | FileOp::WriteBack { .. } => return None,
         })
     }
 }

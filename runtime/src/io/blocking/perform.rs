@@ -46,11 +46,11 @@ pub(crate) fn perform(blocking_op: BlockingOp) -> Outcome {
         } => zero_from(&path, at, durability).map(|()| Outcome::Done),
         BlockingOp::ReadDirectory { path } => read_directory(&path).map(Outcome::Entries),
         BlockingOp::Touch { region } => {
-            region.prefault();
+            region.prefault_for_others();
             Ok(Outcome::Done)
         }
         BlockingOp::Free { region } => {
-            drop(region);
+            region.free_for_others();
             Ok(Outcome::Done)
         }
         BlockingOp::Bind { local, options } => bind(local, &options).map(Outcome::Socket),

@@ -59,6 +59,11 @@ impl AgentFiles {
                     file,
                     range,
                 } => (ticket, file, FileAction::Allocate(range)),
+                FileOp::WriteBack { file, range } => {
+                    let (file, act) = (self.get(file), FileAction::WriteBack(range));
+                    flushes.perform_unawaited(FileCall { file, act });
+                    continue;
+                }
                 FileOp::Release { ticket, file } => (ticket, file, FileAction::Close),
             };
             let call = FileCall {

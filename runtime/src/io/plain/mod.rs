@@ -37,6 +37,21 @@ use crate::{
 /// completion queues.
 pub(crate) const RECEIVE_BUFFERS: usize = 256;
 
+/// Allocates a buffer whose pages take memory only once they are used. An allocator zeroes memory that it
+/// reuses, so after a restart within the process, the buffers of all threads would be resident.
+pub(crate) fn receive_buffer(length: usize) -> ReceiveBuffer {
+    let mut buffer = vec![0_u8; length].into_boxed_slice();
+    // SAFETY: a library call without pointers.
+    let page = unsafe { libc::sysconf(libc::_SC_PAGESIZE) } as usize;
+    let start = buffer.as_ptr().align_offset(page);
+    if let Some(rest) = buffer.get_mut(start..).filter(|_| !cfg!(miri)) {
+        let length = rest.len() / page * page;
+        // SAFETY: these whole pages belong to the buffer, and read as zeros afterwards too.
+        unsafe { libc::madvise(rest.as_mut_ptr().cast(), length, libc::MADV_DONTNEED) };
+    }
+    buffer
+}
+
 /// The backend that uses plain system calls. It performs sends and file operations after each
 /// agent's duty cycle, and receives at the start of each loop iteration.
 pub struct PlainBackend {
@@ -64,7 +79,7 @@ impl PlainBackend {
     /// performed inline.
     pub fn new(names: RegionMapper, blocking_ops: Option<BlockingOpCounter>) -> Self {
         let pool = (0..RECEIVE_BUFFERS)
-            .map(|_| vec![0; RECEIVE_BUFFER_BYTES].into_boxed_slice())
+            .map(|_| receive_buffer(RECEIVE_BUFFER_BYTES))
             .collect();
         Self {
             names,
@@ -257,5 +272,23 @@ impl Backend for PlainBackend {
 
     fn work(&self) -> IoWork {
         self.work
+    }
+}
+
+#[cfg(test)]
+#[cfg(all(target_arch = "x86_64", not(miri)))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_receive_buffer_in_reused_memory_is_not_resident() {
+        let mut used = std::hint::black_box(vec![vec![1_u8; RECEIVE_BUFFER_BYTES]; 8]);
+        used.drain(1..6);
+        let (mut buffer, mut resident) = (receive_buffer(RECEIVE_BUFFER_BYTES), [1; 15]);
+        let start = buffer.as_ptr().align_offset(4_096);
+        let pages = buffer[start..].as_mut_ptr().cast();
+        // SAFETY: the pages belong to the buffer, and `resident` has a byte for each.
+        unsafe { libc::mincore(pages, 15 * 4_096, resident.as_mut_ptr()) };
+        assert_eq!(resident, [0; 15]);
     }
 }

@@ -158,6 +158,10 @@ impl Files {
                     let call = self.call_on(file, held, FileAction::Allocate(range));
                     self.call(ticket, call, work, post);
                 }
+                FileOp::WriteBack { file, range } => {
+                    let call = self.call_on(file, held, FileAction::WriteBack(range));
+                    self.flushes.perform_unawaited(call);
+                }
                 FileOp::Release { ticket, file } => {
                     let at = self.place(file, held);
                     held.0[usize::from(file.slot)] = None;

@@ -12,6 +12,7 @@ use crate::io::{
     plain::{
         RECEIVE_BUFFERS,
         datagram::{Message, RECEIVE_FLAGS},
+        receive_buffer,
     },
 };
 
@@ -38,7 +39,7 @@ pub(super) struct PendingReceive {
 impl Receives {
     pub(super) fn new(round_capacity: usize) -> Self {
         let pool = (0..RECEIVE_BUFFERS + PROVIDED_BUFFERS)
-            .map(|_| vec![0; PREFIX_BYTES + RECEIVE_BUFFER_BYTES].into_boxed_slice())
+            .map(|_| receive_buffer(PREFIX_BYTES + RECEIVE_BUFFER_BYTES))
             .collect();
         Self {
             pool,

@@ -1,7 +1,7 @@
 //! Conformance tests for durable files, which every backend must pass.
 
 use taranis_runtime::{
-    __private::allocate,
+    __private::{allocate, write_back},
     halt::Halt,
     invoker::CycleStatus,
     io::{BlockingWorker, Durability, File, FileAccess, FsyncWorker, Opening, Outcome, Ticket},
@@ -43,16 +43,21 @@ pub(crate) fn reads_up_to_the_end_and_nothing_beyond(make: Make, ground: &TestFi
     }
 }
 
-pub(crate) fn an_allocation_extends_a_file(make: Make, ground: &TestFileSystem) {
+pub(crate) fn an_allocation_extends_a_file_and_a_write_back_has_no_completion(
+    make: Make,
+    ground: &TestFileSystem,
+) {
     let directory = ground.directory("allocate");
     let path = directory.path.join("file");
     (ground.write)(&path, &[7; PAGE]);
     let mut seats = ScriptedAgents::new(1, make(None));
     let file = seats.open(0, &path, FileAccess::Buffered, Opening::Existing);
     let ticket = seats.turn(0, move |cycle| {
+        write_back(cycle.files, file, 0..PAGE as u64);
         allocate(cycle.files, file, PAGE as u64..2 * PAGE as u64).unwrap()
     });
     assert!(matches!(seats.outcome(0, ticket), Outcome::Done));
+    assert_eq!(seats.ended(0), []);
     assert!((ground.read)(&path) == [[7; PAGE], [0; PAGE]].concat());
 }
 

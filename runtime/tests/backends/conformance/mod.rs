@@ -157,7 +157,7 @@ macro_rules! conforms {
                 a_full_device_is_a_failure_with_its_reason,
                 refuses_misaligned_direct_access_and_impossible_positions,
                 a_hole_is_written_and_a_file_grows,
-                an_allocation_extends_a_file,
+                an_allocation_extends_a_file_and_a_write_back_has_no_completion,
                 a_released_file_has_ended_everything_staged_before,
             }
             blocking {
