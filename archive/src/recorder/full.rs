@@ -32,6 +32,13 @@ impl FullSegments {
         self.0.push_back(FullSegment { file, end, sync });
     }
 
+    /// Returns the file and the end of the newest segment, unless its sync has been submitted.
+    #[inline]
+    pub(super) fn newest_unsynced(&self) -> Option<(File, i64)> {
+        let newest = self.0.back().filter(|it| it.sync.is_none())?;
+        Some((newest.file, newest.end))
+    }
+
     /// Returns whether a segment other than the newest `deferred` has no sync submitted.
     pub(crate) fn needs_sync(&self, deferred: usize) -> bool {
         let mut due = self.0.iter().rev().skip(deferred);

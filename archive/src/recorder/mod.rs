@@ -22,7 +22,7 @@
 //! | [`block`] | The blocks of frames taken from the image |
 //! | `open`, `names`, `flight` | The current segment file; directory syncs for new files; in-flight writes |
 //! | `ahead` | The next segment file, which is created before it is needed |
-//! | `full` | The full segments that wait for their sync |
+//! | `full`, `write_back` | The full segments that wait for their sync; the pace of their write-back |
 //! | `mapped` | The optional mapping of the current segment file |
 //! | `pages`, `copies` | Buffers for partial pages; copies of frames with checksums |
 //! | [`progress`] | The positions saved for crash recovery |
@@ -43,6 +43,7 @@ pub mod recorded;
 mod session;
 mod settings;
 pub mod write;
+mod write_back;
 
 pub use block::Piece;
 pub(crate) use copies::put_checksums;

@@ -11,6 +11,7 @@
 use std::path::PathBuf;
 
 use taranis_runtime::{
+    __private::write_back,
     clock::Now,
     cycle::Cycle,
     io::{Completion, FileOps, Wake},
@@ -18,7 +19,10 @@ use taranis_runtime::{
 };
 use taranis_transport::client::{Counter, Image};
 
-use super::{Piece, ProgressSlot, Writer, ahead::NextSegment, mapped::SegmentMaps, write::OPENING};
+use super::{
+    Piece, ProgressSlot, Writer, ahead::NextSegment, mapped::SegmentMaps, write::OPENING,
+    write_back::WriteBack,
+};
 use crate::{
     sums::{SumAtomics, SumWriter},
     worker::{Session, Transfers},
@@ -56,6 +60,7 @@ pub(crate) struct RecordingSession {
     pub(crate) failed_sums: Option<Box<SumWriter>>,
     /// The time from which the stream counts as paused, if a sync waits for that.
     pause_ns: Option<i64>,
+    write_back: WriteBack,
     /// Whether the next duty cycle has work even without new data.
     is_pending: bool,
     phase: Phase,
@@ -129,6 +134,7 @@ impl RecordingSession {
             sums: None,
             failed_sums: None,
             pause_ns: None,
+            write_back: WriteBack::default(),
             is_pending: true,
             phase: Phase::Recording,
         }
@@ -252,6 +258,24 @@ impl RecordingSession {
         work + self.writer.work(cycle.files, cycle.chores)
     }
 
+    /// Takes the next step of a full segment's write-back if that is due, and returns the work count.
+    #[inline]
+    fn write_back(&mut self, cycle: &mut Cycle<'_>) -> usize {
+        let (file, segment) = self.writer.dirty_segment().unzip();
+        self.write_back.follow(segment, cycle.now.mono_ns);
+        let Some((file, range)) = file.zip(self.write_back.take_due(cycle.now.mono_ns)) else {
+            return 0;
+        };
+        write_back(cycle.files, file, range);
+        1
+    }
+
+    /// Returns the time of the next step of a write-back, or else of the syncs that wait for a pause.
+    #[inline]
+    fn disk_due_ns(&self) -> Option<i64> {
+        self.write_back.due_ns().or(self.pause_ns)
+    }
+
     /// Publishes the recorded position. The value shared with the conductor is updated before the
     /// `rec-pos` counter, so a client that reads the counter and then queries the conductor never
     /// gets a lower position.
@@ -307,7 +331,7 @@ impl Session for RecordingSession {
         self.is_pending
             || self.has_data()
             || now_ns >= self.sums_due_ns()
-            || self.pause_ns.is_some_and(|at| now_ns >= at)
+            || self.disk_due_ns().is_some_and(|at| now_ns >= at)
             || self.is_stop_requested()
             || self.is_at_end()
     }
@@ -317,8 +341,8 @@ impl Session for RecordingSession {
             wake.tick(now);
         }
         wake.at(self.sums_due_ns().max(now.mono_ns));
-        if let Some(pause_ns) = self.pause_ns {
-            wake.at(pause_ns);
+        if let Some(due_ns) = self.disk_due_ns() {
+            wake.at(due_ns);
         }
     }
 
@@ -358,8 +382,10 @@ impl Session for RecordingSession {
             self.writer.close(cycle.files);
             self.phase = Phase::Over;
         }
+        work += self.write_back(cycle);
         let pause_ns = self.pause_ns.unwrap_or(now_ns + PAUSE_NS);
-        self.pause_ns = (!is_stopping && self.writer.awaits_pause()).then_some(pause_ns);
+        let may_sync = !is_stopping && self.write_back.due_ns().is_none();
+        self.pause_ns = (may_sync && self.writer.awaits_pause()).then_some(pause_ns);
         self.is_pending =
             is_stopping || self.writer.has_work() || self.map.iter().any(SegmentMaps::has_work);
         work

@@ -235,6 +235,14 @@ impl Writer {
             || self.segment.open().is_some_and(is_due)
     }
 
+    /// Returns the newest full segment's file, end and length, if it waits for its sync in the page cache.
+    #[inline]
+    pub(super) fn dirty_segment(&self) -> Option<(File, (i64, u64))> {
+        let (file, end) = self.full.newest_unsynced()?;
+        let length = self.geometry.segment_length() as u64;
+        (self.settings.mode == WriteMode::Buffered).then_some((file, (end, length)))
+    }
+
     /// Returns the base position of the open segment.
     pub(super) fn open_base(&self) -> Option<i64> {
         self.segment.open().map(|open| open.base)
