@@ -121,12 +121,11 @@ impl Session {
         subscription: Subscription,
         aeron: Aeron,
     ) -> Self {
-        let buffer = vec![0; publication.max_message_length()];
         Self {
             publication,
             subscription,
             aeron,
-            buffer,
+            buffer: Vec::new(),
             control_session_id: -1,
             archive_id: None,
             challenge: None,
@@ -202,7 +201,8 @@ impl Session {
         what: &'static str,
         request: &impl Message,
     ) -> Result<(), ArchiveError> {
-        let limit = self.buffer.len();
+        let limit = self.publication.max_message_length();
+        self.buffer.resize(request.encoded_len().min(limit), 0);
         let length = request
             .encode(&mut self.buffer)
             .map_err(|_| ArchiveError::TooLong {
