@@ -22,7 +22,7 @@ pub enum Snapshot {
     ///
     /// The pieces must describe the state at the time of `on_take_snapshot`, whatever events
     /// follow. The iterator should therefore own a copy, or share data that is never modified in
-    /// place.
+    /// place. After a complete snapshot, a helper thread drops it.
     InPieces(Box<dyn Iterator<Item = Vec<u8>> + Send>),
     /// The service writes its state in
     /// [`ClusteredService::write_snapshot`](super::ClusteredService::write_snapshot). This needs no

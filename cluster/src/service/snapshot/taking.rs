@@ -3,7 +3,7 @@
 
 use std::iter;
 
-use taranis_runtime::{cycle::Cycle, sbe::Message as _};
+use taranis_runtime::{__private::free_in_background, cycle::Cycle, sbe::Message as _};
 
 use super::{Pieces, Snapshot, SnapshotWriter, pace::Pace};
 use crate::{
@@ -135,6 +135,10 @@ impl Snapshots {
                 state
                     .module()
                     .ack(at.log_position, at.timestamp, recording_id);
+                // The iterator may own an old copy of the whole state.
+                if let Some(taken) = self.taking.take() {
+                    free_in_background(cycle.chores, Box::new(taken.pieces));
+                }
             }
             Err(Stop::Stopping) => return Err(CallbackFailure::Stopped),
             Err(Stop::Snapshot(source)) => fail(state, at, source),
@@ -192,7 +196,7 @@ impl Snapshots {
             }
         };
         let rate = context.snapshot_rate.0;
-        let pieces: Pieces = Box::new(section(state, at).into_iter().map(Ok).chain(pieces).fuse());
+        let pieces: Pieces = Box::new(section(state, at).into_iter().map(Ok).chain(pieces));
         self.taking = Some(Box::new(ActiveSnapshot {
             at,
             recording,
@@ -255,7 +259,10 @@ impl ActiveSnapshot {
             self.pieces.next();
             written = written.saturating_add(1);
         }
-        self.pieces.next().transpose()?;
+        // The end stays peeked, so the iterator is not called after it.
+        if self.pieces.peek().is_some() {
+            self.pieces.next().transpose()?;
+        }
         if self.is_at_once {
             let recording = &mut self.recording;
             let called = state.call_for_snapshot(cycle, "write_snapshot", |cluster| {

@@ -19,11 +19,16 @@ const STATE: &str = "a state of this service";
 const PIECE_LENGTH: usize = 4 << 10;
 
 /// Writes and hashes a clone of the state, at about the same pace.
-struct Pieces {
-    writer: Option<Steps<Vec<u8>, postcard::Result<()>>>,
-    hasher: Option<Steps<(), postcard::Result<u64>>>,
+struct Pieces<S: 'static> {
+    writer: Option<Walk<Vec<u8>, (), S>>,
+    hasher: Option<Walk<(), u64, S>>,
+    /// The clone, once both have ended. The container frees it on a helper thread.
+    walked: Option<S>,
     digest: Sender<u64>,
 }
+
+/// A walk over the clone. The one that ends last returns the clone too.
+type Walk<T, R, S> = Steps<T, (postcard::Result<R>, Option<S>)>;
 
 /// Cuts postcard's output into pieces.
 struct Cutter<'a> {
@@ -38,12 +43,17 @@ pub(super) fn take<S: Service>(state: &S, digest: Sender<u64>) -> Result<Snapsho
     let hashed = Rc::clone(&written);
     let write = move |pause: Pause<'_, _>| {
         let piece = Vec::with_capacity(PIECE_LENGTH);
-        postcard::serialize_with_flavor(&*written, Cutter { piece, pause })
+        let result = postcard::serialize_with_flavor(&*written, Cutter { piece, pause });
+        (result, Rc::into_inner(written))
     };
-    let hash = move |pause: Pause<'_, _>| digest::in_steps(&*hashed, PIECE_LENGTH, pause);
+    let hash = move |pause: Pause<'_, _>| {
+        let result = digest::in_steps(&*hashed, PIECE_LENGTH, pause);
+        (result, Rc::into_inner(hashed))
+    };
     let pieces = Pieces {
         writer: Some(Steps::new(write)?),
         hasher: Some(Steps::new(hash)?),
+        walked: None,
         digest,
     };
     let pieces = pieces.map(|piece| Ok(piece.map_err(CodecError::writing::<S>)?));
@@ -93,10 +103,10 @@ fn ensure_readable<S: Service>(state: &S) -> Result<(), ServiceError> {
     }
 }
 
-impl Pieces {
+impl<S> Pieces<S> {
     fn hash_some(&mut self) -> postcard::Result<()> {
-        if let Some(Return(hashed)) = self.hasher.as_mut().map(Steps::resume) {
-            self.hasher = None;
+        if let Some(Return((hashed, state))) = self.hasher.as_mut().map(Steps::resume) {
+            (self.hasher, self.walked) = (None, state);
             // The service has dropped the receiver if it has no more use for the hash.
             _ = self.digest.send(hashed?);
         }
@@ -107,8 +117,8 @@ impl Pieces {
         self.hash_some()?;
         match self.writer.as_mut().map(Steps::resume) {
             Some(Yield(piece)) => return Ok(Some(piece)),
-            Some(Return(written)) => {
-                self.writer = None;
+            Some(Return((written, state))) => {
+                (self.writer, self.walked) = (None, state);
                 written?;
             }
             None => {}
@@ -120,7 +130,7 @@ impl Pieces {
     }
 }
 
-impl Iterator for Pieces {
+impl<S> Iterator for Pieces<S> {
     type Item = postcard::Result<Vec<u8>>;
 
     fn next(&mut self) -> Option<Self::Item> {

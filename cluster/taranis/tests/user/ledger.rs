@@ -6,13 +6,21 @@ mod example;
 
 use std::{
     io::{BufRead as _, BufReader, Write as _},
-    net::{Shutdown, TcpStream},
+    net::{Shutdown, TcpListener, TcpStream},
+    thread,
+    time::Duration,
 };
 
-use taranis::cluster::ClientDriver;
+use rustix::event::{PollFd, PollFlags, poll};
+use taranis::client::{Context, Handlers, SharedClient};
+use taranis::cluster::{ClientDriver, client_of};
 use taranis::runtime::{
     signals,
     testing::{TIMEOUT, wait_for},
+};
+use taranis::{
+    Now,
+    typed::{decode, encode},
 };
 use taranis_cluster::__private::AgentTable;
 
@@ -29,6 +37,12 @@ fn connect(project: &Project, member: usize) -> BufReader<TcpStream> {
     let stream = TcpStream::connect(entry.split_once('=').unwrap().1).unwrap();
     stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     BufReader::new(stream)
+}
+
+fn first_driver(project: &Project) -> String {
+    let text = project.read("dev.txt");
+    let word = text.split_whitespace().find(|it| it.ends_with("/node-0,"));
+    word.unwrap().trim_end_matches(',').to_owned()
 }
 
 fn ask(connection: &mut BufReader<TcpStream>, text: &str) -> String {
@@ -56,12 +70,7 @@ fn each_member_serves_tcp_clients_on_both_backends_and_a_consumer_gets_the_trans
     first.get_mut().shutdown(Shutdown::Write).unwrap();
     assert_eq!(ask(&mut first, ""), "", "it is closed after half a line");
     drop((first, second));
-    let text = project.read("dev.txt");
-    let driver = text
-        .split_whitespace()
-        .find(|it| it.ends_with("/node-0,"))
-        .unwrap();
-    let times = AgentTable::open(driver.trim_end_matches(',').as_ref())
+    let times = AgentTable::open(first_driver(&project).as_ref())
         .unwrap()
         .read();
     let [gateway, service] =
@@ -95,4 +104,59 @@ fn each_member_serves_tcp_clients_on_both_backends_and_a_consumer_gets_the_trans
     assert!(project.stop_dev());
     // This removes the files of the driver that the consumer had started.
     ClientDriver::find_or_start().unwrap();
+}
+
+/// Serves one connection as the example's agent does, but in a `poll` loop on the member's driver.
+fn serve_in_a_loop(mut connection: BufReader<TcpStream>, project: &Project) {
+    let shared =
+        SharedClient::launch(Context::new(first_driver(project)), Handlers::default()).unwrap();
+    let (aeron, mut client) = (
+        shared.aeron(),
+        client_of(&project.endpoints).unwrap().exactly_once(),
+    );
+    loop {
+        let timeout = client.prepare_to_wait(aeron, Now::read()).try_into().ok();
+        let own = PollFd::from_borrowed_fd(client.descriptor().unwrap(), PollFlags::IN);
+        let mut both = [PollFd::new(connection.get_ref(), PollFlags::IN), own];
+        poll(&mut both, timeout.as_ref()).unwrap();
+        if !both[0].revents().is_empty() {
+            let mut line = String::new();
+            connection.read_line(&mut line).unwrap();
+            let numbers: Vec<u32> = line
+                .split_whitespace()
+                .map(|it| it.parse().unwrap())
+                .collect();
+            let [from, to, amount] = numbers[..] else {
+                return;
+            };
+            client.begin(&encode(&(from, to, amount)).unwrap(), Now::read());
+        }
+        if let Some(bytes) = client.poll(aeron, Now::read(), |_| {}).unwrap() {
+            let reply = format!("{}\n", decode::<i128>(bytes).unwrap());
+            connection.get_mut().write_all(reply.as_bytes()).unwrap();
+        }
+    }
+}
+
+#[test]
+#[ignore = "prints figures"]
+fn figures_of_the_gateway_and_of_a_poll_loop() {
+    let mut project = Project::new("ledger");
+    project.start_dev("dev --dir data");
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let near = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+    thread::scope(|scope| {
+        scope.spawn(|| serve_in_a_loop(BufReader::new(listener.accept().unwrap().0), &project));
+        let mut sides = [connect(&project, 0), BufReader::new(near)].map(|it| (it, Vec::new()));
+        for turn in 0..4_000 {
+            let (connection, trips) = &mut sides[turn % 2];
+            // The pause lets all threads fall asleep.
+            thread::park_timeout(Duration::from_millis(2));
+            let began_ns = Now::read().mono_ns;
+            assert_eq!(ask(connection, "0 1 1\n"), format!("-{}\n", turn + 1));
+            trips.push((Now::read().mono_ns - began_ns) / 1_000);
+        }
+        let [agent, separate] = sides.map(|(_, mut trips)| *trips.select_nth_unstable(1_000).1);
+        println!("p50 in µs: the agent {agent}, a poll loop {separate}");
+    });
 }
