@@ -143,6 +143,7 @@ pub mod __private {
     pub use crate::node::{
         checks::{example::check_example_service, space::SpaceNeeds},
         encryption::check_driver_against_variables,
+        invoked::invoker_of,
         low_latency::low_latency_buffer_length,
         secret_ids::{SECRET_SESSION_IDS, hide_session_ids},
         settings::toml_text::to_reusable_toml,

@@ -54,6 +54,7 @@ fn measure(site: &Site, command: &Command) -> Result<String, BenchError> {
         Program::OneThreadRoundTrip => streams::round_trips_on_one_thread(pair, site, command),
         Program::OneThreadThroughput => streams::throughput_on_one_thread(pair, site, command),
         Program::DriverCycles => streams::empty_cycles(pair, site, command),
+        Program::OneMember if command.case == "timing" => members::timing::cost(pair, site, plan),
         Program::OneMember => members::one_member(pair, site, plan),
         Program::ThreeMembers => members::on_one_thread(pair, site, plan),
         Program::LeaderApart => members::leader_apart(pair, site, plan),

@@ -48,6 +48,11 @@ pub struct Invoked {
     running: Running,
 }
 
+/// Returns the invoker of the agents that the caller drives.
+pub const fn invoker_of(node: &mut Invoked) -> &mut Invoker {
+    &mut node.invoker
+}
+
 impl Invoked {
     /// Joins the threads that are running with the agents that the caller drives.
     pub(super) fn new(running: Running, agents: Agents) -> Result<Self, NodeError> {

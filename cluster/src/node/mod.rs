@@ -28,7 +28,7 @@ pub(crate) mod encryption;
 pub(crate) mod environment;
 mod error;
 mod event_log;
-mod invoked;
+pub(crate) mod invoked;
 mod launch;
 pub(crate) mod low_latency;
 pub(crate) mod metrics;

@@ -1,5 +1,7 @@
 //! Benchmarks of clusters whose members are invoked by the measuring threads, which spin.
 
+pub(super) mod timing;
+
 use std::{io, slice, thread, time::Duration};
 
 use taranis_cluster::{
