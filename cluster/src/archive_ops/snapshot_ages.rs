@@ -3,6 +3,8 @@
 //! A snapshot's timestamp comes from a leader's clock, and may lie in the future. The time for which
 //! this node has known the snapshot, on its monotonic clock, therefore counts as well.
 
+use std::collections::BTreeMap;
+
 use crate::storage::recording_log::SnapshotSet;
 
 /// How old a snapshot must be at `now_ns`, on both clocks.
@@ -16,11 +18,11 @@ pub(crate) struct MinimumAge {
 
 /// The log position of each snapshot, and the monotonic time at which it was first seen.
 #[derive(Debug)]
-pub(crate) struct SnapshotAges(Vec<(i64, i64)>);
+pub(crate) struct SnapshotAges(BTreeMap<i64, i64>);
 
 impl SnapshotAges {
     pub(crate) const fn new() -> Self {
-        Self(Vec::new())
+        Self(BTreeMap::new())
     }
 
     /// Notes the new ones among `snapshots`, and forgets those that are gone.
@@ -38,7 +40,6 @@ impl SnapshotAges {
     }
 
     fn seen_ns(&self, log_position: i64) -> Option<i64> {
-        let found = self.0.iter().find(|(at, _)| *at == log_position);
-        found.map(|(_, seen_ns)| *seen_ns)
+        self.0.get(&log_position).copied()
     }
 }

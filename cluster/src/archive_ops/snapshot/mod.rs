@@ -34,7 +34,7 @@ use crate::{
 
 /// The channel on which snapshots are replayed.
 const REPLAY_CHANNEL: &str = "aeron:ipc";
-const REPLAY_STREAM: i32 = 103;
+pub(crate) const REPLAY_STREAM: i32 = 103;
 /// How long a snapshot operation may make no progress before it fails.
 const TIMEOUT_NS: i64 = 10_000_000_000;
 

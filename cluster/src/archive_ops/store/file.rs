@@ -5,7 +5,7 @@
 //!
 //! ```text
 //!   Every field is a little-endian i64.
-//!   header:         version, two recording ids that identify the recording log (`Witnesses`)
+//!   header:         version, two recording ids that identify the recording log (`LogIdentity`)
 //!   per recording:  recording id, start timestamp, initial term id
 //!   Then follows a CRC-32 (u32), which older releases omit and ignore.
 //! ```
@@ -26,7 +26,7 @@ pub(crate) type Fingerprint = [i64; 2];
 /// operator has since reseeded or removed that recording log, the listed recordings may be the only
 /// copy of the data, so the file is ignored.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Witnesses {
+pub(crate) struct LogIdentity {
     /// A recording that the recording log named when the file was written, or `None` if it named
     /// none.
     pub(super) current: Option<i64>,
@@ -34,8 +34,8 @@ pub(crate) struct Witnesses {
     pub(super) successor: Option<i64>,
 }
 
-pub(super) fn encode(witnesses: Witnesses, recordings: &[(i64, Fingerprint)]) -> Vec<u8> {
-    let Witnesses { current, successor } = witnesses;
+pub(super) fn encode(identity: LogIdentity, recordings: &[(i64, Fingerprint)]) -> Vec<u8> {
+    let LogIdentity { current, successor } = identity;
     if recordings.is_empty() && successor != Some(ANNOUNCED_LOG) {
         return Vec::new();
     }
@@ -96,7 +96,7 @@ mod tests {
             }],
         });
         let listed = [(3, [1_000, -5])];
-        let file = |current, successor| encode(Witnesses { current, successor }, &listed);
+        let file = |current, successor| encode(LogIdentity { current, successor }, &listed);
         for (current, successor) in [(None, None), (Some(7), Some(9)), (Some(2), Some(7))] {
             assert_eq!(decode(&file(current, successor), &log), listed);
         }

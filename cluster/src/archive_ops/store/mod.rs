@@ -29,7 +29,7 @@ use taranis_runtime::{
 
 pub(crate) use self::file::Fingerprint;
 use self::{
-    file::{ANNOUNCED_LOG, FILE_NAME, Witnesses},
+    file::{ANNOUNCED_LOG, FILE_NAME, LogIdentity},
     orphans::OrphanSearch,
 };
 use super::{
@@ -419,13 +419,13 @@ impl Store {
         self.has_changed = false;
         let any_snapshot = || log.recordings_before(i64::MAX).pop();
         let announced = (self.first_log == FirstLog::Announced).then_some(ANNOUNCED_LOG);
-        let witnesses = Witnesses {
+        let identity = LogIdentity {
             current: log.recording_id().or_else(any_snapshot),
             successor: self.successor.or(announced),
         };
         let listed = |it: &Entry| Some((it.recording_id, it.fingerprint?));
         let recordings: Vec<_> = self.entries.iter().filter_map(listed).collect();
-        let image = file::encode(witnesses, &recordings);
+        let image = file::encode(identity, &recordings);
         if let Some(writer) = &mut self.writer
             && image != self.image
         {

@@ -32,9 +32,9 @@ pub(super) struct OrphanSearch {
     /// Whether the search has passed an active recording on this stream, which the next search must
     /// revisit.
     has_passed_active: bool,
-    /// The recordings that the recording log named when they were seen. They are checked again
-    /// after each search, because an election can remove a snapshot's entries.
-    named: BTreeSet<i64>,
+    /// The stopped recordings that were no orphans so far. They are checked after each search, because an
+    /// election can remove a snapshot's entries.
+    stopped: Vec<i64>,
     request: Request,
 }
 
@@ -55,7 +55,7 @@ impl OrphanSearch {
         self.begin_stream(0);
     }
 
-    /// Continues the search, and returns the orphans that it has found.
+    /// Continues the search, and returns the orphans at its end.
     pub(super) fn poll(
         &mut self,
         archive: &mut ArchiveLink,
@@ -65,15 +65,19 @@ impl OrphanSearch {
         if !self.is_busy() {
             return Ok(Vec::new());
         }
-        let mut orphans = Vec::from_iter(self.next_stopped(archive, log_recording_id)?);
-        self.named
-            .extend(orphans.extract_if(.., |it| log.names(*it)));
-        if !self.is_busy() {
-            let all = log.recordings().collect();
-            orphans.extend(self.named.difference(&all));
-            orphans.iter().for_each(|it| _ = self.named.remove(it));
+        let next = self.next_stopped(archive, log_recording_id)?;
+        self.stopped.extend(next);
+        if self.is_busy() {
+            return Ok(Vec::new());
         }
-        Ok(orphans)
+        // A search revisits what follows an active recording.
+        self.stopped.sort_unstable();
+        self.stopped.dedup();
+        let named: BTreeSet<_> = log.recordings().collect();
+        Ok(self
+            .stopped
+            .extract_if(.., |it| !named.contains(it))
+            .collect())
     }
 
     fn begin_stream(&mut self, index: usize) {
