@@ -142,7 +142,7 @@ impl StepContext<'_> {
     /// Returns whether this node may vote for `candidate`, which may be itself. A node that has
     /// lost state may do so only if all other voters have reported since it entered `CANVASS`, and
     /// no log is better than the candidate's last term and position, `rank` (09 §19.4 D 2). The
-    /// candidate must also have the committed data of the learners (K 13). An unfit node never
+    /// candidate must also have the committed data of the learners (K 13). A disqualified node never
     /// elects itself (U 3).
     pub(crate) fn may_elect(&self, candidate: usize, rank: Rank) -> bool {
         if self.common.diverged_ns.is_some() && candidate == self.common.own {

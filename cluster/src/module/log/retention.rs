@@ -92,7 +92,8 @@ impl Component for LogRetention {
     fn poll(&mut self, needs: &mut LogRetentionNeeds<'_>) -> Result<usize, ModuleError> {
         // No member can copy a part of the log that cannot be read, so none waits for it.
         let cures_damage = self.retention.target() >= self.damage_end && self.damage_end.is_some();
-        self.held_for = self.awaited_member(needs).filter(|_| !cures_damage);
+        let awaited = self.awaited_member(needs).filter(|_| !cures_damage);
+        self.hold_for(awaited);
         let work = match self.held_for {
             Some(_) => 0,
             None => self.purge(needs),
@@ -105,7 +106,7 @@ impl Component for LogRetention {
     /// purging.
     fn on_election(&mut self, _: i64, _: &mut LogRetentionNeeds<'_>) {
         self.holds.clear();
-        self.held_for = None;
+        self.hold_for(None);
     }
 
     fn on_event(
@@ -150,6 +151,14 @@ impl LogRetention {
         let age = context.minimum_age(*needs.now);
         self.retention.begin(needs.recording_log, kept, age);
         self.held_for = None;
+    }
+
+    /// Notes the member for which the round waits. The archive is not blamed for the time of a hold.
+    const fn hold_for(&mut self, member: Option<i32>) {
+        if self.held_for.is_some() && member.is_none() {
+            self.since_ns = None;
+        }
+        self.held_for = member;
     }
 
     /// Advances the round, and returns the work count.

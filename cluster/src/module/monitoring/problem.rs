@@ -70,7 +70,7 @@ pub(crate) enum Cause {
     ClusterTimeAhead = 41,
     /// The member's id.
     DuplicateMember = 60,
-    /// The log position by which the replay has differed. The member is unfit.
+    /// The log position by which the replay has differed. The member may not lead or serve.
     HistoryDiffers = 80,
     /// The same for a difference that is only reported.
     ReplayDiffers = 81,

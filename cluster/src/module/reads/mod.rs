@@ -28,7 +28,7 @@ const RETRY_NS: i64 = 20_000_000;
 needs! {
     struct ReadsNeeds;
     mut: peers, sessions, rng, faults;
-    ref: context, own, services, now, election, finding;
+    ref: context, own, services, now, election, comparison;
 }
 
 impl<'a> ReadsNeeds<'a> {

@@ -54,7 +54,7 @@ impl Pipeline {
     pub(super) fn due(&self, needs: &ReadsNeeds<'_>) -> Due {
         if !self.ready.is_empty() {
             // The queries wait while the member's replay is being checked.
-            let is_held = !needs.finding.allows_queries();
+            let is_held = !needs.comparison.allows_queries();
             return if is_held { Due::Pending } else { Due::Busy };
         }
         let oldest = self.unconfirmed.front();
@@ -144,7 +144,7 @@ impl Pipeline {
 
     /// Offers the ready batches to the services, and returns how many the stream has taken.
     fn pass_on(&mut self, needs: &mut ReadsNeeds<'_>) -> Result<usize, ModuleError> {
-        if !needs.finding.allows_queries() {
+        if !needs.comparison.allows_queries() {
             return Ok(0);
         }
         let control = needs.services.publication();

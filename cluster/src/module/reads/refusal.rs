@@ -29,7 +29,7 @@ pub(super) fn reason(batch: &Batch, needs: &ReadsNeeds<'_>) -> Option<(AnswerCod
         let detail = "the cluster has a Java member; queries need Taranis on all members";
         return Some((AnswerCode::Unsupported, detail.to_owned()));
     }
-    if needs.finding.unfit_from().is_some() {
+    if needs.comparison.disqualified_from().is_some() {
         let detail = format!(
             "member {member} answers no queries, because its build treats the old log differently"
         );

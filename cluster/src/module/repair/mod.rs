@@ -56,7 +56,7 @@ needs! {
     struct RepairNeeds;
     mut: archive, recording_log, store, control, faults, outbox, repair_start;
     ref: aeron, context, own, members, login, recording, log, now, election, peers, counters,
-        finding, services;
+        comparison, services;
 }
 
 /// What a member's startup passes on to its repairs.

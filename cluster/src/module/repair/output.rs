@@ -97,7 +97,7 @@ impl OutputRepair {
     /// Has the archive read what a member asks for, or write what a member has supplied.
     pub(super) fn on_message(&self, message: &OutputMessage, needs: &mut RepairNeeds<'_>) {
         match *message {
-            OutputMessage::Query(_) if needs.finding.state_differs() => {}
+            OutputMessage::Query(_) if needs.comparison.state_differs() => {}
             OutputMessage::Query(query) => read_for(query, needs),
             OutputMessage::HashedQuery(hashed) => {
                 let (position, hash) = (hashed.cursor_position, hashed.cursor_hash);

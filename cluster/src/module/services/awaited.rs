@@ -4,7 +4,10 @@
 use taranis_runtime::mem::counters::CountersReader;
 
 use super::replays::subscribers;
-use crate::{archive_ops::snapshot::SERVICE_STREAM, module::context::ModuleContext};
+use crate::{
+    archive_ops::snapshot::{REPLAY_STREAM, SERVICE_STREAM},
+    module::context::ModuleContext,
+};
 
 /// The longest wait before late services are reported, and the interval between further reports.
 const TIMEOUT_NS: i64 = 10_000_000_000;
@@ -60,10 +63,14 @@ pub(super) fn patience_ns(context: &ModuleContext) -> i64 {
     timeouts_ns.min(TIMEOUT_NS)
 }
 
-/// Returns how much the archive has read of the services' snapshots that are being written.
-pub(super) fn snapshot_bytes(counters: &CountersReader, context: &ModuleContext) -> i64 {
+/// Returns a number that changes while the services load or write a snapshot in this step.
+pub(super) fn progress_of(step: Step, counters: &CountersReader, context: &ModuleContext) -> i64 {
     // A service in another process may not have the configured stream id.
-    let streams = [Some(SERVICE_STREAM), context.snapshot_stream_id];
+    let streams = match step {
+        Step::Start => [Some(REPLAY_STREAM), Some(context.replay_stream_id)],
+        Step::Snapshot => [Some(SERVICE_STREAM), context.snapshot_stream_id],
+        Step::Join | Step::Reach | Step::End => return 0,
+    };
     let readers = subscribers(counters).filter(|((_, id), _)| streams.contains(&Some(*id)));
     readers.fold(0, |sum, (_, it)| sum.saturating_add(it.value()))
 }
@@ -74,15 +81,14 @@ impl ServiceWait {
         self.current = Some((step, log_position));
     }
 
-    /// Returns whether a measure of progress has changed since the last call in this wait.
-    pub(super) fn has_progressed(&mut self, progress: i64) -> bool {
-        self.since
-            .as_mut()
-            .is_some_and(|it| std::mem::replace(&mut it.progress, progress) != progress)
-    }
-
-    /// Returns the step, its log position and the milliseconds waited, if a report is due.
-    pub(crate) fn check(&mut self, now_ns: i64, patience_ns: i64) -> Option<(Step, i64, i64)> {
+    /// Returns the step, its log position and the milliseconds waited, if a report is due and the step has made
+    /// no progress since the last one was.
+    pub(crate) fn check(
+        &mut self,
+        now_ns: i64,
+        patience_ns: i64,
+        progress: impl FnOnce(Step) -> i64,
+    ) -> Option<(Step, i64, i64)> {
         let Some(place) = self.current.take() else {
             self.since = None;
             return None;
@@ -102,7 +108,8 @@ impl ServiceWait {
         since.next_ns = now_ns.saturating_add(TIMEOUT_NS);
         let waited_ms = now_ns.saturating_sub(since.began_ns) / 1_000_000;
         let (step, log_position) = place;
-        Some((step, log_position, waited_ms))
+        let before = std::mem::replace(&mut since.progress, progress(step));
+        (since.progress == before).then_some((step, log_position, waited_ms))
     }
 }
 
@@ -122,7 +129,7 @@ mod tests {
             if second != 25 {
                 awaited.on_wait(Step::Join, 96);
             }
-            let check = awaited.check(second * SECOND_NS, 2 * SECOND_NS);
+            let check = awaited.check(second * SECOND_NS, 2 * SECOND_NS, |_| 0);
             warnings.extend(check.map(|(.., waited_ms)| (second, waited_ms)));
         }
         assert_eq!(
@@ -140,10 +147,13 @@ mod tests {
     #[test]
     fn progress_counts_only_since_the_last_report() {
         let mut awaited = ServiceWait::default();
-        awaited.on_wait(Step::Snapshot, 96);
-        awaited.check(0, SECOND_NS);
-        let progressed = [0, 64, 64, 128].map(|bytes| awaited.has_progressed(bytes));
-        assert_eq!(progressed, [false, true, false, true]);
+        let reports = [(0, 0), (10, 0), (20, 64), (30, 64), (40, 128)].map(|(second, bytes)| {
+            awaited.on_wait(Step::Start, 96);
+            awaited
+                .check(second * SECOND_NS, SECOND_NS, |_| bytes)
+                .is_some()
+        });
+        assert_eq!(reports, [false, true, false, true, false]);
     }
 
     #[test]
@@ -151,7 +161,7 @@ mod tests {
         let mut awaited = ServiceWait::default();
         for log_position in 0..40 {
             awaited.on_wait(Step::Reach, log_position);
-            let check = awaited.check(log_position * SECOND_NS, 2 * SECOND_NS);
+            let check = awaited.check(log_position * SECOND_NS, 2 * SECOND_NS, |_| 0);
             assert_eq!(check, None);
         }
     }

@@ -420,9 +420,9 @@ impl Services {
     }
 
     /// Looks for the counters with which the services read the log.
-    fn find_readers(&mut self) {
+    fn find_readers(&mut self, now_ns: i64) {
         self.readers
-            .find(self.aeron.counters(), self.acks.clients());
+            .find(self.aeron.counters(), self.acks.clients(), now_ns);
     }
 
     /// Returns the id and position of the service that is furthest behind in any log. The position is
@@ -567,17 +567,16 @@ impl Services {
         now_ns: i64,
         context: &ModuleContext,
     ) -> Result<(), ModuleError> {
-        let patience_ns = patience_ns(context);
-        let Some((step, log_position, waited_ms)) = self.awaited.check(now_ns, patience_ns) else {
+        let progress = |step| awaited::progress_of(step, self.aeron.counters(), context);
+        let due = self.awaited.check(now_ns, patience_ns(context), progress);
+        let Some((step, log_position, waited_ms)) = due else {
             return Ok(());
         };
         let services: Vec<i32> = match step {
             Step::Reach => self.acks.unreached(log_position).collect(),
             Step::Start | Step::Join | Step::Snapshot | Step::End => self.acks.silent().collect(),
         };
-        // A large snapshot takes long in the background, which is no error.
-        let written = awaited::snapshot_bytes(self.aeron.counters(), context);
-        if services.is_empty() || step == Step::Snapshot && self.awaited.has_progressed(written) {
+        if services.is_empty() {
             return Ok(());
         }
         Err(ModuleError::ServicesAwaited {

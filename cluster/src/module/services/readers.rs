@@ -4,18 +4,26 @@ use taranis_runtime::mem::counters::{CountersReader, ReadableCounter};
 
 use super::replays::subscribers;
 
+/// The least time between two searches. An election would otherwise search in each duty cycle.
+const INTERVAL_NS: i64 = 5_000_000;
+
 /// The counter with which each service was last seen reading the log, by service id.
 #[derive(Debug)]
 pub(super) struct Readers {
     /// The stream ids of the live log and of its replays.
     streams: [i32; 2],
     counters: Vec<Option<ReadableCounter>>,
+    next_search_ns: i64,
 }
 
 impl Readers {
     pub(super) fn new(service_count: usize, streams: [i32; 2]) -> Self {
         let counters = (0..service_count).map(|_| None).collect();
-        Self { streams, counters }
+        Self {
+            streams,
+            counters,
+            next_search_ns: i64::MIN,
+        }
     }
 
     /// Looks for the counters of the services that have left a log. Only that scans all counters.
@@ -23,11 +31,16 @@ impl Readers {
         &mut self,
         all: &CountersReader,
         clients: impl Iterator<Item = Option<i64>>,
+        now_ns: i64,
     ) {
+        if now_ns < self.next_search_ns {
+            return;
+        }
         for (known, client_id) in self.counters.iter_mut().zip(clients) {
             if known.as_ref().is_some_and(ReadableCounter::is_alive) {
                 continue;
             }
+            self.next_search_ns = now_ns.saturating_add(INTERVAL_NS);
             let its = subscribers(all).filter(|((_, stream_id), counter)| {
                 self.streams.contains(stream_id) && Some(counter.owner_id()) == client_id
             });

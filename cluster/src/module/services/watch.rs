@@ -73,7 +73,7 @@ impl Component for ServiceWatch {
     }
 
     fn poll(&mut self, needs: &mut ServiceWatchNeeds<'_>) -> Result<usize, ModuleError> {
-        needs.services.find_readers();
+        needs.services.find_readers(needs.now.mono_ns);
         // A node that is shutting down closes its services first, so their absence is no error.
         if needs.control.has(Activity::Leaving) || needs.control.has(Activity::Terminated) {
             return Ok(0);

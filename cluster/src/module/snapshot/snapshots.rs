@@ -22,7 +22,7 @@ needs! {
     struct SnapshotsNeeds;
     mut: archive, services, requests, log, recording_log, store, counters, control, faults,
         outbox;
-    ref: aeron, context, own, local_login, now, sessions, election, finding;
+    ref: aeron, context, own, local_login, now, sessions, election, comparison;
 }
 
 /// The snapshot in progress, and the one that waits for it to finish.
@@ -146,7 +146,7 @@ impl Component for Snapshots {
 impl Snapshots {
     fn begin(&mut self, at: At, needs: &mut SnapshotsNeeds<'_>) {
         needs.control.enter(ModuleState::Snapshot, needs.counters);
-        needs.control.set(Activity::Snapshot, true);
+        needs.control.set_snapshot(Some(at.log_position));
         needs.log.set_held(true);
         if let Some(taking) = self.taking.take_if(|taking| taking.is_late()) {
             // The previous snapshot is still waiting for a late service. Abandon it rather than
@@ -163,7 +163,7 @@ impl Snapshots {
 
     fn end(&mut self, control: &mut Control) {
         self.taking = None;
-        control.set(Activity::Snapshot, false);
+        control.set_snapshot(None);
     }
 
     /// Marks the current snapshot's acks as abandoned, since services may still send them.

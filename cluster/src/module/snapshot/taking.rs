@@ -103,7 +103,7 @@ impl PendingSnapshot {
         needs: &mut SnapshotsNeeds<'_>,
         is_replay: bool,
     ) -> Result<SnapshotProgress, ModuleError> {
-        if needs.finding.unfit_from().is_some() {
+        if needs.comparison.disqualified_from().is_some() {
             let log_position = self.at.log_position;
             return Err(ModuleError::SnapshotWithheld { log_position });
         }

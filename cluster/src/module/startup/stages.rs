@@ -61,7 +61,7 @@ use crate::{
         },
         peers::{self, Peers},
         services::{
-            self, Services, history::ReplayFinding, replays::Replays, requests::ServiceRequests,
+            self, Services, history::ReplayComparison, replays::Replays, requests::ServiceRequests,
         },
         sessions::{SessionSettings, Sessions},
         snapshot::{self, LoadedSnapshot, SnapshotLoader},
@@ -544,7 +544,7 @@ impl Starting {
             leader_log: LeaderLog::default(),
             log,
             replays: Replays::default(),
-            finding: ReplayFinding::new(self.context.stop_diverged),
+            comparison: ReplayComparison::new(self.context.stop_diverged),
             faults: Faults::default(),
             now,
             peers: recovering.peers,

@@ -16,7 +16,7 @@ use crate::{
         tasks::Scan,
     },
     module::{control::Activity, tasks::EVENT_LENGTH},
-    storage::recording_log::Stamp,
+    storage::recording_log::{SnapshotSet, Stamp},
 };
 
 needs! {
@@ -32,6 +32,8 @@ pub(crate) struct HistoryCheck {
     check: Option<Check>,
     /// The damaged ranges of the log, in which the term history is trusted.
     unreadable: Vec<Range<i64>>,
+    /// Whether a check has completed. Only the first can rely on an earlier process.
+    has_checked: bool,
 }
 
 /// A comparison of the term history with the log that is in progress.
@@ -100,7 +102,7 @@ impl Component for HistoryCheck {
         } else {
             term_history.planned()
         };
-        self.check = None;
+        (self.check, self.has_checked) = (None, true);
         let stamp = Stamp {
             recording_id: needs.recording.id().unwrap_or(-1),
             timestamp: needs.log.timestamp(*needs.now),
@@ -129,11 +131,16 @@ impl Component for HistoryCheck {
         };
         if let Some(ticket) = ticket {
             let append = needs.recording.recorded().position();
+            let strict_from = needs.election.common().entry.strict_from;
+            let checked = match self.has_checked {
+                true => 0,
+                false => checked_before(&needs.recording_log.snapshots(0), strict_from, append),
+            };
             self.check = Some(Check::new(
                 ticket,
                 needs.election.common(),
                 append,
-                checked_before(needs, append),
+                checked,
                 &self.unreadable,
             ));
         }
@@ -145,10 +152,8 @@ impl Component for HistoryCheck {
 /// Returns the term before which an earlier process has checked the term history. That is the term of a
 /// snapshot which Taranis has taken under the strict rules, because each start and each consumed term event
 /// checks it.
-fn checked_before(needs: &HistoryCheckNeeds<'_>, append: i64) -> i64 {
-    let strict_from = needs.election.common().entry.strict_from;
-    let mut sets = needs.recording_log.snapshots(0).into_iter();
-    let newest = sets.find(|set| set.at.log_position <= append);
+fn checked_before(snapshots: &[SnapshotSet], strict_from: i64, append: i64) -> i64 {
+    let newest = snapshots.iter().find(|set| set.at.log_position <= append);
     let ours = newest.filter(|set| set.parts.iter().all(|part| part.end.is_some()));
     let term = ours.map(|set| set.at.leadership_term_id);
     term.filter(|term| (0..=*term).contains(&strict_from))
@@ -270,6 +275,39 @@ impl Check {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::storage::recording_log::{At, Part};
+
+    #[test]
+    fn only_our_own_snapshot_within_the_log_and_under_the_strict_rules_vouches_for_terms() {
+        let snapshot = |term, end| SnapshotSet {
+            at: At {
+                leadership_term_id: term,
+                log_position: 100 * term,
+                timestamp: 0,
+            },
+            parts: vec![Part {
+                service_id: -1,
+                recording_id: term,
+                end,
+            }],
+        };
+        // Aeron notes no end.
+        let sets = [
+            snapshot(7, None),
+            snapshot(5, Some(96)),
+            snapshot(3, Some(96)),
+        ];
+        for (strict_from, append, expected) in [
+            (0, 700, 0),
+            (0, 500, 5),
+            (0, 499, 3),
+            (5, 500, 5),
+            (6, 500, 0),
+            (-1, 500, 0),
+        ] {
+            assert_eq!(checked_before(&sets, strict_from, append), expected);
+        }
+    }
 
     /// Returns terms with these bases, none of whose events has been seen.
     fn terms(bases: &[i64]) -> Vec<TermEntry> {

@@ -19,7 +19,7 @@ use crate::{
 
 needs! {
     struct DigestExchangeNeeds;
-    mut: services, peers, faults, finding;
+    mut: services, peers, faults, comparison;
     ref: context, own, members, counters;
 }
 
@@ -44,13 +44,13 @@ impl Component for DigestExchange {
         let mut work = 0;
         while let Some(digest) = needs.services.reports_mut().next_digest() {
             work += 1;
-            if !needs.finding.votes() {
+            if !needs.comparison.votes() {
                 continue;
             }
             let digest = ServiceDigest {
                 member_id: needs.own.id,
                 // A round in which a member has sent nothing compares no output.
-                sent: digest.sent * i64::from(needs.finding.votes_on_output()),
+                sent: digest.sent * i64::from(needs.comparison.votes_on_output()),
                 ..digest
             };
             if needs.context.rules.ours() {
@@ -91,7 +91,7 @@ impl DigestExchange {
             };
             let is_own = difference.member_id == Some(needs.own.id);
             if is_own && difference.what == DigestKind::State {
-                needs.finding.on_outvoted();
+                needs.comparison.on_outvoted();
             }
             let stops = ends && is_own;
             needs.faults.report(error(&difference, stops));

@@ -9,12 +9,12 @@
 //! Members that run the same wrong build agree with each other, so no vote could protect the log from
 //! them. The record of the first time can.
 
-mod finding;
+mod comparison;
 mod questions;
 
 use taranis_runtime::sbe::{Decode as _, Message as _};
 
-pub(crate) use self::finding::ReplayFinding;
+pub(crate) use self::comparison::ReplayComparison;
 use self::questions::Questions;
 use super::digests::DigestKind;
 use crate::{
@@ -36,7 +36,7 @@ const LAST_POLLS: usize = 40;
 
 needs! {
     struct HistoryNeeds;
-    mut: services, requests, checkpoints, finding, recording_log, faults, outbox;
+    mut: services, requests, checkpoints, comparison, recording_log, faults, outbox;
     ref: context, own, members, log, now, counters, election;
 }
 
@@ -79,7 +79,7 @@ pub(crate) struct History {
     start: i64,
     /// The timestamp and the position of the log when this member first followed a leader. What comes
     /// later is new to all members, and the vote covers it.
-    horizon: Option<(i64, i64)>,
+    comparison_end: Option<(i64, i64)>,
     asks_leader: bool,
     questions: Questions,
     alarm: Alarm,
@@ -106,7 +106,7 @@ impl Create for History {
         Self {
             services: ids.into_iter().map(progress).collect(),
             start,
-            horizon: None,
+            comparison_end: None,
             asks_leader: needs.context.rules.ours(),
             questions: Questions::default(),
             alarm: Alarm::new(Area::History, needs.own.id),
@@ -154,12 +154,12 @@ impl Component for History {
     fn on_event(&mut self, event: &Event, needs: &mut HistoryNeeds<'_>) -> Result<(), ModuleError> {
         match *event {
             Event::Elected { leader, .. } => {
-                let horizon = (needs.log.latest_time(), needs.log.applied());
-                self.horizon.get_or_insert(horizon);
+                let comparison_end = (needs.log.latest_time(), needs.log.applied());
+                self.comparison_end.get_or_insert(comparison_end);
                 // A leader has no other leader to ask, and a new log has no history.
-                if leader == needs.own.id || horizon.1 <= EVENT_LENGTH {
+                if leader == needs.own.id || comparison_end.1 <= EVENT_LENGTH {
                     self.stop_asking(needs);
-                    needs.finding.complete();
+                    needs.comparison.complete();
                     needs.checkpoints.end_acceptance();
                 }
             }
@@ -189,7 +189,7 @@ impl Component for History {
 impl History {
     fn on_checkpoint(&mut self, own: Checkpoint, needs: &mut HistoryNeeds<'_>) {
         let stored = needs.checkpoints.first_from(own.service_id, own.place());
-        if stored.is_none() && self.asks_leader && !needs.finding.has_left_history() {
+        if stored.is_none() && self.asks_leader && !needs.comparison.has_left_history() {
             self.questions.push(own);
         } else {
             self.settle(own, stored.copied(), "this member", needs);
@@ -214,23 +214,23 @@ impl History {
         }
         service.reached = own.place();
         if let Some(agreement) = recorded.and_then(|recorded| own.compare(&recorded)) {
-            let was_fit = needs.finding.unfit_from().is_none();
+            let was_eligible = needs.comparison.disqualified_from().is_none();
             match agreement.state {
                 Some(true) => service.agreed = own.position,
                 Some(false) => needs.report(DigestKind::State, service.agreed, &own, whose),
                 None => {}
             }
             // An operator can accept other output than the leader's, but no other state.
-            let is_excused = needs.finding.has_left_history() || needs.checkpoints.is_accepted();
+            let is_excused = needs.comparison.has_left_history() || needs.checkpoints.is_accepted();
             if agreement.output == Some(false) && !is_excused {
                 needs.report(DigestKind::Answers, own.from_position, &own, whose);
             }
-            if was_fit && needs.finding.unfit_from().is_some() {
+            if was_eligible && needs.comparison.disqualified_from().is_some() {
                 needs.outbox.submit(ExecutorInput::Diverged);
                 needs.invalidate_snapshots_after(service.agreed, self.start);
             }
         }
-        if !needs.finding.has_left_history() {
+        if !needs.comparison.has_left_history() {
             needs.checkpoints.add(own);
         }
     }
@@ -243,23 +243,24 @@ impl History {
         }
     }
 
-    /// Ends the comparison if all services have passed the horizon, and publishes the result.
+    /// Ends the comparison if all services have passed its end, and publishes the result.
     fn review(&mut self, needs: &mut HistoryNeeds<'_>) {
-        if let Some((timestamp, position)) = self.horizon
-            && !needs.finding.is_complete()
+        if let Some((timestamp, position)) = self.comparison_end
+            && !needs.comparison.is_complete()
             && self.questions.is_empty()
         {
             // The log may end with entries that a service skips, or with an earlier time.
             let has_passed = |it: &Progress| it.reached.0 >= timestamp || it.reached.1 >= position;
             if self.services.iter().all(has_passed) {
                 self.asks_leader = false;
-                needs.finding.complete();
+                needs.comparison.complete();
                 needs.checkpoints.end_acceptance();
             }
         }
         // An election says enough about a member that is still starting.
-        let is_shown = self.horizon.is_some() || needs.finding.unfit_from().is_some();
-        let problem = needs.finding.problem().filter(|_| is_shown);
+        let is_shown =
+            self.comparison_end.is_some() || needs.comparison.disqualified_from().is_some();
+        let problem = needs.comparison.problem().filter(|_| is_shown);
         self.alarm.publish(problem, needs.counters);
     }
 }
@@ -267,7 +268,7 @@ impl History {
 impl HistoryNeeds<'_> {
     #[inline]
     fn must_step_down(&self) -> bool {
-        self.finding.unfit_from().is_some() && self.election.state().stands_or_leads()
+        self.comparison.disqualified_from().is_some() && self.election.state().stands_or_leads()
     }
 
     fn answer(&mut self, query: &CheckpointQuery) {
@@ -286,7 +287,7 @@ impl HistoryNeeds<'_> {
 
     fn report(&mut self, kind: DigestKind, from: i64, own: &Checkpoint, whose: &'static str) {
         let is_of_state = kind == DigestKind::State;
-        if self.finding.on_difference(is_of_state, own.position) {
+        if self.comparison.on_difference(is_of_state, own.position) {
             self.counters.on_difference();
             self.faults.report(ModuleError::HistoryDiffers {
                 service_id: own.service_id,
@@ -294,7 +295,7 @@ impl HistoryNeeds<'_> {
                 to: own.position,
                 what: if is_of_state { "state" } else { "output" },
                 whose,
-                is_unfit: self.finding.unfit_from().is_some(),
+                is_unfit: self.comparison.disqualified_from().is_some(),
             });
         }
     }

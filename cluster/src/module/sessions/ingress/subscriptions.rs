@@ -32,8 +32,6 @@ pub(crate) struct ClientIngress {
     stream: Stream,
     backoff: RetryBackoff,
     throttle: Throttle,
-    /// The end of the log when the snapshot in progress began.
-    snapshot_position: Option<i64>,
 }
 
 /// The state of the ingress subscription, which is open between elections.
@@ -70,7 +68,6 @@ impl Create for ClientIngress {
             stream: Stream::None,
             backoff: BACKOFF,
             throttle: Throttle::new(period_ns, needs.context.service_count),
-            snapshot_position: None,
         }
     }
 }
@@ -116,17 +113,13 @@ impl Component for ClientIngress {
         }
         let changes = usize::from(ingress.has_image_changes());
         let (sessions, time) = (&mut *needs.sessions, needs.log.time(*needs.now));
-        let end = || needs.leader_log.publication().map(|it| it.position());
-        let is_snapshotting = needs.control.has(Activity::Snapshot);
-        self.snapshot_position = is_snapshotting
-            .then(|| self.snapshot_position.or_else(end))
-            .flatten();
         let mut role = needs.leader_log.session_role(needs.election.leads());
         if let SessionRole::Leader(log) = &mut role {
             let (commit, applied) = (needs.log.applied(), || needs.services.least_position());
             // A service may pause at a snapshot. Once it goes on, a backlog would cost the leadership, and
             // with it the snapshot.
-            let is_exempt = || !needs.context.rules.ours() || applied() <= self.snapshot_position;
+            let is_exempt =
+                || !needs.context.rules.ours() || applied() <= needs.control.snapshot_position();
             log.is_throttled = self.throttle.holds(commit, time.mono_ns, applied) && !is_exempt();
         }
         let polled = sessions.poll_ingress(ingress, role, time);

@@ -7,7 +7,7 @@ use crate::{
 
 /// The result of the comparison so far. A difference lasts until the node stops.
 #[derive(Debug)]
-pub(crate) struct ReplayFinding {
+pub(crate) struct ReplayComparison {
     policy: StopDiverged,
     /// Whether the services have passed the entries that others had applied before them.
     is_complete: bool,
@@ -18,7 +18,7 @@ pub(crate) struct ReplayFinding {
     is_outvoted: bool,
 }
 
-impl ReplayFinding {
+impl ReplayComparison {
     pub(crate) const fn new(policy: StopDiverged) -> Self {
         Self {
             policy,
@@ -51,7 +51,7 @@ impl ReplayFinding {
 
     /// Returns the position of a difference that `cluster.stop_diverged` covers. Such a member does
     /// not lead, answer queries or take snapshots.
-    pub(crate) fn unfit_from(&self) -> Option<i64> {
+    pub(crate) fn disqualified_from(&self) -> Option<i64> {
         match self.policy {
             StopDiverged::Never => None,
             StopDiverged::State => self.state,
@@ -61,7 +61,7 @@ impl ReplayFinding {
 
     /// Returns whether the services' present state is no part of the history.
     pub(super) fn has_left_history(&self) -> bool {
-        self.state.is_some() || self.unfit_from().is_some()
+        self.state.is_some() || self.disqualified_from().is_some()
     }
 
     pub(crate) const fn on_outvoted(&mut self) {
@@ -86,11 +86,11 @@ impl ReplayFinding {
     /// Returns whether the services may be asked queries.
     #[inline]
     pub(crate) fn allows_queries(&self) -> bool {
-        self.policy == StopDiverged::Never || self.is_complete && self.unfit_from().is_none()
+        self.policy == StopDiverged::Never || self.is_complete && self.disqualified_from().is_none()
     }
 
     pub(super) fn problem(&self) -> Option<Problem> {
-        match (self.unfit_from(), self.state.or(self.output)) {
+        match (self.disqualified_from(), self.state.or(self.output)) {
             (Some(position), _) => Some(Cause::HistoryDiffers.with(position)),
             _ if !self.allows_queries() => Some(Cause::ReplayUnchecked.into()),
             (None, position) => position.map(|it| Cause::ReplayDiffers.with(it)),
