@@ -51,25 +51,19 @@ pub(crate) struct Machine {
 
 impl Machine {
     pub(crate) fn new(simulation: &mut Simulation, name: &str, number: u8) -> Self {
-        Self {
-            name: name.to_owned(),
-            host: simulation.add_host(name, &[ip(number).into()]),
-            process: None,
-            before: Predecessors::default(),
-            halt: None,
-            lives: 0,
-            adjust: Box::new(|_| {}),
-            departure: Departure::default(),
-            service_thread: 0,
-            pulse: None,
-        }
+        let host = simulation.add_host(name, &[ip(number).into()]);
+        Self::on(host, name.to_owned())
     }
 
     /// Returns a handle for one more process on the same host.
     pub(super) fn another_process(&self, name: &str) -> Self {
+        Self::on(self.host, format!("{}-{name}", self.name))
+    }
+
+    fn on(host: HostId, name: String) -> Self {
         Self {
-            name: format!("{}-{name}", self.name),
-            host: self.host,
+            name,
+            host,
             process: None,
             before: Predecessors::default(),
             halt: None,

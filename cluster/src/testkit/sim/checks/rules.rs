@@ -20,6 +20,7 @@ use crate::testkit::{
 /// | the timer workload's digest agrees after each task | all services |
 /// | a healthy leader is not deposed | from [`Self::keep_leader`] to [`Self::release_leader`] |
 /// | an isolated leader answers no new bids | the client, see [`Self::depose`] |
+#[derive(Default)]
 pub(crate) struct Rules {
     members: Vec<CommitPositions>,
     /// The leader of each term.
@@ -49,13 +50,7 @@ impl Rules {
     pub(crate) fn new(members: usize) -> Self {
         Self {
             members: vec![CommitPositions::default(); members],
-            leaders: BTreeMap::new(),
-            committed: 0,
-            applied: BTreeMap::new(),
-            timer_workload: BTreeMap::new(),
-            kept: None,
-            deposed: BTreeMap::new(),
-            broken: Vec::new(),
+            ..Self::default()
         }
     }
 

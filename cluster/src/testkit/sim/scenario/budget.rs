@@ -73,10 +73,8 @@ impl<'p> Budget<'p> {
 
     /// Notes what each voter has, and which have recovered.
     pub(super) fn observe(&mut self, nodes: &mut Nodes<'_>, active: &[Active]) {
-        let (now_ns, committed) = (
-            nodes.cluster.now_ns(),
-            nodes.cluster.observer.rules.committed(),
-        );
+        let now_ns = nodes.cluster.now_ns();
+        let committed = nodes.cluster.observer.rules.committed();
         for (voter, copy) in self.copies.iter_mut().enumerate() {
             let is_harming = |it: &Active| it.node == voter && it.fault.kind.loses_copy();
             let shown = nodes

@@ -109,10 +109,8 @@ pub(super) fn conclude(mut scenario: Scenario<'_>, election_ns: u64) -> Result<O
 /// are back and use them.
 fn finish_roll_out(scenario: &mut Scenario<'_>) -> Result<(), SimError> {
     let plan = scenario.plan;
-    let (upgrades, turns_on) = (
-        plan.has_fault(&[Kind::NewBuild]),
-        plan.has_fault(&[Kind::TurnOn]),
-    );
+    let upgrades = plan.has_fault(&[Kind::NewBuild]);
+    let turns_on = plan.has_fault(&[Kind::TurnOn]);
     let wanted = (if upgrades { NEW_VERSION } else { 1 }, turns_on);
     for at in plan.nodes() {
         let node = &mut scenario.nodes.all[at];
@@ -228,10 +226,8 @@ fn await_last_fill(scenario: &mut Scenario<'_>, what: &'static str) -> Result<()
 /// Waits until the archives contain only recordings that their members' recording logs name. A service may
 /// finish its part of an abandoned snapshot late, so the members take one more.
 fn check_leaks(scenario: &mut Scenario<'_>) -> Result<(), SimError> {
-    let (plan, committed) = (
-        scenario.plan,
-        scenario.nodes.cluster.observer.rules.committed(),
-    );
+    let plan = scenario.plan;
+    let committed = scenario.nodes.cluster.observer.rules.committed();
     let (voters, mut snapshot_ns) = (0..plan.shape.voters, 0);
     scenario.wait("all members to take a last snapshot", |it| {
         let (now_ns, cluster) = (it.now_ns(), &mut it.nodes.cluster);

@@ -162,10 +162,8 @@ fn begin(scenario: &mut Scenario<'_>, active: &mut Active) -> Option<()> {
     if node == nodes.latest_leader && kind.keeps_down() {
         scenario.clients.on_leader_lost(active.began_ns);
     }
-    let (host, process) = (
-        nodes.cluster.host(node),
-        nodes.cluster.machines[node].process,
-    );
+    let host = nodes.cluster.host(node);
+    let process = nodes.cluster.machines[node].process;
     let simulation = &mut nodes.cluster.simulation;
     match kind {
         Kind::Kill | Kind::OldBuild => nodes.kill_after(node, rng.u64(..KILL_WITHIN)),
@@ -294,10 +292,8 @@ fn proceed(scenario: &mut Scenario<'_>, active: &mut Active, is_over: bool) -> b
 
 fn end(scenario: &mut Scenario<'_>, active: Active) {
     let (node, nodes) = (active.node, &mut scenario.nodes);
-    let (host, process) = (
-        nodes.cluster.host(node),
-        nodes.cluster.machines[node].process,
-    );
+    let host = nodes.cluster.host(node);
+    let process = nodes.cluster.machines[node].process;
     let simulation = &mut nodes.cluster.simulation;
     match (active.fault.kind, active.state) {
         (Kind::Pause, _) => process

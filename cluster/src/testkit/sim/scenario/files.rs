@@ -69,6 +69,10 @@ fn read(cluster: &SimCluster, node: usize, path: &Path) -> Option<Vec<u8>> {
     cluster.simulation.read_file(cluster.host(node), path).ok()
 }
 
+fn read_in(cluster: &SimCluster, node: usize, directory: &str, name: &str) -> Option<Vec<u8>> {
+    read(cluster, node, &path_of(directory, name))
+}
+
 /// Returns the paths of a node's files, without the mark files.
 pub(super) fn paths(cluster: &SimCluster, node: usize) -> Vec<PathBuf> {
     let list = |directory: &'static str| {
@@ -85,21 +89,13 @@ pub(super) fn paths(cluster: &SimCluster, node: usize) -> Vec<PathBuf> {
 
 /// Returns whether a node has confirmed the identity of its cluster.
 pub(super) fn has_identity(cluster: &SimCluster, node: usize) -> bool {
-    let file = read(
-        cluster,
-        node,
-        &path_of("cluster", identity_files::FILE_NAME),
-    );
+    let file = read_in(cluster, node, "cluster", identity_files::FILE_NAME);
     file.is_some_and(|it| String::from_utf8_lossy(&it).contains("state=confirmed"))
 }
 
 /// Returns the log position of a node's latest snapshot.
 pub(super) fn latest_snapshot(cluster: &SimCluster, node: usize) -> Option<i64> {
-    let entries = layout::entries(&read(
-        cluster,
-        node,
-        &path_of("cluster", layout::FILE_NAME),
-    )?);
+    let entries = layout::entries(&read_in(cluster, node, "cluster", layout::FILE_NAME)?);
     let snapshots = entries.ok()?.into_iter();
     let snapshots = snapshots.filter(|it| it.is_valid_snapshot() && it.service_id == NO_SERVICE);
     snapshots.map(|it| it.log_position).max()
@@ -112,11 +108,7 @@ pub(crate) fn segments(
     stream: Stream,
     checksum: Option<Checksum>,
 ) -> Vec<SegmentName> {
-    let catalog = read(
-        cluster,
-        node,
-        &path_of("archive", catalog::layout::FILE_NAME),
-    );
+    let catalog = read_in(cluster, node, "archive", catalog::layout::FILE_NAME);
     let Some(Ok(catalog)) = catalog.map(|bytes| Catalog::decode(&bytes, checksum)) else {
         return Vec::new();
     };
@@ -312,10 +304,8 @@ pub(super) fn harm_file(
     if kind != Kind::StaleFile {
         nodes.kill(voter);
     }
-    let (bytes, host) = (
-        read(&nodes.cluster, voter, &path)?,
-        nodes.cluster.host(voter),
-    );
+    let bytes = read(&nodes.cluster, voter, &path)?;
+    let host = nodes.cluster.host(voter);
     let data = used(&bytes)?;
     let at = place_in(&(0..data.end as i64), rng) as usize;
     if is_of_recording(&path) {

@@ -304,10 +304,8 @@ impl<'p> Nodes<'p> {
         };
         self.fit_network(&mut settings);
         self.all[node].life = Life::Up;
-        let (simulation, machine) = (
-            &mut self.cluster.simulation,
-            &mut self.cluster.machines[node],
-        );
+        let simulation = &mut self.cluster.simulation;
+        let machine = &mut self.cluster.machines[node];
         if node == plan.backup() {
             return machine.start(simulation, &settings, |it| {
                 machine::add_backup(it, &settings)
