@@ -80,8 +80,9 @@ impl SimCluster {
 
     /// Creates `count` machines for members of the counting service.
     pub(crate) fn new(world: Settings, count: usize) -> Self {
-        let observer = Observer::new(count, super::scenes::TYPES);
-        Self::named("node", world, count, observer)
+        // The role counter stands in for those of the service, because every member has one.
+        let role = taranis_transport::counters::type_id::CLUSTER_NODE_ROLE;
+        Self::named("node", world, count, Observer::of_counter(count, role))
     }
 
     /// Starts a complete member with one service.

@@ -2,8 +2,6 @@
 
 use std::path::PathBuf;
 
-#[cfg(test)]
-use taranis_runtime::sim::{Fate, OnWire};
 use taranis_runtime::{
     config::{Bytes, Nanos},
     sim::Settings,
@@ -48,15 +46,6 @@ pub(crate) fn world(seed: u64) -> Settings {
 /// The longest UDP payload on a network with an MTU of 1,280 bytes, and the drivers' MTU for it.
 pub(super) const SMALL_DATAGRAM: usize = 1_252;
 pub(super) const SMALL_MTU: Bytes = Bytes(1_184);
-
-/// Returns the fate of a datagram on a network that drops those longer than `longest`.
-#[cfg(test)]
-pub(super) fn fate_within(longest: usize, datagram: &OnWire<'_>) -> Fate {
-    if datagram.bytes.len() > longest && datagram.from.ip() != datagram.to.ip() {
-        return Fate::Lose;
-    }
-    Fate::Pass
-}
 
 /// Returns the layout of every driver's CnC file, for use before the file exists.
 pub(super) fn cnc_lengths() -> Lengths {

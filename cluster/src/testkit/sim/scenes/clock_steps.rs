@@ -1,17 +1,6 @@
 //! Timers and purges go on although a wall clock is wrong for a while.
 
-use taranis_runtime::{config::Nanos, sim::Act};
-
-use super::{
-    fixtures::{
-        actors::Counting,
-        messages::Messages,
-        stage::{ALL, BACKUP, Stage},
-    },
-    health::{causes, condition},
-    slow_names::SECOND_NS,
-};
-use crate::service::{ClientSession, Cluster, ClusteredService, ServiceError, Snapshot};
+use super::*;
 
 const DAY_NS: i64 = 86_400_000_000_000;
 /// What a timer adds to the service's count.
@@ -27,13 +16,13 @@ impl ClusteredService for Timing {
         session: Option<ClientSession>,
         timestamp: i64,
         message: &[u8],
-    ) -> Result<(), ServiceError> {
+    ) -> Handled {
         cluster.schedule_timer(1, timestamp + 200)?;
         self.0
             .on_session_message(cluster, session, timestamp, message)
     }
 
-    fn on_timer_event(&mut self, _: &mut Cluster<'_>, _: i64, _: i64) -> Result<(), ServiceError> {
+    fn on_timer_event(&mut self, _: &mut Cluster<'_>, _: i64, _: i64) -> Handled {
         self.0.count.add(FIRED);
         Ok(())
     }
@@ -44,8 +33,7 @@ impl ClusteredService for Timing {
 }
 
 fn stage() -> Stage {
-    let mut stage = Stage::new(1);
-    stage.service = |counting| Box::new(Timing(counting));
+    let mut stage = Stage::with_service(|counting| Box::new(Timing(counting)));
     stage.set = |settings| {
         settings.cluster.context.purge_delay = Nanos(100_000_000);
         settings.backup.snapshots_kept = 2;
@@ -56,24 +44,24 @@ fn stage() -> Stage {
 
 fn step(stage: &mut Stage, members: &[usize], by_ns: i64) {
     for member in members {
-        let host = stage.cluster.host(*member);
-        stage.cluster.simulation.act(Act::StepEpoch(host, by_ns));
+        let host = stage.host(*member);
+        stage.act(Act::StepEpoch(host, by_ns));
     }
 }
 
 /// Sends a message, and returns how long its timer took to fire.
 fn time_timer(stage: &mut Stage) -> u64 {
     stage.call(1);
-    let (fired, since_ns) = (stage.count() / FIRED, stage.cluster.now_ns());
+    let (fired, since_ns) = (stage.count() / FIRED, stage.now_ns());
     stage.until("the timer fires", |stage| stage.count() / FIRED > fired);
-    stage.cluster.now_ns() - since_ns
+    stage.now_ns() - since_ns
 }
 
 /// Takes snapshots at intervals above `purge_delay`, and asserts that only two are kept.
 fn assert_purges(stage: &mut Stage, machines: &[usize]) {
     for _ in 0..4 {
         stage.snapshot(machines);
-        stage.cluster.run_for(SECOND_NS / 5);
+        stage.run_for(SECOND_NS / 5);
     }
     for machine in machines {
         assert_eq!(stage.snapshots(*machine).len(), 2, "machine {machine}");
@@ -82,14 +70,13 @@ fn assert_purges(stage: &mut Stage, machines: &[usize]) {
 
 #[test]
 fn a_leaders_clock_that_is_a_day_ahead_for_three_seconds_never_reaches_the_log() {
-    let mut stage = stage();
-    let leader = stage.start_all();
+    let (mut stage, leader) = stage().started();
     stage.call(1);
     step(&mut stage, &[leader], DAY_NS);
-    stage.cluster.run_for(SECOND_NS / 10);
+    stage.run_for(SECOND_NS / 10);
     assert_eq!(stage.count(), 1, "the timer has fired early");
     assert_eq!(causes(&stage, leader), ["clock_stepped"]);
-    stage.cluster.run_for(3 * SECOND_NS);
+    stage.run_for(3 * SECOND_NS);
     stage.call(1);
     step(&mut stage, &[leader], -DAY_NS);
 
@@ -124,8 +111,7 @@ fn timers_fire_at_half_speed_while_the_log_is_ahead_and_every_member_says_so() {
 
     let leader = stage.settle();
     stage.terminate(leader);
-    stage.start(leader);
-    stage.settle();
+    stage.rejoin(leader);
     assert!(expected.contains(&time_timer(&mut stage)));
 }
 

@@ -1,26 +1,6 @@
 //! Tests of clients that connect while the leader changes or is slow, or whose Aeron client closes.
 
-use std::collections::BTreeMap;
-
-use taranis_runtime::{
-    agent::{Agent, Fault, WorkStatus},
-    cycle::Cycle,
-};
-use taranis_transport::{
-    client::Aeron,
-    counters::type_id,
-    security::{AccessControl, Authenticator, Verdict},
-};
-
-use super::fixtures::{actors::Shared, stage::Stage};
-use crate::{
-    client::{ClientEvent, ClusterClient},
-    node::NodeBuilder,
-    testkit::sim::{
-        configs::{self, CLIENT},
-        machine::Machine,
-    },
-};
+use super::*;
 
 /// Admits each client this many milliseconds after its request.
 #[derive(Default)]
@@ -39,11 +19,19 @@ impl<const MS: i64> Authenticator for Slow<MS> {
     }
 }
 
-fn admit_after<const MS: i64>(builder: &mut NodeBuilder) {
-    builder.set_cluster_access_control(AccessControl {
-        authenticator: Some(Box::new(Slow::<MS>::default())),
-        ..AccessControl::default()
-    });
+/// Lets a client begin to connect to a cluster that admits it after `MS`. Returns the leader too.
+fn begin_slow_connect<const MS: i64>() -> (Stage, usize) {
+    let mut stage = Stage::new(1);
+    stage.prepare = |builder| {
+        builder.set_cluster_access_control(AccessControl {
+            authenticator: Some(Box::new(Slow::<MS>::default())),
+            ..AccessControl::default()
+        });
+    };
+    let leader = stage.start_all();
+    stage.call(0);
+    stage.calls.left.set(1);
+    (stage, leader)
 }
 
 /// Returns the number of a leader's sessions, including those that are still connecting.
@@ -56,8 +44,7 @@ fn sessions(stage: &Stage, leader: usize) -> usize {
 
 #[test]
 fn a_client_that_is_redirected_to_a_dead_leader_finds_the_next_one() {
-    let mut stage = Stage::new(1);
-    let leader = stage.start_all();
+    let (mut stage, leader) = Stage::new(1).started();
     stage.kill(leader);
     stage.call(1);
 }
@@ -66,16 +53,12 @@ fn a_client_that_is_redirected_to_a_dead_leader_finds_the_next_one() {
 /// connected.
 #[test]
 fn a_request_that_meets_an_election_is_repeated() {
-    let mut stage = Stage::new(1);
-    stage.prepare = admit_after::<300>;
-    let leader = stage.start_all();
-    stage.call(0);
-    stage.calls.left.set(1);
+    let (mut stage, leader) = begin_slow_connect::<300>();
     stage.until("the request is there", |stage| sessions(stage, leader) == 1);
     stage.until("another leads", |stage| {
-        let now_leading = stage.cluster.observer.leader();
+        let now_leading = stage.leader();
         if now_leading == Some(leader) {
-            stage.cluster.observer.order_transfer(None);
+            stage.order_transfer(None);
         }
         now_leading.is_some_and(|it| it != leader)
     });
@@ -85,74 +68,50 @@ fn a_request_that_meets_an_election_is_repeated() {
 
 #[test]
 fn repeated_connect_requests_to_a_slow_leader_open_one_session() {
-    let mut stage = Stage::new(1);
-    stage.prepare = admit_after::<3_500>;
-    let leader = stage.start_all();
-    stage.call(0);
-    stage.calls.left.set(1);
+    let (mut stage, leader) = begin_slow_connect::<3_500>();
     stage.until("it is answered", |stage| {
         assert!(sessions(stage, leader) <= 1);
         stage.calls.left.get() == 0
     });
 }
 
-/// Makes one request through each of its Aeron clients, and closes each after its response.
-struct Mover {
-    cluster_client: ClusterClient,
-    aerons: Vec<Aeron>,
-    reconnections: Shared,
-    answered: Shared,
-}
-
-impl Agent for Mover {
-    fn name(&self) -> &str {
-        "mover"
-    }
-
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-        let Some(aeron) = self.aerons.last() else {
-            return Ok(WorkStatus::Worked(0));
-        };
-        let polled = self.cluster_client.poll(aeron, cycle.now, |event| {
-            if let ClientEvent::Reconnected(reconnection) = event {
-                assert!(reconnection.why.contains("media driver"), "{reconnection}");
-                self.reconnections.add(1);
-            }
-        });
-        if polled.unwrap().is_some() {
-            self.answered.add(1);
-            self.aerons.pop().unwrap().close();
-            self.cluster_client.begin(&[0; 8], cycle.now);
-        }
-        Ok(WorkStatus::Worked(0))
-    }
-}
-
 #[test]
 fn a_reconnector_continues_on_a_new_aeron_client() {
-    let mut stage = Stage::new(1);
-    stage.start_all();
+    let (mut stage, _) = Stage::new(1).started();
     let mut machine = Machine::new(&mut stage.cluster.simulation, "mover", CLIENT + 1);
-    let mut context = configs::client(&stage.members);
+    let mut context = stage.context();
     context.egress_channel = format!("aeron:udp?endpoint=10.0.0.{}:0", CLIENT + 1);
-    let mut mover = Mover {
-        cluster_client: ClusterClient::new(context).unwrap(),
-        aerons: Vec::new(),
-        reconnections: Shared::default(),
-        answered: Shared::default(),
-    };
-    mover
-        .cluster_client
-        .begin(&[0; 8], stage.cluster.simulation.now_of(machine.host));
-    let (reconnections, answered) = (mover.reconnections.clone(), mover.answered.clone());
+    let mut client = ClusterClient::new(context).unwrap();
+    client.begin(&[0; 8], stage.cluster.simulation.now_of(machine.host));
+    let (reconnections, answered) = (Shared::default(), Shared::default());
     let settings = configs::driver();
     let started = machine.start(&mut stage.cluster.simulation, &settings, |builder| {
         builder.add_driver(&settings)?;
+        let mut aerons = Vec::new();
         for role in ["client", "other-client"] {
             let (aeron, conductor) = builder.connect(&settings, role)?;
             builder.add(role, Box::new(conductor));
-            mover.aerons.push(aeron);
+            aerons.push(aeron);
         }
+        let (reconnections, answered) = (reconnections.clone(), answered.clone());
+        // It makes one request through each Aeron client, and closes each after its response.
+        let mover = agent("mover", move |cycle| {
+            let Some(aeron) = aerons.last() else {
+                return 0;
+            };
+            let polled = client.poll(aeron, cycle.now, |event| {
+                if let ClientEvent::Reconnected(reconnection) = event {
+                    assert!(reconnection.why.contains("media driver"), "{reconnection}");
+                    reconnections.add(1);
+                }
+            });
+            if polled.unwrap().is_some() {
+                answered.add(1);
+                aerons.pop().unwrap().close();
+                client.begin(&[0; 8], cycle.now);
+            }
+            0
+        });
         builder.add("mover", Box::new(mover));
         Ok(())
     });

@@ -1,29 +1,9 @@
 //! What `taranis health`, the metrics and the log say about a cluster that cannot commit or purge.
 
-use std::path::Path;
+use taranis_transport::tools::{prometheus::Names, sample::Sample, stat::Stat};
 
-use taranis_runtime::{
-    config::Nanos,
-    sim::{Act, Fate},
-};
-use taranis_transport::{
-    counters::type_id,
-    tools::{prometheus::Names, sample::Sample, stat::Stat},
-};
-
-use super::{
-    fixtures::{
-        messages::Messages,
-        stage::{ALL, Stage},
-    },
-    slow_names::SECOND_NS,
-};
-use crate::{
-    node::{NodeSettings, metrics_of},
-    operator::Condition,
-    service::{ClientSession, Cluster, ClusteredService, ServiceError},
-    testkit::sim::configs::AERON_DIR,
-};
+use super::*;
+use crate::{node::metrics_of, operator::Condition};
 
 /// The time within which a member must report a problem.
 pub(super) const REPORT_NS: u64 = 4 * SECOND_NS;
@@ -31,7 +11,7 @@ pub(super) const SUSPEND: i64 = 2;
 pub(super) const RESUME: i64 = 3;
 
 fn sample(stage: &Stage, member: usize) -> Sample {
-    let host = stage.cluster.host(member);
+    let host = stage.host(member);
     let stat = Stat::open(&stage.cluster.simulation.names(host), Path::new(AERON_DIR)).unwrap();
     stat.sample(stage.cluster.simulation.now_of(host))
 }
@@ -49,27 +29,22 @@ pub(super) fn causes(stage: &Stage, member: usize) -> Vec<String> {
     text.lines().filter(raised).filter_map(cause).collect()
 }
 
-/// Sets a member's control toggle, as an operator's tool does.
-pub(super) fn order(stage: &Stage, member: usize, toggle: i64) {
+pub(super) fn control_toggle(stage: &Stage, member: usize) -> AtomicCounter {
     let counters = stage.counters(member);
     let mut all = counters.iter();
     let found = all.find(|it| it.type_id() == type_id::CLUSTER_CONTROL_TOGGLE);
-    counters.atomic(found.unwrap().id()).unwrap().set(toggle);
+    counters.atomic(found.unwrap().id()).unwrap()
+}
+
+/// Sets a member's control toggle, as an operator's tool does.
+pub(super) fn order(stage: &Stage, member: usize, toggle: i64) {
+    control_toggle(stage, member).set(toggle);
 }
 
 /// Makes the network drop all datagrams whose payload exceeds `length`.
 pub(super) fn limit_datagrams(stage: &mut Stage, length: usize) {
-    stage
-        .cluster
-        .simulation
-        .set_wire(Some(Box::new(move |datagram| {
-            let is_client = |at: std::net::SocketAddr| at.ip().to_string().ends_with(".9");
-            if datagram.bytes.len() > length && !is_client(datagram.from) {
-                Fate::Lose
-            } else {
-                Fate::Pass
-            }
-        })));
+    let client = IpAddr::from(ip(CLIENT));
+    stage.lose(move |it| it.bytes.len() > length && it.from.ip() != client);
 }
 
 #[track_caller]
@@ -91,9 +66,7 @@ pub(super) fn be_patient(settings: &mut NodeSettings) {
 }
 
 fn start_patient() -> (Stage, usize) {
-    let mut stage = Stage::new(1);
-    stage.set = be_patient;
-    let leader = stage.start_all();
+    let (mut stage, leader) = Stage::with_settings(be_patient).started();
     stage.call(1);
     (stage, leader)
 }
@@ -104,7 +77,7 @@ fn no_member_is_healthy_while_the_network_drops_the_long_datagrams_of_the_log() 
     let messages = Messages::capture();
     limit_datagrams(&mut stage, 1_200);
     stage.calls.left.set(1);
-    stage.cluster.run_for(REPORT_NS);
+    stage.run_for(REPORT_NS);
     for member in ALL {
         let cause = if member == leader {
             "followers_not_recording"
@@ -115,73 +88,41 @@ fn no_member_is_healthy_while_the_network_drops_the_long_datagrams_of_the_log() 
         assert_eq!(messages.count(Some(member), "cannot commit"), 1);
     }
 
-    stage.cluster.simulation.set_wire(None);
+    stage.mend_wire();
     stage.until("it is answered", |stage| stage.calls.left.get() == 0);
-    stage.cluster.run_for(SECOND_NS / 10);
+    stage.run_for(SECOND_NS / 10);
     assert!(are_all_fine(&stage));
 }
 
 #[test]
 fn a_leader_with_a_stalled_disk_names_its_archive() {
     let (mut stage, leader) = start_patient();
-    let host = stage.cluster.host(leader);
+    let host = stage.host(leader);
     stage.cluster.simulation.stall_disk(host, 2 * REPORT_NS);
     stage.calls.left.set(1);
-    stage.cluster.run_for(REPORT_NS);
+    stage.run_for(REPORT_NS);
     assert_stalled(&stage, leader, "archive_not_recording", "check its disk");
     assert_stalled(&stage, (leader + 1) % 3, "leader_not_committing", "leader");
 }
 
-/// A service that ignores all messages, and takes no snapshots.
-struct Passive;
-
-impl ClusteredService for Passive {
-    fn on_session_message(
-        &mut self,
-        _: &mut Cluster<'_>,
-        _: Option<ClientSession>,
-        _: i64,
-        _: &[u8],
-    ) -> Result<(), ServiceError> {
-        Ok(())
-    }
-}
-
 #[test]
 fn a_leader_names_the_service_that_has_let_the_log_fill() {
-    let mut stage = Stage::new(1);
-    stage.set = |settings| {
-        be_patient(settings);
-        settings.cluster.context.service_count = 2;
-    };
-    ALL.into_iter().for_each(|member| stage.start(member));
-    stage.cluster.run_for(SECOND_NS / 50);
-    let services = ALL.map(|member| {
-        let settings = stage.settings(member);
-        let mut process = stage.cluster.machines[member].another_process("service");
-        let started = process.start(&mut stage.cluster.simulation, &settings, |builder| {
-            builder.add_service_as(&settings, 1, Box::new(Passive))
-        });
-        started.unwrap();
-        process
+    let mut stage = Stage::with_settings(|it| {
+        be_patient(it);
+        it.cluster.context.service_count = 2;
     });
+    let services = stage.start_with_second_services(ALL, |_| Idle);
     let leader = stage.settle();
-    let process = services[leader].process.unwrap();
-    stage
-        .cluster
-        .simulation
-        .act(Act::Stall(process, 2 * REPORT_NS));
+    stage.act(Act::Stall(services[leader], 2 * REPORT_NS));
     stage.start_streamer().add(100);
-    stage.cluster.run_for(REPORT_NS);
+    stage.run_for(REPORT_NS);
     assert_stalled(&stage, leader, "service_not_reading", "service 1");
 }
 
 #[test]
 fn a_member_says_that_it_cannot_purge_because_its_snapshot_has_failed() {
-    let mut stage = Stage::new(1);
-    stage.service = |_| Box::new(Passive);
-    let leader = stage.start_all();
-    stage.cluster.observer.order_snapshot().unwrap();
+    let (mut stage, leader) = Stage::with_service(|_| Box::new(Idle)).started();
+    stage.order_snapshot().unwrap();
     stage.until("it is reported", |it| {
         causes(it, leader) == ["snapshot_failed"]
     });
@@ -191,18 +132,8 @@ fn a_member_says_that_it_cannot_purge_because_its_snapshot_has_failed() {
 #[test]
 fn members_of_an_idle_cluster_report_a_partition_before_their_heartbeat_timeout() {
     let (mut stage, leader) = start_patient();
-    let hosts = ALL.map(|at| stage.cluster.host(at));
-    for other in ALL.into_iter().filter(|it| *it != leader) {
-        stage
-            .cluster
-            .simulation
-            .act(Act::Cut(hosts[leader], hosts[other]));
-        stage
-            .cluster
-            .simulation
-            .act(Act::Cut(hosts[other], hosts[leader]));
-    }
-    stage.cluster.run_for(REPORT_NS);
+    stage.set_links(leader, Act::Cut);
+    stage.run_for(REPORT_NS);
     assert_stalled(&stage, leader, "majority_silent", "majority");
     let text = format!("member {leader}, is silent");
     assert_stalled(&stage, (leader + 1) % 3, "leader_silent", &text);
@@ -211,12 +142,11 @@ fn members_of_an_idle_cluster_report_a_partition_before_their_heartbeat_timeout(
 #[test]
 fn a_member_keeps_reporting_a_lost_majority_after_its_election_has_begun() {
     let (mut stage, leader) = start_patient();
-    let others = ALL.into_iter().filter(|it| *it != leader);
-    others.for_each(|member| stage.kill(member));
-    stage.cluster.run_for(REPORT_NS);
+    stage.kill_each(ALL.into_iter().filter(|it| *it != leader));
+    stage.run_for(REPORT_NS);
     for _ in 0..100 {
         assert_eq!(causes(&stage, leader).len(), 1);
-        stage.cluster.run_for(SECOND_NS / 10);
+        stage.run_for(SECOND_NS / 10);
     }
     assert_stalled(&stage, leader, "no_leader", "finds no leader");
 }
@@ -225,43 +155,41 @@ fn a_member_keeps_reporting_a_lost_majority_after_its_election_has_begun() {
 fn a_majority_that_has_just_started_names_the_timeout_that_it_waits_for() {
     let (mut stage, _) = start_patient();
     let messages = Messages::capture();
-    ALL.into_iter().for_each(|member| stage.kill(member));
+    stage.kill_each(ALL);
     stage.start(0);
-    stage.cluster.run_for(REPORT_NS);
+    stage.run_for(REPORT_NS);
     assert_stalled(&stage, 0, "no_leader", "finds no leader");
 
     stage.start(1);
-    stage.cluster.run_for(REPORT_NS);
+    stage.run_for(REPORT_NS);
     for member in [0, 1] {
         assert_stalled(&stage, member, "startup_canvass", "waits 20 s");
         let text = format!("member {member} cannot commit: a majority runs");
         assert_eq!(messages.count(None, &text), 1);
     }
-    stage.start(2);
-    stage.settle();
-    stage.cluster.run_for(SECOND_NS / 10);
+    stage.rejoin(2);
+    stage.run_for(SECOND_NS / 10);
     assert!(are_all_fine(&stage));
 }
 
 #[test]
 fn an_idle_suspended_or_busy_cluster_raises_no_alarm() {
-    let mut stage = Stage::new(1);
-    let leader = stage.start_all();
+    let (mut stage, leader) = Stage::new(1).started();
     let messages = Messages::capture();
     let unsent = stage.start_streamer();
-    stage.cluster.run_for(REPORT_NS);
+    stage.run_for(REPORT_NS);
     assert!(are_all_fine(&stage));
 
     order(&stage, leader, SUSPEND);
     unsent.add(1_000_000);
-    stage.cluster.run_for(REPORT_NS);
+    stage.run_for(REPORT_NS);
     assert!(condition(&stage, leader).state.contains("SUSPENDED"));
     assert!(are_all_fine(&stage));
 
     // The leader's disk is so slow that the log is full nearly all the time.
     order(&stage, leader, RESUME);
     for _ in 0..4 {
-        let (host, before) = (stage.cluster.host(leader), stage.count());
+        let (host, before) = (stage.host(leader), stage.count());
         stage.cluster.simulation.stall_disk(host, SECOND_NS);
         stage.until("some messages are applied", |it| it.count() > before + 8);
     }
@@ -270,31 +198,22 @@ fn an_idle_suspended_or_busy_cluster_raises_no_alarm() {
 
 #[test]
 fn a_leader_says_for_which_member_it_does_not_purge_and_stays_healthy() {
-    let mut stage = Stage::new(1);
-    stage.set = |it| it.cluster.context.purge_patience = Nanos(600_000_000_000);
+    let mut stage =
+        Stage::with_settings(|it| it.cluster.context.purge_patience = Nanos(600_000_000_000));
     let leader = stage.start_all();
     let (member, others) = ((leader + 1) % 3, [leader, (leader + 2) % 3]);
     stage.terminate(member);
-    // Without its service, the member runs but never joins.
-    let settings = stage.settings(member);
-    let started =
-        stage.cluster.machines[member].start(&mut stage.cluster.simulation, &settings, |builder| {
-            builder.add_driver(&settings)?;
-            builder.add_archive(&settings)?;
-            builder.add_member(&settings, None)
-        });
-    started.unwrap();
+    stage.start_without_service(member);
     let messages = Messages::capture();
     stage.purge(&others);
-    stage.cluster.run_for(REPORT_NS);
+    stage.run_for(REPORT_NS);
     let held = condition(&stage, leader);
     let text = format!("cannot purge: member {member} is behind");
     assert!(held.is_healthy && held.state.contains(&text), "{held:?}");
     assert_eq!(causes(&stage, leader), ["member_behind"]);
     messages.assert_logged(Some(leader), &text);
 
-    stage.kill(member);
-    stage.start(member);
+    stage.restart(member);
     stage.settle();
     stage.until("the leader purges", |it| causes(it, leader).is_empty());
 }

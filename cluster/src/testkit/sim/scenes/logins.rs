@@ -1,26 +1,12 @@
 //! Tests of members and backups that use credentials supplied by the application (08 §7.4).
 
-use std::collections::BTreeMap;
-
-use taranis_runtime::{
-    agent::{Agent, Fault, WorkStatus},
-    cycle::Cycle,
-    sbe::Message as _,
-};
 use taranis_transport::{
     client::{ExclusivePublication, Pending},
-    security::{AccessControl, Authenticator, CredentialsSupplier, Verdict},
+    security::CredentialsSupplier,
 };
 
-use super::fixtures::{
-    actors::{Caller, Shared},
-    stage::{ALL, Stage},
-};
-use crate::{
-    consensus::codecs::{SessionMessage, SessionMessageHeader},
-    node::Credentials,
-    testkit::sim::configs,
-};
+use super::*;
+use crate::consensus::codecs::SessionMessage;
 
 /// A token that is not valid text, so it could not be given as a setting.
 const TOKEN: &[u8] = &[0xFF, 0];
@@ -64,11 +50,16 @@ impl Authenticator for TestAuthenticator {
     }
 }
 
-pub(super) fn door(judge: fn(i64, &[u8]) -> Verdict) -> AccessControl {
+fn door(judge: fn(i64, &[u8]) -> Verdict) -> AccessControl {
     AccessControl {
         authenticator: Some(Box::new(TestAuthenticator(BTreeMap::new(), judge))),
         ..AccessControl::default()
     }
+}
+
+/// Makes a node authenticate the cluster's sessions with `judge`.
+pub(super) fn guard(builder: &mut NodeBuilder, judge: fn(i64, &[u8]) -> Verdict) {
+    builder.set_cluster_access_control(door(judge));
 }
 
 #[test]
@@ -80,11 +71,11 @@ fn a_member_heals_and_a_challenged_backup_copies_where_archives_demand_a_token()
             _ => Verdict::Rejected,
         }));
         // The session ids of backups are negative, unlike those of clients.
-        builder.set_cluster_access_control(door(|id, shown| match (id, shown) {
+        guard(builder, |id, shown| match (id, shown) {
             (0.., _) => Verdict::Authenticated(Vec::new()),
             (_, TOKEN) => Verdict::Challenge(b"ab".to_vec()),
             _ => Verdict::Rejected,
-        }));
+        });
         builder.set_archive_credentials(Credentials::new(Tokens));
         builder.set_backup_credentials(Credentials::new(Tokens));
     };
@@ -99,26 +90,19 @@ fn a_member_heals_and_a_challenged_backup_copies_where_archives_demand_a_token()
 /// An intruder, which sends messages to all members over its own publications, guessing the first
 /// few term and session ids. None of them may be applied. The same agent also runs the legitimate
 /// client (`caller`).
-struct Guesser {
-    caller: Caller,
-    adding: Vec<Pending<ExclusivePublication>>,
-    publications: Vec<ExclusivePublication>,
+fn guesser(
+    mut adding: Vec<Pending<ExclusivePublication>>,
     sent: Shared,
-    due_ns: i64,
-}
-
-impl Agent for Guesser {
-    fn name(&self) -> &str {
-        "guesser"
-    }
-
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-        self.adding.retain_mut(|pending| {
+    mut caller: impl Script,
+) -> impl Script {
+    let (mut publications, mut due_ns) = (Vec::new(), 0);
+    move |link, cycle| {
+        adding.retain_mut(|pending| {
             let added = pending.poll().unwrap();
-            added.map(|it| self.publications.push(it)).is_none()
+            added.map(|it| publications.push(it)).is_none()
         });
-        if cycle.now.mono_ns >= self.due_ns {
-            self.due_ns = cycle.now.mono_ns + 2_000_000;
+        if cycle.now.mono_ns >= due_ns {
+            due_ns = cycle.now.mono_ns + 2_000_000;
             for guess in 0..8 {
                 let header = SessionMessageHeader {
                     leadership_term_id: guess / 2,
@@ -127,26 +111,24 @@ impl Agent for Guesser {
                 };
                 let payload = b"a guess.";
                 let message = SessionMessage { header, payload }.to_vec();
-                for publication in &mut self.publications {
-                    self.sent.add(publication.offer(&message).is_ok().into());
+                for publication in &mut publications {
+                    sent.add(publication.offer(&message).is_ok().into());
                 }
             }
         }
-        cycle.wake.at(self.due_ns);
-        self.caller.do_work(cycle)
+        cycle.wake.at(due_ns);
+        caller(link, cycle)
     }
 }
 
 #[test]
 fn another_client_cannot_use_a_session_before_or_after_a_change_of_leader() {
     let mut stage = Stage::new(2);
-    stage.prepare = |builder| {
-        builder.set_cluster_access_control(door(|_, _| Verdict::Authenticated(Vec::new())))
-    };
+    stage.prepare = |builder| guard(builder, |_, _| Verdict::Authenticated(Vec::new()));
     assert_stranger_is_kept_out(stage);
 }
 
-/// Without an authenticator, the client's session has id 1, which is among the ids that `Guesser`
+/// Without an authenticator, the client's session has id 1, which is among the ids that `guesser`
 /// tries. Its messages must be ignored all the same.
 #[test]
 fn another_client_that_knows_the_id_cannot_use_the_session_of_a_taranis_client() {
@@ -155,24 +137,16 @@ fn another_client_that_knows_the_id_cannot_use_the_session_of_a_taranis_client()
 
 fn assert_stranger_is_kept_out(mut stage: Stage) {
     let leader = stage.start_all();
-    let (context, members) = (configs::client(&stage.members), stage.members.clone());
-    let (calls, sent, stream_id) = (
-        stage.calls.clone(),
-        Shared::default(),
-        context.ingress_stream_id,
-    );
+    let (context, members) = (stage.context(), stage.members.clone());
+    let (calls, sent) = (stage.calls.clone(), Shared::default());
+    let stream_id = context.ingress_stream_id;
     stage.start_client(context, |aeron, connect| {
         let adding = members.iter().map(|member| {
             let channel = format!("aeron:udp?term-length=64k|endpoint={}", member.ingress);
             aeron.async_add_exclusive_publication(&channel, stream_id)
         });
-        Guesser {
-            adding: adding.collect::<Result<_, _>>().unwrap(),
-            caller: Caller::new(aeron, connect, calls),
-            publications: Vec::new(),
-            sent: sent.clone(),
-            due_ns: 0,
-        }
+        let adding = adding.collect::<Result<_, _>>().unwrap();
+        Link::new(aeron, connect).run("guesser", guesser(adding, sent.clone(), caller(calls)))
     });
     stage.calls.left.set(1);
     stage.until("it is answered", |stage| stage.calls.left.get() <= 0);
@@ -181,9 +155,7 @@ fn assert_stranger_is_kept_out(mut stage: Stage) {
     // The real client is idle, so the messages with guessed ids are the first to reach the new
     // leader.
     stage.kill(leader);
-    stage.until("another leads", |stage| {
-        stage.cluster.observer.leader().is_some()
-    });
+    stage.await_leader();
     stage.start(leader);
     let enough = sent.get() + 2_000;
     stage.until("the stranger is heard", |_| sent.get() > enough);

@@ -18,10 +18,105 @@ mod reads;
 mod services;
 mod session_timeouts;
 mod settings;
-#[cfg(test)]
 mod slow_names;
 mod small_mtu;
 mod stale_reads;
 mod storage;
 
-pub(super) use slow_names::TYPES;
+// The scenes share these imports through `use super::*`.
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    net::IpAddr,
+    ops::RangeInclusive,
+    path::{Path, PathBuf},
+    sync::mpsc::{Receiver, Sender, channel},
+};
+
+use taranis_archive::__private::IntegrityCounter;
+use taranis_runtime::{
+    __private::FileDamage,
+    agent::{Agent, Fault, WorkStatus},
+    clock::Now,
+    config::{Bytes, Nanos},
+    cycle::{Cycle, Rng},
+    mem::counters::{AtomicCounter, CountersReader},
+    sbe::{Decode as _, Message as _},
+    scheduler::Probe,
+    sim::{Act, Delay, DiskFaults, Fate, HostId, OnWire, ProcessId, Settings, Simulation},
+    testing::allocations,
+};
+use taranis_transport::{
+    client::{Aeron, Counter, Refused},
+    counters::{StreamKey, type_id},
+    driver::encryption::EncryptionMode,
+    security::{AccessControl, Authenticator, Verdict},
+};
+
+use self::{
+    fixtures::{
+        actors::{
+            Calls, Closure, Counting, LENGTH, Link, Script, Shared, agent, asker, caller, streamer,
+        },
+        fixture::{Fixture, extends},
+        ledger::{Ledger, Load, add_counters, mix, words},
+        machines::{address, data, snapshot_messages},
+        messages::Messages,
+        querying::Register,
+        roster_stage::{MACHINES, RosterStage, member, members},
+        services::{Handled, Idle, Service, forward_messages, handling, ignore_messages, respond},
+        stage::{ALL, BACKUP, Stage},
+    },
+    health::{REPORT_NS, RESUME, SUSPEND, be_patient, causes, condition, order},
+    leadership::stalled_log::errors_of,
+    logins::guard,
+    reads::on,
+};
+use super::{
+    checks::leaks::leaked_recordings,
+    cluster::SimCluster,
+    configs::{
+        self, AERON_DIR, CLIENT, CONSENSUS_PORT, DATA_DIR, INGRESS_PORT, LOG_PORT, SMALL_DATAGRAM,
+        SMALL_MTU, ip, machine_of,
+    },
+    machine::{Machine, add_backup, add_member, add_node},
+    observer::Observer,
+    roster::{found, stored_on},
+    workloads::{
+        gateway::{Gateway, GatewayControl},
+        tally::Tally,
+        tally_client::{TallyClient, TallyControl, TallyOptions},
+    },
+};
+use crate::{
+    client::{
+        ClientEvent, ClusterClient, ClusterContext, ClusterError, ClusterSession, Connect, Egress,
+        Level, QueryOptions, Requester,
+    },
+    consensus::{
+        codecs::{SessionMessageHeader, callers::AnswersRecord, log::NewLeadershipTermEvent},
+        diverged::StopDiverged,
+        election::Code,
+        roster::{Change, Roster},
+        rules::Rules,
+    },
+    module::ModuleContext,
+    node::{Credentials, Member, Members, NodeBuilder, NodeSettings, ThreadingMode},
+    service::{
+        ClientSession, Cluster, ClusteredService, Rejection, Role, ServiceError, Snapshot,
+        SnapshotReader,
+    },
+    storage::node_state,
+    testkit::local_node::driver_counters,
+};
+
+const MS: u64 = 1_000_000;
+const SECOND_NS: u64 = 1_000 * MS;
+/// The offset of the template id in a datagram: after the frame's header and the block length.
+const TEMPLATE_AT: usize = 34;
+/// The value of the control toggle when no admin command is in progress.
+const NEUTRAL: i64 = 1;
+
+#[track_caller]
+fn assert_contains(text: &str, parts: &[&str]) {
+    assert!(parts.iter().all(|it| text.contains(it)), "{text}");
+}

@@ -1,34 +1,8 @@
 //! Tests of queries in a cluster without faults: what they cost, and how they fail (09 §19.4 Q).
 
-use taranis_runtime::{
-    agent::{Agent, AgentProfile, Fault, WorkStatus},
-    cycle::Cycle,
-    scheduler::Probe,
-    sim::{Fate, OnWire},
-    testing::allocations,
-};
-use taranis_transport::{counters::type_id, security::Verdict};
+use taranis_runtime::agent::AgentProfile;
 
-use super::{
-    fixtures::{
-        actors::{Counting, Shared},
-        querying::{Client, MS, Register},
-        stage::{ALL, Stage},
-    },
-    logins::door,
-};
-use crate::{
-    client::{Level, QueryOptions},
-    consensus::rules::Rules,
-    node::NodeBuilder,
-    testkit::sim::{
-        configs::{LOG_PORT, machine_of},
-        machine::add_member,
-    },
-};
-
-/// The offset of the template id in a datagram: after the frame's header and the block length.
-pub(super) const TEMPLATE_AT: usize = 34;
+use super::{fixtures::querying::Client, *};
 
 pub(super) fn on(member: usize) -> QueryOptions {
     QueryOptions::default().with_member(member as i32)
@@ -52,19 +26,17 @@ fn every_member_reads_the_last_write_and_no_read_enters_the_log() {
     for count in 1..=3 {
         for member in ALL {
             client.write(&mut stage);
-            let read = client.ask(&mut stage, on(member), b"x").unwrap();
+            let read = client.read(&mut stage, on(member), b"x");
             assert_eq!(read.count, 3 * count - 2 + member as i64);
         }
     }
     stage.settle();
     let before = committed(&stage);
     // These queries and their answers are empty, short, and of several frames.
-    for (member, length) in ALL
-        .into_iter()
-        .flat_map(|at| [0, 9, 8_000].map(|it| (at, it)))
-    {
+    let lengths = |at| [0, 9, 8_000].map(|it| (at, it));
+    for (member, length) in ALL.into_iter().flat_map(lengths) {
         let query = vec![7; length];
-        let read = client.ask(&mut stage, on(member), &query).unwrap();
+        let read = client.read(&mut stage, on(member), &query);
         assert_eq!((Some(read.log_position), read.rest), (before[0], query));
     }
     stage.settle();
@@ -73,38 +45,30 @@ fn every_member_reads_the_last_write_and_no_read_enters_the_log() {
 
 #[test]
 fn a_read_on_a_follower_waits_neither_for_a_held_commit_position_nor_for_a_skipped_event() {
-    let mut stage = Stage::new(1);
-    stage.set = |settings| {
-        let context = &mut settings.cluster.context;
+    let stage = Stage::with_settings(|it| {
+        let context = &mut it.cluster.context;
         context.commit_position_interval = context.leader_heartbeat_interval;
-    };
+    });
     let (mut stage, client, leader) = started(stage);
     let follower = (leader + 1) % 3;
-    client.ask(&mut stage, on(follower), b"").unwrap();
+    client.read(&mut stage, on(follower), b"");
     for count in 1..=10 {
         client.write(&mut stage);
-        let began_ns = stage.cluster.now_ns();
-        assert_eq!(
-            client.ask(&mut stage, on(follower), b"").unwrap().count,
-            count
-        );
-        assert!(stage.cluster.now_ns() - began_ns < 10 * MS);
+        let began_ns = stage.now_ns();
+        assert_eq!(client.read(&mut stage, on(follower), b"").count, count);
+        assert!(stage.now_ns() - began_ns < 10 * MS);
     }
     // For the followers, the log now ends with an event of a later release.
-    stage
-        .cluster
-        .simulation
-        .set_wire(Some(Box::new(|datagram: &mut OnWire<'_>| {
-            if datagram.to.port() == LOG_PORT
-                && let Some(template @ [1, 0]) =
-                    datagram.bytes.get_mut(TEMPLATE_AT..TEMPLATE_AT + 2)
-            {
-                template.copy_from_slice(&1_999_u16.to_le_bytes());
-            }
-            Fate::Pass
-        })));
+    stage.set_wire(|datagram: &mut OnWire<'_>| {
+        if datagram.to.port() == LOG_PORT
+            && let Some(template @ [1, 0]) = datagram.bytes.get_mut(TEMPLATE_AT..TEMPLATE_AT + 2)
+        {
+            template.copy_from_slice(&1_999_u16.to_le_bytes());
+        }
+        Fate::Pass
+    });
     client.write(&mut stage);
-    let read = client.ask(&mut stage, on(follower), b"").unwrap();
+    let read = client.read(&mut stage, on(follower), b"");
     let end = committed(&stage)[leader];
     assert_eq!((read.count, Some(read.log_position)), (10, end));
 }
@@ -117,11 +81,9 @@ fn a_read_returns_on_an_idle_log_that_ends_with_a_binding() {
     client.bind();
     stage.until("it is bound", |stage| committed(stage)[leader] > before);
     for member in ALL {
-        let read = client.ask(&mut stage, on(member), b"").unwrap();
-        assert!(
-            read.count == 1 && Some(read.log_position) > before,
-            "{read:?}"
-        );
+        let read = client.read(&mut stage, on(member), b"");
+        assert!(read.count == 1, "{read:?}");
+        assert!(Some(read.log_position) > before, "{read:?}");
     }
 }
 
@@ -132,22 +94,22 @@ fn reads_on_a_single_member_are_not_reported_as_divergence_of_the_services() {
     for member in [leader, (leader + 1) % 3] {
         for _ in 0..8 {
             client.write(&mut stage);
-            client.ask(&mut stage, on(member), b"x").unwrap();
-            stage.cluster.run_for(300 * MS);
+            client.read(&mut stage, on(member), b"x");
+            stage.run_for(300 * MS);
         }
     }
-    assert_eq!(stage.cluster.simulation.take_faults(), []);
+    assert_eq!(stage.take_faults(), []);
 }
 
 #[test]
 fn an_at_least_query_waits_for_its_position_without_blocking_other_queries() {
     let (mut stage, client, leader) = started(Stage::new(1));
     let follower = on((leader + 1) % 3);
-    let end = client.ask(&mut stage, follower, b"").unwrap().log_position;
+    let end = client.read(&mut stage, follower, b"").log_position;
     client.offer(follower.with_level(Level::AtLeast(end + 1)), b"later");
     client.offer(follower.with_level(Level::AtLeast(end)), b"now");
     for (count, query) in [(0, &b"now"[..]), (1, b"later")] {
-        stage.cluster.run_for(200 * MS);
+        stage.run_for(200 * MS);
         let [Ok(read)] = &client.received()[..] else {
             panic!("not exactly one answer");
         };
@@ -163,7 +125,7 @@ fn a_client_that_does_not_read_blocks_nobody_and_later_gets_its_answers_in_order
     client.listen(false);
     (0..2_000).for_each(|number| client.offer(on(leader), &query(number)));
     client.write(&mut stage);
-    assert_eq!(client.ask(&mut stage, on(leader), b"").unwrap().count, 1);
+    assert_eq!(client.read(&mut stage, on(leader), b"").count, 1);
     client.listen(true);
     let mut received = Vec::new();
     stage.until("all are answered", |_| {
@@ -177,28 +139,22 @@ fn a_client_that_does_not_read_blocks_nobody_and_later_gets_its_answers_in_order
 fn each_failure_of_a_query_names_its_cause() {
     let (mut stage, client, leader) = started(Stage::new(1));
     for member in [leader, (leader + 1) % 3] {
+        let of_service = |id| on(member).with_service(id);
+        let too_long = "100000 bytes; the client's egress takes at most 8151";
         for (options, query, expected) in [
             (on(member), &b"no"[..], "rejected the query: not today"),
-            (
-                on(member),
-                b"long",
-                "100000 bytes; the client's egress takes at most 8151",
-            ),
+            (on(member), b"long", too_long),
             (on(member), &[0; 9_000], "9000 bytes: at most 8140"),
-            (
-                on(member).with_service(1),
-                b"",
-                "no service 1; expected 0 to 0",
-            ),
-            (on(member).with_service(-1), b"", "no service -1"),
+            (of_service(1), b"", "no service 1; expected 0 to 0"),
+            (of_service(-1), b"", "no service -1"),
             (on(7), b"", "member 7 is not in ingress_endpoints=0="),
         ] {
             let error = client.ask(&mut stage, options, query).unwrap_err();
             assert!(error.contains(expected), "{error}");
         }
-        client.ask(&mut stage, on(member), &[0; 8_140]).unwrap();
+        client.read(&mut stage, on(member), &[0; 8_140]);
     }
-    assert_eq!(stage.cluster.simulation.take_faults(), []);
+    assert_eq!(stage.take_faults(), []);
 }
 
 #[test]
@@ -208,7 +164,7 @@ fn a_query_that_panics_fails_alone_and_is_counted() {
         for query in [&b"a"[..], b"bug", b"bug", b"b"] {
             client.offer(on(member), query);
         }
-        stage.cluster.run_for(100 * MS);
+        stage.run_for(100 * MS);
         let received = client.received();
         let [Ok(first), Err(error), Err(_), Ok(last)] = &received[..] else {
             panic!("{received:?}");
@@ -224,19 +180,15 @@ fn a_query_that_panics_fails_alone_and_is_counted() {
 
 #[test]
 fn a_query_that_is_too_long_for_the_control_stream_is_refused_with_the_limit() {
-    let mut stage = Stage::new(1);
-    stage.service = |counting| Box::new(Register(counting));
+    let mut stage = Stage::with_service(|counting| Box::new(Register(counting)));
     let leader = stage.start_all();
     let client = Client::start_with(&mut stage, |context| {
         "aeron:udp?term-length=256k".clone_into(&mut context.ingress_channel);
     });
     client.offer(on(leader), &[0; 20_000]);
-    stage.cluster.run_for(50 * MS);
+    stage.run_for(50 * MS);
     let error = client.received().remove(0).unwrap_err();
-    assert!(
-        error.contains("20000 bytes") && error.contains("at most 16332"),
-        "{error}"
-    );
+    assert_contains(&error, &["20000 bytes", "at most 16332"]);
 }
 
 #[test]
@@ -250,10 +202,7 @@ fn queries_are_unsupported_without_on_query_and_under_rules_that_allow_java() {
         let client = Client::start(&mut stage);
         for member in ALL {
             let error = client.ask(&mut stage, on(member), b"").unwrap_err();
-            assert!(
-                error.contains("unsupported") && error.contains(expected),
-                "{error}"
-            );
+            assert_contains(&error, &["unsupported", expected]);
         }
     }
 }
@@ -261,22 +210,16 @@ fn queries_are_unsupported_without_on_query_and_under_rules_that_allow_java() {
 #[test]
 fn every_member_gives_its_service_the_principal_of_the_querying_session() {
     let mut stage = Stage::new(1);
-    stage.prepare = |builder| {
-        builder.set_cluster_access_control(door(|_, _| Verdict::Authenticated(b"ann".to_vec())));
-    };
+    stage.prepare = |builder| guard(builder, |_, _| Verdict::Authenticated(b"ann".to_vec()));
     let (mut stage, client, _) = started(stage);
     for member in ALL {
-        assert_eq!(
-            client.ask(&mut stage, on(member), b"who").unwrap().rest,
-            b"ann"
-        );
+        assert_eq!(client.read(&mut stage, on(member), b"who").rest, b"ann");
     }
 }
 
 #[test]
 fn each_message_of_a_session_for_queries_is_a_query_whatever_the_clusters_egress_channel() {
-    let mut stage = Stage::new(1);
-    stage.service = |counting| Box::new(Register(counting));
+    let mut stage = Stage::with_service(|counting| Box::new(Register(counting)));
     stage.set = |it| "aeron:udp?alias=ours".clone_into(&mut it.cluster.context.egress_channel);
     let leader = stage.start_all();
     let client = Client::start_with(&mut stage, |it| it.egress_channel += "|alias=queries");
@@ -284,24 +227,18 @@ fn each_message_of_a_session_for_queries_is_a_query_whatever_the_clusters_egress
     for is_inherited in [false, true] {
         if is_inherited {
             stage.kill(leader);
-            client
-                .ask(&mut stage, QueryOptions::default(), b"")
-                .unwrap();
-            stage.cluster.run_for(100 * MS);
+            client.read(&mut stage, QueryOptions::default(), b"");
+            stage.run_for(100 * MS);
         }
         for query in [&b"first"[..], b"no", b"third"] {
             client.send(query);
         }
-        stage.cluster.run_for(100 * MS);
+        stage.run_for(100 * MS);
         let received = client.received().into_iter();
-        let received: Vec<_> = received
-            .map(|it| it.map(|it| (it.count, it.rest)))
-            .collect();
+        let received = received.map(|it| it.map(|it| (it.count, it.rest)));
         let read = |query: &[u8]| Ok((1, query.to_vec()));
-        assert_eq!(
-            received,
-            [read(b"first"), Err("not today".to_owned()), read(b"third")]
-        );
+        let expected = [read(b"first"), Err("not today".to_owned()), read(b"third")];
+        assert_eq!(received.collect::<Vec<_>>(), expected);
     }
 }
 
@@ -339,11 +276,7 @@ fn a_query_allocates_nothing_in_the_client_the_consensus_module_or_the_container
     let (mut stage, allocated) = (Stage::new(1), Shared::default());
     for member in ALL {
         let settings = stage.settings(member);
-        let service = Register(Counting {
-            count: Shared::default(),
-            member: machine_of(member),
-            pieces: 1,
-        });
+        let service = Register(Counting::new(Shared::default(), machine_of(member), 1));
         let meter = |agent| -> Box<dyn Agent> { Box::new(Metered(agent, allocated.clone())) };
         let add = |builder: &mut NodeBuilder| {
             add_member(builder, &settings, Box::new(service))?;
@@ -361,9 +294,9 @@ fn a_query_allocates_nothing_in_the_client_the_consensus_module_or_the_container
             for member in ALL {
                 client.offer(on(member), b"x");
             }
-            stage.cluster.run_for(2 * MS);
+            stage.run_for(2 * MS);
         }
-        stage.cluster.run_for(50 * MS);
+        stage.run_for(50 * MS);
         assert_eq!(client.received().len(), 3 * ROUNDS);
         allocated.get() + client.allocated.get() - before
     };

@@ -1,19 +1,12 @@
 //! A session's timeout counts the time in which the leader reads the ingress, and only that.
 
-use taranis_runtime::config::Nanos;
-use taranis_transport::counters::type_id;
-
-use super::{
-    fixtures::stage::{ALL, Stage},
-    health::{RESUME, SUSPEND, order},
-    slow_names::SECOND_NS,
-};
+use super::*;
 use crate::module::transfer_toggle;
 
 /// Starts a cluster with a session timeout of a second, and a client that has fallen silent.
 fn start() -> (Stage, usize) {
-    let mut stage = Stage::new(1);
-    stage.set = |settings| settings.cluster.context.session_timeout = Nanos(1_000_000_000);
+    let mut stage =
+        Stage::with_settings(|it| it.cluster.context.session_timeout = Nanos(1_000_000_000));
     let leader = stage.start_all();
     stage.call(1);
     (stage, leader)
@@ -28,7 +21,7 @@ fn timeouts(stage: &Stage, leader: usize) -> i64 {
 fn assert_times_out_despite(interruption: fn(&mut Stage, usize)) {
     let (mut stage, leader) = start();
     for _ in 0..5 {
-        stage.cluster.run_for(SECOND_NS * 3 / 10);
+        stage.run_for(SECOND_NS * 3 / 10);
         interruption(&mut stage, leader);
     }
     assert_eq!(timeouts(&stage, leader), 1);
@@ -44,7 +37,7 @@ fn a_dead_session_times_out_between_frequent_suspensions() {
     assert_times_out_despite(|stage, leader| {
         for toggle in [SUSPEND, RESUME] {
             order(stage, leader, toggle);
-            stage.cluster.run_for(SECOND_NS / 20);
+            stage.run_for(SECOND_NS / 20);
         }
     });
 }
@@ -58,10 +51,10 @@ fn a_dead_session_times_out_between_refused_transfers() {
 fn a_suspension_does_not_count_towards_the_timeout() {
     let (mut stage, leader) = start();
     order(&stage, leader, SUSPEND);
-    stage.cluster.run_for(2 * SECOND_NS);
+    stage.run_for(2 * SECOND_NS);
     order(&stage, leader, RESUME);
-    stage.cluster.run_for(SECOND_NS * 8 / 10);
+    stage.run_for(SECOND_NS * 8 / 10);
     assert_eq!(timeouts(&stage, leader), 0);
-    stage.cluster.run_for(SECOND_NS * 4 / 10);
+    stage.run_for(SECOND_NS * 4 / 10);
     assert_eq!(timeouts(&stage, leader), 1);
 }

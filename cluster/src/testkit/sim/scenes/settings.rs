@@ -1,16 +1,7 @@
 //! Tests of clusters with a non-default time unit or snapshot channel (08 §8.1).
 
-use std::path::Path;
-
-use taranis_runtime::config::Nanos;
-
-use super::{
-    fixtures::stage::{ALL, Stage},
-    slow_names::SECOND_NS,
-};
-use crate::{
-    consensus::codecs::ClusterTimeUnit, node::NodeSettings, testkit::sim::configs::DATA_DIR,
-};
+use super::*;
+use crate::consensus::codecs::ClusterTimeUnit;
 
 const CHANNEL: &str = "aeron:ipc?term-length=128k|mtu=2048";
 
@@ -21,16 +12,8 @@ fn in_nanoseconds(settings: &mut NodeSettings) {
 
 #[test]
 fn a_cluster_with_nanosecond_time_takes_snapshots_purges_and_restarts() {
-    let mut stage = Stage::new(1);
-    stage.set = in_nanoseconds;
-    stage.start_all();
-    let now_ns = |stage: &Stage| {
-        stage
-            .cluster
-            .simulation
-            .now_of(stage.cluster.host(0))
-            .epoch_ns
-    };
+    let (mut stage, _) = Stage::with_settings(in_nanoseconds).started();
+    let now_ns = |stage: &Stage| stage.simulation.now_of(stage.host(0)).epoch_ns;
     let began_ns = now_ns(&stage);
     (0..2).for_each(|_| stage.purge(&ALL));
     let entries = stage.entries(0).into_iter();
@@ -38,11 +21,10 @@ fn a_cluster_with_nanosecond_time_takes_snapshots_purges_and_restarts() {
         .filter(|it| it.is_valid_snapshot())
         .map(|it| it.timestamp);
     assert!(stamps.min() > Some(began_ns) && stage.snapshots(0).len() == 4);
-    stage.cluster.run_for(SECOND_NS);
+    stage.run_for(SECOND_NS);
     stage.snapshot(&ALL);
     stage.until("old ones go", |stage| stage.snapshots(0).len() == 2);
-    stage.kill(1);
-    stage.start(1);
+    stage.restart(1);
     stage.call(5);
     stage.settle();
 }
@@ -60,12 +42,10 @@ fn a_member_with_another_unit_ends_and_names_the_setting() {
         stage.kill(other);
         stage.set = |_| {};
         stage.start(other);
-        stage.until("it ends", |stage| !stage.cluster.is_alive(other));
-        let faults = format!("{:?}", stage.cluster.simulation.take_faults());
-        assert!(
-            faults.contains("Nanos, which differs from this node's cluster.time_unit"),
-            "{faults}"
-        );
+        stage.until("it ends", |stage| !stage.is_alive(other));
+        let faults = format!("{:?}", stage.take_faults());
+        let expected = "Nanos, which differs from this node's cluster.time_unit";
+        assert_contains(&faults, &[expected]);
     }
 }
 
@@ -76,20 +56,13 @@ fn snapshots_of_module_and_service_use_the_configured_channel() {
     stage.start_all();
     stage.call(3);
     stage.snapshot(&ALL);
-    let catalog = Path::new(DATA_DIR).join("archive/archive.catalog");
     let catalog = stage
-        .cluster
-        .simulation
-        .read_file(stage.cluster.host(0), &catalog);
+        .read_file(0, &data("archive/archive.catalog"))
+        .unwrap();
     let recorded = format!("{CHANNEL}|alias=snapshot");
-    assert_eq!(
-        String::from_utf8_lossy(&catalog.unwrap())
-            .matches(&recorded)
-            .count(),
-        2
-    );
-    stage.kill(0);
-    stage.start(0);
+    let catalog = String::from_utf8_lossy(&catalog);
+    assert_eq!(catalog.matches(&recorded).count(), 2);
+    stage.restart(0);
     stage.call(1);
     stage.settle();
 }

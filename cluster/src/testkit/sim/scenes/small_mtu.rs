@@ -1,12 +1,6 @@
 //! A cluster on a network that drops long datagrams.
 
-use taranis_runtime::config::Bytes;
-
-use super::{
-    fixtures::stage::{ALL, Stage},
-    health::{REPORT_NS, be_patient, condition, limit_datagrams},
-};
-use crate::node::NodeSettings;
+use super::{health::limit_datagrams, *};
 
 const SMALL: usize = 1_184;
 
@@ -16,8 +10,7 @@ fn lower(settings: &mut NodeSettings) {
 
 #[test]
 fn a_snapshot_is_installed_in_datagrams_of_the_lowered_mtu() {
-    let mut stage = Stage::new(1);
-    stage.set = lower;
+    let mut stage = Stage::with_settings(lower);
     limit_datagrams(&mut stage, SMALL);
     let leader = stage.start_all();
     stage.purge(&ALL);
@@ -41,17 +34,13 @@ fn an_existing_log_keeps_its_mtu_on_restarted_and_new_members() {
     for member in ALL {
         stage.terminate(member);
         if member == new {
-            stage.cluster.wipe(member);
+            stage.wipe(member);
         }
-        stage.start(member);
-        stage.settle();
+        stage.rejoin(member);
     }
     stage.until("the new member leads", |stage| {
-        stage.cluster.observer.leader() == Some(new) || {
-            stage
-                .cluster
-                .observer
-                .order_transfer(i32::try_from(new).ok());
+        stage.leader() == Some(new) || {
+            stage.order_transfer(i32::try_from(new).ok());
             false
         }
     });
@@ -60,7 +49,7 @@ fn an_existing_log_keeps_its_mtu_on_restarted_and_new_members() {
 
     limit_datagrams(&mut stage, SMALL);
     stage.calls.left.set(1);
-    stage.cluster.run_for(REPORT_NS);
+    stage.run_for(REPORT_NS);
     let state = condition(&stage, new).state;
     assert!(state.contains("MTU of 1408 bytes"), "{state}");
 }

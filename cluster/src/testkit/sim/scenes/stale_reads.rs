@@ -1,45 +1,22 @@
 //! Tests in which a member could answer a query from a state that is out of date (09 §19.4 Q).
 
-use taranis_runtime::{
-    sbe::Message as _,
-    sim::{Act, Delay, Fate, OnWire},
-};
-
-use super::{
-    fixtures::{
-        querying::{Client, MS},
-        stage::{ALL, Stage},
-    },
-    leadership::pauses::{is_in, stall},
-    reads::{on, started},
-};
-use crate::{
-    client::{Level, QueryOptions},
-    consensus::{codecs::consensus::StopCatchup, election::Code},
-    testkit::sim::configs::{self, CONSENSUS_PORT},
-};
+use super::{fixtures::querying::Client, reads::started, *};
+use crate::consensus::codecs::consensus::StopCatchup;
 
 fn others(member: usize) -> [usize; 2] {
     [(member + 1) % 3, (member + 2) % 3]
 }
 
-fn cut(stage: &mut Stage, from: usize, to: usize) {
-    let (from, to) = (stage.cluster.host(from), stage.cluster.host(to));
-    stage.cluster.simulation.act(Act::Cut(from, to));
-}
-
 /// Lets the other members elect a leader while `old` is paused, and has that leader answer a write.
 fn write_without(stage: &mut Stage, client: &Client, old: usize) {
-    for other in others(old) {
-        cut(stage, old, other);
-    }
+    stage.set_links_from(&[old], &others(old), Act::Cut);
     client.write(stage);
 }
 
 /// Returns the queries that the side session has had answered, each with the count that it read.
 fn answered(stage: &mut Stage, client: &Client) -> Vec<(String, i64)> {
     client.listen(true);
-    stage.cluster.run_for(50 * MS);
+    stage.run_for(50 * MS);
     let reads = client.received().into_iter().map(Result::unwrap);
     let texts = reads.map(|read| (String::from_utf8(read.rest).unwrap(), read.count));
     texts.collect()
@@ -49,17 +26,15 @@ fn answered(stage: &mut Stage, client: &Client) -> Vec<(String, i64)> {
 fn a_leader_that_was_deposed_during_a_pause_answers_no_linearizable_read() {
     let (mut stage, client, old) = started(Stage::new(1));
     client.listen(false);
-    stall(&mut stage, old, 1_500 * MS);
-    for other in others(old) {
-        cut(&mut stage, other, old);
-    }
+    stage.stall(old, 1_500 * MS);
+    stage.set_links_from(&others(old), &[old], Act::Cut);
     write_without(&mut stage, &client, old);
     client.offer(on(old), b"linearizable");
-    stage.cluster.run_for(10 * MS);
+    stage.run_for(10 * MS);
     // Without a poll, the client holds this query back, so another one must follow it.
     client.offer(on(old).with_level(Level::AtLeast(0)), b"stale");
     client.offer(on(old), b"held back");
-    stage.cluster.run_for(2_000 * MS);
+    stage.run_for(2_000 * MS);
     assert_eq!(answered(&mut stage, &client), [("stale".to_owned(), 0)]);
     let read = client.ask(&mut stage, QueryOptions::default(), b"");
     assert_eq!(read.unwrap().count, 1);
@@ -72,19 +47,19 @@ fn an_echo_from_before_an_election_confirms_no_later_read() {
     let mut slow = configs::world(1).link;
     (slow.delay, slow.loss_ppm) = (Delay::exactly(1_600 * MS), 0);
     for other in others(old) {
-        let (from, to) = (stage.cluster.host(other), stage.cluster.host(old));
+        let (from, to) = (stage.host(other), stage.host(old));
         stage.cluster.simulation.set_link(from, to, slow.clone());
     }
     client.offer(on(old), b"before");
-    stage.cluster.run_for(15 * MS);
+    stage.run_for(15 * MS);
     // The leader resumes shortly before the echoes arrive, and then still counts on its quorum.
-    stall(&mut stage, old, 1_500 * MS);
+    stage.stall(old, 1_500 * MS);
     write_without(&mut stage, &client, old);
     // The client sends each of these when the next one has other options.
     for level in [Level::Linearizable, Level::AtLeast(0), Level::Linearizable] {
         client.offer(on(old).with_level(level), format!("{level:?}").as_bytes());
     }
-    stage.cluster.run_for(2_000 * MS);
+    stage.run_for(2_000 * MS);
     let expected = [("AtLeast(0)".to_owned(), 0), ("before".to_owned(), 0)];
     assert_eq!(answered(&mut stage, &client), expected);
 }
@@ -93,22 +68,19 @@ fn an_echo_from_before_an_election_confirms_no_later_read() {
 /// `FOLLOWER_CATCHUP` for as long as the log grows.
 fn start_in_catch_up(stage: &mut Stage, member: usize) {
     let header = StopCatchup::HEADER.to_bytes();
-    stage
-        .cluster
-        .simulation
-        .set_wire(Some(Box::new(move |datagram: &mut OnWire<'_>| {
-            let frames = datagram.bytes.chunks_exact_mut(32);
-            for block in
-                frames.filter(|it| datagram.to.port() == CONSENSUS_PORT && it[..8] == header)
-            {
-                block[2..4].copy_from_slice(&1_999_u16.to_le_bytes());
-            }
-            Fate::Pass
-        })));
-    stage.start(member);
-    stage.until("it catches up", |it| {
-        is_in(it, member, Code::FollowerCatchup)
+    stage.set_wire(move |datagram: &mut OnWire<'_>| {
+        let frames = datagram.bytes.chunks_exact_mut(32);
+        for block in frames.filter(|it| datagram.to.port() == CONSENSUS_PORT && it[..8] == header) {
+            block[2..4].copy_from_slice(&1_999_u16.to_le_bytes());
+        }
+        Fate::Pass
     });
+    stage.start(member);
+    stage.await_counter(
+        member,
+        type_id::ELECTION_STATE,
+        Code::FollowerCatchup as i64,
+    );
 }
 
 /// A member is whole again only after its election has ended, but its copy of the log counts
@@ -120,21 +92,21 @@ fn a_follower_that_has_lost_its_files_confirms_no_read_until_it_has_recovered() 
         let [member, absent] = others(leader);
         stage.kill(member);
         if is_wiped {
-            stage.cluster.wipe(member);
+            stage.wipe(member);
         }
         client.write(&mut stage);
         start_in_catch_up(&mut stage, member);
         stage.kill(absent);
         client.offer(on(leader), b"read");
         for _ in 0..10 {
-            stage.cluster.run_for(50 * MS);
+            stage.run_for(50 * MS);
             client.write(&mut stage);
-            assert!(is_in(&stage, member, Code::FollowerCatchup));
+            assert!(stage.is_in(member, Code::FollowerCatchup));
         }
         assert_eq!(answered(&mut stage, &client).is_empty(), is_wiped);
-        stage.cluster.simulation.set_wire(None);
+        stage.mend_wire();
         stage.start(absent);
-        assert_eq!(client.ask(&mut stage, on(member), b"").unwrap().count, 11);
+        assert_eq!(client.read(&mut stage, on(member), b"").count, 11);
     }
 }
 
@@ -143,16 +115,11 @@ fn reads_on_all_members_continue_after_each_has_been_killed() {
     let (mut stage, client, _) = started(Stage::losing(1, 10_000));
     for (count, killed) in (1..).zip(ALL) {
         stage.kill(killed);
-        client
-            .ask(&mut stage, QueryOptions::default(), b"")
-            .unwrap();
+        client.read(&mut stage, QueryOptions::default(), b"");
         client.write(&mut stage);
         stage.start(killed);
         for member in ALL {
-            assert_eq!(
-                client.ask(&mut stage, on(member), b"").unwrap().count,
-                count
-            );
+            assert_eq!(client.read(&mut stage, on(member), b"").count, count);
         }
     }
 }

@@ -1,16 +1,7 @@
 //! Clients that the cluster refuses or forgets, and leaders that do not know callers.
 
-use taranis_runtime::{config::Nanos, sbe::Message, sim::Fate};
-use taranis_transport::client::Refused;
-
-use super::puppet::{MS, Puppet, context, stage};
-use crate::{
-    client::{ClusterClient, ClusterError},
-    consensus::{codecs::callers::Bind, rules::Rules},
-    testkit::sim::{
-        configs::INGRESS_PORT, scenes::fixtures::stage::Stage, workloads::tally::Tally,
-    },
-};
+use super::*;
+use crate::consensus::codecs::callers::Bind;
 
 /// Asserts that a request is refused unsent, for a reason that contains `expected`.
 #[track_caller]
@@ -37,10 +28,7 @@ fn replace(client: &Puppet, stage: &Stage, closes: bool) {
 
 #[test]
 fn a_closed_client_frees_its_place_at_once_and_a_vanished_one_keeps_it() {
-    let mut stage = stage();
-    stage.set = |settings| settings.callers.max_callers = 1;
-    stage.start_all();
-    let client = Puppet::start(&mut stage);
+    let (mut stage, client, _) = started(|it| it.callers.max_callers = 1);
     client.ask(&mut stage, 1, 1);
     replace(&client, &stage, true);
     client.ask(&mut stage, 2, 2);
@@ -50,16 +38,13 @@ fn a_closed_client_frees_its_place_at_once_and_a_vanished_one_keeps_it() {
 
 #[test]
 fn a_request_of_a_forgotten_client_expires_and_the_next_one_works() {
-    let mut stage = stage();
-    stage.set = |settings| {
-        settings.cluster.context.session_timeout = Nanos(500_000_000);
-        settings.callers.caller_timeout = Nanos(1_000_000_000);
-    };
-    stage.start_all();
-    let client = Puppet::start(&mut stage);
+    let (mut stage, client, _) = started(|it| {
+        it.cluster.context.session_timeout = Nanos(500_000_000);
+        it.callers.caller_timeout = Nanos(1_000_000_000);
+    });
     client.ask(&mut stage, 1, 1);
     // A client that has a session is never forgotten.
-    stage.cluster.run_for(1_500 * MS);
+    stage.run_for(1_500 * MS);
     client.ask(&mut stage, 2, 2);
     client.lose_answer_and_pause(&mut stage, 3, 2_000 * MS);
     let outcome = client.outcome(&mut stage);
@@ -69,19 +54,14 @@ fn a_request_of_a_forgotten_client_expires_and_the_next_one_works() {
 
 #[test]
 fn a_cluster_that_may_have_java_members_refuses() {
-    let mut stage = stage();
-    stage.set = |settings| settings.cluster.context.rules = Rules::Mixed;
-    stage.start_all();
-    let client = Puppet::start(&mut stage);
+    let (mut stage, client, _) = started(|it| it.cluster.context.rules = Rules::Mixed);
     expect_refusal(&client, &mut stage, "cluster.rules");
 }
 
 #[test]
 fn a_leader_that_ignores_the_binding_is_sent_no_request() {
-    const TEMPLATE_AT: usize = 34;
-    let mut stage = stage();
-    stage.start_all();
-    stage.cluster.simulation.set_wire(Some(Box::new(|datagram| {
+    let (mut stage, _) = stage().started();
+    stage.set_wire(|datagram| {
         let mut frames = &mut *datagram.bytes;
         while datagram.to.port() == INGRESS_PORT && frames.len() > TEMPLATE_AT + 2 {
             let length = usize::from(u16::from_le_bytes([frames[0], frames[1]]));
@@ -93,18 +73,17 @@ fn a_leader_that_ignores_the_binding_is_sent_no_request() {
             frames = &mut frames[next..];
         }
         Fate::Pass
-    })));
+    });
     let client = Puppet::start(&mut stage);
     expect_refusal(&client, &mut stage, "older release");
-    stage.cluster.simulation.set_wire(None);
+    stage.mend_wire();
     replace(&client, &stage, true);
     client.ask(&mut stage, 2, 1);
 }
 
 #[test]
 fn a_request_that_is_too_long_for_the_log_is_refused_unsent() {
-    let mut stage = stage();
-    stage.start_all();
+    let (mut stage, _) = stage().started();
     let mut context = context(&stage);
     context.ingress_channel = "aeron:udp?term-length=256k".to_owned();
     let client = Puppet::start_with(&mut stage, context);

@@ -6,3 +6,8 @@ mod limits;
 mod logins;
 mod modes;
 mod puppet;
+
+use taranis_transport::counters::type_id::COMMIT_POSITION;
+
+use self::puppet::{Puppet, context, stage, started};
+use super::*;

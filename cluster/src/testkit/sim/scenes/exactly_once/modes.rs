@@ -1,25 +1,7 @@
 //! Crosses every kind of client with every way to lose a leader or a session, while a message is
 //! applied and its response is lost.
 
-use std::sync::mpsc::{Receiver, Sender, channel};
-
-use taranis_runtime::{
-    agent::{Agent, Fault, WorkStatus},
-    clock::Now,
-    config::Nanos,
-    cycle::Cycle,
-    sim::Act,
-};
-use taranis_transport::{client::Aeron, counters::type_id::COMMIT_POSITION};
-
-use super::puppet::{MS, context, lose_egress, stage};
-use crate::{
-    client::{ClientEvent, ClusterClient, ClusterError, Connect, Requester},
-    testkit::sim::{
-        scenes::fixtures::stage::{ALL, Stage},
-        workloads::tally::Tally,
-    },
-};
+use super::*;
 
 #[derive(Clone, Copy, Debug)]
 enum Mode {
@@ -56,14 +38,13 @@ enum News {
 }
 
 enum Client {
-    Connecting(Box<Connect>),
+    Connecting,
     Requester(Box<Requester>),
     Current(Box<ClusterClient>),
     Closed,
 }
 
 struct Application {
-    aeron: Aeron,
     mode: Mode,
     client: Client,
     ids: Receiver<i64>,
@@ -72,15 +53,16 @@ struct Application {
 }
 
 impl Application {
-    fn poll(&mut self, now: Now) -> Result<(), ClusterError> {
+    fn poll(&mut self, link: &mut Link, now: Now) -> Result<(), ClusterError> {
         let next = || Some(Tally::request(self.ids.try_recv().ok()?, false, 0));
         self.unsent = self.unsent.take().or_else(next);
         let tell = |news| self.news.send(news).unwrap();
         let answered = |bytes: &[u8]| tell(News::Answer(Tally::decode(bytes).unwrap().sum));
         let reconnected = |resends_request| tell(News::Reconnected { resends_request });
         match (&mut self.client, self.mode) {
-            (Client::Connecting(connect), mode) => {
-                self.client = match (connect.poll(&self.aeron, now)?.map(Requester::from), mode) {
+            (Client::Connecting, mode) => {
+                let session = link.connect.poll(&link.aeron, now)?;
+                self.client = match (session.map(Requester::from), mode) {
                     (None, _) => return Ok(()),
                     (Some(it), Mode::Requester) => Client::Requester(Box::new(it)),
                     (Some(it), _) => Client::Requester(Box::new(it.exactly_once())),
@@ -107,29 +89,12 @@ impl Application {
                     ClientEvent::Reconnected(it) => reconnected(it.resends_request),
                     _ => {}
                 };
-                client
-                    .poll(&self.aeron, now, handler)?
-                    .inspect(|it| answered(it));
+                let answer = client.poll(&link.aeron, now, handler)?;
+                answer.inspect(|it| answered(it));
             }
             (Client::Closed, _) => {}
         }
         Ok(())
-    }
-}
-
-impl Agent for Application {
-    fn name(&self) -> &str {
-        "application"
-    }
-
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-        cycle.wake.at(cycle.now.mono_ns + MS as i64);
-        if let Err(error) = self.poll(cycle.now) {
-            assert!(matches!(error, ClusterError::Closed { .. }), "{error}");
-            self.news.send(News::Closed).unwrap();
-            self.client = Client::Closed;
-        }
-        Ok(WorkStatus::Worked(0))
     }
 }
 
@@ -144,16 +109,21 @@ fn start(stage: &mut Stage, mode: Mode) -> (Sender<i64>, Receiver<News>) {
         Mode::Window => Some(client.with_window(4)),
         Mode::Requester | Mode::ExactlyOnceRequester => None,
     };
-    stage.start_client(context, |aeron, connect| Application {
-        aeron,
+    let mut application = Application {
         mode,
-        client: match client {
-            Some(client) => Client::Current(Box::new(client)),
-            None => Client::Connecting(Box::new(connect)),
-        },
+        client: client.map_or(Client::Connecting, |it| Client::Current(Box::new(it))),
         ids: ids.1,
         unsent: None,
         news: news.0,
+    };
+    stage.start_script(context, "application", move |link, cycle| {
+        cycle.wake.at(cycle.now.mono_ns + MS as i64);
+        if let Err(error) = application.poll(link, cycle.now) {
+            assert!(matches!(error, ClusterError::Closed { .. }), "{error}");
+            application.news.send(News::Closed).unwrap();
+            application.client = Client::Closed;
+        }
+        0
     });
     (ids.0, news.1)
 }
@@ -170,9 +140,10 @@ fn outcome(stage: &mut Stage, news: &Receiver<News>) -> Vec<News> {
 
 fn inflict(stage: &mut Stage, loss: Loss, leader: usize) {
     let links = |stage: &mut Stage, act: fn(_, _) -> Act| {
-        for member in ALL.map(|it| stage.cluster.host(it)) {
-            stage.cluster.simulation.act(act(stage.client.host, member));
-            stage.cluster.simulation.act(act(member, stage.client.host));
+        let client = stage.client.host;
+        for member in ALL.map(|it| stage.host(it)) {
+            stage.act(act(client, member));
+            stage.act(act(member, client));
         }
     };
     let killed = match loss {
@@ -182,12 +153,12 @@ fn inflict(stage: &mut Stage, loss: Loss, leader: usize) {
         Loss::ClusterRestarts => ALL.to_vec(),
     };
     killed.iter().for_each(|it| stage.kill(*it));
-    stage.cluster.simulation.set_wire(None);
+    stage.mend_wire();
     if killed.is_empty() {
         links(stage, Act::Cut);
     }
     if !matches!(loss, Loss::LeaderDies) {
-        stage.cluster.run_for(8_000 * MS);
+        stage.run_for(8_000 * MS);
     }
     links(stage, Act::Heal);
     killed.iter().for_each(|it| stage.start(*it));
@@ -206,7 +177,7 @@ fn cross_with_all_losses(mode: Mode, with_session: &[News], without_session: &[N
 
         let leader = stage.settle();
         let before = stage.counter(leader, COMMIT_POSITION);
-        lose_egress(&mut stage);
+        stage.lose_egress();
         ids.send(2).unwrap();
         stage.until("it is committed", |it| {
             it.counter(leader, COMMIT_POSITION) > before

@@ -1,38 +1,15 @@
 //! A client that a test steers request by request.
 
-use std::sync::mpsc::{Receiver, Sender, channel};
-
-use taranis_runtime::{
-    agent::{Agent, Fault, WorkStatus},
-    clock::Now,
-    config::Nanos,
-    cycle::Cycle,
-    sim::Fate,
-};
-use taranis_transport::{client::Aeron, counters::type_id::COMMIT_POSITION};
-
-use crate::{
-    client::{ClientEvent, ClusterClient, ClusterContext, ClusterError},
-    testkit::sim::{
-        configs::{self, CLIENT},
-        scenes::fixtures::stage::Stage,
-        workloads::tally::Tally,
-    },
-};
-
-pub(super) const MS: u64 = 1_000_000;
+use super::*;
 
 type Order = Box<dyn FnOnce(&mut Hand, Now) + Send>;
 
-/// The client's agent.
+/// What the test's orders act on.
 pub(super) struct Hand {
     aeron: Aeron,
     pub(super) client: Option<ClusterClient>,
     /// The client is not polled until this time.
     deaf_until_ns: i64,
-    orders: Receiver<Order>,
-    outcomes: Sender<Result<Vec<u8>, ClusterError>>,
-    losses: Sender<bool>,
 }
 
 /// The test's handle to the client.
@@ -43,41 +20,17 @@ pub(super) struct Puppet {
     losses: Receiver<bool>,
 }
 
-impl Agent for Hand {
-    fn name(&self) -> &str {
-        "puppet"
-    }
-
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-        let (now, mut work) = (cycle.now, 0);
-        cycle.wake.at(now.mono_ns + MS as i64);
-        while let Ok(order) = self.orders.try_recv() {
-            order(self, now);
-            work += 1;
-        }
-        if let Some(client) = self
-            .client
-            .as_mut()
-            .filter(|_| now.mono_ns >= self.deaf_until_ns)
-        {
-            let polled = client.poll(&self.aeron, now, |event| {
-                if let ClientEvent::NewLeader { .. } | ClientEvent::Reconnected(_) = event {
-                    self.losses.send(event.may_have_lost()).unwrap();
-                }
-            });
-            if let Some(outcome) = polled.map(|it| it.map(<[u8]>::to_vec)).transpose() {
-                self.outcomes.send(outcome).unwrap();
-            }
-        }
-        Ok(WorkStatus::Worked(work))
-    }
-}
-
 /// Returns a stage whose members will run a [`Tally`].
 pub(super) fn stage() -> Stage {
-    let mut stage = Stage::new(1);
-    stage.service = |_| Box::new(Tally::default());
-    stage
+    Stage::with_service(|_| Box::new(Tally::default()))
+}
+
+/// Starts members with these settings and a client, and returns the leader too.
+pub(super) fn started(set: fn(&mut NodeSettings)) -> (Stage, Puppet, usize) {
+    let mut stage = stage();
+    stage.set = set;
+    let (leader, client) = (stage.start_all(), Puppet::start(&mut stage));
+    (stage, client, leader)
 }
 
 /// Returns the settings of a client that gives its session up after a second without a leader.
@@ -86,19 +39,8 @@ pub(super) fn context(stage: &Stage) -> ClusterContext {
         message_timeout: Nanos(1_000_000_000),
         new_leader_timeout: Some(Nanos(1_000_000_000)),
         keep_alive_interval: Nanos(100_000_000),
-        ..configs::client(&stage.members)
+        ..stage.context()
     }
-}
-
-/// Loses all datagrams to the client, until the wire is reset.
-pub(super) fn lose_egress(stage: &mut Stage) {
-    stage.cluster.simulation.set_wire(Some(Box::new(|datagram| {
-        if datagram.to.ip() == std::net::IpAddr::from(configs::ip(CLIENT)) {
-            Fate::Lose
-        } else {
-            Fate::Pass
-        }
-    })));
 }
 
 impl Puppet {
@@ -108,14 +50,33 @@ impl Puppet {
 
     pub(super) fn start_with(stage: &mut Stage, context: ClusterContext) -> Self {
         let client = ClusterClient::new(context.clone()).unwrap().exactly_once();
-        let (orders, outcomes, losses) = (channel(), channel(), channel());
-        stage.start_client(context, |aeron, _| Hand {
-            aeron,
-            client: Some(client),
-            deaf_until_ns: i64::MIN,
-            orders: orders.1,
-            outcomes: outcomes.0,
-            losses: losses.0,
+        let (orders, outcomes, losses) = (channel::<Order>(), channel(), channel());
+        stage.start_client(context, |aeron, _| {
+            let mut hand = Hand {
+                aeron,
+                client: Some(client),
+                deaf_until_ns: i64::MIN,
+            };
+            agent("puppet", move |cycle| {
+                let (now, mut work) = (cycle.now, 0);
+                cycle.wake.at(now.mono_ns + MS as i64);
+                while let Ok(order) = orders.1.try_recv() {
+                    order(&mut hand, now);
+                    work += 1;
+                }
+                let listens = now.mono_ns >= hand.deaf_until_ns;
+                if let Some(client) = hand.client.as_mut().filter(|_| listens) {
+                    let polled = client.poll(&hand.aeron, now, |event| {
+                        if let ClientEvent::NewLeader { .. } | ClientEvent::Reconnected(_) = event {
+                            losses.0.send(event.may_have_lost()).unwrap();
+                        }
+                    });
+                    if let Some(outcome) = polled.map(|it| it.map(<[u8]>::to_vec)).transpose() {
+                        outcomes.0.send(outcome).unwrap();
+                    }
+                }
+                work
+            })
         });
         Self {
             orders: orders.0,
@@ -147,8 +108,8 @@ impl Puppet {
         let leader = stage.settle();
         let before = stage.counter(leader, COMMIT_POSITION);
         self.begin(request);
-        stage.until("it is committed", |stage| {
-            stage.counter(leader, COMMIT_POSITION) > before
+        stage.until("it is committed", |it| {
+            it.counter(leader, COMMIT_POSITION) > before
         });
     }
 
@@ -160,7 +121,7 @@ impl Puppet {
             assert_eq!(client.poll(&hand.aeron, now, |_| {}).unwrap(), None);
         });
         self.stop_polling_for(ns);
-        stage.cluster.run_for(20 * MS);
+        stage.run_for(20 * MS);
         self.order(|hand, now| {
             let session = hand.client.as_mut().unwrap().session().unwrap();
             assert_eq!(session.poll(now, |_| {}).unwrap(), 1);
@@ -169,28 +130,40 @@ impl Puppet {
 
     #[track_caller]
     pub(super) fn outcome(&self, stage: &mut Stage) -> Result<Vec<u8>, ClusterError> {
-        next(&self.outcomes, stage)
+        stage.receive("the client has news", &self.outcomes)
     }
 
     /// Waits for the next change of leader or session, and returns whether it has lost offers.
     #[track_caller]
     pub(super) fn has_lost(&self, stage: &mut Stage) -> bool {
-        next(&self.losses, stage)
+        stage.receive("the client has news", &self.losses)
     }
 
     /// Waits for the answer to request `id`, and asserts that `sum` requests were applied, once.
     #[track_caller]
     pub(super) fn expect(&self, stage: &mut Stage, last_id: i64, sum: i64) {
         let answer = Tally::decode(&self.outcome(stage).unwrap());
-        let twice = 0;
-        assert_eq!(
-            answer,
-            Some(Tally {
-                last_id,
-                sum,
-                twice
-            })
-        );
+        let answer = answer.map(|it| (it.last_id, it.sum, it.twice));
+        assert_eq!(answer, Some((last_id, sum, 0)));
+    }
+
+    /// Makes a request that closes its session, and asserts that it is applied but has no answer.
+    #[track_caller]
+    pub(super) fn ask_to_close(&self, stage: &mut Stage, id: i64) {
+        self.begin(Tally::request(id, true, 0));
+        let outcome = self.outcome(stage);
+        let is_applied = matches!(outcome, Err(ClusterError::AppliedUnanswered));
+        assert!(is_applied, "{outcome:?}");
+    }
+
+    /// Has a request committed, loses its answer, and restarts all members from a snapshot.
+    pub(super) fn lose_answer_and_restart(&self, stage: &mut Stage, id: i64) {
+        stage.lose_egress();
+        self.begin_and_commit(stage, Tally::request(id, false, 0));
+        stage.snapshot(&ALL);
+        stage.kill_each(ALL);
+        stage.mend_wire();
+        stage.start_all();
     }
 
     #[track_caller]
@@ -198,14 +171,4 @@ impl Puppet {
         self.begin(Tally::request(id, false, 0));
         self.expect(stage, id, sum);
     }
-}
-
-#[track_caller]
-fn next<T>(receiver: &Receiver<T>, stage: &mut Stage) -> T {
-    let mut next = None;
-    stage.until("the client has news", |_| {
-        next = receiver.try_recv().ok();
-        next.is_some()
-    });
-    next.unwrap()
 }

@@ -1,49 +1,23 @@
 //! A member whose hostname has gone, or that has been removed, is no error to a running client.
 
-use std::net::IpAddr;
-
-use taranis_runtime::config::Nanos;
-
-use super::{Exchange, MS};
-use crate::{
-    client::{ClusterContext, Cursor},
-    consensus::{members::Members, roster::Change},
-    testkit::sim::{
-        configs::{self, ip, machine_of},
-        scenes::fixtures::{
-            roster_stage::{RosterStage, members},
-            stage::{ALL, Stage},
-        },
-        workloads::{
-            gateway::{Command, Gateway, GatewayControl, Refusal},
-            orders::Orders,
-        },
-    },
-};
+use super::*;
 
 fn name(member: usize) -> String {
     format!("ingress{member}")
 }
 
-fn set_resolvable(stage: &mut Stage, member: usize, is_resolvable: bool) {
-    let address = is_resolvable.then(|| IpAddr::from(ip(machine_of(member))));
-    let simulation = &mut stage.cluster.simulation;
-    simulation.set_name(&name(member), address.as_slice());
+fn set_resolvable(stage: &mut Stage, members: &[usize], is_resolvable: bool) {
+    for &member in members {
+        let address = is_resolvable.then(|| address(member));
+        stage.simulation.set_name(&name(member), address.as_slice());
+    }
 }
 
 /// Starts members whose ingress endpoints have hostnames, and returns the leader too.
 fn start_with_names() -> (Exchange, usize) {
     let mut exchange = Exchange::start(|stage| {
-        let mut all: Vec<_> = stage.members.iter().cloned().collect();
-        for member in ALL {
-            let (address, ingress) = (
-                IpAddr::from(ip(machine_of(member))),
-                &mut all[member].ingress,
-            );
-            *ingress = ingress.replace(&address.to_string(), &name(member));
-            set_resolvable(stage, member, true);
-        }
-        stage.members = Members::new(all).unwrap();
+        stage.change_members(|it| it.ingress = format!("{}:{INGRESS_PORT}", name(it.id as usize)));
+        set_resolvable(stage, &ALL, true);
         stage.set_client = |it| it.driver.image_liveness_timeout = Nanos(1_000_000_000);
     });
     exchange.trade(10, 0);
@@ -56,7 +30,7 @@ fn a_consumer_leaves_a_member_whose_name_is_unknown() {
     let (mut exchange, leader) = start_with_names();
     let follower = (leader + 1) % 3;
     exchange.stage.kill(follower);
-    set_resolvable(&mut exchange.stage, follower, false);
+    set_resolvable(&mut exchange.stage, &[follower], false);
     exchange
         .gateway
         .consume(Cursor::START, Some(follower as i32));
@@ -68,13 +42,11 @@ fn clients_wait_while_no_name_is_known() {
     let (mut exchange, _) = start_with_names();
     for member in ALL {
         exchange.stage.terminate(member);
-        set_resolvable(&mut exchange.stage, member, false);
+        set_resolvable(&mut exchange.stage, &[member], false);
     }
     exchange.allow(10, 0);
-    exchange.stage.cluster.run_for(6_000 * MS);
-    for member in ALL {
-        set_resolvable(&mut exchange.stage, member, true);
-    }
+    exchange.stage.run_for(6_000 * MS);
+    set_resolvable(&mut exchange.stage, &ALL, true);
     exchange.stage.start_all();
     assert_eq!(exchange.await_fills().fills, Some((1, 20)));
 }
@@ -82,15 +54,11 @@ fn clients_wait_while_no_name_is_known() {
 #[test]
 fn clients_wait_for_the_name_of_a_new_leader() {
     let (mut exchange, leader) = start_with_names();
-    for member in ALL {
-        set_resolvable(&mut exchange.stage, member, false);
-    }
+    set_resolvable(&mut exchange.stage, &ALL, false);
     exchange.stage.kill(leader);
     exchange.allow(10, 0);
-    exchange.stage.cluster.run_for(1_500 * MS);
-    for member in ALL {
-        set_resolvable(&mut exchange.stage, member, true);
-    }
+    exchange.stage.run_for(1_500 * MS);
+    set_resolvable(&mut exchange.stage, &ALL, true);
     assert_eq!(exchange.await_fills().fills, Some((1, 20)));
 }
 
@@ -99,19 +67,15 @@ fn a_new_consumer_is_told_of_an_unknown_member_and_of_unknown_names() {
     let (mut exchange, _) = start_with_names();
     let refusal = |exchange: &mut Exchange, member_id| {
         exchange.gateway.consume(Cursor::START, member_id);
-        match exchange
-            .until("it fails", |it| it.refusal.is_some())
-            .refusal
-        {
+        let report = exchange.until("it fails", |it| it.refusal.is_some());
+        match report.refusal {
             Some(Refusal::Other(why)) => why,
             refusal => panic!("{refusal:?}"),
         }
     };
     let why = refusal(&mut exchange, Some(7));
     assert!(why.contains("member 7"), "{why}");
-    for member in ALL {
-        set_resolvable(&mut exchange.stage, member, false);
-    }
+    set_resolvable(&mut exchange.stage, &ALL, false);
     let why = refusal(&mut exchange, None);
     assert!(why.contains("Unable to resolve"), "{why}");
 }
@@ -123,19 +87,11 @@ fn remove_the_member_of_a_paused_consumer(seed: u64) {
     stage.service = |_| Box::new(Orders::default());
     stage.set = |settings| settings.cluster.context.session_timeout = Nanos(1_000_000_000);
     stage.found(&ALL);
-    ALL.into_iter().for_each(|at| stage.start(at));
+    stage.start_each(ALL);
     let leader = stage.settle(&ALL, &[]);
-    let context = ClusterContext {
-        keep_alive_interval: Nanos(100_000_000),
-        ..configs::client(&members(&[(leader + 1) % 3, (leader + 2) % 3]))
-    };
-    let mut control = None;
-    stage.start_client(context.clone(), |aeron, _| {
-        let (gateway, its_control) = Gateway::new(aeron, context, false);
-        control = Some(its_control);
-        gateway
-    });
-    let mut gateway = control.unwrap();
+    let mut context = configs::client(&members(&[(leader + 1) % 3, (leader + 2) % 3]));
+    context.keep_alive_interval = Nanos(100_000_000);
+    let mut gateway = stage.start_gateway(context);
     let trade = |stage: &mut RosterStage, gateway: &mut GatewayControl, last_id| {
         gateway.command(Command::Send(last_id, 0));
         stage.until("all fills have arrived", |_| {

@@ -1,79 +1,27 @@
 //! Only retention deletes output. A member or a backup keeps what it has, and fetches what it lacks.
 
-use std::path::Path;
+use taranis_archive::catalog::{Catalog, layout::FILE_NAME};
 
-use taranis_archive::{
-    __private::IntegrityCounter,
-    catalog::{Catalog, layout::FILE_NAME},
+use super::{
+    storage::responses::{add_response_endpoints, count_responses},
+    stream::LONGEST,
+    *,
 };
-use taranis_runtime::{
-    __private::FileDamage,
-    config::{Bytes, Nanos},
-    sim::{Act, Fate},
-};
-
-use super::{Exchange, MS, stream::LONGEST};
-use crate::{
-    client::Cursor,
-    consensus::{
-        diverged::StopDiverged,
-        members::{Member, Members},
-        output::{AWAITED_BYTES, MISSING_BYTES, STREAM_ID},
-    },
-    service::{ClientSession, Cluster, ClusteredService, ServiceError, Snapshot, SnapshotReader},
-    testkit::sim::{
-        configs::DATA_DIR,
-        scenario::files::{Stream, segments},
-        scenes::{
-            fixtures::{
-                actors::Shared,
-                stage::{ALL, BACKUP},
-            },
-            storage::backups::backed_up,
-        },
-        workloads::{
-            gateway::{Command, Refusal},
-            orders::Orders,
-        },
-    },
-};
+use crate::consensus::output::{AWAITED_BYTES, MISSING_BYTES, STREAM_ID};
 
 /// Publishes other fills than [`Orders`], of the same lengths.
-#[derive(Default)]
-struct Diverging(Orders);
-
-impl ClusteredService for Diverging {
-    fn on_session_message(
-        &mut self,
-        cluster: &mut Cluster<'_>,
-        session: Option<ClientSession>,
-        timestamp: i64,
-        message: &[u8],
-    ) -> Result<(), ServiceError> {
-        self.0
-            .on_session_message(cluster, session, timestamp + 1, message)
-    }
-
-    fn on_take_snapshot(&mut self, cluster: &mut Cluster<'_>) -> Result<Snapshot, ServiceError> {
-        self.0.on_take_snapshot(cluster)
-    }
-
-    fn on_load_snapshot(
-        &mut self,
-        cluster: &mut Cluster<'_>,
-        snapshot: &mut SnapshotReader<'_>,
-    ) -> Result<(), ServiceError> {
-        self.0.on_load_snapshot(cluster, snapshot)
-    }
+fn diverging() -> Service {
+    let orders = Orders::default();
+    handling(orders, |inner, cluster, session, time, message| {
+        inner.on_session_message(cluster, session, time + 1, message)
+    })
 }
 
 impl Exchange {
     /// Returns the start and the stop position of each of a node's recordings of the stream, or of those
     /// that it has set aside.
     fn recordings(&self, node: usize, aside: bool) -> Vec<(i64, Option<i64>)> {
-        let cluster = &self.stage.cluster;
-        let path = Path::new(DATA_DIR).join("archive").join(FILE_NAME);
-        let bytes = cluster.simulation.read_file(cluster.host(node), &path);
+        let bytes = self.stage.read_file(node, &data("archive").join(FILE_NAME));
         let Some(catalog) = bytes.ok().and_then(|it| Catalog::decode(&it, None).ok()) else {
             return Vec::new();
         };
@@ -85,17 +33,11 @@ impl Exchange {
 
     #[track_caller]
     fn await_that(&mut self, what: &str, holds: impl Fn(&Self) -> bool) {
-        let until_ns = self.stage.cluster.now_ns() + 30_000 * MS;
+        let until_ns = self.stage.now_ns() + 30_000 * MS;
+        let all = |it: &Self| ALL.map(|member| it.recordings(member, false));
         while !holds(self) {
-            let mut has_run = false;
-            self.stage
-                .until(what, |_| std::mem::replace(&mut has_run, true));
-            let is_late = self.stage.cluster.now_ns() > until_ns;
-            assert!(
-                !is_late,
-                "{what}: {:?}",
-                ALL.map(|it| self.recordings(it, false))
-            );
+            self.stage.pass(2 * MS);
+            assert!(self.now_ns() <= until_ns, "{what}: {:?}", all(self));
         }
     }
 
@@ -111,22 +53,20 @@ impl Exchange {
     fn purge_log(&mut self, members: &[usize]) {
         self.trade(2_000, 0);
         (0..3).for_each(|_| self.stage.snapshot(members));
-        self.stage.cluster.run_for(100 * MS);
+        self.stage.run_for(100 * MS);
     }
 
     fn gap(&self, member: usize) -> [i64; 2] {
         [MISSING_BYTES, AWAITED_BYTES].map(|it| self.stage.counter(member, it).unwrap_or(0))
     }
 
-    /// Damages a member's segment with this index among those of the stream.
-    fn damage(&mut self, member: usize, index: usize, at: u64) {
-        let cluster = &mut self.stage.cluster;
-        let segment = segments(cluster, member, Stream::Output, None)[index];
-        let path = segment.path_in(&Path::new(DATA_DIR).join("archive"));
-        let host = cluster.host(member);
-        FileDamage::Bytes(&[7; 8])
-            .apply(&mut cluster.simulation, host, &path, at)
-            .unwrap();
+    /// Damages a sector of a member's stream, and asserts that a scrub finds it and cannot repair it.
+    #[track_caller]
+    fn assert_damage_stays(&mut self, member: usize) {
+        self.damage(member, 0, 1_024, 8);
+        self.observer.request_scrub(member);
+        self.run_for(3_000 * MS);
+        assert_eq!(self.damaged(member), Some(512));
     }
 
     fn follower(&mut self) -> (usize, [usize; 2]) {
@@ -137,8 +77,7 @@ impl Exchange {
 
 #[test]
 fn the_stream_survives_the_replacement_of_all_disks_while_it_grows() {
-    let mut exchange = Exchange::start(|_| {});
-    exchange.trade(400, LONGEST);
+    let mut exchange = Exchange::traded(400, LONGEST);
     for member in ALL {
         exchange.purge_log(&ALL);
         exchange.stage.replace_disk(member);
@@ -154,8 +93,7 @@ fn the_stream_survives_the_replacement_of_all_disks_while_it_grows() {
 
 #[test]
 fn a_fetch_resumes_after_a_kill_and_after_a_power_failure() {
-    let mut exchange = Exchange::start(|_| {});
-    exchange.trade(100, LONGEST);
+    let mut exchange = Exchange::traded(100, LONGEST);
     let (absent, others) = exchange.follower();
     exchange.stage.kill(absent);
     exchange.trade(1_200, LONGEST);
@@ -176,8 +114,7 @@ fn a_fetch_resumes_after_a_kill_and_after_a_power_failure() {
 
 #[test]
 fn a_fetch_goes_on_from_another_member_when_its_source_dies() {
-    let mut exchange = Exchange::start(|_| {});
-    exchange.trade(1_200, LONGEST);
+    let mut exchange = Exchange::traded(1_200, LONGEST);
     exchange.purge_log(&ALL);
     let (member, mut others) = exchange.follower();
     others.sort_unstable();
@@ -189,34 +126,18 @@ fn a_fetch_goes_on_from_another_member_when_its_source_dies() {
         assert!(recordings.len() <= 2, "it has begun again: {recordings:?}");
         recordings == [(0, None)]
     });
-    exchange.stage.start(others[0]);
-    exchange.stage.settle();
+    exchange.stage.rejoin(others[0]);
     exchange.assert_whole_everywhere();
 }
 
 #[test]
 fn the_stream_is_fetched_over_the_response_endpoint_or_else_without_it() {
     for fate in [Fate::Pass, Fate::Lose] {
-        let mut exchange = Exchange::start(|stage| {
-            let members = stage.members.iter().map(|member| Member {
-                archive_response: Some(member.archive.replace("8010", "8011")),
-                ..member.clone()
-            });
-            stage.members = Members::new(members.collect()).unwrap();
-        });
+        let mut exchange = Exchange::start(add_response_endpoints);
         exchange.trade(200, LONGEST);
         exchange.purge_log(&ALL);
         let (member, _) = exchange.follower();
-        let sent = Shared::default();
-        let counted = sent.clone();
-        let simulation = &mut exchange.stage.cluster.simulation;
-        simulation.set_wire(Some(Box::new(move |datagram| {
-            if datagram.from.port() != 8_011 {
-                return Fate::Pass;
-            }
-            counted.set(counted.get() + datagram.bytes.len() as i64);
-            fate
-        })));
+        let sent = count_responses(&mut exchange.stage, fate);
         exchange.stage.replace_disk(member);
         exchange.await_whole(member);
         assert_eq!(sent.get() > 1 << 20, matches!(fate, Fate::Pass));
@@ -225,8 +146,7 @@ fn the_stream_is_fetched_over_the_response_endpoint_or_else_without_it() {
 
 #[test]
 fn expired_output_is_not_fetched() {
-    let mut exchange = Exchange::start(|_| {});
-    exchange.trade(800, LONGEST);
+    let mut exchange = Exchange::traded(800, LONGEST);
     exchange.purge_log(&ALL);
     let (member, _) = exchange.follower();
     exchange.stage.set = |settings| settings.added.output.retention_size = Bytes(2 << 20);
@@ -242,18 +162,17 @@ fn expired_output_is_not_fetched() {
 
 #[test]
 fn damage_before_the_cursors_of_all_members_deletes_nothing() {
-    let mut exchange = Exchange::start(|_| {});
-    exchange.trade(160, LONGEST);
+    let mut exchange = Exchange::traded(160, LONGEST);
     exchange.stage.settle();
     exchange.stage.snapshot(&ALL);
-    exchange.stage.cluster.run_for(100 * MS);
+    exchange.stage.run_for(100 * MS);
     for member in ALL {
         exchange.stage.kill(member);
-        exchange.damage(member, 1, 8_192 * (member as u64 + 1));
+        exchange.damage(member, 1, 8_192 * (member as u64 + 1), 8);
     }
     for member in ALL {
         exchange.stage.start(member);
-        exchange.stage.cluster.run_for(20_000 * MS);
+        exchange.stage.run_for(20_000 * MS);
     }
     exchange.trade(10, 0);
     ALL.into_iter().for_each(|it| exchange.await_whole(it));
@@ -268,9 +187,8 @@ fn a_stream_of_another_history_is_set_aside_and_the_right_one_is_fetched() {
         .gateway
         .consume(Cursor::START, Some(others[0] as i32));
     exchange.stage.kill(member);
-    exchange.stage.service = |_| Box::new(Diverging::default());
-    exchange.stage.start(member);
-    exchange.stage.settle();
+    exchange.stage.service = |_| diverging();
+    exchange.stage.rejoin(member);
     exchange.trade(20, 0);
     exchange.stage.settle();
     exchange.stage.kill(member);
@@ -287,13 +205,12 @@ fn a_stream_of_another_history_is_set_aside_and_the_right_one_is_fetched() {
 
 /// Starts a cluster in which one follower publishes other fills. Returns the leader and the other follower.
 fn start_with_a_diverging_follower() -> (Exchange, [usize; 2]) {
-    let mut exchange = Exchange::start(|stage| {
-        stage.set = |settings| settings.cluster.context.stop_diverged = StopDiverged::Never;
-    });
+    let mut exchange =
+        Exchange::with_settings(|it| it.cluster.context.stop_diverged = StopDiverged::Never);
     let (differing, [leader, third]) = exchange.follower();
     exchange.gateway.consume(Cursor::START, Some(leader as i32));
     exchange.stage.kill(differing);
-    exchange.stage.service = |_| Box::new(Diverging::default());
+    exchange.stage.service = |_| diverging();
     exchange.stage.start(differing);
     exchange.stage.service = |_| Box::new(Orders::default());
     assert_eq!(exchange.stage.settle(), leader);
@@ -305,19 +222,14 @@ fn a_member_that_differs_supplies_neither_sectors_nor_a_gap() {
     let (mut exchange, [leader, third]) = start_with_a_diverging_follower();
     for _ in 0..4 {
         exchange.trade(20, 0);
-        exchange.stage.cluster.run_for(1_000 * MS);
+        exchange.stage.run_for(1_000 * MS);
     }
     exchange.purge_log(&ALL);
     exchange.gateway.command(Command::PauseConsumer(true));
     exchange.stage.kill(third);
-    exchange.damage(leader, 0, 1_024);
-    exchange.stage.cluster.observer.request_scrub(leader);
-    exchange.stage.cluster.run_for(3_000 * MS);
-    let observer = &exchange.stage.cluster.observer;
-    let damaged = observer.integrity(leader, IntegrityCounter::DamagedBytes);
-    assert_eq!(damaged, Some(512));
+    exchange.assert_damage_stays(leader);
 
-    exchange.stage.cluster.wipe(third);
+    exchange.stage.wipe(third);
     exchange.stage.start(third);
     exchange.await_that("it stops waiting", |it| matches!(it.gap(third), [(1..), 0]));
     let recordings = exchange.recordings(third, false);
@@ -331,78 +243,56 @@ fn sectors_come_only_from_a_member_whose_stream_has_the_same_hash() {
     exchange.stage.kill(third);
     exchange.trade(160, LONGEST);
     exchange.gateway.command(Command::PauseConsumer(true));
-    exchange.damage(leader, 0, 1_024);
-    exchange.stage.cluster.observer.request_scrub(leader);
-    exchange.stage.cluster.run_for(3_000 * MS);
-    let damaged = |it: &Exchange| {
-        (it.stage.cluster.observer).integrity(leader, IntegrityCounter::DamagedBytes)
-    };
-    assert_eq!(damaged(&exchange), Some(512));
+    exchange.assert_damage_stays(leader);
 
     exchange.stage.start(third);
-    exchange.await_that("it is repaired", |it| damaged(it) == Some(0));
+    exchange.await_that("it is repaired", |it| it.damaged(leader) == Some(0));
     exchange.gateway.command(Command::PauseConsumer(false));
     assert_eq!(exchange.read(Cursor::START, leader).fills, Some((1, 160)));
 }
 
 #[test]
 fn the_last_message_of_a_stream_that_has_stopped_growing_is_repaired() {
-    let mut exchange = Exchange::start(|_| {});
-    exchange.trade(160, LONGEST);
+    let mut exchange = Exchange::traded(160, LONGEST);
     let end = exchange.read(Cursor::START, 0).cursor.position();
-    exchange.stage.cluster.run_for(2_000 * MS);
+    exchange.stage.run_for(2_000 * MS);
     let last = (end - 32).cast_unsigned();
-    exchange.damage(0, (last >> 20) as usize, last % (1 << 20));
+    exchange.damage(0, (last >> 20) as usize, last % (1 << 20), 8);
     exchange.stage.cluster.observer.request_scrub(0);
-    exchange.await_that("it is repaired", |it| {
-        let counter = |counter| it.stage.cluster.observer.integrity(0, counter);
-        counter(IntegrityCounter::RepairedBytes) > Some(0)
-            && counter(IntegrityCounter::DamagedBytes) == Some(0)
-    });
+    exchange.await_that("it is repaired", |it| it.has_repaired(0, 1));
     exchange.assert_whole_everywhere();
 }
 
 #[test]
 fn a_step_of_a_members_clock_expires_no_output() {
-    let mut exchange = Exchange::start(|stage| {
-        stage.set = |settings| settings.added.output.retention_age = Nanos(3_600_000_000_000);
-    });
+    let mut exchange =
+        Exchange::with_settings(|it| it.added.output.retention_age = Nanos(3_600_000_000_000));
     exchange.trade(600, LONGEST);
     let (member, _) = exchange.follower();
-    let cluster = &mut exchange.stage.cluster;
-    let step = Act::StepEpoch(cluster.host(member), 7_200_000_000_000);
-    cluster.simulation.act(step);
-    cluster.run_for(3_000 * MS);
+    let step = Act::StepEpoch(exchange.host(member), 7_200_000_000_000);
+    exchange.act(step);
+    exchange.run_for(3_000 * MS);
     exchange.assert_whole_everywhere();
 }
 
 /// The members begin their streams later than the backup's copy ends, as after new disks.
 #[test]
 fn a_backup_keeps_what_the_members_lack_and_a_gap_that_nobody_fills_is_passed() {
-    let mut exchange = Exchange::start(|stage| {
-        stage.set = |settings| settings.added.output.retention_size = Bytes(2 << 20);
-    });
+    let mut exchange =
+        Exchange::with_settings(|it| it.added.output.retention_size = Bytes(2 << 20));
     exchange.stage.set = |_| {};
     for count in [100, 800] {
         exchange.trade(count, LONGEST);
-        exchange.stage.cluster.run_for(2_000 * MS);
-        exchange.stage.snapshot(&ALL);
-        exchange.trade(20, 0);
-        exchange.stage.back_up();
-        exchange.stage.until("it has the whole log", |stage| {
-            let committed = stage.cluster.observer.shown(0).map(|it| it.commit_position);
-            backed_up(&stage.cluster.simulation, stage.cluster.host(BACKUP)) >= committed
-        });
-        exchange.stage.kill(BACKUP);
+        exchange.stage.run_for(2_000 * MS);
+        exchange.back_up();
     }
     for member in ALL {
         exchange.stage.kill(member);
-        exchange.stage.cluster.copy_disk(BACKUP, member);
+        exchange.stage.copy_disk(BACKUP, member);
     }
     exchange.stage.start_all();
     exchange.await_that("they stop waiting", |it| {
-        ALL.iter()
-            .all(|member| matches!(it.gap(*member), [(1..), 0]))
+        ALL.iter().all(|at| matches!(it.gap(*at), [(1..), 0]))
     });
     let report = exchange.read(Cursor::START, 0);
     assert_eq!(report.fills, Some((1, 120)));

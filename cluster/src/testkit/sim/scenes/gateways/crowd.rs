@@ -1,21 +1,7 @@
 //! A leader sends many consumers their messages in turns. A follower sends them at once.
 
-use taranis_runtime::{
-    agent::{Agent, Fault, WorkStatus},
-    config::Nanos,
-    cycle::Cycle,
-};
-use taranis_transport::client::Aeron;
-
-use super::MS;
-use crate::{
-    client::{ClusterClient, ClusterContext, Consumer, Cursor},
-    testkit::sim::{
-        configs,
-        scenes::fixtures::{actors::Shared, stage::Stage},
-        workloads::orders::Orders,
-    },
-};
+use super::*;
+use crate::client::Consumer;
 
 const CONSUMERS: usize = 16;
 /// The orders of a measurement, and the interval between them.
@@ -30,75 +16,48 @@ struct Counts {
     batches: Shared,
 }
 
-/// A client that sends orders at a fixed rate, and the consumers of their fills.
-struct Crowd {
-    aeron: Aeron,
-    client: ClusterClient,
-    unsent: Shared,
-    fill_length: usize,
-    next_ns: i64,
-    consumers: Vec<(Consumer, Counts)>,
-}
-
-impl Agent for Crowd {
-    fn name(&self) -> &str {
-        "crowd"
-    }
-
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-        let (now, mut work) = (cycle.now, 0);
-        self.client.poll(&self.aeron, now, |_| {}).unwrap();
-        let order = Orders::order(0, self.fill_length);
-        if now.mono_ns >= self.next_ns {
-            self.next_ns = now.mono_ns + INTERVAL_NS as i64;
-            if self.unsent.get() > 0 && self.client.offer(&order, now).is_ok() {
-                self.unsent.add(-1);
-                work += 1;
-            }
-        }
-        cycle.wake.at(self.next_ns);
-        for (consumer, Counts { messages, batches }) in &mut self.consumers {
-            let before = messages.get();
-            let polled = consumer.poll(&self.aeron, now, |_, _| messages.add(1));
-            work += polled.unwrap();
-            batches.add(i64::from(messages.get() > before));
-        }
-        Ok(WorkStatus::Worked(work))
-    }
-}
-
 /// Returns in how many batches each consumer gets the fills of `ORDERS` orders.
 fn batches(is_at_leader: bool, fill_length: usize) -> Vec<i64> {
-    let mut stage = Stage::new(1);
-    stage.service = |_| Box::new(Orders::default());
+    let mut stage = Stage::with_service(|_| Box::new(Orders::default()));
     stage.set = |settings| {
         settings.cluster.context.max_sessions = 20;
         settings.cluster.context.commit_position_interval = Nanos(0);
     };
     let member = (stage.start_all() + usize::from(!is_at_leader)) % 3;
-    let context = configs::client(&stage.members);
+    let context = stage.context();
     let client = |number: usize| {
-        let context = ClusterContext {
-            egress_stream_id: 200 + number as i32,
-            ..context.clone()
-        };
+        let mut context = context.clone();
+        context.egress_stream_id = 200 + number as i32;
         ClusterClient::new(context).unwrap()
     };
-    let (unsent, counts) = (
-        Shared::default(),
-        [(); CONSUMERS].map(|()| Counts::default()),
-    );
+    let unsent = Shared::default();
+    let counts = [(); CONSUMERS].map(|()| Counts::default());
     let consumers = counts.iter().enumerate().map(|(number, counts)| {
         let consumer = Consumer::new(client(number), Cursor::START);
         (consumer.with_member(member as i32), counts.clone())
     });
-    stage.start_client(context.clone(), |aeron, _| Crowd {
-        aeron,
-        client: client(CONSUMERS),
-        unsent: unsent.clone(),
-        fill_length,
-        next_ns: 0,
-        consumers: consumers.collect(),
+    // One agent sends orders at a fixed rate, and polls the consumers of their fills.
+    let (mut client, mut consumers) = (client(CONSUMERS), consumers.collect::<Vec<_>>());
+    let (left, mut next_ns) = (unsent.clone(), 0);
+    stage.start_script(context, "crowd", move |link, cycle| {
+        let (now, mut work) = (cycle.now, 0);
+        client.poll(&link.aeron, now, |_| {}).unwrap();
+        let order = Orders::order(0, fill_length);
+        if now.mono_ns >= next_ns {
+            next_ns = now.mono_ns + INTERVAL_NS as i64;
+            if left.get() > 0 && client.offer(&order, now).is_ok() {
+                left.add(-1);
+                work += 1;
+            }
+        }
+        cycle.wake.at(next_ns);
+        for (consumer, Counts { messages, batches }) in &mut consumers {
+            let before = messages.get();
+            let polled = consumer.poll(&link.aeron, now, |_, _| messages.add(1));
+            work += polled.unwrap();
+            batches.add(i64::from(messages.get() > before));
+        }
+        work
     });
     let mut sent = 0;
     for orders in [1, ORDERS] {

@@ -8,21 +8,17 @@ mod queues;
 mod stream;
 mod window;
 
-use taranis_runtime::config::Nanos;
-
-use super::fixtures::stage::Stage;
+use super::*;
 use crate::{
-    client::ClusterContext,
+    client::Cursor,
     testkit::sim::{
-        configs,
+        scenario::files::{Stream, segments},
         workloads::{
-            gateway::{Command, Gateway, GatewayControl, Report},
+            gateway::{Command, Refusal, Report},
             orders::Orders,
         },
     },
 };
-
-const MS: u64 = 1_000_000;
 
 /// Members that run [`Orders`], with a gateway and a consumer.
 struct Exchange {
@@ -31,26 +27,20 @@ struct Exchange {
     last_id: u64,
 }
 
+extends!(Exchange, stage: Stage);
+
 impl Exchange {
     /// `prepare` customizes the stage before anything starts.
     fn start(prepare: impl FnOnce(&mut Stage)) -> Self {
-        let mut stage = Stage::new(1);
-        stage.service = |_| Box::new(Orders::default());
+        let mut stage = Stage::with_service(|_| Box::new(Orders::default()));
         prepare(&mut stage);
-        let context = ClusterContext {
-            keep_alive_interval: Nanos(100_000_000),
-            ..configs::client(&stage.members)
-        };
+        let mut context = stage.context();
+        context.keep_alive_interval = Nanos(100_000_000);
         stage.start_all();
-        let mut control = None;
-        stage.start_client(context.clone(), |aeron, _| {
-            let (gateway, its_control) = Gateway::new(aeron, context, false);
-            control = Some(its_control);
-            gateway
-        });
+        let gateway = stage.start_gateway(context);
         Self {
             stage,
-            gateway: control.unwrap(),
+            gateway,
             last_id: 0,
         }
     }
@@ -95,6 +85,38 @@ impl Exchange {
     fn trade(&mut self, count: u64, length: usize) -> Report {
         self.allow(count, length);
         self.await_fills()
+    }
+
+    /// Takes a snapshot and trades. A backup copies that snapshot and the whole log, and is killed.
+    fn back_up(&mut self) {
+        self.stage.snapshot(&ALL);
+        self.trade(20, 0);
+        self.stage.back_up();
+        self.stage.until("it has the whole log", |stage| {
+            let committed = stage.shown(0).map(|it| it.commit_position);
+            stage.backed_up() >= committed
+        });
+        self.stage.kill(BACKUP);
+    }
+
+    /// Overwrites bytes in a member's segment with this index among those of the stream.
+    fn damage(&mut self, member: usize, index: usize, at: u64, length: usize) {
+        let segment = segments(&self.stage, member, Stream::Output, None)[index];
+        let (path, bytes) = (segment.path_in(&data("archive")), vec![7; length]);
+        self.stage
+            .damage(member, &path, at, FileDamage::Bytes(&bytes));
+    }
+
+    /// Starts with the default settings, and trades.
+    #[track_caller]
+    fn traded(count: u64, length: usize) -> Self {
+        let mut exchange = Self::start(|_| {});
+        exchange.trade(count, length);
+        exchange
+    }
+
+    fn with_settings(set: fn(&mut NodeSettings)) -> Self {
+        Self::start(|stage| stage.set = set)
     }
 
     /// Lets the gateway send more orders, and returns while many are in flight.

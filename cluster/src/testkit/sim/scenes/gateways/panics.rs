@@ -1,25 +1,11 @@
 //! A test of a service whose `may_consume` panics.
 
-use taranis_transport::counters::type_id;
-
-use super::Exchange;
-use crate::{
-    service::{ClientSession, Cluster, ClusteredService, ServiceError},
-    testkit::sim::{scenes::fixtures::stage::ALL, workloads::gateway::Refusal},
-};
+use super::*;
 
 struct Faulty;
 
 impl ClusteredService for Faulty {
-    fn on_session_message(
-        &mut self,
-        _: &mut Cluster<'_>,
-        _: Option<ClientSession>,
-        _: i64,
-        _: &[u8],
-    ) -> Result<(), ServiceError> {
-        Ok(())
-    }
+    ignore_messages!();
 
     fn may_consume(&self, _: &[u8]) -> bool {
         panic!("a planted panic")
@@ -32,10 +18,6 @@ fn a_panic_in_may_consume_denies_and_is_counted() {
     let report = exchange.until("it is refused", |it| it.refusal.is_some());
     assert!(matches!(report.refusal, Some(Refusal::Other(why)) if why.contains("may not consume")));
     exchange.stage.settle();
-    let errors = ALL.map(|it| {
-        exchange
-            .stage
-            .counter(it, type_id::CLUSTERED_SERVICE_ERRORS)
-    });
+    let errors = ALL.map(|it| exchange.counter(it, type_id::CLUSTERED_SERVICE_ERRORS));
     assert!(errors.iter().any(|it| *it > Some(0)), "{errors:?}");
 }

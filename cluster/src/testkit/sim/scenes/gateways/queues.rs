@@ -1,21 +1,6 @@
 //! A client that stops reading delays no other, and gets its messages in order or loses its session.
 
-use std::sync::mpsc::{Receiver, Sender, channel};
-
-use taranis_runtime::{
-    agent::{Agent, Fault, WorkStatus},
-    config::{Bytes, Nanos},
-    cycle::Cycle,
-};
-use taranis_transport::client::Aeron;
-
-use super::MS;
-use crate::{
-    client::{ClientEvent, ClusterClient, ClusterContext},
-    node::NodeSettings,
-    service::{ClientSession, Cluster, ClusteredService, ServiceError},
-    testkit::sim::{configs, scenes::fixtures::stage::Stage},
-};
+use super::*;
 
 /// A request: the number of responses of 1 KiB, and what follows them.
 type Request = (u16, Then);
@@ -29,20 +14,10 @@ enum Then {
 }
 
 /// Numbers the responses to each request from 0.
-struct Flooding;
-
-impl ClusteredService for Flooding {
-    fn on_session_message(
-        &mut self,
-        cluster: &mut Cluster<'_>,
-        session: Option<ClientSession>,
-        _timestamp: i64,
-        message: &[u8],
-    ) -> Result<(), ServiceError> {
-        let (session, count) = (
-            session.unwrap(),
-            u16::from_le_bytes([message[0], message[1]]),
-        );
+fn flooding() -> Service {
+    handling(Idle, |_, cluster, session, _, message| {
+        let session = session.unwrap();
+        let count = u16::from_le_bytes([message[0], message[1]]);
         let response = |number: u16| number.to_le_bytes().repeat(512);
         (0..count).try_for_each(|number| session.send(cluster, &response(number)))?;
         match [Then::Nothing, Then::Close, Then::TooLong, Then::Offer][usize::from(message[2])] {
@@ -58,7 +33,7 @@ impl ClusteredService for Flooding {
             }
         }
         Ok(())
-    }
+    })
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,24 +49,18 @@ enum Command {
 }
 
 /// Two clients, which keep their sessions alive even while they do not read.
-struct Clients {
-    aeron: Aeron,
-    clients: [(ClusterClient, bool); 2],
+fn two_clients(
+    clients: [ClusterClient; 2],
     commands: Receiver<(usize, Command)>,
-    heard: Sender<(usize, Heard)>,
-}
-
-impl Agent for Clients {
-    fn name(&self) -> &str {
-        "clients"
-    }
-
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
+    news: Sender<(usize, Heard)>,
+) -> impl Script {
+    let mut clients = clients.map(|client| (client, true));
+    move |link, cycle| {
         let (now, mut work) = (cycle.now, 0);
         cycle.wake.at(now.mono_ns + MS as i64);
-        let is_ready = self.clients.iter_mut().all(|it| it.0.session().is_some());
-        for (at, command) in self.commands.try_iter().take(usize::from(is_ready)) {
-            let (client, reads) = &mut self.clients[at];
+        let is_ready = clients.iter_mut().all(|it| it.0.session().is_some());
+        for (at, command) in commands.try_iter().take(usize::from(is_ready)) {
+            let (client, reads) = &mut clients[at];
             match command {
                 Command::Send((count, then)) => {
                     let [low, high] = count.to_le_bytes();
@@ -100,16 +69,15 @@ impl Agent for Clients {
                 Command::Read(wanted) => *reads = wanted,
             }
         }
-        for (at, (client, reads)) in self.clients.iter_mut().enumerate().filter(|it| it.1.1) {
+        for (at, (client, reads)) in clients.iter_mut().enumerate().filter(|it| it.1.1) {
             let mut tell = |heard| {
-                self.heard.send((at, heard)).unwrap();
+                news.send((at, heard)).unwrap();
                 work += 1;
             };
-            let polled = client.poll(&self.aeron, now, |event| match event {
+            let polled = client.poll(&link.aeron, now, |event| match event {
                 ClientEvent::Message { payload, .. } => {
-                    tell(Heard::Response(u16::from_le_bytes([
-                        payload[0], payload[1],
-                    ])));
+                    let number = u16::from_le_bytes([payload[0], payload[1]]);
+                    tell(Heard::Response(number));
                 }
                 ClientEvent::Session { detail, .. } => tell(Heard::Event(detail.to_owned())),
                 _ => {}
@@ -119,7 +87,7 @@ impl Agent for Clients {
                 *reads = false;
             }
         }
-        Ok(WorkStatus::Worked(work))
+        work
     }
 }
 
@@ -132,29 +100,21 @@ struct Scene {
 
 impl Scene {
     fn start(set: fn(&mut NodeSettings)) -> Self {
-        let mut stage = Stage::new(1);
-        stage.service = |_| Box::new(Flooding);
+        let mut stage = Stage::with_service(|_| flooding());
         stage.set = set;
         stage.set_client = |it| it.driver.image_liveness_timeout = Nanos(1_000_000_000);
         stage.start_all();
-        let (context, commands, heard) = (configs::client(&stage.members), channel(), channel());
+        let (context, commands, heard) = (stage.context(), channel(), channel());
         let clients = [201, 202].map(|egress_stream_id| {
             let context = ClusterContext {
                 egress_stream_id,
                 new_leader_timeout: Some(Nanos(500_000_000)),
                 ..context.clone()
             };
-            (
-                ClusterClient::new(context).unwrap().without_reconnection(),
-                true,
-            )
+            ClusterClient::new(context).unwrap().without_reconnection()
         });
-        stage.start_client(context, |aeron, _| Clients {
-            aeron,
-            clients,
-            commands: commands.1,
-            heard: heard.0,
-        });
+        let script = two_clients(clients, commands.1, heard.0);
+        stage.start_script(context, "clients", script);
         Self {
             stage,
             commands: commands.0,
@@ -163,17 +123,21 @@ impl Scene {
         }
     }
 
+    fn command(&self, at: usize, command: Command) {
+        self.commands.send((at, command)).unwrap();
+    }
+
     /// Has a client stop reading, and then send a request.
     fn stall(&mut self, at: usize, request: Request) {
-        self.commands.send((at, Command::Read(false))).unwrap();
-        self.commands.send((at, Command::Send(request))).unwrap();
-        self.stage.cluster.run_for(200 * MS);
+        self.command(at, Command::Read(false));
+        self.command(at, Command::Send(request));
+        self.stage.run_for(200 * MS);
     }
 
     /// Lets a client read until it has heard `last`, and returns all that it has heard.
     #[track_caller]
     fn read_until(&mut self, at: usize, last: &Heard) -> Vec<Heard> {
-        self.commands.send((at, Command::Read(true))).unwrap();
+        self.command(at, Command::Read(true));
         self.stage.until("it has heard all", |_| {
             self.receiver
                 .try_iter()
@@ -186,12 +150,10 @@ impl Scene {
     /// Asserts that the second client is answered within 20 ms.
     #[track_caller]
     fn assert_served(&mut self) {
-        let since_ns = self.stage.cluster.now_ns();
-        self.commands
-            .send((1, Command::Send((3, Then::Nothing))))
-            .unwrap();
+        let since_ns = self.stage.now_ns();
+        self.command(1, Command::Send((3, Then::Nothing)));
         assert_eq!(self.read_until(1, &Heard::Response(2)), responses(3));
-        assert!(self.stage.cluster.now_ns() - since_ns < 20 * MS);
+        assert!(self.stage.now_ns() - since_ns < 20 * MS);
     }
 
     /// Asserts that a client hears some of its responses without a gap, and then loses its session.
@@ -215,29 +177,20 @@ fn a_client_that_does_not_read_delays_no_other_and_later_gets_everything_in_orde
     scene.assert_served();
     let mut heard = scene.read_until(0, &Heard::Response(1_000));
     let error = heard.remove(1_000);
-    assert!(
-        matches!(&error, Heard::Event(it) if it.contains("100000 bytes")),
-        "{error:?}"
-    );
+    let names_length = matches!(&error, Heard::Event(it) if it.contains("100000 bytes"));
+    assert!(names_length, "{error:?}");
     assert_eq!(heard, responses(1_001));
 }
 
 #[test]
 fn neither_an_offer_nor_the_close_of_the_session_overtakes_the_queue() {
     let mut scene = Scene::start(|_| {});
-    scene
-        .commands
-        .send((0, Command::Send((1_000, Then::Offer))))
-        .unwrap();
-    assert_eq!(
-        scene.read_until(0, &Heard::Response(1_000)),
-        responses(1_001)
-    );
+    scene.command(0, Command::Send((1_000, Then::Offer)));
+    let heard = scene.read_until(0, &Heard::Response(1_000));
+    assert_eq!(heard, responses(1_001));
     scene.stall(0, (1_000, Then::Close));
-    assert_eq!(
-        scene.read_until(0, &Heard::Ended)[..1_000],
-        responses(1_000)
-    );
+    let heard = scene.read_until(0, &Heard::Ended);
+    assert_eq!(heard[..1_000], responses(1_000));
 }
 
 #[test]
@@ -254,11 +207,8 @@ fn a_client_whose_queue_overflows_in_a_burst_learns_that_its_session_is_closed()
     let mut scene = Scene::start(|it| it.added.output.session_queue_length = Bytes(512 << 10));
     scene.stall(0, (1_000, Then::Nothing));
     let heard = scene.read_until(0, &Heard::Ended);
-    assert!(
-        heard.contains(&Heard::Event("SERVICE_ACTION".to_owned())),
-        "{:?}",
-        heard.iter().rev().nth(1)
-    );
+    let closed = Heard::Event("SERVICE_ACTION".to_owned());
+    assert!(heard.contains(&closed), "{:?}", heard.iter().rev().nth(1));
 }
 
 #[test]

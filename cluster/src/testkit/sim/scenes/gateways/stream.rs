@@ -1,32 +1,7 @@
 //! A consumer gets every message once, or an error.
 
-use std::path::Path;
-
-use taranis_archive::__private::IntegrityCounter;
-use taranis_runtime::{
-    __private::FileDamage,
-    config::{Bytes, Nanos},
-    sim::Act,
-};
-use taranis_transport::security::{AccessControl, Authenticator, Verdict};
-
-use super::{Exchange, MS};
-use crate::{
-    client::Cursor,
-    service::{ClientSession, Cluster, ClusteredService, Role, ServiceError},
-    testkit::sim::{
-        configs::{DATA_DIR, SMALL_DATAGRAM, SMALL_MTU, fate_within},
-        scenario::files::{Stream, segments},
-        scenes::{
-            fixtures::stage::{ALL, BACKUP},
-            storage::backups::backed_up,
-        },
-        workloads::{
-            gateway::{Command, Refusal, Report},
-            orders::{OUTSIDER, Orders},
-        },
-    },
-};
+use super::*;
+use crate::testkit::sim::workloads::orders::OUTSIDER;
 
 /// The longest message. About 2 MiB, which is the length of the tail, take 256 orders.
 pub(super) const LONGEST: usize = 128 << 10;
@@ -53,13 +28,9 @@ impl Exchange {
     }
 
     fn segments(&self, member: usize) -> usize {
-        let cluster = &self.stage.cluster;
-        let files = cluster
-            .simulation
-            .list(cluster.host(member), &Path::new(DATA_DIR).join("archive"));
-        let is_long =
-            |it: &taranis_runtime::io::Entry| it.name.ends_with(".rec") && it.len >= 1 << 20;
-        files.unwrap().iter().filter(|it| is_long(it)).count()
+        let files = self.stage.list(member, "archive").into_iter();
+        let long = files.filter(|it| it.name.ends_with(".rec") && it.len >= 1 << 20);
+        long.count()
     }
 }
 
@@ -76,13 +47,11 @@ fn every_member_serves_the_whole_stream_after_restarts_with_and_without_a_snapsh
     let middle = exchange.trade(200, LONGEST).cursor;
     exchange.trade(200, LONGEST);
     exchange.assert_whole_everywhere();
-    exchange.stage.kill(0);
-    exchange.stage.start(0);
+    exchange.stage.restart(0);
     exchange.stage.settle();
     exchange.stage.snapshot(&ALL);
     exchange.trade(50, 3_000);
-    exchange.stage.kill(1);
-    exchange.stage.start(1);
+    exchange.stage.restart(1);
     exchange.stage.settle();
     exchange.trade(50, 0);
     exchange.assert_whole_everywhere();
@@ -91,8 +60,7 @@ fn every_member_serves_the_whole_stream_after_restarts_with_and_without_a_snapsh
 
 #[test]
 fn a_consumer_that_stops_reading_delays_no_order_and_catches_up_from_the_archive() {
-    let mut exchange = Exchange::start(|_| {});
-    exchange.trade(10, 0);
+    let mut exchange = Exchange::traded(10, 0);
     exchange.gateway.command(Command::PauseConsumer(true));
     exchange.allow(600, LONGEST);
     assert_eq!(exchange.await_responses().fills, Some((1, 10)));
@@ -102,30 +70,19 @@ fn a_consumer_that_stops_reading_delays_no_order_and_catches_up_from_the_archive
 
 #[test]
 fn a_consumer_leaves_a_follower_that_is_killed_or_cut_off_from_the_others() {
-    let mut exchange = Exchange::start(|_| {});
-    exchange.trade(10, 0);
+    let mut exchange = Exchange::traded(10, 0);
     let leader = exchange.stage.settle();
     let (killed, cut) = ((leader + 1) % 3, (leader + 2) % 3);
-    assert_eq!(
-        exchange.read(Cursor::START, killed).member_id,
-        Some(killed as i32)
-    );
+    let report = exchange.read(Cursor::START, killed);
+    assert_eq!(report.member_id, Some(killed as i32));
     exchange.begin_burst();
     exchange.stage.kill(killed);
     exchange.await_fills();
-    exchange.stage.start(killed);
-    exchange.stage.settle();
+    exchange.stage.rejoin(killed);
 
-    assert_eq!(
-        exchange.read(Cursor::START, cut).member_id,
-        Some(cut as i32)
-    );
-    let cluster = &mut exchange.stage.cluster;
-    for other in [leader, killed] {
-        cluster
-            .simulation
-            .act(Act::Cut(cluster.host(other), cluster.host(cut)));
-    }
+    let report = exchange.read(Cursor::START, cut);
+    assert_eq!(report.member_id, Some(cut as i32));
+    exchange.set_links_from(&[leader, killed], &[cut], Act::Cut);
     assert_ne!(exchange.trade(100, 0).member_id, Some(cut as i32));
 }
 
@@ -133,11 +90,10 @@ fn a_consumer_leaves_a_follower_that_is_killed_or_cut_off_from_the_others() {
 /// repair another's stream if all have lost theirs.
 #[test]
 fn the_output_before_a_snapshot_survives_a_power_failure_of_all_members() {
-    let mut exchange = Exchange::start(|_| {});
-    exchange.trade(100, 100_000);
+    let mut exchange = Exchange::traded(100, 100_000);
     exchange.stage.settle();
     exchange.stage.snapshot(&ALL);
-    exchange.stage.cluster.run_for(100 * MS);
+    exchange.stage.run_for(100 * MS);
     for member in ALL {
         exchange.stage.cut_power(member);
     }
@@ -147,23 +103,20 @@ fn the_output_before_a_snapshot_survives_a_power_failure_of_all_members() {
 
 #[test]
 fn a_member_has_the_whole_stream_after_its_power_failure() {
-    let mut exchange = Exchange::start(|_| {});
-    exchange.trade(100, 20_000);
+    let mut exchange = Exchange::traded(100, 20_000);
     let member = (exchange.stage.settle() + 1) % 3;
     exchange.stage.snapshot(&ALL);
-    exchange.stage.cluster.run_for(100 * MS);
+    exchange.stage.run_for(100 * MS);
     exchange.trade(20, 0);
     exchange.stage.cut_power(member);
-    exchange.stage.start(member);
-    exchange.stage.settle();
+    exchange.stage.rejoin(member);
     assert_ne!(exchange.stage.snapshots(member), []);
     exchange.assert_whole_everywhere();
 }
 
 #[test]
 fn a_member_that_lacks_the_beginning_sends_an_early_consumer_to_another() {
-    let mut exchange = Exchange::start(|_| {});
-    exchange.trade(200, LONGEST);
+    let mut exchange = Exchange::traded(200, LONGEST);
     exchange.trade(1_800, 0);
     (0..3).for_each(|_| exchange.stage.snapshot(&ALL));
     let installed = (exchange.stage.settle() + 1) % 3;
@@ -176,10 +129,8 @@ fn a_member_that_lacks_the_beginning_sends_an_early_consumer_to_another() {
     assert_eq!(report.fills, Some((1, 2_020)));
     assert_ne!(report.member_id, Some(installed as i32));
     let report = exchange.read(later, installed);
-    assert_eq!(
-        (report.fills, report.member_id),
-        (Some((2_011, 2_020)), Some(installed as i32))
-    );
+    assert_eq!(report.fills, Some((2_011, 2_020)));
+    assert_eq!(report.member_id, Some(installed as i32));
 }
 
 /// The copy's datagrams are as long as the stream's frames, and must pass a narrow network.
@@ -188,25 +139,15 @@ fn a_cluster_that_is_restored_from_a_backup_has_the_whole_stream() {
     let mut exchange = Exchange::start(|stage| {
         stage.set = |settings| settings.driver.mtu_length = SMALL_MTU;
         stage.set_client = |settings| settings.driver.mtu_length = SMALL_MTU;
-        let simulation = &mut stage.cluster.simulation;
-        simulation.set_wire(Some(Box::new(|it| fate_within(SMALL_DATAGRAM, it))));
+        stage.lose(|it| it.bytes.len() > SMALL_DATAGRAM && it.from.ip() != it.to.ip());
     });
     // The second backup extends the copy of the first.
     for _ in 0..2 {
         exchange.trade(200, LONGEST);
-        exchange.stage.snapshot(&ALL);
-        exchange.trade(20, 0);
-        exchange.stage.back_up();
-        exchange.stage.until("it has the whole log", |stage| {
-            let committed = stage.cluster.observer.shown(0).map(|it| it.commit_position);
-            backed_up(&stage.cluster.simulation, stage.cluster.host(BACKUP)) >= committed
-        });
-        exchange.stage.kill(BACKUP);
+        exchange.back_up();
     }
-    ALL.into_iter()
-        .for_each(|member| exchange.stage.kill(member));
-    ALL.into_iter()
-        .for_each(|member| exchange.stage.cluster.copy_disk(BACKUP, member));
+    exchange.stage.kill_each(ALL);
+    (0..3).for_each(|member| exchange.stage.copy_disk(BACKUP, member));
     exchange.stage.start_all();
     exchange.trade(10, 0);
     exchange.assert_whole_everywhere();
@@ -225,17 +166,16 @@ fn a_cursor_of_another_history_is_refused_wherever_it_points() {
             (-position, hash),
         ] {
             let report = exchange.read(Cursor { position, hash }, 0);
-            assert_eq!(
-                (report.refusal, report.fills),
-                (Some(Refusal::UnknownCursor), None)
-            );
+            assert_eq!(report.refusal, Some(Refusal::UnknownCursor));
+            assert_eq!(report.fills, None);
         }
     }
 }
 
-fn assert_purged(exchange: &mut Exchange) {
+fn assert_purged(set: fn(&mut NodeSettings)) {
+    let mut exchange = Exchange::with_settings(set);
     exchange.trade(800, LONGEST);
-    exchange.stage.cluster.run_for(3_000 * MS);
+    exchange.stage.run_for(3_000 * MS);
     assert!(ALL.iter().all(|member| exchange.segments(*member) <= 4));
     let Some(Refusal::Purged(oldest)) = exchange.read(Cursor::START, 0).refusal else {
         panic!("{:?}", exchange.gateway.report());
@@ -248,125 +188,70 @@ fn assert_purged(exchange: &mut Exchange) {
 
 #[test]
 fn a_consumer_behind_the_retained_size_is_told_the_oldest_cursor() {
-    assert_purged(&mut Exchange::start(|stage| {
-        stage.set = |settings| settings.added.output.retention_size = Bytes(2 << 20);
-    }));
+    assert_purged(|it| it.added.output.retention_size = Bytes(2 << 20));
 }
 
 #[test]
 fn a_consumer_behind_the_retained_age_is_told_the_oldest_cursor() {
-    assert_purged(&mut Exchange::start(|stage| {
-        stage.set = |settings| settings.added.output.retention_age = Nanos(1_000_000_000);
-    }));
+    assert_purged(|it| it.added.output.retention_age = Nanos(1_000_000_000));
 }
 
 #[test]
 fn damaged_output_is_repaired_from_the_other_members() {
-    let mut exchange = Exchange::start(|_| {});
-    exchange.trade(400, LONGEST);
-    let cluster = &mut exchange.stage.cluster;
+    let mut exchange = Exchange::traded(400, LONGEST);
     for member in ALL {
-        let segment = segments(cluster, member, Stream::Output, None)[0];
-        let path = segment.path_in(&Path::new(DATA_DIR).join("archive"));
-        let (host, at) = (cluster.host(member), 8_192 * member as u64);
-        let damage = FileDamage::Bytes(&[7; 5_000]);
-        damage
-            .apply(&mut cluster.simulation, host, &path, at)
-            .unwrap();
+        exchange.damage(member, 0, 8_192 * member as u64, 5_000);
     }
     // The consumer's replays find the damage.
     assert_eq!(exchange.read(Cursor::START, 0).fills, Some((1, 400)));
     for member in ALL {
         exchange.stage.cluster.observer.request_scrub(member);
     }
-    exchange
-        .stage
-        .until("all members have repaired it", |stage| {
-            ALL.into_iter().all(|member| {
-                let counter = |counter| stage.cluster.observer.integrity(member, counter);
-                counter(IntegrityCounter::RepairedBytes) >= Some(5_000)
-                    && counter(IntegrityCounter::DamagedBytes) == Some(0)
-            })
-        });
+    let are_repaired = |it: &mut Stage| ALL.iter().all(|at| it.has_repaired(*at, 5_000));
+    exchange.stage.until("all have repaired it", are_repaired);
     exchange.assert_whole_everywhere();
 }
 
 /// Publishes one more message while it leads, and has no digest.
-#[derive(Default)]
-struct Forking(Orders);
-
-impl ClusteredService for Forking {
-    fn on_session_message(
-        &mut self,
-        cluster: &mut Cluster<'_>,
-        session: Option<ClientSession>,
-        timestamp: i64,
-        message: &[u8],
-    ) -> Result<(), ServiceError> {
-        self.0
-            .on_session_message(cluster, session, timestamp, message)?;
+fn forking() -> Service {
+    let orders = Orders::default();
+    handling(orders, |inner, cluster, session, time, message| {
+        inner.on_session_message(cluster, session, time, message)?;
         if cluster.role() == Role::Leader {
             cluster.publish(b"only here")?;
         }
         Ok(())
-    }
+    })
 }
 
 #[test]
 fn a_member_whose_stream_differs_exits() {
-    let mut exchange = Exchange::start(|stage| stage.service = |_| Box::new(Forking::default()));
+    let mut exchange = Exchange::start(|stage| stage.service = |_| forking());
     exchange.gateway.command(Command::PauseConsumer(true));
     let leader = exchange.stage.settle();
     for _ in 0..4 {
         exchange.allow(1, 0);
-        exchange.stage.cluster.run_for(1_000 * MS);
+        exchange.stage.run_for(1_000 * MS);
     }
-    let alive = ALL.map(|member| exchange.stage.cluster.is_alive(member));
+    let alive = ALL.map(|member| exchange.stage.is_alive(member));
     assert_eq!(alive, ALL.map(|member| member != leader));
 }
 
 #[test]
 fn a_cursor_of_another_history_is_refused_without_waiting_for_a_member_that_is_down() {
     let mut exchange = Exchange::start(|_| {});
-    let Cursor { position, hash } = exchange.trade(20, 0).cursor;
+    let mut cursor = exchange.trade(20, 0).cursor;
+    cursor.hash = !cursor.hash;
     let follower = (exchange.stage.settle() + 1) % 3;
     exchange.stage.kill(follower);
-    let report = exchange.read(
-        Cursor {
-            position,
-            hash: !hash,
-        },
-        follower,
-    );
+    let report = exchange.read(cursor, follower);
     assert_eq!(report.refusal, Some(Refusal::UnknownCursor));
-}
-
-/// Gives every session the principal that the service refuses.
-struct Outsiders;
-
-impl Authenticator for Outsiders {
-    fn on_connect_request(&mut self, _: i64, _: &[u8], _: i64) {}
-
-    fn on_connected_session(&mut self, _: i64, _: i64) -> Verdict {
-        Verdict::Authenticated(OUTSIDER.to_vec())
-    }
-
-    fn on_challenge_response(&mut self, _: i64, _: &[u8], _: i64) {}
-
-    fn on_challenged_session(&mut self, _: i64, _: i64) -> Verdict {
-        Verdict::Rejected
-    }
 }
 
 #[test]
 fn a_service_refuses_a_consumer_by_its_principal() {
     let mut exchange = Exchange::start(|stage| {
-        stage.prepare = |builder| {
-            builder.set_cluster_access_control(AccessControl {
-                authenticator: Some(Box::new(Outsiders)),
-                ..AccessControl::default()
-            });
-        };
+        stage.prepare = |it| guard(it, |_, _| Verdict::Authenticated(OUTSIDER.to_vec()));
     });
     exchange.allow(10, 0);
     exchange.await_responses();

@@ -1,29 +1,11 @@
 //! Tests of a client that never resends during a leadership transfer. Every message that it offered
 //! successfully must be applied once and in order.
 
-use taranis_runtime::{
-    agent::{Agent, Fault, WorkStatus},
-    clock::Now,
-    cycle::Cycle,
-};
-use taranis_transport::client::Aeron;
-
-use crate::{
-    client::{ClusterContext, ClusterSession, Connect, Egress},
-    node::ThreadingMode,
-    testkit::sim::{
-        configs,
-        scenes::fixtures::{
-            actors::{Asker, Shared},
-            stage::Stage,
-        },
-    },
-};
+use super::*;
 
 const PACE_NS: i64 = 100_000;
-const MS: u64 = 1_000_000;
 
-/// The controls and statistics that a test shares with a [`Streamer`].
+/// The controls and statistics that a test shares with its [`numbering`] client.
 #[derive(Clone, Default)]
 struct Stream {
     /// The maximum number of messages that the client offers.
@@ -43,45 +25,27 @@ struct Stream {
 }
 
 /// A client that offers numbered messages at a steady rate. Some messages span several frames.
-struct Streamer {
-    aeron: Aeron,
-    connect: Connect,
-    session: Option<ClusterSession>,
-    stream: Stream,
-    due_ns: i64,
-    deaf_until_ns: i64,
-}
-
-impl Agent for Streamer {
-    fn name(&self) -> &str {
-        "streamer"
-    }
-
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-        let (now, stream) = (cycle.now, &self.stream);
+fn numbering(stream: Stream) -> impl Script {
+    let (mut due_ns, mut deaf_until_ns) = (0, 0);
+    move |link, cycle| {
+        let now = cycle.now;
         cycle.wake.at(now.mono_ns + PACE_NS);
-        let Some(session) = &mut self.session else {
-            self.session = self.connect.poll(&self.aeron, now).unwrap();
-            return Ok(WorkStatus::Worked(0));
+        let Some(session) = link.session(now) else {
+            return 0;
         };
         let number = stream.offered.get();
-        let is_due = number < stream.allowed.get() && now.mono_ns >= self.due_ns;
+        let is_due = number < stream.allowed.get() && now.mono_ns >= due_ns;
         let is_offered = is_due && session.offer(&message(number), now).is_ok();
         if is_offered {
             stream.offered.add(1);
-            self.due_ns = now.mono_ns + PACE_NS;
+            due_ns = now.mono_ns + PACE_NS;
         }
         if stream.deaf_ns.get() > 0 {
-            self.deaf_until_ns = now.mono_ns + stream.deaf_ns.get();
+            deaf_until_ns = now.mono_ns + stream.deaf_ns.get();
             stream.deaf_ns.set(0);
         }
-        let is_deaf = now.mono_ns < self.deaf_until_ns;
-        let polled = if is_deaf {
-            0
-        } else {
-            stream.poll(session, now)
-        };
-        Ok(WorkStatus::Worked(polled + usize::from(is_offered)))
+        let polled = (now.mono_ns >= deaf_until_ns).then(|| stream.poll(session, now));
+        polled.unwrap_or(0) + usize::from(is_offered)
     }
 }
 
@@ -109,26 +73,19 @@ impl Stream {
     }
 
     /// Starts the cluster and then the client, and waits for the first answers.
-    fn start(stage: &mut Stage, carry_over: bool) -> Self {
+    fn start(mut stage: Stage, carry_over: bool) -> (Stage, Self) {
         stage.log_channel = "aeron:udp?term-length=1m";
         stage.start_all();
         let context = ClusterContext {
             carry_over,
             ingress_channel: "aeron:udp?term-length=256k".to_owned(),
-            ..configs::client(&stage.members)
+            ..stage.context()
         };
         let stream = Self::default();
         stream.allowed.set(i64::MAX);
-        stage.start_client(context, |aeron, connect| Streamer {
-            aeron,
-            connect,
-            session: None,
-            stream: stream.clone(),
-            due_ns: 0,
-            deaf_until_ns: 0,
-        });
-        stream.await_progress(stage, 0);
-        stream
+        stage.start_script(context, "streamer", numbering(stream.clone()));
+        stream.await_progress(&mut stage, 0);
+        (stage, stream)
     }
 
     /// Waits until the client has seen this many leader changes, and then for more answers.
@@ -142,17 +99,9 @@ impl Stream {
     #[track_caller]
     fn hand_over(&self, stage: &mut Stage, to: Option<usize>) {
         let leaders = self.leaders.get();
-        stage.until("all follow", |stage| {
-            (0..3).all(|at| {
-                stage
-                    .cluster
-                    .observer
-                    .shown(at)
-                    .is_some_and(|it| it.is_settled())
-            })
-        });
-        let to = to.map(|step| (stage.cluster.observer.leader().unwrap() + step) as i32 % 3);
-        stage.cluster.observer.order_transfer(to).unwrap();
+        stage.until("all follow", |it| it.are_settled(ALL));
+        let to = to.map(|step| (stage.leader().unwrap() + step) as i32 % 3);
+        stage.order_transfer(to).unwrap();
         self.await_progress(stage, leaders + 1);
     }
 
@@ -166,7 +115,7 @@ impl Stream {
     #[track_caller]
     fn lost(&self, stage: &mut Stage) -> i64 {
         self.allowed.set(0);
-        stage.cluster.run_for(300 * MS);
+        stage.run_for(300 * MS);
         stage.settle();
         assert_eq!(self.late.get(), 0, "applied twice, or behind a later one");
         self.offered.get() - stage.count()
@@ -183,7 +132,7 @@ fn every_offer_is_applied_and_answered_once_and_in_order() {
     ] {
         let mut stage = Stage::losing(seed, loss_ppm);
         stage.mode = mode;
-        let stream = Stream::start(&mut stage, true);
+        let (mut stage, stream) = Stream::start(stage, true);
         for to in [Some(1), None, Some(2), Some(2), None] {
             stream.hand_over(&mut stage, to);
         }
@@ -195,10 +144,9 @@ fn every_offer_is_applied_and_answered_once_and_in_order() {
 /// Transfers leadership while the client keeps offering but does not poll. The pause begins
 /// `before_ms` before the request and lasts until the new leader has contacted the client.
 fn hand_over_unheard(seed: u64, before_ms: u64) {
-    let mut stage = Stage::new(seed);
-    let stream = Stream::start(&mut stage, true);
+    let (mut stage, stream) = Stream::start(Stage::new(seed), true);
     stream.deaf_ns.set(((before_ms + 40) * MS).cast_signed());
-    stage.cluster.run_for(before_ms * MS);
+    stage.run_for(before_ms * MS);
     stream.hand_over(&mut stage, None);
     stream.has_lost_nothing(&mut stage);
 }
@@ -218,9 +166,8 @@ fn the_final_handover_notice_is_retried_when_the_egress_is_back_pressured() {
 
 #[test]
 fn an_orderly_shutdown_of_the_leader_loses_nothing() {
-    let mut stage = Stage::new(6);
-    let stream = Stream::start(&mut stage, true);
-    let leader = stage.cluster.observer.leader().unwrap();
+    let (mut stage, stream) = Stream::start(Stage::new(6), true);
+    let leader = stage.leader().unwrap();
     stage.terminate(leader);
     stream.await_progress(&mut stage, 1);
     stage.start(leader);
@@ -232,12 +179,11 @@ fn an_orderly_shutdown_of_the_leader_loses_nothing() {
 #[test]
 fn a_client_reports_possible_loss_when_the_leader_is_killed() {
     for is_announced in [false, true] {
-        let mut stage = Stage::new(7);
-        let stream = Stream::start(&mut stage, true);
-        let leader = stage.cluster.observer.leader().unwrap();
+        let (mut stage, stream) = Stream::start(Stage::new(7), true);
+        let leader = stage.leader().unwrap();
         if is_announced {
-            stage.cluster.observer.order_transfer(None).unwrap();
-            stage.cluster.run_for(15 * MS);
+            stage.order_transfer(None).unwrap();
+            stage.run_for(15 * MS);
         }
         stage.kill(leader);
         stream.await_progress(&mut stage, 1);
@@ -251,8 +197,7 @@ fn a_client_reports_possible_loss_when_the_leader_is_killed() {
 /// old one missed. Such a client resends them itself, so they would be applied twice.
 #[test]
 fn nothing_is_carried_over_unless_carry_over_is_set() {
-    let mut stage = Stage::new(8);
-    let stream = Stream::start(&mut stage, false);
+    let (mut stage, stream) = Stream::start(Stage::new(8), false);
     stream.deaf_ns.set(40 * MS as i64);
     stream.hand_over(&mut stage, None);
     assert!(stream.lost(&mut stage) > 0);
@@ -266,20 +211,14 @@ fn a_session_does_not_carry_over_a_request_that_is_resent() {
     let mut stage = Stage::new(9);
     stage.log_channel = "aeron:udp?term-length=1m";
     stage.start_all();
-    let context = ClusterContext {
-        carry_over: true,
-        ..configs::client(&stage.members)
-    };
+    let mut context = stage.context();
+    context.carry_over = true;
     let answered = Shared::default();
-    stage.start_client(context, |aeron, connect| {
-        Asker::new(aeron, connect, message, answered.clone())
-    });
+    stage.start_script(context, "asker", asker(message, answered.clone()));
     for _ in 0..4 {
         let enough = answered.get() + 100;
         stage.until("it is answered", |_| answered.get() >= enough);
-        let before = stage.cluster.observer.order_transfer(None);
-        stage.until("another leads", |stage| {
-            ![None, before].contains(&stage.cluster.observer.leader())
-        });
+        let before = stage.order_transfer(None);
+        stage.until("another leads", |it| ![None, before].contains(&it.leader()));
     }
 }

@@ -1,27 +1,12 @@
 //! Tests of how a leader starts and stops its catch-up replays (09 §13.6).
 
-use taranis_runtime::{
-    config::Nanos,
-    sim::{Fate, OnWire},
-};
-
-use crate::{
-    node::{Member, Members},
-    testkit::sim::{
-        configs::CONSENSUS_PORT,
-        scenes::fixtures::{actors::Shared, messages::Messages, stage::Stage},
-    },
-};
+use super::*;
 
 const CATCHUP_PORT: u16 = 20_440;
 
 fn patient_stage() -> Stage {
     let mut stage = Stage::new(1);
-    let with_fixed_port = |member: &Member| Member {
-        catchup: member.catchup.replace(":0", &format!(":{CATCHUP_PORT}")),
-        ..member.clone()
-    };
-    stage.members = Members::new(stage.members.iter().map(with_fixed_port).collect()).unwrap();
+    stage.change_members(|it| it.catchup = it.catchup.replace(":0", &format!(":{CATCHUP_PORT}")));
     // Make the heartbeat timeout longer than any wait in the test, so that the follower cannot
     // succeed by timing out and asking again.
     stage.set = |settings| {
@@ -42,8 +27,7 @@ fn a_follower_that_needs_a_second_catch_up_at_once_does_not_wait_for_a_timeout()
     for _ in 0..2 {
         stage.kill(follower);
         stage.call(5);
-        stage.start(follower);
-        stage.settle();
+        stage.rejoin(follower);
     }
     messages.assert_logged(None, "clashing sessionId");
 }
@@ -61,7 +45,7 @@ fn the_replay_runs_until_the_follower_has_left_it() {
     let (messages, revocations) = (Messages::capture(), Shared::default());
     let watch = |stage: &mut Stage, fate: Fate| {
         let (revocations, mut host) = (revocations.clone(), None);
-        let wire = move |datagram: &mut OnWire<'_>| match datagram.to.port() {
+        stage.set_wire(move |datagram: &mut OnWire<'_>| match datagram.to.port() {
             CATCHUP_PORT => {
                 host = Some(datagram.to.ip());
                 revocations.add((datagram.bytes.get(REVOKED.1) == Some(&REVOKED.0)).into());
@@ -69,14 +53,13 @@ fn the_replay_runs_until_the_follower_has_left_it() {
             }
             CONSENSUS_PORT if host == Some(datagram.to.ip()) => fate,
             _ => Fate::Pass,
-        };
-        stage.cluster.simulation.set_wire(Some(Box::new(wire)));
+        });
     };
     watch(&mut stage, Fate::Lose);
     stage.start(follower);
     let joins = |_: &mut Stage| messages.count(Some(follower), "-> FOLLOWER_CATCHUP joined") > 0;
     stage.until("it catches up", joins);
-    stage.cluster.run_for(2_000_000_000);
+    stage.run_for(2_000_000_000);
     assert_eq!(revocations.get(), 0);
     watch(&mut stage, Fate::Pass);
     stage.settle();

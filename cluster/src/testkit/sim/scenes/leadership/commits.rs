@@ -1,10 +1,6 @@
 //! Tests of how often the leader sends the commit position to its followers.
 
-use std::collections::BTreeSet;
-
-use taranis_runtime::config::Nanos;
-
-use crate::{node::NodeSettings, testkit::sim::scenes::fixtures::stage::Stage};
+use super::*;
 
 /// Returns how many distinct commit positions a follower sees in 20 ms of back-to-back requests.
 fn heard(set: fn(&mut NodeSettings)) -> usize {
@@ -14,15 +10,10 @@ fn heard(set: fn(&mut NodeSettings)) -> usize {
     let follower = (stage.start_all() + 1) % 3;
     stage.call(1);
     stage.calls.left.set(i64::MAX);
-    stage.cluster.run_for(30_000_000);
+    stage.run_for(30_000_000);
     let positions = (0..400).map(|_| {
-        stage.cluster.run_for(50_000);
-        stage
-            .cluster
-            .observer
-            .shown(follower)
-            .unwrap()
-            .commit_position
+        stage.run_for(50_000);
+        stage.committed(follower)
     });
     positions.collect::<BTreeSet<_>>().len()
 }
@@ -32,33 +23,24 @@ fn followers_get_commit_positions_at_the_configured_interval() {
     let rarely = heard(|it| it.cluster.context.commit_position_interval = Nanos(100_000_000));
     let always = heard(|it| it.cluster.context.commit_position_interval = Nanos(0));
     let usually = heard(|_| {});
-    assert!(
-        rarely < usually && usually < always,
-        "{rarely} {usually} {always}"
-    );
+    assert!(rarely < usually, "{rarely} {usually}");
+    assert!(usually < always, "{usually} {always}");
 }
 
 /// Otherwise the followers would begin to pause only after the leader's pause.
 #[test]
 fn the_commit_of_a_snapshot_request_is_not_held_back() {
-    let mut stage = Stage::new(1);
-    stage.set = |it| it.cluster.context.commit_position_interval = Nanos(100_000_000);
+    let mut stage =
+        Stage::with_settings(|it| it.cluster.context.commit_position_interval = Nanos(100_000_000));
     let leader = stage.start_all();
-    let committed =
-        |stage: &mut Stage, at| stage.cluster.observer.shown(at).unwrap().commit_position;
     for _ in 0..3 {
         stage.call(1);
         stage.settle();
-        let before = committed(&mut stage, leader);
-        stage.until("it is ordered", |it| {
-            it.cluster.observer.order_snapshot().is_some()
-        });
-        let deadline_ns = stage.cluster.now_ns() + 1_000_000_000;
-        while committed(&mut stage, leader) == before && stage.cluster.now_ns() < deadline_ns {
-            stage.cluster.run_for(100_000);
-        }
-        stage.cluster.run_for(2_000_000);
-        assert!((0..3).all(|at| committed(&mut stage, at) > before));
+        let before = stage.committed(leader);
+        stage.until("it is ordered", |it| it.order_snapshot().is_some());
+        stage.watch(MS / 10, SECOND_NS, |it| it.committed(leader) != before);
+        stage.run_for(2_000_000);
+        assert!((0..3).all(|at| stage.committed(at) > before));
     }
 }
 
@@ -74,12 +56,12 @@ fn a_long_commit_interval_does_not_limit_the_throughput() {
         unsent.add(400);
         // The time counts from the first message, because the client may be asleep before that.
         let mut await_count = |least| {
-            let until_ns = stage.cluster.now_ns() + 1_000_000_000;
-            while stage.count_of(leader) < least && stage.cluster.now_ns() < until_ns {
-                stage.cluster.run_for(100_000);
+            let until_ns = stage.now_ns() + 1_000_000_000;
+            while stage.count_of(leader) < least && stage.now_ns() < until_ns {
+                stage.run_for(100_000);
             }
             assert!(stage.count_of(leader) >= least);
-            stage.cluster.now_ns()
+            stage.now_ns()
         };
         let began_ns = await_count(2);
         await_count(401) - began_ns

@@ -1,32 +1,16 @@
 //! How long a client waits when the leader is killed (09 §19.4 M and N).
 
-use std::{cell::Cell, net::IpAddr, rc::Rc};
+use taranis_runtime::__private::forge_refusal;
 
-use taranis_runtime::{
-    __private::forge_refusal,
-    config::Nanos,
-    sim::{Act, Delay, Fate, HostId},
-};
-use taranis_transport::counters::type_id;
-
-use crate::{
-    module::ModuleContext,
-    testkit::sim::{
-        configs::{self, CONSENSUS_PORT, machine_of},
-        scenes::fixtures::stage::{ALL, Stage},
-    },
-};
+use super::*;
 
 const MS: i64 = 1_000_000;
 const TIMEOUT_MS: i64 = 1_000;
 
 /// Cuts or restores the links from a member's machine to the others, which stops its ICMP errors.
 fn set_links(stage: &mut Stage, member: usize, act: fn(HostId, HostId) -> Act) {
-    let from = stage.cluster.host(member);
-    for other in ALL.into_iter().filter(|it| *it != member) {
-        let to = stage.cluster.host(other);
-        stage.cluster.simulation.act(act(from, to));
-    }
+    let others: Vec<_> = ALL.into_iter().filter(|it| *it != member).collect();
+    stage.set_links_from(&[member], &others, act);
 }
 
 /// Kills one leader after the other under load, on a network that filters ICMP. Returns the client's waits in milliseconds, sorted.
@@ -46,7 +30,7 @@ fn waits_ms(mut stage: Stage, kills: u64) -> Vec<i64> {
         let leader = stage.settle();
         stage.calls.longest_ns.set(0);
         stage.calls.left.set(i64::MAX);
-        stage.cluster.run_for(3_000_000 + kill * 137_000);
+        stage.run_for(3_000_000 + kill * 137_000);
         set_links(&mut stage, leader, Act::Cut);
         stage.kill(leader);
         stage.call(3);
@@ -64,6 +48,14 @@ fn nineteen_of_twenty_failovers_take_at_most_the_timeout_and_fifty_milliseconds(
     let waits = waits_ms(Stage::new(1), 20);
     assert!(waits[18] <= TIMEOUT_MS + 50, "{waits:?}");
     assert!(waits[0] >= TIMEOUT_MS - 50, "{waits:?}");
+}
+
+/// Kills the leader, and returns how long the next three answers take.
+fn failover_ms(stage: &mut Stage, leader: usize) -> i64 {
+    let killed_ns = stage.now_ns();
+    stage.kill(leader);
+    stage.call(3);
+    (stage.now_ns() - killed_ns).cast_signed() / MS
 }
 
 /// Starts a cluster with the default timeouts.
@@ -93,11 +85,8 @@ fn a_crashed_leader_is_replaced_within_300_ms_at_the_default_timeouts() {
             stage.call(1);
             let leader = stage.settle();
             stage.calls.left.set(load);
-            stage.cluster.run_for(idle_ms * MS.unsigned_abs());
-            let killed_ns = stage.cluster.now_ns();
-            stage.kill(leader);
-            stage.call(3);
-            let took_ms = (stage.cluster.now_ns() - killed_ns).cast_signed() / MS;
+            stage.run_for(idle_ms * MS.unsigned_abs());
+            let took_ms = failover_ms(&mut stage, leader);
             assert!(took_ms <= 300, "{took_ms} ms, names: {are_named}");
             stage.start(leader);
         }
@@ -109,36 +98,26 @@ fn a_crashed_leader_is_replaced_within_300_ms_at_the_default_timeouts() {
 fn a_leader_that_answers_keeps_its_role_in_spite_of_refusals() {
     let mut stage = with_default_timeouts(false);
     let leader = stage.settle();
-    let elections = |stage: &Stage| ALL.map(|it| stage.counter(it, type_id::ELECTION_COUNT));
-    let before = elections(&stage);
+    let before = stage.elections();
     assert!(before.iter().all(Option::is_some));
-    let (ip, source) = (
-        IpAddr::from(configs::ip(machine_of(leader))),
-        Rc::new(Cell::new(Vec::new())),
-    );
-    let seen = Rc::clone(&source);
-    stage
-        .cluster
-        .simulation
-        .set_wire(Some(Box::new(move |datagram| {
-            if datagram.to == (ip, CONSENSUS_PORT).into() {
-                let mut sources = seen.take();
-                sources.push(datagram.from);
-                seen.set(sources);
-            }
-            Fate::Pass
-        })));
+    let (seen, sources) = channel();
+    stage.set_wire(move |datagram| {
+        if datagram.to == (address(leader), CONSENSUS_PORT).into() {
+            seen.send(datagram.from).unwrap();
+        }
+        Fate::Pass
+    });
     let mut sent = 0;
     for _ in 0..200 {
-        stage.cluster.run_for(10 * MS.unsigned_abs());
-        for from in source.take() {
+        stage.run_for(10 * MS.unsigned_abs());
+        for from in sources.try_iter().collect::<Vec<_>>() {
             forge_refusal(&mut stage.cluster.simulation, from);
             sent += 1;
         }
     }
     // Without probes, two followers send about 60 datagrams in that time.
     assert!(sent > 120, "{sent}");
-    assert_eq!((elections(&stage), stage.settle()), (before, leader));
+    assert_eq!((stage.elections(), stage.settle()), (before, leader));
 }
 
 /// Each step of a failover depends on a single datagram, so a lost one must be noticed early for
@@ -175,17 +154,11 @@ fn a_follower_that_gets_no_refusals_learns_of_them_from_the_other() {
     for deprived in [1, 2] {
         stage.call(1);
         let leader = stage.settle();
-        let (from, to) = (
-            stage.cluster.host(leader),
-            stage.cluster.host((leader + deprived) % 3),
-        );
-        stage.cluster.simulation.act(Act::Cut(from, to));
-        let killed_ns = stage.cluster.now_ns();
-        stage.kill(leader);
-        stage.call(3);
-        let took_ms = (stage.cluster.now_ns() - killed_ns).cast_signed() / MS;
+        let (from, to) = (stage.host(leader), stage.host((leader + deprived) % 3));
+        stage.act(Act::Cut(from, to));
+        let took_ms = failover_ms(&mut stage, leader);
         assert!(took_ms <= 300, "{took_ms} ms");
-        stage.cluster.simulation.act(Act::Heal(from, to));
+        stage.act(Act::Heal(from, to));
         stage.start(leader);
     }
 }

@@ -1,20 +1,6 @@
 //! Tests of a leadership transfer as a client sees it (09 §19.4 H).
 
-use taranis_runtime::sim::Act;
-
-use crate::{
-    node::ThreadingMode,
-    testkit::sim::{
-        configs,
-        scenes::{
-            fixtures::{
-                actors::{Asker, Counting, Shared},
-                stage::{ALL, Stage},
-            },
-            slow_names::Idle,
-        },
-    },
-};
+use super::*;
 
 /// A leadership transfer should delay an answer by at most 10 ms. This test allows only 4 ms, which
 /// leaves a margin for a slow disk.
@@ -22,8 +8,7 @@ use crate::{
 fn a_transfer_delays_no_answer_by_four_milliseconds() {
     for (seed, mode) in [(1, ThreadingMode::OneCore), (2, ThreadingMode::Dedicated)] {
         let mut stage = Stage::new(seed);
-        stage.mode = mode;
-        stage.log_channel = "aeron:udp?term-length=1m";
+        (stage.mode, stage.log_channel) = (mode, "aeron:udp?term-length=1m");
         stage.start_all();
         stage.call(1);
         let waits_ns = [1, 2, 1, 1].map(|step| {
@@ -31,21 +16,12 @@ fn a_transfer_delays_no_answer_by_four_milliseconds() {
             stage.calls.longest_ns.set(0);
             stage.calls.left.set(i64::MAX);
             stage.until("it calls", |stage| stage.calls.longest_ns.get() > 0);
-            stage
-                .cluster
-                .observer
-                .order_transfer(Some(next as i32))
-                .unwrap();
-            stage.until("it leads", |stage| {
-                stage.cluster.observer.leader() == Some(next)
-            });
+            stage.transfer_to(next);
             stage.call(3);
             stage.calls.longest_ns.get()
         });
-        assert!(
-            waits_ns.iter().all(|ns| *ns < 4_000_000),
-            "{mode:?}: {waits_ns:?}"
-        );
+        let are_short = waits_ns.iter().all(|ns| *ns < 4_000_000);
+        assert!(are_short, "{mode:?}: {waits_ns:?}");
     }
 }
 
@@ -53,9 +29,7 @@ fn a_transfer_delays_no_answer_by_four_milliseconds() {
 fn start_asker(stage: &mut Stage) -> Shared {
     let answered = Shared::default();
     let request = |number: i64| number.to_le_bytes().to_vec();
-    stage.start_client(configs::client(&stage.members), |aeron, connect| {
-        Asker::new(aeron, connect, request, answered.clone())
-    });
+    stage.start_script(stage.context(), "asker", asker(request, answered.clone()));
     await_answers(stage, &answered);
     answered
 }
@@ -74,16 +48,15 @@ fn a_planned_restart_of_the_leader_applies_no_request_twice() {
         (3, ThreadingMode::Dedicated),
     ] {
         let mut stage = Stage::new(seed);
-        stage.mode = mode;
-        stage.log_channel = "aeron:udp?term-length=1m";
+        (stage.mode, stage.log_channel) = (mode, "aeron:udp?term-length=1m");
         stage.start_all();
         let answered = start_asker(&mut stage);
         for _ in 0..3 {
-            let leader = stage.cluster.observer.leader().unwrap();
+            let leader = stage.leader().unwrap();
             stage.terminate(leader);
             stage.start(leader);
             stage.until("it follows", |stage| {
-                let shown = stage.cluster.observer.shown(leader);
+                let shown = stage.shown(leader);
                 shown.is_some_and(|it| it.is_settled() && !it.is_leader())
             });
             await_answers(&mut stage, &answered);
@@ -96,16 +69,8 @@ fn a_planned_restart_of_the_leader_applies_no_request_twice() {
 /// must still get each answer, with no request applied twice.
 #[test]
 fn a_slow_service_answers_before_its_leader_hands_over() {
-    let stop: fn(&mut Stage, usize) = Stage::terminate;
-    let transfer: fn(&mut Stage, usize) = |stage, _| {
-        stage.cluster.observer.order_transfer(None).unwrap();
-    };
-    for change_leader in [transfer, stop] {
-        let StalledCluster {
-            mut stage,
-            answered,
-            ..
-        } = change_leader_in_stall(60_000_000, change_leader);
+    for change_leader in [transfer, Stage::terminate] {
+        let (mut stage, answered, _) = change_leader_in_stall(60_000_000, change_leader);
         await_answers(&mut stage, &answered);
     }
 }
@@ -115,19 +80,11 @@ fn a_slow_service_answers_before_its_leader_hands_over() {
 /// again.
 #[test]
 fn a_request_is_applied_once_if_a_service_stalls_beyond_a_planned_change_of_leader() {
-    let stop: fn(&mut Stage, usize) = Stage::terminate;
-    let transfer: fn(&mut Stage, usize) = |stage, _| {
-        stage.cluster.observer.order_transfer(None).unwrap();
-    };
-    for (change_leader, is_answered) in [(transfer, true), (stop, false)] {
-        let StalledCluster {
-            mut stage,
-            answered,
-            counts,
-        } = change_leader_in_stall(800_000_000, change_leader);
+    for (change_leader, is_answered) in [(transfer as Ending, true), (Stage::terminate, false)] {
+        let (mut stage, answered, counts) = change_leader_in_stall(800_000_000, change_leader);
         let before = answered.get();
-        stage.cluster.run_for(100_000_000);
-        let leader = stage.cluster.observer.leader().unwrap();
+        stage.run_for(100_000_000);
+        let leader = stage.leader().unwrap();
         assert_eq!((answered.get(), counts[leader].get()), (before, before + 1));
         if is_answered {
             await_answers(&mut stage, &answered);
@@ -135,54 +92,31 @@ fn a_request_is_applied_once_if_a_service_stalls_beyond_a_planned_change_of_lead
     }
 }
 
-/// A cluster that has changed its leader while the old leader's service was stalled.
-struct StalledCluster {
-    stage: Stage,
-    /// The client's count of answers.
-    answered: Shared,
-    /// Each member's count of applied requests.
-    counts: [Shared; 3],
+/// A way to end a member's leadership.
+type Ending = fn(&mut Stage, usize);
+
+fn transfer(stage: &mut Stage, _leader: usize) {
+    stage.order_transfer(None).unwrap();
 }
 
-fn change_leader_in_stall(stall_ns: u64, change_leader: fn(&mut Stage, usize)) -> StalledCluster {
+/// Changes the leader while its service is stalled. Returns the fixture, the client's count of
+/// answers, and each member's count of applied requests.
+fn change_leader_in_stall(stall_ns: u64, change_leader: Ending) -> (Stage, Shared, [Shared; 3]) {
     let counts: [Shared; 3] = Default::default();
     let mut stage = Stage::new(4);
     stage.log_channel = "aeron:udp?term-length=1m";
     stage.service = |_| Box::new(Idle);
     stage.set = |settings| settings.cluster.context.service_count = 2;
-    ALL.into_iter().for_each(|member| stage.start(member));
-    stage.cluster.run_for(20_000_000);
-    let services = ALL.map(|member| {
-        let settings = stage.settings(member);
-        let service = Counting {
-            count: counts[member].clone(),
-            member: 0,
-            pieces: 1,
-        };
-        let mut process = stage.cluster.machines[member].another_process("service");
-        let started = process.start(&mut stage.cluster.simulation, &settings, |builder| {
-            builder.add_service_as(&settings, 1, Box::new(service))
-        });
-        started.unwrap();
-        process.process.unwrap()
-    });
+    let service = |member: usize| Counting::new(counts[member].clone(), 0, 1);
+    let services = stage.start_with_second_services(ALL, service);
     let leader = stage.settle();
     let answered = start_asker(&mut stage);
-    let stall = Act::Stall(services[leader], stall_ns);
-    stage.cluster.simulation.act(stall);
+    stage.act(Act::Stall(services[leader], stall_ns));
     change_leader(&mut stage, leader);
-    stage.until("another leads", |stage| {
-        stage
-            .cluster
-            .observer
-            .leader()
-            .is_some_and(|next| next != leader)
+    stage.until("another leads", |it| {
+        it.leader().is_some_and(|at| at != leader)
     });
-    StalledCluster {
-        stage,
-        answered,
-        counts,
-    }
+    (stage, answered, counts)
 }
 
 /// The leader is stopped just after its election, while it is still writing its files. If the
@@ -191,12 +125,10 @@ fn change_leader_in_stall(stall_ns: u64, change_leader: fn(&mut Stage, usize)) -
 fn a_leader_that_is_stopped_with_writes_in_flight_ends() {
     for step in 0..8 {
         let mut stage = Stage::new(1);
-        ALL.into_iter().for_each(|member| stage.start(member));
-        stage.until("a member leads", |stage| {
-            stage.cluster.observer.leader().is_some()
-        });
-        stage.cluster.run_for(step * 1_000_000);
-        let leader = stage.cluster.observer.leader().unwrap();
+        stage.start_each(ALL);
+        stage.await_leader();
+        stage.run_for(step * 1_000_000);
+        let leader = stage.leader().unwrap();
         stage.terminate(leader);
     }
 }

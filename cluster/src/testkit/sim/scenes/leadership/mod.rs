@@ -6,9 +6,10 @@ mod commits;
 mod failovers;
 mod handovers;
 mod overruns;
-pub(super) mod pauses;
+mod pauses;
 mod progress;
 mod roll_backs;
-mod stalled_log;
-#[cfg(test)]
+pub(super) mod stalled_log;
 mod transfer;
+
+use super::*;

@@ -1,20 +1,6 @@
 //! Tests that leadership depends on progress (09 §19.4 L).
 
-use taranis_runtime::config::{Bytes, Nanos};
-
-use super::stalled_log::errors_of;
-use crate::{
-    consensus::rules::Rules,
-    node::{NodeSettings, ThreadingMode},
-    testkit::sim::scenes::{
-        fixtures::{
-            actors::Shared,
-            stage::{ALL, Stage},
-        },
-        health::{REPORT_NS, causes, condition},
-        slow_names::SECOND_NS,
-    },
-};
+use super::*;
 
 const TIMEOUT_NS: u64 = SECOND_NS;
 const FOR_GOOD_NS: u64 = 3_600 * SECOND_NS;
@@ -27,7 +13,7 @@ fn hang_service(stage: &mut Stage, member: usize, ns: u64) {
 }
 
 fn hang_disk(stage: &mut Stage, member: usize, ns: u64) {
-    let host = stage.cluster.host(member);
+    let host = stage.host(member);
     stage.cluster.simulation.stall_disk(host, ns);
 }
 
@@ -41,8 +27,7 @@ fn start(set: fn(&mut NodeSettings)) -> (Stage, usize) {
     let mut stage = Stage::new(1);
     (stage.mode, stage.set) = (ThreadingMode::Dedicated, set);
     stage.log_channel = "aeron:udp?term-length=4m";
-    let leader = stage.start_all();
-    (stage, leader)
+    stage.started()
 }
 
 fn start_serving() -> (Stage, usize) {
@@ -52,18 +37,14 @@ fn start_serving() -> (Stage, usize) {
     (stage, leader)
 }
 
-fn term(stage: &mut Stage, member: usize) -> i64 {
-    stage.cluster.observer.shown(member).unwrap().term
-}
-
 /// Sends a message, and asserts that nobody begins a term within three heartbeat timeouts.
 #[track_caller]
 fn assert_stays(stage: &mut Stage, leader: usize) {
-    let before = term(stage, leader);
+    let before = stage.state(leader).term;
     stage.calls.left.set(1);
-    stage.cluster.run_for(3 * TIMEOUT_NS);
-    assert_eq!(stage.cluster.observer.leader(), Some(leader));
-    assert_eq!(term(stage, leader), before);
+    stage.run_for(3 * TIMEOUT_NS);
+    assert_eq!(stage.leader(), Some(leader));
+    assert_eq!(stage.state(leader).term, before);
 }
 
 #[test]
@@ -75,7 +56,7 @@ fn a_leader_whose_service_or_disk_hangs_gives_way_after_one_heartbeat_timeout() 
         let waited_ns = stage.calls.longest_ns.get().unsigned_abs();
         let expected = TIMEOUT_NS..TIMEOUT_NS * 13 / 10;
         assert!(expected.contains(&waited_ns), "{waited_ns}");
-        stage.cluster.run_for(2 * TIMEOUT_NS);
+        stage.run_for(2 * TIMEOUT_NS);
         assert_ne!(stage.settle(), leader);
     }
 }
@@ -87,7 +68,7 @@ fn a_disk_that_hangs_again_and_again_costs_one_heartbeat_timeout_each_time() {
     for _ in 0..4 {
         hang_disk(&mut stage, leader, 2 * TIMEOUT_NS);
         stage.call(1);
-        stage.cluster.run_for(TIMEOUT_NS);
+        stage.run_for(TIMEOUT_NS);
         leader = stage.settle();
     }
     let waited_ns = stage.calls.longest_ns.get().unsigned_abs();
@@ -98,14 +79,14 @@ fn a_disk_that_hangs_again_and_again_costs_one_heartbeat_timeout_each_time() {
 fn members_that_are_equally_slow_keep_their_leader() {
     for hang in [hang_service as Hang, hang_disk] {
         let (mut stage, leader) = start_serving();
-        let before = term(&mut stage, leader);
+        let before = stage.state(leader).term;
         for member in ALL {
             // The leader is the last to go on.
             let more_ns = u64::from(member == leader) * TIMEOUT_NS / 4;
             hang(&mut stage, member, 3 * TIMEOUT_NS + more_ns);
         }
         stage.call(1);
-        assert_eq!((stage.settle(), term(&mut stage, leader)), (leader, before));
+        assert_eq!((stage.settle(), stage.state(leader).term), (leader, before));
     }
 }
 
@@ -123,7 +104,7 @@ fn a_leader_whose_service_hangs_needs_only_one_successor() {
     stage.kill((leader + 1) % 3);
     hang_service(&mut stage, leader, FOR_GOOD_NS);
     stage.call(2);
-    assert_eq!(stage.cluster.observer.leader(), Some((leader + 2) % 3));
+    assert_eq!(stage.leader(), Some((leader + 2) % 3));
 }
 
 #[test]
@@ -142,15 +123,15 @@ fn a_follower_whose_service_hangs_succeeds_neither_a_dead_nor_a_stopped_leader()
     for end in [Stage::kill, Stage::terminate] {
         for (hung, sound) in [(1, 2), (2, 1)] {
             let (mut stage, leader) = start_serving();
-            let before = term(&mut stage, leader);
+            let before = stage.state(leader).term;
             hang_service(&mut stage, (leader + hung) % 3, FOR_GOOD_NS);
             stage.call(1);
-            stage.cluster.run_for(TIMEOUT_NS / 2);
+            stage.run_for(TIMEOUT_NS / 2);
             end(&mut stage, leader);
             stage.call(1);
             let sound = (leader + sound) % 3;
-            assert_eq!(stage.cluster.observer.leader(), Some(sound));
-            assert_eq!(term(&mut stage, sound), before + 1);
+            assert_eq!(stage.leader(), Some(sound));
+            assert_eq!(stage.state(sound).term, before + 1);
         }
     }
 }
@@ -163,7 +144,7 @@ fn a_new_leader_whose_service_does_not_join_gives_way() {
         hang_service(&mut stage, (leader + hung) % 3, FOR_GOOD_NS);
         stage.kill(leader);
         stage.call(1);
-        assert_eq!(stage.cluster.observer.leader(), Some((leader + sound) % 3));
+        assert_eq!(stage.leader(), Some((leader + sound) % 3));
     }
 }
 
@@ -172,7 +153,7 @@ fn a_member_whose_service_hangs_is_not_healthy_until_it_has_caught_up() {
     let (mut stage, leader) = start_serving();
     hang_service(&mut stage, leader, REPORT_NS + TIMEOUT_NS);
     stage.calls.left.set(1);
-    stage.cluster.run_for(REPORT_NS);
+    stage.run_for(REPORT_NS);
     assert_eq!(causes(&stage, leader), ["service_not_reading"]);
     let are_healthy = |stage: &Stage| ALL.map(|it| condition(stage, it).is_healthy);
     assert_eq!(are_healthy(&stage), ALL.map(|it| it != leader));
@@ -185,10 +166,10 @@ fn a_backlog_back_pressures_clients_long_before_the_log_is_full() {
     let unsent = stage.start_streamer();
     unsent.add(1);
     stage.until("it is applied", |stage| stage.count() == 1);
-    (ALL.into_iter()).for_each(|member| hang_service(&mut stage, member, 2 * TIMEOUT_NS));
+    (0..3).for_each(|member| hang_service(&mut stage, member, 2 * TIMEOUT_NS));
     unsent.add(400);
-    stage.cluster.run_for(TIMEOUT_NS);
-    let shown = stage.cluster.observer.shown(leader).unwrap();
+    stage.run_for(TIMEOUT_NS);
+    let shown = stage.state(leader);
     assert!(shown.commit_position < 512 << 10, "{shown:?}");
     stage.until("all is applied", |stage| stage.count() == 401);
     assert_eq!(stage.settle(), leader);
@@ -206,7 +187,7 @@ fn begin_long_snapshot() -> (Stage, usize, Shared) {
     let (leader, unsent) = (stage.start_all(), stage.start_streamer());
     unsent.add(1);
     stage.until("it is applied", |stage| stage.count() == 1);
-    stage.cluster.observer.order_snapshot().unwrap();
+    stage.order_snapshot().unwrap();
     trickle(&mut stage, &unsent, SECOND_NS / 2);
     (stage, leader, unsent)
 }
@@ -214,7 +195,7 @@ fn begin_long_snapshot() -> (Stage, usize, Shared) {
 fn trickle(stage: &mut Stage, unsent: &Shared, ns: u64) {
     for _ in 0..20 * ns / SECOND_NS {
         unsent.add(1);
-        stage.cluster.run_for(SECOND_NS / 20);
+        stage.run_for(SECOND_NS / 20);
     }
 }
 
@@ -223,12 +204,10 @@ fn a_backlog_back_pressures_clients_during_a_background_snapshot_too() {
     let (mut stage, leader, unsent) = begin_long_snapshot();
     hang_service(&mut stage, leader, TIMEOUT_NS * 4 / 5);
     unsent.add(400);
-    stage.cluster.run_for(TIMEOUT_NS * 3 / 4);
-    let shown = stage.cluster.observer.shown(leader).unwrap();
-    assert!(
-        shown.snapshots == 0 && shown.commit_position < 512 << 10,
-        "{shown:?}"
-    );
+    stage.run_for(TIMEOUT_NS * 3 / 4);
+    let shown = stage.state(leader);
+    assert!(shown.snapshots == 0, "{shown:?}");
+    assert!(shown.commit_position < 512 << 10, "{shown:?}");
     stage.until("all is done", |it| {
         it.count() == 411 && it.snapshots(leader).len() == 1
     });

@@ -1,16 +1,7 @@
 //! A test in which the leader's log buffer fills up with uncommitted messages, because no follower
 //! receives them.
 
-use taranis_runtime::{config::Bytes, sim::Fate};
-use taranis_transport::counters::{StreamKey, type_id};
-
-use crate::{
-    module::ModuleContext,
-    testkit::sim::{
-        configs::LOG_PORT,
-        scenes::{fixtures::stage::Stage, slow_names::SECOND_NS},
-    },
-};
+use super::*;
 
 /// The term length of the log channel that the [`Stage`] fixture sets.
 const TERM_LENGTH: i64 = 64 << 10;
@@ -19,11 +10,9 @@ const MESSAGES: i64 = 40;
 
 /// Returns how many errors a member's consensus module has reported. The report that a service is
 /// blocking the log counts as one.
-pub(super) fn errors_of(stage: &Stage, member: usize) -> i64 {
-    let counters = stage.counters(member);
-    let mut all = counters.iter();
-    let errors = all.find(|counter| counter.type_id() == type_id::CONSENSUS_MODULE_ERRORS);
-    errors.unwrap().value()
+pub(crate) fn errors_of(stage: &Stage, member: usize) -> i64 {
+    let errors = stage.counter(member, type_id::CONSENSUS_MODULE_ERRORS);
+    errors.unwrap()
 }
 
 /// Reads a counter of a member's log publication.
@@ -51,17 +40,11 @@ fn a_leader_that_waits_for_followers_does_not_blame_its_service() {
     unsent.add(1);
     stage.until("the first message is applied", |stage| stage.count() == 1);
     stage.settle();
-    let before = stage.cluster.observer.shown(leader).unwrap();
+    let before = stage.state(leader);
 
     let dead = (leader + 1) % 3;
     stage.kill(dead);
-    stage.cluster.simulation.set_wire(Some(Box::new(|datagram| {
-        if datagram.to.port() == LOG_PORT {
-            Fate::Lose
-        } else {
-            Fate::Pass
-        }
-    })));
+    stage.lose(|datagram| datagram.to.port() == LOG_PORT);
     unsent.add(MESSAGES);
     let position = |stage: &Stage| log_counter(stage, leader, type_id::PUBLISHER_POSITION);
     let is_full =
@@ -73,21 +56,16 @@ fn a_leader_that_waits_for_followers_does_not_blame_its_service() {
     assert!(end - before.commit_position > TERM_LENGTH / 4, "{end}");
 
     // Let the log stay full for more than three leader heartbeat timeouts.
-    stage.cluster.run_for(SECOND_NS);
+    stage.run_for(SECOND_NS);
     assert_eq!(errors_of(&stage, leader), 0, "the leader reported an error");
-    let stalled = stage.cluster.observer.shown(leader).unwrap();
+    let stalled = stage.state(leader);
     assert!(stalled.is_leader() && is_full(&stage), "{stalled:?}");
-    assert_eq!(
-        (position(&stage), stalled.commit_position),
-        (end, before.commit_position)
-    );
+    assert_eq!(position(&stage), end);
+    assert_eq!(stalled.commit_position, before.commit_position);
 
-    stage.cluster.simulation.set_wire(None);
+    stage.mend_wire();
     stage.start(dead);
     stage.until("all is applied", |stage| stage.count() == 1 + MESSAGES);
     assert_eq!(stage.settle(), leader);
-    assert_eq!(
-        stage.cluster.observer.shown(leader).unwrap().term,
-        before.term
-    );
+    assert_eq!(stage.state(leader).term, before.term);
 }

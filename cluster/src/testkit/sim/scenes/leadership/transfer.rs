@@ -1,16 +1,7 @@
 //! Tests of how soon the next leader serves after a leadership transfer in a cluster without faults
 //! (09 §19.4).
 
-use taranis_runtime::sim::Settings;
-
-use crate::{
-    node::ThreadingMode,
-    testkit::sim::{
-        cluster::SimCluster,
-        configs,
-        scenes::slow_names::{Idle, SECOND_NS},
-    },
-};
+use super::*;
 
 const LOOK_NS: u64 = 100_000;
 
@@ -18,11 +9,8 @@ const LOOK_NS: u64 = 100_000;
 fn start(members: usize, seed: u64, mode: ThreadingMode) -> SimCluster {
     let mut cluster = SimCluster::new(Settings::seeded(seed), members);
     for member in 0..members {
-        cluster.start(
-            member,
-            &configs::node(&configs::members(members), member, mode),
-            Idle,
-        );
+        let settings = configs::node(&configs::members(members), member, mode);
+        cluster.start(member, &settings, Idle);
     }
     cluster.settle_and_rest(members);
     cluster
@@ -30,28 +18,16 @@ fn start(members: usize, seed: u64, mode: ThreadingMode) -> SimCluster {
 
 impl SimCluster {
     fn settle_and_rest(&mut self, members: usize) {
-        let until_ns = self.simulation.now_ns() + 30 * SECOND_NS;
-        while !self.observer.are_settled(0..members) {
-            self.simulation.run_for(SECOND_NS / 10);
-            let faults = self.simulation.take_faults();
-            assert!(self.simulation.now_ns() < until_ns, "{faults:?}");
-        }
+        self.watch(100 * MS, 30 * SECOND_NS, |it| it.are_settled(0..members));
         self.simulation.run_for(SECOND_NS);
     }
 
     /// Waits for the next leader. Returns it, and the time since the previous leader stepped down.
     fn next_leader(&mut self) -> (usize, u64) {
-        let until_ns = self.simulation.now_ns() + 10 * SECOND_NS;
-        let mut look = |leads: bool| {
-            while self.observer.leader().is_some() != leads {
-                self.simulation.run_for(LOOK_NS);
-                let faults = self.simulation.take_faults();
-                assert!(self.simulation.now_ns() < until_ns, "{faults:?}");
-            }
-            self.simulation.now_ns()
-        };
-        let (aside_ns, leads_ns) = (look(false), look(true));
-        (self.observer.leader().unwrap(), leads_ns - aside_ns)
+        self.watch(LOOK_NS, 10 * SECOND_NS, |it| it.leader().is_none());
+        let aside_ns = self.now_ns();
+        self.watch(LOOK_NS, SECOND_NS, |it| it.leader().is_some());
+        (self.leader().unwrap(), self.now_ns() - aside_ns)
     }
 }
 
@@ -70,10 +46,7 @@ fn the_target_of_a_transfer_leads_within_ten_milliseconds() {
             assert_eq!(cluster.observer.order_transfer(named), Some(before));
             let (leader, took_ns) = cluster.next_leader();
             assert_eq!(leader, to);
-            assert!(
-                took_ns < 10_000_000,
-                "{members} members, seed {seed}: {took_ns} ns"
-            );
+            assert!(took_ns < 10 * MS, "seed {seed}: {took_ns} ns");
             cluster.settle_and_rest(members);
         }
     }
@@ -89,6 +62,6 @@ fn a_leader_hands_over_before_an_orderly_shutdown() {
         cluster.machines[before].terminate();
         let (leader, took_ns) = cluster.next_leader();
         assert_ne!(leader, before);
-        assert!(took_ns < 10_000_000, "seed {seed}: {took_ns} ns");
+        assert!(took_ns < 10 * MS, "seed {seed}: {took_ns} ns");
     }
 }

@@ -1,32 +1,23 @@
 //! Learners that must not hold the voters up, and learners for which the voters must wait (09 §19.4
 //! K 11 and K 13).
 
-use taranis_runtime::sim::Act;
-
-use crate::{
-    consensus::roster::Change,
-    testkit::sim::scenes::fixtures::roster_stage::{DiskImage, MS, RosterStage, member},
-};
+use super::{fixtures::roster_stage::DiskImage, *};
 
 #[test]
 fn a_paused_learner_that_awaits_its_promotion_does_not_stall_an_only_voter() {
     // The learner waits for member 2, without which the number of voters would be even.
     let mut stage = RosterStage::founded(1, &[0]);
     stage.start(1);
-    stage
-        .operator
-        .begin(&[1, 2].map(|at| Change::AddVoter(member(at))));
+    let added = [1, 2].map(|at| Change::AddVoter(member(at)));
+    stage.operator.begin(&added);
     stage.until("the learner follows the live log", |stage| {
-        stage.operator.poll(stage.cluster.now_ns());
-        stage.cluster.observer.are_settled(0..2)
+        stage.operator.poll(stage.now_ns());
+        stage.are_settled(0..2)
     });
     stage.pass(500 * MS);
     stage.call(20);
-    let (term, process) = (stage.term(), stage.cluster.machines[1].process.unwrap());
-    stage
-        .cluster
-        .simulation
-        .act(Act::Stall(process, 6_000 * MS));
+    let term = stage.term();
+    stage.stall(1, 6_000 * MS);
     // The messages fill the log's window several times.
     let longest_ns = stage.call(40).cast_unsigned();
     assert!(longest_ns < 250 * MS, "{longest_ns} ns");
@@ -40,7 +31,7 @@ fn a_paused_learner_that_awaits_its_promotion_does_not_stall_an_only_voter() {
 /// messages from their logs. Member 3 is a learner that has these and five earlier ones.
 fn after_a_power_failure(voters: &[usize], lost: i64) -> RosterStage {
     let mut stage = RosterStage::founded(2, voters);
-    stage.write_through();
+    stage.write_through(0..MACHINES);
     stage.start(3);
     stage.change(&[Change::AddLearner(member(3))]).unwrap();
     stage.call(5);
@@ -50,14 +41,9 @@ fn after_a_power_failure(voters: &[usize], lost: i64) -> RosterStage {
     stage.settle(voters, &[3]);
     voters.iter().for_each(|at| stage.cut_power(*at));
     for (at, image) in voters.iter().zip(images) {
-        let is_segment = |path: &std::path::Path| path.extension().is_some_and(|it| it == "rec");
+        let is_segment = |path: &Path| path.extension().is_some_and(|it| it == "rec");
         for (path, bytes) in image.iter().filter(|(path, _)| is_segment(path)) {
-            let host = stage.cluster.host(*at);
-            stage
-                .cluster
-                .simulation
-                .write_file(host, path, bytes)
-                .unwrap();
+            stage.write_file(*at, path, bytes);
         }
         stage.start(*at);
     }
@@ -69,13 +55,11 @@ fn voters_that_have_lost_committed_messages_elect_nobody_while_a_learner_offers_
     for voters in [&[0, 1, 2][..], &[0]] {
         let mut stage = after_a_power_failure(voters, 3);
         stage.pass(3_000 * MS);
-        assert_eq!(stage.cluster.observer.leader(), None, "{voters:?}");
-        assert!(stage.cluster.is_alive(3) && stage.count(3) == 8);
+        assert_eq!(stage.leader(), None, "{voters:?}");
+        assert!(stage.is_alive(3) && stage.count(3) == 8);
         // The operator accepts the loss.
         stage.swap_disk(3, Vec::new());
-        stage.until("the voters elect a leader", |stage| {
-            stage.cluster.observer.leader().is_some()
-        });
+        stage.await_leader();
         stage.start(3);
         stage.until("the learner is back", |stage| stage.count(3) == 5);
     }
@@ -90,8 +74,7 @@ fn voters_that_have_lost_nothing_are_not_held_up_by_a_running_or_a_stopped_learn
         voters.iter().for_each(|at| stage.cut_power(*at));
         voters.iter().for_each(|at| stage.start(*at));
         stage.until("they have replayed their logs", |stage| {
-            stage.cluster.observer.leader().is_some()
-                && voters.iter().all(|at| stage.count(*at) == 5)
+            stage.leader().is_some() && voters.iter().all(|at| stage.count(*at) == 5)
         });
     }
 }

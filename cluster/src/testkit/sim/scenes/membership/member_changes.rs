@@ -1,26 +1,19 @@
 //! Membership changes while the cluster serves, and their refusals (09 §19.4 K 8).
 
-use taranis_runtime::{cycle::Rng, sim::Act};
-
-use crate::{
-    consensus::{
-        members::Member,
-        roster::{Change, Entry, Roster},
-    },
-    module::membership::settings::Mode,
-    testkit::sim::{
-        configs::ip,
-        scenes::fixtures::roster_stage::{MACHINES, MS, RosterStage, member, members},
-    },
-};
+use super::*;
+use crate::consensus::roster::Change::{AddLearner, AddVoter, Demote, Move, Promote, Remove};
 
 fn add_voters(machines: &[usize]) -> Vec<Change> {
-    let added = machines.iter().map(|at| Change::AddVoter(member(*at)));
-    added.collect()
+    machines.iter().map(|at| AddVoter(member(*at))).collect()
+}
+
+/// Returns a member with the endpoints of another machine.
+pub(super) fn elsewhere(id: i32, at: usize) -> Member {
+    Member { id, ..member(at) }
 }
 
 fn replace(old: i32, new: usize) -> Vec<Change> {
-    vec![Change::AddVoter(member(new)), Change::Remove(old)]
+    vec![AddVoter(member(new)), Remove(old)]
 }
 
 /// The requests that grow a cluster from 1 to 3 to 5 voters, shrink it to 3 and replace each of
@@ -29,7 +22,7 @@ fn steps() -> [(Vec<Change>, &'static [usize]); 6] {
     [
         (add_voters(&[1, 2]), &[0, 1, 2]),
         (add_voters(&[3, 4]), &[0, 1, 2, 3, 4]),
-        (vec![Change::Remove(3), Change::Remove(4)], &[0, 1, 2]),
+        (vec![Remove(3), Remove(4)], &[0, 1, 2]),
         (replace(1, 5), &[0, 2, 5]),
         (replace(0, 6), &[2, 5, 6]),
         (replace(2, 7), &[5, 6, 7]),
@@ -38,11 +31,9 @@ fn steps() -> [(Vec<Change>, &'static [usize]); 6] {
 
 /// Starts the machines that are to vote, and asks for the change.
 fn begin(stage: &mut RosterStage, changes: &[Change], voters: &[usize]) {
-    let new: Vec<_> = voters
-        .iter()
-        .filter(|at| !stage.cluster.is_alive(**at))
-        .collect();
-    new.into_iter().for_each(|at| stage.start(*at));
+    let mut new = voters.to_vec();
+    new.retain(|at| !stage.is_alive(*at));
+    stage.start_each(new);
     stage.operator.begin(changes);
 }
 
@@ -50,8 +41,8 @@ fn begin(stage: &mut RosterStage, changes: &[Change], voters: &[usize]) {
 #[track_caller]
 fn finish(stage: &mut RosterStage, voters: &[usize]) {
     stage.settle(voters, &[]);
-    stage.until("the removed members have stopped", |stage| {
-        (0..MACHINES).all(|at| stage.cluster.is_alive(at) == voters.contains(&at))
+    stage.until("the removed members have stopped", |it| {
+        (0..MACHINES).all(|at| it.is_alive(at) == voters.contains(&at))
     });
     stage.configured = voters.to_vec();
 }
@@ -71,16 +62,13 @@ fn a_cluster_grows_shrinks_and_replaces_all_original_members_without_a_pause_for
         // The client sends a message every 4 ms for as long as the change takes.
         let mut due_ns = 0;
         stage.until("the change has taken effect", |stage| {
-            let now_ns = stage.cluster.now_ns();
+            let now_ns = stage.now_ns();
             if now_ns >= due_ns {
                 stage.calls.left.add(1);
                 (due_ns, answered) = (now_ns + 4 * MS, answered + 1);
             }
-            stage
-                .operator
-                .poll(now_ns)
-                .inspect(|is_done| assert!(is_done))
-                .is_some()
+            let answer = stage.operator.poll(now_ns);
+            answer.inspect(|is_done| assert!(is_done)).is_some()
         });
         stage.calls.left.add(20);
         finish(&mut stage, voters);
@@ -124,10 +112,8 @@ fn a_change_outlives_a_kill_after_each_write_of_a_roster() {
                 let next = stage.roster(writer).unwrap();
                 // Several rosters may have come into force since the last look.
                 if next.stamp.version == in_force.stamp.version + 1 {
-                    assert!(
-                        majorities_overlap(&in_force, &next),
-                        "{in_force:?} {next:?}"
-                    );
+                    let do_overlap = majorities_overlap(&in_force, &next);
+                    assert!(do_overlap, "{in_force:?} {next:?}");
                     neighbours += 1;
                 }
                 in_force = next;
@@ -136,11 +122,10 @@ fn a_change_outlives_a_kill_after_each_write_of_a_roster() {
                 } else {
                     voters[rng.usize(..voters.len())]
                 };
-                stage.kill(victim);
-                stage.start(victim);
+                stage.restart(victim);
                 kills += 1;
             }
-            match stage.operator.poll(stage.cluster.now_ns()) {
+            match stage.operator.poll(stage.now_ns()) {
                 Some(false) => stage.operator.begin(&changes),
                 is_done => return is_done.is_some(),
             }
@@ -153,10 +138,9 @@ fn a_change_outlives_a_kill_after_each_write_of_a_roster() {
     stage.settle(&[5, 6, 7], &[]);
     // The client sends a message again after each change of leader.
     let count = stage.count(5);
-    assert!(
-        kills > 15 && (answered..=answered + kills).contains(&count),
-        "{kills} {count}"
-    );
+    assert!(kills > 15, "{kills} {count}");
+    let expected = answered..=answered + kills;
+    assert!(expected.contains(&count), "{kills} {count}");
     assert_eq!([6, 7].map(|at| stage.count(at)), [count; 2]);
     assert!(neighbours > 10, "{neighbours}");
 }
@@ -165,15 +149,11 @@ fn a_change_outlives_a_kill_after_each_write_of_a_roster() {
 fn a_cluster_shrinks_to_one_voter_that_is_not_its_leader_and_grows_again() {
     let mut stage = RosterStage::founded(3, &[0, 1, 2]);
     stage.begin_calls(200);
-    stage
-        .change(&[Change::Demote(0), Change::Demote(1)])
-        .unwrap();
+    stage.change(&[Demote(0), Demote(1)]).unwrap();
     assert_eq!(stage.settle(&[2], &[0, 1]), 2);
     stage.call(5);
     stage.settle(&[2], &[0, 1]);
-    stage
-        .change(&[Change::Promote(0), Change::Promote(1)])
-        .unwrap();
+    stage.change(&[Promote(0), Promote(1)]).unwrap();
     stage.settle(&[0, 1, 2], &[]);
     stage.kill(2);
     stage.call(5);
@@ -184,37 +164,29 @@ fn a_learner_that_is_far_away_or_stopped_slows_nobody_and_is_not_promoted() {
     let mut stage = RosterStage::founded(4, &[0, 1, 2]);
     stage.call(10);
     let timed = |stage: &mut RosterStage| {
-        let began_ns = stage.cluster.now_ns();
+        let began_ns = stage.now_ns();
         let longest_ns = stage.call(600).cast_unsigned();
-        (stage.cluster.now_ns() - began_ns, longest_ns)
+        (stage.now_ns() - began_ns, longest_ns)
     };
     let (alone_ns, longest_alone_ns) = timed(&mut stage);
     let is_as_fast = |(took_ns, longest_ns): (u64, u64)| {
         assert!(took_ns < alone_ns * 6 / 5, "{took_ns} against {alone_ns}");
-        assert!(
-            longest_ns < longest_alone_ns + 2 * MS,
-            "{longest_ns} against {longest_alone_ns}"
-        );
+        let limit_ns = longest_alone_ns + 2 * MS;
+        assert!(longest_ns < limit_ns, "{longest_ns} against {limit_ns}");
     };
     stage.set_distance(3, 50 * MS);
     stage.start(3);
-    stage.change(&[Change::AddLearner(member(3))]).unwrap();
+    stage.change(&[AddLearner(member(3))]).unwrap();
     stage.settle(&[0, 1, 2], &[3]);
     let term = stage.term();
     is_as_fast(timed(&mut stage));
-    let refusal = stage.change(&[Change::Promote(3)]).unwrap_err();
-    assert!(refusal.contains("bytes behind"), "{refusal}");
+    stage.assert_refuses(&[Promote(3)], "bytes behind");
     stage.settle(&[0, 1, 2], &[3]);
 
-    let process = stage.cluster.machines[3].process.unwrap();
-    stage
-        .cluster
-        .simulation
-        .act(Act::Stall(process, 1_000 * MS));
+    stage.stall(3, 1_000 * MS);
     is_as_fast(timed(&mut stage));
     stage.pass(700 * MS);
-    let refusal = stage.change(&[Change::Promote(3)]).unwrap_err();
-    assert!(refusal.contains("is not responding"), "{refusal}");
+    stage.assert_refuses(&[Promote(3)], "is not responding");
     stage.settle(&[0, 1, 2], &[3]);
     assert_eq!(stage.term(), term);
 }
@@ -224,20 +196,16 @@ fn a_learner_joins_by_a_snapshot_takes_its_own_and_follows_each_leader() {
     let mut stage = RosterStage::founded(5, &[0, 1, 2]);
     let snapshot = |stage: &mut RosterStage, at: usize| {
         stage.call(20);
-        let before = stage.cluster.observer.shown(at).unwrap().snapshots;
-        stage.until("it is ordered", |stage| {
-            stage.cluster.observer.order_snapshot().is_some()
-        });
-        stage.until("it is taken", |stage| {
-            stage.cluster.observer.shown(at).unwrap().snapshots > before
-        });
+        let before = stage.state(at).snapshots;
+        stage.until("it is ordered", |it| it.order_snapshot().is_some());
+        stage.until("it is taken", |it| it.state(at).snapshots > before);
     };
     (0..3).for_each(|_| snapshot(&mut stage, 0));
     stage.pass(50 * MS);
     stage.start(3);
-    stage.change(&[Change::AddLearner(member(3))]).unwrap();
-    stage.until("it has installed a snapshot", |stage| {
-        stage.cluster.machines[3].needs_restart()
+    stage.change(&[AddLearner(member(3))]).unwrap();
+    stage.until("it has installed a snapshot", |it| {
+        it.cluster.machines[3].needs_restart()
     });
     let leader = stage.settle(&[0, 1, 2], &[3]);
     snapshot(&mut stage, 3);
@@ -252,53 +220,32 @@ fn a_learner_joins_by_a_snapshot_takes_its_own_and_follows_each_leader() {
     let count = stage.count(0);
     stage.begin_calls(1);
     stage.pass(2_000 * MS);
-    assert_eq!(
-        (stage.count(0), stage.cluster.observer.leader()),
-        (count, None)
-    );
+    assert_eq!((stage.count(0), stage.leader()), (count, None));
 }
 
 #[test]
 fn a_request_that_is_refused_changes_nothing() {
     let mut stage = RosterStage::founded(6, &[0, 1, 2]);
     let before = stage.roster(0);
-    let refuses = |stage: &mut RosterStage, changes: &[Change], expected: &str| {
-        let refusal = stage.change(changes).unwrap_err();
-        assert!(refusal.contains(expected), "{changes:?}: {refusal}");
-    };
-    let elsewhere = |id, at| Member { id, ..member(at) };
     for (changes, expected) in [
-        (
-            vec![Change::AddVoter(elsewhere(1, 3))],
-            "the id 1 is in use",
-        ),
-        (vec![Change::AddLearner(member(1))], "the id 1 is in use"),
-        (
-            vec![Change::AddLearner(elsewhere(3, 1))],
-            "is in use by member 1",
-        ),
-        (vec![Change::Move(elsewhere(2, 1))], "is in use by member 1"),
-        (
-            vec![Change::Move(elsewhere(0, 3))],
-            "transfer the leadership first",
-        ),
+        (vec![AddVoter(elsewhere(1, 3))], "the id 1 is in use"),
+        (vec![AddLearner(member(1))], "the id 1 is in use"),
+        (vec![AddLearner(elsewhere(3, 1))], "is in use by member 1"),
+        (vec![Move(elsewhere(2, 1))], "is in use by member 1"),
+        (vec![Move(elsewhere(0, 3))], "transfer the leadership first"),
         (replace(7, 3), "there is no member 7"),
-        ([7, 1].map(Change::Remove).to_vec(), "there is no member 7"),
-        (vec![Change::Remove(1), Change::Promote(1)], "named twice"),
-        ([0, 1, 2].map(Change::Remove).to_vec(), "no voter left"),
+        ([7, 1].map(Remove).to_vec(), "there is no member 7"),
+        (vec![Remove(1), Promote(1)], "named twice"),
+        ([0, 1, 2].map(Remove).to_vec(), "no voter left"),
     ] {
-        refuses(&mut stage, &changes, expected);
+        stage.assert_refuses(&changes, expected);
     }
     stage.kill(2);
     stage.pass(300 * MS);
-    refuses(
-        &mut stage,
-        &[Change::Remove(1)],
-        "only 1 of the 2 remaining voters",
-    );
+    stage.assert_refuses(&[Remove(1)], "only 1 of the 2 remaining voters");
     stage.kill(1);
     stage.pass(300 * MS);
-    refuses(&mut stage, &[Change::Remove(2)], "no majority");
+    stage.assert_refuses(&[Remove(2)], "no majority");
     assert_eq!(stage.roster(0), before);
 }
 
@@ -307,11 +254,9 @@ fn a_request_that_is_refused_changes_nothing() {
 fn begin_waiting(stage: &mut RosterStage, changes: &[Change]) {
     stage.operator.begin(changes);
     stage.until("the answer names the newcomer", |stage| {
-        assert_eq!(stage.operator.poll(stage.cluster.now_ns()), None);
-        stage
-            .operator
-            .text
-            .contains("member 3 has never been in contact")
+        assert_eq!(stage.operator.poll(stage.now_ns()), None);
+        let answer = &stage.operator.text;
+        answer.contains("member 3 has never been in contact")
     });
 }
 
@@ -325,23 +270,17 @@ fn stays_at(stage: &mut RosterStage, voters: &[usize], learners: &[usize]) {
 }
 
 fn restart_leader(stage: &mut RosterStage) {
-    let (leader, term) = (stage.cluster.observer.leader().unwrap(), stage.term());
-    stage.kill(leader);
-    stage.start(leader);
+    let (leader, term) = (stage.leader().unwrap(), stage.term());
+    stage.restart(leader);
     stage.until("another term has begun", |stage| {
-        stage.cluster.observer.are_settled(0..3)
-            && stage.cluster.observer.leader().is_some()
-            && stage.term() > term
+        stage.are_settled(0..3) && stage.leader().is_some() && stage.term() > term
     });
 }
 
 #[test]
 fn cancelling_a_newcomer_keeps_the_member_that_it_was_to_replace() {
     let mut stage = RosterStage::founded(7, &[0, 1, 2]);
-    for undo in [
-        &[Change::Remove(3)][..],
-        &[Change::Remove(3), Change::Promote(1)],
-    ] {
+    for undo in [&[Remove(3)][..], &[Remove(3), Promote(1)]] {
         begin_waiting(&mut stage, &replace(1, 3));
         stage.call(5);
         stage.change(undo).unwrap();
@@ -349,7 +288,7 @@ fn cancelling_a_newcomer_keeps_the_member_that_it_was_to_replace() {
     }
     begin_waiting(&mut stage, &replace(1, 3));
     restart_leader(&mut stage);
-    stage.change(&[Change::Demote(3)]).unwrap();
+    stage.change(&[Demote(3)]).unwrap();
     stage.start(3);
     stays_at(&mut stage, &[0, 1, 2], &[3]);
 
@@ -370,7 +309,7 @@ fn a_newcomer_that_takes_the_place_of_another_completes_the_replacement() {
 #[test]
 fn a_waiting_request_does_not_overrule_a_later_one_under_any_leader() {
     let mut stage = RosterStage::founded(11, &[0, 1, 2]);
-    let undo = [Change::Remove(3), Change::Promote(1)];
+    let undo = [Remove(3), Promote(1)];
     for (restarts_before, restarts_after) in [(false, false), (true, false), (false, true)] {
         begin_waiting(&mut stage, &replace(1, 3));
         let waiting = stage.operator.suspend();
@@ -394,26 +333,21 @@ fn a_waiting_request_does_not_overrule_a_later_one_under_any_leader() {
 fn each_request_can_be_repeated_and_reversed_and_takes_effect_only_once() {
     let mut stage = RosterStage::founded(12, &[0, 1, 2]);
     stage.start(3);
-    let moved = |at| {
-        Change::Move(Member {
-            id: 4,
-            ..member(at)
-        })
-    };
-    let added = Change::AddLearner(member(4));
+    let moved = |at| Move(elsewhere(4, at));
+    let added = AddLearner(member(4));
     stage.change(&[added]).unwrap();
     for (request, reverse) in [
         (moved(5), moved(4)),
-        (Change::Remove(4), Change::AddLearner(member(4))),
-        (Change::AddVoter(member(3)), Change::Remove(3)),
-        (Change::AddLearner(member(5)), Change::Remove(5)),
-        (Change::Demote(2), Change::Promote(2)),
+        (Remove(4), AddLearner(member(4))),
+        (AddVoter(member(3)), Remove(3)),
+        (AddLearner(member(5)), Remove(5)),
+        (Demote(2), Promote(2)),
     ] {
         let (request, reverse, before) = ([request], [reverse], stage.roster(0));
         stage.operator.begin(&request);
         stage.until("the leader has stored the request", |stage| {
             let is_stored = stage.roster(0) != before;
-            assert!(is_stored || stage.operator.poll(stage.cluster.now_ns()).is_none());
+            assert!(is_stored || stage.operator.poll(stage.now_ns()).is_none());
             is_stored
         });
         let first = stage.operator.suspend();
@@ -436,8 +370,8 @@ fn a_waiting_replacement_outlives_other_requests_and_can_be_repeated_after_its_e
     let mut stage = RosterStage::founded(13, &[0, 1, 2]);
     begin_waiting(&mut stage, &replace(1, 3));
     let waiting = stage.operator.suspend();
-    stage.change(&[Change::AddLearner(member(4))]).unwrap();
-    stage.change(&[Change::Remove(4)]).unwrap();
+    stage.change(&[AddLearner(member(4))]).unwrap();
+    stage.change(&[Remove(4)]).unwrap();
     restart_leader(&mut stage);
     stage.start(3);
     stage.operator.resume(waiting);
@@ -451,21 +385,13 @@ fn a_waiting_replacement_outlives_other_requests_and_can_be_repeated_after_its_e
 #[test]
 fn static_members_get_their_first_roster_once_all_have_the_setting() {
     let mut stage = RosterStage::new(8, &[0, 1, 2]);
-    stage.set = |settings| settings.added.membership.mode = Mode::Static;
-    (0..3).for_each(|at| stage.start(at));
-    stage.call(5);
-    stage.pass(1_500 * MS);
-    let refusal = stage.change(&[Change::Demote(2)]).unwrap_err();
-    assert!(refusal.contains("the members are static"), "{refusal}");
-    stage.set = |_| {};
+    stage.run_static();
+    stage.assert_refuses(&[Demote(2)], "the members are static");
     for at in 0..3 {
         assert_eq!([0, 1, 2].map(|at| stage.roster(at)), [None, None, None]);
-        stage.kill(at);
-        stage.start(at);
+        stage.restart(at);
         stage.call(5);
-        stage.until("it is back", |stage| {
-            stage.cluster.observer.are_settled(0..3)
-        });
+        stage.until("it is back", |it| it.are_settled(0..3));
     }
     stage.settle(&[0, 1, 2], &[]);
     stage.start(3);
@@ -478,51 +404,32 @@ fn static_members_get_their_first_roster_once_all_have_the_setting() {
 fn members_move_with_their_files_one_at_a_time_or_as_a_majority() {
     let mut stage = RosterStage::founded(9, &[0, 1, 2]);
     stage.call(5);
-    let moved = |at: usize| Member {
-        id: member(at).id,
-        ..member(at + 4)
-    };
+    let moved = |at: usize| elsewhere(member(at).id, at + 4);
     let restart_elsewhere = |stage: &mut RosterStage, at: usize, reach: &[Member]| {
-        let (host, number) = (stage.cluster.host(at), u8::try_from(at + 5).unwrap());
-        stage
-            .cluster
-            .simulation
-            .move_host(host, &[ip(number).into()]);
+        stage.move_to(at, machine_of(at + 4));
         let mut settings = stage.settings(at + 4);
         settings.cluster.context.member_id = member(at).id;
-        settings.cluster.context.members = crate::consensus::members::Members::new(vec![moved(at)]);
-        settings.added.membership.reach = crate::consensus::members::Members::new(reach.to_vec());
+        settings.cluster.context.members = Members::new(vec![moved(at)]);
+        settings.added.membership.reach = Members::new(reach.to_vec());
         stage.start_with(at, &settings);
     };
     // The spare machines give up their addresses.
     for at in 4..7 {
-        let unused = ip(u8::try_from(at + 20).unwrap());
-        stage
-            .cluster
-            .simulation
-            .move_host(stage.cluster.host(at), &[unused.into()]);
+        stage.move_to(at, u8::try_from(at + 20).unwrap());
     }
     stage.kill(2);
-    stage.change(&[Change::Move(moved(2))]).unwrap();
+    stage.change(&[Move(moved(2))]).unwrap();
     restart_elsewhere(&mut stage, 2, &[]);
     stage.call(5);
     stage.settle(&[0, 1, 2], &[]);
 
-    [0, 1].into_iter().for_each(|at| stage.kill(at));
+    stage.kill_each([0, 1]);
     let reach = [moved(0), moved(1)];
-    [0, 1]
-        .into_iter()
-        .for_each(|at| restart_elsewhere(&mut stage, at, &reach));
-    stage.until("they have a leader", |stage| {
-        stage.cluster.observer.are_settled(0..2)
-    });
-    stage.change(&reach.map(Change::Move)).unwrap();
+    (0..2).for_each(|at| restart_elsewhere(&mut stage, at, &reach));
+    stage.until("they have a leader", |it| it.are_settled(0..2));
+    stage.change(&reach.map(Move)).unwrap();
     stage.settle(&[0, 1, 2], &[]);
-    let listed = stage
-        .roster(2)
-        .unwrap()
-        .entries
-        .into_iter()
-        .map(|it| it.member.log);
+    let entries = stage.roster(2).unwrap().entries;
+    let listed = entries.into_iter().map(|it| it.member.log);
     assert!(listed.eq(members(&[4, 5, 6]).iter().map(|it| it.log.clone())));
 }

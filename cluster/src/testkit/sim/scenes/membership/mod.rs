@@ -3,9 +3,11 @@
 mod learners;
 mod lost_members;
 mod member_changes;
-#[cfg(test)]
 mod moved_member;
 mod rejoining;
 mod roster_clients;
 mod twins;
 mod wrong_disks;
+
+use super::*;
+use crate::consensus::roster::Entry;

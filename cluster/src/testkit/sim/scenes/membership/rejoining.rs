@@ -1,97 +1,46 @@
 //! Members return to their cluster after they have missed a part of the log or lost their disks
 //! (09 §12, §13, §19.4 D and S).
 
-use std::path::Path;
-
-use taranis_runtime::config::Nanos;
-use taranis_transport::counters::type_id;
-
-use crate::{
-    consensus::election::Code,
-    service::Role,
-    testkit::sim::{
-        configs::DATA_DIR,
-        scenes::{
-            fixtures::{
-                ledger::{Ledger, Load},
-                messages::Messages,
-                stage::{ALL, Stage},
-            },
-            slow_names::SECOND_NS,
-        },
-    },
-};
+use super::*;
 
 /// The number of messages between two steps of a test.
 const MESSAGES: usize = 100;
 
-fn stage() -> Stage {
-    let mut stage = Stage::new(1);
-    stage.service = |_| Box::new(Ledger::default());
-    stage
-}
-
-fn is_in(stage: &Stage, member: usize, state: Code) -> bool {
-    stage.counter(member, type_id::ELECTION_STATE) == Some(state as i64)
-}
-
-fn await_leader(stage: &mut Stage) -> usize {
-    stage.until("a member leads", |stage| {
-        stage.cluster.observer.leader().is_some()
-    });
-    stage.cluster.observer.leader().unwrap()
-}
-
 /// The base positions of the segment files of a member's first recording, which is its log.
 fn log_segments(stage: &Stage, member: usize) -> Vec<i64> {
-    let archive = Path::new(DATA_DIR).join("archive");
-    let files = stage
-        .cluster
-        .simulation
-        .list(stage.cluster.host(member), &archive);
-    let bases = files.unwrap().into_iter().filter_map(|file| {
-        let name = Path::new(&file.name).to_str()?;
-        name.strip_prefix("0-")?.strip_suffix(".rec")?.parse().ok()
-    });
-    bases.collect()
+    let files = stage.list(member, "archive");
+    let base_in = |name: &str| name.strip_prefix("0-")?.strip_suffix(".rec")?.parse().ok();
+    files.iter().filter_map(|it| base_in(&it.name)).collect()
 }
 
 /// Two members with empty disks must not start a new log while the third has the data.
 #[test]
 fn two_wiped_members_elect_no_leader_and_copy_the_log_when_the_third_returns() {
     const WIPED: [usize; 2] = [1, 2];
-    let mut stage = stage();
+    let mut stage = Stage::with_service(|_| Box::new(Ledger::default()));
     stage.set = |settings| settings.cluster.context.startup_canvass_timeout = Nanos(2_000_000_000);
     stage.start_all();
-    let load = Load::start(&mut stage, 32..=288);
-    load.await_more(&mut stage, MESSAGES);
+    let load = Load::start(&mut stage, 32..=288, MESSAGES);
     load.pause_and_compare(&mut stage);
     ALL.into_iter().for_each(|member| stage.terminate(member));
-    assert_eq!(
-        stage.cluster.simulation.take_faults(),
-        [],
-        "a member did not end cleanly"
-    );
+    assert_eq!(stage.take_faults(), [], "a member did not end cleanly");
     for member in WIPED {
         assert_ne!(log_segments(&stage, member), []);
-        stage.cluster.wipe(member);
+        stage.wipe(member);
         assert_eq!(log_segments(&stage, member), []);
         stage.start(member);
     }
-    let both_canvass = |stage: &Stage| WIPED.iter().all(|at| is_in(stage, *at, Code::Canvass));
+    let both_canvass = |stage: &Stage| WIPED.iter().all(|at| stage.is_in(*at, Code::Canvass));
     stage.until("both members canvass", |stage| both_canvass(stage));
 
     // Watch for eight seconds that neither member leads. Members with their data would elect a
     // leader after one startup canvass timeout, which is two seconds here.
     for _ in 0..8 * 100 {
-        stage.cluster.run_for(SECOND_NS / 100);
+        stage.run_for(SECOND_NS / 100);
         for member in WIPED {
             let role = stage.counter(member, type_id::CLUSTER_NODE_ROLE);
             assert_ne!(role, Some(Role::Leader as i64), "member {member} leads");
-            assert!(
-                stage.cluster.is_alive(member),
-                "member {member} has stopped"
-            );
+            assert!(stage.is_alive(member), "member {member} has stopped");
         }
     }
     assert!(both_canvass(&stage));
@@ -103,43 +52,35 @@ fn two_wiped_members_elect_no_leader_and_copy_the_log_when_the_third_returns() {
 
 #[test]
 fn a_follower_that_missed_two_terms_copies_them_from_the_leaders_archive() {
-    let mut stage = stage();
+    let mut stage = Stage::with_service(|_| Box::new(Ledger::default()));
     let follower = (stage.start_all() + 1) % 3;
-    let load = Load::start(&mut stage, 2_000..=6_000);
-    load.await_more(&mut stage, MESSAGES);
+    let load = Load::start(&mut stage, 2_000..=6_000, MESSAGES);
     let terms = |stage: &Stage, member| stage.entries(member).len();
     let known = terms(&stage, follower);
     stage.kill(follower);
     for _ in 0..2 {
-        let leader = await_leader(&mut stage);
+        let leader = stage.await_leader();
         load.await_more(&mut stage, MESSAGES);
-        stage.kill(leader);
-        stage.start(leader);
+        stage.restart(leader);
         load.await_more(&mut stage, MESSAGES);
     }
-    let leader = await_leader(&mut stage);
-    assert!(
-        terms(&stage, leader) >= known + 2,
-        "fewer than two terms began"
-    );
+    let leader = stage.await_leader();
+    let begun = terms(&stage, leader);
+    assert!(begun >= known + 2, "fewer than two terms began");
 
     let messages = Messages::capture();
     stage.start(follower);
     load.await_more(&mut stage, MESSAGES);
-    stage.until("the follower's election is over", |stage| {
-        is_in(stage, follower, Code::Closed)
-    });
+    stage.await_counter(follower, type_id::ELECTION_STATE, Code::Closed as i64);
     load.pause_and_compare(&mut stage);
     messages.assert_logged(Some(follower), "FOLLOWER_LOG_REPLICATION");
 }
 
 #[test]
 fn a_member_that_was_down_during_a_purge_replaces_its_log_with_the_leaders_snapshot() {
-    let mut stage = stage();
-    let leader = stage.start_all();
+    let (mut stage, leader) = Stage::with_service(|_| Box::new(Ledger::default())).started();
     let (absent, present) = ((leader + 1) % 3, [leader, (leader + 2) % 3]);
-    let load = Load::start(&mut stage, 400..=1_200);
-    load.await_more(&mut stage, MESSAGES);
+    let load = Load::start(&mut stage, 400..=1_200, MESSAGES);
     stage.kill(absent);
     let old_segments = log_segments(&stage, absent);
     assert!(old_segments.contains(&0), "{old_segments:?}");

@@ -1,37 +1,13 @@
 //! Reads, reconnections and backups while the members change (09 §19.4 K, Q).
 
-use taranis_runtime::{config::Nanos, sim::Act};
-
-use crate::{
-    client::Level,
-    consensus::{
-        members::{Member, Members},
-        roster::Change,
-    },
-    testkit::sim::{
-        configs::{self, machine_of},
-        machine::add_backup,
-        scenes::{
-            fixtures::{
-                querying::{Client, Register},
-                roster_stage::{MS, RosterStage, member, members},
-            },
-            reads::on,
-            storage::backups::{BACKUP, backed_up, backup_settings},
-        },
-        workloads::{
-            tally::Tally,
-            tally_client::{TallyClient, TallyControl, TallyOptions},
-        },
-    },
-};
+use super::{fixtures::querying::Client, storage::backups::backup_settings, *};
 
 /// Starts three voters, and a client that is also configured with a fourth member.
 fn started(seed: u64) -> (RosterStage, Client) {
     let mut stage = RosterStage::new(seed, &[0, 1, 2]);
     stage.service = |counting| Box::new(Register(counting));
     stage.found(&[0, 1, 2]);
-    (0..4).for_each(|at| stage.start(at));
+    stage.start_each(0..4);
     stage.settle(&[0, 1, 2], &[]);
     let context = configs::client(&members(&[0, 1, 2, 3]));
     let client = Client::start_on(&mut stage, context, |_| {});
@@ -55,12 +31,12 @@ fn every_member_reads_the_last_write_during_each_change_of_the_roster() {
         let mut is_done = false;
         while !is_done {
             for &reader in readers {
-                let answer = stage.operator.poll(stage.cluster.now_ns());
+                let answer = stage.operator.poll(stage.now_ns());
                 assert_ne!(answer, Some(false), "{}", stage.operator.text);
                 is_done |= answer.is_some();
                 client.write(&mut stage);
                 // A write is sent again after a change of leader.
-                let read = client.ask(&mut stage, on(reader), b"").unwrap();
+                let read = client.read(&mut stage, on(reader), b"");
                 assert!(read.count > written, "member {reader}");
                 written = read.count;
             }
@@ -76,10 +52,7 @@ fn a_learner_that_is_cut_off_answers_only_reads_that_may_be_stale() {
     client.write(&mut stage);
     client.offer(on(3), b"connected");
     stage.pass(500 * MS);
-    for voter in 0..3 {
-        let (from, to) = (stage.cluster.host(voter), stage.cluster.host(3));
-        stage.cluster.simulation.act(Act::Cut(from, to));
-    }
+    stage.set_links_from(&ALL, &[3], Act::Cut);
     client.write(&mut stage);
     client.offer(on(3), b"linearizable");
     client.offer(on(3).with_level(Level::AtLeast(0)), b"stale");
@@ -101,17 +74,7 @@ fn tallying(seed: u64, voters: &[usize]) -> RosterStage {
 
 /// Starts a reconnecting client, and waits for the answer to its first request.
 fn connect(stage: &mut RosterStage, given: &Members, is_exactly_once: bool) -> TallyControl {
-    let (context, mut control) = (configs::client(given), None);
-    let options = TallyOptions {
-        is_exactly_once,
-        may_lose_data: false,
-    };
-    stage.start_client(context.clone(), |aeron, _| {
-        let (client, its_control) = TallyClient::new(aeron, context, options);
-        control = Some(its_control);
-        client
-    });
-    let mut control: TallyControl = control.unwrap();
+    let mut control = stage.start_tally(configs::client(given), is_exactly_once);
     control.allow(1);
     stage.until("it is answered", |_| control.progress().answered == 1);
     control
@@ -125,7 +88,7 @@ fn a_client_opens_a_new_session_after_every_member_that_it_was_given_has_gone() 
         let mut control = connect(&mut stage, &members(&[0]), is_exactly_once);
         let replacement = [Change::AddVoter(member(1)), Change::Remove(0)];
         stage.change(&replacement).unwrap();
-        stage.until("the first member stops", |stage| !stage.cluster.is_alive(0));
+        stage.until("the first member stops", |stage| !stage.is_alive(0));
         control.allow(40);
         stage.until("it reconnects", |_| control.progress().reconnections > 0);
     }
@@ -133,23 +96,15 @@ fn a_client_opens_a_new_session_after_every_member_that_it_was_given_has_gone() 
 
 /// Returns member 2 at the address of machine 6.
 fn moved() -> Member {
-    Member {
-        id: member(2).id,
-        ..member(6)
-    }
+    member_changes::elsewhere(2, 6)
 }
 
 /// Moves member 2, and removes the other two.
 fn leave_only_a_moved_member(stage: &mut RosterStage) {
     stage.kill(2);
     stage.change(&[Change::Move(moved())]).unwrap();
-    for (at, number) in [(6, 66), (2, machine_of(6))] {
-        let host = stage.cluster.host(at);
-        stage
-            .cluster
-            .simulation
-            .move_host(host, &[[10, 0, 0, number].into()]);
-    }
+    stage.move_to(6, 66);
+    stage.move_to(2, machine_of(6));
     let mut settings = stage.settings(6);
     settings.cluster.context.member_id = moved().id;
     settings.cluster.context.members = Members::new(vec![moved()]);
@@ -157,7 +112,7 @@ fn leave_only_a_moved_member(stage: &mut RosterStage) {
     stage.settle(&[0, 1, 2], &[]);
     for at in [1, 0] {
         stage.change(&[Change::Remove(member(at).id)]).unwrap();
-        stage.until("it stops", |stage| !stage.cluster.is_alive(at));
+        stage.until("it stops", |stage| !stage.is_alive(at));
     }
 }
 
@@ -180,12 +135,12 @@ fn a_client_falls_back_to_a_configured_address_if_the_learned_one_is_stale() {
     // The redirect from member 1 names the address that member 2 is about to leave.
     let given = Members::new(vec![member(1), moved()]).unwrap();
     let mut control = connect(&mut stage, &given, false);
-    let (from, to) = (stage.cluster.host(2), stage.client.host);
-    stage.cluster.simulation.act(Act::Cut(from, to));
+    let (from, to) = (stage.host(2), stage.client.host);
+    stage.act(Act::Cut(from, to));
     leave_only_a_moved_member(&mut stage);
     control.allow(2);
     stage.pass(9_000 * MS);
-    stage.cluster.simulation.act(Act::Heal(from, to));
+    stage.act(Act::Heal(from, to));
     stage.until("it reconnects", |_| control.progress().reconnections > 0);
 }
 
@@ -197,20 +152,12 @@ fn a_backup_goes_on_and_restarts_after_the_member_that_it_was_given_has_been_rep
     settings.backup.response_timeout = Nanos(500_000_000);
     settings.backup.progress_timeout = Nanos(2_000_000_000);
     let start_backup = |stage: &mut RosterStage| {
-        let add = |builder: &mut _| add_backup(builder, &settings);
-        (stage.cluster.machines[BACKUP].start(&mut stage.cluster.simulation, &settings, add))
-            .unwrap();
+        stage.start_unobserved(BACKUP, &settings, |it| add_backup(it, &settings));
     };
     let await_copy = |stage: &mut RosterStage, leader| {
         stage.call(3);
-        let committed = stage
-            .cluster
-            .observer
-            .shown(leader)
-            .map(|it| it.commit_position);
-        stage.until("the backup has the log", |stage| {
-            backed_up(&stage.cluster.simulation, stage.cluster.host(BACKUP)) >= committed
-        });
+        let committed = stage.shown(leader).map(|it| it.commit_position);
+        stage.until("the backup has the log", |it| it.backed_up() >= committed);
     };
     start_backup(&mut stage);
     await_copy(&mut stage, 0);
@@ -221,7 +168,7 @@ fn a_backup_goes_on_and_restarts_after_the_member_that_it_was_given_has_been_rep
         stage.call(1);
     }
     stage.change(&[Change::Remove(0)]).unwrap();
-    stage.until("the first member stops", |stage| !stage.cluster.is_alive(0));
+    stage.until("the first member stops", |stage| !stage.is_alive(0));
     await_copy(&mut stage, 1);
     stage.kill(BACKUP);
     start_backup(&mut stage);

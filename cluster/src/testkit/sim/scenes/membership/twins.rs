@@ -1,21 +1,6 @@
 //! Two nodes that run with the same member id.
 
-use crate::{
-    node::{Member, Members},
-    testkit::sim::{
-        configs,
-        machine::add_member,
-        scenes::{
-            fixtures::{
-                actors::{Counting, Shared},
-                messages::Messages,
-                stage::{ALL, BACKUP, Stage},
-            },
-            health::{REPORT_NS, causes, condition},
-            slow_names::SECOND_NS,
-        },
-    },
-};
+use super::*;
 
 /// Starts a second node as `member`, with the endpoints of the backup's machine.
 fn start_twin(stage: &mut Stage, member: usize) {
@@ -26,26 +11,17 @@ fn start_twin(stage: &mut Stage, member: usize) {
     let mut settings = configs::node(&Members::new(members).unwrap(), BACKUP, stage.mode);
     settings.cluster.context.member_id = id;
     settings.fill_from_members();
-    let service = Box::new(Counting {
-        count: Shared::default(),
-        member: 0,
-        pieces: 1,
-    });
-    let started =
-        stage.cluster.machines[BACKUP].start(&mut stage.cluster.simulation, &settings, |builder| {
-            add_member(builder, &settings, service)
-        });
-    started.unwrap();
+    let service = Box::new(Counting::new(Shared::default(), 0, 1));
+    stage.start_unobserved(BACKUP, &settings, |it| add_member(it, &settings, service));
 }
 
 #[test]
 fn the_leader_reports_two_nodes_that_run_as_one_member_until_one_stops() {
-    let mut stage = Stage::new(1);
-    let leader = stage.start_all();
+    let (mut stage, leader) = Stage::new(1).started();
     let member = (leader + 1) % 3;
     let messages = Messages::capture();
     start_twin(&mut stage, member);
-    stage.cluster.run_for(REPORT_NS + SECOND_NS);
+    stage.run_for(REPORT_NS + SECOND_NS);
     let text = format!("two nodes run as member {member}");
     let state = condition(&stage, leader).state;
     assert!(state.contains(&text), "{state}");
@@ -55,20 +31,18 @@ fn the_leader_reports_two_nodes_that_run_as_one_member_until_one_stops() {
     }
 
     stage.cluster.machines[BACKUP].kill_after(&mut stage.cluster.simulation, 0);
-    stage.cluster.run_for(REPORT_NS);
+    stage.run_for(REPORT_NS);
     assert_eq!(causes(&stage, leader), [""; 0]);
 }
 
 #[test]
 fn a_member_that_restarts_is_not_taken_for_two_nodes() {
-    let mut stage = Stage::new(1);
-    stage.start_all();
+    let (mut stage, _) = Stage::new(1).started();
     let messages = Messages::capture();
     for member in ALL {
-        stage.kill(member);
-        stage.start(member);
+        stage.restart(member);
         stage.settle();
     }
-    stage.cluster.run_for(REPORT_NS);
+    stage.run_for(REPORT_NS);
     messages.assert_not_logged("two nodes");
 }

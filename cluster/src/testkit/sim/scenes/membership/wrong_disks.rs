@@ -1,21 +1,12 @@
 //! Nodes that start on empty directories or on an old disk, and what the members remember about
 //! them (09 §19.4 K 9 and K 12).
 
-use crate::{
-    consensus::roster::Change,
-    module::membership::settings::Mode,
-    testkit::sim::{
-        roster::stored_on,
-        scenes::fixtures::roster_stage::{MS, RosterStage, member},
-    },
-};
-
-const ALL: [usize; 3] = [0, 1, 2];
+use super::*;
 
 /// Returns three voters that have applied five messages, their leader, and the two followers.
 fn serving(seed: u64) -> (RosterStage, usize, [usize; 2]) {
     let mut stage = RosterStage::founded(seed, &ALL);
-    stage.write_through();
+    stage.write_through(0..MACHINES);
     stage.call(5);
     let leader = stage.settle(&ALL, &[]);
     (stage, leader, [(leader + 1) % 3, (leader + 2) % 3])
@@ -39,7 +30,7 @@ fn a_voter_that_boots_with_its_old_disk_after_a_power_failure_does_not_block_an_
     stage.settle(&ALL, &[]);
     ALL.into_iter().for_each(|at| stage.cut_power(at));
     stage.swap_disk(at, old);
-    ALL.into_iter().for_each(|at| stage.start(at));
+    stage.start_each(ALL);
     stage.settle(&ALL, &[]);
     assert_eq!(ALL.map(|at| stage.count(at)), [10; 3]);
 }
@@ -57,11 +48,7 @@ fn a_leader_forgets_a_process_that_briefly_ran_on_empty_directories() {
     stage.kill(leader);
     stage.start(at);
     stage.until("the two elect a leader", |stage| {
-        stage
-            .cluster
-            .observer
-            .leader()
-            .is_some_and(|it| followers.contains(&it))
+        stage.leader().is_some_and(|it| followers.contains(&it))
     });
 }
 
@@ -92,19 +79,13 @@ fn a_blank_node_joins_a_new_cluster_whether_or_not_an_old_member_goes_on_running
         stage.found(&[3]);
         stage.configured = vec![3];
         stage.start(3);
-        stage.until("the new cluster has a leader", |stage| {
-            stage
-                .cluster
-                .observer
-                .shown(3)
-                .is_some_and(|it| it.is_settled())
-        });
+        stage.until("the new cluster has a leader", |it| it.is_settled(3));
         stage.operator.begin(&[Change::AddVoter(member(2))]);
         stage.until("the blank node votes", |stage| {
-            stage.operator.poll(stage.cluster.now_ns());
+            stage.operator.poll(stage.now_ns());
             stage.roster(2).is_some_and(|it| it.voters().eq([3, 2]))
         });
-        assert!(stage.cluster.is_alive(2));
+        assert!(stage.is_alive(2));
     }
 }
 
@@ -112,18 +93,11 @@ fn a_blank_node_joins_a_new_cluster_whether_or_not_an_old_member_goes_on_running
 /// lost its disk before it got the setting. Member 2 is stopped.
 fn turning_on(seed: u64) -> RosterStage {
     let mut stage = RosterStage::new(seed, &ALL);
-    stage.write_through();
-    stage.set = |settings| settings.added.membership.mode = Mode::Static;
-    ALL.into_iter().for_each(|at| stage.start(at));
-    stage.call(5);
-    stage.pass(1_500 * MS);
-    stage.set = |_| {};
+    stage.write_through(0..MACHINES);
+    stage.run_static();
     for at in 0..2 {
-        stage.kill(at);
-        stage.start(at);
-        stage.until("it is back", |stage| {
-            stage.cluster.observer.are_settled(0..3)
-        });
+        stage.restart(at);
+        stage.until("it is back", |it| it.are_settled(0..3));
         stage.pass(100 * MS);
     }
     stage.swap_disk(2, Vec::new());
@@ -144,8 +118,8 @@ fn a_member_that_loses_its_disk_before_the_first_roster_returns_as_a_learner_fir
 fn a_blank_member_blocks_no_election_after_a_power_failure_before_the_first_roster() {
     let mut stage = turning_on(7);
     (0..2).for_each(|at| stage.cut_power(at));
-    ALL.into_iter().for_each(|at| stage.start(at));
-    let blank = stored_on(&stage.cluster.simulation, stage.cluster.host(2)).unwrap();
+    stage.start_each(ALL);
+    let blank = stored_on(&stage.cluster.simulation, stage.host(2)).unwrap();
     stage.settle(&ALL, &[]);
     assert!(stage.roster(0).unwrap().names(2, blank.incarnation));
     assert_eq!(ALL.map(|at| stage.count(at)), [5; 3]);

@@ -1,24 +1,7 @@
 //! Tests of the timers and cluster messages that services request (09 §8, §9), in cases where the
 //! timing of a node's threads matters.
 
-use std::sync::mpsc::{Receiver, Sender, channel};
-
-use taranis_transport::counters::type_id;
-
-use crate::{
-    consensus::codecs::log::NewLeadershipTermEvent,
-    node::ThreadingMode,
-    service::{ClientSession, Cluster, ClusteredService, Role, ServiceError},
-    testkit::{
-        demo::CounterTypes,
-        sim::{
-            cluster::SimCluster,
-            configs,
-            observer::Observer,
-            scenes::slow_names::{SECOND_NS, TYPES},
-        },
-    },
-};
+use super::*;
 
 /// Starts members with one service each. The observer reports each member's counter of type
 /// `counter_type` in place of the service's message count.
@@ -27,12 +10,8 @@ fn start<S: ClusteredService + 'static>(
     counter_type: i32,
     mut service: impl FnMut() -> S,
 ) -> SimCluster {
-    let mut cluster = SimCluster::new(configs::world(5), members);
-    let types = CounterTypes {
-        count: counter_type,
-        ..TYPES
-    };
-    cluster.observer = Observer::new(members, types);
+    let observer = Observer::of_counter(members, counter_type);
+    let mut cluster = SimCluster::named("node", configs::world(5), members, observer);
     for member in 0..members {
         let settings = configs::node(&configs::members(members), member, ThreadingMode::Dedicated);
         cluster.start(member, &settings, service());
@@ -47,7 +26,7 @@ struct Ticking {
 }
 
 impl Ticking {
-    fn next(&mut self, cluster: &mut Cluster<'_>) -> Result<(), ServiceError> {
+    fn next(&mut self, cluster: &mut Cluster<'_>) -> Handled {
         self.deadline = cluster.time() + 37;
         cluster.schedule_timer(1, self.deadline)?;
         Ok(())
@@ -55,30 +34,17 @@ impl Ticking {
 }
 
 impl ClusteredService for Ticking {
-    fn on_session_message(
-        &mut self,
-        _: &mut Cluster<'_>,
-        _: Option<ClientSession>,
-        _: i64,
-        _: &[u8],
-    ) -> Result<(), ServiceError> {
-        Ok(())
-    }
+    ignore_messages!();
 
     fn on_new_leadership_term_event(
         &mut self,
         cluster: &mut Cluster<'_>,
         _: &NewLeadershipTermEvent,
-    ) -> Result<(), ServiceError> {
+    ) -> Handled {
         self.next(cluster)
     }
 
-    fn on_timer_event(
-        &mut self,
-        cluster: &mut Cluster<'_>,
-        _: i64,
-        timestamp: i64,
-    ) -> Result<(), ServiceError> {
+    fn on_timer_event(&mut self, cluster: &mut Cluster<'_>, _: i64, timestamp: i64) -> Handled {
         self.late.send(timestamp - self.deadline)?;
         self.next(cluster)
     }
@@ -104,21 +70,13 @@ fn a_thread_that_has_nothing_to_do_wakes_for_the_next_timer() {
 struct Selfish;
 
 impl ClusteredService for Selfish {
-    fn on_session_message(
-        &mut self,
-        _: &mut Cluster<'_>,
-        _: Option<ClientSession>,
-        _: i64,
-        _: &[u8],
-    ) -> Result<(), ServiceError> {
-        Ok(())
-    }
+    ignore_messages!();
 
     fn on_new_leadership_term_event(
         &mut self,
         cluster: &mut Cluster<'_>,
         _: &NewLeadershipTermEvent,
-    ) -> Result<(), ServiceError> {
+    ) -> Handled {
         if cluster.role() == Role::Leader {
             cluster.offer(b"mine")?;
         }
@@ -131,19 +89,12 @@ impl ClusteredService for Selfish {
 #[test]
 fn a_service_that_sends_only_where_it_leads_is_named_by_the_others() {
     let errors = type_id::CONSENSUS_MODULE_ERRORS;
-    let SimCluster {
-        mut simulation,
-        mut observer,
-        ..
-    } = start(3, errors, || Selfish);
-    while observer.leader().is_none() {
-        simulation.run_for(SECOND_NS / 100);
-        assert!(simulation.now_ns() < 20 * SECOND_NS);
-    }
-    simulation.run_for(SECOND_NS);
-    let leader = observer.leader().unwrap();
+    let mut cluster = start(3, errors, || Selfish);
+    cluster.watch(10 * MS, 20 * SECOND_NS, |it| it.leader().is_some());
+    cluster.run_for(SECOND_NS);
+    let leader = cluster.leader().unwrap();
     for member in 0..3 {
-        let errors = observer.shown(member).unwrap().service.count;
+        let errors = cluster.state(member).service.count;
         assert_eq!(errors, i64::from(member != leader), "member {member}");
     }
 }

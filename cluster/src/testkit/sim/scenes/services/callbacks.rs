@@ -1,33 +1,10 @@
 //! Tests with services that pass every error on with `?`. Errors that say nothing about the
 //! replicated state must not stop their nodes.
 
-use taranis_runtime::{
-    agent::{Agent, Fault, WorkStatus},
-    cycle::Cycle,
-    sim::Fate,
-};
-use taranis_transport::{
-    client::{Aeron, Refused},
-    counters::{StreamKey, type_id},
-};
-
+use super::*;
 use crate::{
-    client::{ClusterError, Connect, Requester},
     consensus::codecs::CloseReason,
-    service::{
-        ClientSession, Cluster, ClusteredService, NotSent, Rejection, Role, ServiceContext,
-        ServiceError,
-    },
-    testkit::sim::{
-        configs::{self, CLIENT, ip},
-        scenes::{
-            fixtures::{
-                actors::{Counting, LENGTH, Shared},
-                stage::{ALL, Stage},
-            },
-            slow_names::SECOND_NS,
-        },
-    },
+    service::{NotSent, ServiceContext},
 };
 
 /// The term length of the stream from the services to the consensus module.
@@ -47,7 +24,7 @@ impl ClusteredService for Flooding {
         session: Option<ClientSession>,
         timestamp: i64,
         _message: &[u8],
-    ) -> Result<(), ServiceError> {
+    ) -> Handled {
         if session.is_none() {
             self.0.add(1);
             return Ok(());
@@ -66,7 +43,7 @@ impl ClusteredService for Flooding {
         Ok(())
     }
 
-    fn on_timer_event(&mut self, _: &mut Cluster<'_>, _: i64, _: i64) -> Result<(), ServiceError> {
+    fn on_timer_event(&mut self, _: &mut Cluster<'_>, _: i64, _: i64) -> Handled {
         self.0.add(1);
         Ok(())
     }
@@ -74,8 +51,7 @@ impl ClusteredService for Flooding {
 
 #[test]
 fn requests_to_the_consensus_module_wait_for_room_and_arrive_once() {
-    let mut stage = Stage::new(1);
-    stage.service = |counting| Box::new(Flooding(counting.count));
+    let mut stage = Stage::with_service(|counting| Box::new(Flooding(counting.count)));
     stage.start_all();
     stage.start_streamer().add(1);
     stage.until("all has come back", |stage| stage.count() >= 2 * REQUESTS);
@@ -83,12 +59,12 @@ fn requests_to_the_consensus_module_wait_for_room_and_arrive_once() {
     assert_eq!(stage.count(), 2 * REQUESTS);
 
     // After a restart, the services make the same requests again while they replay the log.
-    ALL.into_iter().for_each(|member| stage.kill(member));
+    stage.kill_each(ALL);
     stage.start_all();
-    stage.cluster.run_for(SECOND_NS / 2);
+    stage.run_for(SECOND_NS / 2);
     stage.settle();
     assert_eq!(stage.count(), 2 * REQUESTS);
-    assert_eq!(stage.cluster.simulation.take_faults(), []);
+    assert_eq!(stage.take_faults(), []);
 }
 
 /// The position at which the stream to the consensus module is full.
@@ -113,7 +89,7 @@ impl ClusteredService for Closing {
         session: Option<ClientSession>,
         timestamp: i64,
         _message: &[u8],
-    ) -> Result<(), ServiceError> {
+    ) -> Handled {
         if session.is_some() {
             self.0.add(1);
             cluster.schedule_timer(1, timestamp + 100)?;
@@ -121,12 +97,7 @@ impl ClusteredService for Closing {
         Ok(())
     }
 
-    fn on_timer_event(
-        &mut self,
-        cluster: &mut Cluster<'_>,
-        _correlation_id: i64,
-        _timestamp: i64,
-    ) -> Result<(), ServiceError> {
+    fn on_timer_event(&mut self, cluster: &mut Cluster<'_>, _: i64, _: i64) -> Handled {
         let session = cluster.client_sessions().next().unwrap();
         while cluster.offer(&[0; 1_000])? < control_limit(cluster) {}
         Ok(session.close(cluster)?)
@@ -138,7 +109,7 @@ impl ClusteredService for Closing {
         _session: ClientSession,
         _timestamp: i64,
         reason: CloseReason,
-    ) -> Result<(), ServiceError> {
+    ) -> Handled {
         assert_eq!(reason, CloseReason::ServiceAction);
         self.0.add(1);
         Ok(())
@@ -147,75 +118,45 @@ impl ClusteredService for Closing {
 
 #[test]
 fn closing_a_session_waits_for_room() {
-    let mut stage = Stage::new(1);
-    stage.service = |counting| Box::new(Closing(counting.count));
+    let mut stage = Stage::with_service(|counting| Box::new(Closing(counting.count)));
     stage.start_all();
     stage.start_streamer().add(1);
     stage.until("the message is applied", |stage| stage.count() == 1);
     // Drop all datagrams to the client, because it does not expect its session to be closed.
-    stage.cluster.simulation.set_wire(Some(Box::new(|datagram| {
-        if datagram.to.ip() == std::net::IpAddr::from(ip(CLIENT)) {
-            Fate::Lose
-        } else {
-            Fate::Pass
-        }
-    })));
+    stage.lose_egress();
     stage.until("the session is closed", |stage| stage.count() == 2);
     stage.settle();
-    assert_eq!(stage.cluster.simulation.take_faults(), []);
+    assert_eq!(stage.take_faults(), []);
 }
 
 /// A service that sends each message back. It waits for a slow client, but fails if a send is
 /// refused for any other reason.
-struct Echoing;
-
-impl ClusteredService for Echoing {
-    fn on_session_message(
-        &mut self,
-        cluster: &mut Cluster<'_>,
-        session: Option<ClientSession>,
-        _timestamp: i64,
-        message: &[u8],
-    ) -> Result<(), ServiceError> {
+fn echoing() -> Service {
+    handling(Idle, |_, cluster, session, _, message| {
         loop {
             match session.unwrap().offer(cluster, message) {
                 Err(NotSent::Refused(Refused::BackPressured)) => cluster.idle()?,
                 sent => return Ok(sent.map(drop)?),
             }
         }
-    }
+    })
 }
 
 #[test]
 fn an_answer_is_not_refused_at_the_end_of_a_term() {
     const EGRESS_TERM: usize = 64 << 10;
-    let mut stage = Stage::new(1);
-    stage.service = |_| Box::new(Echoing);
-    stage.start_all();
+    let (mut stage, _) = Stage::with_service(|_| echoing()).started();
     stage.call(i64::try_from(3 * EGRESS_TERM / LENGTH).unwrap());
-    assert_eq!(stage.cluster.simulation.take_faults(), []);
+    assert_eq!(stage.take_faults(), []);
 }
 
 /// Tries to schedule a timer when its member becomes the leader, which is not allowed.
 struct Ambitious(Counting);
 
 impl ClusteredService for Ambitious {
-    fn on_session_message(
-        &mut self,
-        cluster: &mut Cluster<'_>,
-        session: Option<ClientSession>,
-        timestamp: i64,
-        message: &[u8],
-    ) -> Result<(), ServiceError> {
-        self.0
-            .on_session_message(cluster, session, timestamp, message)
-    }
+    forward_messages!();
 
-    fn on_role_change(
-        &mut self,
-        cluster: &mut Cluster<'_>,
-        role: Role,
-    ) -> Result<(), ServiceError> {
+    fn on_role_change(&mut self, cluster: &mut Cluster<'_>, role: Role) -> Handled {
         if role == Role::Leader {
             cluster.schedule_timer(1, 0)?;
         }
@@ -225,100 +166,73 @@ impl ClusteredService for Ambitious {
 
 #[test]
 fn an_error_in_a_role_change_is_reported_and_stops_no_member() {
-    let mut stage = Stage::new(1);
-    stage.service = |counting| Box::new(Ambitious(counting));
-    stage.start_all();
+    let (mut stage, _) = Stage::with_service(|counting| Box::new(Ambitious(counting))).started();
     stage.call(3);
     stage.settle();
-    assert_eq!(ALL.map(|member| stage.cluster.is_alive(member)), [true; 3]);
-    let faults = stage.cluster.simulation.take_faults();
+    assert_eq!(ALL.map(|member| stage.is_alive(member)), [true; 3]);
+    let faults = stage.take_faults();
     let is_role_change = |(_, fault): &(_, String)| fault.contains("on_role_change failed");
     assert!(!faults.is_empty(), "the error was not reported");
     assert!(faults.iter().all(is_role_change), "{faults:?}");
 }
 
 /// Counts messages of eight bytes, and rejects others.
-struct Strict(Counting);
-
-impl ClusteredService for Strict {
-    fn on_session_message(
-        &mut self,
-        cluster: &mut Cluster<'_>,
-        session: Option<ClientSession>,
-        timestamp: i64,
-        message: &[u8],
-    ) -> Result<(), ServiceError> {
+fn strict(counting: Counting) -> Service {
+    handling(counting, |inner, cluster, session, time, message| {
         if message.len() != 8 {
             return Err(Rejection::new("a request has 8 bytes").into());
         }
-        self.0
-            .on_session_message(cluster, session, timestamp, message)
-    }
+        inner.on_session_message(cluster, session, time, message)
+    })
 }
 
 /// A client that makes six requests. Every other one, starting with the first, is too short for the
 /// service.
-struct Careless {
-    aeron: Aeron,
-    connect: Connect,
-    requester: Option<Requester>,
-    done: Shared,
-}
-
-impl Agent for Careless {
-    fn name(&self) -> &str {
-        "careless"
-    }
-
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
+fn careless(mut link: Link, done: Shared) -> impl Agent {
+    let mut requester: Option<Requester> = None;
+    Closure("careless", move |cycle| {
         let now = cycle.now;
-        if self.done.get() == 6 {
-            return Ok(WorkStatus::Finished);
+        if done.get() == 6 {
+            return WorkStatus::Finished;
         }
         cycle.wake.at(now.mono_ns + 200_000);
-        let is_short = || self.done.get() % 2 == 0;
-        let requester = if let Some(requester) = &mut self.requester {
+        let is_short = || done.get() % 2 == 0;
+        let requester = if let Some(requester) = &mut requester {
             match requester.poll(now) {
-                Ok(None) => return Ok(WorkStatus::Worked(0)),
+                Ok(None) => return WorkStatus::Worked(0),
                 Ok(Some(_)) => assert!(!is_short()),
                 Err(ClusterError::Unanswerable { detail }) if is_short() => {
                     assert!(detail.ends_with("a request has 8 bytes"), "{detail}");
                 }
                 Err(error) => panic!("{error}"),
             }
-            self.done.add(1);
+            done.add(1);
             requester
-        } else if let Some(session) = self.connect.poll(&self.aeron, now).unwrap() {
-            self.requester.insert(session.into())
+        } else if let Some(session) = link.connect.poll(&link.aeron, now).unwrap() {
+            requester.insert(session.into())
         } else {
-            return Ok(WorkStatus::Worked(0));
+            return WorkStatus::Worked(0);
         };
         requester.begin(if is_short() { &[0; 7] } else { &[0; 8] }, now);
-        Ok(WorkStatus::Worked(1))
-    }
+        WorkStatus::Worked(1)
+    })
 }
 
 #[test]
 fn a_rejected_message_is_answered_and_stops_no_member_now_or_on_replay() {
-    let mut stage = Stage::new(1);
-    stage.service = |counting| Box::new(Strict(counting));
-    stage.start_all();
+    let (mut stage, _) = Stage::with_service(strict).started();
     let done = Shared::default();
-    stage.start_client(configs::client(&stage.members), |aeron, connect| Careless {
-        aeron,
-        connect,
-        requester: None,
-        done: done.clone(),
-    });
+    let make = |aeron, connect| careless(Link::new(aeron, connect), done.clone());
+    stage.start_client(stage.context(), make);
     stage.until("all is answered", |_| done.get() == 6);
     for _ in 0..2 {
         stage.settle();
         assert_eq!(stage.count(), 3);
-        let faults = stage.cluster.simulation.take_faults();
+        let faults = stage.take_faults();
         let is_rejection = |(_, fault): &&(_, String)| fault.contains("the service rejected it");
         assert_eq!(faults.iter().filter(is_rejection).count(), 3, "{faults:?}");
-        ALL.into_iter().for_each(|member| stage.kill(member));
-        ALL.into_iter().for_each(|member| stage.start(member));
+        stage.kill_each(ALL);
+        stage.start_each(ALL);
     }
 }
 
@@ -326,7 +240,7 @@ fn a_rejected_message_is_answered_and_stops_no_member_now_or_on_replay() {
 struct Failing(&'static str);
 
 impl Failing {
-    fn run(&self, callback: &str) -> Result<(), ServiceError> {
+    fn run(&self, callback: &str) -> Handled {
         if callback == self.0 {
             return Err("its state is damaged".into());
         }
@@ -335,7 +249,7 @@ impl Failing {
 }
 
 impl ClusteredService for Failing {
-    fn on_start(&mut self, _: &mut Cluster<'_>) -> Result<(), ServiceError> {
+    fn on_start(&mut self, _: &mut Cluster<'_>) -> Handled {
         self.run("on_start")
     }
 
@@ -345,7 +259,7 @@ impl ClusteredService for Failing {
         _: Option<ClientSession>,
         _: i64,
         _: &[u8],
-    ) -> Result<(), ServiceError> {
+    ) -> Handled {
         self.run("on_session_message")
     }
 }
@@ -353,30 +267,19 @@ impl ClusteredService for Failing {
 #[test]
 fn a_node_names_the_failure_of_its_service_in_another_process() {
     for callback in ["on_start", "on_session_message"] {
-        let mut stage = Stage::new(1);
-        stage.set = |settings| {
-            let context = &mut settings.cluster.context;
+        let mut stage = Stage::with_settings(|it| {
+            let context = &mut it.cluster.context;
             context.service_count = if context.member_id == 2 { 2 } else { 1 };
-        };
-        ALL.into_iter().for_each(|member| stage.start(member));
-        stage.cluster.run_for(SECOND_NS / 50);
-        let settings = stage.settings(2);
-        let mut process = stage.cluster.machines[2].another_process("service");
-        let started = process.start(&mut stage.cluster.simulation, &settings, |builder| {
-            builder.add_service_as(&settings, 1, Box::new(Failing(callback)))
         });
-        started.unwrap();
+        stage.start_with_second_services([2], |_| Failing(callback));
         if callback != "on_start" {
             stage.settle();
             stage.start_streamer().add(1);
         }
-        stage.until("the node stops", |stage| !stage.cluster.is_alive(2));
-        let faults = stage.cluster.simulation.take_faults();
-        let names_it = |(_, fault): &(_, String)| {
-            ["service=1 ", callback, "its state is damaged"]
-                .iter()
-                .all(|part| fault.contains(part))
-        };
+        stage.until("the node stops", |stage| !stage.is_alive(2));
+        let faults = stage.take_faults();
+        let parts = ["service=1 ", callback, "its state is damaged"];
+        let names_it = |(_, fault): &(_, String)| parts.iter().all(|part| fault.contains(part));
         assert!(faults.iter().any(names_it), "{faults:?}");
     }
 }

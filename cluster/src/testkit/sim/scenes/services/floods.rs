@@ -1,24 +1,7 @@
 //! Tests in which a client sends faster than the leader's second service reads, so that the log is
 //! full whenever the leader has polled its ingress.
 
-use taranis_runtime::sim::Act;
-use taranis_transport::counters::type_id;
-
-use crate::{
-    client::Connect,
-    service::{ClientSession, Cluster, ClusteredService, ServiceError, Snapshot},
-    testkit::sim::{
-        configs::{self, CLIENT},
-        machine::Machine,
-        scenes::{
-            fixtures::{
-                actors::{Caller, Shared, Streamer},
-                stage::{ALL, Stage},
-            },
-            slow_names::SECOND_NS,
-        },
-    },
-};
+use super::*;
 
 /// In each round, the slow service is stopped for `STOPPED_NS` and then runs for `RUNNING_NS`.
 const STOPPED_NS: u64 = 13_000_000;
@@ -36,13 +19,13 @@ impl ClusteredService for SessionCount {
         _session: Option<ClientSession>,
         _timestamp: i64,
         _message: &[u8],
-    ) -> Result<(), ServiceError> {
+    ) -> Handled {
         self.0.set(cluster.client_sessions().count().try_into()?);
         Ok(())
     }
 
     fn on_take_snapshot(&mut self, _: &mut Cluster<'_>) -> Result<Snapshot, ServiceError> {
-        Ok(Snapshot::InPieces(Box::new(std::iter::once(vec![0; 8]))))
+        Ok(Snapshot::InPieces(Box::new(iter::once(vec![0; 8]))))
     }
 }
 
@@ -50,34 +33,24 @@ struct Flood {
     stage: Stage,
     leader: usize,
     /// The process of each member's [`SessionCount`], and what it shows.
-    services: [(Machine, Shared); 3],
+    services: [(ProcessId, Shared); 3],
 }
 
 impl Flood {
     fn start() -> Self {
-        let mut stage = Stage::new(1);
-        stage.set = |settings| settings.cluster.context.service_count = 2;
-        ALL.into_iter().for_each(|member| stage.start(member));
-        stage.cluster.run_for(SECOND_NS / 50);
-        let services = ALL.map(|member| {
-            let (settings, sessions) = (stage.settings(member), Shared::default());
-            let mut process = stage.cluster.machines[member].another_process("service");
-            let started = process.start(&mut stage.cluster.simulation, &settings, |builder| {
-                builder.add_service_as(&settings, 1, Box::new(SessionCount(sessions.clone())))
-            });
-            started.unwrap();
-            (process, sessions)
-        });
+        let mut stage = Stage::with_settings(|it| it.cluster.context.service_count = 2);
+        let sessions: [Shared; 3] = Default::default();
+        let service = |member: usize| SessionCount(sessions[member].clone());
+        let processes = stage.start_with_second_services(ALL, service);
+        let services = ALL.map(|member| (processes[member], sessions[member].clone()));
         let leader = stage.settle();
         // Slow ticks are frequent in the first second after an election.
-        stage.cluster.run_for(SECOND_NS);
+        stage.run_for(SECOND_NS);
 
-        let (mut context, unsent) = (configs::client(&stage.members), Shared::default());
+        let (mut context, unsent) = (stage.context(), Shared::default());
         // The ingress must hold more messages than the log's window.
         "aeron:udp?term-length=1m".clone_into(&mut context.ingress_channel);
-        stage.start_client(context, |aeron, connect| {
-            Streamer::new(aeron, connect, unsent.clone())
-        });
+        stage.start_script(context, "streamer", streamer(unsent.clone()));
         unsent.set(1);
         stage.until("the first message is applied", |stage| stage.count() == 1);
         unsent.set(i64::MAX);
@@ -91,12 +64,9 @@ impl Flood {
     }
 
     fn run_round(&mut self) {
-        let process = self.services[self.leader].0.process.unwrap();
-        self.stage
-            .cluster
-            .simulation
-            .act(Act::Stall(process, STOPPED_NS));
-        self.stage.cluster.run_for(STOPPED_NS + RUNNING_NS);
+        let process = self.services[self.leader].0;
+        self.stage.act(Act::Stall(process, STOPPED_NS));
+        self.stage.run_for(STOPPED_NS + RUNNING_NS);
     }
 
     /// Runs rounds until `holds` is true, and asserts that the leader is still the same.
@@ -106,22 +76,15 @@ impl Flood {
             self.run_round();
             holds(self)
         });
-        assert!(
-            is_in_time,
-            "{what}: {:?}",
-            self.stage.cluster.simulation.take_faults()
-        );
-        assert_eq!(self.stage.cluster.observer.leader(), Some(self.leader));
+        assert!(is_in_time, "{what}: {:?}", self.stage.take_faults());
+        assert_eq!(self.stage.leader(), Some(self.leader));
     }
 }
 
 #[test]
 fn a_snapshot_is_taken_under_a_flood() {
     let mut flood = Flood::start();
-    assert_eq!(
-        flood.stage.cluster.observer.order_snapshot(),
-        Some(flood.leader)
-    );
+    assert_eq!(flood.stage.order_snapshot(), Some(flood.leader));
     flood.until("the snapshot is taken", |flood| {
         flood.stage.counter(flood.leader, type_id::SNAPSHOT_COUNT) == Some(1)
     });
@@ -132,18 +95,13 @@ fn a_session_opens_under_a_flood() {
     let mut flood = Flood::start();
     let stage = &mut flood.stage;
     let mut machine = Machine::new(&mut stage.cluster.simulation, "newcomer", CLIENT + 1);
-    let mut context = configs::client(&stage.members);
+    let mut context = stage.context();
     context.egress_channel = format!("aeron:udp?endpoint=10.0.0.{}:0|term-length=64k", CLIENT + 1);
     let connect = Connect::new(context, stage.cluster.simulation.now_of(machine.host)).unwrap();
     let (settings, calls) = (configs::driver(), stage.calls.clone());
     calls.left.set(1);
-    let started = machine.start(&mut stage.cluster.simulation, &settings, |builder| {
-        builder.add_driver(&settings)?;
-        let (aeron, conductor) = builder.connect(&settings, "caller")?;
-        builder.add("client", Box::new(conductor));
-        builder.add("bidder", Box::new(Caller::new(aeron, connect, calls)));
-        Ok(())
-    });
+    let make = |aeron| Link::new(aeron, connect).run("caller", caller(calls));
+    let started = machine.start_client(&mut stage.simulation, &settings, "bidder", make);
     started.unwrap();
     flood.until("the session is open", |flood| {
         flood.services[flood.leader].1.get() == 2

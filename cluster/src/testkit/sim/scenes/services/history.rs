@@ -1,9 +1,7 @@
 //! Tests of builds that replay the log differently, and of service versions (09 §19.4 Y).
 
-use std::{iter, ops::RangeInclusive, path::Path};
-
+use super::*;
 use crate::{
-    consensus::{codecs::log::NewLeadershipTermEvent, diverged::StopDiverged},
     module::{
         activation_toggle,
         monitoring::{
@@ -11,15 +9,7 @@ use crate::{
             problem::{Area, Cause, Problem},
         },
     },
-    node::{NodeSettings, ThreadingMode},
-    service::{ClientSession, Cluster, ClusteredService, ServiceError, Snapshot, SnapshotReader},
     storage::checkpoints,
-    testkit::sim::{
-        cluster::SimCluster,
-        configs::{self, DATA_DIR},
-        observer::Observer,
-        scenes::slow_names::SECOND_NS,
-    },
 };
 
 const PACE_MS: i64 = 20;
@@ -47,36 +37,31 @@ const OLD: Build = Build {
     fired: 0,
     total: 0,
 };
+const BUSY: Build = Build {
+    ticks: 1_000,
+    ..OLD
+};
 const WRONG: Build = Build { step: 1, ..OLD };
 
+const fn paced(pace_ms: i64) -> Build {
+    Build { pace_ms, ..OLD }
+}
+
 impl ClusteredService for Build {
-    fn on_session_message(
-        &mut self,
-        _: &mut Cluster<'_>,
-        _: Option<ClientSession>,
-        _: i64,
-        _: &[u8],
-    ) -> Result<(), ServiceError> {
-        Ok(())
-    }
+    ignore_messages!();
 
     fn on_new_leadership_term_event(
         &mut self,
         cluster: &mut Cluster<'_>,
         _: &NewLeadershipTermEvent,
-    ) -> Result<(), ServiceError> {
+    ) -> Handled {
         if self.fired == 0 {
             cluster.schedule_timer(1, cluster.time() + self.pace_ms)?;
         }
         Ok(())
     }
 
-    fn on_timer_event(
-        &mut self,
-        cluster: &mut Cluster<'_>,
-        _: i64,
-        time: i64,
-    ) -> Result<(), ServiceError> {
+    fn on_timer_event(&mut self, cluster: &mut Cluster<'_>, _: i64, time: i64) -> Handled {
         self.fired += 1;
         self.total += self.step + u64::from(cluster.version());
         if self.fired < self.ticks {
@@ -94,7 +79,7 @@ impl ClusteredService for Build {
         &mut self,
         cluster: &mut Cluster<'_>,
         snapshot: &mut SnapshotReader<'_>,
-    ) -> Result<(), ServiceError> {
+    ) -> Handled {
         let words = snapshot.read(cluster)?.unwrap().as_chunks().0;
         [self.fired, self.total] = [words[0], words[1]].map(u64::from_le_bytes);
         Ok(())
@@ -119,6 +104,8 @@ struct Scene {
     set: fn(&mut NodeSettings),
     faults: String,
 }
+
+extends!(Scene, cluster: SimCluster);
 
 impl Scene {
     /// Starts all members, and lets them run for a second after their election.
@@ -147,38 +134,26 @@ impl Scene {
     /// Stops a member, and does what `taranis cluster accept-history` does.
     fn accept(&mut self, member: usize) {
         self.cluster.kill(member, 0);
-        let path = Path::new(DATA_DIR)
-            .join("cluster")
-            .join(checkpoints::FILE_NAME);
-        let (host, simulation) = (self.cluster.host(member), &mut self.cluster.simulation);
-        simulation
-            .write_file(host, &path, &checkpoints::accepting())
-            .unwrap();
+        let path = data("cluster").join(checkpoints::FILE_NAME);
+        self.write_file(member, &path, &checkpoints::accepting());
     }
 
     #[track_caller]
     fn until(&mut self, what: &str, is_so: impl Fn(&mut Self) -> bool) {
-        let deadline_ns = self.cluster.now_ns() + 30 * SECOND_NS;
+        let deadline_ns = self.now_ns() + 30 * SECOND_NS;
         loop {
-            let faults = self.cluster.simulation.take_faults();
+            let faults = self.cluster.take_faults();
             self.faults.extend(faults.into_iter().map(|(_, text)| text));
             if is_so(self) {
                 return;
             }
-            assert!(
-                self.cluster.now_ns() < deadline_ns,
-                "{what}: {}",
-                self.faults
-            );
+            assert!(self.now_ns() < deadline_ns, "{what}: {}", self.faults);
             self.cluster.run_for(SECOND_NS / 1_000);
         }
     }
 
     fn problem(&self, member: usize) -> Option<Cause> {
-        let value = self
-            .cluster
-            .observer
-            .counter(member, Area::History.type_id());
+        let value = self.observer.counter(member, Area::History.type_id());
         Problem::of(value?)?.cause()
     }
 
@@ -186,11 +161,7 @@ impl Scene {
     #[track_caller]
     fn await_problem(&mut self, member: usize, expected: Option<Cause>) {
         self.until("the replay is checked", |it| {
-            let is_settled = it
-                .cluster
-                .observer
-                .shown(member)
-                .is_some_and(|it| it.is_settled());
+            let is_settled = it.is_settled(member);
             match it.problem(member) {
                 Some(Cause::ReplayUnchecked) => false,
                 problem => is_settled || problem == Some(Cause::HistoryDiffers),
@@ -199,42 +170,47 @@ impl Scene {
         assert_eq!(self.problem(member), expected);
     }
 
+    /// Restarts a member with a build, and asserts the result of its check.
+    #[track_caller]
+    fn replay(&mut self, member: usize, build: &Build, expected: Option<Cause>) {
+        self.restart(member, build);
+        self.await_problem(member, expected);
+    }
+
     /// Returns the leader, followed by the two followers.
     fn roles(&mut self) -> [usize; 3] {
-        self.until("a leader", |it| it.cluster.observer.leader().is_some());
-        let leader = self.cluster.observer.leader().unwrap();
+        self.until("a leader", |it| it.leader().is_some());
+        let leader = self.cluster.leader().unwrap();
         [0, 1, 2].map(|step| (leader + step) % self.size)
     }
 
     #[track_caller]
     fn assert_no_leader(&mut self) {
-        let until_ns = self.cluster.now_ns() + 8 * SECOND_NS;
+        let until_ns = self.now_ns() + 8 * SECOND_NS;
         self.until("time passes", |it| {
-            assert_eq!(it.cluster.observer.leader(), None);
-            it.cluster.now_ns() > until_ns
+            assert_eq!(it.leader(), None);
+            it.now_ns() > until_ns
         });
     }
 
     fn snapshot(&mut self) {
-        let count = |it: &mut Self| it.cluster.observer.shown(0).map(|it| it.snapshots);
+        let count = |it: &mut Self| it.shown(0).map(|it| it.snapshots);
         let before = count(self);
-        self.until("a snapshot is ordered", |it| {
-            it.cluster.observer.order_snapshot().is_some()
-        });
+        self.until("a snapshot is ordered", |it| it.order_snapshot().is_some());
         self.until("it is taken", |it| count(it) > before);
         self.cluster.run_for(SECOND_NS / 2);
     }
 
     fn await_version(&mut self, member: usize, version: i64) {
         self.until("the version is active", |it| {
-            it.cluster.observer.counter(member, SERVICE_VERSION) == Some(version)
+            it.observer.counter(member, SERVICE_VERSION) == Some(version)
         });
     }
 
     #[track_caller]
     fn await_end(&mut self, member: usize, text: &str) {
         self.faults.clear();
-        self.until("the member stops", |it| !it.cluster.is_alive(member));
+        self.until("the member stops", |it| !it.is_alive(member));
         assert!(self.faults.contains(text), "{}", self.faults);
     }
 }
@@ -245,20 +221,18 @@ fn a_majority_with_a_wrong_build_neither_outvotes_the_history_nor_leads() {
     let mut scene = Scene::start(3, &old, |_| {});
     let [leader, first, second] = scene.roles();
     for member in [first, second] {
-        scene.restart(member, &wrong);
-        scene.await_problem(member, Some(Cause::HistoryDiffers));
+        scene.replay(member, &wrong, Some(Cause::HistoryDiffers));
     }
-    let commit = |it: &mut Scene| it.cluster.observer.shown(leader).unwrap().commit_position;
+    let commit = |it: &mut Scene| it.committed(leader);
     scene.cluster.run_for(5 * SECOND_NS);
     let before = commit(&mut scene);
     scene.until("the log goes on", |it| commit(it) > before);
-    assert_eq!(scene.cluster.observer.counter(leader, DIFFERENCES), Some(0));
+    assert_eq!(scene.observer.counter(leader, DIFFERENCES), Some(0));
 
     scene.cluster.kill(leader, 0);
     scene.assert_no_leader();
     // The wrong build has added nothing to the record.
-    scene.restart(first, &old);
-    scene.await_problem(first, None);
+    scene.replay(first, &old, None);
     assert_eq!(scene.roles()[0], first);
 }
 
@@ -269,14 +243,10 @@ fn a_new_disk_is_compared_with_the_leader_and_keeps_no_wrong_snapshot() {
     let [_, member, _] = scene.roles();
     scene.cluster.kill(member, 0);
     scene.cluster.wipe(member);
-    scene.restart(member, &WRONG);
-    scene.await_problem(member, Some(Cause::HistoryDiffers));
-    scene.until("another snapshot", |it| {
-        it.cluster.observer.order_snapshot().is_some()
-    });
+    scene.replay(member, &WRONG, Some(Cause::HistoryDiffers));
+    scene.until("another snapshot", |it| it.order_snapshot().is_some());
     scene.cluster.run_for(SECOND_NS);
-    scene.restart(member, &OLD);
-    scene.await_problem(member, None);
+    scene.replay(member, &OLD, None);
 }
 
 #[test]
@@ -294,74 +264,48 @@ fn a_cluster_with_only_wrong_builds_has_no_leader_until_an_operator_accepts_them
         (0..size).for_each(|member| scene.await_problem(member, None));
         // The accepted replay is the history now.
         scene.cluster.run_for(SECOND_NS);
-        scene.restart(0, &OLD);
-        scene.await_problem(0, Some(Cause::HistoryDiffers));
+        scene.replay(0, &OLD, Some(Cause::HistoryDiffers));
     }
 }
 
 #[test]
 fn an_acceptance_excuses_other_output_than_the_leaders_but_no_other_state() {
-    let slower = Build {
-        pace_ms: 2 * PACE_MS,
-        ..OLD
-    };
+    let slower = paced(2 * PACE_MS);
     for (build, expected) in [(slower, None), (WRONG, Some(Cause::HistoryDiffers))] {
         let mut scene = Scene::start(3, &OLD, |_| {});
         let [_, member, _] = scene.roles();
         scene.accept(member);
-        scene.restart(member, &build);
-        scene.await_problem(member, expected);
+        scene.replay(member, &build, expected);
     }
 }
 
 /// The log is never idle here, and the builds differ only in its last events.
 #[test]
 fn a_stop_inside_an_interval_leaves_a_checkpoint_that_the_replay_meets() {
-    let busy = Build {
-        ticks: 1_000,
-        ..OLD
-    };
-    let mut scene = Scene::start(3, &busy, |_| {});
+    let mut scene = Scene::start(3, &BUSY, |_| {});
     let [leader, member, _] = scene.roles();
     let host = scene.cluster.host(leader);
-    let is_mid_interval =
-        |it: &mut Scene| it.cluster.simulation.now_of(host).epoch_ms() % 1_000 / 10 == 50;
+    let is_mid_interval = |it: &mut Scene| it.simulation.now_of(host).epoch_ms() % 1_000 / 10 == 50;
     scene.until("the middle of an interval", is_mid_interval);
     scene.cluster.machines[member].terminate();
-    scene.until("the member stops", |it| !it.cluster.is_alive(member));
-    let newest = |scene: &mut Scene| {
-        let (host, simulation) = (scene.cluster.host(member), &mut scene.cluster.simulation);
-        let (disk, directory) = (
-            simulation.place("tool", host).disk(),
-            Path::new(DATA_DIR).join("cluster"),
-        );
-        *checkpoints::CheckpointFile::open(&*disk, &directory)
-            .newest(0)
-            .unwrap()
-    };
-    let last = newest(&mut scene);
+    scene.until("the member stops", |it| !it.is_alive(member));
+    let host = scene.host(member);
+    let disk = scene.simulation.place("tool", host).disk();
+    let file = checkpoints::CheckpointFile::open(&*disk, &data("cluster"));
+    let last = *file.newest(0).unwrap();
     assert!((400..600).contains(&(last.timestamp % 1_000)), "{last:?}");
 
     // This build skips one timer request shortly before the stop, which only that checkpoint covers.
     let ticks = last.state.unwrap().cast_unsigned();
-    scene.restart(member, &Build { ticks, ..OLD });
-    scene.await_problem(member, Some(Cause::ReplayDiffers));
-    let shown = scene
-        .cluster
-        .observer
-        .counter(member, Area::History.type_id());
-    assert_eq!(
-        shown,
-        Some(Cause::ReplayDiffers.with(last.position).value())
-    );
+    scene.replay(member, &Build { ticks, ..OLD }, Some(Cause::ReplayDiffers));
+    let shown = scene.observer.counter(member, Area::History.type_id());
+    let expected = Cause::ReplayDiffers.with(last.position);
+    assert_eq!(shown, Some(expected.value()));
 }
 
 #[test]
 fn the_policy_decides_whether_a_difference_keeps_a_member_from_leading() {
-    let other_output = Build {
-        pace_ms: PACE_MS + 1,
-        ..OLD
-    };
+    let other_output = paced(PACE_MS + 1);
     let always = |it: &mut NodeSettings| it.cluster.context.stop_diverged = StopDiverged::Always;
     let never = |it: &mut NodeSettings| it.cluster.context.stop_diverged = StopDiverged::Never;
     let cases: [(_, fn(&mut NodeSettings), _); 3] = [
@@ -371,72 +315,51 @@ fn the_policy_decides_whether_a_difference_keeps_a_member_from_leading() {
     ];
     for (build, set, expected) in cases {
         let mut scene = Scene::start(1, &OLD, set);
-        scene.restart(0, build);
-        scene.await_problem(0, Some(expected));
-        assert_eq!(
-            scene.cluster.observer.leader().is_some(),
-            expected == Cause::ReplayDiffers
-        );
+        scene.replay(0, build, Some(expected));
+        let may_lead = expected == Cause::ReplayDiffers;
+        assert_eq!(scene.cluster.leader().is_some(), may_lead);
     }
 }
 
 #[test]
 fn a_new_digest_function_is_compared_neither_with_the_record_nor_with_old_members() {
-    let old = Build {
-        ticks: 1_000,
-        ..OLD
-    };
-    let mut scene = Scene::start(3, &old, |_| {});
+    let mut scene = Scene::start(3, &BUSY, |_| {});
     let [leader, first, second] = scene.roles();
+    let new = Build {
+        digest_version: 1,
+        ..BUSY
+    };
     for member in [first, second] {
-        scene.restart(
-            member,
-            &Build {
-                digest_version: 1,
-                ..old.clone()
-            },
-        );
-        scene.await_problem(member, None);
+        scene.replay(member, &new, None);
     }
     scene.cluster.run_for(12 * SECOND_NS);
     for member in [leader, first, second] {
-        assert_eq!(scene.cluster.observer.counter(member, DIFFERENCES), Some(0));
+        assert_eq!(scene.observer.counter(member, DIFFERENCES), Some(0));
     }
 }
 
 #[test]
 fn a_build_without_the_active_version_stops_at_its_entry_and_at_a_later_snapshot() {
-    let new = Build {
-        versions: 1..=2,
+    let supporting = |versions| Build {
+        versions,
         ticks: 200,
         ..OLD
     };
+    let (old, new) = (supporting(1..=1), supporting(1..=2));
     let mut scene = Scene::start(3, &new, |_| {});
     let [_, member, _] = scene.roles();
     assert!(scene.cluster.observer.order(activation_toggle(2)).is_some());
     scene.await_version(member, 2);
-    let old = Build {
-        versions: 1..=1,
-        ..new.clone()
-    };
     for _ in ["the entry", "the snapshot"] {
         scene.restart(member, &old);
         scene.await_end(member, "service version 2 is in force at log position");
         assert!(scene.faults.contains("supports only version 1"));
-        scene.restart(member, &new);
-        scene.await_problem(member, None);
+        scene.replay(member, &new, None);
         scene.await_version(member, 2);
         scene.snapshot();
     }
     // After a snapshot, the old logic is no longer needed.
-    scene.restart(
-        member,
-        &Build {
-            versions: 2..=2,
-            ..new
-        },
-    );
-    scene.await_problem(member, None);
+    scene.replay(member, &supporting(2..=2), None);
 }
 
 #[test]
@@ -447,31 +370,27 @@ fn a_new_log_begins_with_the_lowest_supported_version() {
     };
     let mut scene = Scene::start(3, &build, |_| {});
     for member in 0..3 {
-        scene.restart(member, &build);
-        scene.await_problem(member, None);
+        scene.replay(member, &build, None);
         scene.await_version(member, 3);
     }
 }
 
 #[test]
 fn a_validator_lets_the_major_application_version_rise() {
-    let mut scene = Scene::start(3, &OLD, |it| {
-        *it = it
-            .clone()
-            .with_app_version_validator(|own, other| own.abs_diff(other) <= 1 << 16);
-    });
+    fn tolerate(settings: &mut NodeSettings) {
+        let is_near = |own: i32, other: i32| own.abs_diff(other) <= 1 << 16;
+        *settings = settings.clone().with_app_version_validator(is_near);
+    }
+    let mut scene = Scene::start(3, &OLD, tolerate);
     scene.snapshot();
     scene.set = |it| it.cluster.context.app_version = 1 << 16;
     scene.restart(0, &OLD);
     scene.await_end(0, "incompatible");
     scene.set = |it| {
-        *it = it
-            .clone()
-            .with_app_version_validator(|own, other| own.abs_diff(other) <= 1 << 16);
+        tolerate(it);
         it.cluster.context.app_version = 1 << 16;
     };
     for member in [0, 1, 2] {
-        scene.restart(member, &OLD);
-        scene.await_problem(member, None);
+        scene.replay(member, &OLD, None);
     }
 }

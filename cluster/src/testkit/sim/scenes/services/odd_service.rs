@@ -1,14 +1,7 @@
 //! Tests of a non-deterministic service, such as one that depends on a hash map's iteration order.
 //! The member that diverges must be reported and must stop.
 
-use taranis_runtime::config::Nanos;
-
-use crate::{
-    consensus::{codecs::log::NewLeadershipTermEvent, diverged::StopDiverged},
-    node::ThreadingMode,
-    service::{ClientSession, Cluster, ClusteredService, ServiceError},
-    testkit::sim::{cluster::SimCluster, configs, scenes::slow_names::SECOND_NS},
-};
+use super::*;
 
 const MEMBERS: usize = 3;
 const PACE_MS: i64 = 100;
@@ -25,31 +18,18 @@ struct Clockwork {
 }
 
 impl ClusteredService for Clockwork {
-    fn on_session_message(
-        &mut self,
-        _: &mut Cluster<'_>,
-        _: Option<ClientSession>,
-        _: i64,
-        _: &[u8],
-    ) -> Result<(), ServiceError> {
-        Ok(())
-    }
+    ignore_messages!();
 
     fn on_new_leadership_term_event(
         &mut self,
         cluster: &mut Cluster<'_>,
         _: &NewLeadershipTermEvent,
-    ) -> Result<(), ServiceError> {
+    ) -> Handled {
         cluster.schedule_timer(1, cluster.time() + PACE_MS)?;
         Ok(())
     }
 
-    fn on_timer_event(
-        &mut self,
-        cluster: &mut Cluster<'_>,
-        _: i64,
-        timestamp: i64,
-    ) -> Result<(), ServiceError> {
+    fn on_timer_event(&mut self, cluster: &mut Cluster<'_>, _: i64, timestamp: i64) -> Handled {
         self.fired += 1;
         cluster.schedule_timer(1, timestamp + PACE_MS)?;
         if self.is_odd && self.fired == 25 && (self.digest)(self).is_none() {
@@ -81,10 +61,7 @@ fn faults_of(odd: usize, digest: fn(&Clockwork) -> Option<u64>) -> String {
         cluster.start(member, &settings, service);
     }
 
-    while cluster.is_alive(odd) {
-        assert!(cluster.now_ns() < 30 * SECOND_NS, "nobody notices");
-        cluster.run_for(SECOND_NS / 10);
-    }
+    cluster.watch(100 * MS, 30 * SECOND_NS, |it| !it.is_alive(odd));
     let others = (0..MEMBERS).filter(|member| *member != odd);
     assert!(others.into_iter().all(|member| cluster.is_alive(member)));
     let faults = cluster.simulation.take_faults();
@@ -97,10 +74,7 @@ fn a_member_whose_service_answers_differently_is_reported_and_stops() {
     for odd in 0..MEMBERS {
         let faults = faults_of(odd, |_| None);
         let expected = format!("service 0 of member {odd} differs from a majority");
-        assert!(
-            faults.contains(&expected) && faults.contains("its answers"),
-            "{faults}"
-        );
+        assert_contains(&faults, &[&expected, "its answers"]);
     }
 }
 
@@ -109,8 +83,5 @@ fn a_member_whose_state_differs_is_reported_and_stops_despite_equal_answers() {
     let digest = |service: &Clockwork| Some(u64::from(service.is_odd && service.fired > 25));
     let faults = faults_of(1, digest);
     let expected = "service 0 of member 1 differs from a majority";
-    assert!(
-        faults.contains(expected) && faults.contains("its state"),
-        "{faults}"
-    );
+    assert_contains(&faults, &[expected, "its state"]);
 }

@@ -1,21 +1,7 @@
 //! Tests of members with three services that run at different speeds. Their messages and timers
 //! must survive the kill of any member (09 §8, §9).
 
-use std::{
-    iter,
-    sync::mpsc::{Receiver, Sender, channel},
-};
-
-use taranis_runtime::{config::Nanos, cycle::Rng};
-
-use crate::{
-    consensus::codecs::log::NewLeadershipTermEvent,
-    node::ThreadingMode,
-    service::{ClientSession, Cluster, ClusteredService, ServiceError, Snapshot, SnapshotReader},
-    testkit::sim::{
-        cluster::SimCluster, configs, machine::add_member, scenes::slow_names::SECOND_NS,
-    },
-};
+use super::*;
 
 const MEMBERS: usize = 3;
 const SERVICES: usize = 3;
@@ -33,14 +19,9 @@ struct Progress {
     digest: i64,
 }
 
-/// A progress report from a service to the test.
-struct ProgressReport {
-    member: usize,
-    service: usize,
-    seen: Progress,
-    /// Whether the service has just loaded a snapshot.
-    is_loaded: bool,
-}
+/// What a service reports to the test: who it is, its progress, and whether it has just loaded a
+/// snapshot.
+type ProgressReport = ((usize, usize), Progress, bool);
 
 /// Sends a burst of messages whenever its timer fires, and schedules the next timer when the last
 /// of them has arrived.
@@ -53,20 +34,13 @@ struct Chain {
 }
 
 impl Chain {
-    fn report(&self, is_loaded: bool) -> Result<(), ServiceError> {
-        let (member, service) = self.who;
-        let seen = self.seen;
-        Ok(self.report_sender.send(ProgressReport {
-            member,
-            service,
-            seen,
-            is_loaded,
-        })?)
+    fn report(&self, is_loaded: bool) -> Handled {
+        Ok(self.report_sender.send((self.who, self.seen, is_loaded))?)
     }
 
     /// Records an event, and then idles so that other agents run. Services with higher ids idle
     /// longer.
-    fn see(&mut self, cluster: &mut Cluster<'_>, event: i64) -> Result<(), ServiceError> {
+    fn see(&mut self, cluster: &mut Cluster<'_>, event: i64) -> Handled {
         for word in [event, cluster.log_position()] {
             self.seen.digest = (self.seen.digest ^ word).wrapping_mul(0x100_0000_01b3);
         }
@@ -81,7 +55,7 @@ impl Chain {
         i64::from(u8::try_from(self.who.1).unwrap())
     }
 
-    fn set_timer(&mut self, cluster: &mut Cluster<'_>) -> Result<(), ServiceError> {
+    fn set_timer(&mut self, cluster: &mut Cluster<'_>) -> Handled {
         let id = self.seen.numbers[self.who.1] * IDS + self.own();
         cluster.schedule_timer(id, cluster.time() + 150)?;
         self.awaits_timer = true;
@@ -94,7 +68,7 @@ impl ClusteredService for Chain {
         &mut self,
         cluster: &mut Cluster<'_>,
         event: &NewLeadershipTermEvent,
-    ) -> Result<(), ServiceError> {
+    ) -> Handled {
         // Start the timer in the log's first term. That term is recognised by its position, because
         // its id is not 0 if earlier elections failed.
         if event.term_base_log_position == 0 {
@@ -103,12 +77,7 @@ impl ClusteredService for Chain {
         Ok(())
     }
 
-    fn on_timer_event(
-        &mut self,
-        cluster: &mut Cluster<'_>,
-        id: i64,
-        _: i64,
-    ) -> Result<(), ServiceError> {
+    fn on_timer_event(&mut self, cluster: &mut Cluster<'_>, id: i64, _: i64) -> Handled {
         self.see(cluster, -id)?;
         if id % IDS != self.own() {
             return Ok(());
@@ -129,7 +98,7 @@ impl ClusteredService for Chain {
         _: Option<ClientSession>,
         _: i64,
         message: &[u8],
-    ) -> Result<(), ServiceError> {
+    ) -> Handled {
         let [from, number] = words(message);
         let before = &mut self.seen.numbers[usize::try_from(from)?];
         if number != *before + 1 {
@@ -145,13 +114,8 @@ impl ClusteredService for Chain {
 
     fn on_take_snapshot(&mut self, _: &mut Cluster<'_>) -> Result<Snapshot, ServiceError> {
         let [first, second, third] = self.seen.numbers;
-        let words = [
-            first,
-            second,
-            third,
-            self.seen.digest,
-            self.awaits_timer.into(),
-        ];
+        let awaits_timer = self.awaits_timer.into();
+        let words = [first, second, third, self.seen.digest, awaits_timer];
         let piece = words.map(i64::to_le_bytes).concat();
         Ok(Snapshot::InPieces(Box::new(iter::once(piece))))
     }
@@ -160,7 +124,7 @@ impl ClusteredService for Chain {
         &mut self,
         cluster: &mut Cluster<'_>,
         snapshot: &mut SnapshotReader<'_>,
-    ) -> Result<(), ServiceError> {
+    ) -> Handled {
         let piece = snapshot.read(cluster)?.ok_or("an empty snapshot")?;
         let [first, second, third, digest, awaits_timer] = words(piece);
         let numbers = [first, second, third];
@@ -228,26 +192,22 @@ impl World {
         let until_ns = self.cluster.now_ns() + 120 * SECOND_NS;
         loop {
             self.cluster.run_for(SECOND_NS / 20);
-            for report in self.reports.try_iter() {
-                self.seen[report.member][report.service] = report.seen;
-                self.loaded += usize::from(report.is_loaded);
+            for ((member, service), seen, is_loaded) in self.reports.try_iter() {
+                self.seen[member][service] = seen;
+                self.loaded += usize::from(is_loaded);
             }
             if holds(self) {
                 return;
             }
             let all_live = (0..MEMBERS).all(|member| self.cluster.is_alive(member));
             if !all_live || self.cluster.now_ns() > until_ns {
-                panic!(
-                    "{what}: {:?}\n{:?}",
-                    self.cluster.simulation.take_faults(),
-                    self.seen
-                );
+                panic!("{what}: {:?}\n{:?}", self.cluster.take_faults(), self.seen);
             }
         }
     }
 
     fn has_settled(&mut self) -> bool {
-        self.cluster.observer.are_settled(0..MEMBERS)
+        self.cluster.are_settled(0..MEMBERS)
     }
 }
 
@@ -259,7 +219,7 @@ fn messages_come_once(seed: u64, mode: ThreadingMode) -> usize {
     world.run_until("a first leader", World::has_settled);
     for round in 0..5 {
         world.cluster.run_for(rng.u64(..SECOND_NS));
-        let leader = world.cluster.observer.leader().unwrap_or(0);
+        let leader = world.cluster.leader().unwrap_or(0);
         let killed = match round % 3 {
             0 | 1 => vec![leader],
             _ => (0..MEMBERS).collect(),

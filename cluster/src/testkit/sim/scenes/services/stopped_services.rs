@@ -1,33 +1,12 @@
 //! Tests in which the leader's second service runs in a process of its own, which stops as if by
 //! SIGSTOP. Clients must still be served, and the service must miss nothing.
 
-use std::collections::{BTreeSet, VecDeque};
-
-use taranis_runtime::sim::Act;
-use taranis_transport::{client::Counter, counters::type_id};
-
-use crate::{
-    node::NodeSettings,
-    service::{ClientSession, Cluster, ClusteredService, ServiceError, Snapshot},
-    testkit::sim::{
-        machine::Machine,
-        scenes::{
-            fixtures::{
-                ledger::{Ledger, Load, add_counters, mix, words},
-                messages::Messages,
-                stage::{ALL, Stage},
-            },
-            slow_names::SECOND_NS,
-        },
-    },
-};
+use super::*;
 
 /// The number of messages between two steps of a test.
 const MESSAGES: usize = 100;
 /// The counter types of a [`Tally`]'s message count, digest and outstanding requests.
 const COUNTER_TYPES: [i32; 3] = [1_241, 1_242, 1_243];
-/// The value of the control toggle when no admin command is in progress.
-const NEUTRAL: i64 = 1;
 
 /// Schedules a timer for each message of a client, and sends a message to the cluster when the
 /// timer fires. It panics unless each timer and each of its messages arrives once.
@@ -52,7 +31,7 @@ impl Tally {
 }
 
 impl ClusteredService for Tally {
-    fn on_start(&mut self, cluster: &mut Cluster<'_>) -> Result<(), ServiceError> {
+    fn on_start(&mut self, cluster: &mut Cluster<'_>) -> Handled {
         self.counters = add_counters(cluster, COUNTER_TYPES)?;
         Ok(())
     }
@@ -63,7 +42,7 @@ impl ClusteredService for Tally {
         session: Option<ClientSession>,
         timestamp: i64,
         message: &[u8],
-    ) -> Result<(), ServiceError> {
+    ) -> Handled {
         let id = words(message).next().unwrap();
         if session.is_some() {
             self.count += 1;
@@ -76,12 +55,7 @@ impl ClusteredService for Tally {
         Ok(())
     }
 
-    fn on_timer_event(
-        &mut self,
-        cluster: &mut Cluster<'_>,
-        id: i64,
-        _timestamp: i64,
-    ) -> Result<(), ServiceError> {
+    fn on_timer_event(&mut self, cluster: &mut Cluster<'_>, id: i64, _timestamp: i64) -> Handled {
         assert!(self.timers.remove(&id), "timer {id} is not scheduled");
         self.sent.push_back(id);
         cluster.offer(&id.to_le_bytes())?;
@@ -92,7 +66,7 @@ impl ClusteredService for Tally {
     /// Saves only the digest, because no test loads this snapshot.
     fn on_take_snapshot(&mut self, _: &mut Cluster<'_>) -> Result<Snapshot, ServiceError> {
         let piece = self.digest.to_le_bytes().to_vec();
-        Ok(Snapshot::InPieces(Box::new(std::iter::once(piece))))
+        Ok(Snapshot::InPieces(Box::new(iter::once(piece))))
     }
 }
 
@@ -101,31 +75,16 @@ struct Scene {
     load: Load,
     leader: usize,
     /// The process of each member's [`Tally`].
-    services: [Machine; 3],
+    services: [ProcessId; 3],
 }
 
 impl Scene {
-    fn start(stage: Stage) -> Self {
-        Self::start_with(stage, |settings| settings.cluster.context.service_count = 2)
-    }
-
-    fn start_with(mut stage: Stage, set: fn(&mut NodeSettings)) -> Self {
+    fn start(mut stage: Stage, set: fn(&mut NodeSettings)) -> Self {
         stage.service = |_| Box::new(Ledger::default());
         stage.set = set;
-        ALL.into_iter().for_each(|member| stage.start(member));
-        stage.cluster.run_for(SECOND_NS / 50);
-        let services = ALL.map(|member| {
-            let settings = stage.settings(member);
-            let mut process = stage.cluster.machines[member].another_process("service");
-            let started = process.start(&mut stage.cluster.simulation, &settings, |builder| {
-                builder.add_service_as(&settings, 1, Box::new(Tally::default()))
-            });
-            started.unwrap();
-            process
-        });
+        let services = stage.start_with_second_services(ALL, |_| Tally::default());
         let leader = stage.settle();
-        let load = Load::start(&mut stage, 32..=288);
-        load.await_more(&mut stage, MESSAGES);
+        let load = Load::start(&mut stage, 32..=288, MESSAGES);
         Self {
             stage,
             load,
@@ -136,17 +95,15 @@ impl Scene {
 
     /// Stops the first leader's second service, and returns how many messages it has applied.
     fn stop_service(&mut self) -> Option<i64> {
-        let process = self.services[self.leader].process.unwrap();
-        let stall = Act::Stall(process, 3_600 * SECOND_NS);
-        self.stage.cluster.simulation.act(stall);
+        let stall = Act::Stall(self.services[self.leader], 3_600 * SECOND_NS);
+        self.stage.act(stall);
         self.stage.counter(self.leader, COUNTER_TYPES[0])
     }
 
     /// Lets the service continue. It must not have applied a message since it was stopped.
     fn continue_service(&mut self, applied: Option<i64>) {
         assert_eq!(self.stage.counter(self.leader, COUNTER_TYPES[0]), applied);
-        let process = self.services[self.leader].process.unwrap();
-        self.stage.cluster.simulation.act(Act::Stall(process, 0));
+        self.stage.act(Act::Stall(self.services[self.leader], 0));
     }
 
     /// Asserts that both services of all members have applied everything.
@@ -165,12 +122,8 @@ impl Scene {
 /// of it is unread. The leader must then report the service and hand over its leadership.
 #[test]
 fn a_leader_whose_service_blocks_its_log_hands_over() {
-    let mut scene = Scene::start(Stage::new(1));
-    let errors = |scene: &Scene| {
-        scene
-            .stage
-            .counter(scene.leader, type_id::CONSENSUS_MODULE_ERRORS)
-    };
+    let mut scene = Scene::start(Stage::new(1), |it| it.cluster.context.service_count = 2);
+    let errors = |scene: &Scene| errors_of(&scene.stage, scene.leader);
     let (messages, errors_before) = (Messages::capture(), errors(&scene));
     let applied = scene.stop_service();
     // Send enough messages to fill more than one term buffer of the log.
@@ -179,7 +132,7 @@ fn a_leader_whose_service_blocks_its_log_hands_over() {
     // The log line above does not say which member wrote it, so check the old leader's error
     // counter.
     assert!(errors(&scene) > errors_before, "the leader logged no error");
-    assert_ne!(scene.stage.cluster.observer.leader().unwrap(), scene.leader);
+    assert_ne!(scene.stage.leader().unwrap(), scene.leader);
 
     scene.continue_service(applied);
     scene.load.await_more(&mut scene.stage, MESSAGES);
@@ -192,29 +145,26 @@ fn clients_are_served_while_a_snapshot_waits_for_a_service() {
     // This log does not fill up while the service is stopped.
     stage.log_channel = "aeron:udp?term-length=4m";
     // The service continues before its leader would give way.
-    let mut scene = Scene::start_with(stage, |settings| {
-        let context = &mut settings.cluster.context;
-        context.service_count = 2;
-        context.leader_heartbeat_timeout.0 = 10 * SECOND_NS.cast_signed();
-        context.startup_canvass_timeout.0 = 20 * SECOND_NS.cast_signed();
+    let mut scene = Scene::start(stage, |settings| {
+        be_patient(settings);
+        settings.cluster.context.service_count = 2;
     });
+    const TOGGLE: i32 = type_id::CLUSTER_CONTROL_TOGGLE;
     let leader = scene.leader;
     let of_all = |stage: &Stage, type_id| ALL.map(|member| stage.counter(member, type_id));
-    let toggle = |stage: &Stage| stage.counter(leader, type_id::CLUSTER_CONTROL_TOGGLE);
+    let toggle = |stage: &Stage| stage.counter(leader, TOGGLE);
     let terms = of_all(&scene.stage, type_id::LEADERSHIP_TERM_ID);
 
     let applied = scene.stop_service();
-    assert_eq!(scene.stage.cluster.observer.order_snapshot(), Some(leader));
-    scene.stage.cluster.run_for(SECOND_NS);
+    assert_eq!(scene.stage.order_snapshot(), Some(leader));
+    scene.stage.run_for(SECOND_NS);
     scene.load.await_more(&mut scene.stage, MESSAGES);
     let taken = of_all(&scene.stage, type_id::SNAPSHOT_COUNT);
     assert_eq!(taken, ALL.map(|member| Some(i64::from(member != leader))));
     assert_ne!(toggle(&scene.stage), Some(NEUTRAL), "the order ended early");
 
     scene.continue_service(applied);
-    scene
-        .stage
-        .until("the order is over", |stage| toggle(stage) == Some(NEUTRAL));
+    scene.stage.await_counter(leader, TOGGLE, NEUTRAL);
     assert_eq!(of_all(&scene.stage, type_id::SNAPSHOT_COUNT), [Some(1); 3]);
     scene.pause_and_compare();
     assert_eq!(of_all(&scene.stage, type_id::LEADERSHIP_TERM_ID), terms);

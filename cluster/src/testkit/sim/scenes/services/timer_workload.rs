@@ -2,39 +2,21 @@
 //! must notice if its timer workload (the service wrapper that adds timers and cluster messages)
 //! differs from the others'.
 
-use crate::{
-    service::{ClientSession, Cluster, ClusteredService, ServiceError, SnapshotReader},
-    testkit::sim::{
-        TimerWorkload,
-        scenes::fixtures::{
-            actors::Counting,
-            stage::{ALL, Stage},
-        },
-        workloads::timer_workload::DIGEST_TYPE,
-    },
-};
+use super::*;
+use crate::testkit::sim::{TimerWorkload, workloads::timer_workload::DIGEST_TYPE};
 
 /// A deliberately faulty service. It flips the lowest bit of the timer workload's digest counter
 /// when it loads a snapshot, and at no other time.
 struct Forging(Counting);
 
 impl ClusteredService for Forging {
-    fn on_session_message(
-        &mut self,
-        cluster: &mut Cluster<'_>,
-        session: Option<ClientSession>,
-        timestamp: i64,
-        message: &[u8],
-    ) -> Result<(), ServiceError> {
-        self.0
-            .on_session_message(cluster, session, timestamp, message)
-    }
+    forward_messages!();
 
     fn on_load_snapshot(
         &mut self,
         cluster: &mut Cluster<'_>,
         snapshot: &mut SnapshotReader<'_>,
-    ) -> Result<(), ServiceError> {
+    ) -> Handled {
         let counters = cluster.aeron().counters();
         let digest = counters.iter().find(|one| one.type_id() == DIGEST_TYPE);
         let digest = counters.atomic(digest.unwrap().id()).unwrap();
@@ -46,14 +28,13 @@ impl ClusteredService for Forging {
 /// Makes the observer look up a member's counters again. In this fixture, the first lookup happens
 /// before the timer workload has added its counters.
 fn find_counters(stage: &mut Stage, member: usize) {
-    let names = stage.cluster.simulation.names(stage.cluster.host(member));
+    let names = stage.cluster.simulation.names(stage.host(member));
     stage.cluster.observer.on_start(member, &names);
 }
 
 /// Restarts a member, and returns the invariant violations found once it has caught up.
 fn broken_after_restart(stage: &mut Stage, member: usize) -> Vec<String> {
-    stage.kill(member);
-    stage.start(member);
+    stage.restart(member);
     stage.settle();
     find_counters(stage, member);
     stage.cluster.observer.look();
@@ -62,18 +43,15 @@ fn broken_after_restart(stage: &mut Stage, member: usize) -> Vec<String> {
 
 #[test]
 fn a_diverged_timer_workload_is_found() {
-    let mut stage = Stage::new(1);
-    stage.service = |counting| Box::new(TimerWorkload::around(Box::new(counting)));
+    let mut stage =
+        Stage::with_service(|counting| Box::new(TimerWorkload::around(Box::new(counting))));
     let leader = stage.start_all();
     for member in ALL {
         find_counters(&mut stage, member);
     }
     stage.call(3);
-    let timer_workload =
-        |stage: &mut Stage| stage.cluster.observer.shown(leader).unwrap().timer_workload;
-    stage.until("three errands are done", |stage| {
-        timer_workload(stage).done == 3
-    });
+    let timer_workload = |stage: &mut Stage| stage.state(leader).timer_workload;
+    stage.until("three errands are done", |it| timer_workload(it).done == 3);
     stage.snapshot(&ALL);
     stage.cluster.observer.look();
 

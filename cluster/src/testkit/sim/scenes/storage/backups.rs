@@ -1,41 +1,15 @@
 //! Tests that kill a simulated backup at arbitrary points. A member must always be able to start
 //! from its files, with all the data that the backup had reported (09 §18).
 
-use std::path::Path;
-
-use taranis_runtime::{
-    config::{Bytes, Nanos},
-    cycle::Rng,
-    mem::counters::CountersReader,
-    sim::{HostId, Simulation},
-};
-use taranis_transport::{
-    cnc::{CNC_FILE, CncProbe, probe_cnc},
-    counters::type_id,
-};
-
-use crate::{
-    consensus::codecs::log::NewLeadershipTermEvent,
-    node::{Members, NodeSettings, ThreadingMode},
-    service::{ClientSession, Cluster, ClusteredService, ServiceError, Snapshot, SnapshotReader},
-    testkit::sim::{
-        cluster::SimCluster,
-        configs::{self, AERON_DIR, DATA_DIR, machine_of},
-        machine::add_backup,
-        observer::Observer,
-        scenes::slow_names::SECOND_NS,
-    },
-};
+use super::*;
 
 const MEMBERS: usize = 3;
-/// The machine indexes of the backup and of the member that is restored from it.
-pub(crate) const BACKUP: usize = 3;
+/// The machine index of the member that is restored from the backup.
 const RESTORED: usize = 4;
 const KILLS: u64 = 4;
 const LOOK_NS: u64 = 5_000_000;
 /// The interval between two timers.
 const TICK_MS: i64 = 2;
-const BACKING_UP: i64 = 5;
 
 /// A service that counts its timers, each of which schedules the next. It fails if the log has a
 /// gap.
@@ -45,7 +19,7 @@ struct Ticking {
 }
 
 impl Ticking {
-    fn schedule_next(&self, cluster: &mut Cluster<'_>) -> Result<(), ServiceError> {
+    fn schedule_next(&self, cluster: &mut Cluster<'_>) -> Handled {
         let deadline = cluster.time() + TICK_MS;
         while let Err(refused) = cluster.schedule_timer(self.count + 1, deadline) {
             if !refused.is_retryable() {
@@ -58,34 +32,21 @@ impl Ticking {
 }
 
 impl ClusteredService for Ticking {
-    fn on_session_message(
-        &mut self,
-        _cluster: &mut Cluster<'_>,
-        _session: Option<ClientSession>,
-        _timestamp: i64,
-        _message: &[u8],
-    ) -> Result<(), ServiceError> {
-        Ok(())
-    }
+    ignore_messages!();
 
     fn on_new_leadership_term_event(
         &mut self,
         cluster: &mut Cluster<'_>,
         _event: &NewLeadershipTermEvent,
-    ) -> Result<(), ServiceError> {
+    ) -> Handled {
         self.schedule_next(cluster)
     }
 
-    fn on_timer_event(
-        &mut self,
-        cluster: &mut Cluster<'_>,
-        correlation_id: i64,
-        _timestamp: i64,
-    ) -> Result<(), ServiceError> {
-        if correlation_id > self.count + 1 {
-            return Err(format!("timer {correlation_id} follows {}", self.count).into());
+    fn on_timer_event(&mut self, cluster: &mut Cluster<'_>, id: i64, _timestamp: i64) -> Handled {
+        if id > self.count + 1 {
+            return Err(format!("timer {id} follows {}", self.count).into());
         }
-        self.count = self.count.max(correlation_id);
+        self.count = self.count.max(id);
         self.schedule_next(cluster)
     }
 
@@ -98,7 +59,7 @@ impl ClusteredService for Ticking {
         &mut self,
         cluster: &mut Cluster<'_>,
         snapshot: &mut SnapshotReader<'_>,
-    ) -> Result<(), ServiceError> {
+    ) -> Handled {
         while let Some(piece) = snapshot.read(cluster)? {
             self.count = i64::from_le_bytes(piece.try_into()?);
         }
@@ -119,10 +80,9 @@ fn keeping_little(mut settings: NodeSettings) -> NodeSettings {
 
 pub(crate) fn backup_settings(members: &Members) -> NodeSettings {
     let mut settings = configs::driver();
-    let data = Path::new(DATA_DIR);
-    settings.archive.storage.dir = data.join("archive");
+    settings.archive.storage.dir = data("archive");
     settings.archive.storage.segment_file_length = Bytes(64 << 10);
-    settings.cluster.context.dir = data.join("cluster");
+    settings.cluster.context.dir = data("cluster");
     settings.cluster.context.members = Some(members.clone());
     settings.backup.endpoint = format!("10.0.0.{}:0", machine_of(BACKUP));
     settings.backup.interval = Nanos(300_000_000);
@@ -132,72 +92,35 @@ pub(crate) fn backup_settings(members: &Members) -> NodeSettings {
     settings
 }
 
-/// Returns the backup's live log position, if it is currently in the `BACKING_UP` state.
-pub(crate) fn backed_up(simulation: &Simulation, host: HostId) -> Option<i64> {
-    let names = simulation.names(host);
-    let Ok(CncProbe::Found(cnc)) = probe_cnc(&names, &Path::new(AERON_DIR).join(CNC_FILE)) else {
-        return None;
-    };
-    let (values, metadata) = (cnc.counters_values(), cnc.counters_metadata());
-    let counters = CountersReader::open(values.clone(), metadata.clone()).ok()?;
-    let of = |type_id| {
-        let mut all = counters.iter();
-        Some(all.find(|one| one.type_id() == type_id)?.value())
-    };
-    (of(type_id::BACKUP_STATE)? == BACKING_UP)
-        .then(|| of(type_id::BACKUP_LIVE_LOG_POSITION))
-        .flatten()
-}
-
 struct World {
     cluster: SimCluster,
-    members: Members,
 }
+
+extends!(World, cluster: SimCluster);
 
 impl World {
     fn start(seed: u64) -> Self {
-        let mut world = Self {
-            cluster: SimCluster::new(configs::world(seed), RESTORED + 1),
-            members: configs::members(MEMBERS),
-        };
+        let cluster = SimCluster::new(configs::world(seed), RESTORED + 1);
+        let (mut world, members) = (Self { cluster }, configs::members(MEMBERS));
         for member in 0..MEMBERS {
-            let settings = configs::node(&world.members, member, ThreadingMode::OneCore);
-            world.start_member(member, keeping_little(settings));
+            world.start_member(member, &members);
         }
-        world.until("the members have settled", |observer| {
-            observer.leader().is_some()
-        });
+        world.watch(100 * MS, 60 * SECOND_NS, |it| it.leader().is_some());
         // Run the restored member once, so that its directories exist.
         world.start_alone();
         world.kill_alone();
         world
     }
 
-    fn start_member(&mut self, at: usize, settings: NodeSettings) {
+    fn start_member(&mut self, at: usize, members: &Members) {
+        let settings = keeping_little(configs::node(members, at, ThreadingMode::OneCore));
         self.cluster.start(at, &settings, Ticking::default());
     }
 
     fn start_backup(&mut self) {
-        let settings = backup_settings(&self.members);
-        let machine = &mut self.cluster.machines[BACKUP];
-        let started = machine.start(&mut self.cluster.simulation, &settings, |builder| {
-            add_backup(builder, &settings)
-        });
-        started.unwrap();
-    }
-
-    fn until(&mut self, what: &str, mut holds: impl FnMut(&mut Observer) -> bool) {
-        let until_ns = self.cluster.now_ns() + 60 * SECOND_NS;
-        let mut faults = Vec::new();
-        while !holds(&mut self.cluster.observer) {
-            self.cluster.run_for(SECOND_NS / 10);
-            faults.extend(self.cluster.simulation.take_faults());
-            assert!(self.cluster.now_ns() < until_ns, "{what}: {faults:?}");
-        }
-    }
-
-    fn whole(&self) -> Option<i64> {
-        backed_up(&self.cluster.simulation, self.cluster.host(BACKUP))
+        let settings = backup_settings(&configs::members(MEMBERS));
+        let add = |builder: &mut _| add_backup(builder, &settings);
+        self.cluster.start_unobserved(BACKUP, &settings, add);
     }
 
     /// Kills the backup after `after_ns` plus `steps` simulation steps. Returns the highest
@@ -206,7 +129,7 @@ impl World {
         let (until_ns, mut whole) = (self.cluster.now_ns() + after_ns, -1);
         let mut is_killed = false;
         while self.cluster.is_alive(BACKUP) {
-            whole = whole.max(self.whole().unwrap_or(-1));
+            whole = whole.max(self.cluster.backed_up().unwrap_or(-1));
             if !is_killed && self.cluster.now_ns() >= until_ns {
                 is_killed = true;
                 self.cluster.machines[BACKUP].kill_after(&mut self.cluster.simulation, steps);
@@ -221,18 +144,12 @@ impl World {
     fn restore(&mut self) -> i64 {
         self.cluster.copy_disk(BACKUP, RESTORED);
         self.start_alone();
-        self.until("who is started from the backup leads", |observer| {
-            observer
-                .shown(RESTORED)
-                .is_some_and(|shown| shown.is_leader())
+        self.watch(100 * MS, 60 * SECOND_NS, |it| {
+            it.shown(RESTORED).is_some_and(|shown| shown.is_leader())
         });
         self.cluster.run_for(SECOND_NS / 10);
-        let shown = self.cluster.observer.shown(RESTORED).unwrap();
-        assert!(
-            self.cluster.is_alive(RESTORED),
-            "{:?}",
-            self.cluster.simulation.take_faults()
-        );
+        let shown = self.cluster.state(RESTORED);
+        assert!(self.is_alive(RESTORED), "{:?}", self.take_faults());
         self.kill_alone();
         shown.commit_position
     }
@@ -241,8 +158,7 @@ impl World {
     fn start_alone(&mut self) {
         let alone = configs::members(RESTORED + 1).get(4).cloned();
         let alone = Members::new(alone.into_iter().collect()).unwrap();
-        let settings = configs::node(&alone, RESTORED, ThreadingMode::OneCore);
-        self.start_member(RESTORED, keeping_little(settings));
+        self.start_member(RESTORED, &alone);
     }
 
     fn kill_alone(&mut self) {

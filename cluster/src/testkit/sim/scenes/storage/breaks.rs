@@ -1,20 +1,7 @@
 //! Tests in which a follower's copy of the leader's snapshot is interrupted. The copy must resume
 //! if the snapshot and the leader are the same, and start again otherwise (09 §19.4 S 2).
 
-use std::{collections::BTreeSet, net::IpAddr, path::Path};
-
-use taranis_runtime::sim::Fate;
-
-use crate::testkit::sim::{
-    configs::{DATA_DIR, ip, machine_of},
-    scenes::{
-        fixtures::{
-            actors::{LENGTH, Shared},
-            stage::{ALL, Stage},
-        },
-        slow_names::SECOND_NS,
-    },
-};
+use super::*;
 
 const PIECES: usize = 100;
 const SNAPSHOT: i64 = (PIECES * LENGTH) as i64;
@@ -37,21 +24,18 @@ impl Scene {
         let leader = stage.start_all();
         stage.purge(&ALL);
         let (member, left) = ((leader + 1) % 3, Shared::default());
-        let (address, bytes) = (IpAddr::from(ip(machine_of(member))), left.clone());
-        stage
-            .cluster
-            .simulation
-            .set_wire(Some(Box::new(move |datagram| {
-                if datagram.to.ip() == address && datagram.from.ip() != address {
-                    if bytes.get() <= 0 {
-                        return Fate::Lose;
-                    }
-                    if datagram.bytes.len() > 1_000 {
-                        bytes.add(-(datagram.bytes.len() as i64));
-                    }
+        let (address, bytes) = (address(member), left.clone());
+        stage.set_wire(move |datagram| {
+            if datagram.to.ip() == address && datagram.from.ip() != address {
+                if bytes.get() <= 0 {
+                    return Fate::Lose;
                 }
-                Fate::Pass
-            })));
+                if datagram.bytes.len() > 1_000 {
+                    bytes.add(-(datagram.bytes.len() as i64));
+                }
+            }
+            Fate::Pass
+        });
         Self {
             stage,
             member,
@@ -65,7 +49,7 @@ impl Scene {
         self.stage.replace_disk(self.member);
         self.stage.until("it breaks off", |_| self.left.get() <= 0);
         // Keep the copy interrupted for longer than the leader heartbeat timeout.
-        self.stage.cluster.run_for(SECOND_NS * 2 / 5);
+        self.stage.run_for(SECOND_NS * 2 / 5);
         assert_eq!(self.stage.snapshots(self.member), []);
     }
 
@@ -75,18 +59,10 @@ impl Scene {
     fn heal(&mut self) -> i64 {
         self.left.set(i64::MAX);
         self.stage.settle();
-        let host = self.stage.cluster.host(self.member);
-        let archive = Path::new(DATA_DIR).join("archive");
         self.stage.until("nothing is left over", |stage| {
-            let files = stage.cluster.simulation.list(host, &archive).unwrap();
-            let ids = files.iter().filter_map(|file| {
-                Path::new(&file.name)
-                    .to_str()?
-                    .split_once('-')?
-                    .0
-                    .parse()
-                    .ok()
-            });
+            let files = stage.list(self.member, "archive");
+            let id_in = |name: &str| name.split_once('-')?.0.parse::<i64>().ok();
+            let ids = files.iter().filter_map(|file| id_in(&file.name));
             let entries = stage.entries(self.member);
             let named: BTreeSet<i64> = entries.iter().map(|it| it.recording_id).collect();
             named == ids.collect()
@@ -104,8 +80,7 @@ fn an_install_resumes_after_a_network_cut_and_after_a_kill() {
     // The second interruption comes after the snapshot, while the log is being copied.
     for bytes in [MOST, SNAPSHOT + 5 * LENGTH as i64] {
         scene.break_after(bytes);
-        scene.stage.kill(scene.member);
-        scene.stage.start(scene.member);
+        scene.stage.restart(scene.member);
         assert!(scene.heal() < SNAPSHOT / 2, "after {bytes}");
     }
 }
@@ -119,13 +94,7 @@ fn an_install_restarts_with_another_snapshot_or_another_leader() {
 
     scene.break_after(MOST);
     let next = scene.others[1];
-    scene
-        .stage
-        .cluster
-        .observer
-        .order_transfer(Some(next as i32));
-    scene.stage.until("the other leads", |stage| {
-        stage.cluster.observer.leader() == Some(next)
-    });
+    scene.stage.order_transfer(Some(next as i32));
+    scene.stage.await_lead_of(next);
     assert!(scene.heal() > SNAPSHOT);
 }

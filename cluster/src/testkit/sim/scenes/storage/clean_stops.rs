@@ -1,23 +1,13 @@
 //! Members that lose their page cache after an orderly stop (09 §19.4 D).
 
-use std::path::{Path, PathBuf};
-
-use crate::{
-    storage::node_state::{self, CleanStop},
-    testkit::sim::{configs::DATA_DIR, scenes::fixtures::stage::Stage},
-};
-
-fn directory(name: &str) -> PathBuf {
-    Path::new(DATA_DIR).join(name)
-}
+use super::*;
+use crate::storage::node_state::CleanStop;
 
 /// Does what a node does after its agents have closed.
 fn record_stop(stage: &mut Stage, member: usize) {
-    let place = stage
-        .cluster
-        .simulation
-        .place("stop", stage.cluster.host(member));
-    let clean_stop = CleanStop::of(&directory("cluster"), Some(&directory("archive")));
+    let host = stage.host(member);
+    let place = stage.simulation.place("stop", host);
+    let clean_stop = CleanStop::of(&data("cluster"), Some(&data("archive")));
     clean_stop.unwrap().record(&mut *place.disk());
 }
 
@@ -25,18 +15,15 @@ fn record_stop(stage: &mut Stage, member: usize) {
 fn is_whole_after_power_cut(stage: &mut Stage, member: usize) -> bool {
     stage.cut_power(member);
     stage.start(member);
-    let place = stage
-        .cluster
-        .simulation
-        .place("look", stage.cluster.host(member));
-    let state = node_state::inspect(&*place.disk(), &directory("cluster"));
+    let host = stage.host(member);
+    let place = stage.simulation.place("look", host);
+    let state = node_state::inspect(&*place.disk(), &data("cluster"));
     !state.unwrap().unwrap().1.impaired
 }
 
 #[test]
 fn two_members_that_stopped_cleanly_elect_a_leader_without_the_third() {
-    let mut stage = Stage::new(1);
-    stage.start_all();
+    let (mut stage, _) = Stage::new(1).started();
     stage.call(20);
     stage.terminate(0);
     stage.call(20);
@@ -48,15 +35,14 @@ fn two_members_that_stopped_cleanly_elect_a_leader_without_the_third() {
         assert!(is_whole_after_power_cut(&mut stage, member));
     }
     stage.until("they have all messages", |stage| {
-        stage.cluster.observer.leader().is_some() && [1, 2].map(|it| stage.count_of(it)) == [40; 2]
+        stage.leader().is_some() && [1, 2].map(|it| stage.count_of(it)) == [40; 2]
     });
 }
 
 #[test]
 fn a_clean_stop_counts_for_one_start_only() {
     for seed in 0..4 {
-        let mut stage = Stage::new(seed);
-        stage.start_all();
+        let (mut stage, _) = Stage::new(seed).started();
         stage.call(5);
         stage.terminate(2);
         record_stop(&mut stage, 2);
@@ -68,17 +54,16 @@ fn a_clean_stop_counts_for_one_start_only() {
 
 #[test]
 fn a_stop_is_not_clean_while_the_log_is_unsynced_or_the_member_is_recovering() {
-    let mut stage = Stage::new(1);
-    stage.start_all();
+    let (mut stage, _) = Stage::new(1).started();
     stage.call(5);
     stage.kill(2);
     record_stop(&mut stage, 2);
     stage.kill(1);
     stage.kill(0);
     assert!(!is_whole_after_power_cut(&mut stage, 2));
-    stage.cluster.run_for(100_000_000);
+    stage.run_for(100_000_000);
     stage.terminate(2);
     record_stop(&mut stage, 2);
-    let (host, record) = (stage.cluster.host(2), directory("cluster/clean-stop.dat"));
+    let (host, record) = (stage.host(2), data("cluster/clean-stop.dat"));
     assert!(stage.cluster.simulation.read_file(host, &record).is_err());
 }

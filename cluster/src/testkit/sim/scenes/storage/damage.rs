@@ -1,27 +1,11 @@
 //! Tests in which members' disks damage the log and the snapshots (09 §19.4 V). The service panics
 //! if a damaged message reaches it.
 
-use std::path::{Path, PathBuf};
-
 use taranis_archive::__private::IntegrityCounter::{DamagedBytes, FoundBytes, RepairedBytes};
-use taranis_runtime::{
-    __private::FileDamage,
-    sim::{Act, DiskFaults, Fate},
-};
 
-use super::torn_log::Checking;
-use crate::{
-    storage::recording_log::layout::Kind,
-    testkit::sim::{
-        configs::DATA_DIR,
-        scenes::fixtures::{
-            actors::Shared,
-            stage::{ALL, Stage},
-        },
-    },
-};
+use super::{torn_log::checking, *};
+use crate::storage::recording_log::layout::Kind;
 
-const SECOND_NS: u64 = 1_000_000_000;
 const SEGMENT: i64 = 64 << 10;
 const GARBAGE: FileDamage<'static> = FileDamage::Bytes(b"?");
 
@@ -34,20 +18,16 @@ pub(super) struct Scene {
     pub(super) followers: [usize; 2],
 }
 
+extends!(Scene, stage: Stage);
+
 impl Scene {
     fn new(messages: i64) -> Self {
         Self::on(Stage::new(1), messages)
     }
 
     pub(super) fn on(mut stage: Stage, messages: i64) -> Self {
-        stage.service = |counting| Box::new(Checking(counting));
-        let faults = DiskFaults {
-            writeback_ns: 0,
-            ..DiskFaults::default()
-        };
-        for host in ALL.map(|member| stage.cluster.host(member)) {
-            stage.cluster.simulation.set_disk_faults(host, faults);
-        }
+        stage.service = checking;
+        stage.write_through(ALL);
         let (leader, unsent) = (stage.start_all(), stage.start_streamer());
         let followers = [1, 2].map(|it| (leader + it) % 3);
         let mut scene = Self {
@@ -60,7 +40,7 @@ impl Scene {
         scene.send(messages);
         scene.stage.settle();
         // The archives store their checksums meanwhile.
-        scene.stage.cluster.run_for(SECOND_NS / 3);
+        scene.stage.run_for(SECOND_NS / 3);
         scene
     }
 
@@ -68,51 +48,29 @@ impl Scene {
         self.sent += messages;
         self.unsent.add(messages);
         let (sent, leader) = (self.sent, self.leader);
-        self.stage
-            .until("all is applied", |stage| stage.count_of(leader) == sent);
+        self.until("all is applied", |stage| stage.count_of(leader) == sent);
     }
 
     fn purge(&mut self, members: &[usize]) {
         self.send(20);
         (0..2).for_each(|_| self.stage.snapshot(members));
-        self.stage.cluster.run_for(SECOND_NS / 10);
-    }
-
-    pub(super) fn log_end(&mut self, member: usize) -> i64 {
-        self.stage
-            .cluster
-            .observer
-            .shown(member)
-            .unwrap()
-            .commit_position
+        self.stage.run_for(SECOND_NS / 10);
     }
 
     pub(super) fn log_file(&self, member: usize, position: i64) -> PathBuf {
         let mut entries = self.stage.entries(member).into_iter();
-        let id = entries
-            .find(|it| it.kind == Kind::Term)
-            .unwrap()
-            .recording_id;
-        segment(id, position / SEGMENT * SEGMENT)
-    }
-
-    pub(super) fn damage(&mut self, member: usize, path: &Path, at: i64, damage: FileDamage<'_>) {
-        let (host, simulation) = (
-            self.stage.cluster.host(member),
-            &mut self.stage.cluster.simulation,
-        );
-        damage
-            .apply(simulation, host, path, at.unsigned_abs())
-            .unwrap();
+        let term = entries.find(|it| it.kind == Kind::Term).unwrap();
+        segment(term.recording_id, position / SEGMENT * SEGMENT)
     }
 
     pub(super) fn damage_log(&mut self, member: usize, position: i64, damage: FileDamage<'_>) {
-        self.damage(
-            member,
-            &self.log_file(member, position),
-            position % SEGMENT,
-            damage,
-        );
+        let path = self.log_file(member, position);
+        self.damage(member, &path, (position % SEGMENT).unsigned_abs(), damage);
+    }
+
+    fn remove_log_file(&mut self, member: usize, position: i64, extension: &str) {
+        let path = self.log_file(member, position).with_extension(extension);
+        self.remove_file(member, &path);
     }
 
     fn damage_snapshots(&mut self, member: usize) {
@@ -124,28 +82,29 @@ impl Scene {
     }
 
     fn scrub(&mut self, member: usize) {
-        self.stage.cluster.observer.request_scrub(member);
-        self.stage.until("it is scrubbed", |stage| {
-            stage.cluster.observer.has_scrubbed(member)
-        });
+        self.stage.observer.request_scrub(member);
+        self.until("it is scrubbed", |it| it.observer.has_scrubbed(member));
     }
 
     /// Runs for some seconds, and restarts the members that ask for it.
-    pub(super) fn pass(&mut self, seconds: u64) {
-        for _ in 0..seconds {
-            let until_ns = self.stage.cluster.now_ns() + SECOND_NS;
-            self.stage
-                .until("time passes", |stage| stage.cluster.now_ns() >= until_ns);
-        }
+    pub(super) fn pass_seconds(&mut self, seconds: u64) {
+        (0..seconds).for_each(|_| self.stage.pass(SECOND_NS));
     }
 
     #[track_caller]
     fn assert_complete(&mut self) {
         let sent = self.sent;
-        self.stage.until("all have everything", |stage| {
+        self.until("all have everything", |stage| {
             ALL.map(|it| stage.count_of(it)) == [sent; 3]
         });
         self.stage.settle();
+    }
+
+    /// Starts these members, and then does what `assert_healed` does.
+    #[track_caller]
+    pub(super) fn assert_heals_on_start(&mut self, members: impl IntoIterator<Item = usize>) {
+        self.start_each(members);
+        self.assert_healed();
     }
 
     /// Asserts that all members have every message, and that a further scrub finds nothing.
@@ -153,11 +112,9 @@ impl Scene {
     pub(super) fn assert_healed(&mut self) {
         self.assert_complete();
         for member in ALL {
-            let value =
-                |stage: &Stage, counter| stage.cluster.observer.integrity(member, counter).unwrap();
+            let value = |stage: &Stage, counter| stage.integrity(member, counter).unwrap();
             self.scrub(member);
-            self.stage
-                .until("it is repaired", |stage| value(stage, DamagedBytes) == 0);
+            self.until("it is repaired", |stage| value(stage, DamagedBytes) == 0);
             let repaired = value(&self.stage, RepairedBytes);
             self.scrub(member);
             assert_eq!(value(&self.stage, FoundBytes), repaired);
@@ -166,13 +123,13 @@ impl Scene {
 }
 
 fn segment(recording_id: i64, base: i64) -> PathBuf {
-    Path::new(DATA_DIR).join(format!("archive/{recording_id}-{base}.rec"))
+    data(format!("archive/{recording_id}-{base}.rec"))
 }
 
 #[test]
 fn a_leader_repairs_from_a_follower_before_a_new_member_copies_its_log() {
     let mut scene = Scene::new(5);
-    let (leader, end) = (scene.leader, scene.log_end(0));
+    let (leader, end) = (scene.leader, scene.stage.committed(0));
     for position in [9_000, end - 1] {
         scene.damage_log(leader, position, GARBAGE);
     }
@@ -180,42 +137,33 @@ fn a_leader_repairs_from_a_follower_before_a_new_member_copies_its_log() {
     scene.assert_complete();
     assert_eq!(scene.stage.settle(), leader);
     scene.assert_healed();
-    assert_eq!(
-        scene
-            .stage
-            .cluster
-            .observer
-            .integrity(leader, RepairedBytes),
-        Some(1024)
-    );
+    assert_eq!(scene.stage.integrity(leader, RepairedBytes), Some(1024));
 }
 
 #[test]
 fn members_repair_different_damage_in_one_page_without_a_leader() {
     let mut scene = Scene::new(20);
-    let end = scene.log_end(0);
-    ALL.into_iter().for_each(|member| scene.stage.kill(member));
+    let end = scene.stage.committed(0);
+    scene.stage.kill_each(ALL);
     // The first frame becomes padding, and each member lacks two of the first three sectors.
     for (member, position) in [(0, 6), (1, 6), (1, 600), (2, 600), (2, 1_100), (0, 1_100)] {
         scene.damage_log(member, position, FileDamage::Bytes(&[0]));
     }
     scene.damage_log(0, end - 1, FileDamage::Unreadable);
     scene.damage_log(1, (end - 1) & -4096, FileDamage::Bytes(&[0; 4096]));
-    ALL.into_iter().for_each(|member| scene.stage.start(member));
-    scene.assert_healed();
+    scene.assert_heals_on_start(ALL);
 }
 
 #[test]
 fn members_repair_different_damage_in_what_they_recorded_just_before_a_kill() {
     let mut scene = Scene::new(5);
-    let from = scene.log_end(0);
+    let from = scene.stage.committed(0);
     scene.send(3);
     for member in ALL {
         scene.stage.kill(member);
         scene.damage_log(member, from + 600 * (member as i64 + 1), GARBAGE);
     }
-    ALL.into_iter().for_each(|member| scene.stage.start(member));
-    scene.assert_healed();
+    scene.assert_heals_on_start(ALL);
 }
 
 #[test]
@@ -223,17 +171,10 @@ fn a_missing_segment_and_unreadable_checksums_are_fetched_again() {
     let mut scene = Scene::new(20);
     let member = scene.followers[0];
     scene.stage.terminate(member);
-    let (host, first) = (scene.stage.cluster.host(member), scene.log_file(member, 0));
-    scene
-        .stage
-        .cluster
-        .simulation
-        .remove_file(host, &first)
-        .unwrap();
+    scene.remove_log_file(member, 0, "rec");
     let sums = scene.log_file(member, SEGMENT).with_extension("sum");
     scene.damage(member, &sums, 0, FileDamage::Unreadable);
-    scene.stage.start(member);
-    scene.assert_healed();
+    scene.assert_heals_on_start([member]);
 }
 
 #[test]
@@ -242,40 +183,24 @@ fn a_long_range_comes_from_one_member_and_from_another_once_that_one_fails() {
         let mut scene = Scene::new(150);
         let [member, other] = scene.followers;
         scene.stage.terminate(member);
-        let host = scene.stage.cluster.host(member);
-        for index in 0..8 {
-            let path = scene.log_file(member, index * SEGMENT);
-            let simulation = &mut scene.stage.cluster.simulation;
-            simulation.remove_file(host, &path).unwrap();
-        }
-        let sent = Shared::default();
-        let counted = sent.clone();
-        let simulation = &mut scene.stage.cluster.simulation;
-        simulation.set_wire(Some(Box::new(move |datagram| {
-            // Only the answers are this long.
-            counted.add(i64::from(datagram.bytes.len() > 1_000) * datagram.bytes.len() as i64);
-            Fate::Pass
-        })));
+        (0..8).for_each(|index| scene.remove_log_file(member, index * SEGMENT, "rec"));
+        // Only the answers are this long.
+        let sent = scene.count_on_wire(|it| usize::from(it.bytes.len() > 1_000) * it.bytes.len());
         if kills_supplier {
             scene.stage.kill(scene.leader);
         }
         scene.stage.start(member);
         if kills_supplier {
-            scene.stage.until("it fetches", |_| sent.get() > SEGMENT);
+            scene.until("it fetches", |_| sent.get() > SEGMENT);
             scene.stage.kill(other);
             assert!(sent.get() < 7 * SEGMENT);
             scene.stage.start(scene.leader);
-            scene
-                .stage
-                .until("it goes on", |_| sent.get() > 8 * SEGMENT);
+            scene.until("it goes on", |_| sent.get() > 8 * SEGMENT);
             scene.stage.start(other);
         }
         scene.assert_healed();
-        assert!(
-            kills_supplier || sent.get() < 12 * SEGMENT,
-            "{}",
-            sent.get()
-        );
+        let sent = sent.get();
+        assert!(kills_supplier || sent < 12 * SEGMENT, "{sent}");
     }
 }
 
@@ -285,13 +210,8 @@ fn deleted_files_of_the_current_segment_are_fetched_again_once_it_is_full() {
         for is_leader in [false, true] {
             let mut scene = Scene::new(3);
             let member = [scene.followers[0], scene.leader][usize::from(is_leader)];
-            let (host, path) = (scene.stage.cluster.host(member), scene.log_file(member, 0));
             for extension in extensions {
-                let (simulation, path) = (
-                    &mut scene.stage.cluster.simulation,
-                    path.with_extension(extension),
-                );
-                simulation.remove_file(host, &path).unwrap();
+                scene.remove_log_file(member, 0, extension);
             }
             for messages in [2, 2, 20] {
                 scene.send(messages);
@@ -303,8 +223,7 @@ fn deleted_files_of_the_current_segment_are_fetched_again_once_it_is_full() {
             for other in ALL.into_iter().filter(|it| *it != member) {
                 scene.damage_log(other, 0, FileDamage::Bytes(&[7; SEGMENT as usize]));
             }
-            ALL.into_iter().for_each(|it| scene.stage.start(it));
-            scene.assert_healed();
+            scene.assert_heals_on_start(ALL);
         }
     }
 }
@@ -314,67 +233,48 @@ fn a_segment_whose_checksum_file_is_lost_is_fetched_again() {
     let mut scene = Scene::new(20);
     let member = scene.followers[0];
     scene.stage.terminate(member);
-    let sums = scene.log_file(member, 0).with_extension("sum");
-    let cluster = &mut scene.stage.cluster;
-    let host = cluster.host(member);
-    cluster.simulation.remove_file(host, &sums).unwrap();
+    scene.remove_log_file(member, 0, "sum");
     scene.damage_log(member, 9_000, GARBAGE);
-    scene.stage.start(member);
-    scene.assert_healed();
+    scene.assert_heals_on_start([member]);
 }
 
 #[test]
 fn after_a_power_failure_of_all_members_each_keeps_what_the_others_need() {
     let mut scene = Scene::new(5);
     for member in ALL {
-        let host = scene.stage.cluster.host(member);
-        scene.stage.cluster.simulation.act(Act::CutPower(host));
-        scene.stage.cluster.observer.on_kill(member);
+        scene.stage.cut_power(member);
         scene.damage_log(member, 5_000 * (member as i64 + 1), GARBAGE);
     }
-    ALL.into_iter().for_each(|member| scene.stage.start(member));
-    scene.assert_healed();
+    scene.assert_heals_on_start(ALL);
 }
 
 #[test]
 fn members_wait_for_the_only_good_copy() {
     let mut scene = Scene::new(5);
-    ALL.into_iter().for_each(|member| scene.stage.kill(member));
+    scene.stage.kill_each(ALL);
     for member in [0, 1] {
         scene.damage_log(member, 9_000, GARBAGE);
         scene.stage.start(member);
     }
-    scene.pass(11);
+    scene.pass_seconds(11);
     assert!(scene.stage.count_of(0).max(scene.stage.count_of(1)) <= 2);
-    scene.stage.start(2);
-    scene.assert_healed();
+    scene.assert_heals_on_start([2]);
 }
 
 #[test]
 fn damage_in_a_tail_that_no_other_member_has_is_truncated() {
     let mut scene = Scene::new(2);
-    let (leader, end) = (scene.leader, scene.log_end(0));
-    scene
-        .followers
-        .into_iter()
-        .for_each(|member| scene.stage.kill(member));
+    let (leader, end) = (scene.leader, scene.stage.committed(0));
+    scene.stage.kill_each(scene.followers);
     scene.unsent.add(1);
-    scene.stage.cluster.run_for(SECOND_NS / 10);
+    scene.stage.run_for(SECOND_NS / 10);
     scene.stage.kill(leader);
-    let host = scene.stage.cluster.host(leader);
-    let log = scene
-        .stage
-        .cluster
-        .simulation
-        .read_file(host, &scene.log_file(leader, 0));
-    assert_ne!(
-        log.unwrap()[end as usize + 1_000],
-        0,
-        "the leader has no tail"
-    );
+    let log = scene.read_file(leader, &scene.log_file(leader, 0));
+    let byte = log.unwrap()[end as usize + 1_000];
+    assert_ne!(byte, 0, "the leader has no tail");
     scene.damage_log(leader, end + 1_000, GARBAGE);
-    ALL.into_iter().for_each(|member| scene.stage.start(member));
-    scene.pass(6);
+    scene.stage.start_each(ALL);
+    scene.pass_seconds(6);
     scene.assert_healed();
 }
 
@@ -386,28 +286,21 @@ fn a_snapshot_that_a_scrub_finds_damaged_is_copied_from_a_member() {
     scene.damage_snapshots(scene.leader);
     scene.assert_healed();
     assert_eq!(scene.stage.snapshots(scene.leader), before);
-    assert_eq!(
-        scene
-            .stage
-            .cluster
-            .observer
-            .integrity(scene.leader, FoundBytes),
-        Some(512)
-    );
+    assert_eq!(scene.stage.integrity(scene.leader, FoundBytes), Some(512));
 }
 
 #[test]
 fn a_snapshot_is_kept_if_only_its_checksum_is_damaged() {
     let mut scene = Scene::new(2);
     scene.stage.snapshot(&ALL);
-    scene.pass(1);
+    scene.pass_seconds(1);
     let before = scene.stage.entries(0);
     let part = before.iter().find(|it| it.is_valid_snapshot()).unwrap();
     let sums = segment(part.recording_id, 0).with_extension("sum");
     scene.damage(0, &sums, 0, GARBAGE);
     scene.assert_healed();
-    scene.pass(1);
-    let found = scene.stage.cluster.observer.integrity(0, FoundBytes);
+    scene.pass_seconds(1);
+    let found = scene.stage.integrity(0, FoundBytes);
     assert!(found > Some(0));
     assert_eq!(scene.stage.entries(0), before);
 }
@@ -417,8 +310,7 @@ fn a_snapshot_that_is_damaged_on_all_members_is_replaced_by_a_new_one() {
     let mut scene = Scene::new(2);
     scene.stage.snapshot(&ALL);
     let before = scene.stage.snapshots(0);
-    ALL.into_iter()
-        .for_each(|member| scene.damage_snapshots(member));
+    (0..3).for_each(|member| scene.damage_snapshots(member));
     ALL.into_iter().for_each(|member| scene.scrub(member));
     scene.assert_healed();
     assert!(scene.stage.snapshots(0) > before);
@@ -430,12 +322,9 @@ fn two_members_without_a_sound_snapshot_copy_one_while_there_is_no_leader() {
     scene.purge(&ALL);
     scene.send(2);
     scene.stage.settle();
-    ALL.into_iter().for_each(|member| scene.stage.kill(member));
-    [0, 1]
-        .into_iter()
-        .for_each(|member| scene.damage_snapshots(member));
-    ALL.into_iter().for_each(|member| scene.stage.start(member));
-    scene.assert_healed();
+    scene.stage.kill_each(ALL);
+    (0..2).for_each(|member| scene.damage_snapshots(member));
+    scene.assert_heals_on_start(ALL);
 }
 
 /// An installed snapshot is older than the log's recording, so no search for orphans finds it. The copy
@@ -450,7 +339,7 @@ fn a_member_that_restarts_from_a_copied_snapshot_deletes_its_damaged_installed_o
         scene.assert_complete();
         scene.send(1);
         (1..snapshots).for_each(|_| scene.stage.snapshot(&ALL));
-        scene.pass(1);
+        scene.pass_seconds(1);
         assert_eq!(scene.stage.snapshots(member).len(), snapshots);
         scene.stage.kill(member);
         scene.damage_snapshots(member);
@@ -461,16 +350,15 @@ fn a_member_that_restarts_from_a_copied_snapshot_deletes_its_damaged_installed_o
         };
         let damaged = newest(&scene.stage);
         scene.stage.start(member);
-        let until_ns = scene.stage.cluster.now_ns() + 8 * SECOND_NS;
+        let until_ns = scene.stage.now_ns() + 8 * SECOND_NS;
         while newest(&scene.stage) <= damaged {
-            assert!(scene.stage.cluster.now_ns() < until_ns, "it has no copy");
-            scene.stage.cluster.run_for(20_000);
-            if !scene.stage.cluster.is_alive(member) {
+            assert!(scene.stage.now_ns() < until_ns, "it has no copy");
+            scene.stage.run_for(20_000);
+            if !scene.stage.is_alive(member) {
                 scene.stage.start(member);
             }
         }
-        scene.stage.kill(member);
-        scene.stage.start(member);
+        scene.stage.restart(member);
         scene.assert_healed();
     }
 }
@@ -483,7 +371,7 @@ fn a_member_whose_damaged_range_the_others_have_purged_installs_a_snapshot() {
     scene.damage_log(member, 50, GARBAGE);
     scene.purge(&[scene.leader, other]);
     scene.stage.start(member);
-    scene.pass(3);
+    scene.pass_seconds(3);
     scene.assert_healed();
 }
 
@@ -494,12 +382,12 @@ fn a_new_snapshot_covers_a_range_that_is_damaged_on_all_members() {
         scene.damage_log(member, 50, GARBAGE);
     }
     ALL.into_iter().for_each(|member| scene.scrub(member));
-    scene.stage.until("there is a snapshot", |stage| {
+    scene.until("there is a snapshot", |stage| {
         ALL.iter().all(|it| !stage.snapshots(*it).is_empty())
     });
-    ALL.into_iter().for_each(|member| scene.stage.kill(member));
-    ALL.into_iter().for_each(|member| scene.stage.start(member));
-    scene.pass(3);
+    scene.stage.kill_each(ALL);
+    scene.stage.start_each(ALL);
+    scene.pass_seconds(3);
     scene.assert_complete();
 }
 
@@ -507,16 +395,15 @@ fn a_new_snapshot_covers_a_range_that_is_damaged_on_all_members() {
 fn a_member_that_has_installed_a_snapshot_repairs_and_supplies_the_terms_before_it() {
     let mut scene = Scene::new(1);
     scene.purge(&ALL);
-    let end = scene.log_end(0);
+    let end = scene.stage.committed(0);
     scene.stage.kill(scene.leader);
-    scene.pass(3);
-    scene.stage.start(scene.leader);
-    let leader = scene.stage.settle();
+    scene.pass_seconds(3);
+    let leader = scene.stage.rejoin(scene.leader);
     scene.stage.snapshot(&ALL);
     let [member, other] = [1, 2].map(|it| (leader + it) % 3);
     scene.stage.replace_disk(member);
     scene.assert_complete();
-    scene.pass(1);
+    scene.pass_seconds(1);
     for (member, before) in [(member, 1_000), (other, 2_000), (leader, 2_000)] {
         scene.damage_log(member, end - before, GARBAGE);
     }
@@ -530,30 +417,19 @@ fn snapshots_that_no_member_could_load_are_used_once_their_files_are_restored() 
     let mut saved = Vec::new();
     for member in ALL {
         scene.stage.kill(member);
-        let host = scene.stage.cluster.host(member);
-        for entry in scene
-            .stage
-            .entries(member)
-            .iter()
-            .filter(|it| it.is_valid_snapshot())
-        {
+        let entries = scene.entries(member);
+        for entry in entries.iter().filter(|it| it.is_valid_snapshot()) {
             let path = segment(entry.recording_id, 0);
-            let bytes = scene
-                .stage
-                .cluster
-                .simulation
-                .read_file(host, &path)
-                .unwrap();
+            let bytes = scene.read_file(member, &path).unwrap();
             saved.push((member, path, bytes[40]));
         }
         scene.damage_snapshots(member);
     }
-    ALL.into_iter().for_each(|member| scene.stage.start(member));
-    scene.pass(2);
-    ALL.into_iter().for_each(|member| scene.stage.kill(member));
+    scene.stage.start_each(ALL);
+    scene.pass_seconds(2);
+    scene.stage.kill_each(ALL);
     for (member, path, byte) in saved {
         scene.damage(member, &path, 40, FileDamage::Bytes(&[byte]));
     }
-    ALL.into_iter().for_each(|member| scene.stage.start(member));
-    scene.assert_healed();
+    scene.assert_heals_on_start(ALL);
 }

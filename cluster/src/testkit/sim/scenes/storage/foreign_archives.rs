@@ -3,17 +3,7 @@
 
 use taranis_transport::counters::type_id::ARCHIVE_ERRORS as ERRORS;
 
-use crate::{
-    node::{Member, Members, NodeSettings},
-    testkit::sim::{
-        configs,
-        machine::add_member,
-        scenes::{
-            fixtures::stage::{ALL, BACKUP, Stage, recording_log},
-            slow_names::{Idle, SECOND_NS},
-        },
-    },
-};
+use super::*;
 
 /// Returns the only member of the other cluster.
 fn stranger() -> Member {
@@ -28,16 +18,12 @@ fn start_other_cluster(stage: &mut Stage) {
     settings.cluster.context.log_channel = stage.log_channel.to_owned();
     for life in 0..3 {
         if life > 0 {
-            stage.cluster.machines[BACKUP].kill_after(&mut stage.cluster.simulation, 0);
-            stage.until("it is dead", |stage| !stage.cluster.is_alive(BACKUP));
+            stage.kill(BACKUP);
         }
-        let started = stage.cluster.machines[BACKUP].start(
-            &mut stage.cluster.simulation,
-            &settings,
-            |builder| add_member(builder, &settings, Box::new(Idle)),
-        );
-        started.unwrap();
-        stage.cluster.run_for(SECOND_NS / 3);
+        stage.start_unobserved(BACKUP, &settings, |builder| {
+            add_member(builder, &settings, Box::new(Idle))
+        });
+        stage.run_for(SECOND_NS / 3);
     }
 }
 
@@ -60,25 +46,20 @@ fn assert_nothing_is_copied(mut stage: Stage) {
     let errors = stage.counter(BACKUP, ERRORS);
     stage.set = misdirect;
     stage.replace_disk(follower);
-    stage.cluster.run_for(2 * SECOND_NS);
-    let host = stage.cluster.host(follower);
-    let log = stage.cluster.simulation.read_file(host, &recording_log());
+    stage.run_for(2 * SECOND_NS);
+    let log = stage.read_file(follower, &recording_log());
     assert!(log.is_err() || stage.entries(follower).is_empty());
-    assert!(
-        stage.counter(BACKUP, ERRORS) > errors,
-        "nothing was refused"
-    );
+    let after = stage.counter(BACKUP, ERRORS);
+    assert!(after > errors, "nothing was refused");
     stage.set = |_| {};
-    stage.kill(follower);
-    stage.start(follower);
+    stage.restart(follower);
     stage.call(1);
     stage.settle();
 }
 
 #[test]
 fn a_member_copies_no_log_from_the_archive_of_another_cluster() {
-    let mut stage = Stage::new(1);
-    let leader = stage.start_all();
+    let (mut stage, leader) = Stage::new(1).started();
     stage.call(1);
     stage.kill(leader);
     stage.call(1);
@@ -88,8 +69,7 @@ fn a_member_copies_no_log_from_the_archive_of_another_cluster() {
 
 #[test]
 fn a_member_copies_no_snapshot_from_the_archive_of_another_cluster() {
-    let mut stage = Stage::new(1);
-    stage.start_all();
+    let (mut stage, _) = Stage::new(1).started();
     stage.purge(&ALL);
     assert_nothing_is_copied(stage);
 }

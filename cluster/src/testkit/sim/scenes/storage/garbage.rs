@@ -1,75 +1,43 @@
 //! Tests that unreferenced recordings are deleted, wherever a kill or a failure interrupts the
 //! process that creates them.
 
-use std::path::Path;
+use taranis_runtime::__private::SimAction;
 
-use taranis_runtime::{
-    __private::SimAction,
-    config::Nanos,
-    sim::{Act, HostId, Simulation},
-};
-use taranis_transport::counters::type_id;
+use super::*;
 
-use crate::testkit::sim::{
-    checks::leaks::leaked_recordings,
-    configs::DATA_DIR,
-    scenes::{
-        fixtures::{
-            actors::{Counting, Shared},
-            stage::{ALL, BACKUP, Stage, recording_log},
-        },
-        slow_names::SECOND_NS,
-    },
-};
-
-fn leaks(stage: &Stage, at: usize) -> Vec<String> {
-    leaked_recordings(&stage.cluster.simulation, stage.cluster.host(at), None)
-}
-
-#[track_caller]
-fn await_no_leaks(stage: &mut Stage, at: usize) {
-    stage.until("the recordings are deleted", |stage| {
-        leaks(stage, at).is_empty()
-    });
-}
-
-/// Runs one round at a time until `holds` is true, so that a kill can follow immediately.
-#[track_caller]
-fn step_until(stage: &mut Stage, what: &str, mut holds: impl FnMut(&Stage) -> bool) {
-    let until_ns = stage.cluster.now_ns() + 8 * SECOND_NS;
-    while !holds(stage) {
-        let mut is_first = true;
-        let once = |_: &mut Simulation| !std::mem::take(&mut is_first);
-        stage.cluster.simulation.run_until(SECOND_NS, once).unwrap();
-        assert!(stage.cluster.now_ns() < until_ns, "{what}");
+impl Stage {
+    /// Runs one round at a time until `holds` is true, so that a kill can follow immediately.
+    #[track_caller]
+    fn step_until(&mut self, what: &str, mut holds: impl FnMut(&Self) -> bool) {
+        let until_ns = self.now_ns() + 8 * SECOND_NS;
+        while !holds(self) {
+            let mut is_first = true;
+            let once = |_: &mut Simulation| !std::mem::take(&mut is_first);
+            self.simulation.run_until(SECOND_NS, once).unwrap();
+            assert!(self.now_ns() < until_ns, "{what}");
+        }
     }
 }
 
 fn kill_now(stage: &mut Stage, at: usize) {
     let process = stage.cluster.machines[at].process.take().unwrap();
-    stage.cluster.simulation.act(Act::Kill(process));
-    stage.cluster.run_for(SECOND_NS / 100);
-    if at != BACKUP {
-        stage.cluster.observer.on_kill(at);
-    }
+    stage.act(Act::Kill(process));
+    stage.run_for(SECOND_NS / 100);
+    stage.cluster.observer.on_kill(at);
 }
 
 /// Returns the number of recordings in a machine's `garbage.dat`, which lists those that may have
 /// to be deleted.
 fn listed(stage: &Stage, at: usize) -> usize {
-    let path = Path::new(DATA_DIR).join("cluster/garbage.dat");
-    let file = stage
-        .cluster
-        .simulation
-        .read_file(stage.cluster.host(at), &path);
+    let path = data("cluster/garbage.dat");
+    let file = stage.read_file(at, &path);
     (file.unwrap_or_default().len() / 24).saturating_sub(1)
 }
 
 /// Returns the fixture and a follower that has just been restarted. The follower has an old log and
 /// snapshot, which it must replace with the leader's newer snapshot.
 fn begin_install(seed: u64) -> (Stage, usize) {
-    let mut stage = Stage::new(seed);
-    let leader = stage.start_all();
+    let (mut stage, leader) = Stage::new(seed).started();
     let member = (leader + 1) % 3;
     stage.call(5);
     stage.snapshot(&ALL);
@@ -85,15 +53,12 @@ fn a_member_that_is_killed_just_after_an_install_deletes_its_old_log() {
     let leaves_all = |seed| {
         let (mut stage, member) = begin_install(seed);
         let old = stage.snapshots(member);
-        step_until(&mut stage, "the copy is named", |stage| {
-            stage.snapshots(member) != old
-        });
+        stage.step_until("the copy is named", |stage| stage.snapshots(member) != old);
         kill_now(&mut stage, member);
-        let left = leaks(&stage, member);
+        let left = stage.leaks(member);
         println!("seed {seed}: {left:?}");
-        stage.start(member);
-        stage.settle();
-        await_no_leaks(&mut stage, member);
+        stage.rejoin(member);
+        stage.await_no_leaks(member);
         left.len() == 3
     };
     assert!((1..=8).any(leaves_all));
@@ -103,46 +68,39 @@ fn a_member_that_is_killed_just_after_an_install_deletes_its_old_log() {
 fn a_member_killed_before_an_install_completes_keeps_its_old_log_until_it_is_replaced() {
     let (mut stage, member) = begin_install(1);
     let old = stage.entries(member);
-    step_until(
-        &mut stage,
-        "the copies and the old ones are listed",
-        |stage| listed(stage, member) == 6,
-    );
+    stage.step_until("the copies and the old ones are listed", |stage| {
+        listed(stage, member) == 6
+    });
     kill_now(&mut stage, member);
     assert_eq!(stage.entries(member), old);
 
     // Without its recording log, the member cannot know that the old recordings are unused, so it
     // must keep them.
-    let (host, directory) = (stage.cluster.host(member), Path::new(DATA_DIR));
-    let path = directory.join("cluster/recording.log");
-    stage.cluster.simulation.remove_file(host, &path).unwrap();
-    stage.start(member);
-    stage.settle();
-    stage.cluster.run_for(SECOND_NS);
+    stage.remove_file(member, &recording_log());
+    stage.rejoin(member);
+    stage.run_for(SECOND_NS);
     let old = [(0, 100), (1, 106), (2, 107)];
     let old = old.map(|(id, stream)| format!("recording {id} of stream {stream}"));
-    assert_eq!(leaks(&stage, member), old);
+    assert_eq!(stage.leaks(member), old);
 }
 
 /// Returns the fixture and a member on a new disk. It has stopped because it could not write
 /// `recording.log`, after its archive had begun to record the log.
 fn interrupt_first_recording(has_earlier_term: bool) -> (Stage, usize) {
-    let mut stage = Stage::new(1);
-    let first = stage.start_all();
+    let (mut stage, first) = Stage::new(1).started();
     stage.call(5);
     if has_earlier_term {
-        stage.kill(first);
-        stage.start(first);
+        stage.restart(first);
     }
     let member = (stage.settle() + 1) % 3;
     stage.replace_disk(member);
-    let host = stage.cluster.host(member);
+    let host = stage.host(member);
     SimAction::FailWrites(host, &recording_log()).apply(&mut stage.cluster.simulation);
-    step_until(&mut stage, "it stops", |it| !it.cluster.is_alive(member));
+    stage.step_until("it stops", |it| !it.is_alive(member));
     kill_now(&mut stage, member);
-    stage.cluster.simulation.take_faults();
+    stage.take_faults();
     SimAction::MendWrites(host).apply(&mut stage.cluster.simulation);
-    assert_eq!(leaks(&stage, member), ["recording 0 of stream 100"]);
+    assert_eq!(stage.leaks(member), ["recording 0 of stream 100"]);
     (stage, member)
 }
 
@@ -150,44 +108,39 @@ fn interrupt_first_recording(has_earlier_term: bool) -> (Stage, usize) {
 fn a_new_member_that_stops_as_it_begins_to_record_deletes_that_recording() {
     for has_earlier_term in [false, true] {
         let (mut stage, member) = interrupt_first_recording(has_earlier_term);
-        stage.start(member);
-        stage.settle();
-        await_no_leaks(&mut stage, member);
+        stage.rejoin(member);
+        stage.await_no_leaks(member);
         assert_eq!(stage.count_of(member), 5);
     }
 }
 
 #[test]
 fn a_stale_list_deletes_no_log_after_the_loss_of_the_recording_log() {
-    keeps_its_log_after(|simulation, host, path| simulation.remove_file(host, path));
+    keeps_its_log_after(SimCluster::remove_file);
 }
 
 #[test]
 fn a_stale_list_deletes_no_log_after_the_truncation_of_the_recording_log() {
-    keeps_its_log_after(|simulation, host, path| simulation.write_file(host, path, &[]));
+    keeps_its_log_after(|cluster, at, path| cluster.write_file(at, path, &[]));
 }
 
 /// Brings back the announcement of a member's first recording, and harms the recording log and its copy.
-fn keeps_its_log_after(harm: fn(&mut Simulation, HostId, &Path) -> std::io::Result<()>) {
+fn keeps_its_log_after(harm: fn(&mut SimCluster, usize, &Path)) {
     let (mut stage, member) = interrupt_first_recording(false);
-    let host = stage.cluster.host(member);
-    let path = |name| Path::new(DATA_DIR).join("cluster").join(name);
-    let stale = (stage.cluster.simulation).read_file(host, &path("garbage.dat"));
-    stage.start(member);
-    stage.settle();
-    await_no_leaks(&mut stage, member);
+    let path = |name| data("cluster").join(name);
+    let stale = stage.read_file(member, &path("garbage.dat"));
+    stage.rejoin(member);
+    stage.await_no_leaks(member);
     stage.kill(member);
-    let simulation = &mut stage.cluster.simulation;
-    (simulation.write_file(host, &path("garbage.dat"), &stale.unwrap())).unwrap();
+    stage.write_file(member, &path("garbage.dat"), &stale.unwrap());
     for name in ["recording.log", "recording.log.copy"] {
-        harm(simulation, host, &path(name)).unwrap();
+        harm(&mut stage, member, &path(name));
     }
     // The second start finds a recording log again.
     for _ in 0..2 {
-        stage.start(member);
-        stage.settle();
-        stage.cluster.run_for(SECOND_NS);
-        assert_eq!(leaks(&stage, member), ["recording 1 of stream 100"]);
+        stage.rejoin(member);
+        stage.run_for(SECOND_NS);
+        assert_eq!(stage.leaks(member), ["recording 1 of stream 100"]);
         stage.kill(member);
     }
 }
@@ -202,14 +155,12 @@ fn a_backup_that_is_killed_deletes_its_unfinished_copies() {
         stage.start_all();
         stage.purge(&ALL);
         stage.start_backup();
-        step_until(&mut stage, "the copies are listed", |stage| {
-            listed(stage, BACKUP) >= copies
-        });
+        stage.step_until("the copies are listed", |it| listed(it, BACKUP) >= copies);
         kill_now(&mut stage, BACKUP);
-        let unfinished = leaks(&stage, BACKUP);
+        let unfinished = stage.leaks(BACKUP);
         println!("seed {seed}, {copies} copies listed: {unfinished:?}");
         stage.back_up();
-        await_no_leaks(&mut stage, BACKUP);
+        stage.await_no_leaks(BACKUP);
         unfinished.len() >= copies
     };
     // A copy can be listed in `garbage.dat` before its catalog entry is on disk, or only after the
@@ -232,7 +183,7 @@ fn a_backup_continues_the_copy_of_a_snapshot_after_a_cut() {
     stage.start_all();
     stage.purge(&ALL);
     stage.start_backup();
-    step_until(&mut stage, "it has a part", |it| {
+    stage.step_until("it has a part", |it| {
         listed(it, BACKUP) > 0 && is_copying(it, BACKUP)
     });
     stage.set_links(BACKUP, Act::Cut);
@@ -242,16 +193,10 @@ fn a_backup_continues_the_copy_of_a_snapshot_after_a_cut() {
     stage.until("it has the snapshot", |it| {
         it.snapshots(BACKUP).last() == it.snapshots(0).last()
     });
-    let ids: Vec<_> = stage
-        .entries(BACKUP)
-        .iter()
-        .map(|it| it.recording_id)
-        .collect();
-    assert!(
-        ids.contains(&0),
-        "its first recording was not continued: {ids:?}"
-    );
-    await_no_leaks(&mut stage, BACKUP);
+    let entries = stage.entries(BACKUP);
+    let ids: Vec<_> = entries.iter().map(|it| it.recording_id).collect();
+    assert!(ids.contains(&0), "recording 0 was not continued: {ids:?}");
+    stage.await_no_leaks(BACKUP);
 }
 
 #[test]
@@ -267,7 +212,7 @@ fn a_kill_after_each_change_of_the_list_loses_and_leaks_nothing() {
             let other = (at + 1) % 3;
             let has_snapshot = |it: &Stage| it.snapshots(at).last() == it.snapshots(other).last();
             let mut counts = vec![0];
-            step_until(&mut stage, "the list changes", |stage| {
+            stage.step_until("the list changes", |stage| {
                 counts.push(listed(stage, at));
                 counts.dedup();
                 counts.len() > changes || counts.last() == Some(&0) && has_snapshot(stage)
@@ -284,21 +229,20 @@ fn a_kill_after_each_change_of_the_list_loses_and_leaks_nothing() {
             }
             stage.until("it has the snapshot", |it| has_snapshot(it));
             stage.settle();
-            await_no_leaks(&mut stage, at);
+            stage.await_no_leaks(at);
         }
     }
 }
 
 #[test]
 fn a_backup_whose_new_log_breaks_off_before_the_snapshot_deletes_it() {
-    let mut stage = Stage::new(1);
-    stage.start_all();
+    let (mut stage, _) = Stage::new(1).started();
     // The log before the newest snapshot takes several round trips to copy.
     for messages in [20, 40] {
         stage.call(messages);
         stage.snapshot(&ALL);
     }
-    stage.cluster.run_for(SECOND_NS / 10);
+    stage.run_for(SECOND_NS / 10);
     // The recording must end before the backup's own timeout.
     stage.set = |settings| {
         settings.driver.image_liveness_timeout = Nanos(150_000_000);
@@ -306,43 +250,32 @@ fn a_backup_whose_new_log_breaks_off_before_the_snapshot_deletes_it() {
         settings.driver.rcv_status_message_timeout = Nanos(10_000_000);
     };
     stage.start_backup();
-    let backup = stage.cluster.host(BACKUP);
-    let on_links = |stage: &mut Stage, act: fn(_, _) -> Act| {
-        for member in ALL.map(|it| stage.cluster.host(it)) {
-            stage.cluster.simulation.act(act(member, backup));
-        }
-    };
-    step_until(&mut stage, "the log has a recording", |stage| {
-        listed(stage, BACKUP) >= 2 && leaks(stage, BACKUP).len() == 3
+    stage.step_until("the log has a recording", |stage| {
+        listed(stage, BACKUP) >= 2 && stage.leaks(BACKUP).len() == 3
     });
-    on_links(&mut stage, Act::Cut);
-    stage.cluster.run_for(SECOND_NS / 10);
+    stage.set_links_from(&ALL, &[BACKUP], Act::Cut);
+    stage.run_for(SECOND_NS / 10);
     assert_eq!(stage.entries(BACKUP), []);
-    stage.until("the log is deleted", |stage| {
-        leaks(stage, BACKUP).len() == 2
-    });
-    on_links(&mut stage, Act::Heal);
-    await_no_leaks(&mut stage, BACKUP);
+    stage.until("the log is deleted", |it| it.leaks(BACKUP).len() == 2);
+    stage.set_links_from(&ALL, &[BACKUP], Act::Heal);
+    stage.await_no_leaks(BACKUP);
 }
 
 #[test]
 fn a_backup_that_is_killed_as_it_replaces_its_log_deletes_the_old_one() {
-    let mut stage = Stage::new(1);
-    stage.start_all();
+    let (mut stage, _) = Stage::new(1).started();
     stage.purge(&ALL);
     stage.back_up();
-    stage.cluster.run_for(SECOND_NS / 10);
+    stage.run_for(SECOND_NS / 10);
     kill_now(&mut stage, BACKUP);
     let old = stage.snapshots(BACKUP);
     stage.purge(&ALL);
     stage.start_backup();
-    step_until(&mut stage, "the copy is named", |stage| {
-        stage.snapshots(BACKUP) != old
-    });
+    stage.step_until("the copy is named", |stage| stage.snapshots(BACKUP) != old);
     kill_now(&mut stage, BACKUP);
-    assert_eq!(leaks(&stage, BACKUP).len(), 3);
+    assert_eq!(stage.leaks(BACKUP).len(), 3);
     stage.start_backup();
-    await_no_leaks(&mut stage, BACKUP);
+    stage.await_no_leaks(BACKUP);
 }
 
 /// The service records its snapshot on another stream than the member expects, so the member's
@@ -350,53 +283,38 @@ fn a_backup_that_is_killed_as_it_replaces_its_log_deletes_the_old_one() {
 /// The member must still delete it, through its entry in `garbage.dat`.
 #[test]
 fn a_member_deletes_the_unfinished_snapshot_of_a_service_on_another_stream() {
-    let mut stage = Stage::new(1);
-    let leader = stage.start_all();
+    let (mut stage, leader) = Stage::new(1).started();
     let member = (leader + 1) % 3;
     stage.kill(member);
     let of_service = stage.settings(member);
     stage.set = |settings| settings.cluster.context.snapshot_stream_id = Some(200);
     let settings = stage.settings(member);
-    let service = Box::new(Counting {
-        count: Shared::default(),
-        member: 0,
-        pieces: 1_000,
+    let service = Box::new(Counting::new(Shared::default(), 0, 1_000));
+    stage.start_unobserved(member, &settings, |builder| {
+        add_node(builder, &settings, None)?;
+        builder.add_service_as(&of_service, 0, service)
     });
-    let started =
-        stage.cluster.machines[member].start(&mut stage.cluster.simulation, &settings, |builder| {
-            builder.add_driver(&settings)?;
-            builder.add_archive(&settings)?;
-            builder.add_member(&settings, None)?;
-            builder.add_service_as(&of_service, 0, service)
-        });
-    started.unwrap();
-    stage.cluster.run_for(SECOND_NS);
-    assert_eq!(stage.cluster.observer.order_snapshot(), Some(leader));
-    step_until(&mut stage, "the recording is listed", |stage| {
-        listed(stage, member) == 1
-    });
+    stage.run_for(SECOND_NS);
+    assert_eq!(stage.order_snapshot(), Some(leader));
+    stage.step_until("the recording is listed", |it| listed(it, member) == 1);
     kill_now(&mut stage, member);
-    assert_eq!(leaks(&stage, member), ["recording 1 of stream 106"]);
-    stage.start(member);
-    stage.settle();
-    await_no_leaks(&mut stage, member);
+    assert_eq!(stage.leaks(member), ["recording 1 of stream 106"]);
+    stage.rejoin(member);
+    stage.await_no_leaks(member);
 }
 
 #[test]
 fn a_snapshot_costs_no_more_archive_requests_when_many_are_kept() {
-    let mut stage = Stage::new(1);
-    stage.set = |settings| {
-        settings.cluster.context.snapshots_kept = 0;
-        settings.cluster.context.snapshot_interval = Nanos(0);
-    };
+    let mut stage = Stage::with_settings(|it| {
+        it.cluster.context.snapshots_kept = 0;
+        it.cluster.context.snapshot_interval = Nanos(0);
+    });
     let leader = stage.start_all();
-    let costs: Vec<i64> = (0..8)
-        .map(|_| {
-            let before = stage.archive_requests(leader);
-            stage.snapshot(&ALL);
-            stage.cluster.run_for(SECOND_NS / 10);
-            stage.archive_requests(leader) - before
-        })
-        .collect();
+    let costs: [i64; 8] = std::array::from_fn(|_| {
+        let before = stage.archive_requests(leader);
+        stage.snapshot(&ALL);
+        stage.run_for(SECOND_NS / 10);
+        stage.archive_requests(leader) - before
+    });
     assert!(costs[0] > 0 && costs[7] < costs[0] * 3 / 2, "{costs:?}");
 }

@@ -1,6 +1,5 @@
 //! Scenes with snapshots, purges, backups and damaged or lost files.
 
-#[cfg(test)]
 pub(super) mod backups;
 mod breaks;
 mod clean_stops;
@@ -8,10 +7,12 @@ mod damage;
 mod foreign_archives;
 mod garbage;
 mod released;
-mod responses;
+pub(super) mod responses;
 mod retention;
 mod seeds;
 mod small_files;
 mod terms;
 mod torn_log;
 mod unverified_tail;
+
+use super::{fixtures::stage::recording_log, *};

@@ -3,30 +3,20 @@
 //! A roster holds the members' addresses, so these directories are opened in the simulator, whose
 //! machines have those addresses.
 
-use std::{fs, path::Path};
+use std::fs;
 
 use taranis_runtime::{
     mem::Pages,
-    sbe::Decode as _,
-    sim::Act,
     testing::{FreshDir, kept},
 };
-use taranis_transport::driver::encryption::EncryptionMode;
 
+use super::*;
 use crate::{
-    consensus::codecs::callers::{AnswersRecord, CallerRecord},
+    consensus::codecs::callers::CallerRecord,
     storage::recording_log::layout::NO_SERVICE,
     testkit::{
         auction::{Auction, application::auction},
         demo::ServiceState,
-        sim::{
-            configs::DATA_DIR,
-            observer::Observer,
-            scenes::fixtures::{
-                machines::snapshot_messages,
-                roster_stage::{MACHINES, RosterStage},
-            },
-        },
     },
 };
 
@@ -50,10 +40,7 @@ const LEARNER: usize = 3;
 
 /// Copies the files of a real directory to a machine.
 fn copy(stage: &mut RosterStage, at: usize, from: &Path, to: &Path) {
-    let (simulation, host) = (
-        &mut stage.cluster.simulation,
-        stage.cluster.machines[at].host,
-    );
+    let (host, simulation) = (stage.host(at), &mut stage.cluster.simulation);
     simulation.create_directory(host, to).unwrap();
     let shared = simulation.place("copy", host).name_source();
     for file in fs::read_dir(from).unwrap() {
@@ -76,10 +63,8 @@ fn start_released() -> RosterStage {
     stage.service = |_| Box::new(Auction::new());
     stage.cluster.observer = Observer::new(MACHINES, auction().counters);
     stage.set = |settings| {
-        let (id, encryption) = (
-            settings.cluster.context.member_id,
-            &mut settings.added.encryption,
-        );
+        let id = settings.cluster.context.member_id;
+        let encryption = &mut settings.added.encryption;
         if cfg!(feature = "encryption") {
             encryption.mode = EncryptionMode::Require;
             encryption.key = Some(format!("/keys/node-{id}.key").into());
@@ -89,11 +74,11 @@ fn start_released() -> RosterStage {
     for at in 0..=LEARNER {
         for name in ["archive", "cluster"] {
             let from = unpacked.join(format!("node{at}/{name}"));
-            copy(&mut stage, at, &from, &Path::new(DATA_DIR).join(name));
+            copy(&mut stage, at, &from, &data(name));
         }
         copy(&mut stage, at, &unpacked.join("keys"), Path::new("/keys"));
-        let host = stage.cluster.host(at);
-        stage.cluster.simulation.act(Act::StepEpoch(host, LATER_NS));
+        let host = stage.host(at);
+        stage.act(Act::StepEpoch(host, LATER_NS));
         stage.start(at);
     }
     stage
@@ -104,43 +89,28 @@ fn members_keep_the_roster_the_state_and_the_callers_of_the_release() {
     let mut stage = start_released();
     let leader = stage.settle(&VOTERS, &[LEARNER]);
     stage.until("all have replayed the log", |stage| {
-        (0..=LEARNER).all(|at| {
-            stage
-                .cluster
-                .observer
-                .shown(at)
-                .is_some_and(|it| it.service == BIDS)
-        })
+        (0..=LEARNER).all(|at| stage.shown(at).is_some_and(|it| it.service == BIDS))
     });
     let roster = stage.roster(leader).unwrap();
     assert_eq!(roster.identity.to_string(), IDENTITY);
 
     // A new snapshot shows what each member has read from the old snapshot and from the log.
-    stage.until("a snapshot is ordered", |stage| {
-        stage.cluster.observer.order_snapshot().is_some()
-    });
+    stage.until("a snapshot is ordered", |it| it.order_snapshot().is_some());
     stage.until("all have taken it", |stage| {
-        (0..=LEARNER).all(|at| {
-            stage
-                .cluster
-                .observer
-                .shown(at)
-                .is_some_and(|it| it.snapshots == 1)
-        })
+        (0..=LEARNER).all(|at| stage.shown(at).is_some_and(|it| it.snapshots == 1))
     });
-    for machine in &stage.cluster.machines[..=LEARNER] {
-        let part =
-            |service_id| snapshot_messages(&stage.cluster.simulation, machine.host, service_id);
+    for at in 0..=LEARNER {
+        let part = |service_id| snapshot_messages(&stage, at, service_id);
         let count_in = |message: &Vec<u8>| Some(CallerRecord::decode(message).ok()?.count);
         let mut counts: Vec<_> = part(NO_SERVICE).iter().filter_map(count_in).collect();
         counts.sort_unstable();
-        assert_eq!(counts, [5, 23], "{}", machine.name);
+        assert_eq!(counts, [5, 23], "member {at}");
 
         // The container keeps the answers to each caller's last 16 requests.
         let number_in = |message: &Vec<u8>| Some(AnswersRecord::decode(message).ok()?.number);
         let mut numbers: Vec<_> = part(0).iter().filter_map(number_in).collect();
         numbers.sort_unstable();
         let expected: Vec<_> = (1..=5).chain(8..=23).collect();
-        assert_eq!(numbers, expected, "{}", machine.name);
+        assert_eq!(numbers, expected, "member {at}");
     }
 }

@@ -1,15 +1,12 @@
 //! Tests of logs that an operator has started anew (seeded) from a snapshot, and of members that
 //! lack that snapshot (09 §19.4 S 5).
 
-use crate::{
-    storage::recording_log::{layout, offline_edits},
-    testkit::sim::scenes::fixtures::stage::{ALL, BACKUP, Stage, recording_log},
-};
+use super::*;
+use crate::storage::recording_log::{layout, offline_edits};
 
 /// Returns a running cluster that has taken a snapshot after three messages.
 fn lived() -> Stage {
-    let mut stage = Stage::new(1);
-    stage.start_all();
+    let (mut stage, _) = Stage::new(1).started();
     stage.call(3);
     stage.snapshot(&ALL);
     stage
@@ -19,12 +16,7 @@ fn seed(stage: &mut Stage, member: usize) {
     stage.kill(member);
     let mut entries = stage.entries(member);
     offline_edits::seed(&mut entries).unwrap();
-    let (host, image) = (stage.cluster.host(member), layout::image(&entries));
-    let written = stage
-        .cluster
-        .simulation
-        .write_file(host, &recording_log(), &image);
-    written.unwrap();
+    stage.write_file(member, &recording_log(), &layout::image(&entries));
 }
 
 #[test]
@@ -33,13 +25,12 @@ fn blank_members_and_backups_get_the_seed_snapshot_until_the_start_of_the_log_is
     ALL.into_iter().for_each(|member| seed(&mut stage, member));
     // Wipe member 0, which would win the election if all logs ranked equally. Without the seed
     // snapshot, it must not lead.
-    stage.cluster.wipe(0);
+    stage.wipe(0);
     assert_ne!(stage.start_all(), 0);
     assert_eq!(stage.count(), 3);
 
     (0..3).for_each(|_| stage.snapshot(&ALL));
-    stage.kill(2);
-    stage.start(2);
+    stage.restart(2);
     let leader = stage.settle();
     stage.replace_disk(leader);
     stage.settle();
@@ -59,7 +50,7 @@ fn a_follower_that_was_seeded_without_its_leader_stops_with_an_error() {
     let follower = (stage.settle() + 1) % 3;
     seed(&mut stage, follower);
     stage.start(follower);
-    stage.until("it ends", |stage| !stage.cluster.is_alive(follower));
-    let faults = format!("{:?}", stage.cluster.simulation.take_faults());
+    stage.until("it ends", |stage| !stage.is_alive(follower));
+    let faults = format!("{:?}", stage.take_faults());
     assert!(faults.contains("which leads, was not"), "{faults}");
 }

@@ -1,51 +1,17 @@
 //! Tests in which a power cut tears a message in a log that has no checksums and is not synced. The
 //! member must copy that message again before its service reads it (09 §19.4 D 5).
 
-use std::{net::IpAddr, path::Path};
-
-use taranis_runtime::sim::{Act, DiskFaults, Fate};
-
-use crate::{
-    service::{ClientSession, Cluster, ClusteredService, ServiceError, Snapshot, SnapshotReader},
-    testkit::sim::{
-        configs::{CONSENSUS_PORT, DATA_DIR, ip, machine_of},
-        scenes::fixtures::{
-            actors::{Counting, FILL, LENGTH, Shared},
-            stage::Stage,
-        },
-    },
-};
+use super::{fixtures::actors::FILL, *};
 
 const MESSAGES: i64 = 5;
 const SECTOR: usize = 512;
 
 /// Panics when it is given a message that the client did not send.
-pub(super) struct Checking(pub(super) Counting);
-
-impl ClusteredService for Checking {
-    fn on_session_message(
-        &mut self,
-        cluster: &mut Cluster<'_>,
-        session: Option<ClientSession>,
-        timestamp: i64,
-        message: &[u8],
-    ) -> Result<(), ServiceError> {
+pub(super) fn checking(counting: Counting) -> Service {
+    handling(counting, |inner, cluster, session, time, message| {
         assert!(message == [FILL; LENGTH], "a service got a torn message");
-        self.0
-            .on_session_message(cluster, session, timestamp, message)
-    }
-
-    fn on_take_snapshot(&mut self, cluster: &mut Cluster<'_>) -> Result<Snapshot, ServiceError> {
-        self.0.on_take_snapshot(cluster)
-    }
-
-    fn on_load_snapshot(
-        &mut self,
-        cluster: &mut Cluster<'_>,
-        snapshot: &mut SnapshotReader<'_>,
-    ) -> Result<(), ServiceError> {
-        self.0.on_load_snapshot(cluster, snapshot)
-    }
+        inner.on_session_message(cluster, session, time, message)
+    })
 }
 
 /// The `logPosition` of a datagram that begins with a CanvassPosition (template 50). The message
@@ -57,20 +23,16 @@ fn canvassed_position(datagram: &[u8]) -> Option<i64> {
 
 /// Starts a member, and returns where its log ends according to its first canvass.
 fn start_and_read_log_end(stage: &mut Stage, member: usize) -> i64 {
-    let (address, end) = (IpAddr::from(ip(machine_of(member))), Shared::default());
+    let (address, end) = (address(member), Shared::default());
     let seen = end.clone();
     seen.set(-1);
-    stage
-        .cluster
-        .simulation
-        .set_wire(Some(Box::new(move |datagram| {
-            let is_consensus =
-                datagram.from.ip() == address && datagram.to.port() == CONSENSUS_PORT;
-            if is_consensus && seen.get() < 0 {
-                seen.set(canvassed_position(datagram.bytes).unwrap_or(-1));
-            }
-            Fate::Pass
-        })));
+    stage.set_wire(move |datagram| {
+        let is_consensus = datagram.from.ip() == address && datagram.to.port() == CONSENSUS_PORT;
+        if is_consensus && seen.get() < 0 {
+            seen.set(canvassed_position(datagram.bytes).unwrap_or(-1));
+        }
+        Fate::Pass
+    });
     stage.start(member);
     stage.until("the member canvasses", |_| end.get() >= 0);
     end.get()
@@ -79,55 +41,32 @@ fn start_and_read_log_end(stage: &mut Stage, member: usize) -> i64 {
 /// Cuts the power of the member whose index is `after_leader` places after the leader's. Its disk
 /// keeps everything except one sector inside a message.
 fn tear_and_restart(after_leader: usize) {
-    let mut stage = Stage::new(1);
-    stage.set = |settings| settings.added.integrity.checksums = Some(false);
-    stage.service = |counting| Box::new(Checking(counting));
-    let faults = DiskFaults {
-        writeback_ns: 0,
-        ..DiskFaults::default()
-    };
-    for machine in &stage.cluster.machines {
-        stage
-            .cluster
-            .simulation
-            .set_disk_faults(machine.host, faults);
-    }
+    let mut stage = Stage::with_settings(|it| it.added.integrity.checksums = Some(false));
+    stage.service = checking;
+    stage.write_through(0..=BACKUP);
     let member = (stage.start_all() + after_leader) % 3;
     stage.start_streamer().add(MESSAGES);
     stage.until("all is applied", |stage| stage.count() == MESSAGES);
     stage.settle();
-    let end = stage
-        .cluster
-        .observer
-        .shown(member)
-        .unwrap()
-        .commit_position;
+    let end = stage.committed(member);
 
-    let host = stage.cluster.host(member);
     let name = format!("{}-0.rec", stage.entries(member)[0].recording_id);
-    let segment = Path::new(DATA_DIR).join("archive").join(name);
-    let mut bytes = stage.cluster.simulation.read_file(host, &segment).unwrap();
-    stage.cluster.simulation.act(Act::CutPower(host));
-    stage.cluster.observer.on_kill(member);
+    let segment = data("archive").join(name);
+    let mut bytes = stage.read_file(member, &segment).unwrap();
+    stage.cut_power(member);
     // No frame header is in this sector, so the frames around it still parse.
     let mut sectors = bytes.chunks(SECTOR);
     let start = sectors.position(|it| it == [FILL; SECTOR]).unwrap() * SECTOR;
     let torn = start..start + SECTOR;
     bytes[torn.clone()].fill(0);
-    stage
-        .cluster
-        .simulation
-        .write_file(host, &segment, &bytes)
-        .unwrap();
+    stage.write_file(member, &segment, &bytes);
 
-    stage.until("another member leads", |stage| {
-        stage.cluster.observer.leader().is_some()
-    });
+    stage.await_leader();
     let recovered = start_and_read_log_end(&mut stage, member);
     assert_eq!(recovered, end, "the torn message must survive recovery");
     stage.settle();
     assert_eq!(stage.count(), MESSAGES);
-    let healed = stage.cluster.simulation.read_file(host, &segment).unwrap();
+    let healed = stage.read_file(member, &segment).unwrap();
     assert!(healed[torn] == [FILL; SECTOR], "the log is still damaged");
 }
 

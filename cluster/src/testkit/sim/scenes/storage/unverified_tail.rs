@@ -7,13 +7,8 @@ use taranis_archive::{
     __private::{PAGE, SECTOR},
     checksum::Checksum,
 };
-use taranis_runtime::{__private::FileDamage, sim::Act};
 
-use super::damage::Scene;
-use crate::{
-    node::NodeSettings,
-    testkit::sim::scenes::fixtures::stage::{ALL, Stage},
-};
+use super::{damage::Scene, *};
 
 const GARBAGE: FileDamage<'static> = FileDamage::Bytes(b"?");
 /// The number of messages before the tail, and in it.
@@ -26,17 +21,15 @@ fn sync(settings: &mut NodeSettings) {
 }
 
 fn scene_with(set: fn(&mut NodeSettings)) -> Scene {
-    let mut stage = Stage::new(1);
-    stage.set = set;
-    Scene::on(stage, BEFORE)
+    Scene::on(Stage::with_settings(set), BEFORE)
 }
 
 /// Appends the tail, and returns its positions.
 fn append_tail(scene: &mut Scene) -> Range<i64> {
-    let from = scene.log_end(scene.leader);
+    let from = scene.stage.committed(scene.leader);
     scene.send(IN_TAIL);
-    scene.pass(1);
-    from..scene.log_end(scene.leader)
+    scene.pass_seconds(1);
+    from..scene.stage.committed(scene.leader)
 }
 
 /// Cuts a member's power, which loses the checksums of the tail.
@@ -45,16 +38,22 @@ fn lose_checksums(scene: &mut Scene, member: usize, tail: &Range<i64>) {
     let sums = scene.log_file(member, 0).with_extension("sum");
     let (first, last) = (tail.start / SECTOR, tail.end / SECTOR);
     let zeros = vec![0; (last + 1 - first) as usize * 8];
-    scene.damage(member, &sums, first * 8, FileDamage::Bytes(&zeros));
+    scene.damage(member, &sums, first as u64 * 8, FileDamage::Bytes(&zeros));
+}
+
+/// Appends the tail, has all members lose its checksums, and returns its positions.
+fn append_unverified_tail(scene: &mut Scene) -> Range<i64> {
+    let tail = append_tail(scene);
+    for member in ALL {
+        lose_checksums(scene, member, &tail);
+    }
+    tail
 }
 
 /// Returns the position and the length of each frame in the tail.
 fn frames(scene: &Scene, member: usize, tail: &Range<i64>) -> Vec<(i64, i32)> {
-    let (cluster, path) = (&scene.stage.cluster, scene.log_file(member, 0));
-    let bytes = cluster
-        .simulation
-        .read_file(cluster.host(member), &path)
-        .unwrap();
+    let path = scene.log_file(member, 0);
+    let bytes = scene.read_file(member, &path).unwrap();
     let frame = |at: i64| {
         let length = i32::from_le_bytes(*bytes[at as usize..].first_chunk().unwrap());
         (at < tail.end && length > 0).then_some((at, length))
@@ -69,10 +68,9 @@ fn damage_payload(scene: &mut Scene, member: usize, tail: &Range<i64>, frame: us
 }
 
 fn wait_for_all_messages(scene: &mut Scene, members: &[usize]) {
-    scene.stage.until("they have everything", |stage| {
-        members
-            .iter()
-            .all(|it| stage.count_of(*it) == BEFORE + IN_TAIL)
+    let has_all = |stage: &Stage, at| stage.count_of(at) == BEFORE + IN_TAIL;
+    scene.until("they have all", |it| {
+        members.iter().all(|at| has_all(it, *at))
     });
 }
 
@@ -84,7 +82,7 @@ fn an_isolated_member_waits_for_a_verified_copy_even_after_another_restart() {
     damage_payload(&mut scene, member, &tail, 1);
     scene.stage.set_links(member, Act::Cut);
     scene.stage.start(member);
-    scene.pass(5);
+    scene.pass_seconds(5);
     scene.stage.terminate(member);
     scene.stage.start(member);
     scene.stage.set_links(member, Act::Heal);
@@ -99,8 +97,7 @@ fn members_that_all_lost_their_checksums_outvote_each_damaged_copy() {
         lose_checksums(&mut scene, member, &tail);
         damage_payload(&mut scene, member, &tail, 3 * member);
     }
-    ALL.into_iter().for_each(|member| scene.stage.start(member));
-    scene.assert_healed();
+    scene.assert_heals_on_start(ALL);
 }
 
 #[test]
@@ -111,10 +108,8 @@ fn a_majority_resumes_alone_even_if_only_one_of_them_has_the_tail() {
         if has_lagged {
             scene.stage.cut_power(majority[1]);
         }
-        let tail = append_tail(&mut scene);
-        ALL.into_iter()
-            .for_each(|it| lose_checksums(&mut scene, it, &tail));
-        majority.into_iter().for_each(|it| scene.stage.start(it));
+        append_unverified_tail(&mut scene);
+        scene.stage.start_each(majority);
         wait_for_all_messages(&mut scene, &majority);
     }
 }
@@ -122,15 +117,12 @@ fn a_majority_resumes_alone_even_if_only_one_of_them_has_the_tail() {
 #[test]
 fn two_unverified_copies_that_differ_wait_for_a_third() {
     let mut scene = scene_with(sync);
-    let tail = append_tail(&mut scene);
-    ALL.into_iter()
-        .for_each(|it| lose_checksums(&mut scene, it, &tail));
+    let tail = append_unverified_tail(&mut scene);
     damage_payload(&mut scene, 0, &tail, 1);
-    [0, 1].into_iter().for_each(|it| scene.stage.start(it));
-    scene.pass(11);
+    scene.stage.start_each([0, 1]);
+    scene.pass_seconds(11);
     assert_eq!([0, 1].map(|it| scene.stage.count_of(it)), [0, 0]);
-    scene.stage.start(2);
-    scene.assert_healed();
+    scene.assert_heals_on_start([2]);
 }
 
 #[test]
@@ -139,11 +131,9 @@ fn a_frame_checksum_decides_between_two_unverified_copies() {
         sync(settings);
         settings.archive.storage.record_checksum = Some(Checksum::Crc32c);
     });
-    let tail = append_tail(&mut scene);
-    ALL.into_iter()
-        .for_each(|it| lose_checksums(&mut scene, it, &tail));
+    let tail = append_unverified_tail(&mut scene);
     damage_payload(&mut scene, 0, &tail, 1);
-    [0, 1].into_iter().for_each(|it| scene.stage.start(it));
+    scene.stage.start_each([0, 1]);
     wait_for_all_messages(&mut scene, &[0, 1]);
 }
 
@@ -151,29 +141,23 @@ fn a_frame_checksum_decides_between_two_unverified_copies() {
 fn a_damaged_frame_length_does_not_move_the_end_of_the_log() {
     for (is_last, change) in [(true, 64), (true, -32), (false, 64)] {
         let mut scene = scene_with(sync);
-        let (tail, member) = (append_tail(&mut scene), scene.leader);
-        ALL.into_iter()
-            .for_each(|it| lose_checksums(&mut scene, it, &tail));
+        let (tail, member) = (append_unverified_tail(&mut scene), scene.leader);
         let frames = frames(&scene, member, &tail);
         let (position, length) = frames[if is_last { frames.len() - 1 } else { 1 }];
         let length = (length + change).to_le_bytes();
         scene.damage_log(member, position, FileDamage::Bytes(&length));
-        ALL.into_iter().for_each(|it| scene.stage.start(it));
-        scene.assert_healed();
+        scene.assert_heals_on_start(ALL);
     }
 }
 
 #[test]
 fn an_unreadable_page_inside_the_tail_is_repaired_by_a_bare_majority() {
     let mut scene = scene_with(sync);
-    let tail = append_tail(&mut scene);
-    ALL.into_iter()
-        .for_each(|it| lose_checksums(&mut scene, it, &tail));
+    let tail = append_unverified_tail(&mut scene);
     scene.damage_log(0, tail.start + 2 * PAGE, FileDamage::Unreadable);
-    [0, 1].into_iter().for_each(|it| scene.stage.start(it));
+    scene.stage.start_each([0, 1]);
     wait_for_all_messages(&mut scene, &[0, 1]);
-    scene.stage.start(2);
-    scene.assert_healed();
+    scene.assert_heals_on_start([2]);
 }
 
 #[test]
@@ -191,13 +175,10 @@ fn a_member_whose_end_is_hidden_by_damage_elects_no_shorter_log() {
             let (position, _) = frames(&scene, damaged, &tail)[1];
             scene.damage_log(damaged, position + 11, GARBAGE);
         }
-        [damaged, lagging]
-            .into_iter()
-            .for_each(|it| scene.stage.start(it));
-        scene.pass(11);
-        assert_eq!(scene.stage.cluster.observer.leader(), None);
-        scene.stage.start(keeper);
-        scene.assert_healed();
+        scene.stage.start_each([damaged, lagging]);
+        scene.pass_seconds(11);
+        assert_eq!(scene.stage.leader(), None);
+        scene.assert_heals_on_start([keeper]);
     }
 }
 
@@ -206,11 +187,11 @@ fn a_member_with_the_only_copy_of_later_entries_does_not_truncate_at_earlier_dam
     for (is_in_first_event, is_in_next_entry) in [(false, false), (true, false), (true, true)] {
         let mut scene = scene_with(sync);
         let (wiped, [damaged, lagging]) = (scene.leader, scene.followers);
-        let shared = 0..scene.log_end(wiped);
+        let shared = 0..scene.stage.committed(wiped);
         scene.stage.terminate(lagging);
         let tail = 0..append_tail(&mut scene).end;
         scene.stage.kill(wiped);
-        scene.stage.cluster.wipe(wiped);
+        scene.stage.wipe(wiped);
         lose_checksums(&mut scene, damaged, &tail);
         let before = frames(&scene, damaged, &tail);
         let frames = frames(&scene, damaged, &shared);
@@ -226,10 +207,10 @@ fn a_member_with_the_only_copy_of_later_entries_does_not_truncate_at_earlier_dam
             let length = ((next - position) as i32).to_le_bytes();
             scene.damage_log(damaged, position, FileDamage::Bytes(&length));
         }
-        ALL.into_iter().for_each(|it| scene.stage.start(it));
+        scene.stage.start_each(ALL);
         if is_in_next_entry {
-            scene.pass(11);
-            assert_eq!(scene.stage.cluster.observer.leader(), None);
+            scene.pass_seconds(11);
+            assert_eq!(scene.stage.leader(), None);
             assert_eq!(self::frames(&scene, damaged, &tail), before);
         } else {
             wait_for_all_messages(&mut scene, &ALL);
@@ -248,6 +229,5 @@ fn damage_in_a_terms_first_event_does_not_cost_the_only_sound_copy_of_later_entr
     lose_checksums(&mut scene, damaged, &(0..tail.end));
     scene.damage_log(damaged, 50, GARBAGE);
     damage_payload(&mut scene, keeper, &tail, 3);
-    ALL.into_iter().for_each(|it| scene.stage.start(it));
-    scene.assert_healed();
+    scene.assert_heals_on_start(ALL);
 }
