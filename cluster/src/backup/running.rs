@@ -29,7 +29,7 @@ use crate::{
     module::ModuleError,
     storage::{
         file_writer::AsyncFile as _,
-        recording_log::{RecordingLog, Stamp},
+        recording_log::{RecordingLog, TermMetadata},
     },
 };
 
@@ -451,7 +451,7 @@ impl Backup {
     /// A new recording that does not start at position 0 is useless without a snapshot. So the
     /// recording and the snapshot replace the earlier backup together, in one atomic write.
     fn name(&mut self, recording_id: i64, recorded: i64) {
-        let stamp = Stamp {
+        let stamp = TermMetadata {
             recording_id,
             timestamp: self.timestamp(),
         };

@@ -15,7 +15,7 @@ use crate::{
         term_history::Change,
         versions::with_service_version,
     },
-    storage::recording_log::Stamp,
+    storage::recording_log::TermMetadata,
 };
 
 impl RunningMember {
@@ -130,7 +130,7 @@ impl RunningMember {
         let all = &mut self.all;
         match all.recording.id() {
             Some(recording_id) => {
-                let stamp = Stamp {
+                let stamp = TermMetadata {
                     recording_id,
                     timestamp: all.log.timestamp(all.now),
                 };

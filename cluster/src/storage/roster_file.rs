@@ -22,7 +22,7 @@ use super::{
     whole_file,
 };
 use crate::consensus::roster::{
-    Incarnation, Stamp, Standing, Stored,
+    Incarnation, RosterVersion, Standing, Stored,
     text::{field, hex},
 };
 
@@ -40,7 +40,8 @@ impl Stored {
     ) -> Self {
         let stamp = found.as_ref().and_then(Self::roster).map(|it| it.stamp);
         // The only voter of a founding roster has promised nothing to anybody, so it needs no votes.
-        let has_votes = node_state == Some(Format::Roster) || stamp == Some(Stamp::FOUNDING);
+        let has_votes =
+            node_state == Some(Format::Roster) || stamp == Some(RosterVersion::FOUNDING);
         let was_static = node_state == Some(Format::Static) && has_log && stamp.is_none();
         found.filter(|_| has_votes).unwrap_or(Self {
             incarnation: drawn,

@@ -104,7 +104,7 @@ mod tests {
     use crate::{
         consensus::{
             identity::Identity,
-            roster::{Stamp, member_of},
+            roster::{RosterVersion, member_of},
         },
         module::{
             ModuleFiles,
@@ -138,7 +138,7 @@ mod tests {
         let path = dirs.cluster.join(node_state::FILE_NAME);
         disk.create(&path, &node_state::sample(7), 0).unwrap();
         let mut roster = Roster::founded(own(), old, [].iter());
-        roster.stamp = Stamp {
+        roster.stamp = RosterVersion {
             term: 7,
             version: 3,
         };

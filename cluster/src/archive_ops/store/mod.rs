@@ -42,7 +42,7 @@ use super::{
 use crate::storage::{
     damage,
     file_writer::{self, AsyncFile, FileWriter, WriteFailed},
-    recording_log::{RecordingLog, SnapshotSet, Stamp},
+    recording_log::{RecordingLog, SnapshotSet, TermMetadata},
 };
 
 /// The interval at which the list is compared with the recording log.
@@ -221,7 +221,7 @@ impl Store {
         log: &mut RecordingLog,
         old_log: Option<i64>,
         copied: &Offer,
-        stamp: Option<Stamp>,
+        stamp: Option<TermMetadata>,
     ) -> bool {
         let first = copied.parts.first().map(|it| it.recording_id);
         let successor = stamp.map(|it| it.recording_id).or(first);

@@ -8,7 +8,7 @@ use super::{ClusterSession, SessionInfo, unconfirmed::Unconfirmed, window::Windo
 use crate::{
     client::{egress::Egress, error::ClusterError},
     consensus::{
-        codecs::callers::{AnswerKind, Applied, BindCode, Bound, CallerId, Stamp, ToCaller},
+        codecs::callers::{AnswerKind, Applied, BindCode, Bound, CallerId, ResponseTag, ToCaller},
         exactly_once::{Caller, Fate, RolledBack},
     },
 };
@@ -126,7 +126,7 @@ impl Numbering {
     #[inline]
     pub(crate) fn on_response(&mut self, reserved_value: i64, queue: &Unconfirmed) {
         if let Some(window) = &mut self.window {
-            window.on_response(Stamp::decode(reserved_value), queue);
+            window.on_response(ResponseTag::decode(reserved_value), queue);
         }
     }
 

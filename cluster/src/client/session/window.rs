@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use super::unconfirmed::Unconfirmed;
-use crate::consensus::codecs::callers::Stamp;
+use crate::consensus::codecs::callers::ResponseTag;
 
 /// How far a caller's offers are committed, and how far it has received their responses. The later
 /// offers are in its [`Unconfirmed`] queue.
@@ -12,7 +12,7 @@ pub(crate) struct Window {
     /// The number of committed messages, once the cluster has reported it.
     committed: Option<i64>,
     /// For each service that reports, the number of messages whose responses have all arrived.
-    answered: [Option<i64>; Stamp::SERVICES],
+    answered: [Option<i64>; ResponseTag::SERVICES],
     /// The numbers of the messages whose responses are lost, until the application is told.
     pub(crate) lost: Option<RangeInclusive<i64>>,
 }
@@ -34,7 +34,7 @@ impl Window {
 
     /// Notes a response, which shows that those to all earlier messages have arrived.
     #[inline]
-    pub(crate) fn on_response(&mut self, stamp: Stamp, queue: &Unconfirmed) {
+    pub(crate) fn on_response(&mut self, stamp: ResponseTag, queue: &Unconfirmed) {
         if self.has_sent(stamp.count, queue) {
             self.on_answered(stamp.service_id, stamp.count - 1);
         }
@@ -125,7 +125,7 @@ mod tests {
         let (mut window, mut queue) = full();
         window.on_applied(0, 14, &mut queue);
         let (service_id, count) = (1, 13);
-        window.on_response(Stamp { service_id, count }, &queue);
+        window.on_response(ResponseTag { service_id, count }, &queue);
         window.settle(14, &mut queue);
         assert_eq!(window.lost.take(), Some(13..=14));
         window.settle(14, &mut queue);

@@ -15,13 +15,13 @@ pub struct CallerId(pub(crate) i64, pub(crate) i64);
 
 /// What the reserved value in the frames of a response tells a caller that has a window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Stamp {
+pub(crate) struct ResponseTag {
     pub(crate) service_id: i32,
     /// The number of the caller's messages that the service has begun to apply.
     pub(crate) count: i64,
 }
 
-impl Stamp {
+impl ResponseTag {
     const SERVICE_BITS: u32 = 4;
     pub(crate) const SERVICES: usize = 1 << Self::SERVICE_BITS;
 

@@ -16,7 +16,7 @@ use crate::consensus::{
     evidence::{FollowerProgress, Rank},
     proposed::TermProposed,
     recorded::Recorded,
-    roster::{Incarnation, Stamp},
+    roster::{Incarnation, RosterVersion},
     rules::Rules,
     term_history::TermHistory,
 };
@@ -82,7 +82,7 @@ pub(crate) struct MemberRecord {
     /// The member's incarnation in the roster.
     pub(super) incarnation: Option<Incarnation>,
     /// The stamp that came with the member's latest report.
-    pub(super) stamp: Option<Stamp>,
+    pub(super) stamp: Option<RosterVersion>,
     /// Whether a node without files has taken the member's place since this node entered `CANVASS`.
     pub(super) is_wiped: bool,
 }

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::consensus::{
     lateness::{Lateness, Resignation},
-    roster::Stamp,
+    roster::RosterVersion,
     term_history::TermEvent,
 };
 
@@ -72,6 +72,6 @@ pub(crate) enum ExecutorInput {
     /// A leader, which may be this member, steps down without a successor (09 §19.4 L 4).
     Resigned(Resignation),
     /// A message whose trailer has this stamp. A node with a roster gets all messages this way.
-    Stamped(Option<Stamp>, Packet),
+    Stamped(Option<RosterVersion>, Packet),
     Roster(Box<RosterInput>),
 }

@@ -13,7 +13,7 @@ use crate::consensus::{
     evidence::{FollowerProgress, Kind, Rank},
     quorum::{Question, Quorum, quorum, threshold},
     recorded::Recorded,
-    roster::{Entry, MEMBERS_MAX, Report, Stamp, Standing, Stored},
+    roster::{Entry, MEMBERS_MAX, Report, RosterVersion, Standing, Stored},
 };
 
 /// What the membership tells the election.
@@ -50,9 +50,9 @@ impl Indices {
 /// the election's states refer to members by index.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Roles {
-    stamp: Option<Stamp>,
+    stamp: Option<RosterVersion>,
     /// The stamp in the trailer of the message that is being processed.
-    pub(super) incoming: Option<Stamp>,
+    pub(super) incoming: Option<RosterVersion>,
     /// The indices that belong to no member. This node's own is among them if it is not a member.
     pub(super) vacant: Indices,
     /// The indices that do not vote, including the vacant ones.
@@ -77,7 +77,7 @@ impl Roles {
 
 impl Common {
     /// Returns the stamp of the roster in force.
-    pub(crate) const fn stamp(&self) -> Option<Stamp> {
+    pub(crate) const fn stamp(&self) -> Option<RosterVersion> {
         self.roles.stamp
     }
 
@@ -307,7 +307,7 @@ fn release_indices(turn: &mut StepContext<'_>, entries: &[Entry]) -> Indices {
 }
 
 /// Gives each new member an index, and sets the roles of all.
-fn assign_indices(common: &mut Common, entries: &[Entry], stamp: Option<Stamp>) {
+fn assign_indices(common: &mut Common, entries: &[Entry], stamp: Option<RosterVersion>) {
     let own_id = common.members[common.own].id;
     for entry in entries.iter().filter(|entry| entry.id() != own_id) {
         let position_of = |id| common.members.iter().position(|it| it.id == id);

@@ -13,7 +13,7 @@
 use taranis_runtime::sbe::MessageHeader;
 
 use super::Identity;
-use crate::consensus::roster::{Incarnation, Sender, Stamp};
+use crate::consensus::roster::{Incarnation, RosterVersion, Sender};
 
 const LENGTH: usize = 40;
 const INCARNATION_AT: usize = 8;
@@ -72,7 +72,7 @@ impl Trailer {
             return None;
         }
         let incarnation = u64::from_le_bytes(*bytes[INCARNATION_AT..].first_chunk()?);
-        let stamp = Stamp {
+        let stamp = RosterVersion {
             term: i64::from_le_bytes(*bytes[TERM_AT..].first_chunk()?),
             version: u32::from_le_bytes(*bytes[VERSION_AT..].first_chunk()?),
         };
@@ -109,7 +109,7 @@ mod tests {
         for length in 0..=bytes.len() {
             assert_eq!(Trailer::of(&bytes[..length]), None);
         }
-        let sender = |stamp: Option<Stamp>, is_live: bool| Sender {
+        let sender = |stamp: Option<RosterVersion>, is_live: bool| Sender {
             incarnation: Incarnation::drawn(u64::MAX - 1),
             stamp,
             is_impaired: !is_live,
@@ -120,7 +120,10 @@ mod tests {
             (None, None),
             (Identity::new(u64::MAX), None),
             (None, Some(sender(None, false))),
-            (Identity::new(7), Some(sender(Some(Stamp::FOUNDING), true))),
+            (
+                Identity::new(7),
+                Some(sender(Some(RosterVersion::FOUNDING), true)),
+            ),
         ] {
             let trailer = Trailer {
                 identity,

@@ -1,7 +1,7 @@
 //! The first roster of a cluster whose members were static (09 §19.4 K 12).
 
 use super::{
-    Entry, Incarnation, Roster, Stamp,
+    Entry, Incarnation, Roster, RosterVersion,
     view::{Trailers, View},
 };
 use crate::consensus::{identity::Identity, members::Members};
@@ -45,7 +45,7 @@ impl StaticCluster<'_> {
         let entries = entries.map(|it| Ok(Entry::voter(it.clone(), self.incarnation_of(it.id)?)));
         let roster = Roster {
             identity,
-            stamp: Stamp { term, version: 1 },
+            stamp: RosterVersion { term, version: 1 },
             entries: entries.collect::<Result<_, _>>()?,
         };
         let has_majority = roster.has_majority(|id| self.view.is_reachable(id));

@@ -8,7 +8,7 @@
 use std::collections::VecDeque;
 
 use super::{
-    Entry, Roster, Sender, Stamp, Standing, Stored,
+    Entry, Roster, RosterVersion, Sender, Standing, Stored,
     membership::{Action, Options},
 };
 use crate::consensus::identity::Identity;
@@ -29,7 +29,8 @@ pub(crate) struct Founding {
 impl Founding {
     /// Returns what a node that has `stored` on disk acts on, and its wait if that is blank.
     pub(super) fn begin(mut stored: Stored, now_ns: i64) -> (Stored, Option<Self>) {
-        let is_proposal = |it: &&Roster| it.stamp == Stamp::FOUNDING && it.entries.len() > 1;
+        let is_proposal =
+            |it: &&Roster| it.stamp == RosterVersion::FOUNDING && it.entries.len() > 1;
         let proposal = stored.roster().filter(is_proposal).cloned();
         if proposal.is_some() {
             stored.standing = Standing::Blank;

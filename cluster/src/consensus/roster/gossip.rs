@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use super::{
-    MEMBERS_MAX, Stamp,
+    MEMBERS_MAX, RosterVersion,
     membership::{Action, Options},
     plan::Facts,
     view::{Role, View},
@@ -26,7 +26,7 @@ struct Link {
     /// Whether it has asked for the roster with a `Hello`, or has just been removed from it.
     is_owed: bool,
     /// The stamp of the roster that was last sent, whether it was settled, and the time.
-    sent: Option<(Stamp, bool, i64)>,
+    sent: Option<(RosterVersion, bool, i64)>,
 }
 
 /// The nodes with which this one exchanges rosters.

@@ -9,7 +9,7 @@
 use std::collections::VecDeque;
 
 use super::{
-    Answer, Change, Entry, Incarnation, Roster, Stamp, change,
+    Answer, Change, Entry, Incarnation, Roster, RosterVersion, change,
     live_log::LiveLog,
     membership::Action,
     plan::{Facts, Step},
@@ -21,7 +21,7 @@ use crate::consensus::election::RosterInput;
 pub(crate) struct Leader {
     pub(super) term: i64,
     /// The stamp that a majority of its voters has reported in this term.
-    settled: Option<Stamp>,
+    settled: Option<RosterVersion>,
     /// The next roster, and the time at which the leader stops waiting for its voters.
     preparing: Option<(Roster, i64)>,
     /// The time before which the leader takes no step.

@@ -7,7 +7,7 @@ pub(crate) use super::options::Options;
 use taranis_runtime::__private::checks_all_invariants;
 
 use super::{
-    Answer, Change, Contact, Incarnation, Roster, Sender, Stamp, Standing, Stored,
+    Answer, Change, Contact, Incarnation, Roster, RosterVersion, Sender, Standing, Stored,
     first::{StaticCluster, Unready},
     founding::Founding,
     gossip::Gossip,
@@ -71,7 +71,7 @@ pub(crate) struct Membership {
     /// The newest roster that has arrived and may be adopted.
     offered: Option<Roster>,
     /// The stamp of a settled roster that lacks this member.
-    removed_by: Option<Stamp>,
+    removed_by: Option<RosterVersion>,
     /// A roster that lists a blank node's endpoints but not its incarnation. It says whom to ask,
     /// until the time at which it expires.
     hint: Option<(Roster, i64)>,

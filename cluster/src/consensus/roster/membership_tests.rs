@@ -18,7 +18,7 @@ fn incarnation(id: i32) -> Incarnation {
 fn roster(identity: u64, version: u32) -> Roster {
     Roster {
         identity: Identity::drawn(identity),
-        stamp: Stamp { term: 4, version },
+        stamp: RosterVersion { term: 4, version },
         entries: (1..4)
             .map(|id| Entry::voter(member(id), incarnation(id)))
             .collect(),

@@ -60,16 +60,16 @@ use super::{identity::Identity, members::Member, quorum::threshold};
 /// The maximum number of members in a roster.
 pub(crate) const MEMBERS_MAX: usize = 16;
 
-/// The age of a roster. Stamps are compared by term, and then by version.
+/// The version of a roster. Two are compared by term, and then by the number of the change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Stamp {
+pub(crate) struct RosterVersion {
     /// The term of the leader that wrote the roster.
     pub(crate) term: i64,
     /// The number of the change, from 1.
     pub(crate) version: u32,
 }
 
-impl Stamp {
+impl RosterVersion {
     /// The stamp of a roster that an operator has written, and that no leader has used yet.
     pub(crate) const FOUNDING: Self = Self {
         term: -1,
@@ -112,7 +112,7 @@ impl fmt::Display for Incarnation {
 pub(crate) struct Sender {
     pub(crate) incarnation: Incarnation,
     /// The stamp of its roster, if it has one.
-    pub(crate) stamp: Option<Stamp>,
+    pub(crate) stamp: Option<RosterVersion>,
     /// Whether it may have lost log data, and has not caught up since.
     pub(crate) is_impaired: bool,
     /// Whether it follows the leader's live log.
@@ -184,7 +184,7 @@ impl Entry {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Roster {
     pub(crate) identity: Identity,
-    pub(crate) stamp: Stamp,
+    pub(crate) stamp: RosterVersion,
     pub(crate) entries: Vec<Entry>,
 }
 
@@ -200,7 +200,7 @@ impl Roster {
         let founder = Entry::voter(founder, incarnation);
         Self {
             identity: Identity::drawn(incarnation.get()),
-            stamp: Stamp::FOUNDING,
+            stamp: RosterVersion::FOUNDING,
             entries: [founder].into_iter().chain(others).collect(),
         }
     }

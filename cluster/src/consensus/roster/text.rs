@@ -12,7 +12,7 @@
 
 use std::{fmt, str::FromStr};
 
-use super::{Entry, Incarnation, MEMBERS_MAX, Roster, Stamp, Wanted};
+use super::{Entry, Incarnation, MEMBERS_MAX, Roster, RosterVersion, Wanted};
 use crate::consensus::{
     identity::Identity,
     members::{Member, Members},
@@ -96,7 +96,7 @@ impl FromStr for Roster {
         let version = field(lines, "version", |it| it.parse().ok().filter(|it| *it > 0))?;
         let mut roster = Self {
             identity,
-            stamp: Stamp { term, version },
+            stamp: RosterVersion { term, version },
             entries: Vec::new(),
         };
         while lines.peek().is_some() {
@@ -118,7 +118,7 @@ impl FromStr for Roster {
 
 impl fmt::Display for Roster {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (identity, Stamp { term, version }) = (self.identity, self.stamp);
+        let (identity, RosterVersion { term, version }) = (self.identity, self.stamp);
         writeln!(f, "identity={identity}\nterm={term}\nversion={version}")?;
         for entry in &self.entries {
             let role = if entry.is_voter { "voter" } else { "learner" };

@@ -1,6 +1,6 @@
 //! What the membership knows about its node's election, and about the other members.
 
-use super::{Entry, Roster, Sender, Stamp};
+use super::{Entry, Roster, RosterVersion, Sender};
 use crate::consensus::{
     election::{Closed, Common, Settings, State},
     evidence::Rank,
@@ -29,7 +29,7 @@ pub(crate) enum Role {
 pub(crate) struct Report {
     pub(crate) id: i32,
     /// The stamp that the same message carried.
-    pub(crate) stamp: Option<Stamp>,
+    pub(crate) stamp: Option<RosterVersion>,
     pub(crate) position: i64,
     pub(crate) at_ns: i64,
 }

@@ -11,7 +11,7 @@ use crate::{
         evidence::Rank,
         identity::Trailer,
         read_index::ReadMessage,
-        roster::{self, Stamp},
+        roster::{self, RosterVersion},
     },
     module::{
         commands::{activation::VersionsMessage, termination::TerminationMessage},
@@ -29,7 +29,7 @@ pub(crate) struct FromMember {
     /// The endpoint on which a member that requests a catch-up listens.
     pub(crate) catchup_endpoint: Option<String>,
     /// The stamp of the sender's roster.
-    pub(crate) stamp: Option<Stamp>,
+    pub(crate) stamp: Option<RosterVersion>,
 }
 
 /// Encodes the message and returns its length, or `None` if the endpoint is too long to fit. In
@@ -188,7 +188,10 @@ pub(super) fn event_of(message: PeerMessage<'_>, sender: Option<i32>) -> Option<
 
 /// Converts a message for the election. Returns `None` for other messages, such as those of backup
 /// and standby nodes.
-pub(super) fn from_member(message: &PeerMessage<'_>, stamp: Option<Stamp>) -> Option<FromMember> {
+pub(super) fn from_member(
+    message: &PeerMessage<'_>,
+    stamp: Option<RosterVersion>,
+) -> Option<FromMember> {
     use election as e;
     let mut catchup_endpoint = None;
     let packet = match message {

@@ -10,7 +10,7 @@ use crate::{
         term_history::TermHistory,
     },
     module::{error::ModuleError, faults::Faults, files::ModuleFiles},
-    storage::recording_log::{Stamp, layout},
+    storage::recording_log::{TermMetadata, layout},
 };
 
 /// The request id for all writes here. One is enough, because nothing else writes to the files
@@ -66,7 +66,7 @@ impl LogReset {
                 Outcome::Proposed(proposed) => {
                     self.proposed = Some(proposed);
                     let none = TermHistory::default().planned();
-                    let stamp = Stamp {
+                    let stamp = TermMetadata {
                         recording_id: NO_RECORDING,
                         timestamp: self.timestamp,
                     };

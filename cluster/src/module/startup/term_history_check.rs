@@ -16,7 +16,7 @@ use crate::{
         tasks::Scan,
     },
     module::{control::Activity, tasks::EVENT_LENGTH},
-    storage::recording_log::{SnapshotSet, Stamp},
+    storage::recording_log::{SnapshotSet, TermMetadata},
 };
 
 needs! {
@@ -103,7 +103,7 @@ impl Component for HistoryCheck {
             term_history.planned()
         };
         (self.check, self.has_checked) = (None, true);
-        let stamp = Stamp {
+        let stamp = TermMetadata {
             recording_id: needs.recording.id().unwrap_or(-1),
             timestamp: needs.log.timestamp(*needs.now),
         };

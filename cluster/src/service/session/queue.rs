@@ -16,7 +16,7 @@ use crate::{
     consensus::{
         codecs::{
             SessionMessageHeader,
-            callers::{Applied, Stamp},
+            callers::{Applied, ResponseTag},
         },
         message_queue::MessageQueue,
     },
@@ -126,7 +126,7 @@ impl Session {
 
     #[inline]
     fn stamp(&self, service_id: i32) -> i64 {
-        let stamp = |Progress { count, .. }| Stamp { service_id, count }.encode();
+        let stamp = |Progress { count, .. }| ResponseTag { service_id, count }.encode();
         self.progress.map_or(0, stamp)
     }
 

@@ -8,7 +8,7 @@ use crate::storage::{
     file_writer::bench::Bench,
 };
 
-const STAMP: Stamp = Stamp {
+const STAMP: TermMetadata = TermMetadata {
     recording_id: 7,
     timestamp: 1_000,
 };

@@ -6,7 +6,7 @@ use taranis_runtime::{io::MemoryDisk, testing::forgetful::ForgetfulDisk};
 use super::*;
 use crate::storage::file_writer::bench::{Bench, CrashPoint, DIRECTORY, for_each_crash_point};
 
-const STAMP: Stamp = Stamp {
+const STAMP: TermMetadata = TermMetadata {
     recording_id: 7,
     timestamp: 1_000,
 };

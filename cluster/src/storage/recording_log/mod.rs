@@ -70,7 +70,7 @@ pub struct SnapshotEntry {
 
 /// The log's recording id and the cluster time, which are stored in each new `TERM` entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Stamp {
+pub(crate) struct TermMetadata {
     pub(crate) recording_id: i64,
     pub(crate) timestamp: i64,
 }
@@ -195,7 +195,7 @@ impl RecordingLog {
 
     /// Queues the writes for a change to the term history. `next_done` returns `ticket` when they
     /// have completed.
-    pub(crate) fn write(&mut self, ticket: Ticket, change: Change, stamp: Stamp) {
+    pub(crate) fn write(&mut self, ticket: Ticket, change: Change, stamp: TermMetadata) {
         if let Change::Term { term, base } = change {
             self.invalidate_lost_snapshots(term, base);
         }
@@ -205,7 +205,12 @@ impl RecordingLog {
 
     /// Replaces the whole term history. It writes a new file, so a crash leaves either the old
     /// history or the new one.
-    pub(crate) fn replace(&mut self, ticket: Ticket, term_history: PlannedHistory, stamp: Stamp) {
+    pub(crate) fn replace(
+        &mut self,
+        ticket: Ticket,
+        term_history: PlannedHistory,
+        stamp: TermMetadata,
+    ) {
         let is_same = same_terms(self.planned.entries(), term_history.entries());
         let mut steps = Vec::new();
         if !is_same {
@@ -263,7 +268,7 @@ impl RecordingLog {
     /// of existing entries, then append new entries in term order, and finally invalidate entries
     /// from the highest term down. A crash in between therefore leaves a shorter history, never a
     /// gap. Each write lies within one sector.
-    fn steps_of(&mut self, change: Change, stamp: Stamp) -> Vec<Step> {
+    fn steps_of(&mut self, change: Change, stamp: TermMetadata) -> Vec<Step> {
         self.planned.change(change);
         let mut steps = Vec::new();
         let mut invalid = Vec::new();
@@ -385,7 +390,7 @@ const fn term_entry(entry: &Entry) -> TermEntry {
     }
 }
 
-const fn entry_of(term: &TermEntry, stamp: Stamp, (index, at): (usize, usize)) -> Entry {
+const fn entry_of(term: &TermEntry, stamp: TermMetadata, (index, at): (usize, usize)) -> Entry {
     Entry {
         index,
         at,
@@ -413,7 +418,7 @@ fn same_terms(left: &[TermEntry], right: &[TermEntry]) -> bool {
 /// Returns `content` with its valid `TERM` entries replaced by those of `term_history`. Invalid
 /// `TERM` entries of another recording are dropped too, because all `TERM` entries in a file must
 /// refer to one recording.
-fn rewritten(content: &Content, term_history: &PlannedHistory, stamp: Stamp) -> Content {
+fn rewritten(content: &Content, term_history: &PlannedHistory, stamp: TermMetadata) -> Content {
     let is_kept = |entry: &&Entry| {
         let is_own = entry.recording_id == stamp.recording_id && !entry.is_valid;
         entry.kind != Kind::Term || is_own

@@ -2,7 +2,7 @@
 //! new one (09 §19.4 S).
 
 use super::{
-    RecordingLog, Stamp,
+    RecordingLog, TermMetadata,
     snapshot_tests::{SERVICES, crash_at_every_point, disk, open, set},
 };
 
@@ -36,7 +36,7 @@ fn a_recording_shared_with_a_kept_snapshot_is_not_listed_for_deletion() {
 fn the_snapshot_of_a_leader_replaces_all_entries_atomically() {
     let start = disk(&[set(960, 1)]);
     let taken = set(8_192, 14);
-    let stamp = Stamp {
+    let stamp = TermMetadata {
         recording_id: 17,
         timestamp: 1_000,
     };

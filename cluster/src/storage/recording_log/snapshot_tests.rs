@@ -35,7 +35,7 @@ pub(super) fn open(disk: &mut MemoryDisk) -> RecordingLog {
 pub(super) fn disk(sets: &[SnapshotSet]) -> MemoryDisk {
     let mut disk = MemoryDisk::default();
     let mut log = open(&mut disk);
-    let stamp = Stamp {
+    let stamp = TermMetadata {
         recording_id: 0,
         timestamp: 1_000,
     };
@@ -143,7 +143,7 @@ fn a_snapshot_that_lacks_a_service_is_not_offered_for_recovery() {
 #[test]
 fn a_term_that_begins_before_a_snapshot_invalidates_it() {
     let start = disk(&[set(960, 1), set(1_920, 4)]);
-    let stamp = Stamp {
+    let stamp = TermMetadata {
         recording_id: 0,
         timestamp: 2_000,
     };

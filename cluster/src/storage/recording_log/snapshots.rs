@@ -7,7 +7,7 @@
 use std::ops::Range;
 
 use super::{
-    PendingWrite, RecordingLog, Stamp, content_from_entries, entry_of, invalidate,
+    PendingWrite, RecordingLog, TermMetadata, content_from_entries, entry_of, invalidate,
     layout::{self, Content, Entry, Kind, NO_SERVICE},
     retention::{Expiry, own_recordings},
     standby::StandbyEntries,
@@ -315,7 +315,7 @@ impl RecordingLog {
     /// Replaces all entries with another member's snapshot and the terms of the log that continues
     /// from it. [`Self::has_written_snapshots`] reports when the write has completed. `base` is the
     /// base position of the snapshot's term, and `stamp` has the log's new recording id.
-    pub(crate) fn take_over(&mut self, set: &SnapshotSet, base: i64, stamp: Stamp) {
+    pub(crate) fn take_over(&mut self, set: &SnapshotSet, base: i64, stamp: TermMetadata) {
         let last_term = self.planned.entries().last().map_or(-1, |last| last.term);
         let term = (set.at.leadership_term_id, base);
         self.planned = PlannedHistory::of_snapshot(term, set.at.log_position, last_term);

@@ -12,7 +12,7 @@ use crate::{
 };
 
 const TIMEOUT: Duration = Duration::from_secs(60);
-const STAMP: Stamp = Stamp {
+const STAMP: TermMetadata = TermMetadata {
     recording_id: 7,
     timestamp: 1_000,
 };

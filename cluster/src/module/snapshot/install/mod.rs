@@ -33,7 +33,7 @@ use crate::{
         peers::origins::copy_timeout_ns,
         services::replays::Replays,
     },
-    storage::recording_log::Stamp,
+    storage::recording_log::TermMetadata,
 };
 
 /// The interval between queries for the leader's snapshots.
@@ -329,7 +329,7 @@ impl SnapshotInstaller {
         else {
             return Ok(false);
         };
-        let stamp = fetched.log_recording_id.map(|recording_id| Stamp {
+        let stamp = fetched.log_recording_id.map(|recording_id| TermMetadata {
             recording_id,
             timestamp: offer.at.timestamp,
         });
