@@ -235,6 +235,10 @@ fn compare(flags: Compare) -> Result<ExitCode, BenchError> {
     // Install the signal handlers before creating anything that needs cleaning up.
     let signals = Signals::take_over().map_err(BenchError::system("signal handlers"))?;
     let json = flags.json.as_deref().map(prepare).transpose()?;
+    if let Some(folder) = &flags.svg {
+        std::fs::create_dir_all(folder)
+            .map_err(BenchError::system(folder.display().to_string()))?;
+    }
     let options = CompareOptions {
         program: env::current_exe().map_err(BenchError::system("this program"))?,
         rows: flags.rows,

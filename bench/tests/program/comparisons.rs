@@ -29,7 +29,7 @@ fn compared(fresh: &FreshDir, rows: &[&str], has_peers: bool) -> (String, String
         .args(["--quick", "--rounds", "1", "--timeout", "90", "--json"])
         .arg(&json)
         .arg("--svg")
-        .arg(fresh.path())
+        .arg(fresh.join("charts"))
         .stdin(Stdio::null());
     if !has_peers {
         command
@@ -278,7 +278,7 @@ fn failovers_are_measured_at_the_default_timeouts_with_hostnames_and_when_idle()
 fn latency_is_drawn_against_the_rate() {
     let fresh = FreshDir::on_disk("compare-rates");
     compared(&fresh, &["cluster-10k"], false);
-    let svg = fs::read_to_string(fresh.join("latency-by-rate.svg")).unwrap();
+    let svg = fs::read_to_string(fresh.join("charts/latency-by-rate.svg")).unwrap();
     assert!(
         svg.contains("Taranis p99") && svg.contains("<circle"),
         "{svg}"
