@@ -174,7 +174,7 @@ fn a_majority_that_has_just_started_names_the_timeout_that_it_waits_for() {
 
 #[test]
 fn an_idle_suspended_or_busy_cluster_raises_no_alarm() {
-    let (mut stage, leader) = Stage::new(1).started();
+    let (mut stage, leader) = Stage::with_settings(be_patient).started();
     let messages = Messages::capture();
     let unsent = stage.start_streamer();
     stage.run_for(REPORT_NS);
@@ -193,6 +193,7 @@ fn an_idle_suspended_or_busy_cluster_raises_no_alarm() {
         stage.cluster.simulation.stall_disk(host, SECOND_NS);
         stage.until("some messages are applied", |it| it.count() > before + 8);
     }
+    assert_eq!(stage.leader(), Some(leader));
     assert_eq!(messages.count(None, "cannot commit"), 0);
 }
 
