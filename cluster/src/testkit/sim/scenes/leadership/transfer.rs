@@ -12,23 +12,21 @@ fn start(members: usize, seed: u64, mode: ThreadingMode) -> SimCluster {
         let settings = configs::node(&configs::members(members), member, mode);
         cluster.start(member, &settings, Idle);
     }
-    cluster.settle_and_rest(members);
+    settle_and_rest(&mut cluster, members);
     cluster
 }
 
-impl SimCluster {
-    fn settle_and_rest(&mut self, members: usize) {
-        self.watch(100 * MS, 30 * SECOND_NS, |it| it.are_settled(0..members));
-        self.simulation.run_for(SECOND_NS);
-    }
+fn settle_and_rest(cluster: &mut SimCluster, members: usize) {
+    cluster.watch(100 * MS, 30 * SECOND_NS, |it| it.are_settled(0..members));
+    cluster.simulation.run_for(SECOND_NS);
+}
 
-    /// Waits for the next leader. Returns it, and the time since the previous leader stepped down.
-    fn next_leader(&mut self) -> (usize, u64) {
-        self.watch(LOOK_NS, 10 * SECOND_NS, |it| it.leader().is_none());
-        let aside_ns = self.now_ns();
-        self.watch(LOOK_NS, SECOND_NS, |it| it.leader().is_some());
-        (self.leader().unwrap(), self.now_ns() - aside_ns)
-    }
+/// Waits for the next leader. Returns it, and the time since the previous leader stepped down.
+fn next_leader(cluster: &mut SimCluster) -> (usize, u64) {
+    cluster.watch(LOOK_NS, 10 * SECOND_NS, |it| it.leader().is_none());
+    let aside_ns = cluster.now_ns();
+    cluster.watch(LOOK_NS, SECOND_NS, |it| it.leader().is_some());
+    (cluster.leader().unwrap(), cluster.now_ns() - aside_ns)
 }
 
 #[test]
@@ -44,10 +42,10 @@ fn the_target_of_a_transfer_leads_within_ten_milliseconds() {
             let to = (before + 1) % members;
             let named = i32::try_from(to).ok();
             assert_eq!(cluster.observer.order_transfer(named), Some(before));
-            let (leader, took_ns) = cluster.next_leader();
+            let (leader, took_ns) = next_leader(&mut cluster);
             assert_eq!(leader, to);
             assert!(took_ns < 10 * MS, "seed {seed}: {took_ns} ns");
-            cluster.settle_and_rest(members);
+            settle_and_rest(&mut cluster, members);
         }
     }
 }
@@ -60,7 +58,7 @@ fn a_leader_hands_over_before_an_orderly_shutdown() {
         let mut cluster = start(3, seed, mode);
         let before = cluster.observer.leader().unwrap();
         cluster.machines[before].terminate();
-        let (leader, took_ns) = cluster.next_leader();
+        let (leader, took_ns) = next_leader(&mut cluster);
         assert_ne!(leader, before);
         assert!(took_ns < 10 * MS, "seed {seed}: {took_ns} ns");
     }
