@@ -15,9 +15,17 @@ const SIZES: (usize, usize) = (400, 1_200);
 const SOME: usize = 300;
 /// Settings for purging in which flow control waits for the slowest follower. Otherwise a follower
 /// that is descheduled for a moment is overrun, and abandons a snapshot that these tests expect of
-/// every member.
-pub(crate) const SETTINGS: &[(&str, &str)] =
-    &purging("log_channel = \"aeron:udp?term-length=64k|fc=min,t:1s\"");
+/// every member. A dead follower then stops commits for a second, which must be less than the heartbeat
+/// timeout, or the leader may step down.
+pub(crate) const SETTINGS: &[(&str, &str)] = &{
+    let [segments, log, kept, delay] =
+        purging("log_channel = \"aeron:udp?term-length=64k|fc=min,t:1s\"");
+    let heartbeat = ("cluster", "leader_heartbeat_timeout = \"2s\"");
+    let canvass = ("cluster", "startup_canvass_timeout = \"4s\"");
+    [segments, log, heartbeat, canvass, kept, delay]
+};
+/// The same settings for members that do not purge.
+pub(crate) const UNPURGED: &[(&str, &str)] = SETTINGS.split_at(4).0;
 
 /// Returns settings with which members keep two snapshots and purge at once. The log channel must
 /// have terms of 64 KiB.

@@ -9,7 +9,7 @@ use crate::{
     bidder::Bidder,
     damage::flip,
     harness::Nodes,
-    purged_logs::{SETTINGS, log_start, purge},
+    purged_logs::{SETTINGS, UNPURGED, log_start, purge},
     restart::restart_all,
     snapshots::{take_snapshot, taken},
 };
@@ -76,7 +76,7 @@ fn a_new_disk_gets_a_snapshot_after_an_application_has_purged_the_logs() {
 
 #[test]
 fn members_elect_a_leader_after_an_application_has_purged_their_logs() {
-    let mut nodes = Nodes::start("purged-terms", 3, &SETTINGS[..2]);
+    let mut nodes = Nodes::start("purged-terms", 3, UNPURGED);
     nodes.await_first_leader();
     // With their votes but no log, the members begin with an empty term, as after a failed ballot.
     (0..3).for_each(|id| nodes.kill(id));
@@ -97,7 +97,7 @@ fn members_elect_a_leader_after_an_application_has_purged_their_logs() {
 }
 
 fn purge_and_wipe(test: &str, has_earlier_term: bool) {
-    let mut nodes = Nodes::start(test, 3, &SETTINGS[..2]);
+    let mut nodes = Nodes::start(test, 3, UNPURGED);
     let first = nodes.await_first_leader();
     let bidder = Bidder::start(test, &nodes, SIZES);
     bidder.await_more(&nodes, SOME);

@@ -12,7 +12,7 @@ use taranis_cluster::replay::{Event, EventKind, RecordedLog};
 use crate::{
     bidder::Bidder,
     harness::{Nodes, TIMEOUT},
-    purged_logs::{SETTINGS, purge},
+    purged_logs::{SETTINGS, UNPURGED, purge},
     restart::restart_all,
     snapshots::{take_snapshot, taken},
     with_a_java_service::service_on,
@@ -73,7 +73,7 @@ fn install(nodes: &Nodes, id: usize, restored: &Path) {
 
 #[test]
 fn a_cluster_goes_back_to_before_a_request_and_keeps_its_old_directories_out() {
-    let mut nodes = Nodes::start("restore", 3, &SETTINGS[..2]);
+    let mut nodes = Nodes::start("restore", 3, UNPURGED);
     nodes.await_first_leader();
     let bidder = Bidder::start("restore", &nodes, SIZES);
     bidder.await_more(&nodes, SOME);
