@@ -3,6 +3,8 @@
 /// The time after a full cycle from which the next one takes the place of a brief cycle without
 /// work. If every brief cycle has work, it comes after twice this time.
 const FULL_INTERVAL_NS: i64 = 500_000;
+/// After a duty cycle of up to this duration, a brief cycle does not read the clock again.
+pub(super) const SHORT_TURN_NS: i64 = 2_000;
 
 /// The times of a thread's full cycles.
 #[derive(Debug, Default)]

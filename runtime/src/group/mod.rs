@@ -18,7 +18,10 @@ pub use self::{
     agents::Agents,
     timing::{AGENT_TIMES_FILE, TurnTimes},
 };
-use self::{brief::FullCycles, timing::TurnTimer};
+use self::{
+    brief::{FullCycles, SHORT_TURN_NS},
+    timing::TurnTimer,
+};
 use crate::{
     agent::{Agent, AgentProfile, Fault, FaultClass, WorkStatus},
     clock::Now,
@@ -397,7 +400,7 @@ impl AgentGroup {
             self.has_deliveries = self.backend.has_deliveries();
         }
         let had_completions = !queues.mail.is_empty();
-        // A brief cycle reads the clock only at its start, and after what may take long.
+        // A brief cycle reads the clock only at its start, and after what has taken long.
         let is_brief_cycle = depth == Depth::Brief;
         if !is_audit && !is_brief_cycle {
             self.now = self.backend.now();
@@ -457,12 +460,14 @@ impl AgentGroup {
             self.activity = self.activity.max(activity);
             if !is_brief_cycle {
                 self.wake_others();
-            } else if has_staged || may_idle {
-                self.now = self.backend.now();
             }
         }
         let slot = &mut self.slots[at];
-        self.timer.end(&slot.times);
+        let is_long = self.timer.end(&slot.times).map(|ns| ns > SHORT_TURN_NS);
+        let may_be_long = activity > Activity::Nothing && (has_staged || may_idle);
+        if is_brief_cycle && is_long.unwrap_or(may_be_long) {
+            self.now = self.backend.now();
+        }
         if queues.wake.wakes_others
             || slot.profile.has(AgentProfile::KEEPS_HOUSE) && had_completions
         {

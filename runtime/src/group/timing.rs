@@ -103,12 +103,14 @@ impl TurnTimer {
         }
     }
 
+    /// Ends a duty cycle, and returns its duration if the thread is timed.
     #[inline]
-    pub(super) fn end(&mut self, times: &TurnTimes) {
-        if let (Some(source), Some(mark)) = (self.source, &mut self.mark) {
-            let from = std::mem::replace(mark, source.read());
-            times.add(source.ns_of(mark.saturating_sub(from)));
-        }
+    pub(super) fn end(&mut self, times: &TurnTimes) -> Option<i64> {
+        let (source, mark) = self.source.zip(self.mark.as_mut())?;
+        let from = std::mem::replace(mark, source.read());
+        let ns = source.ns_of(mark.saturating_sub(from));
+        times.add(ns);
+        Some(ns)
     }
 }
 
