@@ -61,11 +61,10 @@ impl FullSegments {
         self.0.iter().position(|full| full.sync == Some(ticket))
     }
 
-    /// Releases the segment whose sync has this ticket, if there is one, and returns its end.
-    pub(crate) fn synced(&mut self, ticket: Ticket, files: &mut FileOps) -> Option<i64> {
+    /// Removes the segment whose sync has this ticket, and returns its file, which is still open, and its end.
+    pub(crate) fn take_synced(&mut self, ticket: Ticket) -> Option<(File, i64)> {
         let full = self.0.remove(self.index_of(ticket)?)?;
-        files.release(full.file);
-        Some(full.end)
+        Some((full.file, full.end))
     }
 
     /// Syncs and closes all segments, because a later extension does not know that they are

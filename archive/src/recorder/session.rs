@@ -11,7 +11,6 @@
 use std::path::PathBuf;
 
 use taranis_runtime::{
-    __private::write_back,
     clock::Now,
     cycle::Cycle,
     io::{Completion, FileOps, Wake},
@@ -19,10 +18,7 @@ use taranis_runtime::{
 };
 use taranis_transport::client::{Counter, Image};
 
-use super::{
-    Piece, ProgressSlot, Writer, ahead::NextSegment, mapped::SegmentMaps, write::OPENING,
-    write_back::WriteBack,
-};
+use super::{Piece, ProgressSlot, Writer, ahead::NextSegment, mapped::SegmentMaps, write::OPENING};
 use crate::{
     sums::{SumAtomics, SumWriter},
     worker::{Session, Transfers},
@@ -60,7 +56,6 @@ pub(crate) struct RecordingSession {
     pub(crate) failed_sums: Option<Box<SumWriter>>,
     /// The time from which the stream counts as paused, if a sync waits for that.
     pause_ns: Option<i64>,
-    write_back: WriteBack,
     /// Whether the next duty cycle has work even without new data.
     is_pending: bool,
     phase: Phase,
@@ -134,7 +129,6 @@ impl RecordingSession {
             sums: None,
             failed_sums: None,
             pause_ns: None,
-            write_back: WriteBack::default(),
             is_pending: true,
             phase: Phase::Recording,
         }
@@ -258,22 +252,11 @@ impl RecordingSession {
         work + self.writer.work(cycle.files, cycle.chores)
     }
 
-    /// Takes the next step of a full segment's write-back if that is due, and returns the work count.
+    /// Returns the time of the next step of a write-back, or of the syncs that wait for a pause.
     #[inline]
-    fn write_back(&mut self, cycle: &mut Cycle<'_>) -> usize {
-        let (file, segment) = self.writer.dirty_segment().unzip();
-        self.write_back.follow(segment, cycle.now.mono_ns);
-        let Some((file, range)) = file.zip(self.write_back.take_due(cycle.now.mono_ns)) else {
-            return 0;
-        };
-        write_back(cycle.files, file, range);
-        1
-    }
-
-    /// Returns the time of the next step of a write-back, or else of the syncs that wait for a pause.
-    #[inline]
-    fn disk_due_ns(&self) -> Option<i64> {
-        self.write_back.due_ns().or(self.pause_ns)
+    fn disk_due_ns(&self) -> i64 {
+        let pause_ns = self.pause_ns.unwrap_or(i64::MAX);
+        pause_ns.min(self.writer.write_back.due_ns())
     }
 
     /// Publishes the recorded position. The value shared with the conductor is updated before the
@@ -331,7 +314,7 @@ impl Session for RecordingSession {
         self.is_pending
             || self.has_data()
             || now_ns >= self.sums_due_ns()
-            || self.disk_due_ns().is_some_and(|at| now_ns >= at)
+            || now_ns >= self.disk_due_ns()
             || self.is_stop_requested()
             || self.is_at_end()
     }
@@ -341,9 +324,7 @@ impl Session for RecordingSession {
             wake.tick(now);
         }
         wake.at(self.sums_due_ns().max(now.mono_ns));
-        if let Some(due_ns) = self.disk_due_ns() {
-            wake.at(due_ns);
-        }
+        wake.at(self.disk_due_ns());
     }
 
     fn turn(&mut self, cycle: &mut Cycle<'_>, writes: &mut Transfers) -> usize {
@@ -382,10 +363,9 @@ impl Session for RecordingSession {
             self.writer.close(cycle.files);
             self.phase = Phase::Over;
         }
-        work += self.write_back(cycle);
+        work += self.writer.write_back(now_ns, cycle.files);
         let pause_ns = self.pause_ns.unwrap_or(now_ns + PAUSE_NS);
-        let may_sync = !is_stopping && self.write_back.due_ns().is_none();
-        self.pause_ns = (may_sync && self.writer.awaits_pause()).then_some(pause_ns);
+        self.pause_ns = (!is_stopping && self.writer.awaits_pause()).then_some(pause_ns);
         self.is_pending =
             is_stopping || self.writer.has_work() || self.map.iter().any(SegmentMaps::has_work);
         work

@@ -1,8 +1,16 @@
 //! Paces the write-back of a full segment, so that its sync finds little to do.
 //!
+//! After the sync, its pages are evicted at the same pace. They then serve the next writes, and cost much less
+//! than fresh ones, above all in a virtual machine.
+//!
 //! The open segment is left alone, because its write-back would make the recorder wait for pages and locks.
 
 use std::ops::Range;
+
+use taranis_runtime::{
+    __private::{evict, write_back},
+    io::{File, FileOps, Outcome},
+};
 
 /// The number of bytes of one step.
 const STEP: u64 = 1 << 20;
@@ -18,49 +26,146 @@ const INTERVAL_MAX_NS: i64 = 100_000_000;
 pub(super) struct WriteBack {
     /// The end of that segment, and the time at which the next one began to fill.
     last: Option<(i64, i64)>,
-    /// The offsets that are still to be written back.
+    writing: Steps,
+    /// A synced segment whose pages are being evicted.
+    evicting: Option<(File, Steps)>,
+}
+
+/// A pass over a segment in steps.
+#[derive(Debug, Default)]
+struct Steps {
     left: Range<u64>,
     interval_ns: i64,
     due_ns: i64,
 }
 
 impl WriteBack {
+    /// Takes the steps that are due, and returns their number. `newest` is the newest unsynced segment and its end.
+    #[inline]
+    pub(super) fn work(
+        &mut self,
+        newest: Option<(File, i64)>,
+        length: u64,
+        now_ns: i64,
+        files: &mut FileOps,
+    ) -> usize {
+        self.follow(newest.map(|(_, end)| (end, length)), now_ns);
+        let mut work = 0;
+        if let Some((file, _)) = newest
+            && let Some(step) = self.writing.take_due(now_ns)
+        {
+            write_back(files, file, step);
+            work += 1;
+        }
+        if let Some((file, steps)) = &mut self.evicting
+            && let Some(step) = steps.take_due(now_ns)
+        {
+            // The kernel keeps a large folio unless the range covers all of it.
+            evict(files, *file, 0..step.end);
+            if steps.left.is_empty() {
+                self.close(files);
+            }
+            work += 1;
+        }
+        work
+    }
+
     /// Notes the end and the length of the newest unsynced segment. A new one is written back in three quarters
     /// of the time that it took to fill.
     #[inline]
-    pub(super) fn follow(&mut self, full: Option<(i64, u64)>, now_ns: i64) {
+    fn follow(&mut self, full: Option<(i64, u64)>, now_ns: i64) {
         let (known, began_ns) = *self.last.get_or_insert((0, now_ns));
         match full {
             Some((end, _)) if end == known => {}
             Some((end, length)) => {
                 let interval_ns = (now_ns - began_ns) / 4 * 3 / length.div_ceil(STEP) as i64;
                 let is_paced = length > WHOLE_MAX && interval_ns >= INTERVAL_MIN_NS;
-                self.left = 0..u64::from(is_paced) * length;
-                self.interval_ns = interval_ns.min(INTERVAL_MAX_NS);
-                (self.last, self.due_ns) = (Some((end, now_ns)), now_ns + self.interval_ns);
+                let interval_ns = interval_ns.min(INTERVAL_MAX_NS);
+                self.writing = Steps {
+                    left: 0..u64::from(is_paced) * length,
+                    interval_ns,
+                    due_ns: now_ns + interval_ns,
+                };
+                self.last = Some((end, now_ns));
             }
-            None => self.left = 0..0,
+            None => self.writing.left.start = self.writing.left.end,
         }
     }
 
-    /// Returns the time of the next step, unless the write-back is complete.
+    /// Returns the time of the next step.
     #[inline]
-    pub(super) fn due_ns(&self) -> Option<i64> {
-        (!self.left.is_empty()).then_some(self.due_ns)
+    pub(super) fn due_ns(&self) -> i64 {
+        let evicting = self.evicting.as_ref().map(|(_, steps)| steps.due_ns());
+        self.writing.due_ns().min(evicting.unwrap_or(i64::MAX))
     }
 
-    /// Returns the offsets to write back now. A late caller catches up by one step at most.
     #[inline]
-    pub(super) fn take_due(&mut self, now_ns: i64) -> Option<Range<u64>> {
-        let due_ns = self.due_ns().filter(|it| now_ns >= *it)?;
-        let step = self.left.start..self.left.start + STEP;
-        (self.left.start, self.due_ns) = (step.end, now_ns.max(due_ns + self.interval_ns));
-        Some(step)
+    pub(super) fn is_writing(&self) -> bool {
+        !self.writing.left.is_empty()
+    }
+
+    /// Returns whether the segment that ends at `end` has been written back, so that its sync is cheap.
+    pub(super) fn has_written(&self, end: i64) -> bool {
+        self.last.is_some_and(|(known, _)| known == end) && self.is_paced() && !self.is_writing()
+    }
+
+    const fn is_paced(&self) -> bool {
+        self.writing.left.end > 0
+    }
+
+    /// Takes over a segment whose sync has ended. After a failure, its pages are the only good copy.
+    pub(super) fn on_sync(&mut self, file: File, outcome: &Outcome, files: &mut FileOps) {
+        if self.is_paced() && matches!(outcome, Outcome::Done) {
+            self.close(files);
+            let left = 0..self.writing.left.end;
+            self.evicting = Some((
+                file,
+                Steps {
+                    left,
+                    ..self.writing
+                },
+            ));
+        } else {
+            files.release(file);
+        }
+    }
+
+    /// Ends an eviction.
+    pub(super) fn close(&mut self, files: &mut FileOps) {
+        if let Some((file, _)) = self.evicting.take() {
+            files.release(file);
+        }
+    }
+}
+
+impl Steps {
+    #[inline]
+    fn due_ns(&self) -> i64 {
+        if self.left.is_empty() {
+            i64::MAX
+        } else {
+            self.due_ns
+        }
+    }
+
+    /// Returns the offsets of the step that is due. A late caller catches up by one step at most.
+    #[inline]
+    fn take_due(&mut self, now_ns: i64) -> Option<Range<u64>> {
+        (now_ns >= self.due_ns()).then(|| {
+            let step = self.left.start..self.left.start + STEP;
+            (self.left.start, self.due_ns) = (step.end, now_ns.max(self.due_ns + self.interval_ns));
+            step
+        })
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use taranis_runtime::{
+        io::{FileAccess, IoFailure},
+        testing::held::{HeldOp, HeldQueues},
+    };
+
     use super::*;
 
     const MS: i64 = 1_000_000;
@@ -71,7 +176,7 @@ mod tests {
         write_back.follow(None, 0);
         let is_step = |ms: &i64| {
             write_back.follow(Some((1, mib << 20)), (fill_ms + ms) * MS);
-            let step = write_back.take_due((fill_ms + ms) * MS);
+            let step = write_back.writing.take_due((fill_ms + ms) * MS);
             step.map(|it| assert_eq!(std::mem::replace(&mut end, it.end), it.start))
                 .is_some()
         };
@@ -100,11 +205,35 @@ mod tests {
     }
 
     #[test]
+    fn pages_are_evicted_only_after_a_sync_that_has_succeeded() {
+        let failure = Outcome::Failed(IoFailure::from(std::io::Error::other("a bad disk")));
+        for (outcome, evictions) in [(Outcome::Done, 8), (failure, 0)] {
+            let (mut queues, mut write_back) = (HeldQueues::new(), WriteBack::default());
+            let files = &mut queues.files;
+            let file = files
+                .adopt(HeldQueues::token(FileAccess::Buffered, 0))
+                .unwrap();
+            write_back.follow(None, 0);
+            let steps =
+                (1_000..3_000).map(|ms| write_back.work(Some((file, 1)), 8 << 20, ms * MS, files));
+            assert_eq!(steps.sum::<usize>(), 8);
+            assert!(write_back.has_written(1) && !write_back.has_written(2));
+            write_back.on_sync(file, &outcome, files);
+            let steps = (3_000..5_000).map(|ms| write_back.work(None, 8 << 20, ms * MS, files));
+            assert_eq!(steps.sum::<usize>(), evictions);
+            assert!(matches!(
+                queues.take_file_ops()[..],
+                [_, HeldOp::Release { .. }]
+            ));
+        }
+    }
+
+    #[test]
     fn a_sync_ends_the_write_back() {
         let mut write_back = WriteBack::default();
         let states = [(None, 0), (Some((1, 8 << 20)), 1_000), (None, 1_001)].map(|(full, ms)| {
             write_back.follow(full, ms * MS);
-            write_back.due_ns().is_some()
+            write_back.is_writing()
         });
         assert_eq!(states, [false, true, false]);
     }

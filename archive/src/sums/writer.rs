@@ -249,7 +249,9 @@ impl SumWriter {
         completion: Completion,
         files: &mut FileOps,
     ) -> Option<Completion> {
-        self.full.synced(completion.ticket, files);
+        if let Some((file, _)) = self.full.take_synced(completion.ticket) {
+            files.release(file);
+        }
         self.file.ended(completion)
     }
 

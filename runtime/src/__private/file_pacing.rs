@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use crate::io::{File, FileOps, Full, Ticket};
+use crate::io::{File, FileOps, Full, Ticket, files::CacheHint};
 
 /// Queues the allocation of a range that ends at or after the end of the file.
 ///
@@ -13,7 +13,13 @@ pub fn allocate(files: &mut FileOps, file: File, range: Range<u64>) -> Result<Ti
 }
 
 /// Has the kernel start to write a range to the disk, so that a later sync has less to do. This has
-/// no completion, and makes nothing durable. The file's earlier pages leave the page cache.
+/// no completion, and makes nothing durable.
 pub fn write_back(files: &mut FileOps, file: File, range: Range<u64>) {
-    files.write_back(file, range);
+    files.hint(file, CacheHint::WriteBack(range));
+}
+
+/// Removes a range from the page cache. This has no completion. The file's sync must have succeeded, because
+/// after a failed write-back the cache holds the only good copy.
+pub fn evict(files: &mut FileOps, file: File, range: Range<u64>) {
+    files.hint(file, CacheHint::Evict(range));
 }

@@ -19,7 +19,7 @@ pub use crate::thread_bound::ThreadBound;
 pub use crate::wakers::descriptor::{WakeDescriptor, wake_listeners};
 pub use cycle_time::{CycleStatus, CycleTime};
 pub use file_damage::FileDamage;
-pub use file_pacing::{allocate, write_back};
+pub use file_pacing::{allocate, evict, write_back};
 pub use memory::{free_in_background, lock_memory, locked_memory_limit, reserve_heap};
 pub use process_watch::ProcessWatch;
 pub use readiness::{

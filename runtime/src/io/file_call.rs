@@ -10,7 +10,7 @@ use std::{
 
 use super::{
     completions::Outcome,
-    files::{Durability, FileAccess, FileToken, pages_outside},
+    files::{CacheHint, Durability, FileAccess, FileToken, pages_outside},
     socket::IoFailure,
 };
 use crate::mem::{Span, region::REGION_ALIGNMENT, space::allocate_range};
@@ -46,7 +46,7 @@ pub(crate) enum FileAction {
         keep: Option<Range<u64>>,
     },
     Allocate(Range<u64>),
-    WriteBack(Range<u64>),
+    Hint(CacheHint),
     /// Drops this reference to the file, which closes it if it is the last one.
     Close,
 }
@@ -93,7 +93,7 @@ impl FileCall {
                     || self.file.access == FileAccess::Direct
                     || self.file.is_patient
             }
-            FileAction::Sync { .. } | FileAction::Allocate(_) | FileAction::WriteBack(_) => true,
+            FileAction::Sync { .. } | FileAction::Allocate(_) | FileAction::Hint(_) => true,
         }
     }
 
@@ -138,7 +138,8 @@ impl FileCall {
             FileAction::Allocate(range) => {
                 allocate_range(&self.file.fd, range).map(|()| Outcome::Done)
             }
-            FileAction::WriteBack(range) => write_back(fd, range),
+            FileAction::Hint(CacheHint::WriteBack(range)) => write_back(fd, range),
+            FileAction::Hint(CacheHint::Evict(range)) => evict(fd, range),
             FileAction::Close => Ok(Outcome::Done),
         };
         result.unwrap_or_else(|error| Outcome::Failed(IoFailure::from(error)))
@@ -207,19 +208,20 @@ fn sync(fd: RawFd) -> io::Result<Outcome> {
 /// Starts the write-back of a range. It must not wait for the result, because that would consume an
 /// error which the next fsync has to report.
 fn write_back(fd: RawFd, range: &Range<u64>) -> io::Result<Outcome> {
-    /// This much before the range may still be on its way to the disk.
-    const KEPT_BYTES: libc::off_t = 4 << 20;
     let (start, end) = (offset(range.start)?, offset(range.end)?);
-    // The pages that earlier calls have written serve the next writes. Fresh ones cost much more, above all in a
-    // virtual machine. The kernel keeps those that are dirty or mapped.
-    if start > KEPT_BYTES {
-        // SAFETY: a system call on an open descriptor, without pointers.
-        unsafe { libc::posix_fadvise(fd, 0, start - KEPT_BYTES, libc::POSIX_FADV_DONTNEED) };
-    }
     // SAFETY: a system call on an open descriptor, without pointers.
     match unsafe { libc::sync_file_range(fd, start, end - start, libc::SYNC_FILE_RANGE_WRITE) } {
         0 => Ok(Outcome::Done),
         _ => Err(io::Error::last_os_error()),
+    }
+}
+
+fn evict(fd: RawFd, range: &Range<u64>) -> io::Result<Outcome> {
+    let (start, end) = (offset(range.start)?, offset(range.end)?);
+    // SAFETY: a system call on an open descriptor, without pointers.
+    match unsafe { libc::posix_fadvise(fd, start, end - start, libc::POSIX_FADV_DONTNEED) } {
+        0 => Ok(Outcome::Done),
+        errno => Err(io::Error::from_raw_os_error(errno)),
     }
 }
 

@@ -62,10 +62,10 @@ pub(crate) enum FileOp {
         file: File,
         range: Range<u64>,
     },
-    /// Starts to write a range to the disk. It has no completion, and delays no other operation.
-    WriteBack {
+    /// It has no completion, and delays no other operation.
+    Hint {
         file: File,
-        range: Range<u64>,
+        hint: CacheHint,
     },
     Release {
         ticket: Ticket,
@@ -126,6 +126,13 @@ impl fmt::Debug for FileToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "FileToken({:?}, {} bytes)", self.access, self.len)
     }
+}
+
+/// What the kernel is asked to do with a range of a file's cached pages.
+#[derive(Clone, Debug)]
+pub(crate) enum CacheHint {
+    WriteBack(Range<u64>),
+    Evict(Range<u64>),
 }
 
 /// Whether a file uses buffered or direct I/O. Never mix both modes on one file.
@@ -278,9 +285,9 @@ impl FileOps {
         Ok(ticket)
     }
 
-    pub(crate) fn write_back(&mut self, file: File, range: Range<u64>) {
+    pub(crate) fn hint(&mut self, file: File, hint: CacheHint) {
         self.must_hold(file);
-        self.staged.push(FileOp::WriteBack { file, range });
+        self.staged.push(FileOp::Hint { file, hint });
     }
 
     /// Closes a file. The completion arrives once none of the file's operations is in flight.

@@ -371,8 +371,8 @@ impl WorldState {
                 };
                 self.disk_op(thread, file, ticket, work, direct);
             }
-            // The simulated kernel may write any page back at any time.
-            FileOp::WriteBack { .. } => {}
+            // The simulated kernel may write any page back at any time, and evicts none.
+            FileOp::Hint { .. } => {}
             FileOp::Release { ticket, file } => {
                 let io = self.thread(thread).agent(agent);
                 let quiet_at = io.file(file).busy_until_ns;

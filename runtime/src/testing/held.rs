@@ -163,7 +163,7 @@ impl HeldOp {
             FileOp::Sync { ticket, file, .. } => Self::Sync { ticket, file },
             FileOp::Release { ticket, file } => Self::Release { ticket, file },
             // Only a whole recording session queues these.
-            FileOp::Allocate { .. } | FileOp::WriteBack { .. } => return None,
+            FileOp::Allocate { .. } | FileOp::Hint { .. } => return None,
         })
     }
 }

@@ -21,6 +21,7 @@ use super::{
     mapped::SegmentMap,
     open::{OpenSegment, Opening, SegmentOpener},
     pages::{OpenPages, PAGE},
+    write_back::WriteBack,
 };
 use crate::{
     catalog::Recording,
@@ -73,6 +74,7 @@ pub struct Writer {
     geometry: Geometry,
     segment: SegmentOpener,
     full: FullSegments,
+    pub(super) write_back: WriteBack,
     /// The maximum number of unsynced segment files, including the open one.
     unsynced_max: usize,
     /// The position up to which frames have been taken from the image.
@@ -158,6 +160,7 @@ impl Writer {
                 opening,
             ),
             full: FullSegments::with_capacity(UNSYNCED_SEGMENTS),
+            write_back: WriteBack::default(),
             unsynced_max: UNSYNCED_SEGMENTS,
             taken: position,
             paused: (position, 0),
@@ -222,7 +225,7 @@ impl Writer {
 
     /// Returns whether the writer waits for data, and would sync a full segment in a pause.
     pub(super) fn awaits_pause(&self) -> bool {
-        self.full.needs_sync(0) && self.is_waiting()
+        self.full.needs_sync(0) && self.is_waiting() && !self.write_back.is_writing()
     }
 
     /// Returns whether [`Self::work`] has something to do without new data or a completion.
@@ -235,12 +238,13 @@ impl Writer {
             || self.segment.open().is_some_and(is_due)
     }
 
-    /// Returns the newest full segment's file, end and length, if it waits for its sync in the page cache.
+    /// Takes the steps of the write-back that are due, and returns the work count.
     #[inline]
-    pub(super) fn dirty_segment(&self) -> Option<(File, (i64, u64))> {
-        let (file, end) = self.full.newest_unsynced()?;
+    pub(super) fn write_back(&mut self, now_ns: i64, files: &mut FileOps) -> usize {
+        let is_buffered = self.settings.mode == WriteMode::Buffered;
+        let newest = self.full.newest_unsynced().filter(|_| is_buffered);
         let length = self.geometry.segment_length() as u64;
-        (self.settings.mode == WriteMode::Buffered).then_some((file, (end, length)))
+        self.write_back.work(newest, length, now_ns, files)
     }
 
     /// Returns the base position of the open segment.
@@ -439,7 +443,8 @@ impl Writer {
     /// Returns the number of full segments whose syncs wait for a pause in the stream, because a
     /// disk flush stalls later writes.
     fn deferred_syncs(&self) -> usize {
-        if self.is_paused {
+        let newest = self.full.newest_unsynced();
+        if self.is_paused || newest.is_some_and(|(_, end)| self.write_back.has_written(end)) {
             0
         } else {
             self.unsynced_max / 2
@@ -457,7 +462,8 @@ impl Writer {
             self.page_loaded(&completion.outcome);
             return None;
         }
-        if let Some(end) = self.full.synced(completion.ticket, files) {
+        if let Some((file, end)) = self.full.take_synced(completion.ticket) {
+            self.write_back.on_sync(file, &completion.outcome, files);
             // A failed sync does not say which data was lost. The next startup scans for missing
             // data.
             match completion.outcome {
@@ -482,6 +488,7 @@ impl Writer {
     /// Closes the writer's files. Call this only when the writer [is settled](Self::is_settled).
     pub fn close(&mut self, files: &mut FileOps) {
         self.full.close(files);
+        self.write_back.close(files);
         self.segment.close(files);
     }
 

@@ -59,8 +59,8 @@ impl AgentFiles {
                     file,
                     range,
                 } => (ticket, file, FileAction::Allocate(range)),
-                FileOp::WriteBack { file, range } => {
-                    let (file, act) = (self.get(file), FileAction::WriteBack(range));
+                FileOp::Hint { file, hint } => {
+                    let (file, act) = (self.get(file), FileAction::Hint(hint));
                     flushes.perform_unawaited(FileCall { file, act });
                     continue;
                 }

@@ -158,8 +158,8 @@ impl Files {
                     let call = self.call_on(file, held, FileAction::Allocate(range));
                     self.call(ticket, call, work, post);
                 }
-                FileOp::WriteBack { file, range } => {
-                    let call = self.call_on(file, held, FileAction::WriteBack(range));
+                FileOp::Hint { file, hint } => {
+                    let call = self.call_on(file, held, FileAction::Hint(hint));
                     self.flushes.perform_unawaited(call);
                 }
                 FileOp::Release { ticket, file } => {
