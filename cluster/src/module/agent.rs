@@ -22,7 +22,7 @@ use super::{
     leadership::departure::{Departure, DepartureRunner},
     member::RunningMember,
     repair::RepairStart,
-    startup::stages::Starting,
+    startup::{single_read::SingleRead, stages::Starting},
     wake::SOON_NS,
 };
 use crate::{
@@ -153,9 +153,15 @@ impl ConsensusModule {
         self
     }
 
-    /// Sets the link to an archive in this process whose damage the module repairs.
-    pub(crate) fn with_repair(mut self, link: Option<RepairLink>) -> Self {
+    /// Sets the link to an archive in this process whose damage the module repairs. Only its checksums
+    /// allow a single read of the snapshot, because they keep damaged bytes from the services.
+    pub(crate) fn with_repair(mut self, link: Option<RepairLink>, single_read: SingleRead) -> Self {
         if let Stage::Starting(starting) = &mut self.stage {
+            starting.single_read = single_read;
+            starting.single_read.note = link
+                .as_ref()
+                .and(self.mark.as_ref())
+                .and_then(ClusterMark::note);
             starting.repair = RepairStart::new(link);
         }
         self
@@ -288,10 +294,13 @@ impl Agent for ConsensusModule {
                 halt.request(&self.name, REMOVED);
             }
         }
-        if matches!(&self.stage, Stage::Member(member) if member.has_ended())
-            && let Stage::Member(member) = std::mem::replace(&mut self.stage, Stage::Ended)
-        {
-            self.stage = Stage::Closing(Box::new(member.close(true)));
+        // In a shutdown, a service's thread may stop before this one.
+        let is_over =
+            matches!(worked, Err(ModuleError::ServiceGone { .. })) && self.leaving.is_requested();
+        if is_over || matches!(&self.stage, Stage::Member(member) if member.has_ended()) {
+            if let Stage::Member(member) = std::mem::replace(&mut self.stage, Stage::Ended) {
+                self.stage = Stage::Closing(Box::new(member.close(true)));
+            }
             return Ok(WorkStatus::Worked(1));
         }
         match &mut self.stage {

@@ -80,6 +80,7 @@ pub(crate) use commands::outcome::{ORDER_OUTCOME, OrderOutcome, VALIDATION_OUTCO
 pub use context::ModuleContext;
 pub(crate) use context::SERVICES_MAX;
 pub use error::ModuleError;
+pub(crate) use startup::single_read::{NEEDS_CHECK, SingleRead};
 
 pub use files::ModuleFiles;
 pub(crate) use leadership::{departure::Departure, transfer::toggle_of as transfer_toggle};

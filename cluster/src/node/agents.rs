@@ -42,7 +42,7 @@ use crate::{
     archive_ops::{login::Credentials, store::Store},
     backup::ClusterBackup,
     consensus::codecs::mark::ClusterComponentType,
-    module::{ConsensusModule, Departure, ModuleError, ModuleFiles},
+    module::{ConsensusModule, Departure, ModuleError, ModuleFiles, SingleRead},
     service::{ClusteredService, ServiceContainer, ServiceContext},
     storage::{
         identity_files::{self, IdentityFiles},
@@ -226,6 +226,7 @@ pub(crate) struct ComponentStart<'a> {
 /// What connects a consensus module to the rest of its process.
 pub(crate) struct ModuleLinks {
     pub(crate) departure: Departure,
+    pub(crate) single_read: SingleRead,
     pub(crate) repair: Option<RepairLink>,
 }
 
@@ -263,6 +264,7 @@ pub(crate) fn module(
             links
                 .repair
                 .filter(|_| settings.cluster.context.rules.ours()),
+            links.single_read,
         )
         .with_stage_histograms(settings.added.tuning.stage_histograms)
         .with_validator(settings.app_version_validator)

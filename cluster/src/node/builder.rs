@@ -41,7 +41,7 @@ use super::{
 };
 use crate::{
     archive_ops::login::Credentials,
-    module::{Departure, ModuleError},
+    module::{Departure, ModuleError, SingleRead},
     service::{ClusteredService, ServiceContext},
     storage::{identity_files::IdentityFiles, node_state::CleanStop},
 };
@@ -61,6 +61,7 @@ pub struct NodeBuilder {
     /// The stop flag of the node's supervisor, which outlives each start of the node.
     pub(super) supervisor: Halt,
     pub(crate) departure: Departure,
+    pub(super) single_read: SingleRead,
     pub(super) agents: Agents,
     pub(super) placements: Placements,
     pub(super) blocking_ops: BlockingOpCounter,
@@ -159,6 +160,7 @@ impl NodeBuilder {
             halt,
             supervisor: Halt::new(),
             departure: Departure::default(),
+            single_read: SingleRead::default(),
             agents: vec![
                 ("chores", Box::new(worker)),
                 ("resolver", Box::new(resolver)),
@@ -415,6 +417,7 @@ impl NodeBuilder {
         let files = agents::module_files(settings, &mut self.environment, archive_directory)?;
         let links = agents::ModuleLinks {
             departure: self.departure.clone(),
+            single_read: self.single_read.clone(),
             repair: self.repair.take(),
         };
         let start = self.component_start(settings, before);
@@ -539,6 +542,7 @@ impl NodeBuilder {
         let connected = self.connect(settings, &context.name())?;
         let start = self.component_start(settings, before);
         let made = agents::service(start, connected, context, service)?;
+        self.single_read.add_service();
         self.add_marked(made);
         Ok(())
     }

@@ -47,7 +47,7 @@ use super::{
     },
     wakers,
 };
-use crate::module::{Departure, NEEDS_RESTART};
+use crate::module::{Departure, NEEDS_CHECK, NEEDS_RESTART, SingleRead};
 
 /// The role prefixes of the layers above the driver, in dependency order. A layer is a group of
 /// threads that are stopped together, before the layers that they depend on. All other roles belong
@@ -74,6 +74,7 @@ pub struct Running {
     shutdown_request: Halt,
     supervisor: Halt,
     departure: Departure,
+    single_read: SingleRead,
     /// The cause of the shutdown, once the shutdown has begun.
     ending: Option<ShutdownCause>,
     /// The first failure that occurred during the shutdown.
@@ -164,6 +165,7 @@ impl Running {
             shutdown_request: builder.halt,
             supervisor: builder.supervisor,
             departure: builder.departure,
+            single_read: builder.single_read,
             ending: None,
             unclean: Arc::default(),
             backends: Backends::choose(process.io.0)?
@@ -280,6 +282,13 @@ impl Running {
         // Another process may take the directories only after the clean-up.
         drop(self.locks);
         let fault = match (kind, self.unclean.get()) {
+            (Ending::Failure, _) if self.single_read.is_loading() => {
+                tracing::warn!("{}: {}", reason.by, reason.why);
+                return Ok(HaltReason {
+                    why: NEEDS_CHECK.to_owned(),
+                    ..reason
+                });
+            }
             (Ending::Failure, _) => reason,
             (Ending::Planned, Some(unclean)) => unclean.clone(),
             (Ending::Planned, None) | (Ending::ByClient, _) => return Ok(reason),
@@ -494,7 +503,8 @@ fn fault_handler(
 /// This happens after a snapshot install: the cluster had purged log entries that the node lacked,
 /// so the node fetched the leader's snapshot instead. [`run_member`](super::run_member) and
 /// [`Supervisor`](super::Supervisor) then start it again. An application that uses neither must
-/// create a new [`NodeBuilder`] with a new service instance.
+/// create a new [`NodeBuilder`] with a new service instance. Under a supervisor, it also happens once
+/// if a service fails to load its snapshot.
 pub fn needs_restart(reason: &HaltReason) -> bool {
-    reason.why == NEEDS_RESTART
+    [NEEDS_RESTART, NEEDS_CHECK].contains(&&*reason.why)
 }

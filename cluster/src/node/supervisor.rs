@@ -13,7 +13,7 @@ use super::{
     run::needs_restart,
     settings::NodeSettings,
 };
-use crate::service::ClusteredService;
+use crate::{module::NEEDS_CHECK, service::ClusteredService};
 
 /// Runs a cluster member until a signal, a client or its consensus module stops it, and returns the
 /// reason.
@@ -113,7 +113,8 @@ impl Supervisor {
     }
 
     /// Runs any node. `run_once` receives an empty builder, adds the components, runs them, and
-    /// returns the result of `wait`. It is called again after a snapshot install.
+    /// returns the result of `wait`. It is called again after a snapshot install, and once after a failed
+    /// load of a snapshot.
     ///
     /// ```no_run
     /// # use taranis_cluster::{auction::Auction, node::{NodeError, NodeSettings, Supervisor}};
@@ -132,6 +133,7 @@ impl Supervisor {
         &self,
         mut run_once: impl FnMut(NodeBuilder) -> Result<HaltReason, E>,
     ) -> Result<HaltReason, E> {
+        let mut has_load_failed = false;
         loop {
             let mut builder = match self.signals {
                 Some(_) => NodeBuilder::new()?,
@@ -145,11 +147,13 @@ impl Supervisor {
                 return Ok(reason.clone());
             }
             builder.supervisor = self.halt.clone();
+            builder.single_read.may_restart = !has_load_failed;
             let reason = run_once(builder)?;
             if !needs_restart(&reason) {
                 return Ok(reason);
             }
             let HaltReason { by, why } = reason;
+            has_load_failed = why == NEEDS_CHECK;
             tracing::info!(target: crate::NOTICE, "node is restarting: {by} {why}");
         }
     }

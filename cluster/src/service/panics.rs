@@ -28,6 +28,15 @@ pub(super) fn read_only<T>(callback: impl FnOnce() -> T) -> Option<T> {
     catch_unwind(AssertUnwindSafe(callback)).ok()
 }
 
+/// A value of the service whose destructor may panic without harm to the thread that drops it.
+pub(super) struct CaughtDrop<T>(pub(super) Option<T>);
+
+impl<T> Drop for CaughtDrop<T> {
+    fn drop(&mut self) {
+        read_only(|| drop(self.0.take()));
+    }
+}
+
 /// Records which entry of the log the service has panicked on, and continues the panic with that text.
 #[cold]
 pub(super) fn name_entry(state: &mut ServiceState, now: Now, panic: &(dyn Any + Send)) -> ! {

@@ -76,27 +76,30 @@ impl ClusteredService for Fragile {
     }
 }
 
-struct Directories {
-    shm: FreshDir,
-    disk: FreshDir,
+pub(crate) struct Directories {
+    pub(crate) shm: FreshDir,
+    pub(crate) disk: FreshDir,
 }
 
 impl Directories {
-    fn new(test: &str) -> Self {
+    pub(crate) fn new(test: &str) -> Self {
         Self {
             shm: FreshDir::in_shm(test),
             disk: FreshDir::on_disk(test),
         }
     }
 
-    fn start(&self, more: &[&str], service: Fragile) -> Running {
-        let ports = free_ports(5).into_iter();
+    /// Returns the settings of the first of `count` members.
+    pub(crate) fn settings(&self, count: usize, more: &[&str]) -> NodeSettings {
+        let ports = free_ports(5 * count).into_iter();
         let endpoints: Vec<_> = ports.map(|port| format!("localhost:{port}")).collect();
+        let member = |(id, own): (usize, &[String])| format!("{id},{}", own.join(","));
+        let members: Vec<_> = endpoints.chunks(5).enumerate().map(member).collect();
         let own = [
             format!("driver.dir={}", self.shm.join("driver").display()),
             format!("archive.dir={}", self.disk.join("archive").display()),
             format!("cluster.dir={}", self.disk.join("cluster").display()),
-            format!("cluster.members=0,{}", endpoints.join(",")),
+            format!("cluster.members={}", members.join("|")),
         ];
         let small = [
             "driver.term_buffer_length=64k",
@@ -107,7 +110,11 @@ impl Directories {
         let texts = own.iter().map(String::as_str).chain(small);
         let texts = texts.chain(more.iter().copied());
         let flags: Vec<_> = texts.map(|text| Flag::parse(text).unwrap()).collect();
-        let settings = NodeSettings::load(&[], |_| None, &flags).unwrap();
+        NodeSettings::load(&[], |_| None, &flags).unwrap()
+    }
+
+    fn start(&self, more: &[&str], service: Fragile) -> Running {
+        let settings = self.settings(1, more);
         let mut builder = NodeBuilder::without_signals();
         builder.add_driver(&settings).unwrap();
         builder.add_archive(&settings).unwrap();

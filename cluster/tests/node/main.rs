@@ -51,6 +51,7 @@ mod slow_snapshots;
 mod snapshot_install;
 mod snapshots;
 mod snapshots_with_java;
+mod starts_and_stops;
 mod tally;
 mod timer_service;
 mod timer_workload;

@@ -104,6 +104,11 @@ impl SnapshotReplay {
         self.recording_id
     }
 
+    /// Returns whether the recording exists and has the expected length.
+    pub(crate) const fn has_checked_length(&self) -> bool {
+        matches!(self.step, Step::Replaying(..) | Step::Open(_))
+    }
+
     /// Advances the set-up, and returns whether pieces can be read.
     pub(crate) fn poll(&mut self, aeron: &Aeron, now: Now) -> Result<bool, SnapshotError> {
         let (now, _) = self.clock.read(now);

@@ -79,9 +79,15 @@ impl DepartureRunner {
         self.step != Step::Staying || self.must_leave(member)
     }
 
+    /// Returns whether the process has been asked to stop.
+    #[inline]
+    pub(crate) fn is_requested(&self) -> bool {
+        self.departure.is_requested.load_acquire() != 0
+    }
+
     #[inline]
     fn must_leave(&self, member: &RunningMember) -> bool {
-        self.departure.is_requested.load_acquire() != 0 && member.all.election.leads()
+        self.is_requested() && member.all.election.leads()
     }
 
     /// Runs one duty cycle of the member.

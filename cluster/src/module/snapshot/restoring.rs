@@ -37,15 +37,16 @@ impl LoadedSnapshot {
     }
 }
 
-/// Tries snapshots one by one, newest first. Each is read completely, including the services'
-/// parts, because a power failure can lose a snapshot's data while its recording log entries and
-/// file lengths survive.
+/// Tries snapshots one by one, newest first. Each is read completely, because a power failure can lose
+/// a snapshot's data while its recording log entries and file lengths survive.
 #[derive(Debug)]
 pub(crate) struct SnapshotLoader {
     sets: VecDeque<SnapshotSet>,
     skipped: Vec<At>,
     archive: ArchiveLogin,
     convention: LogCompatibility,
+    /// Whether only the lengths of the services' parts are checked.
+    pub(in crate::module) skips_services: bool,
     /// The index of the part that is being read, within the first snapshot of `sets`. A snapshot
     /// has one part for each service and one for the consensus module.
     part: usize,
@@ -67,6 +68,7 @@ impl SnapshotLoader {
             skipped: Vec::new(),
             archive,
             convention,
+            skips_services: false,
             part: 0,
             replay: None,
             pieces: Vec::new(),
@@ -106,6 +108,8 @@ impl SnapshotLoader {
                     source,
                 });
                 self.skipped.push(at);
+                // This snapshot is invalidated only in favour of one that is known to be sound.
+                self.skips_services = false;
                 self.sets.pop_front();
                 (self.part, self.replay) = (0, None);
                 self.pieces.clear();
@@ -129,7 +133,9 @@ impl SnapshotLoader {
             return Ok(false);
         };
         if !replay.poll(aeron, now)? {
-            return Ok(false);
+            return Ok(self.skips_services
+                && part.service_id != NO_SERVICE
+                && replay.has_checked_length());
         }
         let expected = Expected {
             recording_id: part.recording_id,

@@ -1,7 +1,11 @@
-//! Chooses the snapshot from which a member starts.
+//! Chooses the snapshot from which a member starts, and names it to the services.
 
 use taranis_archive::client::ArchiveContext;
 use taranis_runtime::config::Nanos;
+use taranis_transport::{
+    client::{Aeron, Counter, Pending},
+    counters::type_id,
+};
 
 use crate::{
     archive_ops::{link::RecordingInfo, login::ArchiveLogin},
@@ -13,7 +17,7 @@ use crate::{
         files::ModuleFiles,
         snapshot::{LoadedSnapshot, SnapshotLoader},
     },
-    storage::recording_log::At,
+    storage::recording_log::{At, SnapshotSet},
 };
 
 /// The archive's response timeout while a snapshot is being loaded.
@@ -90,4 +94,26 @@ pub(super) fn check_beginning(
     }
     let term = files.log.term_history().last_term();
     Err(ModuleError::SnapshotNeeded { term, position })
+}
+
+/// Adds the counter that tells services where to start (08 §6.2).
+pub(super) fn add_recovery_counter(
+    aeron: &Aeron,
+    cluster_id: i32,
+    set: Option<&SnapshotSet>,
+) -> Result<Pending<Counter>, ModuleError> {
+    let (term, position, timestamp) = set.map_or((-1, 0, 0), |set| {
+        let at = set.at;
+        (at.leadership_term_id, at.log_position, at.timestamp)
+    });
+    let services: Vec<i64> = set.into_iter().flat_map(SnapshotSet::of_services).collect();
+    let count = i32::try_from(services.len()).unwrap_or(i32::MAX);
+    let mut key = [term, position, timestamp].map(i64::to_le_bytes).concat();
+    key.extend(cluster_id.to_le_bytes());
+    key.extend(count.to_le_bytes());
+    key.extend(services.iter().flat_map(|id| id.to_le_bytes()));
+    let label = format!(
+        "Cluster recovery: leadershipTermId={term} logPosition={position} clusterId={cluster_id}"
+    );
+    Ok(aeron.async_add_counter(type_id::RECOVERY_STATE, &key, &label)?)
 }

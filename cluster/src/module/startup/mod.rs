@@ -2,6 +2,7 @@
 
 mod first_snapshot;
 mod lost_log;
+pub(super) mod single_read;
 mod slot;
 pub(super) mod stages;
 pub(super) mod term_history_check;

@@ -16,7 +16,6 @@ use taranis_runtime::{
 };
 use taranis_transport::{
     client::{Aeron, Counter, Pending},
-    counters::type_id,
     security::AccessControl,
     uri::{ChannelUri, keys},
 };
@@ -24,6 +23,7 @@ use taranis_transport::{
 use super::{
     first_snapshot,
     lost_log::{self, LogReset},
+    single_read::SingleRead,
     slot::Slot,
 };
 use crate::{
@@ -66,7 +66,7 @@ use crate::{
         sessions::{SessionSettings, Sessions},
         snapshot::{self, LoadedSnapshot, SnapshotLoader},
     },
-    storage::recording_log::{SnapshotSet, layout},
+    storage::recording_log::layout,
 };
 
 /// The term length assumed for a log channel that does not specify one.
@@ -95,6 +95,7 @@ pub(crate) struct Starting {
     pub(crate) callers: CallerSettings,
     pub(crate) validator: Validator,
     pub(crate) repair: RepairStart,
+    pub(crate) single_read: SingleRead,
 }
 
 enum Stage {
@@ -164,6 +165,7 @@ impl Starting {
             callers: CallerSettings::default(),
             validator: Validator::default(),
             repair: RepairStart::default(),
+            single_read: SingleRead::default(),
         }
     }
 
@@ -184,6 +186,7 @@ impl Starting {
             Stage::Connecting(connecting) => self.await_streams(connecting, now)?,
             Stage::Recovering(mut recovering) => {
                 if self.recover(&mut recovering, now)? {
+                    self.single_read.set_loading(false);
                     return self
                         .become_member(*recovering, now, cycle.rng.fork())
                         .map(Some);
@@ -322,8 +325,12 @@ impl Starting {
         };
         let recording_id = files.log.recording_id();
         let (snapshots, context, validator) = (snapshots?, &self.context, self.validator);
+        let reads_once = self.single_read.is_allowed(context.service_count);
         let restore = |files: &ModuleFiles, log: Option<RecordingInfo>, faults: &mut Faults| {
-            let loader = first_snapshot::load(files, context, validator, &snapshots, log, faults);
+            let mut loader =
+                first_snapshot::load(files, context, validator, &snapshots, log, faults);
+            // A power failure may have lost the checksums.
+            loader.skips_services = reads_once && !files.may_have_lost_data();
             Step::Restore(loader)
         };
         let archive = &mut recovering.archive;
@@ -406,6 +413,9 @@ impl Starting {
                         let committed = Committed::from_leader(from, log.recorded());
                         recovering.counters.propose_commit(committed);
                     }
+                    if restored.is_some() && restoring.skips_services {
+                        self.single_read.set_loading(true);
+                    }
                     recovering.restored = restored;
                     recovering.step = Step::Services;
                 }
@@ -422,7 +432,12 @@ impl Starting {
                 Some(pending) => recovering.recovery_counter = pending.poll()?,
                 None => {
                     let set = recovering.restored.as_ref().map(|restored| &restored.set);
-                    recovering.recovery = Some(self.add_recovery_counter(set)?);
+                    let counter = first_snapshot::add_recovery_counter(
+                        &self.aeron,
+                        self.context.cluster_id,
+                        set,
+                    );
+                    recovering.recovery = Some(counter?);
                 }
             }
             return Ok(false);
@@ -434,30 +449,6 @@ impl Starting {
         let restored = recovering.restored.as_ref();
         let from = restored.map_or(0, |restored| restored.set.at.log_position);
         recovering.services.take_acks(from, None)
-    }
-
-    /// Adds the counter that tells services where to start (08 §6.2).
-    fn add_recovery_counter(
-        &self,
-        set: Option<&SnapshotSet>,
-    ) -> Result<Pending<Counter>, ModuleError> {
-        let cluster_id = self.context.cluster_id;
-        let (term, position, timestamp) = set.map_or((-1, 0, 0), |set| {
-            let at = set.at;
-            (at.leadership_term_id, at.log_position, at.timestamp)
-        });
-        let services: Vec<i64> = set.into_iter().flat_map(SnapshotSet::of_services).collect();
-        let count = i32::try_from(services.len()).unwrap_or(i32::MAX);
-        let mut key = [term, position, timestamp].map(i64::to_le_bytes).concat();
-        key.extend(cluster_id.to_le_bytes());
-        key.extend(count.to_le_bytes());
-        key.extend(services.iter().flat_map(|id| id.to_le_bytes()));
-        let label = format!(
-            "Cluster recovery: leadershipTermId={term} logPosition={position} clusterId={cluster_id}"
-        );
-        Ok(self
-            .aeron
-            .async_add_counter(type_id::RECOVERY_STATE, &key, &label)?)
     }
 
     fn become_member(

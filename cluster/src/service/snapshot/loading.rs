@@ -137,6 +137,7 @@ impl StoredState {
     pub(in crate::service) const fn reader(&mut self) -> SnapshotReader<'_> {
         SnapshotReader {
             replay: &mut self.replay,
+            has_failed: false,
         }
     }
 }

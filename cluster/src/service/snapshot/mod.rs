@@ -22,7 +22,7 @@ pub enum Snapshot {
     ///
     /// The pieces must describe the state at the time of `on_take_snapshot`, whatever events
     /// follow. The iterator should therefore own a copy, or share data that is never modified in
-    /// place. After a complete snapshot, a helper thread drops it.
+    /// place. After the snapshot, a helper thread drops it.
     InPieces(Box<dyn Iterator<Item = Vec<u8>> + Send>),
     /// The service writes its state in
     /// [`ClusteredService::write_snapshot`](super::ClusteredService::write_snapshot). This needs no
@@ -74,6 +74,8 @@ impl SnapshotWriter<'_> {
 /// The reader from which a service restores its state from a snapshot.
 pub struct SnapshotReader<'a> {
     pub(super) replay: &'a mut SnapshotReplay,
+    /// Whether the last read has failed.
+    pub(super) has_failed: bool,
 }
 
 impl SnapshotReader<'_> {
@@ -84,12 +86,23 @@ impl SnapshotReader<'_> {
     /// Fails if the snapshot cannot be read or the node is stopping. The callback must then return
     /// the error.
     pub fn read(&mut self, cluster: &mut Cluster<'_>) -> Result<Option<&[u8]>, ServiceError> {
+        self.has_failed = true;
         loop {
             match self.replay.next(cluster.now())? {
-                Next::Piece => return Ok(Some(self.replay.piece())),
                 Next::Nothing => cluster.idle()?,
-                Next::End => return Ok(None),
+                next => {
+                    self.has_failed = false;
+                    return Ok((next == Next::Piece).then(|| self.replay.piece()));
+                }
             }
+        }
+    }
+
+    /// Fails if the callback has ignored an error, and so has only a part of its state.
+    pub(super) fn finish(self) -> Result<(), ServiceError> {
+        match self.has_failed {
+            true => Err("it has ignored an error of `SnapshotReader::read`".into()),
+            false => Ok(()),
         }
     }
 }

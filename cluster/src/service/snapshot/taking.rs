@@ -15,6 +15,7 @@ use crate::{
     service::{
         clustered_service::{ClusteredService, ServiceError},
         error::ContainerError,
+        panics::CaughtDrop,
         state::{CallbackFailure, ServiceState},
     },
     storage::recording_log::At,
@@ -135,15 +136,13 @@ impl Snapshots {
                 state
                     .module()
                     .ack(at.log_position, at.timestamp, recording_id);
-                // The iterator may own an old copy of the whole state.
-                if let Some(taken) = self.taking.take() {
-                    free_in_background(cycle.chores, Box::new(taken.pieces));
-                }
             }
             Err(Stop::Stopping) => return Err(CallbackFailure::Stopped),
             Err(Stop::Snapshot(source)) => fail(state, at, source),
         }
-        self.taking = None;
+        // The iterator may own an old copy of the whole state.
+        let pieces = self.taking.take().map(|it| it.pieces);
+        free_in_background(cycle.chores, Box::new(CaughtDrop(pieces)));
         Ok(1)
     }
 

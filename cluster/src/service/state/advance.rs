@@ -42,7 +42,9 @@ impl ServiceState {
         self.call_without_sending(peers, "on_start", |cluster| service.on_start(cluster))?;
         snapshot.map_or(Ok(()), |snapshot| {
             self.call_without_sending(peers, "on_load_snapshot", |cluster| {
-                service.on_load_snapshot(cluster, &mut snapshot.reader())
+                let mut reader = snapshot.reader();
+                service.on_load_snapshot(cluster, &mut reader)?;
+                reader.finish()
             })
         })
     }
