@@ -72,10 +72,19 @@ impl ClusterContext {
     /// Overrides these settings with the process's environment variables, such as
     /// `AERON_CLUSTER_INGRESS_ENDPOINTS`.
     ///
+    /// An `AERON_CLUSTER_EGRESS_CHANNEL` without an address is ignored. It is meant for a member in the same
+    /// environment, which reads that variable too.
+    ///
     /// # Errors
     /// Returns an error for the first variable with an invalid value.
     pub fn with_env(mut self) -> Result<Self, ConfigError> {
+        let egress_channel = self.egress_channel.clone();
         let faults = apply_env(&mut self, system_environment);
+        let is_template =
+            |uri: ChannelUri| lacks_address(&uri) && !uri.contains(keys::CONTROL_MODE);
+        if ChannelUri::parse(&self.egress_channel).is_ok_and(is_template) {
+            self.egress_channel = egress_channel;
+        }
         faults.into_iter().next().map_or(Ok(self), Err)
     }
 
@@ -86,10 +95,7 @@ impl ClusterContext {
             self.ingress_channel = INGRESS.to_owned();
         }
         let ingress = ChannelUri::parse(&self.ingress_channel)?;
-        let leads_somewhere = [keys::ENDPOINT, keys::CONTROL, keys::TAGS]
-            .iter()
-            .any(|key| ingress.contains(key));
-        if ingress.is_udp() && !leads_somewhere && endpoints.is_empty() {
+        if lacks_address(&ingress) && endpoints.is_empty() {
             return Err(ClusterError::NotSet {
                 key: "ingress_endpoints",
                 allowed: "id=host:port,… of the members, as 0=localhost:9002",
@@ -109,6 +115,11 @@ impl ClusterContext {
         ChannelUri::parse(&self.egress_channel)?;
         Ok(self)
     }
+}
+
+fn lacks_address(uri: &ChannelUri) -> bool {
+    let addresses = [keys::ENDPOINT, keys::CONTROL, keys::TAGS];
+    uri.is_udp() && !addresses.iter().any(|key| uri.contains(key))
 }
 
 #[cfg(test)]

@@ -62,6 +62,8 @@ fn run(nodes: &Nodes, driver: &ClientDriver, arguments: &[&str]) -> Result<Strin
     command
         .args(arguments)
         .args(["--endpoints", &nodes.ingress_endpoints, "--aeron-dir"]);
+    // In a member's container, a client inherits this setting of the member.
+    command.env("AERON_CLUSTER_EGRESS_CHANNEL", "aeron:udp?term-length=1m");
     let output = command.arg(driver.dir()).output().unwrap();
     let [stdout, stderr] = [output.stdout, output.stderr].map(|it| String::from_utf8(it).unwrap());
     output.status.success().then_some(stdout).ok_or(stderr)
