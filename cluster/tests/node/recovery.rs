@@ -17,12 +17,17 @@ use crate::{
 const SIZES: (usize, usize) = (400, 1_200);
 const SOME: usize = 300;
 
-/// Starts a member again, which must catch up. All members then restart.
-fn rejoin(mut nodes: Nodes, bidder: &Bidder, id: usize) {
+/// Starts a member again, which must catch up. The bids are then held, because their flood fills the log's
+/// short window, and a catch-up is no faster than that.
+fn catch_up(nodes: &mut Nodes, bidder: &Bidder, id: usize) {
     nodes.start_node(id);
-    bidder.await_more(&nodes, SOME);
-    bidder.hold_and_compare(&nodes);
+    bidder.await_more(nodes, SOME);
+    bidder.hold_and_compare(nodes);
     nodes.until("it has settled", || nodes.has_settled(id).then_some(()));
+}
+
+fn rejoin(mut nodes: Nodes, bidder: &Bidder, id: usize) {
+    catch_up(&mut nodes, bidder, id);
     restart_all(&mut nodes);
 }
 
@@ -39,8 +44,8 @@ fn a_follower_whose_catalog_is_older_than_its_snapshots_and_its_purge_rejoins() 
         }
         let stale = fs::read(&path).unwrap();
         if is_stopped {
-            nodes.start_node(id);
-            nodes.until("it has settled", || nodes.has_settled(id).then_some(()));
+            catch_up(&mut nodes, &bidder, id);
+            bidder.resume();
         }
         purge(&nodes, &bidder, &[0, 1, 2]);
         nodes.terminate(id);
@@ -103,9 +108,8 @@ fn purge_and_wipe(test: &str, has_earlier_term: bool) {
     bidder.await_more(&nodes, SOME);
     if has_earlier_term {
         nodes.terminate(first);
-        nodes.start_node(first);
-        bidder.await_more(&nodes, SOME);
-        nodes.until("it has settled", || nodes.has_settled(first).then_some(()));
+        catch_up(&mut nodes, &bidder, first);
+        bidder.resume();
     }
     let id = (nodes.await_leader() + 1) % 3;
     purge_as_application(&nodes);
