@@ -43,13 +43,14 @@ pub(super) struct Upcoming {
 
 impl Upcoming {
     /// Returns how much of the file should be allocated by now. A small file is due at half of the open
-    /// segment. A large one grows between its first eighth and its last.
+    /// segment. A large one grows from one eighth to five eighths. The previous segment's sync begins at six
+    /// eighths, and a later allocation would wait for it on the same helper thread.
     #[inline]
     fn due(&self) -> u64 {
         if self.length <= WHOLE_MAX {
             return u64::from(self.filled >= self.length / 2) * self.length;
         }
-        let due = self.filled.saturating_sub(self.length / 8) * 4 / 3;
+        let due = self.filled.saturating_sub(self.length / 8) * 2;
         due.next_multiple_of(STEP).min(self.length)
     }
 }
@@ -290,7 +291,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_large_file_grows_in_small_steps_and_is_whole_well_before_it_is_needed() {
+    fn a_large_file_grows_in_small_steps_and_is_whole_before_the_previous_segment_is_synced() {
         let due_at = |length, filled| {
             let (recording_id, base) = (0, 0);
             let upcoming = Upcoming {
@@ -303,7 +304,7 @@ mod tests {
             upcoming.due()
         };
         for length in [8 << 20, 128 << 20, 1 << 30] {
-            let filled = (0..=length / 8 * 7).step_by(256 << 10);
+            let filled = (0..=length / 8 * 5).step_by(256 << 10);
             let due: Vec<_> = filled.map(|it| due_at(length, it)).collect();
             assert!(due.windows(2).all(|it| it[1] - it[0] <= STEP));
             assert_eq!((due[0], due.last()), (0, Some(&length)));

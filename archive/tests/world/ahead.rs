@@ -30,7 +30,7 @@ fn a_large_segment_grows_while_the_one_before_it_fills() {
         let next = names.iter().find(|name| name.ends_with(".next"));
         lengths.push(next.map_or(0, |name| world.read(&world.archive_file(name)).len() / MIB));
     }
-    assert_eq!(lengths, [0, 2, 3, 4, 6, 7, 8, 0, 0, 2, 3]);
+    assert_eq!(lengths, [0, 2, 4, 6, 8, 8, 8, 0, 0, 2, 4]);
     assert_eq!(
         world.read(&world.archive_file("0-8388608.rec")).len(),
         8 * MIB
