@@ -28,8 +28,16 @@ pub(super) fn read_only<T>(callback: impl FnOnce() -> T) -> Option<T> {
     catch_unwind(AssertUnwindSafe(callback)).ok()
 }
 
-/// A value of the service whose destructor may panic without harm to the thread that drops it.
+/// An iterator of the service whose destructor may panic without harm to the thread that drops it.
 pub(super) struct CaughtDrop<T>(pub(super) Option<T>);
+
+impl<T: Iterator> Iterator for CaughtDrop<T> {
+    type Item = T::Item;
+
+    fn next(&mut self) -> Option<T::Item> {
+        self.0.as_mut()?.next()
+    }
+}
 
 impl<T> Drop for CaughtDrop<T> {
     fn drop(&mut self) {

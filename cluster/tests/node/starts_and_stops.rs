@@ -36,6 +36,8 @@ enum OnError {
     Ignores,
     /// It fails even without one.
     Refuses,
+    /// It stops reading before one.
+    Misses,
 }
 
 /// Reports the number of pieces of each load.
@@ -76,13 +78,14 @@ impl ClusteredService for Loader {
         let mut count = 0;
         let end = loop {
             match snapshot.read(cluster) {
+                Ok(_) if matches!(self.0, OnError::Misses) => break Ok(()),
                 Ok(Some(_)) => count += 1,
                 end => break end.map(drop),
             }
         };
         self.1.send(count)?;
         match self.0 {
-            OnError::Returns => end,
+            OnError::Returns | OnError::Misses => end,
             OnError::Panics => end.inspect_err(|error| panic!("{error}")),
             OnError::Ignores => Ok(()),
             OnError::Refuses => Err("an unknown format".into()),
@@ -181,6 +184,13 @@ fn a_new_service_loads_the_snapshot_before_a_damaged_one() {
             "{on_error:?}"
         );
     }
+}
+
+#[test]
+fn damage_is_found_in_the_part_that_a_service_does_not_read() {
+    let directories = Directories::with_two_snapshots(OnError::Returns).damaged();
+    let (loads, ended) = directories.supervise(OnError::Misses, 3, |_| {});
+    assert_eq!((loads.len(), ended.unwrap()), (2, ()));
 }
 
 #[test]

@@ -37,8 +37,8 @@ impl LoadedSnapshot {
     }
 }
 
-/// Tries snapshots one by one, newest first. Each is read completely, because a power failure can lose
-/// a snapshot's data while its recording log entries and file lengths survive.
+/// Tries snapshots one by one, newest first. This loader or the services read each completely, because a
+/// power failure can lose a snapshot's data while its recording log entries and file lengths survive.
 #[derive(Debug)]
 pub(crate) struct SnapshotLoader {
     sets: VecDeque<SnapshotSet>,

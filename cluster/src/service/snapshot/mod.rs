@@ -98,11 +98,13 @@ impl SnapshotReader<'_> {
         }
     }
 
-    /// Fails if the callback has ignored an error, and so has only a part of its state.
-    pub(super) fn finish(self) -> Result<(), ServiceError> {
-        match self.has_failed {
-            true => Err("it has ignored an error of `SnapshotReader::read`".into()),
-            false => Ok(()),
+    /// Reads what the callback has left, because nobody else may have checked it. Also fails if the callback
+    /// has ignored an error, and so has only a part of its state.
+    pub(super) fn finish(mut self, cluster: &mut Cluster<'_>) -> Result<(), ServiceError> {
+        if self.has_failed {
+            return Err("it has ignored an error of `SnapshotReader::read`".into());
         }
+        while self.read(cluster)?.is_some() {}
+        Ok(())
     }
 }

@@ -142,7 +142,7 @@ impl Snapshots {
         }
         // The iterator may own an old copy of the whole state.
         let pieces = self.taking.take().map(|it| it.pieces);
-        free_in_background(cycle.chores, Box::new(CaughtDrop(pieces)));
+        free_in_background(cycle.chores, Box::new(pieces));
         Ok(1)
     }
 
@@ -169,7 +169,7 @@ impl Snapshots {
             Err(CallbackFailure::Stopped) => return Err(CallbackFailure::Stopped),
         }
         let (pieces, is_at_once): (Pieces, _) = match given.into_pieces() {
-            Ok(pieces) => (pieces, false),
+            Ok(pieces) => (Box::new(CaughtDrop(Some(pieces))), false),
             Err(Snapshot::AtOnce) => (Box::new(iter::empty()), true),
             Err(_) => {
                 state.module().ack(at.log_position, at.timestamp, -1);

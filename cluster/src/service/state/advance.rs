@@ -44,7 +44,7 @@ impl ServiceState {
             self.call_without_sending(peers, "on_load_snapshot", |cluster| {
                 let mut reader = snapshot.reader();
                 service.on_load_snapshot(cluster, &mut reader)?;
-                reader.finish()
+                reader.finish(cluster)
             })
         })
     }
