@@ -79,6 +79,14 @@ impl Region {
     /// Does nothing, because a model has no pages.
     pub fn prefault(&self) {}
 
+    pub(crate) fn prefault_for_others(&self) {}
+
+    pub(crate) fn free_for_others(self) {}
+
+    pub(crate) fn owning(_value: Box<dyn Send>) -> Self {
+        panic!("a model has no helper threads")
+    }
+
     /// Does nothing, because a model has no pages.
     pub fn advise_huge_pages(&self) {}
 
