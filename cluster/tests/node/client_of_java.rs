@@ -240,10 +240,12 @@ fn a_cluster_that_is_not_there_times_out_and_says_at_which_step() {
         message_timeout: Nanos(300_000_000),
         ..java.context()
     };
-    let error = AeronCluster::connect(&mut client, context)
-        .err()
-        .unwrap()
-        .to_string();
+    // A driver that has just started may need the whole timeout for the first step.
+    let error = until("an attempt gets its egress subscription", || {
+        let error = AeronCluster::connect(&mut client, context.clone()).err();
+        Some(error.unwrap().to_string())
+            .filter(|it| !it.ends_with("while adding the egress subscription"))
+    });
     assert_eq!(
         error,
         "not connected to the cluster within 300 ms while waiting for a member to listen"

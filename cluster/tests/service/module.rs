@@ -359,6 +359,8 @@ pub(crate) struct Behaviour {
     pub(crate) hangs: bool,
     /// The maximum time to wait for a client to accept a message.
     pub(crate) timeout: Option<Duration>,
+    /// Replaces `timeout` for the first message, which also waits for the publication to connect.
+    pub(crate) first_timeout: Option<Duration>,
     /// The delay before each send. It applies only if `timeout` is set.
     pub(crate) send_delay: Duration,
 }
@@ -379,12 +381,17 @@ impl Recorder {
     }
 
     fn send(
-        &self,
+        &mut self,
         cluster: &mut Cluster<'_>,
         session: ClientSession,
         text: &str,
     ) -> Result<(), ServiceError> {
-        if let Some(timeout) = self.behaviour.timeout {
+        if let Some(timeout) = self
+            .behaviour
+            .first_timeout
+            .take()
+            .or(self.behaviour.timeout)
+        {
             thread::park_timeout(self.behaviour.send_delay);
             let is_sent = session.offer_within(cluster, timeout, text.as_bytes())?;
             return self.report("sent: ", &is_sent.to_string());

@@ -10,7 +10,7 @@ use taranis_cluster::codecs::{
 use taranis_runtime::sbe::Message as _;
 use taranis_transport::log::frame::{FLAG_BEGIN, FLAG_END};
 
-use crate::harness::OurContainer;
+use crate::harness::{OurContainer, TIMEOUT};
 use crate::module::{Behaviour, ScriptedModule, TERM, next, reported, session_header};
 
 const FOLLOWER: i32 = 0;
@@ -253,8 +253,8 @@ fn the_delay_of_a_slow_service_does_not_count_towards_the_send_timeout() {
     let mut module = ScriptedModule::start("service-slow");
     let (container, events) = module.started(Behaviour {
         greetings: 1,
-        timeout: Some(Duration::from_millis(500)),
-        send_delay: Duration::from_millis(600),
+        timeout: Some(Duration::from_secs(3)),
+        send_delay: Duration::from_millis(3_100),
         ..Behaviour::default()
     });
     module.joined(0, LEADER);
@@ -274,6 +274,7 @@ fn a_client_that_reads_no_answers_is_closed_and_blocks_nobody() {
     let mut module = ScriptedModule::start("service-deaf");
     let (container, events) = module.started(Behaviour {
         timeout: Some(Duration::from_millis(50)),
+        first_timeout: Some(TIMEOUT),
         ..Behaviour::default()
     });
     module.joined(0, LEADER);

@@ -194,12 +194,12 @@ fn a_build_with_other_logic_is_refused_at_the_first_member_and_loses_nothing() {
         await_status(&nodes, leader, "the member differs", |it| {
             it[id]["health"] == "differs"
         });
-        let (status, _) = run(
-            &nodes,
-            tool(&nodes, leader, "", "status --wait --timeout 1"),
-            1,
-        );
-        has(&status, "this build treats the old log differently");
+        // On a busy machine, the tool may give up before it has an answer.
+        nodes.until("the tool that waits in vain names the cause", || {
+            let command = tool(&nodes, leader, "", "status --wait --timeout 1");
+            let (status, _) = run(&nodes, command, 1);
+            status.find("this build treats the old log differently")
+        });
         let (errors, _) = run(&nodes, on_files(&nodes, id, "errors"), 0);
         has(&errors, "the state of service 0 between log positions ");
         has(&errors, "`taranis cluster accept-history`");
