@@ -25,6 +25,8 @@ pub(crate) struct CrashPoint {
 /// A harness that runs a writer's operations one at a time against an in-memory disk.
 pub(crate) struct Bench {
     pub(crate) disk: MemoryDisk,
+    /// The number of bytes in the writes that have completed.
+    pub(crate) written: usize,
     queues: HeldQueues,
     /// The path that writes go to. Between the creation and the renaming of a replacement file, it
     /// is the replacement's path.
@@ -35,6 +37,7 @@ impl Bench {
     pub(crate) fn new(disk: MemoryDisk, name: &str) -> Self {
         Self {
             disk,
+            written: 0,
             queues: HeldQueues::new(),
             target: Path::new(DIRECTORY).join(name),
         }
@@ -96,6 +99,7 @@ impl Bench {
                 let mut bytes = vec![0; span.len()];
                 span.read(&mut bytes);
                 self.disk.write_at(&self.target, *at, &bytes).unwrap();
+                self.written += bytes.len();
                 (*ticket, Outcome::Moved(bytes.len()))
             }
             HeldOp::Release { ticket, .. } => (*ticket, Outcome::Done),

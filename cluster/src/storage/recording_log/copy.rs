@@ -8,7 +8,7 @@
 //! never lacks a change that this release has relied on. Aeron and older releases change only
 //! `recording.log`, which is therefore believed if it shows the work of a writer.
 
-use std::{collections::BTreeSet, io, mem, path::Path};
+use std::{collections::BTreeSet, io, path::Path};
 
 use taranis_runtime::io::{BlockingOps, Completion, Disk, Durability, FileOps};
 
@@ -23,6 +23,8 @@ pub(crate) const FILE_NAME: &str = "recording.log.copy";
 const HEADER_LENGTH: usize = 12;
 /// The most bytes that are tried in a damaged copy. `recording.log` may differ in a whole sector.
 const CORRECTIONS_MAX: usize = 1024;
+/// Up to this many unchanged bytes are written again, because that is faster than a second sync.
+const REWRITE_MAX: usize = 32 << 10;
 /// Every log position is a multiple of this.
 const FRAME_ALIGNMENT: i64 = 32;
 
@@ -32,7 +34,8 @@ pub(super) struct LogCopy {
     writer: FileWriter<()>,
     /// The bytes of `recording.log` once all queued writes have completed.
     image: Vec<u8>,
-    has_changed: bool,
+    /// The first offset in `image` whose change has yet to be queued.
+    changed_from: Option<usize>,
 }
 
 impl LogCopy {
@@ -42,21 +45,40 @@ impl LogCopy {
         Ok(Self {
             writer: FileWriter::new(directory.to_owned(), FILE_NAME),
             image,
-            has_changed: false,
+            changed_from: None,
         })
     }
 
     /// Notes a step that is queued for `recording.log`.
     pub(super) fn apply(&mut self, step: &Step) {
-        self.has_changed = true;
-        match step {
-            Step::Replace { image } => self.image.clone_from(image),
+        let from = match step {
+            Step::Replace { image } => {
+                self.image.clone_from(image);
+                0
+            }
             Step::Write { at, bytes, .. } => {
                 let range = *at as usize..*at as usize + bytes.len();
+                // A write beyond the end also adds the zeros before it.
+                let from = range.start.min(self.image.len());
                 self.image.resize(self.image.len().max(range.end), 0);
                 self.image[range].copy_from_slice(bytes);
+                from
             }
+        };
+        self.changed_from = Some(self.changed_from.map_or(from, |it| it.min(from)));
+    }
+
+    /// Returns the writes for the changes from an offset on. A crash between two of them leaves the
+    /// old copy, or one whose checksum is wrong.
+    fn writes(&self, from: usize) -> Vec<Step> {
+        let write = |at, bytes| super::write(Durability::OnDisk, at, bytes);
+        if from <= REWRITE_MAX {
+            return vec![write(0, encode(&self.image))];
         }
+        vec![
+            write(HEADER_LENGTH + from, self.image[from..].to_vec()),
+            write(0, header(&self.image)),
+        ]
     }
 }
 
@@ -75,9 +97,10 @@ impl AsyncFile for LogCopy {
         files: &mut FileOps,
         blocking_ops: &mut BlockingOps,
     ) -> Result<usize, WriteFailed> {
-        if self.writer.is_idle() && mem::take(&mut self.has_changed) {
-            let step = super::write(Durability::OnDisk, 0, encode(&self.image));
-            self.writer.stage([step], None);
+        if self.writer.is_idle()
+            && let Some(from) = self.changed_from.take()
+        {
+            self.writer.stage(self.writes(from), None);
         }
         self.writer.work(files, blocking_ops)
     }
@@ -87,15 +110,21 @@ impl AsyncFile for LogCopy {
     }
 }
 
+fn header(image: &[u8]) -> Vec<u8> {
+    let (length, mut checksum) = ((image.len() as u64).to_le_bytes(), crc32fast::Hasher::new());
+    checksum.update(&length);
+    checksum.update(image);
+    [&checksum.finalize().to_le_bytes()[..], &length].concat()
+}
+
 pub(crate) fn encode(image: &[u8]) -> Vec<u8> {
-    let body = [&(image.len() as u64).to_le_bytes(), image].concat();
-    [&crc32fast::hash(&body).to_le_bytes()[..], &body].concat()
+    [&header(image), image].concat()
 }
 
 fn decode(file: &[u8]) -> Option<&[u8]> {
     let length = u64::from_le_bytes(*file.get(4..)?.first_chunk()?);
     let image = file[HEADER_LENGTH..].get(..usize::try_from(length).ok()?)?;
-    file.starts_with(&encode(image)).then_some(image)
+    file.starts_with(&header(image)).then_some(image)
 }
 
 /// Returns the content of a copy with one damaged byte, which `log` has intact.
@@ -141,7 +170,7 @@ pub(crate) fn read_verified(disk: &dyn Disk, directory: &Path) -> io::Result<(Ve
         Some(image)
     });
     let Some(copy) = image.as_deref() else {
-        damage::report(&path, "it is ignored. A power failure can also cause this");
+        damage::report(&path, "it is ignored. A crash can also cause this");
         return Ok((file?, false));
     };
     let is_damaged = match &file {

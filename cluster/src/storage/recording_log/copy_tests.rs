@@ -5,7 +5,7 @@ use taranis_runtime::{io::MemoryDisk, testing::held::HeldQueues};
 use super::*;
 use crate::storage::{
     damage_tests::{FailingDisk, damaged, directory, disk_with, get, put},
-    file_writer::bench::Bench,
+    file_writer::bench::{Bench, for_each_crash_point},
 };
 
 const STAMP: TermMetadata = TermMetadata {
@@ -144,6 +144,69 @@ fn a_crash_between_the_two_files_leaves_the_old_or_the_new_entries() {
             assert!([&old, &new].contains(&&image_at_start(&mut disk)));
         }
     }
+}
+
+/// Returns a file with this many terms of 960 bytes, of which the last is open.
+fn history(terms: i64) -> Vec<u8> {
+    let entries = (0..terms).map(|term| {
+        let term = TermEntry {
+            term,
+            base: term * 960,
+            end: (term + 1 < terms).then_some((term + 1) * 960),
+            event_in_log: false,
+        };
+        entry_of(&term, STAMP, (0, 0))
+    });
+    layout::image(&content_from_entries(entries).entries)
+}
+
+/// Queues changes to a file. Returns the writer of its copy with a harness, and the file after the changes.
+fn changing(file: &[u8], changes: &[Change]) -> (LogCopy, Bench, Vec<u8>) {
+    let mut disk = disk(file, file);
+    let mut log = open(&mut disk).unwrap();
+    for change in changes {
+        log.write(Ticket(1), *change, STAMP);
+    }
+    let new = layout::image(&log.content.entries);
+    (log.copy.unwrap(), Bench::new(disk, copy::FILE_NAME), new)
+}
+
+const fn new_term(term: i64) -> Change {
+    let base = term * 960;
+    Change::Term { term, base }
+}
+
+#[test]
+fn the_bytes_that_an_election_writes_to_the_copy_do_not_grow_with_the_history() {
+    for terms in [600, 6_000] {
+        let above = (terms - 3) * 960 + 32;
+        for changes in [
+            &[new_term(terms)][..],
+            &[new_term(terms), new_term(terms + 1)],
+            &[Change::Invalidate { above }, new_term(terms)],
+        ] {
+            let (mut writer, mut bench, new) = changing(&history(terms), changes);
+            bench.run(&mut writer);
+            assert!(bench.written < 512, "{changes:?}: {}", bench.written);
+            assert!(get(&bench.disk, copy::FILE_NAME) == copy::encode(&new));
+        }
+    }
+}
+
+#[test]
+fn a_crash_while_a_long_copy_is_updated_leaves_the_old_or_the_new_entries() {
+    let old = history(600);
+    for_each_crash_point(|crash_point| {
+        let (mut writer, mut bench, new) = changing(&old, &[new_term(600)]);
+        let interrupted = bench.run_to(&mut writer, crash_point);
+        for file in [&old, &new] {
+            let mut disk = bench.disk.clone();
+            put(&mut disk, FILE_NAME, file);
+            let image = image_at_start(&mut disk);
+            assert!(image == new || (image == *file && interrupted.is_some()));
+        }
+        interrupted
+    });
 }
 
 #[test]
