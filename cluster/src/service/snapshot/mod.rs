@@ -98,8 +98,8 @@ impl SnapshotReader<'_> {
         }
     }
 
-    /// Reads what the callback has left, because nobody else may have checked it. Also fails if the callback
-    /// has ignored an error, and so has only a part of its state.
+    /// Reads what the callback has left, because the consensus module may not have checked it. Also fails if the
+    /// callback has ignored an error, and so has only a part of its state.
     pub(super) fn finish(mut self, cluster: &mut Cluster<'_>) -> Result<(), ServiceError> {
         if self.has_failed {
             return Err("it has ignored an error of `SnapshotReader::read`".into());
