@@ -20,6 +20,10 @@ const RESPONSES: &[Entrant] = &[reference(
 )];
 /// The p99 of `cluster-1000` has a spread of 28% (`bench/paired scrub`).
 const WITHIN_SPREAD: &[Target] = &[Target(P99, AtMost(1.28), The(Reference))];
+const OWN_SERVICE: Setup = Setup {
+    needs_own_service: true,
+    ..Setup::COMMON
+};
 
 pub(super) const WINDOW_FLOOD: Row = row(
     "window-flood",
@@ -75,7 +79,7 @@ pub(super) const OUTPUT_CATCH_UP: Row = row(
 pub(super) const OUTPUT_CONSUMERS: Row = Row {
     setup: Setup {
         settings: &["cluster.max_sessions=200"],
-        ..Setup::COMMON
+        ..OWN_SERVICE
     },
     ..row(
         "output-consumers",
@@ -97,7 +101,7 @@ pub(super) const fn reference(label: &'static str, command: &'static str) -> Ent
     }
 }
 
-/// Aeron and older builds have none of these features, so they and the floor run the plain form.
+/// Neither Aeron nor a baseline has the service for these features. The floor runs the plain form.
 const fn row(
     name: &'static str,
     title: &'static str,
@@ -109,7 +113,7 @@ const fn row(
         _ => WRITE_FLOOD,
     };
     let row = Row::new(name, title, Cluster(0), command);
-    row.for_others(plain)
+    row.with_setup(OWN_SERVICE)
         .with_floor(plain)
         .with_further(reference)
         .alone()

@@ -40,7 +40,7 @@ pub(super) struct Launch<'a> {
     /// otherwise none.
     settings: Vec<String>,
     encryption: Option<EncryptionSettings>,
-    has_hostnames: bool,
+    setup: Setup,
     /// The timeout for each process to become ready.
     timeout: Duration,
     /// The ingress endpoints of a cluster that must be healthy before its client starts.
@@ -84,7 +84,7 @@ impl<'a> Launch<'a> {
             system,
             settings: all,
             encryption,
-            has_hostnames: setup.has_hostnames,
+            setup,
             timeout,
             awaited: Vec::new(),
             servers: Vec::new(),
@@ -238,7 +238,9 @@ impl<'a> Launch<'a> {
         match self.system {
             System::Taranis => {
                 // `taranis node` has no echo service, so beside it this build runs its service too.
-                let part = baseline.map_or("node", |_| "auction-node");
+                let part = baseline
+                    .filter(|_| !self.setup.needs_own_service)
+                    .map_or("node", |_| "auction-node");
                 // The auction queues its responses, and a flood has no window that would bound them.
                 let queue = ["output.session_queue_length=256m".to_owned()];
                 let queue = if part == "node" { &[][..] } else { &queue };
@@ -257,7 +259,7 @@ impl<'a> Launch<'a> {
 
     fn cluster(&mut self, sync_level: u32) -> Result<Option<Command>, BenchError> {
         let mut endpoints = ClusterEndpoints::of(NODES)?;
-        if self.has_hostnames {
+        if self.setup.has_hostnames {
             endpoints.members = endpoints.members.replace("127.0.0.1", "localhost");
         }
         for member in 0..NODES {

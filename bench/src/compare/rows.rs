@@ -50,6 +50,8 @@ pub(super) struct Setup {
     pub(super) reference: Option<&'static [&'static str]>,
     /// Whether the members' endpoints have hostnames instead of addresses.
     pub(super) has_hostnames: bool,
+    /// Whether the client needs the benchmark's own service, which a baseline lacks.
+    pub(super) needs_own_service: bool,
 }
 
 impl Setup {
@@ -57,6 +59,7 @@ impl Setup {
         settings: &[],
         reference: None,
         has_hostnames: false,
+        needs_own_service: false,
     };
 
     pub(super) fn of(self, column: Column) -> Self {

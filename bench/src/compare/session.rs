@@ -167,12 +167,15 @@ impl<'a> Session<'a> {
         if column.is_peer() && self.is_only_for_targets(row) && !is_needed(column) {
             return Ok(());
         }
+        // Without a baseline, all rows have the benchmark's own service.
+        let mut setup = row.setup;
+        setup.needs_own_service &= self.extra.baseline.is_some();
+        let has_own_setup = setup != Setup::COMMON;
         for entrant in system.entrants(row) {
             for pass in self.passes(row, entrant, round) {
                 if self.missing.contains(&column) || outcome.has_failed(entrant.label) {
                     break;
                 }
-                let has_own_setup = row.setup != Setup::COMMON;
                 if has_own_setup {
                     self.stop_all();
                 }

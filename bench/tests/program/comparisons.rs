@@ -294,11 +294,15 @@ fn another_binary_is_measured_as_the_baseline() {
     }
     let fresh = FreshDir::on_disk("compare-baseline");
     let rows = ["node-cycle", "ipc-batch-64k"];
-    let arguments = [&rows[..], &["--baseline", taranis.to_str().unwrap()]].concat();
+    // The baseline lacks the service of `window-flood`, but this build must still be measured.
+    let more = ["window-flood", "--baseline", taranis.to_str().unwrap()];
+    let arguments = [&rows[..], &more].concat();
     let (_, json) = compared(&fresh, &arguments, false);
     assert_eq!(json.matches("\"baseline\":{").count(), rows.len(), "{json}");
-    let cycle = verdict(&json, "node-cycle");
-    assert!(cycle == "met" || cycle == "missed", "{json}");
+    for row in ["node-cycle", "window-flood"] {
+        let verdict = verdict(&json, row);
+        assert!(verdict == "met" || verdict == "missed", "{json}");
+    }
     let batch = verdict(&json, "ipc-batch-64k");
     assert!(batch.starts_with("not measured (without "), "{json}");
 }
