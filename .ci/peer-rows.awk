@@ -1,6 +1,6 @@
 # Compares the peer rows that the tests printed (second file) with the required rows (first file).
 FNR == NR {
-    if ($0 !~ /^#/ && NF == 4) expected[$1 " " $2 " " $3] = $4
+    if ($0 !~ /^#/ && NF >= 4 && (NF == 4 || $5 != optional)) expected[$1 " " $2 " " $3] = $4
     next
 }
 {
