@@ -9,13 +9,15 @@ use taranis_cluster::service::{
 use taranis_runtime::mem::counters::CountersReader;
 use taranis_transport::client::Counter;
 
-/// The type ids of the service's counters. The count of client messages is updated last.
+/// The type ids of the service's counters.
 const LEFT_TYPE: i32 = 1_221;
 const DIGEST_TYPE: i32 = 1_222;
 const COUNT_TYPE: i32 = 1_223;
+/// The service writes them in this order, and a test reads them in reverse. So a test that waits for a
+/// count with nothing left never gets an older digest.
 const COUNTERS: [(i32, &str); 3] = [
-    (LEFT_TYPE, "tally: left"),
     (DIGEST_TYPE, "tally: digest"),
+    (LEFT_TYPE, "tally: left"),
     (COUNT_TYPE, "tally: count"),
 ];
 /// A timer's id is the count of client messages times `IDS`, plus the id of the service that owns
@@ -46,8 +48,8 @@ impl TallyCounts {
         };
         Some(Self {
             count: of(COUNT_TYPE)?,
-            digest: of(DIGEST_TYPE)?,
             left: of(LEFT_TYPE)?,
+            digest: of(DIGEST_TYPE)?,
         })
     }
 }
@@ -99,7 +101,7 @@ impl Tally {
             sent,
         } = &self.state;
         let left = i64::try_from(timers.len() + sent.len()).unwrap();
-        for (counter, value) in self.counters.iter().zip([left, *digest, *count]) {
+        for (counter, value) in self.counters.iter().zip([*digest, left, *count]) {
             counter.set(value);
         }
     }

@@ -23,11 +23,11 @@ const DONE_TYPE: i32 = 1_211;
 pub(crate) const DIGEST_TYPE: i32 = 1_212;
 /// The counter type for the number of outstanding tasks.
 const LEFT_TYPE: i32 = 1_213;
-/// The counters in the order in which they are updated. The number of completed tasks comes last.
+/// The counters in the order in which they are updated. A reader that finds nothing left sees final values.
 const COUNTERS: [(i32, &str); 3] = [
-    (LEFT_TYPE, "errands: left"),
     (DIGEST_TYPE, "errands: digest"),
     (DONE_TYPE, "errands: done"),
+    (LEFT_TYPE, "errands: left"),
 ];
 /// The prefix of the workload's own service messages.
 const MARK: &[u8] = b"errand ";
@@ -142,7 +142,7 @@ impl TimerWorkload {
 
     fn show(&self) {
         let (done, digest) = self.ledger.done;
-        let shown = [self.ledger.left(), digest, done];
+        let shown = [digest, done, self.ledger.left()];
         for (counter, value) in self.counters.iter().zip(shown) {
             counter.set(value);
         }
@@ -167,9 +167,10 @@ impl TimerWorkloadCounters {
     /// Returns the current values of the counters.
     pub fn shown(&self) -> TimerWorkloadState {
         TimerWorkloadState {
+            // The order is the reverse of the updates.
+            left: self.left.get(),
             done: self.done.get(),
             digest: self.digest.get(),
-            left: self.left.get(),
         }
     }
 }
