@@ -27,6 +27,8 @@ use self::{
 };
 
 const ARGUMENTS: &str = "TARANIS_TEST_ARGUMENTS";
+/// The type of the counter that is 1 until a new or wiped member can replace its leader.
+const IMPAIRED: i32 = 2_131;
 /// The index of the clients' host, and of their processes after those of the members.
 const DRIVER: usize = 3;
 const GATEWAY: usize = 4;
@@ -147,7 +149,7 @@ impl Exchange {
         });
     }
 
-    /// Waits until all members are in the cluster, and returns the leader.
+    /// Waits until all members are in the cluster and can vote, and returns the leader.
     fn settle(&mut self) -> usize {
         let leader = |it: &Self| {
             (0..3).find(|id| it.counter(*id, type_id::CLUSTER_NODE_ROLE) == Some(LEADER))
@@ -155,6 +157,7 @@ impl Exchange {
         let closed = Some(ELECTION_CLOSED);
         self.until("all members have settled", |it| {
             (0..3).all(|id| it.counter(id, type_id::ELECTION_STATE) == closed)
+                && (0..3).all(|id| it.counter(id, IMPAIRED) == Some(0))
                 && leader(it).is_some()
         });
         leader(self).unwrap_or(0)
