@@ -33,4 +33,13 @@ sbe::messages! {
         leadership_term_id: i64,
         log_position: i64,
     }
+
+    /// A stalled leader's question whether a voter that it does not hear is running, or that voter's
+    /// answer. Both go through a third member.
+    Probe = 1009, block 16 {
+        leader_member_id: i32,
+        relay_member_id: i32,
+        member_id: i32,
+        is_answer: bool,
+    }
 }

@@ -25,7 +25,7 @@ use crate::{
         },
         election::{Effect, ExecutorInput},
         evidence::Rank,
-        lateness::{Lateness, LeaderRefusal, Resignation, SentPosition},
+        lateness::{Lateness, LeaderRefusal, Probe, Resignation, SentPosition},
         output::OutputSourceQuery,
         read_index::ReadMessage,
     },
@@ -77,6 +77,8 @@ pub(crate) enum Event {
     LeaderRefusal(LeaderRefusal),
     /// The leader cannot commit, and has sent the log this far.
     SentPosition(SentPosition),
+    /// A stalled leader looks for a voter through another member, or that voter answers.
+    Probe(Probe),
     /// Another node has sent its roster, or asks for this one's.
     Roster(RosterEvent),
     /// A follower has passed on an operator's request to change the members.

@@ -33,7 +33,7 @@ use super::{
 };
 use crate::consensus::{
     checkpoint::{CheckpointAnswer, CheckpointQuery},
-    lateness::{Lateness, LeaderRefusal, Resignation, SentPosition},
+    lateness::{Lateness, LeaderRefusal, Probe, Resignation, SentPosition},
     versions::{VersionsAnswer, VersionsQuery},
 };
 
@@ -85,6 +85,7 @@ sbe::dispatch! {
         Resignation,
         LeaderRefusal,
         SentPosition,
+        Probe,
     }
 }
 

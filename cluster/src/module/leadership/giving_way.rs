@@ -4,7 +4,7 @@
 //! the others, so leadership does not circle among members that are equally slow. It needs neither
 //! its disk nor its services for that.
 
-use super::transfer::transfer_refusal;
+use super::{probes::Probes, transfer::transfer_refusal};
 use crate::{
     consensus::{
         election::{Code, ExecutorInput, Leading, To},
@@ -60,6 +60,7 @@ pub(crate) struct GivingWay {
     resignation_ns: Option<i64>,
     /// The wait before the next time that this member gives way, and until when it applies.
     longer_wait: Option<(i64, i64)>,
+    pub(crate) probes: Probes,
 }
 
 impl GivingWay {
@@ -76,6 +77,13 @@ impl GivingWay {
             .is_snapshot_the_cause
             .then_some(now_ns)
             .or(self.snapshot_ns);
+        let starting_ns = self.starting_ns.map_or(0, |since_ns| now_ns - since_ns);
+        let waited_ns = starting_ns
+            .max(waits.recording.age_ns(now_ns))
+            .max(waits.committing.age_ns(now_ns));
+        if election.settings().rules.ours() && waited_ns >= late_ns(election.settings()) {
+            self.probes.send(needs);
+        }
         let Some(stall) = self.stall_that_others_avoid(leading, waits, needs) else {
             (self.outdone_ns, self.has_tried_transfer) = (None, false);
             return;
@@ -197,9 +205,12 @@ impl GivingWay {
             return counts.then_some(Stall::Service);
         }
         // Otherwise the others must be able to elect and commit without this member.
+        let is_found = |id: &i32| self.probes.has_found(*id, needs);
         let heard = || {
             let voters = common.other_voters().zip(election.other_voters());
-            voters.filter_map(|(at, id)| election.is_heard(id, now_ns).then_some(at))
+            voters.filter_map(|(at, id)| {
+                (election.is_heard(id, now_ns) || is_found(&id)).then_some(at)
+            })
         };
         let is_quorum = |counts: &dyn Fn(usize) -> bool| {
             heard().filter(|at| counts(*at)).count() >= common.quorum_size()
@@ -222,7 +233,11 @@ impl GivingWay {
         };
         if self.starting_ns.is_some_and(|ns| ns <= since_ns) {
             let has_tail = election.append().position() > common.floor();
-            let is_stalled = keeping_up(common.floor()) >= common.quorum_size()
+            let (ready, found) = (
+                keeping_up(common.floor()),
+                election.other_voters().filter(is_found).count(),
+            );
+            let is_stalled = ready > 0 && ready + found >= common.quorum_size()
                 || has_tail && is_cut_off_at(common.floor());
             is_stalled.then_some(Stall::Start)
         } else if waits.recording.has_waited_since(since_ns) {
@@ -243,6 +258,10 @@ impl GivingWay {
                     it.kind == Kind::Append && it.term == leading.term && it.at_ns >= heard_ns
                 });
                 has_joined && !common.is_late(member, now_ns)
+                    || common
+                        .members
+                        .get(member)
+                        .is_some_and(|it| is_found(&it.id))
             };
             let is_stalled = waits.committing.has_waited_since(since_ns)
                 && (keeping_up(common.commit()) > 0 && is_quorum(&follows)

@@ -3,5 +3,6 @@
 
 pub(super) mod departure;
 pub(super) mod giving_way;
+mod probes;
 pub(super) mod succession;
 pub(super) mod transfer;
