@@ -8,7 +8,7 @@
 //! never lacks a change that this release has relied on. Aeron and older releases change only
 //! `recording.log`, which is therefore believed if it shows the work of a writer.
 
-use std::{collections::BTreeSet, io, path::Path};
+use std::{collections::BTreeSet, io, ops::Range, path::Path};
 
 use taranis_runtime::io::{BlockingOps, Completion, Disk, Durability, FileOps};
 
@@ -23,7 +23,7 @@ pub(crate) const FILE_NAME: &str = "recording.log.copy";
 const HEADER_LENGTH: usize = 12;
 /// The most bytes that are tried in a damaged copy. `recording.log` may differ in a whole sector.
 const CORRECTIONS_MAX: usize = 1024;
-/// Up to this many unchanged bytes are written again, because that is faster than a second sync.
+/// Up to this many unchanged bytes are written again, which saves a sync.
 const REWRITE_MAX: usize = 32 << 10;
 /// Every log position is a multiple of this.
 const FRAME_ALIGNMENT: i64 = 32;
@@ -34,8 +34,8 @@ pub(super) struct LogCopy {
     writer: FileWriter<()>,
     /// The bytes of `recording.log` once all queued writes have completed.
     image: Vec<u8>,
-    /// The first offset in `image` whose change has yet to be queued.
-    changed_from: Option<usize>,
+    /// The parts of `image` whose changes have yet to be queued.
+    changed: Vec<Range<usize>>,
 }
 
 impl LogCopy {
@@ -45,40 +45,50 @@ impl LogCopy {
         Ok(Self {
             writer: FileWriter::new(directory.to_owned(), FILE_NAME),
             image,
-            changed_from: None,
+            changed: Vec::new(),
         })
     }
 
     /// Notes a step that is queued for `recording.log`.
     pub(super) fn apply(&mut self, step: &Step) {
-        let from = match step {
+        match step {
             Step::Replace { image } => {
                 self.image.clone_from(image);
-                0
+                self.changed.clear();
+                self.changed.push(0..image.len());
             }
             Step::Write { at, bytes, .. } => {
                 let range = *at as usize..*at as usize + bytes.len();
                 // A write beyond the end also adds the zeros before it.
-                let from = range.start.min(self.image.len());
+                self.changed
+                    .push(range.start.min(self.image.len())..range.end);
                 self.image.resize(self.image.len().max(range.end), 0);
                 self.image[range].copy_from_slice(bytes);
-                from
             }
-        };
-        self.changed_from = Some(self.changed_from.map_or(from, |it| it.min(from)));
+        }
     }
 
-    /// Returns the writes for the changes from an offset on. A crash between two of them leaves the
-    /// old copy, or one whose checksum is wrong.
-    fn writes(&self, from: usize) -> Vec<Step> {
-        let write = |at, bytes| super::write(Durability::OnDisk, at, bytes);
-        if from <= REWRITE_MAX {
-            return vec![write(0, encode(&self.image))];
+    /// Returns the writes for the changes, from the end of the file to its header. A crash between two of
+    /// them leaves the old copy, or one whose checksum is wrong.
+    fn take_writes(&mut self) -> Vec<Step> {
+        self.changed.sort_by_key(|it| it.start);
+        let (mut parts, mut part) = (Vec::new(), 0..0);
+        for change in self.changed.drain(..) {
+            if change.start <= part.end + REWRITE_MAX {
+                part.end = part.end.max(change.end);
+            } else {
+                parts.push(std::mem::replace(&mut part, change));
+            }
         }
-        vec![
-            write(HEADER_LENGTH + from, self.image[from..].to_vec()),
-            write(0, header(&self.image)),
-        ]
+        parts.push(part);
+        let write = |part: Range<usize>| {
+            let (at, bytes) = match part.start {
+                0 => (0, [&header(&self.image), &self.image[part]].concat()),
+                start => (HEADER_LENGTH + start, self.image[part].to_vec()),
+            };
+            super::write(Durability::OnDisk, at, bytes)
+        };
+        parts.into_iter().rev().map(write).collect()
     }
 }
 
@@ -97,10 +107,9 @@ impl AsyncFile for LogCopy {
         files: &mut FileOps,
         blocking_ops: &mut BlockingOps,
     ) -> Result<usize, WriteFailed> {
-        if self.writer.is_idle()
-            && let Some(from) = self.changed_from.take()
-        {
-            self.writer.stage(self.writes(from), None);
+        if self.writer.is_idle() && !self.changed.is_empty() {
+            let writes = self.take_writes();
+            self.writer.stage(writes, None);
         }
         self.writer.work(files, blocking_ops)
     }

@@ -146,8 +146,8 @@ fn a_crash_between_the_two_files_leaves_the_old_or_the_new_entries() {
     }
 }
 
-/// Returns a file with this many terms of 960 bytes, of which the last is open.
-fn history(terms: i64) -> Vec<u8> {
+/// Returns a file with this many terms of 960 bytes, of which the last is open and has the snapshots.
+fn history(terms: i64, snapshots: i64) -> Vec<u8> {
     let entries = (0..terms).map(|term| {
         let term = TermEntry {
             term,
@@ -157,7 +157,14 @@ fn history(terms: i64) -> Vec<u8> {
         };
         entry_of(&term, STAMP, (0, 0))
     });
-    layout::image(&content_from_entries(entries).entries)
+    let last = entries.clone().next_back().unwrap();
+    let snapshots = (0..snapshots).map(|index| Entry {
+        recording_id: 10 + index,
+        log_position: last.term_base_log_position,
+        kind: Kind::Snapshot,
+        ..last.clone()
+    });
+    layout::image(&content_from_entries(entries.chain(snapshots)).entries)
 }
 
 /// Queues changes to a file. Returns the writer of its copy with a harness, and the file after the changes.
@@ -178,14 +185,20 @@ const fn new_term(term: i64) -> Change {
 
 #[test]
 fn the_bytes_that_an_election_writes_to_the_copy_do_not_grow_with_the_history() {
-    for terms in [600, 6_000] {
+    for (terms, snapshots) in [(600, 0), (6_000, 0), (3, 2_000), (600, 2_000)] {
         let above = (terms - 3) * 960 + 32;
         for changes in [
             &[new_term(terms)][..],
             &[new_term(terms), new_term(terms + 1)],
             &[Change::Invalidate { above }, new_term(terms)],
         ] {
-            let (mut writer, mut bench, new) = changing(&history(terms), changes);
+            // A truncation may invalidate the snapshots, and each of them is then a change.
+            let snapshots = if matches!(changes[0], Change::Term { .. }) {
+                snapshots
+            } else {
+                0
+            };
+            let (mut writer, mut bench, new) = changing(&history(terms, snapshots), changes);
             bench.run(&mut writer);
             assert!(bench.written < 512, "{changes:?}: {}", bench.written);
             assert!(get(&bench.disk, copy::FILE_NAME) == copy::encode(&new));
@@ -195,7 +208,7 @@ fn the_bytes_that_an_election_writes_to_the_copy_do_not_grow_with_the_history() 
 
 #[test]
 fn a_crash_while_a_long_copy_is_updated_leaves_the_old_or_the_new_entries() {
-    let old = history(600);
+    let old = history(600, 600);
     for_each_crash_point(|crash_point| {
         let (mut writer, mut bench, new) = changing(&old, &[new_term(600)]);
         let interrupted = bench.run_to(&mut writer, crash_point);
