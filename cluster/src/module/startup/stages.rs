@@ -205,7 +205,7 @@ impl Starting {
 
     fn connect(&self, now: Now) -> Result<Connecting, ModuleError> {
         let (aeron, context) = (&self.aeron, &self.context);
-        let archive = self.archive_context()?;
+        let archive = Self::local_login(&self.context, &self.archive)?;
         Ok(Connecting {
             counters: Slot::Coming(counters::Connecting::new(aeron, context)?),
             peers: Slot::Coming(peers::Connecting::new(aeron, context, &self.members)?),
@@ -214,8 +214,11 @@ impl Starting {
         })
     }
 
-    fn archive_context(&self) -> Result<ArchiveLogin, ModuleError> {
-        let (context, archive) = (&self.context, self.archive.context());
+    fn local_login(
+        context: &ModuleContext,
+        login: &ArchiveLogin,
+    ) -> Result<ArchiveLogin, ModuleError> {
+        let archive = login.context();
         for channel in [&archive.control_channel, &archive.control_response_channel] {
             if !channel.is_empty() && !channel.starts_with(IPC) {
                 let fault = format!(
@@ -224,7 +227,7 @@ impl Starting {
                 return Err(ModuleError::Contradiction(fault));
             }
         }
-        Ok(self.archive.with(ArchiveContext {
+        Ok(login.with(ArchiveContext {
             control_channel: archive_control(context, &archive.control_channel, "req")?,
             control_response_channel: archive_control(
                 context,
@@ -319,19 +322,19 @@ impl Starting {
         now: Now,
         faults: &mut Faults,
     ) -> Result<(), ModuleError> {
-        let snapshots = self.archive_context();
         let Some(files) = &mut self.files else {
             return Err(ModuleError::AeronClosed);
         };
         let recording_id = files.log.recording_id();
-        let (snapshots, context, validator) = (snapshots?, &self.context, self.validator);
+        let (login, context, validator) = (&self.archive, &self.context, self.validator);
         let reads_once = self.single_read.is_allowed(context.service_count);
         let restore = |files: &ModuleFiles, log: Option<RecordingInfo>, faults: &mut Faults| {
+            let snapshots = Self::local_login(context, login)?;
             let mut loader =
                 first_snapshot::load(files, context, validator, &snapshots, log, faults);
             // A power failure may have lost the checksums.
             loader.skips_services = reads_once && !files.may_have_lost_data();
-            Step::Restore(loader)
+            Ok::<_, ModuleError>(Step::Restore(loader))
         };
         let archive = &mut recovering.archive;
         match (&mut recovering.step, recording_id) {
@@ -370,7 +373,7 @@ impl Starting {
                     }
                     Poll::Ready(Some(log)) => {
                         recovering.log = Some(log);
-                        recovering.step = restore(files, Some(log), faults);
+                        recovering.step = restore(files, Some(log), faults)?;
                     }
                     Poll::Pending => {}
                 }
@@ -387,7 +390,7 @@ impl Starting {
                     recovering.step = match lost_log::on_unnamed(found, files, directories, faults)
                     {
                         Some(next) => Step::Find(next, Request::default()),
-                        None => restore(files, None, faults),
+                        None => restore(files, None, faults)?,
                     };
                 }
             }
@@ -528,7 +531,7 @@ impl Starting {
             members: MemberList::new(own.id, self.members.clone(), joins_only),
             archive: recovering.archive,
             login: self.archive.clone(),
-            local_login: self.archive_context()?,
+            local_login: Self::local_login(&self.context, &self.archive)?,
             services: recovering.services,
             requests: recovering.requests,
             recording,
