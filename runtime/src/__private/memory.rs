@@ -12,6 +12,11 @@ const HEAP_RESERVE: usize = 16 << 20;
 /// The length of one allocation of the reserve. The allocator would map a much longer one by itself.
 const HEAP_PIECE: usize = 64 << 10;
 
+/// Allocates a zeroed region of at least `len` bytes on cache lines of its own, without a whole page.
+pub fn cache_lines(len: usize) -> Region {
+    Region::cache_lines(len)
+}
+
 /// Returns the number of bytes that this process may lock, or `None` if it has no limit or may
 /// exceed it.
 pub fn locked_memory_limit() -> Option<u64> {

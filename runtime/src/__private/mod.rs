@@ -20,7 +20,7 @@ pub use crate::wakers::descriptor::{WakeDescriptor, wake_listeners};
 pub use cycle_time::{CycleStatus, CycleTime};
 pub use file_damage::FileDamage;
 pub use file_pacing::{allocate, evict, write_back};
-pub use memory::{free_in_background, lock_memory, locked_memory_limit, reserve_heap};
+pub use memory::{cache_lines, free_in_background, lock_memory, locked_memory_limit, reserve_heap};
 pub use process_watch::ProcessWatch;
 pub use readiness::{
     Due, Readiness, Schedule, allow_brief_cycles, await_earlier_agents, omit_brief_cycles,

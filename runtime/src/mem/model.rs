@@ -63,6 +63,14 @@ impl Region {
         }
     }
 
+    pub(crate) fn lazy(len: usize) -> Self {
+        Self::heap(len)
+    }
+
+    pub(crate) fn cache_lines(len: usize) -> Self {
+        Self::heap(len)
+    }
+
     pub(crate) fn mapped(_map: MmapRaw) -> Self {
         panic!("a model has no mappings")
     }

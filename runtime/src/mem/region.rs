@@ -21,6 +21,9 @@ pub use super::span::{OutOfRegion, Span};
 /// The size of the words in which byte strings are accessed.
 const WORD: usize = size_of::<AtomicI32>();
 
+/// Two cache lines, because processors prefetch them in pairs.
+const CACHE_LINES: usize = 128;
+
 /// A heap region of at least this length gets its pages only when they are used.
 const LAZY_FROM: usize = 1 << 20;
 
@@ -36,7 +39,7 @@ pub const REGION_ALIGNMENT: usize = 4096;
 /// handle is dropped. Replacing or unlinking the file does not affect it.
 ///
 /// # Soundness
-/// The base is aligned to 4,096 bytes (8 for a subregion) and is valid for `len` bytes while
+/// The base is aligned to 4,096 bytes (8 for a subregion or a few words) and is valid for `len` bytes while
 /// `backing` is alive. This type never creates a plain reference to the bytes. They are accessed
 /// only through atomics, because another process may change them at any time. Code that needs plain
 /// slices, such as for a term's frames or a claim, creates them in `unsafe` code and documents the
@@ -54,21 +57,38 @@ impl Region {
     /// # Panics
     /// If `len` is 0 or exceeds `isize::MAX` minus a page. Callers must validate external lengths.
     pub fn heap(len: usize) -> Self {
-        assert!(len > 0, "a region's length is at least 1");
-        // The allocator would write zeros to every page of an aligned block, and most are never used.
-        if len >= LAZY_FROM
-            && !cfg!(miri)
+        if len >= LAZY_FROM {
+            return Self::lazy(len);
+        }
+        Self::aligned(len, REGION_ALIGNMENT)
+    }
+
+    /// Like [`Self::heap`], but the region gets its pages only when they are used. The allocator would
+    /// write zeros to every page of an aligned block.
+    pub(crate) fn lazy(len: usize) -> Self {
+        if !cfg!(miri)
             && let Ok(map) = MmapMut::map_anon(len).map(MmapRaw::from)
             && let Some(base) = NonNull::new(map.as_mut_ptr())
         {
             let backing = Arc::new(Backing::Anonymous { _map: map });
             return Self { base, len, backing };
         }
+        Self::aligned(len, REGION_ALIGNMENT)
+    }
+
+    /// Allocates a few words on cache lines of their own. Words at the start of a page would all compete
+    /// for one set of the L1 cache, and each would take a page and a TLB entry.
+    pub(crate) fn cache_lines(len: usize) -> Self {
+        Self::aligned(len.next_multiple_of(CACHE_LINES), CACHE_LINES)
+    }
+
+    fn aligned(len: usize, alignment: usize) -> Self {
+        assert!(len > 0, "a region's length is at least 1");
         // Round up to whole words, as in a mapping, because even the last bytes are accessed 32
         // bits at a time.
         let layout = len
             .checked_next_multiple_of(WORD)
-            .and_then(|len| Layout::from_size_align(len, REGION_ALIGNMENT).ok())
+            .and_then(|len| Layout::from_size_align(len, alignment).ok())
             .expect("a region's length fits the address space");
         // SAFETY: the layout's size is not zero, by the assertion above.
         let block = unsafe { alloc_zeroed(layout) };
@@ -513,5 +533,16 @@ mod tests {
         let word = Region::heap(8).word64(0).unwrap();
         word.store_release(7);
         assert_eq!(word.load_acquire(), 7);
+    }
+
+    #[test]
+    fn small_regions_share_no_cache_line_and_do_not_all_begin_a_page() {
+        let regions = [(); 64].map(|()| Region::cache_lines(8));
+        let offsets = regions
+            .each_ref()
+            .map(|it| it.as_ptr().addr() % REGION_ALIGNMENT);
+        assert!(regions.iter().all(|it| it.len() == CACHE_LINES));
+        assert!(offsets.iter().all(|it| it % CACHE_LINES == 0));
+        assert!(offsets.iter().any(|it| *it > 0));
     }
 }

@@ -11,9 +11,6 @@ use super::{
     region::{Pinned32, Pinned64, Region},
 };
 
-/// The size of two cache lines, because processors prefetch the adjacent line.
-const CACHE_LINES: usize = 128;
-
 macro_rules! word {
     ($(#[$doc:meta])* $name:ident, $pin:ident, $pinned:ty, $atomic:ty, $int:ty) => {
         $(#[$doc])*
@@ -27,7 +24,7 @@ macro_rules! word {
             /// Allocates a standalone word on the heap, for sharing between threads of this
             /// process. It is padded to prevent false sharing.
             pub fn alone(value: $int) -> Self {
-                let region = Region::heap(CACHE_LINES);
+                let region = Region::cache_lines(size_of::<$int>());
                 let word = region.$pin(0).map(Self);
                 let word = word.expect("a region's first word lies inside");
                 word.store_relaxed(value);

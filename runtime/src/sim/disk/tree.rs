@@ -147,7 +147,12 @@ impl Tree {
         if len == 0 {
             return Err(errno(libc::EINVAL));
         }
-        let region = Region::heap(len);
+        // Most log buffers stay nearly empty.
+        let region = if len > 128 << 10 {
+            Region::lazy(len)
+        } else {
+            Region::heap(len)
+        };
         self.nodes
             .insert(path.to_owned(), Node::Shared(region.clone()));
         Ok(region)
