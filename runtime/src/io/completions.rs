@@ -107,7 +107,9 @@ impl CompletionQueue {
     pub(crate) fn recycle(&mut self, pool: &mut Vec<ReceiveBuffer>) {
         self.completions.clear();
         self.refusals.clear();
-        pool.extend(self.datagrams.drain(..).map(|received| received.buffer));
+        if !self.datagrams.is_empty() {
+            pool.extend(self.datagrams.drain(..).map(|received| received.buffer));
+        }
     }
 }
 

@@ -84,6 +84,20 @@ impl Schedule {
         self.threads.binary_search_by_key(&key, |it| it.key).ok()
     }
 
+    /// Skips the parked threads among these keys and indices, and returns the next key. A thread whose
+    /// index has changed is not skipped.
+    fn next_ready(
+        &self,
+        left: &mut impl Iterator<Item = (u64, usize)>,
+        world: &World,
+    ) -> Option<u64> {
+        let now_ns = world.with(|world| world.now_ns);
+        left.find_map(|(key, index)| {
+            let thread = self.threads.get(index).filter(|it| it.key == key);
+            thread.is_none_or(|it| !it.is_parked(now_ns)).then_some(key)
+        })
+    }
+
     /// Returns the earliest wake-up time of the threads that are not running.
     fn next_wake_ns(&self, world: &WorldState) -> Option<u64> {
         let waiting = self.threads.iter().filter(|it| it.invoker.is_some());
@@ -114,16 +128,9 @@ pub(super) fn step(world: &World, schedule: &Arc<OneThread<Schedule>>, until_ns:
     let mut keys: Vec<_> =
         schedule.with(|it| it.threads.iter().map(|it| it.key).zip(0..).collect());
     world.with(|world| world.random.schedule.shuffle(&mut keys));
-    let (mut work, now_ns) = (0, || world.with(|world| world.now_ns));
-    for (key, index) in keys {
-        // Most threads are parked, and still have their index.
-        let is_parked = schedule.with(|it| {
-            let thread = it.threads.get(index);
-            thread.is_some_and(|it: &Thread| it.key == key && it.is_parked(now_ns()))
-        });
-        if !is_parked {
-            work += turn(world, schedule, key);
-        }
+    let (mut work, mut left) = (0, keys.into_iter());
+    while let Some(key) = schedule.with(|it| it.next_ready(&mut left, world)) {
+        work += turn(world, schedule, key);
     }
     sweep(world, schedule);
     schedule.with(|schedule| {

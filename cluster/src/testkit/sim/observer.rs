@@ -36,6 +36,7 @@ pub(crate) struct Observer {
     members: Vec<Option<MemberCounters>>,
     /// What the members showed at the last look.
     seen: Vec<Option<MemberState>>,
+    looks: u64,
     pub(super) rules: Rules,
 }
 
@@ -79,6 +80,7 @@ impl Observer {
             types,
             members: (0..members).map(|_| None).collect(),
             seen: vec![None; members],
+            looks: 0,
             rules: Rules::new(members),
         }
     }
@@ -120,8 +122,14 @@ impl Observer {
     /// Reads the counters of all members and checks them against the invariants.
     pub(super) fn look(&mut self) {
         let mut has_changed = false;
+        self.looks += 1;
         for member in 0..self.members.len() {
-            let shown = self.shown(member);
+            // The search for a starting member's counters takes longer than a round.
+            let is_known = self.members[member]
+                .as_ref()
+                .is_some_and(|it| it.handles.is_some());
+            let is_due = is_known || self.looks.is_multiple_of(16);
+            let shown = if is_due { self.shown(member) } else { None };
             has_changed |= std::mem::replace(&mut self.seen[member], shown) != shown;
         }
         if has_changed {

@@ -41,7 +41,7 @@ impl StallCheck {
         now_ns: u64,
     ) -> bool {
         let (heartbeat, seen_ns, before) = self.last;
-        if self.heartbeat.get() == heartbeat {
+        if self.heartbeat.get() == heartbeat || now_ns - seen_ns < HEARTBEAT_NS / 2 {
             return false;
         }
         self.last = (self.heartbeat.get(), now_ns, commit);
