@@ -139,6 +139,7 @@ pub const NOTICE: &str = "taranis_cluster::notice";
 #[doc(hidden)]
 pub mod __private {
     pub use crate::consensus::output::{hash, mix};
+    pub use crate::module::monitoring::statistics::IMPAIRED;
     pub use crate::node::metrics::agents::{AgentTable, AgentTimes};
     pub use crate::node::{
         checks::{example::check_example_service, space::SpaceNeeds},

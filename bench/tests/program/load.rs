@@ -10,6 +10,7 @@ use std::{
     process::{Command, Output},
 };
 
+use taranis_cluster::__private::IMPAIRED;
 use taranis_runtime::{
     clock::Now,
     mem::RegionMapper,
@@ -29,8 +30,6 @@ const PROGRAM: &str = env!("CARGO_BIN_EXE_taranis-bench");
 const HDR_HISTOGRAM: &str =
     ".m2/repository/org/hdrhistogram/HdrHistogram/2.2.2/HdrHistogram-2.2.2.jar";
 const ELECTION_CLOSED: i64 = 17;
-/// The type of the counter that is 1 while a member is impaired.
-const IMPAIRED: i32 = 2_131;
 
 /// Returns the arguments with which a Taranis or Java program runs a member.
 fn member(fresh: &FreshDir, id: usize, members: &str) -> [String; 5] {

@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use taranis_cluster::__private::LocalNode;
+use taranis_cluster::__private::{IMPAIRED, LocalNode};
 use taranis_runtime::{
     mem::counters::CountersReader, signals::end_with_this_thread, testing::FreshDir,
 };
@@ -282,7 +282,7 @@ impl Nodes {
     /// cluster needs every member to take part in its first election (09 §19.4 D), so killing a
     /// member earlier would block the others.
     pub(crate) fn await_first_leader(&self) -> usize {
-        let all_in = || (0..self.nodes.len()).all(|id| self.has_settled(id));
+        let all_in = || (0..self.nodes.len()).all(|id| self.can_vote(id));
         self.until("all nodes are in the cluster", || all_in().then_some(()));
         self.await_leader()
     }
@@ -344,6 +344,11 @@ impl Nodes {
     /// Returns whether a running node has completed its election.
     pub(crate) fn has_settled(&self, id: usize) -> bool {
         self.counter(id, type_id::ELECTION_STATE) == Some(17)
+    }
+
+    /// Returns whether a node could replace its leader. A new or wiped one cannot just after its election.
+    pub(crate) fn can_vote(&self, id: usize) -> bool {
+        self.has_settled(id) && self.counter(id, IMPAIRED) != Some(1)
     }
 
     /// Returns the number of segment files in a node's archive.

@@ -108,8 +108,8 @@ fn a_node_that_is_wiped_after_a_purge_recovers_from_the_snapshot_and_the_log_tai
         let log = nodes.log(id);
         assert!(log.contains("its snapshot is copied"), "{log}");
         assert!(log.contains("starts from a snapshot"), "{log}");
-        // A wiped member cannot vote before its election is over, and the leader is killed next.
-        nodes.until("it has settled", || nodes.has_settled(id).then_some(()));
+        // The leader is killed next.
+        nodes.until("it can vote", || nodes.can_vote(id).then_some(()));
         bidder.resume();
     }
     bidder.hold_and_compare(&nodes);

@@ -23,7 +23,7 @@ fn catch_up(nodes: &mut Nodes, bidder: &Bidder, id: usize) {
     nodes.start_node(id);
     bidder.await_more(nodes, SOME);
     bidder.hold_and_compare(nodes);
-    nodes.until("it has settled", || nodes.has_settled(id).then_some(()));
+    nodes.until("it can vote", || nodes.can_vote(id).then_some(()));
 }
 
 fn rejoin(mut nodes: Nodes, bidder: &Bidder, id: usize) {

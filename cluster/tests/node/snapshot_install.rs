@@ -25,7 +25,7 @@ fn wipe(nodes: &mut Nodes, bidder: &Bidder, id: usize) {
     bidder.await_more(nodes, SOME);
     bidder.hold_and_compare(nodes);
     // The service has all bids before the catch-up ends, but only then does the member count again.
-    nodes.until("it has settled", || nodes.has_settled(id).then_some(()));
+    nodes.until("it can vote", || nodes.can_vote(id).then_some(()));
 }
 
 #[test]

@@ -21,7 +21,7 @@ use crate::{
 /// parameter is the age in milliseconds from which the module counts as stalled.
 pub(crate) const HEARTBEAT: i32 = 2_130;
 /// 1 while the member is impaired, and 0 otherwise.
-pub(crate) const IMPAIRED: i32 = 2_131;
+pub const IMPAIRED: i32 = 2_131;
 /// The cluster time of the latest snapshot, in epoch milliseconds, or 0 if there is none.
 pub(crate) const SNAPSHOT_TIME: i32 = 2_132;
 /// The log position of the latest snapshot, or 0 if there is none.

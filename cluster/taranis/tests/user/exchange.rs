@@ -19,7 +19,7 @@ use taranis::{
     runtime::testing::{FreshDir, TIMEOUT, until},
     transport::counters::type_id,
 };
-use taranis_cluster::__private::LocalNode;
+use taranis_cluster::__private::{IMPAIRED, LocalNode};
 
 use self::{
     example::book::{Book, Order},
@@ -27,8 +27,6 @@ use self::{
 };
 
 const ARGUMENTS: &str = "TARANIS_TEST_ARGUMENTS";
-/// The type of the counter that is 1 until a new or wiped member can replace its leader.
-const IMPAIRED: i32 = 2_131;
 /// The index of the clients' host, and of their processes after those of the members.
 const DRIVER: usize = 3;
 const GATEWAY: usize = 4;
