@@ -275,7 +275,7 @@ fn a_release_without_rosters_prevents_a_roster_and_refuses_its_files() {
     cluster.await_bids(1, 5);
     cluster.expect(cluster.local(0, "add #2"), 1, "or an older release");
     let silent = cluster.remote(&[0], "add #2 --timeout 1");
-    cluster.eventually(silent, 1, "older releases do not answer");
+    cluster.expect(silent, 1, "older releases do not answer");
 
     upgrade(&mut cluster, 1);
     cluster.nodes.until("the new build leads", || {
