@@ -189,8 +189,15 @@ impl Findings<'_> {
         } else {
             first.min(position - 1)
         };
+        let torn_from = (decision.search == Search::Survivors).then(|| {
+            let found = recovery::survivors(disk, self.directory, recording, from..position)?;
+            if found.confirmed_end >= position {
+                return Ok(position);
+            }
+            self.walk(disk, recording, from, found.confirmed_end)
+        });
         Ok(CheckedEnd {
-            torn_from: (decision.search == Search::Survivors).then_some(from),
+            torn_from: torn_from.transpose()?,
             is_hidden,
             ..end(position, written, incomplete_from, None)
         })

@@ -105,6 +105,9 @@ fn frame_end(entry: Entry, position: i64) -> Option<i64> {
 pub(crate) struct Survivors {
     /// A frame boundary before which no write was lost. Any mismatch before it is damage.
     pub(crate) certain_end: i64,
+    /// The same for a position that may lie within a frame. Most entries that a recovery has computed show
+    /// no frame boundary.
+    pub(crate) confirmed_end: i64,
     /// The last byte of the first sector that has none of its data. A frame that ends before it may be
     /// intact, and end in zeros.
     pub(crate) first_lost: Option<i64>,
@@ -118,6 +121,7 @@ pub(crate) fn survivors(
     range: Range<i64>,
 ) -> io::Result<Survivors> {
     let (mut certain_end, mut first_lost, mut is_certain) = (range.start, None, true);
+    let mut confirmed_end = range.start;
     scan(disk, directory, recording, range.clone(), |sector| {
         let entry = sector
             .entry()
@@ -132,10 +136,14 @@ pub(crate) fn survivors(
         certain_end = end
             .filter(|it| is_certain && *it <= range.end)
             .unwrap_or(certain_end);
+        if let Some(entry) = entry.filter(|_| is_certain) {
+            confirmed_end = range.end.min(sector.position + i64::from(entry.length));
+        }
         is_certain &= entry.is_some_and(|it| i64::from(it.length) == SECTOR);
     })?;
     Ok(Survivors {
         certain_end,
+        confirmed_end,
         first_lost,
     })
 }
@@ -183,8 +191,15 @@ pub(crate) fn complete(
     crash: Crash<'_>,
 ) -> io::Result<Option<i64>> {
     let (mut changes, mut crc_sum) = (BTreeMap::<_, Vec<_>>::new(), 0_u32);
-    scan(disk, directory, recording, range, |sector| {
-        let new = completed(sector, crash.synced);
+    scan(disk, directory, recording, range.clone(), |sector| {
+        let mut new = completed(sector, crash.synced);
+        // A frame ends where the recording does, even if that is the end of a sector.
+        if let Some(last) = new
+            .as_mut()
+            .filter(|_| sector.position + SECTOR == range.end)
+        {
+            last.frame_end = last.length;
+        }
         crc_sum = crc_sum.wrapping_add(new.or_else(|| sector.entry()).map_or(0, |it| it.crc));
         if let Some(new) = new {
             changes
