@@ -61,13 +61,13 @@ impl Predecessors {
 }
 
 impl FromIterator<Owner> for Predecessors {
-    /// Keeps only the first eight owners. Files left by any others are taken over once their
-    /// timestamps are stale.
+    /// Keeps only the first seven owners, and the last one, whose files may have outlasted all later
+    /// starts. Files left by any others are taken over once their timestamps are stale.
     fn from_iter<T: IntoIterator<Item = Owner>>(owners: T) -> Self {
         let mut owners = owners.into_iter();
-        Self {
-            owners: std::array::from_fn(|_| owners.next()),
-        }
+        let mut kept: [_; LINES] = std::array::from_fn(|_| owners.next());
+        kept[LINES - 1] = owners.last().or(kept[LINES - 1]);
+        Self { owners: kept }
     }
 }
 

@@ -71,7 +71,7 @@ fn the_lock_file_lists_all_holders_since_the_last_takeover() {
     for pid in 5..20 {
         drop(previous(pid));
     }
-    assert_eq!(previous(20).0, [19, 18, 17, 16, 15, 14, 13, 12]);
+    assert_eq!(previous(20).0, [19, 18, 17, 16, 15, 14, 13, 3]);
 }
 
 #[test]
