@@ -197,7 +197,7 @@ pub(crate) fn candidate_tick(ballot: CandidateBallot, turn: &mut StepContext<'_>
     if has_quorum && refused == 0 && !turn.may_have_lost_voters(ballot.term) {
         return turn.lead(Code::CandidateBallot, ballot.term, Reason::QuorumLeader);
     }
-    if granted == 1 && refused == 0 {
+    if granted + refused < turn.needed() {
         turn.suspend_candidacy();
     }
     turn.depose_java();
