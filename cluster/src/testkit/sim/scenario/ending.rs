@@ -7,6 +7,7 @@ use taranis_runtime::cycle::Rng;
 use super::{Scenario, changes::lists_absent, files, nodes::NEW_VERSION, settings};
 use crate::{
     client::Cursor,
+    consensus::roster::Standing,
     module::{
         activation_toggle,
         monitoring::problem::{Area, Cause, Problem},
@@ -112,6 +113,20 @@ fn finish_roll_out(scenario: &mut Scenario<'_>) -> Result<(), SimError> {
     let upgrades = plan.has_fault(&[Kind::NewBuild]);
     let turns_on = plan.has_fault(&[Kind::TurnOn]);
     let wanted = (if upgrades { NEW_VERSION } else { 1 }, turns_on);
+    // Before a cluster has an identity, a new disk joins only without a roster, as the leader's warning says.
+    let (voters, cluster) = (0..plan.shape.voters, &scenario.nodes.cluster);
+    let path = files::path_of("cluster", "cluster-identity.txt");
+    let read = |at| cluster.simulation.read_file(cluster.host(at), &path);
+    let has_none = |at| !read(at).is_ok_and(|it| it.windows(9).any(|it| it == b"confirmed"));
+    let stored = |at| stored_on(&cluster.simulation, cluster.host(at));
+    let is_blank = |at: &usize| stored(*at).is_some_and(|it| it.standing == Standing::Blank);
+    if plan.has(Feature::LateRoster) && voters.clone().all(has_none) {
+        for at in voters.clone().filter(is_blank).collect::<Vec<_>>() {
+            scenario.nodes.all[at].is_turned_on = false;
+            scenario.nodes.wipe(at);
+        }
+        scenario.wait_for_all("the static members to be back")?;
+    }
     for at in plan.nodes() {
         let node = &mut scenario.nodes.all[at];
         if (node.highest_version, node.is_turned_on) != wanted {
@@ -120,7 +135,6 @@ fn finish_roll_out(scenario: &mut Scenario<'_>) -> Result<(), SimError> {
         }
     }
     scenario.wait_for_all("all members to be back")?;
-    let voters = 0..plan.shape.voters;
     scenario.wait("all members to have the right roster", |it| {
         voters.clone().all(|voter| {
             let stored = stored_on(&it.nodes.cluster.simulation, it.nodes.cluster.host(voter));

@@ -57,7 +57,7 @@ impl Copies {
     }
 }
 
-fn path_of(directory: &str, name: &str) -> PathBuf {
+pub(super) fn path_of(directory: &str, name: &str) -> PathBuf {
     Path::new(DATA_DIR).join(directory).join(name)
 }
 
