@@ -42,4 +42,10 @@ sbe::messages! {
         member_id: i32,
         is_answer: bool,
     }
+
+    /// A member's notice that it has failed to copy the leader's log or snapshot, and where its log ends.
+    CopyFailure = 1016, block 12 {
+        log_position: i64,
+        member_id: i32,
+    }
 }

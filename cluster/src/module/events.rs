@@ -25,7 +25,7 @@ use crate::{
         },
         election::{Effect, ExecutorInput},
         evidence::Rank,
-        lateness::{Lateness, LeaderRefusal, Probe, Resignation, SentPosition},
+        lateness::{CopyFailure, Lateness, LeaderRefusal, Probe, Resignation, SentPosition},
         output::OutputSourceQuery,
         read_index::ReadMessage,
     },
@@ -79,6 +79,8 @@ pub(crate) enum Event {
     SentPosition(SentPosition),
     /// A stalled leader looks for a voter through another member, or that voter answers.
     Probe(Probe),
+    /// Another member has failed to copy the leader's log or snapshot.
+    CopyFailure(CopyFailure),
     /// Another node has sent its roster, or asks for this one's.
     Roster(RosterEvent),
     /// A follower has passed on an operator's request to change the members.

@@ -33,7 +33,7 @@ use super::{
 };
 use crate::consensus::{
     checkpoint::{CheckpointAnswer, CheckpointQuery},
-    lateness::{Lateness, LeaderRefusal, Probe, Resignation, SentPosition},
+    lateness::{CopyFailure, Lateness, LeaderRefusal, Probe, Resignation, SentPosition},
     versions::{VersionsAnswer, VersionsQuery},
 };
 
@@ -86,6 +86,7 @@ sbe::dispatch! {
         LeaderRefusal,
         SentPosition,
         Probe,
+        CopyFailure,
     }
 }
 

@@ -4,11 +4,14 @@
 //! the others, so leadership does not circle among members that are equally slow. It needs neither
 //! its disk nor its services for that.
 
-use super::{probes::Probes, transfer::transfer_refusal};
+use super::{
+    other_voters::{FailedCopies, OtherVoters},
+    probes::Probes,
+    transfer::transfer_refusal,
+};
 use crate::{
     consensus::{
         election::{Code, ExecutorInput, Leading, To},
-        evidence::Kind,
         lateness::{Lateness, Resignation},
     },
     module::{
@@ -61,6 +64,7 @@ pub(crate) struct GivingWay {
     /// The wait before the next time that this member gives way, and until when it applies.
     longer_wait: Option<(i64, i64)>,
     pub(crate) probes: Probes,
+    pub(crate) failed_copies: FailedCopies,
 }
 
 impl GivingWay {
@@ -142,7 +146,8 @@ impl GivingWay {
         self.resignation_ns = Some(now_ns);
     }
 
-    pub(crate) const fn on_election(&mut self) {
+    pub(crate) fn on_election(&mut self) {
+        self.failed_copies = FailedCopies::default();
         (self.starting_ns, self.outdone_ns, self.has_tried_transfer) = (None, None, false);
     }
 
@@ -180,65 +185,31 @@ impl GivingWay {
             return None;
         }
         let since_ns = now_ns - settings.leader_heartbeat_timeout_ns / 2;
-        let heard_ns = since_ns.min(now_ns - 2 * settings.leader_heartbeat_interval_ns);
-        let keeping_up = |position: i64| {
-            let keeps_up = |&member: &usize| {
-                let report = common.evidence.get(member).copied().flatten();
-                !common.is_late(member, now_ns)
-                    && report.is_some_and(|it| {
-                        let follows = it.kind == Kind::Append && it.term == leading.term;
-                        (follows || !election.leads())
-                            && it.at_ns >= heard_ns
-                            && it.position >= position
-                    })
-            };
-            common.other_voters().filter(keeps_up).count()
+        let others = OtherVoters {
+            needs,
+            term: leading.term,
+            probes: &self.probes,
+            failed_copies: &self.failed_copies,
         };
         // A leader with a stalled service still votes and records, so one successor is enough. It
         // must have the log, which a leader that is still starting passes on first.
         let unapplied = waits.applying.waiting_since(since_ns);
         let is_service_stalled = election.state().code() != Code::LeaderLogReplication
-            && unapplied.is_some_and(|end| keeping_up(end.max(leading.base)) > 0);
+            && unapplied.is_some_and(|end| others.does_one_keep_up_to(end.max(leading.base)));
         if is_service_stalled || !settings.rules.ours() {
             let is_log_full = election.leads() && !needs.leader_log.has_room();
             let counts = is_service_stalled && (settings.rules.ours() || is_log_full);
             return counts.then_some(Stall::Service);
         }
         // Otherwise the others must be able to elect and commit without this member.
-        let is_found = |id: &i32| self.probes.has_found(*id, needs);
-        let heard = || {
-            let voters = common.other_voters().zip(election.other_voters());
-            voters.filter_map(|(at, id)| {
-                (election.is_heard(id, now_ns) || is_found(&id)).then_some(at)
-            })
-        };
-        let is_quorum = |counts: &dyn Fn(usize) -> bool| {
-            heard().filter(|at| counts(*at)).count() >= common.quorum_size()
-        };
-        // The members that a quorum needs have the log up to `position`, and none has all that follows. Such
-        // members begin their catch-up again and again, so their last reports count, whatever their kind.
-        let is_cut_off_at = |position: i64| {
-            let is_fit = |member: usize| !common.is_late(member, now_ns);
-            let reaching = |position: i64| {
-                let reports = heard()
-                    .filter(|at| is_fit(*at))
-                    .filter_map(|at| common.evidence.get(at).copied().flatten())
-                    .filter(|it| it.term == leading.term || !election.leads());
-                reports.filter(|it| it.position >= position).count()
-            };
-            let (needed, end) = (common.quorum_size() - 1, election.append().position());
-            (reaching(position + 1) + 1..=reaching(position)).contains(&needed)
-                && reaching(end.max(position + 1)) == 0
-                && is_quorum(&is_fit)
-        };
         if self.starting_ns.is_some_and(|ns| ns <= since_ns) {
-            let has_tail = election.append().position() > common.floor();
-            let (ready, found) = (
-                keeping_up(common.floor()),
-                election.other_voters().filter(is_found).count(),
-            );
-            let is_stalled = ready > 0 && ready + found >= common.quorum_size()
-                || has_tail && is_cut_off_at(common.floor());
+            let floor = common.floor();
+            let are_ready = others.does_one_keep_up_to(floor)
+                && others.is_quorum(|it| it.keeps_up_to >= Some(floor) || it.is_found);
+            let has_tail = election.append().position() > floor;
+            let is_stalled = are_ready
+                || has_tail && others.are_cut_off_at(floor)
+                || others.are_starved_below(floor);
             is_stalled.then_some(Stall::Start)
         } else if waits.recording.has_waited_since(since_ns) {
             let due = waits.recording.waiting_since(now_ns - late_ns(settings))?;
@@ -249,23 +220,16 @@ impl GivingWay {
             } else {
                 due
             };
-            (keeping_up(due) > 0 && is_quorum(&|_| true)).then_some(Stall::Archive)
+            (others.does_one_keep_up_to(due) && others.is_quorum(|_| true))
+                .then_some(Stall::Archive)
         } else {
+            waits.committing.waiting_since(since_ns)?;
+            let commit = common.commit();
             // A member that has yet to join the log would not commit under another leader either.
-            let follows = |member: usize| {
-                let report = common.evidence.get(member).copied().flatten();
-                let has_joined = report.is_some_and(|it| {
-                    it.kind == Kind::Append && it.term == leading.term && it.at_ns >= heard_ns
-                });
-                has_joined && !common.is_late(member, now_ns)
-                    || common
-                        .members
-                        .get(member)
-                        .is_some_and(|it| is_found(&it.id))
-            };
-            let is_stalled = waits.committing.has_waited_since(since_ns)
-                && (keeping_up(common.commit()) > 0 && is_quorum(&follows)
-                    || is_cut_off_at(common.commit()));
+            let are_ready = others.does_one_keep_up_to(commit)
+                && others.is_quorum(|it| it.keeps_up_to.is_some() || it.is_found);
+            let is_stalled =
+                are_ready || others.are_cut_off_at(commit) || others.are_starved_below(commit);
             is_stalled.then_some(Stall::Commit)
         }
     }

@@ -3,6 +3,7 @@
 
 pub(super) mod departure;
 pub(super) mod giving_way;
+mod other_voters;
 mod probes;
 pub(super) mod succession;
 pub(super) mod transfer;

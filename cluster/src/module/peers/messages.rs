@@ -165,6 +165,7 @@ pub(super) fn event_of(message: PeerMessage<'_>, sender: Option<i32>) -> Option<
         M::LeaderRefusal(word) => Event::LeaderRefusal(word),
         M::SentPosition(word) => Event::SentPosition(word),
         M::Probe(probe) => Event::Probe(probe),
+        M::CopyFailure(failure) => Event::CopyFailure(failure),
         M::GetReady(word) => Event::GetReady(word),
         M::ChangeRequest(request) => Event::ChangeRequest(Request::of(&request)),
         M::ChangeAnswer(answer) => Event::ChangeAnswer {

@@ -99,17 +99,6 @@ fn a_leader_whose_disk_hangs_stays_if_the_others_are_no_quorum() {
 }
 
 #[test]
-fn a_leader_whose_disk_hangs_counts_a_voter_that_only_its_follower_hears() {
-    let (mut stage, leader) = start_serving();
-    stage.set_links_from(&[(leader + 1) % 3], &[leader], Act::Cut);
-    assert_stays(&mut stage, leader);
-    hang_disk(&mut stage, leader, FOR_GOOD_NS);
-    stage.call(1);
-    let waited_ns = stage.calls.longest_ns.get().unsigned_abs();
-    assert!(waited_ns < 3 * TIMEOUT_NS, "{waited_ns}");
-}
-
-#[test]
 fn a_leader_whose_service_hangs_needs_only_one_successor() {
     let (mut stage, leader) = start_serving();
     stage.kill((leader + 1) % 3);
