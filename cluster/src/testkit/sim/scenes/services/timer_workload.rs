@@ -1,6 +1,5 @@
 //! Tests that the simulation's invariants cover a member that has started from a snapshot. They
-//! must notice if its timer workload (the service wrapper that adds timers and cluster messages)
-//! differs from the others'.
+//! must notice if its [`TimerWorkload`] differs from the others'.
 
 use super::*;
 use crate::testkit::sim::{TimerWorkload, workloads::timer_workload::DIGEST_TYPE};
@@ -30,6 +29,7 @@ impl ClusteredService for Forging {
 fn find_counters(stage: &mut Stage, member: usize) {
     let names = stage.cluster.simulation.names(stage.host(member));
     stage.cluster.observer.on_start(member, &names);
+    assert!(stage.cluster.observer.shown(member).is_some());
 }
 
 /// Restarts a member, and returns the invariant violations found once it has caught up.
