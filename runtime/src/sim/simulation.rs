@@ -267,7 +267,11 @@ impl Simulation {
     }
 
     pub(crate) fn forge_refusal(&mut self, socket: SocketAddr) {
-        self.world.with(|world| world.network.refuse_at(socket));
+        self.world.with(|world| {
+            for id in world.network.bound_to(socket) {
+                world.refuse(id);
+            }
+        });
     }
 
     /// The clocks of a host.

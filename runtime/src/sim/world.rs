@@ -12,7 +12,7 @@ use super::{
     HostId, ProcessId,
     agenda::{Agenda, Event},
     disk::{Device, Tree},
-    network::{Arrival, Network, Packet},
+    network::{Arrival, Network, Packet, SocketId},
     numbered::Numbered,
     one_thread::OneThread,
     operation::Operation,
@@ -84,7 +84,7 @@ pub(super) struct Host {
     pub(super) name: String,
     pub(super) tree: Tree,
     pub(super) device: Device,
-    /// The number of datagrams that have arrived.
+    /// The number of datagrams and ICMP errors that have arrived.
     pub(super) arrivals: u64,
     /// The number of power failures so far, including file system failures.
     pub(super) boots: u64,
@@ -264,7 +264,7 @@ impl WorldState {
             self.now_ns = self.now_ns.max(at);
             match event {
                 Event::Arrive(packet) => self.arrive(packet),
-                Event::Refuse(socket) => self.network.refuse(socket),
+                Event::Refuse(socket) => self.refuse(socket),
                 Event::Finish(operation) => self.finish(operation),
                 Event::Act(act) => act.apply(self),
             }
@@ -424,6 +424,13 @@ impl WorldState {
                     label.as_bytes(),
                 );
             });
+        }
+    }
+
+    /// Delivers an ICMP error, which wakes the socket's thread as a datagram does.
+    pub(super) fn refuse(&mut self, socket: SocketId) {
+        if let Some(host) = self.network.refuse(socket) {
+            self.host_mut(host).arrivals += 1;
         }
     }
 

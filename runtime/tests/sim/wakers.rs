@@ -1,12 +1,14 @@
 //! Tests of wakers in the simulator, where a missed wake-up stalls a thread.
 
 use taranis_runtime::{
+    __private::{forge_refusal, refused_sockets, report_refusals},
     agent::{Agent, WorkStatus},
+    io::{Interest, Outcome},
     mem::Word32,
     sim::{NotReached, Settings, Simulation},
 };
 
-use crate::script::{SECOND_NS, Script, thread};
+use crate::script::{SECOND_NS, Script, at, bind, ip, start, thread};
 
 /// The number of moves in a game of ping-pong between two threads.
 const CROSSINGS: i32 = 100;
@@ -87,4 +89,34 @@ fn a_waiting_thread_wakes_for_its_deadlines_and_for_a_stop() {
         let is_over = |simulation: &mut Simulation| !simulation.is_alive(process);
         simulation.run_until(1_000_000, is_over).unwrap();
     }
+}
+
+#[test]
+fn a_refusal_wakes_a_parked_thread() {
+    let mut settings = Settings::seeded(1);
+    (settings.bells, settings.longest_idle_ns) = (true, SECOND_NS);
+    let mut simulation = Simulation::new(settings);
+    let [host, _] = [1, 2].map(|it| simulation.add_host(&it.to_string(), &[ip(it)]));
+    let refusals = Word32::alone(0);
+    let (counted, mut binding) = (refusals.clone(), Some(bind(at(1, 7))));
+    let sender = Script::agent(move |cycle| {
+        if let Some(binding) = binding.take() {
+            cycle.chores.ask(binding).unwrap();
+        }
+        counted.fetch_add(refused_sockets(cycle.mail).len() as i32);
+        for completion in cycle.mail.take_completions() {
+            if let Outcome::Socket(mut token) = completion.outcome {
+                report_refusals(&mut token).unwrap();
+                let socket = cycle.net.adopt(token, Interest::Receive).unwrap();
+                cycle.net.send_copy(socket, &[1], Some(at(2, 7))).unwrap();
+            }
+        }
+        Ok(WorkStatus::Worked(0))
+    });
+    start(&mut simulation, "sender", host, vec![sender]);
+    simulation.run_for(10_000_000);
+    assert_eq!(refusals.load_acquire(), 1);
+    forge_refusal(&mut simulation, at(1, 7));
+    simulation.run_for(1_000_000);
+    assert_eq!(refusals.load_acquire(), 2);
 }

@@ -345,20 +345,18 @@ impl Network {
     }
 
     /// Records a port unreachable error on a socket, so that its next send fails with
-    /// `ECONNREFUSED`.
-    pub(super) fn refuse(&mut self, socket: SocketId) {
-        if let Some(socket) = self.sockets.get_mut(socket) {
-            socket.refused = true;
-        }
+    /// `ECONNREFUSED`. Returns the socket's host, unless it is closed.
+    pub(super) fn refuse(&mut self, socket: SocketId) -> Option<HostId> {
+        let socket = self.sockets.get_mut(socket)?;
+        socket.refused = true;
+        Some(socket.host)
     }
 
-    /// Like [`Self::refuse`], for the sockets that are bound to a host's address and a port.
-    pub(super) fn refuse_at(&mut self, address: SocketAddr) {
+    /// Returns the sockets that are bound to a host's address and a port.
+    pub(super) fn bound_to(&self, address: SocketAddr) -> Vec<SocketId> {
         let host = self.addresses.get(&address.ip());
         let ids = host.and_then(|host| self.ports.get(&(*host, address.port())));
-        for id in ids.cloned().unwrap_or_default() {
-            self.refuse(id);
-        }
+        ids.cloned().unwrap_or_default()
     }
 
     pub(super) fn report_refusals(&mut self, socket: SocketId) {
