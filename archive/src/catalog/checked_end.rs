@@ -190,11 +190,11 @@ impl Findings<'_> {
             first.min(position - 1)
         };
         let torn_from = (decision.search == Search::Survivors).then(|| {
-            let found = recovery::survivors(disk, self.directory, recording, from..position)?;
-            if found.confirmed_end >= position {
+            let end = recovery::confirmed_end(disk, self.directory, recording, from..position)?;
+            if end >= position {
                 return Ok(position);
             }
-            self.walk(disk, recording, from, found.confirmed_end)
+            self.walk(disk, recording, from, end)
         });
         Ok(CheckedEnd {
             torn_from: torn_from.transpose()?,

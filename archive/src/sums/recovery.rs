@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, io, ops::Range, path::Path};
 use taranis_runtime::io::Disk;
 
 use super::{
-    Entry, RecentCrcs, SECTOR, Unstored, offset_of, path_of,
+    CHUNK, Entry, RecentCrcs, SECTOR, Unstored, offset_of, path_of,
     scan::{Sector, scan, words},
     sectors, segment_of, unverified,
 };
@@ -105,9 +105,6 @@ fn frame_end(entry: Entry, position: i64) -> Option<i64> {
 pub(crate) struct Survivors {
     /// A frame boundary before which no write was lost. Any mismatch before it is damage.
     pub(crate) certain_end: i64,
-    /// The same for a position that may lie within a frame. Most entries that a recovery has computed show
-    /// no frame boundary.
-    pub(crate) confirmed_end: i64,
     /// The last byte of the first sector that has none of its data. A frame that ends before it may be
     /// intact, and end in zeros.
     pub(crate) first_lost: Option<i64>,
@@ -121,11 +118,8 @@ pub(crate) fn survivors(
     range: Range<i64>,
 ) -> io::Result<Survivors> {
     let (mut certain_end, mut first_lost, mut is_certain) = (range.start, None, true);
-    let mut confirmed_end = range.start;
     scan(disk, directory, recording, range.clone(), |sector| {
-        let entry = sector
-            .entry()
-            .filter(|it| !it.is_adopted && !is_behind_entry(sector));
+        let entry = confirming_entry(sector);
         if let Some(entry) = sector.entry()
             && is_behind_entry(sector)
             && sector.bytes.is_some_and(is_zero)
@@ -136,16 +130,39 @@ pub(crate) fn survivors(
         certain_end = end
             .filter(|it| is_certain && *it <= range.end)
             .unwrap_or(certain_end);
-        if let Some(entry) = entry.filter(|_| is_certain) {
-            confirmed_end = range.end.min(sector.position + i64::from(entry.length));
-        }
         is_certain &= entry.is_some_and(|it| i64::from(it.length) == SECTOR);
     })?;
     Ok(Survivors {
         certain_end,
-        confirmed_end,
         first_lost,
     })
+}
+
+/// Returns the position up to which the entries show that a range has lost no write. It may lie within a
+/// frame, because most entries that a recovery has computed show no frame boundary.
+pub(crate) fn confirmed_end(
+    disk: &dyn Disk,
+    directory: &Path,
+    recording: &Recording,
+    range: Range<i64>,
+) -> io::Result<i64> {
+    let (mut end, mut is_certain) = (range.start, true);
+    while is_certain && end < range.end {
+        let chunk = end..range.end.min((end & -CHUNK) + CHUNK);
+        scan(disk, directory, recording, chunk, |sector| {
+            let entry = confirming_entry(sector).filter(|_| is_certain);
+            let length = entry.map(|it| i64::from(it.length));
+            end = length.map_or(end, |it| range.end.min(sector.position + it));
+            is_certain = length == Some(SECTOR);
+        })?;
+    }
+    Ok(end)
+}
+
+/// Returns a sector's entry, if that shows that the sector's write was not lost.
+fn confirming_entry(sector: &Sector<'_>) -> Option<Entry> {
+    let entry = sector.entry();
+    entry.filter(|it| !it.is_adopted && !is_behind_entry(sector))
 }
 
 /// Returns whether a sector may be an earlier version of what its entry covers. Sectors are only

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use taranis_archive::{
-    __private::{ScrubSettings, enable_checksums},
+    __private::{RecoveredEnd, Report, ScrubSettings, enable_checksums},
     client::{ArchiveContext, Connect, Session},
     conductor::{ArchiveSettings, ArchiveSetup},
     context::Context as Storage,
@@ -50,21 +50,23 @@ pub(crate) fn start_driver(simulation: &mut Simulation, host: HostId) {
     });
 }
 
-/// Starts an archive, which keeps checksums if it has a `scrub_rate`.
+/// Starts an archive, which keeps checksums if it has a `scrub_rate`. It then also reports where its
+/// recordings end.
 pub(crate) fn start_archive(
     simulation: &mut Simulation,
     host: HostId,
     (storage, settings): (&Storage, &ArchiveSettings),
     previous_owners: &mut Vec<Owner>,
     scrub_rate: Option<u64>,
-) -> ProcessId {
+) -> (ProcessId, Vec<RecoveredEnd>) {
     let previous: Predecessors = previous_owners.iter().copied().collect();
     let me = Owner {
         pid: previous_owners.len() as u32 + 1,
         start_ms: simulation.now_of(host).epoch_ms(),
     };
     previous_owners.insert(0, me);
-    simulation.start("archive", host, |place| {
+    let mut ends = Vec::new();
+    let process = simulation.start("archive", host, |place| {
         let both = (storage.clone(), settings.clone());
         let context = client::Context::new(AERON);
         let (names, now) = (place.name_source(), place.now());
@@ -77,17 +79,21 @@ pub(crate) fn start_archive(
         };
         let mut setup = setup.unwrap();
         if let Some(rate) = scrub_rate {
-            enable_checksums(
+            let link = enable_checksums(
                 &mut setup,
                 ScrubSettings {
                     interval_ns: 0,
                     rate,
                 },
             );
+            if let Some(Report::Recovered(reported)) = link.receive() {
+                ends = reported;
+            }
         }
         let agents = setup.into_agents();
         agents.into_iter().map(thread).collect()
-    })
+    });
+    (process, ends)
 }
 
 pub(crate) fn connect_client(

@@ -8,6 +8,7 @@ use taranis_archive::{
     conductor::ArchiveThreadingMode, context::WriteMode,
 };
 use taranis_runtime::{
+    __private::SimAction,
     cycle::Rng,
     sim::{DiskFaults, Settings},
 };
@@ -168,6 +169,38 @@ fn damage_among_the_last_sectors_before_a_kill_leaves_the_others_sound() {
         damaged.iter().for_each(|at| world.flip("0-0.rec", *at));
         world.start_archive();
         assert_eq!(world.scrub(), 512 * damaged.len() as i64, "{damaged:?}");
+    }
+}
+
+/// A member drops its log from the certain end on, so that must not fall short of what the checksums confirm.
+#[test]
+fn checksums_that_were_computed_after_a_kill_confirm_the_data_after_a_power_failure() {
+    // The last message ends with a sector, or within one.
+    for last in [992, 800] {
+        // A sector of payload, or of checksums, may miss the disk.
+        for (lost, certain) in [
+            (None, 6_176 + last as i64),
+            (Some(("0-0.rec", 6_656, 512)), 6_144),
+            (Some(("0-0.rec", 5_632, 512)), 5_120),
+            (Some(("0-0.sum", 11 * 8, 8)), 5_120),
+        ] {
+            let mut world = World::new(1).with_checksums(true);
+            let (mut publication, ..) = world.record();
+            world.fill(&mut publication, &[992; 4]);
+            world.run_for(300 * MS);
+            let end = world.fill(&mut publication, &[992, 992, last])[2];
+            world.until_recorded(0, end);
+            world.kill_archive_after(0);
+            assert_eq!(world.read(&world.archive_file("0-0.sum"))[64..72], [0; 8]);
+            world.start_archive();
+            world.kill_archive_after(0);
+            if let Some((name, at, length)) = lost {
+                world.overwrite(name, at, &vec![0; length]);
+            }
+            SimAction::WriteBack(world.host).apply(&mut world.simulation);
+            world.lose_power();
+            assert_eq!(world.recovered[0].certain_end, certain, "{last}, {lost:?}");
+        }
     }
 }
 

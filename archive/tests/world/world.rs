@@ -4,6 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use taranis_archive::{
+    __private::RecoveredEnd,
     client::{ArchiveError, Incoming, Replay, Session},
     codecs::{RecordingSignal, SourceLocation},
     conductor::{ArchiveSettings, ArchiveThreadingMode},
@@ -50,6 +51,8 @@ pub(crate) struct World {
     /// Whether the archive keeps sector checksums from its next start on.
     pub(crate) has_checksums: bool,
     pub(crate) scrub_rate: u64,
+    /// What the archive has found at its last start, if it keeps checksums.
+    pub(crate) recovered: Vec<RecoveredEnd>,
     last_poll_ns: u64,
     answers: Vec<(i64, Result<i64, ArchiveError>)>,
     pub(crate) host: HostId,
@@ -108,7 +111,8 @@ impl World {
         let (aeron, mut conductor) = connect_client(&mut simulation, host);
         let mut previous_owners = Vec::new();
         let both = (&storage, &settings);
-        let archive = start_archive(&mut simulation, host, both, &mut previous_owners, None);
+        let (archive, recovered) =
+            start_archive(&mut simulation, host, both, &mut previous_owners, None);
         let session = connect_archive(&mut simulation, host, (&aeron, &mut conductor), CONTROL);
         Self {
             simulation,
@@ -119,6 +123,7 @@ impl World {
             pause_ns: 0,
             has_checksums: false,
             scrub_rate: 1 << 30,
+            recovered,
             last_poll_ns: 0,
             answers: Vec::new(),
             host,
@@ -179,7 +184,7 @@ impl World {
             previous_owners,
             ..
         } = self;
-        self.archive = start_archive(
+        (self.archive, self.recovered) = start_archive(
             simulation,
             self.host,
             (storage, settings),
