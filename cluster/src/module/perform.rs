@@ -5,13 +5,13 @@ use super::{
     channels,
     error::ModuleError,
     events::Event,
+    leadership::failed_copies,
     member::RunningMember,
     sessions::{NotAppended, TermBeginning},
 };
 use crate::{
     consensus::{
         election::{Code, Effect, ExecutorInput, Outcome, Reason, Report, Role, Ticket, To},
-        lateness::CopyFailure,
         quorum::Committed,
         term_history::Change,
         versions::with_service_version,
@@ -111,18 +111,7 @@ impl RunningMember {
         if reason == Reason::HandedOver {
             all.outbox.publish(Event::HandedOver);
         }
-        // Another leader may be able to supply this member, if it can elect one (09 §19.4 L 7).
-        let was_copying = matches!(
-            from,
-            Code::FollowerLogReplication | Code::FollowerCatchupAwait | Code::FollowerCatchup
-        );
-        let may_elect =
-            all.election.settings().rules.ours() && !all.election.common().is_impaired();
-        if was_copying && reason.is_failure() && may_elect {
-            let failure = CopyFailure {
-                log_position: all.election.append().position(),
-                member_id: member,
-            };
+        if let Some(failure) = failed_copies::report_of(from, reason, &all.election) {
             all.outbox.send(To::All, &failure);
         }
     }

@@ -5,8 +5,7 @@
 //! its disk nor its services for that.
 
 use super::{
-    other_voters::{FailedCopies, OtherVoters},
-    probes::Probes,
+    failed_copies::FailedCopies, other_voters::OtherVoters, probes::Probes,
     transfer::transfer_refusal,
 };
 use crate::{
@@ -85,7 +84,9 @@ impl GivingWay {
         let waited_ns = starting_ns
             .max(waits.recording.age_ns(now_ns))
             .max(waits.committing.age_ns(now_ns));
-        if election.settings().rules.ours() && waited_ns >= late_ns(election.settings()) {
+        if waited_ns < late_ns(election.settings()) {
+            self.failed_copies.on_progress();
+        } else if election.settings().rules.ours() {
             self.probes.send(needs);
         }
         let Some(stall) = self.stall_that_others_avoid(leading, waits, needs) else {

@@ -2,6 +2,7 @@
 //! that makes no progress (L).
 
 pub(super) mod departure;
+pub(super) mod failed_copies;
 pub(super) mod giving_way;
 mod other_voters;
 mod probes;

@@ -1,39 +1,14 @@
 //! What a stalled leader knows of the other voters, to judge whether they could go on without it
 //! (09 §19.4 L 3).
 
-use std::collections::BTreeMap;
-
-use super::probes::Probes;
+use super::{
+    failed_copies::{FailedCopies, STARVED_FROM},
+    probes::Probes,
+};
 use crate::{
-    consensus::{
-        evidence::{FollowerProgress, Kind},
-        lateness::CopyFailure,
-    },
+    consensus::evidence::{FollowerProgress, Kind},
     module::monitoring::commit_watch::CommitWatchNeeds,
 };
-
-/// The number of failed copies at one position from which a voter is starved. One is normal, because
-/// that is how a member learns that it needs a snapshot.
-const STARVED_FROM: u32 = 3;
-
-/// The position of each member's last failed copy from this leader, and the number of failures there.
-#[derive(Debug, Default)]
-pub(crate) struct FailedCopies(BTreeMap<i32, (i64, u32)>);
-
-impl FailedCopies {
-    pub(crate) fn add(&mut self, failure: CopyFailure, needs: &CommitWatchNeeds<'_>) {
-        let (election, id) = (needs.election, failure.member_id);
-        if election.state().leading().is_some() && election.common().index_of(id).is_some() {
-            let count = self.count_at(id, failure.log_position).saturating_add(1);
-            self.0.insert(id, (failure.log_position, count));
-        }
-    }
-
-    fn count_at(&self, id: i32, position: i64) -> u32 {
-        let last = self.0.get(&id).filter(|(at, _)| *at == position);
-        last.map_or(0, |(_, count)| *count)
-    }
-}
 
 /// A voter that the leader hears, or that a probe has found.
 pub(super) struct Voter {

@@ -117,7 +117,11 @@ impl Component for CommitWatch {
         match *event {
             Event::Lateness(word) => needs.outbox.submit(ExecutorInput::Lateness(word)),
             Event::Probe(probe) => self.giving_way.probes.on_probe(probe, needs),
-            Event::CopyFailure(failure) => self.giving_way.failed_copies.add(failure, needs),
+            Event::CopyFailure(word) => {
+                self.giving_way
+                    .failed_copies
+                    .on_report(word, needs.election);
+            }
             Event::Resignation(word) => {
                 self.giving_way.on_resignation(needs.now.mono_ns);
                 needs.outbox.submit(ExecutorInput::Resigned(word));
