@@ -291,8 +291,8 @@ impl Membership {
             let why = self.first_roster(leader.term, view).err()?;
             return Some(format!(
                 "member {id} has lost its files, and cannot join before the cluster has a roster: \
-                 {why}. To bring it back now, start it once on new, empty directories and without \
-                 `membership.mode`"
+                 {why}. To bring it back now, move its directories aside, and start it once on empty \
+                 ones and without `membership.mode`"
             ));
         }
         let (theirs, best) = committed.zip(view.best_log)?;
