@@ -36,7 +36,6 @@ pub(crate) struct Observer {
     members: Vec<Option<MemberCounters>>,
     /// What the members showed at the last look.
     seen: Vec<Option<MemberState>>,
-    looks: u64,
     pub(super) rules: Rules,
 }
 
@@ -56,8 +55,7 @@ struct Handles {
     digest: ReadableCounter,
     position: ReadableCounter,
     snapshots: ReadableCounter,
-    /// The counters of the `TimerWorkload` wrapper, which adds timers and cluster messages to a
-    /// service. `None` if the service is not wrapped.
+    /// The counters of the `TimerWorkload` that wraps the service, if one does.
     timer_workload: Option<TimerWorkloadCounters>,
 }
 
@@ -80,7 +78,6 @@ impl Observer {
             types,
             members: (0..members).map(|_| None).collect(),
             seen: vec![None; members],
-            looks: 0,
             rules: Rules::new(members),
         }
     }
@@ -122,14 +119,8 @@ impl Observer {
     /// Reads the counters of all members and checks them against the invariants.
     pub(super) fn look(&mut self) {
         let mut has_changed = false;
-        self.looks += 1;
         for member in 0..self.members.len() {
-            // The search for a starting member's counters takes longer than a round.
-            let is_known = self.members[member]
-                .as_ref()
-                .is_some_and(|it| it.handles.is_some());
-            let is_due = is_known || self.looks.is_multiple_of(16);
-            let shown = if is_due { self.shown(member) } else { None };
+            let shown = self.shown(member);
             has_changed |= std::mem::replace(&mut self.seen[member], shown) != shown;
         }
         if has_changed {

@@ -76,6 +76,13 @@ impl Plan {
             }
             plan.add(kind, span_ns, &mut rng);
         }
+        // A sick leader judges by whom it hears, so it often loses a link too.
+        let mut faults = plan.faults.iter().copied();
+        let sickness = faults.find(|it| it.kind.sickens() && it.target == Target::FromLeader(0));
+        if let Some(fault) = sickness.filter(|_| plan.shape.voters > 2 && rng.bool()) {
+            let kind = pick(&mut rng, &[Kind::CutLink, Kind::CutOneWay]);
+            plan.faults.push(Fault { kind, ..fault });
+        }
         plan.faults.sort_by_key(|it| it.at_ns);
         plan
     }

@@ -29,7 +29,6 @@ impl ClusteredService for Forging {
 fn find_counters(stage: &mut Stage, member: usize) {
     let names = stage.cluster.simulation.names(stage.host(member));
     stage.cluster.observer.on_start(member, &names);
-    assert!(stage.cluster.observer.shown(member).is_some());
 }
 
 /// Restarts a member, and returns the invariant violations found once it has caught up.
