@@ -292,6 +292,11 @@ impl SegmentFiles {
     pub(crate) fn file_length(&self, recording_id: i64, base: i64) -> Option<u64> {
         self.files.get(&SegmentName { recording_id, base }).copied()
     }
+
+    /// Returns the position at which a segment's file ends, which is `base` if it is missing.
+    pub(crate) fn file_end(&self, recording_id: i64, base: i64) -> i64 {
+        base.saturating_add_unsigned(self.file_length(recording_id, base).unwrap_or(0))
+    }
 }
 
 #[cfg(test)]

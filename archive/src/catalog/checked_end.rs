@@ -26,6 +26,8 @@ use crate::{
 pub(crate) struct Findings<'a> {
     pub(crate) directory: &'a Path,
     pub(crate) files: &'a SegmentFiles,
+    /// The segment files before recovery has filled the short and the missing ones with zeros.
+    pub(crate) original_files: &'a SegmentFiles,
     pub(crate) names: &'a Names,
     pub(crate) evidence: &'a Evidence,
     pub(crate) checksum: Option<Checksum>,
@@ -71,6 +73,7 @@ impl CheckedEnd {
         directory: &Path,
         recording: &Recording,
         coverage: Coverage,
+        original_files: &SegmentFiles,
     ) -> io::Result<Option<i64>> {
         // Only a log is compared with other copies. Without syncs, its tail is copied again instead.
         let channel = &recording.original_channel;
@@ -80,6 +83,7 @@ impl CheckedEnd {
         let crash = recovery::Crash {
             unstored: self.unstored,
             recent: &self.recent,
+            original_files,
             synced: self.synced,
             is_adopted: self.torn_from.is_some(),
             has_unchecked_part: coverage != Coverage::Whole,
@@ -254,13 +258,13 @@ impl Findings<'_> {
         if !self.evidence.is_of_this_boot() {
             marks = marks.after_power_failure(disk, self.directory);
         }
-        (marks.cuts_torn_tail, marks.limit) = (true, Some(limit));
-        marks.tolerates_damage = true;
+        (marks.cuts_torn_tail, marks.tolerates_damage) = (true, true);
         let (geometry, mut intact_end) = (&recording.geometry, from);
         for base in geometry.bases(recording.start_position, from, limit) {
             if from >= limit || self.files.file_length(recording.id, base).is_none() {
                 break;
             }
+            marks.limit = Some(limit.min(self.original_files.file_end(recording.id, base)));
             let path = path_of(self.directory, recording.id, base);
             let place = geometry.place(recording.start_position, from.max(base));
             let named = |error: io::Error| {

@@ -187,6 +187,8 @@ pub(crate) struct Crash<'a> {
     /// does not confirm.
     pub(crate) unstored: Option<Unstored>,
     pub(crate) recent: &'a RecentCrcs,
+    /// The segment files before [`tidy`] has filled any with zeros.
+    pub(crate) original_files: &'a SegmentFiles,
     /// The position before which all data has reached the disk.
     pub(crate) synced: i64,
     /// Whether the data may be torn.
@@ -209,7 +211,12 @@ pub(crate) fn complete(
 ) -> io::Result<Option<i64>> {
     let (mut changes, mut crc_sum) = (BTreeMap::<_, Vec<_>>::new(), 0_u32);
     scan(disk, directory, recording, range.clone(), |sector| {
-        let mut new = completed(sector, crash.synced);
+        let base = recording.segment_base(sector.position);
+        let file_end = crash.original_files.file_end(recording.id, base);
+        // A saved sum shows whether the zeros are right.
+        let is_filled =
+            crash.unstored.is_none() && file_end < sector.position + sector.length as i64;
+        let mut new = completed(sector, crash.synced, is_filled);
         // A frame ends where the recording does, even if that is the end of a sector.
         if let Some(last) = new
             .as_mut()
@@ -274,11 +281,12 @@ pub(crate) fn complete(
     Ok(unverified_from)
 }
 
-/// Returns the entry that a sector needs instead of its present one, if any.
-fn completed(sector: &Sector<'_>, synced: i64) -> Option<Entry> {
+/// Returns the entry that a sector needs instead of its present one, if any. `is_filled` says that zeros
+/// have replaced some of its data.
+fn completed(sector: &Sector<'_>, synced: i64, is_filled: bool) -> Option<Entry> {
     let bytes = sector.bytes?;
     // Synced data that reads as zeros is more likely damaged than an earlier version of the sector.
-    let may_be_unwritten = sector.position >= synced || !is_zero(bytes);
+    let may_be_unwritten = !is_filled && (sector.position >= synced || !is_zero(bytes));
     let is_sound = match sector.entry() {
         Some(entry) if [0, sector.length].contains(&entry.length.into()) => return None,
         Some(entry) => {
