@@ -12,7 +12,6 @@ use crate::{
         activation_toggle,
         monitoring::problem::{Area, Cause, Problem},
     },
-    storage::identity_files,
     testkit::{
         demo::verify::verify,
         sim::{
@@ -115,15 +114,11 @@ fn finish_roll_out(scenario: &mut Scenario<'_>) -> Result<(), SimError> {
     let turns_on = plan.has_fault(&[Kind::TurnOn]);
     let wanted = (if upgrades { NEW_VERSION } else { 1 }, turns_on);
     // Before a cluster has an identity, a new disk joins only without a roster, as the leader's warning says.
-    let (voters, cluster) = (0..plan.shape.voters, &mut scenario.nodes.cluster);
-    let has_none = |at| {
-        let disk = cluster.simulation.place("tool", cluster.host(at)).disk();
-        identity_files::stored_in(&*disk, &files::path_of("cluster", "")).is_none()
-    };
-    let lacks_identity = plan.has(Feature::LateRoster) && voters.clone().all(has_none);
+    let (voters, cluster) = (0..plan.shape.voters, &scenario.nodes.cluster);
+    let has_none = |at| !files::has_identity(cluster, at);
     let stored = |at| stored_on(&cluster.simulation, cluster.host(at));
     let is_blank = |at: &usize| stored(*at).is_some_and(|it| it.standing == Standing::Blank);
-    if lacks_identity {
+    if plan.has(Feature::LateRoster) && voters.clone().all(has_none) {
         for at in voters.clone().filter(is_blank).collect::<Vec<_>>() {
             scenario.nodes.all[at].is_turned_on = false;
             scenario.nodes.wipe(at);
