@@ -232,7 +232,9 @@ fn a_message_that_a_short_file_cuts_is_not_replayed_although_its_checksums_are_l
             world.lose_power();
             let (stop, case) = (world.stop(), (length, sync_level, is_stopped));
             let replayed = world.replay_to(stop);
-            if stop == end {
+            // Only a synced recording keeps its stop position.
+            if is_stopped && sync_level == 1 {
+                assert_eq!(stop, end, "{case:?}");
                 assert!(replayed.unwrap_err().contains("is damaged"), "{case:?}");
                 assert_eq!(world.scrub(), end - (length as i64 & -512), "{case:?}");
             } else {
