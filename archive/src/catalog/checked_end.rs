@@ -26,8 +26,6 @@ use crate::{
 pub(crate) struct Findings<'a> {
     pub(crate) directory: &'a Path,
     pub(crate) files: &'a SegmentFiles,
-    /// The segment files before recovery has filled the short and the missing ones with zeros.
-    pub(crate) original_files: &'a SegmentFiles,
     pub(crate) names: &'a Names,
     pub(crate) evidence: &'a Evidence,
     pub(crate) checksum: Option<Checksum>,
@@ -73,7 +71,6 @@ impl CheckedEnd {
         directory: &Path,
         recording: &Recording,
         coverage: Coverage,
-        original_files: &SegmentFiles,
     ) -> io::Result<Option<i64>> {
         // Only a log is compared with other copies. Without syncs, its tail is copied again instead.
         let channel = &recording.original_channel;
@@ -83,7 +80,6 @@ impl CheckedEnd {
         let crash = recovery::Crash {
             unstored: self.unstored,
             recent: &self.recent,
-            original_files,
             synced: self.synced,
             is_adopted: self.torn_from.is_some(),
             has_unchecked_part: coverage != Coverage::Whole,
@@ -264,7 +260,7 @@ impl Findings<'_> {
             if from >= limit || self.files.file_length(recording.id, base).is_none() {
                 break;
             }
-            marks.limit = Some(limit.min(self.original_files.file_end(recording.id, base)));
+            marks.limit = Some(limit.min(self.files.file_end(recording.id, base)));
             let path = path_of(self.directory, recording.id, base);
             let place = geometry.place(recording.start_position, from.max(base));
             let named = |error: io::Error| {

@@ -133,7 +133,6 @@ pub(crate) fn repair_at(
     let findings = Findings {
         directory,
         files: &files,
-        original_files: &files,
         names: &names,
         evidence,
         checksum: rules.checksum,
@@ -186,7 +185,7 @@ pub(crate) fn repair_at(
         catalog,
         doubtful.map(|it| it.0.id).collect(),
     )?;
-    let ends = complete(disk, &findings, catalog, &checked).map_err(failed(directory))?;
+    let ends = complete(disk, directory, catalog, &checked).map_err(failed(directory))?;
     apply(disk, directory, catalog, &listing, &repairs, rules.now_ms)?;
     // Data follows a stop position that is older than the segments, and an extension would erase it.
     outdated.retain(|(id, _)| repairs.iter().all(|it| it.recording_id != *id));
@@ -197,6 +196,7 @@ pub(crate) fn repair_at(
         let kept = remnants::keep(disk, directory, recording, files, stop);
         unless_repairable(kept, true).map_err(failed(directory))?;
     }
+    sums::recovery::fill_short_segments(disk, directory, catalog).map_err(failed(directory))?;
     coverage::check(disk, directory, catalog).map_err(failed(directory))?;
     Ok(Recovered { repairs, ends })
 }
@@ -204,16 +204,15 @@ pub(crate) fn repair_at(
 /// Completes the checksum files of the recordings, and describes their ends.
 fn complete(
     disk: &mut dyn Disk,
-    findings: &Findings<'_>,
+    directory: &Path,
     catalog: &Catalog,
     checked: &[(Recording, CheckedEnd)],
 ) -> io::Result<Vec<RecoveredEnd>> {
-    let (directory, files) = (findings.directory, findings.original_files);
     let noted = sums::unverified::collect(disk, directory, catalog)?;
     let mut ends = Vec::new();
     for (recording, end) in checked {
         let id = recording.id;
-        let new = end.complete(disk, directory, recording, catalog.coverage(id), files)?;
+        let new = end.complete(disk, directory, recording, catalog.coverage(id))?;
         let from = new.into_iter().chain(noted.get(&id).copied()).min();
         let range = from.map(|it| it.max(recording.start_position)..end.repair.stop);
         ends.push(RecoveredEnd {

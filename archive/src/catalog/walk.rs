@@ -282,8 +282,8 @@ impl<'a> Window<'a> {
             self.gaps.clear();
             match self.disk.read_at(self.path, at, &mut self.bytes) {
                 Err(error) if self.tolerates_damage && is_damage(&error) => {
-                    self.gaps =
-                        scan::read(self.disk, self.path, at, &mut self.bytes)?.ok_or(error)?;
+                    let gaps = scan::read(self.disk, self.path, at, &mut self.bytes)?;
+                    self.gaps = gaps.ok_or(error)?.unreadable;
                 }
                 count => self.bytes.truncate(count?),
             }

@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// Deletes the checksum files that are void or have outlived their segments. A segment file that
-/// has checksums but is missing or too short is filled with zeros, so that it can be repaired.
+/// has checksums but is missing is replaced by an empty one.
 pub(crate) fn tidy(disk: &mut dyn Disk, directory: &Path, catalog: &Catalog) -> io::Result<()> {
     let entries = disk.list(directory)?;
     let Ok(files) = SegmentFiles::among(&entries) else {
@@ -37,14 +37,10 @@ pub(crate) fn tidy(disk: &mut dyn Disk, directory: &Path, catalog: &Catalog) -> 
             let stop = it.stop.map_or(i64::MAX, |stop| stop.position);
             it.start_position < stop && (it.segment_base(it.start_position)..stop).contains(&base)
         });
-        let length = recording.map(|it| u64::from(it.geometry.segment_length().unsigned_abs()));
-        match (files.file_length(id, base), length) {
+        match (files.file_length(id, base), recording) {
             _ if catalog.state(id).is_some() && !catalog.has_sums(id) => void.push(segment),
             (None, None) => void.push(segment),
-            (None, Some(length)) => unless_full(disk.create(&path, &[], length))?,
-            (Some(found), Some(length)) if found < length => {
-                unless_full(disk.write_at(&path, length - 1, &[0]))?;
-            }
+            (None, Some(_)) => unless_full(disk.create(&path, &[], 0))?,
             (Some(_), _) => {}
         }
     }
@@ -58,6 +54,35 @@ pub(crate) fn tidy(disk: &mut dyn Disk, directory: &Path, catalog: &Catalog) -> 
     let spent = directory.join("void.sum");
     disk.rename(&path_of(directory, last), &spent)?;
     disk.remove(&spent)
+}
+
+/// Fills the short segment files that have checksums with zeros, so that they can be repaired. Call this
+/// after the ends and the entries are stored, or else the next recovery may take the zeros for data.
+pub(crate) fn fill_short_segments(
+    disk: &mut dyn Disk,
+    directory: &Path,
+    catalog: &Catalog,
+) -> io::Result<()> {
+    let entries = disk.list(directory)?;
+    let Ok(files) = SegmentFiles::among(&entries) else {
+        return Ok(());
+    };
+    for segment in entries.iter().filter_map(|entry| segment_of(&entry.name)) {
+        let (id, base) = (segment.recording_id, segment.base);
+        let recording = catalog
+            .get(id)
+            .filter(|it| it.segment_base(it.start_position) <= base);
+        let length = recording.map_or(0, |it| {
+            u64::from(it.geometry.segment_length().unsigned_abs())
+        });
+        if files
+            .file_length(id, base)
+            .is_some_and(|found| found < length)
+        {
+            unless_full(disk.write_at(&segment.path_in(directory), length - 1, &[0]))?;
+        }
+    }
+    Ok(())
 }
 
 fn unless_full(result: io::Result<()>) -> io::Result<()> {
@@ -187,8 +212,6 @@ pub(crate) struct Crash<'a> {
     /// does not confirm.
     pub(crate) unstored: Option<Unstored>,
     pub(crate) recent: &'a RecentCrcs,
-    /// The segment files before [`tidy`] has filled any with zeros.
-    pub(crate) original_files: &'a SegmentFiles,
     /// The position before which all data has reached the disk.
     pub(crate) synced: i64,
     /// Whether the data may be torn.
@@ -211,12 +234,7 @@ pub(crate) fn complete(
 ) -> io::Result<Option<i64>> {
     let (mut changes, mut crc_sum) = (BTreeMap::<_, Vec<_>>::new(), 0_u32);
     scan(disk, directory, recording, range.clone(), |sector| {
-        let base = recording.segment_base(sector.position);
-        let file_end = crash.original_files.file_end(recording.id, base);
-        // A saved sum shows whether the zeros are right.
-        let is_filled =
-            crash.unstored.is_none() && file_end < sector.position + sector.length as i64;
-        let mut new = completed(sector, crash.synced, is_filled);
+        let mut new = completed(sector, &crash);
         // A frame ends where the recording does, even if that is the end of a sector.
         if let Some(last) = new
             .as_mut()
@@ -281,12 +299,13 @@ pub(crate) fn complete(
     Ok(unverified_from)
 }
 
-/// Returns the entry that a sector needs instead of its present one, if any. `is_filled` says that zeros
-/// have replaced some of its data.
-fn completed(sector: &Sector<'_>, synced: i64, is_filled: bool) -> Option<Entry> {
+/// Returns the entry that a sector needs instead of its present one, if any.
+fn completed(sector: &Sector<'_>, crash: &Crash<'_>) -> Option<Entry> {
     let bytes = sector.bytes?;
+    // A saved sum shows whether the missing bytes were zeros.
+    let is_lost = sector.is_short && crash.unstored.is_none();
     // Synced data that reads as zeros is more likely damaged than an earlier version of the sector.
-    let may_be_unwritten = !is_filled && (sector.position >= synced || !is_zero(bytes));
+    let may_be_unwritten = !is_lost && (sector.position >= crash.synced || !is_zero(bytes));
     let is_sound = match sector.entry() {
         Some(entry) if [0, sector.length].contains(&entry.length.into()) => return None,
         Some(entry) => {

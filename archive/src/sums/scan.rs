@@ -14,6 +14,8 @@ pub(crate) struct Sector<'a> {
     pub(crate) length: usize,
     /// The whole sector, if it could be read.
     pub(crate) bytes: Option<&'a [u8]>,
+    /// Whether the file ends before `length`. Zeros then stand for the missing bytes.
+    pub(crate) is_short: bool,
     /// The encoded entry, if the segment has a checksum file.
     pub(crate) word: Option<u64>,
 }
@@ -24,7 +26,7 @@ impl Sector<'_> {
     }
 
     fn verdict(&self) -> Verdict {
-        match (self.bytes, self.word) {
+        match (self.bytes.filter(|_| !self.is_short), self.word) {
             (None, _) => Verdict::Damaged,
             (Some(_), None) => Verdict::Unchecked,
             (Some(bytes), Some(word)) => Verdict::of(word, self.position, bytes, self.length),
@@ -58,8 +60,8 @@ pub(crate) fn scan(
         from = part.end;
         for (index, (position, length)) in sectors(part).enumerate() {
             let at = index * SECTOR as usize;
-            let is_read =
-                |gaps: &Vec<Range<usize>>| !gaps.iter().any(|it| it.contains(&(at + length - 1)));
+            let last = at + length - 1;
+            let is_read = |gaps: &Gaps| !gaps.unreadable.iter().any(|it| it.contains(&last));
             visit(&Sector {
                 position,
                 length,
@@ -67,6 +69,7 @@ pub(crate) fn scan(
                     .as_ref()
                     .is_some_and(is_read)
                     .then(|| &data[at..][..SECTOR as usize]),
+                is_short: gaps.as_ref().is_some_and(|it| it.file_end <= last),
                 word: words.as_ref().map(|words| words[index]),
             });
         }
@@ -109,22 +112,32 @@ pub(super) fn words(
     Ok(gaps.map(|_| words.iter().copied().map(u64::from_le_bytes).collect()))
 }
 
-/// Fills a buffer from a file, if it exists. Returns the parts that could not be read, which are
-/// zeroed.
+/// The parts of a buffer for which a file has supplied nothing, and which are zeroed.
+pub(crate) struct Gaps {
+    pub(crate) unreadable: Vec<Range<usize>>,
+    /// The offset at which the file ends, or else the buffer's length.
+    file_end: usize,
+}
+
+/// Fills a buffer from a file, if it exists.
 pub(crate) fn read(
     disk: &dyn Disk,
     path: &Path,
     at: u64,
     into: &mut [u8],
-) -> io::Result<Option<Vec<Range<usize>>>> {
-    let (mut gaps, mut done, mut has_failed) = (Vec::new(), 0, false);
+) -> io::Result<Option<Gaps>> {
+    let (mut unreadable, mut done, mut has_failed) = (Vec::new(), 0, false);
     while done < into.len() {
         let page_end = ((at + done as u64 + 1).next_multiple_of(PAGE as u64) - at) as usize;
         let end = into
             .len()
             .min(if has_failed { page_end } else { usize::MAX });
-        let count = match disk.read_at(path, at + done as u64, &mut into[done..end]) {
-            Ok(count) => count,
+        match disk.read_at(path, at + done as u64, &mut into[done..end]) {
+            Ok(count) if done + count < end => {
+                done += count;
+                break;
+            }
+            Ok(_) => {}
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) if !is_damage(&error) => {
                 return Err(io::Error::new(
@@ -132,12 +145,17 @@ pub(crate) fn read(
                     format!("{}: {error}", path.display()),
                 ));
             }
-            Err(_) if std::mem::replace(&mut has_failed, true) => 0,
+            Err(_) if std::mem::replace(&mut has_failed, true) => {
+                into[done..end].fill(0);
+                unreadable.push(done..end);
+            }
             Err(_) => continue,
-        };
-        into[done + count..end].fill(0);
-        gaps.extend(Some(done + count..end).filter(|it| !it.is_empty()));
+        }
         done = end;
     }
-    Ok(Some(gaps))
+    into[done..].fill(0);
+    Ok(Some(Gaps {
+        unreadable,
+        file_end: done,
+    }))
 }

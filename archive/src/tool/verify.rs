@@ -268,7 +268,6 @@ impl ArchiveTool<'_> {
         let findings = Findings {
             directory,
             files: &verify_context.files,
-            original_files: &verify_context.files,
             names: &verify_context.names,
             evidence: &verify_context.evidence,
             checksum: verify_context.verification.checksum,
@@ -292,7 +291,6 @@ impl ArchiveTool<'_> {
                 directory,
                 recording,
                 self.catalog.coverage(recording.id),
-                &verify_context.files,
             )
             .map_err(at(directory))?;
             checked_to = end.repair.stop;

@@ -20,7 +20,10 @@ use taranis_transport::{
     driver::{DriverSettings, MediaDriver},
 };
 
-use crate::world::{AERON, CONTROL, TIMEOUT_NS};
+use crate::{
+    tool::FailingDisk,
+    world::{AERON, CONTROL, TIMEOUT_NS},
+};
 
 pub(crate) fn start_driver(simulation: &mut Simulation, host: HostId) {
     let settings = DriverSettings {
@@ -50,6 +53,38 @@ pub(crate) fn start_driver(simulation: &mut Simulation, host: HostId) {
     });
 }
 
+fn next_owner(
+    simulation: &Simulation,
+    host: HostId,
+    previous_owners: &mut Vec<Owner>,
+) -> (Owner, Predecessors) {
+    let previous = previous_owners.iter().copied().collect();
+    let me = Owner {
+        pid: previous_owners.len() as u32 + 1,
+        start_ms: simulation.now_of(host).epoch_ms(),
+    };
+    previous_owners.insert(0, me);
+    (me, previous)
+}
+
+/// Runs an archive's recovery for at most this many changes of files, and returns whether it has finished.
+pub(crate) fn recover_partly(
+    simulation: &mut Simulation,
+    host: HostId,
+    both: (Storage, ArchiveSettings),
+    previous_owners: &mut Vec<Owner>,
+    changes: usize,
+) -> bool {
+    let owners = next_owner(simulation, host, previous_owners);
+    let mut place = simulation.place("recovery", host);
+    let (names, now, mut disk) = (place.name_source(), place.now(), place.disk());
+    let (context, mut disk) = (
+        client::Context::new(AERON),
+        FailingDisk(&mut *disk, changes),
+    );
+    ArchiveSetup::open(both, context, &mut disk, &names, now, owners).is_ok()
+}
+
 /// Starts an archive, which keeps checksums if it has a `scrub_rate`. It then also reports where its
 /// recordings end.
 pub(crate) fn start_archive(
@@ -59,18 +94,12 @@ pub(crate) fn start_archive(
     previous_owners: &mut Vec<Owner>,
     scrub_rate: Option<u64>,
 ) -> (ProcessId, Vec<RecoveredEnd>) {
-    let previous: Predecessors = previous_owners.iter().copied().collect();
-    let me = Owner {
-        pid: previous_owners.len() as u32 + 1,
-        start_ms: simulation.now_of(host).epoch_ms(),
-    };
-    previous_owners.insert(0, me);
+    let owners = next_owner(simulation, host, previous_owners);
     let mut ends = Vec::new();
     let process = simulation.start("archive", host, |place| {
         let both = (storage.clone(), settings.clone());
         let context = client::Context::new(AERON);
         let (names, now) = (place.name_source(), place.now());
-        let owners = (me, previous);
         let setup = ArchiveSetup::open(both, context, &mut *place.disk(), &names, now, owners);
         let thread = |(_, agent)| {
             let (backend, rng, halt) = (place.backend(), place.rng(), place.halt());

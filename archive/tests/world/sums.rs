@@ -211,38 +211,49 @@ fn a_message_that_a_short_file_cuts_is_not_replayed_although_its_checksums_are_l
     let cases = [2_900, 2_072, 2_560].map(|at| [(at, 0), (at, 1)]);
     for (length, sync_level) in cases.concat() {
         for is_stopped in [false, true] {
-            let world = World::with(Settings::seeded(1), |it| {
-                (it.file_sync_level, it.catalog_file_sync_level) = (sync_level, sync_level);
-            });
-            let mut world = world.with_checksums(true);
-            let (mut publication, ..) = world.record();
-            world.fill(&mut publication, &[992]);
-            world.run_for(300 * MS);
-            let end = world.fill(&mut publication, &[992; 3])[2];
-            world.until_recorded(0, end);
-            if is_stopped {
-                world.ask(|it| it.stop_recording_by_identity(0)).unwrap();
-                world.signal(RecordingSignal::Stop);
-            }
-            world.kill_archive_after(0);
-            let segment = world.read(&world.archive_file("0-0.rec"));
-            world.put_file(Path::new("0-0.rec"), &segment[..length]);
-            world.overwrite("0-0.sum", 2 * 8, &[0; 6 * 8]);
-            SimAction::WriteBack(world.host).apply(&mut world.simulation);
-            world.lose_power();
-            let (stop, case) = (world.stop(), (length, sync_level, is_stopped));
-            let replayed = world.replay_to(stop);
-            // Only a synced recording keeps its stop position.
-            if is_stopped && sync_level == 1 {
-                assert_eq!(stop, end, "{case:?}");
-                assert!(replayed.unwrap_err().contains("is damaged"), "{case:?}");
-                assert_eq!(world.scrub(), end - (length as i64 & -512), "{case:?}");
-            } else {
-                assert_eq!((stop, replayed), (2_048, Ok(())), "{case:?}");
-                assert!(world.recovered[0].is_uncertain, "{case:?}");
-            }
+            assert!(
+                (0..40).any(|changes| recover_short_file(length, sync_level, is_stopped, changes))
+            );
         }
     }
+}
+
+/// Interrupts the first recovery after `changes` changes of files, and returns whether it had finished.
+fn recover_short_file(length: usize, sync_level: u32, is_stopped: bool, changes: usize) -> bool {
+    let world = World::with(Settings::seeded(1), |it| {
+        (it.file_sync_level, it.catalog_file_sync_level) = (sync_level, sync_level);
+    });
+    let mut world = world.with_checksums(true);
+    let (mut publication, ..) = world.record();
+    world.fill(&mut publication, &[992]);
+    world.run_for(300 * MS);
+    let end = world.fill(&mut publication, &[992; 3])[2];
+    world.until_recorded(0, end);
+    if is_stopped {
+        world.ask(|it| it.stop_recording_by_identity(0)).unwrap();
+        world.signal(RecordingSignal::Stop);
+    }
+    world.kill_archive_after(0);
+    let segment = world.read(&world.archive_file("0-0.rec"));
+    world.put_file(Path::new("0-0.rec"), &segment[..length]);
+    world.overwrite("0-0.sum", 2 * 8, &[0; 6 * 8]);
+    let has_finished = world.lose_power_twice(changes);
+    assert_eq!(
+        world.read(&world.archive_file("0-0.rec")).len(),
+        segment.len()
+    );
+    let (stop, case) = (world.stop(), (length, sync_level, is_stopped, changes));
+    let replayed = world.replay_to(stop);
+    // Only a synced recording keeps its stop position.
+    if is_stopped && sync_level == 1 {
+        assert_eq!(stop, end, "{case:?}");
+        assert!(replayed.unwrap_err().contains("is damaged"), "{case:?}");
+        assert_eq!(world.scrub(), end - (length as i64 & -512), "{case:?}");
+    } else {
+        assert_eq!((stop, replayed), (2_048, Ok(())), "{case:?}");
+        assert!(world.recovered[0].is_uncertain, "{case:?}");
+    }
+    has_finished
 }
 
 #[test]

@@ -17,7 +17,7 @@ use taranis_runtime::{
 use crate::world::{MS, TERM, World};
 
 /// A disk that fails after the given number of modifications.
-struct FailingDisk<'a>(&'a mut dyn Disk, usize);
+pub(crate) struct FailingDisk<'a>(pub(crate) &'a mut dyn Disk, pub(crate) usize);
 
 impl FailingDisk<'_> {
     fn change(&mut self) -> io::Result<&mut dyn Disk> {

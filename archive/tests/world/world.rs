@@ -12,6 +12,7 @@ use taranis_archive::{
     recorder::RecPos,
 };
 use taranis_runtime::{
+    __private::SimAction,
     clock::Now,
     config::{Bytes, Settings as _, system_environment},
     io::Disk,
@@ -24,7 +25,9 @@ use taranis_transport::{
     uri::ChannelUri,
 };
 
-use crate::processes::{connect_archive, connect_client, start_archive, start_driver};
+use crate::processes::{
+    connect_archive, connect_client, recover_partly, start_archive, start_driver,
+};
 
 /// The timeout of every wait, in virtual time.
 pub(crate) const TIMEOUT_NS: u64 = 30_000_000_000;
@@ -168,6 +171,21 @@ impl World {
         start_driver(&mut self.simulation, self.host);
         (self.aeron, self.conductor) = connect_client(&mut self.simulation, self.host);
         self.start_archive();
+    }
+
+    /// Cuts the power, and again after recovery has changed files this many times. Neither cut loses a
+    /// write. Returns whether that recovery had finished.
+    pub(crate) fn lose_power_twice(&mut self, changes: usize) -> bool {
+        let (simulation, host) = (&mut self.simulation, self.host);
+        SimAction::WriteBack(host).apply(simulation);
+        simulation.act(Act::CutPower(host));
+        start_driver(simulation, host);
+        let both = (self.storage.clone(), self.settings.clone());
+        let has_finished =
+            recover_partly(simulation, host, both, &mut self.previous_owners, changes);
+        SimAction::WriteBack(host).apply(simulation);
+        self.lose_power();
+        has_finished
     }
 
     /// Sets the faults that the machine's disk injects from now on.
