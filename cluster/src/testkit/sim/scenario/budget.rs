@@ -115,7 +115,9 @@ impl<'p> Budget<'p> {
                 .filter(|it| it.0 != node)
                 .map(|it| it.1)
         };
-        let harmed = 1 + others().filter(|it| it.harm != Harm::None).count();
+        // An impaired voter cannot know that it has lost nothing, so it waits for what only `node` had.
+        let is_harmed = |it: &&Data| it.harm != Harm::None || !it.has_recovered;
+        let harmed = 1 + others().filter(is_harmed).count();
         let is_minority = harmed <= self.copies.len() - self.plan.majority();
         match self.copies.get(node) {
             None => true,
