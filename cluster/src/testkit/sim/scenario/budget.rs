@@ -115,8 +115,9 @@ impl<'p> Budget<'p> {
                 .filter(|it| it.0 != node)
                 .map(|it| it.1)
         };
-        // An impaired voter cannot know that it has lost nothing, so it waits for what only `node` had.
-        let is_harmed = |it: &&Data| it.harm != Harm::None || !it.has_recovered;
+        // An impaired voter cannot know that it has lost nothing, so it waits for a damaged longer log.
+        let is_harmed =
+            |it: &&Data| it.harm != Harm::None || !it.has_recovered && kind != Kind::Wipe;
         let harmed = 1 + others().filter(is_harmed).count();
         let is_minority = harmed <= self.copies.len() - self.plan.majority();
         match self.copies.get(node) {
@@ -135,7 +136,8 @@ impl<'p> Budget<'p> {
                 let is_any_lost = self.copies.iter().any(|it| it.harm == Harm::Lost);
                 !is_ambiguous && (is_minority || !is_any_lost)
             }
-            Some(_) => true,
+            // A replacement removes a member with a new disk at once, which cannot be undone.
+            Some(copy) => kind != Kind::UndoReplace || copy.harm != Harm::Lost,
         }
     }
 

@@ -151,7 +151,7 @@ fn exclude_each_other(one: &Active, other: &Active) -> bool {
     let both = |is_so: fn(Kind) -> bool| is_so(one.fault.kind) && is_so(other.fault.kind);
     both(|it| matches!(it, Kind::Demote | Kind::Remove | Kind::UndoReplace))
         || both(|it| it == Kind::SwapAddresses)
-        || one.node == other.node && both(Kind::loses_copy)
+        || one.node == other.node && both(|it| it.loses_copy() || it == Kind::UndoReplace)
 }
 
 /// Returns `None` if the fault finds nothing that it may hit.
