@@ -77,6 +77,14 @@ impl Active {
     pub(super) fn disables(&self, node: usize) -> bool {
         self.hits(node) && self.fault.kind.disables()
     }
+
+    fn excuse_exits(&self, nodes: &mut Nodes<'_>) {
+        let (kind, now_ns) = (self.fault.kind, nodes.cluster.now_ns());
+        let is_stall = kind.sickens() || kind == Kind::Pause;
+        if kind.may_end_process() || is_stall && now_ns > self.began_ns + TIMEOUTS_NS {
+            nodes.all[self.node].may_exit_until_ns = now_ns + TIMEOUTS_NS;
+        }
+    }
 }
 
 /// Ends the faults that are over, and begins those that are due.
@@ -87,12 +95,8 @@ pub(super) fn advance(scenario: &mut Scenario<'_>) {
         let is_extended = active.fault.until_served && scenario.serving.is_answer_owed();
         let is_over = now_ns >= active.began_ns + active.fault.lasts_ns && !is_extended;
         if proceed(scenario, &mut active, is_over) {
-            tracing::warn!(
-                "{} ms: {} of node{} ends",
-                now_ns / MS,
-                active.fault.kind,
-                active.node
-            );
+            let (kind, node) = (active.fault.kind, active.node);
+            tracing::warn!("{} ms: {kind} of node{node} ends", now_ns / MS);
             end(scenario, active);
             has_changed = true;
         } else {
@@ -139,6 +143,7 @@ fn inject(scenario: &mut Scenario<'_>, fault: Fault) {
             .coverage
             .on_fault(kind, plan.shape.threading_mode, others);
         scenario.serving.on_fault(now_ns);
+        active.excuse_exits(&mut scenario.nodes);
         scenario.active.push(active);
     } else {
         tracing::warn!("{} ms: {kind} of node{node} is skipped", now_ns / MS);
@@ -256,11 +261,8 @@ fn begin(scenario: &mut Scenario<'_>, active: &mut Active) -> Option<()> {
 /// is up.
 fn proceed(scenario: &mut Scenario<'_>, active: &mut Active, is_over: bool) -> bool {
     let (now_ns, nodes) = (scenario.now_ns(), &mut scenario.nodes);
-    let (kind, node) = (active.fault.kind, active.node);
-    let is_stall = kind.sickens() || kind == Kind::Pause;
-    if kind.may_end_process() || is_stall && now_ns > active.began_ns + TIMEOUTS_NS {
-        nodes.all[node].may_exit_until_ns = now_ns + TIMEOUTS_NS;
-    }
+    let node = active.node;
+    active.excuse_exits(nodes);
     match &mut active.state {
         State::SlowService(next_ns) if now_ns >= *next_ns => {
             let stall_ns = active.rng.u64(10 * MS..200 * MS);
@@ -307,11 +309,7 @@ fn end(scenario: &mut Scenario<'_>, active: Active) {
             let addresses = [active.peer, node].map(|it| nodes.all[it].address);
             for (node, address) in [node, active.peer].into_iter().zip(addresses) {
                 nodes.all[node].address = address;
-                let host = nodes.cluster.host(node);
-                nodes
-                    .cluster
-                    .simulation
-                    .move_host(host, &[ip(address).into()]);
+                simulation.move_host(nodes.cluster.machines[node].host, &[ip(address).into()]);
             }
         }
         (Kind::HungDisk, _) => {
