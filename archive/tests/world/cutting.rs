@@ -32,6 +32,18 @@ fn must_be_cut(world: &World, id: i64, before: &[u8]) {
     assert!(behind.iter().all(|byte| *byte == 0), "bytes are left");
 }
 
+/// A cluster member can repair the lost segment only after its truncation.
+#[test]
+fn a_recording_can_be_truncated_inside_a_lost_segment() {
+    let mut world = World::new(1).with_checksums(true);
+    let (id, _) = world.record_all([MESSAGE; 200]);
+    world.remove_file(format!("{id}-65536.rec").as_ref());
+    world.ask(|it| it.truncate_recording(id, TO)).unwrap();
+    world.signal(RecordingSignal::Delete);
+    assert_eq!(world.ask(|it| it.stop_position(id)).unwrap(), TO);
+    assert_eq!(world.files(id).0, [format!("{id}-0.rec")]);
+}
+
 /// After a kill at any step, every byte below the catalog's stop position exists, and repeating the
 /// truncation completes it.
 #[test]

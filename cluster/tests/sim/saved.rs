@@ -2,10 +2,7 @@
 
 use std::{fs, path::Path};
 
-use taranis_cluster::{
-    __private::{Plan, run_plan},
-    sim::{Outcome, SimError},
-};
+use taranis_cluster::__private::{Plan, run_plan};
 
 use crate::{application::auction, auction::Auction};
 
@@ -22,18 +19,32 @@ fn plans() -> Vec<(String, String)> {
     plans
 }
 
-fn run(name: &str, text: &str) -> Result<Outcome, SimError> {
-    let plan = Plan::parse(name, text).unwrap();
-    run_plan(&plan, auction(), || Box::new(Auction::new()), None).0
+/// Returns the kinds of fault that a report of coverage shows as skipped and never begun.
+fn skipped_kinds(report: &str) -> impl Iterator<Item = &str> {
+    report.lines().filter_map(
+        |line| match line.split_whitespace().collect::<Vec<_>>()[..] {
+            [kind, "0", skipped, _, _] if skipped != "0" => Some(kind),
+            _ => None,
+        },
+    )
 }
 
+/// A change of timing or of the budget can make a run skip the fault that its plan was saved for.
 #[test]
 fn every_plan_that_has_failed_once_passes() {
+    let mut skips = 0;
     for (name, text) in plans() {
-        assert_eq!(
-            run(&name, &text).err().map(|it| it.to_string()),
-            None,
-            "{name}"
-        );
+        let plan = Plan::parse(&name, &text).unwrap();
+        let (outcome, coverage) = run_plan(&plan, auction(), || Box::new(Auction::new()), None);
+        assert_eq!(outcome.err().map(|it| it.to_string()), None, "{name}");
+        for kind in skipped_kinds(&coverage.to_string()) {
+            let comment = format!("# The run may skip `{kind}`.");
+            assert!(
+                text.contains(&comment),
+                "{name} no longer injects `{kind}`. Adjust it, or add: {comment}"
+            );
+            skips += 1;
+        }
     }
+    assert!(skips > 0, "some plans were saved to show a skipped fault");
 }
