@@ -414,8 +414,9 @@ impl RunningMember {
             // one.
             self.all.peers.forget_unsent();
         }
-        self.work += effects.len();
         for effect in effects.drain(..) {
+            // That append is repeated until the log has a receiver, and its success has further effects.
+            self.work += usize::from(!matches!(effect, Effect::AppendTermEvent { .. }));
             self.needs_full_turn |= !matches!(effect, Effect::Send { .. } | Effect::Commit(_));
             let performed = self.perform(effect);
             self.all.faults.check(performed);
@@ -532,11 +533,11 @@ impl RunningMember {
         self.pacing.take_slow_tick(cycle.now);
         // Keep handling file I/O completions. One that is not taken in its duty cycle is lost, and
         // its file would never be closed.
-        self.all.files.work(cycle)?;
-        Ok(self
-            .all
-            .sessions
-            .retry_handover_notices(self.all.log.time(self.all.now)))
+        let all = &mut self.all;
+        all.files.work(cycle)?;
+        // A service that is behind would otherwise block in a request, and answer no further message.
+        let work = all.services.poll(&mut all.requests, &mut all.faults);
+        Ok(work + all.sessions.retry_handover_notices(all.log.time(all.now)))
     }
 
     /// Runs one more duty cycle of a member that is being closed, and returns whether it needs

@@ -6,6 +6,9 @@ use taranis_cluster::__private::{Plan, run_plan};
 
 use crate::{application::auction, auction::Auction};
 
+/// About twice as many as the busiest plan needs.
+const ROUNDS_PER_MS_MAX: u64 = 50;
+
 /// Returns the name and the text of each saved plan.
 fn plans() -> Vec<(String, String)> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/sim/plans");
@@ -36,8 +39,17 @@ fn every_plan_that_has_failed_once_passes() {
     for (name, text) in plans() {
         let plan = Plan::parse(&name, &text).unwrap();
         let (outcome, coverage) = run_plan(&plan, auction(), || Box::new(Auction::new()), None);
-        assert_eq!(outcome.err().map(|it| it.to_string()), None, "{name}");
-        for kind in skipped_kinds(&coverage.to_string()) {
+        let took_ms = outcome.unwrap_or_else(|it| panic!("{name}: {it}")).took_ns / 1_000_000;
+        let report = coverage.to_string();
+        let rounds = report
+            .lines()
+            .find_map(|it| it.strip_suffix(" rounds of duty cycles ran."));
+        let rate = rounds.unwrap().parse::<u64>().unwrap() / took_ms;
+        assert!(
+            rate <= ROUNDS_PER_MS_MAX,
+            "{name}: a thread spins, with {rate} rounds per ms"
+        );
+        for kind in skipped_kinds(&report) {
             let comment = format!("# The run may skip `{kind}`.");
             assert!(
                 text.contains(&comment),

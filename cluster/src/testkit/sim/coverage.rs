@@ -45,6 +45,8 @@ pub struct Coverage {
     branches: BTreeMap<Branch, u64>,
     /// The longest time for which a sound majority has owed the client an answer.
     longest_wait_ns: u64,
+    /// The rounds of duty cycles. A thread that spins multiplies them.
+    pub(super) rounds: u64,
 }
 
 impl Coverage {
@@ -87,6 +89,7 @@ impl Coverage {
             }
         }
         self.runs += other.runs;
+        self.rounds += other.rounds;
         self.on_wait(other.longest_wait_ns);
         sum(&mut self.begun, other.begun);
         sum(&mut self.skipped, other.skipped);
@@ -98,10 +101,7 @@ impl Coverage {
 
 impl fmt::Display for Coverage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(
-            f,
-            "fault                    begun  skipped  modes  overlapped kinds"
-        )?;
+        f.write_str("fault                    begun  skipped  modes  overlapped kinds\n")?;
         for kind in Kind::ALL {
             let count = |all: &BTreeMap<Kind, u64>| all.get(kind).copied().unwrap_or(0);
             let (begun, skipped) = (count(&self.begun), count(&self.skipped));
@@ -117,10 +117,11 @@ impl fmt::Display for Coverage {
             let runs = self.branches.get(branch).copied().unwrap_or(0);
             writeln!(f, "{branch:<22} {runs:>7}")?;
         }
+        let rounds = self.rounds;
         let faults = self.begun.iter().filter(|it| *it.0 != Kind::Snapshot);
         writeln!(
             f,
-            "\n{} runs had {} faults, without snapshots. A sound majority answered within {} ms.",
+            "\n{} runs had {} faults, without snapshots. A sound majority answered within {} ms.\n{rounds} rounds of duty cycles ran.",
             self.runs,
             faults.map(|it| it.1).sum::<u64>(),
             self.longest_wait_ns / 1_000_000

@@ -202,6 +202,7 @@ impl<'p> Scenario<'p> {
         // Reaching `until_ns` is no error here.
         let _ = cluster.simulation.run_until(left_ns, |simulation| {
             observer.look();
+            self.coverage.rounds += 1;
             simulation.now_ns() >= tick_ns
         });
         self.tick()
