@@ -55,6 +55,8 @@ pub(super) struct Repairs {
     /// unless the data was not sent for that NAK.
     samples: [Option<i64>; SAMPLES],
     sampled_ns: i64,
+    /// The NAKs before this time count as lost.
+    lost_before_ns: i64,
     /// The end of the current burst, and the number of NAKs that it has left.
     burst: (i64, usize),
     /// The number of NAKs in a full burst.
@@ -71,6 +73,7 @@ impl Repairs {
             delay_ns,
             samples: [None; SAMPLES],
             sampled_ns: i64::MIN,
+            lost_before_ns: i64::MIN,
             burst: (i64::MIN, 0),
             burst_max: if is_group { GROUP_BURST } else { BURST },
             stalled: None,
@@ -130,6 +133,7 @@ impl Repairs {
         let mut later = self.gaps.iter_mut().filter(|gap| gap.begin >= from);
         let gap = later.find(|gap| match gap.last_nak_ns {
             None => now_ns - gap.since_ns >= self.delay_ns,
+            Some(last_nak_ns) if last_nak_ns < self.lost_before_ns => true,
             Some(last_nak_ns) => timeout_ns
                 .is_some_and(|ns| now_ns - last_nak_ns >= ns.max(last_nak_ns - gap.since_ns)),
         })?;
@@ -150,12 +154,17 @@ impl Repairs {
         let tracked = self.gaps.first().filter(|gap| gap.begin == first.start);
         let last_nak = tracked
             .and_then(|gap| gap.last_nak_ns)
+            .filter(|ns| *ns >= self.lost_before_ns)
             .zip(self.timeout_ns());
         let is_under_way =
             last_nak.is_some_and(|(last_nak_ns, timeout_ns)| now_ns - last_nak_ns < timeout_ns);
         if is_under_way && now_ns - stalled_ns < STALL_MAX_NS {
             self.stalled = Some((first.start, stalled_ns));
             return false;
+        }
+        if is_under_way {
+            // The last sample may be the length of an outage, and each of its gaps would stall in turn.
+            self.lost_before_ns = self.sampled_ns;
         }
         self.stalled = Some((first.start, now_ns));
         for gap in self.gaps.iter_mut().take_while(|gap| gap.begin < first.end) {
@@ -222,6 +231,31 @@ mod tests {
         repairs.on_arrived(0..100, 1_000, 3_000 * MS);
         let times = (3_000..3_250).filter(|ms| repairs.ask_first(1_000..1_100, ms * MS));
         assert_eq!(times.collect::<Vec<_>>(), [3_000, 3_100, 3_200]);
+    }
+
+    /// The only repair times so far are those of outages, so they are taken for the round-trip time.
+    #[test]
+    fn the_gaps_of_an_outage_cost_one_stall_and_not_one_each() {
+        for (is_group, outage_ms) in [(false, 7_000), (false, 400), (true, 7_000)] {
+            let mut repairs = Repairs::new(true, is_group, 0);
+            for from_ms in [0, 20_000] {
+                for begin in (from_ms..from_ms + 50).map(|at| at * 1_000) {
+                    repairs.on_missing(begin..begin + 100, from_ms * MS);
+                }
+                let (mut ms, healed_ms) = (from_ms, from_ms + outage_ms);
+                while let Some(&Missing { begin, end, .. }) = repairs.gaps.first() {
+                    let first = repairs
+                        .ask_first(begin..end, ms * MS)
+                        .then_some((begin, end));
+                    let naks = later(&mut repairs, end, ms * MS).into_iter().chain(first);
+                    ms += 1;
+                    for (begin, end) in naks.filter(|_| ms > healed_ms) {
+                        repairs.on_arrived(begin..end, 0, ms * MS);
+                    }
+                }
+                assert!(ms - healed_ms < 250, "{} ms", ms - healed_ms);
+            }
+        }
     }
 
     #[test]
