@@ -2,7 +2,7 @@
 
 use std::{cell::RefCell, collections::BTreeMap, fmt, net::SocketAddr, str::FromStr};
 
-use taranis_transport::uri::{ChannelUri, keys};
+use taranis_transport::uri::{ChannelUri, HostPort, keys};
 
 use super::error::ClusterError;
 use crate::consensus::members::is_endpoint;
@@ -132,6 +132,21 @@ impl fmt::Display for Endpoints {
         let entries = self.members.iter().map(|(id, at)| format!("{id}={at}"));
         f.write_str(&entries.collect::<Vec<_>>().join(","))
     }
+}
+
+/// Makes a channel to a member's hostname follow that name even if a receiver answers. All members
+/// use the same ports and streams, so the wrong one can answer at a stale address.
+pub(crate) fn following_name(channel: String) -> String {
+    let follow = || {
+        let mut uri = ChannelUri::parse(&channel).ok()?;
+        let endpoint = HostPort::parse(keys::ENDPOINT, uri.get(keys::ENDPOINT)?).ok()?;
+        if endpoint.literal().is_some() || uri.contains(keys::FOLLOW_NAME) {
+            return None;
+        }
+        uri.put(keys::FOLLOW_NAME, "true").ok()?;
+        Some(uri.to_string())
+    };
+    follow().unwrap_or(channel)
 }
 
 #[cfg(test)]

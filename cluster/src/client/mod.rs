@@ -53,6 +53,7 @@ pub use consumer::Consumer;
 pub use context::ClusterContext;
 pub use egress::Egress;
 pub use endpoints::Endpoints;
+pub(crate) use endpoints::following_name;
 pub use error::ClusterError;
 pub use event::{ClientEvent, Reconnection};
 pub use non_blocking::ClusterClient;

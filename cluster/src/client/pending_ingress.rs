@@ -3,12 +3,17 @@
 
 use taranis_transport::client::{Aeron, ExclusivePublication, RetriedRequest};
 
-use super::{context::ClusterContext, endpoints::Endpoints, error::ClusterError};
+use super::{
+    context::ClusterContext,
+    endpoints::{Endpoints, following_name},
+    error::ClusterError,
+};
 
 /// An ingress publication to one member. Adding it is retried after temporary errors.
 #[derive(Debug)]
 pub(crate) struct PendingIngress {
     pub(super) member_id: i32,
+    follows_name: bool,
     state: State,
 }
 
@@ -25,7 +30,17 @@ impl PendingIngress {
     pub(super) const fn to(member_id: i32) -> Self {
         Self {
             member_id,
+            follows_name: false,
             state: State::Adding(RetriedRequest::unsent()),
+        }
+    }
+
+    /// Creates a publication for queries to a follower. No timeout of the session would end it if a stale
+    /// address led to the leader, which ignores such queries.
+    pub(super) fn to_follower(member_id: i32) -> Self {
+        Self {
+            follows_name: true,
+            ..Self::to(member_id)
         }
     }
 
@@ -39,7 +54,10 @@ impl PendingIngress {
             return Ok(());
         };
         if !request.is_sent() {
-            let channel = endpoints.channel_of(&context.ingress_channel, self.member_id)?;
+            let mut channel = endpoints.channel_of(&context.ingress_channel, self.member_id)?;
+            if self.follows_name {
+                channel = following_name(channel);
+            }
             let add = || aeron.async_add_exclusive_publication(&channel, context.ingress_stream_id);
             return match request.send(add) {
                 Err(error) if !error.is_temporary() => Err(error.into()),

@@ -388,6 +388,16 @@ fn follow_name_leaves_a_receiver_that_answers_at_a_stale_address() {
 }
 
 #[test]
+fn follow_name_holds_on_an_endpoint_that_a_channel_without_it_has_opened() {
+    let (mut world, plain) = (world(92), format!("aeron:udp?endpoint={NAME}:20000"));
+    let [mut wrong, mut right] = subscribe_both(&mut world);
+    let _first = publish(&mut world, 0, &plain);
+    let mut publication = publish(&mut world, 0, &format!("{plain}|follow-name=true"));
+    pass(&mut world, &mut publication, &mut wrong);
+    follows_soon(&mut world, &mut publication, &mut right);
+}
+
+#[test]
 fn a_publication_leaves_a_receiver_that_has_taken_over_the_address_of_its_own() {
     let mut world = World::new(Settings::seeded(93), 4, |_| {});
     world.simulation.set_name(NAME, &[address(1)]);

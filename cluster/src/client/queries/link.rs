@@ -164,7 +164,7 @@ impl Follower {
             });
         }
         Ok(Self {
-            pending: PendingIngress::to(member_id),
+            pending: PendingIngress::to_follower(member_id),
             endpoints,
             publication: None,
             unconnected_ns: None,

@@ -3,12 +3,12 @@
 //! A destination is added only after a message from its member has arrived, so that resolving the
 //! hostname of an absent member delays nothing. If the driver rejects a destination, it is retried.
 
-use taranis_transport::{
-    client::{ExclusivePublication, Pending},
-    uri::{ChannelUri, HostPort, keys},
-};
+use taranis_transport::client::{ExclusivePublication, Pending};
 
-use crate::module::{error::ModuleError, faults::Faults, peers::retry::Retry};
+use crate::{
+    client::following_name,
+    module::{error::ModuleError, faults::Faults, peers::retry::Retry},
+};
 
 /// The followers' destinations of one log publication.
 #[derive(Debug, Default)]
@@ -86,21 +86,6 @@ impl Destinations {
         self.0
             .retain(|it| it.is_wanted || !matches!(it.state, State::Missing(_)));
     }
-}
-
-/// Makes a channel to a member's hostname follow that name even if a receiver answers. All members
-/// use the same ports and streams, so the wrong one can answer at a stale address.
-pub(crate) fn following_name(channel: String) -> String {
-    let follow = || {
-        let mut uri = ChannelUri::parse(&channel).ok()?;
-        let endpoint = HostPort::parse(keys::ENDPOINT, uri.get(keys::ENDPOINT)?).ok()?;
-        if endpoint.literal().is_some() || uri.contains(keys::FOLLOW_NAME) {
-            return None;
-        }
-        uri.put(keys::FOLLOW_NAME, "true").ok()?;
-        Some(uri.to_string())
-    };
-    follow().unwrap_or(channel)
 }
 
 impl Destination {

@@ -21,10 +21,10 @@ use taranis_transport::{
 
 use super::{
     channels, context::ModuleContext, error::ModuleError, events::Event, faults::Faults,
-    log::destinations::following_name, monitoring::notices::Notices,
+    monitoring::notices::Notices,
 };
 use crate::{
-    client::PROTOCOL_VERSION,
+    client::{PROTOCOL_VERSION, following_name},
     consensus::codecs::backup::BackupQuery,
     consensus::{
         codecs::streams::PeerMessage,

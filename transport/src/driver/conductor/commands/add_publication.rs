@@ -228,6 +228,9 @@ impl PublicationCommand<'_> {
         }
         self.endpoints
             .confirm(self.context, endpoint, &add, &channel)?;
+        if let Some(peer) = self.endpoints.peer(endpoint, None) {
+            peer.share_with(&channel.uri);
+        }
         if let Some(id) = self.network.find_shared(endpoint, &add)? {
             let status_id = self.endpoints.status_id(endpoint);
             self.network

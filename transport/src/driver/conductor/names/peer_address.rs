@@ -21,7 +21,7 @@ pub(crate) struct PeerAddress {
     address: Option<SocketAddr>,
     /// The time at which `address` was resolved.
     found_ns: i64,
-    /// Whether the channel has `follow-name=true`.
+    /// Whether a channel to it has `follow-name=true`.
     follows_name: bool,
     /// The last report on the peer.
     last_doubt: Option<Doubt>,
@@ -74,6 +74,11 @@ impl PeerAddress {
             doubt: None,
             is_lost: false,
         }
+    }
+
+    /// Notes a further channel that sends to this peer.
+    pub(crate) fn share_with(&mut self, uri: &ChannelUri) {
+        self.follows_name |= matches!(uri.bool(keys::FOLLOW_NAME), Ok(Some(true)));
     }
 
     pub(crate) fn address(&self) -> Option<SocketAddr> {
