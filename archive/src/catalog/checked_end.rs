@@ -46,8 +46,9 @@ pub(crate) struct CheckedEnd {
     torn_from: Option<i64>,
     /// Whether damage hides where the frames end.
     is_hidden: bool,
-    /// The durability of a completed write.
-    durability: Durability,
+    /// Whether a member relies on the data that has no entries. After a power failure without syncs, it
+    /// copies that again instead.
+    is_relied_on: bool,
 }
 
 impl CheckedEnd {
@@ -72,10 +73,9 @@ impl CheckedEnd {
         recording: &Recording,
         coverage: Coverage,
     ) -> io::Result<Option<i64>> {
-        // Only a log is compared with other copies. Without syncs, its tail is copied again instead.
+        // Only a log is compared with other copies.
         let channel = &recording.original_channel;
         let may_be_log = !is_snapshot(channel) && output_alias(channel).is_none();
-        let is_synced = self.durability == Durability::OnDisk;
         let range = self.incomplete_from.max(recording.start_position)..self.repair.stop;
         let crash = recovery::Crash {
             unstored: self.unstored,
@@ -83,7 +83,7 @@ impl CheckedEnd {
             synced: self.synced,
             is_adopted: self.torn_from.is_some(),
             has_unchecked_part: coverage != Coverage::Whole,
-            is_unverified: may_be_log && is_synced && self.unstored.is_none(),
+            is_unverified: may_be_log && self.is_relied_on && self.unstored.is_none(),
         };
         recovery::complete(disk, directory, recording, range, crash)
     }
@@ -152,7 +152,8 @@ impl Findings<'_> {
             synced,
             torn_from: None,
             is_hidden: false,
-            durability: self.durability,
+            is_relied_on: self.durability == Durability::OnDisk
+                || decision.search == Search::Written,
         };
         let written_end = |range| recovery::written_end(disk, self.directory, recording, &range);
         if catalog.is_sealed(recording) {

@@ -256,6 +256,36 @@ fn recover_short_file(length: usize, sync_level: u32, is_stopped: bool, changes:
     has_finished
 }
 
+/// In a copy of the file, the page that the kill has kept from being written looks like written zeros.
+#[test]
+fn a_tail_without_a_saved_position_is_unverified_after_a_kill_at_every_sync_level() {
+    for (sync_level, torn_at) in [(0, 4_096), (0, 4_300), (1, 4_096)] {
+        let world = World::with(Settings::seeded(1), |it| {
+            (it.file_sync_level, it.catalog_file_sync_level) = (sync_level, sync_level);
+        });
+        let mut world = world.with_checksums(true);
+        let (mut publication, ..) = world.record();
+        world.fill(&mut publication, &[992; 3]);
+        world.run_for(300 * MS);
+        let end = world.fill(&mut publication, &[1_376])[0];
+        world.until_recorded(0, end);
+        world.kill_archive_after(0);
+        let mut segment = world.read(&world.archive_file("0-0.rec"));
+        segment[torn_at..].fill(0);
+        world.put_file(Path::new("0-0.rec"), &segment);
+        world.overwrite("0-0.sum", 6 * 8, &[0; 3 * 8]);
+        let path = world.archive_file("archive-recorded.dat");
+        let progress = world.with_files(|_, names| names.open(&path)).unwrap();
+        progress.zero(64, 64).unwrap();
+        world.start_archive();
+        assert_eq!(world.stop(), end);
+        assert!(
+            world.recovered[0].unverified.is_some(),
+            "{sync_level}, {torn_at}"
+        );
+    }
+}
+
 #[test]
 fn a_scrub_in_small_reads_finds_each_damaged_sector_of_a_growing_recording() {
     let mut world = World::new(1);
