@@ -57,6 +57,10 @@ impl CheckedEnd {
         self.torn_from.unwrap_or(self.synced)
     }
 
+    pub(crate) fn may_be_torn(&self) -> bool {
+        self.torn_from.is_some_and(|it| it < self.repair.stop)
+    }
+
     /// Returns whether a power failure has cut a stopped recording or may have torn it, or whether
     /// damage hides a recording's end.
     pub(crate) fn is_doubtful(&self, recording: &Recording) -> bool {

@@ -218,6 +218,7 @@ fn complete(
         ends.push(RecoveredEnd {
             recording_id: id,
             certain_end: end.certain_end(),
+            may_be_torn: end.may_be_torn(),
             is_uncertain: catalog.is_uncertain(id),
             unverified: range
                 .filter(|it| !it.is_empty())

@@ -31,6 +31,8 @@ pub struct RecoveredEnd {
     pub recording_id: i64,
     /// A position before which no power failure has torn the recording.
     pub certain_end: i64,
+    /// Whether the archive has had to assume a power failure that may have torn later data.
+    pub may_be_torn: bool,
     /// Whether the recording may have been longer.
     pub is_uncertain: bool,
     /// The tail whose checksums were computed from the data, and therefore cannot show damage.

@@ -564,7 +564,8 @@ impl Starting {
         log: RecordingInfo,
         end: Option<RecoveredEnd>,
     ) -> Option<i64> {
-        if files.may_have_lost_data() {
+        // The archive has its own evidence, and may be on another file system.
+        if files.may_have_lost_data() || end.as_ref().is_some_and(|it| it.may_be_torn) {
             return Some(end.map_or(0, |it| it.certain_end).max(log.forced()));
         }
         end.filter(|it| it.is_uncertain).map(|_| log.stop_position)
