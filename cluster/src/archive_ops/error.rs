@@ -27,6 +27,15 @@ impl ArchiveOpError {
         let reason = reason.relevant_id();
         matches!(self, Self::Archive(ArchiveError::Refused { code, .. }) if *code == reason)
     }
+
+    /// Returns whether the archive has refused a position at which no frame begins. Aeron has no error
+    /// code for that.
+    pub(crate) fn is_misaligned(&self) -> bool {
+        let Self::Archive(ArchiveError::Refused { message, .. }) = self else {
+            return false;
+        };
+        message.contains("not aligned to a data header")
+    }
 }
 
 impl From<ArchiveError> for ArchiveOpError {

@@ -64,6 +64,8 @@ pub(crate) enum ExecutorInput {
     Misframed {
         position: i64,
     },
+    /// The archive has refused a truncation, because no frame begins at its position.
+    TruncationRefused,
     /// The member's services have replayed the log differently. It gives up any candidacy or
     /// leadership, and never stands again (09 §19.4 Y 3).
     Diverged,

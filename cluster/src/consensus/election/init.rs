@@ -8,6 +8,7 @@
 //! recording.
 
 use super::{
+    common::Common,
     edges::Code,
     effect::{Effect, Ticket},
     reason::Reason,
@@ -188,6 +189,18 @@ pub(crate) fn done(
 /// Returns the `INIT` state for a truncation, which begins by cleaning up the current attempt.
 pub(crate) const fn truncating(cut: super::Truncation) -> State {
     State::Init(Init::new(Stage::Prepare, Some(cut)))
+}
+
+/// Gives up a truncation that can never succeed, as if the leader's message had been lost. A stale message
+/// can name a position inside a frame of a later term (09 §19.4 F). An impaired node may be cutting off
+/// doubtful data instead, which it must not keep.
+pub(crate) fn abandon_truncation(state: &mut State, common: &Common) {
+    if let State::Init(init) = state
+        && init.stage == Stage::Truncate
+        && !common.is_impaired()
+    {
+        init.cut = None;
+    }
 }
 
 /// Returns the fatal error if truncating to `to` would drop committed data. Aeron's rules have no

@@ -128,6 +128,7 @@ fn transition(mut state: State, turn: &mut StepContext<'_>, input: ExecutorInput
                 return turn.cut_misframed(position);
             }
         }
+        Input::TruncationRefused => init::abandon_truncation(&mut state, common),
         Input::Diverged => {
             common.diverged_ns = Some(facts.now_ns);
             if state.stands_or_leads() {

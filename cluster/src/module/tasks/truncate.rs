@@ -6,7 +6,7 @@ use crate::{
         deletion::{Deletion, Reason},
         link::Request,
     },
-    consensus::election::Outcome,
+    consensus::election::{ExecutorInput, Outcome},
 };
 
 /// A task that truncates the log recording. It does so even at the current end, because a crash may
@@ -47,7 +47,11 @@ impl TruncateLog {
         }
         let to = self.to;
         let truncation = Deletion::truncation(recording_id, to, Reason::Uncommitted);
-        if truncation.poll(needs.archive, &mut self.request)?.is_none() {
+        let polled = truncation.poll(needs.archive, &mut self.request);
+        if matches!(&polled, Err(error) if error.is_misaligned()) {
+            needs.outbox.submit(ExecutorInput::TruncationRefused);
+        }
+        if polled?.is_none() {
             return Ok(Progress::Pending);
         }
         needs.recording.stopped_at(to);
