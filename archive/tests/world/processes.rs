@@ -76,7 +76,7 @@ pub(crate) fn recover_partly(
     changes: usize,
 ) -> bool {
     let owners = next_owner(simulation, host, previous_owners);
-    let mut place = simulation.place("recovery", host);
+    let place = simulation.place("recovery", host);
     let (names, now, mut disk) = (place.name_source(), place.now(), place.disk());
     let (context, mut disk) = (
         client::Context::new(AERON),
