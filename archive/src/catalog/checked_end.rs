@@ -42,7 +42,9 @@ pub(crate) struct CheckedEnd {
     unstored: Option<Unstored>,
     recent: RecentCrcs,
     synced: i64,
-    /// The position before which nothing is torn, if a power failure may have torn data.
+    /// A position before which no power failure has torn the recording.
+    pub(crate) certain_end: i64,
+    /// The same position, if a power failure may have torn the data after it.
     torn_from: Option<i64>,
     /// Whether damage hides where the frames end.
     is_hidden: bool,
@@ -52,11 +54,6 @@ pub(crate) struct CheckedEnd {
 }
 
 impl CheckedEnd {
-    /// Returns a position before which no power failure has torn the recording.
-    pub(crate) fn certain_end(&self) -> i64 {
-        self.torn_from.unwrap_or(self.synced)
-    }
-
     pub(crate) fn may_be_torn(&self) -> bool {
         self.torn_from.is_some_and(|it| it < self.repair.stop)
     }
@@ -154,6 +151,7 @@ impl Findings<'_> {
             unstored,
             recent: RecentCrcs::default(),
             synced,
+            certain_end: synced,
             torn_from: None,
             is_hidden: false,
             is_relied_on: self.durability == Durability::OnDisk
@@ -174,11 +172,12 @@ impl Findings<'_> {
         let unsynced = i64::from(geometry.segment_length()) * (UNSYNCED_SEGMENTS as i64 - 1);
         let first = (recording.segment_base(synced.max(limit - 1)) - unsynced).max(synced);
         let written = written_end(first..limit)?;
+        let survivors = || recovery::survivors(disk, self.directory, recording, first..written);
         let (from, limit) = match decision.search {
             Search::None => (floor, floor),
             Search::Written => (written.max(floor), limit),
             Search::Survivors => {
-                let found = recovery::survivors(disk, self.directory, recording, first..written)?;
+                let found = survivors()?;
                 let lost = found.first_lost.unwrap_or(limit);
                 (found.certain_end.max(floor), lost.min(limit))
             }
@@ -194,18 +193,36 @@ impl Findings<'_> {
         } else {
             first.min(position - 1)
         };
-        let torn_from = (decision.search == Search::Survivors).then(|| {
-            let end = recovery::confirmed_end(disk, self.directory, recording, from..position)?;
-            if end >= position {
-                return Ok(position);
-            }
-            self.walk(disk, recording, from, end)
-        });
+        let is_still_uncertain = catalog.is_uncertain(id) && self.durability != Durability::OnDisk;
+        let (certain_end, may_be_torn) = match decision.search {
+            Search::Survivors => (self.confirmed_end(disk, recording, from..position)?, true),
+            // An earlier start may have met the power failure.
+            Search::None if is_still_uncertain => (
+                self.confirmed_end(disk, recording, survivors()?.certain_end..position)?,
+                recovery::is_end_adopted(disk, self.directory, recording, first..position)?,
+            ),
+            Search::None | Search::Written => (synced, false),
+        };
         Ok(CheckedEnd {
-            torn_from: torn_from.transpose()?,
+            certain_end,
+            torn_from: may_be_torn.then_some(certain_end),
             is_hidden,
             ..end(position, written, incomplete_from, None)
         })
+    }
+
+    /// Returns the end of the frames in a range whose entries show that they have lost no write.
+    fn confirmed_end(
+        &self,
+        disk: &dyn Disk,
+        recording: &Recording,
+        range: Range<i64>,
+    ) -> io::Result<i64> {
+        let end = recovery::confirmed_end(disk, self.directory, recording, range.clone())?;
+        if end >= range.end {
+            return Ok(range.end);
+        }
+        self.walk(disk, recording, range.start, end)
     }
 
     /// Returns the end of the frames in a range that has lost no completed write, and whether damage

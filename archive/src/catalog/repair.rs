@@ -217,7 +217,7 @@ fn complete(
         let range = from.map(|it| it.max(recording.start_position)..end.repair.stop);
         ends.push(RecoveredEnd {
             recording_id: id,
-            certain_end: end.certain_end(),
+            certain_end: end.certain_end,
             may_be_torn: end.may_be_torn(),
             is_uncertain: catalog.is_uncertain(id),
             unverified: range

@@ -184,6 +184,20 @@ pub(crate) fn confirmed_end(
     Ok(end)
 }
 
+/// Returns whether a recovery has computed the last entry of a range from data that may be torn.
+pub(crate) fn is_end_adopted(
+    disk: &dyn Disk,
+    directory: &Path,
+    recording: &Recording,
+    range: Range<i64>,
+) -> io::Result<bool> {
+    let (mut is_adopted, last) = (false, range.start.max(range.end - 1)..range.end);
+    scan(disk, directory, recording, last, |sector| {
+        is_adopted = sector.entry().is_some_and(|it| it.is_adopted);
+    })?;
+    Ok(is_adopted)
+}
+
 /// Returns a sector's entry, if that shows that the sector's write was not lost.
 fn confirming_entry(sector: &Sector<'_>) -> Option<Entry> {
     let entry = sector.entry();

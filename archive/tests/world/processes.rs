@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use taranis_archive::{
-    __private::{RecoveredEnd, Report, ScrubSettings, enable_checksums},
+    __private::{RecoveredEnd, RepairLink, Report, ScrubSettings, enable_checksums},
     client::{ArchiveContext, Connect, Session},
     conductor::{ArchiveSettings, ArchiveSetup},
     context::Context as Storage,
@@ -93,6 +93,7 @@ pub(crate) fn start_archive(
     (storage, settings): (&Storage, &ArchiveSettings),
     previous_owners: &mut Vec<Owner>,
     scrub_rate: Option<u64>,
+    open_links: Option<&mut Vec<RepairLink>>,
 ) -> (ProcessId, Vec<RecoveredEnd>) {
     let owners = next_owner(simulation, host, previous_owners);
     let mut ends = Vec::new();
@@ -117,6 +118,9 @@ pub(crate) fn start_archive(
             );
             if let Some(Report::Recovered(reported)) = link.receive() {
                 ends = reported;
+            }
+            if let Some(links) = open_links {
+                links.push(link);
             }
         }
         let agents = setup.into_agents();

@@ -209,3 +209,82 @@ fn data_after_the_stop_position_of_a_stale_catalog_is_saved_once() {
         assert!(kept.starts_with(&first[range]));
     }
 }
+
+/// Kills a member's archive, and starts it without its progress file. The recording ends at 8,192, and
+/// has checksums up to `summed`.
+fn recovered_without_progress_file(summed: usize) -> World {
+    let (mut world, _publication, _) = recording(8);
+    world.open_links = Some(Vec::new());
+    world.kill_archive_after(0);
+    world.overwrite("0-0.sum", summed as u64 / 64, &[0; 128]);
+    let path = world.archive_file("archive-recorded.dat");
+    let progress = world.with_files(|_, names| names.open(&path)).unwrap();
+    progress.zero(0, 128).unwrap();
+    world.start_archive();
+    world
+}
+
+/// A member resolves the doubt only when it finds a leader, and may restart before that.
+#[test]
+fn the_doubt_about_a_tail_is_the_same_after_every_kind_of_restart() {
+    let restarts: [fn(&mut World); 3] = [
+        |world| {
+            world.kill_archive_after(0);
+            world.start_archive();
+        },
+        |world| {
+            world.stop_archive_after(0);
+            world.start_archive();
+        },
+        |world| {
+            SimAction::WriteBack(world.host).apply(&mut world.simulation);
+            world.lose_power();
+        },
+    ];
+    let doubt = |world: &World| {
+        let end = &world.recovered[0];
+        (end.is_uncertain, end.certain_end, end.may_be_torn)
+    };
+    let mut wrong = Vec::new();
+    for (summed, truncation, expected) in [
+        (4_096, None, (true, 4_096, true)),
+        (8_192, None, (true, 8_192, false)),
+        (4_608, Some(6_144), (true, 4_096, true)),
+        (4_096, Some(4_096), (true, 4_096, false)),
+    ] {
+        for (kind, restart) in restarts.iter().enumerate() {
+            let mut world = recovered_without_progress_file(summed);
+            assert_eq!(doubt(&world), (true, expected.1, summed < 8_192));
+            if let Some(to) = truncation {
+                world.ask(|it| it.truncate_recording(0, to)).unwrap();
+            }
+            // Any other stopped recording is sealed meanwhile.
+            world.run_for(3_000 * MS);
+            restart(&mut world);
+            assert_eq!(world.stop(), truncation.unwrap_or(8_192));
+            if doubt(&world) != expected {
+                wrong.push((summed, truncation, kind, doubt(&world)));
+            }
+        }
+    }
+    assert_eq!(wrong, []);
+}
+
+#[test]
+fn an_extension_ends_the_doubt_about_a_tail() {
+    let mut world = recovered_without_progress_file(4_096);
+    world.append(Some(8_192), &[992]);
+    world.kill_archive_after(0);
+    world.start_archive();
+    assert!(!world.recovered[0].is_uncertain && !world.recovered[0].may_be_torn);
+}
+
+#[test]
+fn later_damage_to_a_confirmed_tail_is_not_taken_for_a_torn_write() {
+    let mut world = recovered_without_progress_file(8_192);
+    world.kill_archive_after(0);
+    world.overwrite("0-0.rec", 4_608, &[0; 512]);
+    world.start_archive();
+    assert!(!world.recovered[0].may_be_torn);
+    assert_eq!((world.stop(), world.scrub()), (8_192, 512));
+}

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use taranis_archive::{
-    __private::RecoveredEnd,
+    __private::{RecoveredEnd, RepairLink},
     client::{ArchiveError, Incoming, Replay, Session},
     codecs::{RecordingSignal, SourceLocation},
     conductor::{ArchiveSettings, ArchiveThreadingMode},
@@ -56,6 +56,8 @@ pub(crate) struct World {
     pub(crate) scrub_rate: u64,
     /// What the archive has found at its last start, if it keeps checksums.
     pub(crate) recovered: Vec<RecoveredEnd>,
+    /// If present, this keeps the archive's repair links open, as a cluster member does.
+    pub(crate) open_links: Option<Vec<RepairLink>>,
     last_poll_ns: u64,
     answers: Vec<(i64, Result<i64, ArchiveError>)>,
     pub(crate) host: HostId,
@@ -114,8 +116,14 @@ impl World {
         let (aeron, mut conductor) = connect_client(&mut simulation, host);
         let mut previous_owners = Vec::new();
         let both = (&storage, &settings);
-        let (archive, recovered) =
-            start_archive(&mut simulation, host, both, &mut previous_owners, None);
+        let (archive, recovered) = start_archive(
+            &mut simulation,
+            host,
+            both,
+            &mut previous_owners,
+            None,
+            None,
+        );
         let session = connect_archive(&mut simulation, host, (&aeron, &mut conductor), CONTROL);
         Self {
             simulation,
@@ -127,6 +135,7 @@ impl World {
             has_checksums: false,
             scrub_rate: 1 << 30,
             recovered,
+            open_links: None,
             last_poll_ns: 0,
             answers: Vec::new(),
             host,
@@ -208,6 +217,7 @@ impl World {
             (storage, settings),
             previous_owners,
             self.has_checksums.then_some(self.scrub_rate),
+            self.open_links.as_mut(),
         );
         self.session = self.connect(CONTROL);
         self.answers.clear();

@@ -19,7 +19,7 @@ use taranis_runtime::{
 
 use crate::{
     catalog::{Catalog, Recording, layout::FILE_NAME},
-    conductor::{health::Health, store::CatalogStore},
+    conductor::{health::Health, services::Services, store::CatalogStore},
     context::is_snapshot,
     io_failure::failure_of,
     recorder::UNSYNCED_SEGMENTS,
@@ -84,10 +84,15 @@ impl Sealer {
     }
 
     /// Queues a recording that has stopped, or whose files have changed, if it may be sealed.
-    pub(crate) fn add(&mut self, id: i64, store: &CatalogStore, now_ns: i64) {
-        let Some(recording) = store.catalog().sealable(id) else {
+    pub(in crate::conductor) fn add(&mut self, id: i64, services: &Services) {
+        let (catalog, now_ns) = (services.store.catalog(), services.now.mono_ns);
+        let Some(recording) = catalog.sealable(id) else {
             return;
         };
+        // A cluster member must find the doubt again if it restarts before it has resolved it.
+        if services.has_repairer && catalog.is_uncertain(id) {
+            return;
+        }
         // Snapshots are never extended, so they need no delay.
         if is_snapshot(&recording.original_channel) {
             self.enqueue(recording.id, now_ns);

@@ -173,7 +173,7 @@ impl Migrations {
         };
         match stepped {
             Ok(()) if migration.steps.is_empty() => {
-                sealer.add(dst, &services.store, services.now.mono_ns);
+                sealer.add(dst, services);
                 services.sessions.ok(client_request, migration.moved);
                 signal_deleted(&mut services.sessions, client_request, src);
                 self.migrations.remove(at);

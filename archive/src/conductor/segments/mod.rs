@@ -300,10 +300,7 @@ impl Segments {
     /// Queues a stopped recording for background work that syncs its files, frees their unused
     /// blocks, and seals its catalog entry (marks it as completely on disk).
     pub(super) fn seal_later(&mut self, id: i64, services: &Services) {
-        // A cluster member must find the doubt again if it restarts before it has resolved it.
-        if !(services.has_repairer && services.store.catalog().is_uncertain(id)) {
-            self.sealer.add(id, &services.store, services.now.mono_ns);
-        }
+        self.sealer.add(id, services);
     }
 
     /// Syncs an active recording up to `position`, and then responds with that position.

@@ -498,7 +498,7 @@ impl Removals {
             None => services.store.queue_edit(Edit::Compact),
             // Queue the recording again to be synced and have its unused blocks freed. Zeroing its
             // tail has reallocated blocks, or that work was skipped while the removal ran.
-            Some(_) => sealer.add(id, &services.store, services.now.mono_ns),
+            Some(_) => sealer.add(id, services),
         }
         let failure = removal.failed.map(Refusal::generic);
         match removal.then {
