@@ -246,11 +246,13 @@ impl Findings<'_> {
             let Some((path, place)) = file_at(end) else {
                 return Ok((end, false));
             };
+            let sector = recovery::survivors(disk, self.directory, recording, end..end + 1)?;
             match obstacle_at(disk, &path, geometry, place)? {
-                None => return Ok((end, false)),
+                // Zeros are not the end if the entry of their sector shows that it has lost its data.
+                None if sector.first_lost.is_none() => return Ok((end, false)),
                 // A kill can interrupt a write at any byte.
                 Some(Obstacle::Malformed) => return Ok((end, !self.evidence.is_of_this_boot())),
-                Some(Obstacle::Unreadable) => {}
+                None | Some(Obstacle::Unreadable) => {}
             }
             let (mut from, mut next) = (end + HEADER as i64, None);
             while let (None, Some((path, place))) = (next, file_at(from)) {

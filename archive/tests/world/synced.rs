@@ -7,7 +7,7 @@ use taranis_archive::{
     __private::IntegrityCounter,
     codecs::{RecordingSignal, SourceLocation},
 };
-use taranis_runtime::{__private::SimAction, mem::Span};
+use taranis_runtime::{__private::SimAction, mem::Span, sim::Settings};
 use taranis_transport::client::ExclusivePublication;
 
 use crate::world::{MS, World};
@@ -287,4 +287,35 @@ fn later_damage_to_a_confirmed_tail_is_not_taken_for_a_torn_write() {
     world.start_archive();
     assert!(!world.recovered[0].may_be_torn);
     assert_eq!((world.stop(), world.scrub()), (8_192, 512));
+}
+
+/// A header of zeros looks like the end, but its sector's checksum shows that the sector had data.
+#[test]
+fn a_zeroed_sector_with_the_last_checksum_does_not_hide_synced_frames() {
+    // The number of later messages and of zeroed bytes, and the stop position and its uncertainty.
+    for (later, zeroed, expected) in [
+        (4, 512, (5_376, false)),
+        (4, 2_048, (5_376, false)),
+        (1, 512, (1_280, true)),
+        (4, 0, (5_376, false)),
+        (0, 0, (1_280, false)),
+    ] {
+        let world = World::with(Settings::seeded(1), |it| {
+            (it.file_sync_level, it.catalog_file_sync_level) = (1, 1);
+        });
+        let mut world = world.with_checksums(true);
+        let (mut publication, ..) = world.record();
+        world.fill(&mut publication, &[992, 224]);
+        world.run_for(300 * MS);
+        let sums = world.read(&world.archive_file("0-0.sum"));
+        world.record_more(&mut publication, later);
+        world.kill_archive_after(0);
+        world.overwrite("0-0.sum", 0, &sums);
+        world.overwrite("0-0.rec", 1_024, &vec![0; zeroed]);
+        SimAction::WriteBack(world.host).apply(&mut world.simulation);
+        world.lose_power();
+        let found = (world.stop(), world.recovered[0].is_uncertain);
+        assert_eq!(found, expected, "{later}, {zeroed}");
+        assert_eq!(world.scrub() > 0, zeroed > 0, "{later}, {zeroed}");
+    }
 }
