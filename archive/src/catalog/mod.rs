@@ -38,7 +38,7 @@ pub(crate) mod mapped_note;
 pub(crate) mod migration;
 pub mod recording;
 pub mod recover;
-mod remnants;
+pub(crate) mod remnants;
 pub mod repair;
 mod seal;
 pub mod setup;

@@ -67,7 +67,11 @@ pub(super) fn keep(
 }
 
 /// Returns the end of the last chunk of `range` that is not all zeros.
-fn end_of_data(disk: &dyn Disk, path: &Path, range: Range<u64>) -> io::Result<Option<u64>> {
+pub(crate) fn end_of_data(
+    disk: &dyn Disk,
+    path: &Path,
+    range: Range<u64>,
+) -> io::Result<Option<u64>> {
     let unwritten = UnwrittenRanges::of(disk, path, range.end)?;
     let (mut buffer, zeros) = (vec![0; CHUNK], vec![0; CHUNK]);
     let mut end = unwritten.written_end(range.end);

@@ -23,7 +23,11 @@ use taranis_runtime::{
 };
 
 use super::Writer;
-use crate::{catalog::Catalog, frame::HEADER, io_failure::failure_of, segment::SegmentName};
+use crate::{
+    catalog::{Catalog, remnants::end_of_data},
+    io_failure::failure_of,
+    segment::SegmentName,
+};
 
 /// The unit in which a large file is allocated.
 const STEP: u64 = 1 << 20;
@@ -64,21 +68,17 @@ pub(crate) fn path_of(directory: &Path, segment: SegmentName) -> PathBuf {
 /// it is empty. Any other file stays, because other software has changed its recording since.
 pub(crate) fn recover(disk: &mut dyn Disk, directory: &Path, catalog: &Catalog) -> io::Result<()> {
     let entries = disk.list(directory)?;
-    for stem in entries
-        .iter()
-        .filter_map(|it| it.name.strip_suffix(".next"))
-    {
+    for entry in &entries {
+        let Some(stem) = entry.name.strip_suffix(".next") else {
+            continue;
+        };
         let name = format!("{stem}.rec");
         let Ok(Some(segment)) = SegmentName::parse(&name) else {
             continue;
         };
-        let (path, id, mut header) = (
-            path_of(directory, segment),
-            segment.recording_id,
-            [0; HEADER],
-        );
-        // An unreadable first sector may hold data, which can then be repaired.
-        if disk.read_at(&path, 0, &mut header).is_ok() && header == [0; HEADER] {
+        let (path, id) = (path_of(directory, segment), segment.recording_id);
+        // An unreadable sector may hold data, which can then be repaired.
+        if matches!(end_of_data(disk, &path, 0..entry.len), Ok(None)) {
             disk.remove(&path)?;
         } else if catalog.has_sums(id)
             && (catalog.get(id))
