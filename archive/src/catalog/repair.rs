@@ -6,10 +6,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use taranis_runtime::io::{Disk, Durability, Entry};
+use taranis_runtime::io::{Disk, Entry};
 
 use super::{
-    checked_end::{CheckedEnd, Findings},
+    checked_end::{CheckedEnd, Findings, Writes},
     coverage::{self, Names},
     index::Catalog,
     layout::FILE_NAME,
@@ -108,7 +108,7 @@ pub fn repair(
     evidence: &Evidence,
     rules: Rules,
 ) -> Result<Vec<Repair>, RepairError> {
-    repair_at(Durability::Taken, disk, directory, catalog, evidence, rules).map(|it| it.repairs)
+    repair_at(Writes::UNSYNCED, disk, directory, catalog, evidence, rules).map(|it| it.repairs)
 }
 
 /// What recovery has done and found.
@@ -118,9 +118,9 @@ pub(crate) struct Recovered {
     pub(crate) ends: Vec<RecoveredEnd>,
 }
 
-/// Like [`repair`], for an archive whose completed writes have this durability.
+/// Like [`repair`], for an archive that may sync its writes.
 pub(crate) fn repair_at(
-    durability: Durability,
+    writes: Writes,
     disk: &mut dyn Disk,
     directory: &Path,
     catalog: &mut Catalog,
@@ -136,7 +136,7 @@ pub(crate) fn repair_at(
         names: &names,
         evidence,
         checksum: rules.checksum,
-        durability,
+        writes,
     };
     let (mut uncertain, mut outdated) = (Vec::new(), Vec::new());
     for recording in catalog.from(i64::MIN).filter(|it| catalog.has_sums(it.id)) {

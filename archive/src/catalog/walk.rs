@@ -180,7 +180,8 @@ pub(super) fn next_frame(
     let mut file = Window::new(disk, path);
     file.tolerates_damage = true;
     let length = u64::from(geometry.segment_length().unsigned_abs());
-    for offset in (from.offset..length).step_by(HEADER) {
+    let end = UnwrittenRanges::of(disk, path, length)?.written_end(length);
+    for offset in (from.offset.next_multiple_of(HEADER as u64)..end).step_by(HEADER) {
         let position = from.base.saturating_add_unsigned(offset);
         if file.frame(offset, position, geometry)?.is_some() {
             return Ok(Some(position));

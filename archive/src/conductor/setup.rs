@@ -31,7 +31,9 @@ use super::{
 };
 use crate::{
     catalog::{
-        self, Catalog, CatalogError, mapped_note,
+        self, Catalog, CatalogError,
+        checked_end::Writes,
+        mapped_note,
         repair::{Recovered, RepairError, Rules, repair_at},
         setup::at,
     },
@@ -336,14 +338,11 @@ fn recover(
         checksum,
         now_ms: now.epoch_ms(),
     };
-    let recovered = repair_at(
-        context.durability(),
-        disk,
-        directory,
-        &mut catalog,
-        &evidence,
-        rules,
-    )?;
+    let writes = Writes {
+        durability: context.durability(),
+        io_length_max: context.file_io_max_length.0 as usize,
+    };
+    let recovered = repair_at(writes, disk, directory, &mut catalog, &evidence, rules)?;
     for repair in &recovered.repairs {
         tracing::info!(
             "recovered interrupted recording {} with stop position {}",

@@ -107,7 +107,8 @@ impl WriteQueue {
     }
 
     /// Returns how many more writes may be added. With synced writes, this is 0 while one is in
-    /// flight, so that data arriving meanwhile is batched into one write and one fsync.
+    /// flight, so that data arriving meanwhile is batched into one write and one fsync. Recovery
+    /// relies on that to tell damage from a torn write.
     pub(super) fn room(&self) -> usize {
         if self.durability == Durability::OnDisk && !self.writes.is_empty() {
             return 0;

@@ -53,4 +53,5 @@ pub use progress::{Evidence, Progress, ProgressSlot};
 pub use rec_pos::{RecPos, RecPosKey};
 pub use recorded::Recorded;
 pub(crate) use session::{RecordingAtomics, RecordingSession};
+pub(crate) use write::BYTES_PER_TURN;
 pub use write::{UNSYNCED_SEGMENTS, WriteFailed, Writer, WriterSettings};

@@ -228,6 +228,8 @@ pub(crate) struct Crash<'a> {
     pub(crate) recent: &'a RecentCrcs,
     /// The position before which all data has reached the disk.
     pub(crate) synced: i64,
+    /// The ranges in which frames were written, but cannot be followed.
+    pub(crate) gaps: &'a [Range<i64>],
     /// Whether the data may be torn.
     pub(crate) is_adopted: bool,
     /// Whether the sectors before them may never have had entries.
@@ -329,7 +331,10 @@ fn completed(sector: &Sector<'_>, crash: &Crash<'_>) -> Option<Entry> {
         None if sector.word.is_some_and(|word| word != 0) => return None,
         None => may_be_unwritten,
     };
-    let entry = if is_sound {
+    let is_in_gap = crash.gaps.iter().any(|gap| {
+        gap.start & -SECTOR == sector.position || gap.contains(&sector.position) && is_zero(bytes)
+    });
+    let entry = if is_sound && !is_in_gap {
         Entry::of
     } else {
         Entry::of_damaged

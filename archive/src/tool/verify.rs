@@ -3,8 +3,6 @@
 
 use std::ops::{ControlFlow, Range};
 
-use taranis_runtime::io::Durability;
-
 use super::{
     ArchiveTool, ToolError, at,
     segments::{damaged, segments},
@@ -12,7 +10,7 @@ use super::{
 use crate::{
     catalog::{
         Recording, Stop,
-        checked_end::Findings,
+        checked_end::{Findings, Writes},
         coverage::{Coverage, Names},
         repair::{Repair, RepairError, Rules, plan, repair_files},
     },
@@ -271,7 +269,7 @@ impl ArchiveTool<'_> {
             names: &verify_context.names,
             evidence: &verify_context.evidence,
             checksum: verify_context.verification.checksum,
-            durability: Durability::Taken,
+            writes: Writes::UNSYNCED,
         };
         let end = findings
             .end_of(self.disk, &self.catalog, recording)

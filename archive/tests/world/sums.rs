@@ -220,10 +220,7 @@ fn a_message_that_a_short_file_cuts_is_not_replayed_although_its_checksums_are_l
 
 /// Interrupts the first recovery after `changes` changes of files, and returns whether it had finished.
 fn recover_short_file(length: usize, sync_level: u32, is_stopped: bool, changes: usize) -> bool {
-    let world = World::with(Settings::seeded(1), |it| {
-        (it.file_sync_level, it.catalog_file_sync_level) = (sync_level, sync_level);
-    });
-    let mut world = world.with_checksums(true);
+    let mut world = World::at_sync_level(sync_level);
     let (mut publication, ..) = world.record();
     world.fill(&mut publication, &[992]);
     world.run_for(300 * MS);
@@ -260,10 +257,7 @@ fn recover_short_file(length: usize, sync_level: u32, is_stopped: bool, changes:
 #[test]
 fn a_tail_without_a_saved_position_is_unverified_after_a_kill_at_every_sync_level() {
     for (sync_level, torn_at) in [(0, 4_096), (0, 4_300), (1, 4_096)] {
-        let world = World::with(Settings::seeded(1), |it| {
-            (it.file_sync_level, it.catalog_file_sync_level) = (sync_level, sync_level);
-        });
-        let mut world = world.with_checksums(true);
+        let mut world = World::at_sync_level(sync_level);
         let (mut publication, ..) = world.record();
         world.fill(&mut publication, &[992; 3]);
         world.run_for(300 * MS);
@@ -274,9 +268,7 @@ fn a_tail_without_a_saved_position_is_unverified_after_a_kill_at_every_sync_leve
         segment[torn_at..].fill(0);
         world.put_file(Path::new("0-0.rec"), &segment);
         world.overwrite("0-0.sum", 6 * 8, &[0; 3 * 8]);
-        let path = world.archive_file("archive-recorded.dat");
-        let progress = world.with_files(|_, names| names.open(&path)).unwrap();
-        progress.zero(64, 64).unwrap();
+        world.progress_file().zero(64, 64).unwrap();
         world.start_archive();
         assert_eq!(world.stop(), end);
         assert!(

@@ -7,16 +7,31 @@ use taranis_archive::{
     __private::IntegrityCounter,
     codecs::{RecordingSignal, SourceLocation},
 };
-use taranis_runtime::{__private::SimAction, mem::Span, sim::Settings};
+use taranis_runtime::{
+    __private::SimAction,
+    mem::{Region, Span},
+    sim::Settings,
+};
 use taranis_transport::client::ExclusivePublication;
 
-use crate::world::{MS, World};
+use crate::world::{CHANNEL, MS, World};
 
 /// The number of messages that fill a little more than two segments.
 const COUNT: usize = 150;
 const SEGMENT: i64 = 64 << 10;
 
+/// A position in a recording, and the bytes that damage leaves there.
+type Overwrite<'a> = (u64, &'a [u8]);
+
 impl World {
+    /// Returns a world whose archive keeps checksums.
+    pub(crate) fn at_sync_level(level: u32) -> Self {
+        let world = Self::with(Settings::seeded(1), |it| {
+            (it.file_sync_level, it.catalog_file_sync_level) = (level, level);
+        });
+        world.with_checksums(true)
+    }
+
     /// Records `count` messages of 1 KiB, and returns the position after them.
     fn record_more(&mut self, publication: &mut ExclusivePublication, count: usize) -> i64 {
         self.fill(publication, &vec![992; count]);
@@ -24,11 +39,29 @@ impl World {
         publication.position()
     }
 
+    pub(crate) fn progress_file(&mut self) -> Region {
+        let path = self.archive_file("archive-recorded.dat");
+        self.with_files(|_, names| names.open(&path)).unwrap()
+    }
+
     /// Returns the header and the first slot of the progress file.
     fn progress_header(&mut self) -> Span {
-        let path = self.archive_file("archive-recorded.dat");
-        let region = self.with_files(|_, names| names.open(&path)).unwrap();
-        region.span(0, 128).unwrap()
+        self.progress_file().span(0, 128).unwrap()
+    }
+
+    /// Cuts the power after damage, and leaves only these checksums of the first segment.
+    fn lose_power_with(&mut self, sums: &[u8], damage: &[Overwrite<'_>]) {
+        self.kill_archive_after(0);
+        for name in self.names().iter().filter(|it| it.contains(".sum")) {
+            self.remove_file(Path::new(name));
+        }
+        self.put_file(Path::new("0-0.sum"), sums);
+        let length = self.read(&self.archive_file("0-0.rec")).len() as u64;
+        for (at, bytes) in damage {
+            self.overwrite(&format!("0-{}.rec", at - at % length), at % length, bytes);
+        }
+        SimAction::WriteBack(self.host).apply(&mut self.simulation);
+        self.lose_power();
     }
 
     /// Zeroes a sector of the first segment on the disk, and cuts the power.
@@ -217,9 +250,7 @@ fn recovered_without_progress_file(summed: usize) -> World {
     world.open_links = Some(Vec::new());
     world.kill_archive_after(0);
     world.overwrite("0-0.sum", summed as u64 / 64, &[0; 128]);
-    let path = world.archive_file("archive-recorded.dat");
-    let progress = world.with_files(|_, names| names.open(&path)).unwrap();
-    progress.zero(0, 128).unwrap();
+    world.progress_file().zero(0, 128).unwrap();
     world.start_archive();
     world
 }
@@ -300,22 +331,80 @@ fn a_zeroed_sector_with_the_last_checksum_does_not_hide_synced_frames() {
         (4, 0, (5_376, false)),
         (0, 0, (1_280, false)),
     ] {
-        let world = World::with(Settings::seeded(1), |it| {
-            (it.file_sync_level, it.catalog_file_sync_level) = (1, 1);
-        });
-        let mut world = world.with_checksums(true);
+        let mut world = World::at_sync_level(1);
         let (mut publication, ..) = world.record();
         world.fill(&mut publication, &[992, 224]);
         world.run_for(300 * MS);
         let sums = world.read(&world.archive_file("0-0.sum"));
         world.record_more(&mut publication, later);
-        world.kill_archive_after(0);
-        world.overwrite("0-0.sum", 0, &sums);
-        world.overwrite("0-0.rec", 1_024, &vec![0; zeroed]);
-        SimAction::WriteBack(world.host).apply(&mut world.simulation);
-        world.lose_power();
+        world.lose_power_with(&sums, &[(1_024, &vec![0; zeroed])]);
         let found = (world.stop(), world.recovered[0].is_uncertain);
         assert_eq!(found, expected, "{later}, {zeroed}");
         assert_eq!(world.scrub() > 0, zeroed > 0, "{later}, {zeroed}");
     }
+}
+
+/// A synced write stays within one term and 1 MiB, and starts only after the previous one has completed.
+#[test]
+fn damage_before_the_last_synced_write_does_not_end_a_recording_whose_checksums_are_lost() {
+    let zeros = &vec![0; 1_200 << 10];
+    let (sector, page) = (&zeros[..512], &zeros[..4_096]);
+    // The term length, the KiB recorded and the damage, and then the KiB kept, whether that end is
+    // uncertain, and the number of damaged bytes.
+    let cases: [(_, _, &[Overwrite<'_>], _); _] = [
+        ("64k", 65, &[(8_192, sector)], (65, false, 512)),
+        ("64k", 65, &[(8_192, page)], (65, false, 4_096)),
+        ("64k", 65, &[(8_192, &zeros[..32])], (65, false, 512)),
+        ("64k", 65, &[(8_192, &[9; 512])], (65, false, 512)),
+        ("64k", 65, &[(61_440, page)], (65, false, 4_096)),
+        (
+            "64k",
+            65,
+            &[(8_192, page), (20_480, page)],
+            (65, false, 8_192),
+        ),
+        ("4m", 1_100, &[(8_192, sector)], (1_100, false, 512)),
+        // The last write may have been torn.
+        ("64k", 64, &[(8_192, sector)], (8, false, 0)),
+        ("64k", 80, &[(65_536, page)], (64, false, 0)),
+        (
+            "64k",
+            80,
+            &[(8_192, page), (69_632, page)],
+            (68, false, 4_096),
+        ),
+        ("4m", 1_032, &[(8_192, sector)], (8, false, 0)),
+        // The gap starts before the last write, and may reach into it.
+        ("4m", 1_220, &[(8_192, zeros)], (8, true, 0)),
+        ("64k", 80, &[(61_440, page), (65_536, page)], (60, true, 0)),
+    ];
+    let mut wrong = Vec::new();
+    for (case, (term_length, count, damage, expected)) in cases.into_iter().enumerate() {
+        let mut world = World::at_sync_level(1);
+        let (mut publication, ..) = world.record_on(&CHANNEL.replace("64k", term_length));
+        world.record_more(&mut publication, 1);
+        world.run_for(300 * MS);
+        let sums = world.read(&world.archive_file("0-0.sum"));
+        world.record_more(&mut publication, count - 1);
+        world.lose_power_with(&sums, damage);
+        let is_uncertain = world.recovered[0].is_uncertain;
+        let found = (world.stop() >> 10, is_uncertain, world.scrub());
+        world.lose_power();
+        if found != expected || (world.stop() >> 10, world.scrub()) != (found.0, found.2) {
+            wrong.push((case, found));
+        }
+    }
+    assert_eq!(wrong, []);
+}
+
+#[test]
+fn a_segment_that_awaits_its_final_name_is_kept_although_its_first_sector_is_zeroed() {
+    let (mut world, _publication, end) = recording(72);
+    world.kill_archive_after(0);
+    let mut segment = world.read(&world.archive_file("0-65536.rec"));
+    segment[..512].fill(0);
+    world.remove_file(Path::new("0-65536.rec"));
+    world.put_file(Path::new("0-65536.next"), &segment);
+    world.start_archive();
+    assert_eq!((world.stop(), world.scrub()), (end, 512));
 }

@@ -1,22 +1,25 @@
 //! Recovery of a recording that has sector checksums. They tell damage from a torn tail, so the
 //! recording keeps its end if it is damaged before that, and no operator has to decide (07 §9.1).
 
+mod gaps;
+
 use std::{io, ops::Range, path::Path};
 
 use taranis_runtime::io::{Disk, Durability};
 
+use self::gaps::Gaps;
+pub(crate) use self::gaps::Writes;
 use super::{
     Catalog, Recording,
     coverage::{Coverage, Names},
     losses::path_of,
     recover::{Decision, EntryState, Search, SummedFacts, decide, run_tag},
     repair::Repair,
-    walk::{FrameExpectations, Obstacle, Tail, next_frame, obstacle_at, walk_marked},
+    walk::{FrameExpectations, Tail, walk_marked},
 };
 use crate::{
     checksum::Checksum,
     context::{is_snapshot, output_alias},
-    frame::HEADER,
     recorder::{Evidence, UNSYNCED_SEGMENTS},
     segment::SegmentFiles,
     sums::{RecentCrcs, Unstored, recovery},
@@ -29,8 +32,7 @@ pub(crate) struct Findings<'a> {
     pub(crate) names: &'a Names,
     pub(crate) evidence: &'a Evidence,
     pub(crate) checksum: Option<Checksum>,
-    /// The durability of a completed write.
-    pub(crate) durability: Durability,
+    pub(crate) writes: Writes,
 }
 
 /// Where a recording ends, and which of its entries may be incomplete.
@@ -44,10 +46,9 @@ pub(crate) struct CheckedEnd {
     synced: i64,
     /// A position before which no power failure has torn the recording.
     pub(crate) certain_end: i64,
-    /// The same position, if a power failure may have torn the data after it.
-    torn_from: Option<i64>,
-    /// Whether damage hides where the frames end.
-    is_hidden: bool,
+    /// Whether a power failure may have torn any data after that position.
+    is_rest_suspect: bool,
+    gaps: Gaps,
     /// Whether a member relies on the data that has no entries. After a power failure without syncs, it
     /// copies that again instead.
     is_relied_on: bool,
@@ -55,14 +56,14 @@ pub(crate) struct CheckedEnd {
 
 impl CheckedEnd {
     pub(crate) fn may_be_torn(&self) -> bool {
-        self.torn_from.is_some_and(|it| it < self.repair.stop)
+        self.is_rest_suspect && self.certain_end < self.repair.stop
     }
 
     /// Returns whether a power failure has cut a stopped recording or may have torn it, or whether
     /// damage hides a recording's end.
     pub(crate) fn is_doubtful(&self, recording: &Recording) -> bool {
         let stop = recording.stop.map(|it| it.position);
-        self.is_hidden || self.torn_from.is_some_and(|it| Some(it) < stop)
+        self.gaps.is_end_hidden || self.is_rest_suspect && Some(self.certain_end) < stop
     }
 
     /// Completes the recording's checksum files. Call this before its data is cut. Returns the position
@@ -82,7 +83,8 @@ impl CheckedEnd {
             unstored: self.unstored,
             recent: &self.recent,
             synced: self.synced,
-            is_adopted: self.torn_from.is_some(),
+            gaps: &self.gaps.skipped,
+            is_adopted: self.is_rest_suspect,
             has_unchecked_part: coverage != Coverage::Whole,
             is_unverified: may_be_log && self.is_relied_on && self.unstored.is_none(),
         };
@@ -124,7 +126,7 @@ impl Findings<'_> {
             state,
             synced: synced.max(start),
             is_cached: self.evidence.is_of_this_boot(),
-            durability: self.durability,
+            durability: self.writes.durability,
             has_later_checksum,
             lacks_last_file: last.is_some_and(|it| self.files.file_length(id, it) < Some(length)),
         }))
@@ -152,9 +154,9 @@ impl Findings<'_> {
             recent: RecentCrcs::default(),
             synced,
             certain_end: synced,
-            torn_from: None,
-            is_hidden: false,
-            is_relied_on: self.durability == Durability::OnDisk
+            is_rest_suspect: false,
+            gaps: Gaps::default(),
+            is_relied_on: self.writes.durability == Durability::OnDisk
                 || decision.search == Search::Written,
         };
         let written_end = |range| recovery::written_end(disk, self.directory, recording, &range);
@@ -182,10 +184,10 @@ impl Findings<'_> {
                 (found.certain_end.max(floor), lost.min(limit))
             }
         };
-        let (position, is_hidden) = if decision.search == Search::Written {
+        let (position, gaps) = if decision.search == Search::Written {
             self.walk_past_damage(disk, recording, from..limit)?
         } else {
-            (self.walk(disk, recording, from, limit)?, false)
+            (self.walk(disk, recording, from, limit)?, Gaps::default())
         };
         // An extension may have been undone, except for the entry of the last sector.
         let incomplete_from = if self.evidence.is_of_this_boot() {
@@ -193,8 +195,9 @@ impl Findings<'_> {
         } else {
             first.min(position - 1)
         };
-        let is_still_uncertain = catalog.is_uncertain(id) && self.durability != Durability::OnDisk;
-        let (certain_end, may_be_torn) = match decision.search {
+        let is_still_uncertain =
+            catalog.is_uncertain(id) && self.writes.durability != Durability::OnDisk;
+        let (certain_end, is_rest_suspect) = match decision.search {
             Search::Survivors => (self.confirmed_end(disk, recording, from..position)?, true),
             // An earlier start may have met the power failure.
             Search::None if is_still_uncertain => (
@@ -205,8 +208,8 @@ impl Findings<'_> {
         };
         Ok(CheckedEnd {
             certain_end,
-            torn_from: may_be_torn.then_some(certain_end),
-            is_hidden,
+            is_rest_suspect,
+            gaps,
             ..end(position, written, incomplete_from, None)
         })
     }
@@ -223,47 +226,6 @@ impl Findings<'_> {
             return Ok(range.end);
         }
         self.walk(disk, recording, range.start, end)
-    }
-
-    /// Returns the end of the frames in a range that has lost no completed write, and whether damage
-    /// hides the true end. The frames after an unreadable page are kept, so that it can be repaired.
-    fn walk_past_damage(
-        &self,
-        disk: &dyn Disk,
-        recording: &Recording,
-        mut range: Range<i64>,
-    ) -> io::Result<(i64, bool)> {
-        let (id, geometry, start) = (recording.id, &recording.geometry, recording.start_position);
-        let file_at = |position| {
-            let place = geometry.place(start, position);
-            let path = path_of(self.directory, id, place.base);
-            self.files
-                .file_length(id, place.base)
-                .map(|_| (path, place))
-        };
-        loop {
-            let end = self.walk(disk, recording, range.start, range.end)?;
-            let Some((path, place)) = file_at(end) else {
-                return Ok((end, false));
-            };
-            let sector = recovery::survivors(disk, self.directory, recording, end..end + 1)?;
-            match obstacle_at(disk, &path, geometry, place)? {
-                // Zeros are not the end if the entry of their sector shows that it has lost its data.
-                None if sector.first_lost.is_none() => return Ok((end, false)),
-                // A kill can interrupt a write at any byte.
-                Some(Obstacle::Malformed) => return Ok((end, !self.evidence.is_of_this_boot())),
-                None | Some(Obstacle::Unreadable) => {}
-            }
-            let (mut from, mut next) = (end + HEADER as i64, None);
-            while let (None, Some((path, place))) = (next, file_at(from)) {
-                next = next_frame(disk, &path, geometry, place)?;
-                from = geometry.next_base(place.base);
-            }
-            let Some(next) = next else {
-                return Ok((end, true));
-            };
-            range.start = next;
-        }
     }
 
     /// Returns the end of the intact frames from `from` on that do not pass `limit`.
