@@ -187,8 +187,12 @@ impl Plan {
 
     /// Returns whether power failures may lose committed messages.
     pub(crate) fn may_lose_data(&self) -> bool {
+        self.shape.sync_level == 0 && self.page_cache_losses() >= self.majority()
+    }
+
+    pub(super) fn page_cache_losses(&self) -> usize {
         let losses = self.faults.iter().filter(|it| it.kind.loses_page_cache());
-        self.shape.sync_level == 0 && losses.count() >= self.majority()
+        losses.count()
     }
 
     /// Returns what a feature lacks in this plan, if anything.

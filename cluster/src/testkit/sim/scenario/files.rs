@@ -192,7 +192,16 @@ pub(super) fn damage_recording(
                 })
         }
     };
-    let keeper = (0..scenario.plan.shape.voters).find(has_copy)?;
+    let (shape, losses) = (&scenario.plan.shape, scenario.plan.page_cache_losses());
+    let offset = |position: i64| (position - segment.base) as usize;
+    let sums = read(&scenario.nodes.cluster, voter, &path.with_extension("sum"));
+    let sum = |at| used(sums.as_ref()?.chunks(8).nth(offset(at) / SECTOR as usize)?);
+    let is_unverified = |at| stream == Stream::Log && shape.sync_level > 0 && sum(at).is_none();
+    // Without checksums, only a third copy settles a difference, and zeros in the last write end a log.
+    let needs_third = losses > 1 && is_unverified(hit.end - 1);
+    let keeper = (0..shape.voters).filter(has_copy).nth(needs_third.into())?;
+    let next_term = (offset(position) + 1).next_multiple_of(shape.term_length.0 as usize);
+    let may_be_zeroed = losses == 0 || !is_unverified(position) || used(&bytes)?.end > next_term;
     // Only what is on a disk can rot, and the good copy must survive a power failure too.
     for node in [voter, keeper] {
         scenario.nodes.apply(node, SimAction::WriteBack);
@@ -201,24 +210,16 @@ pub(super) fn damage_recording(
     scenario.budget.on_damage(voter, stream, hit.clone());
     // The page that a process is writing is in the page cache.
     let may_be_unreadable = !scenario.nodes.is_up(voter) || hit.end < data.end;
-    let offset = |position: i64| (position - segment.base) as usize;
-    let place = Place {
-        path: &path,
-        bytes: &bytes[..offset(data.end)],
-        at: offset(position),
-    };
-    place.damage(&mut scenario.nodes.cluster, voter, may_be_unreadable, rng)
+    let (path, bytes, at) = (&*path, &bytes[..offset(data.end)], offset(position));
+    let place = Place { path, bytes, at };
+    let cluster = &mut scenario.nodes.cluster;
+    damage(cluster, voter, place, may_be_zeroed, may_be_unreadable, rng)
 }
 
 /// Returns a random place. Many are at the end, which recovery could take for a torn tail.
 fn place_in(data: &Range<i64>, rng: &mut Rng) -> i64 {
-    let last_sector = data.start.max(data.end - SECTOR);
-    let first = if rng.u8(..4) == 0 {
-        last_sector
-    } else {
-        data.start
-    };
-    rng.i64(first..data.end)
+    let reach = if rng.u8(..4) == 0 { SECTOR } else { data.end };
+    rng.i64(data.start.max(data.end - reach)..data.end)
 }
 
 /// A place in a file.
@@ -229,41 +230,39 @@ struct Place<'a> {
     at: usize,
 }
 
-impl Place<'_> {
-    fn damage(
-        self,
-        cluster: &mut SimCluster,
-        node: usize,
-        may_be_unreadable: bool,
-        rng: &mut Rng,
-    ) -> Option<()> {
-        let Self { path, bytes, at } = self;
-        let sector = |at: usize| {
-            let start = at - at % SECTOR as usize;
-            start..bytes.len().min(start + SECTOR as usize)
-        };
-        let (own, other) = (sector(at), sector(rng.usize(..bytes.len())));
-        let (kind, at, new) = match rng.u8(..5) {
-            0 => ("a zeroed sector", own.start, vec![0; own.len()]),
-            1 => ("a lost write", at & !31, vec![0; own.end - (at & !31)]),
-            2 => {
-                let misdirected = bytes[other].iter().copied().take(own.len());
-                ("a misdirected write", own.start, misdirected.collect())
-            }
-            3 if may_be_unreadable => ("an unreadable page", at, Vec::new()),
-            _ => ("a flipped bit", at, vec![bytes[at] ^ 1 << rng.u8(..8)]),
-        };
-        tracing::warn!("node{node} gets {kind} at offset {at} of {}", name_of(path));
-        let damage = if new.is_empty() {
-            FileDamage::Unreadable
-        } else {
-            FileDamage::Bytes(&new)
-        };
-        let host = cluster.host(node);
-        damage
-            .apply(&mut cluster.simulation, host, path, at as u64)
-            .ok()
-    }
+fn damage(
+    cluster: &mut SimCluster,
+    node: usize,
+    Place { path, bytes, at }: Place<'_>,
+    may_be_zeroed: bool,
+    may_be_unreadable: bool,
+    rng: &mut Rng,
+) -> Option<()> {
+    let sector = |at: usize| {
+        let start = at - at % SECTOR as usize;
+        start..bytes.len().min(start + SECTOR as usize)
+    };
+    let (own, other) = (sector(at), sector(rng.usize(..bytes.len())));
+    let (kind, at, new) = match rng.u8(..5) {
+        0 if may_be_zeroed => ("a zeroed sector", own.start, vec![0; own.len()]),
+        1 if may_be_zeroed => ("a lost write", at & !31, vec![0; own.end - (at & !31)]),
+        2 => {
+            let misdirected = bytes[other].iter().copied().take(own.len());
+            ("a misdirected write", own.start, misdirected.collect())
+        }
+        3 if may_be_unreadable => ("an unreadable page", at, Vec::new()),
+        _ => ("a flipped bit", at, vec![bytes[at] ^ 1 << rng.u8(..8)]),
+    };
+    tracing::warn!("node{node} gets {kind} at offset {at} of {}", name_of(path));
+    let damage = if new.is_empty() {
+        FileDamage::Unreadable
+    } else {
+        FileDamage::Bytes(&new)
+    };
+    let host = cluster.host(node);
+    damage
+        .apply(&mut cluster.simulation, host, path, at as u64)
+        .ok()
 }
 
 /// Makes the writes to one of a node's files fail.
@@ -282,23 +281,18 @@ pub(super) fn harm_file(
     kind: Kind,
     rng: &mut Rng,
 ) -> Option<Copies> {
-    let is_of_recording = |path: &Path| {
-        path.extension()
-            .is_some_and(|it| it == "rec" || it == "sum")
-    };
     // The manual says that a member cannot tell an older version of these from the current one.
     let undetected = [
         node_state::FILE_NAME,
         roster_file::FILE_NAME,
         layout::FILE_NAME,
     ];
-    let is_promised = |path: &Path| kind != Kind::StaleFile || !undetected.contains(&name_of(path));
     let last = segments_of(scenario, voter, Stream::Log)
         .pop()
         .filter(|_| rng.bool());
     let last = last.map(|it| it.path_in(&path_of("archive", "")));
     let mut all = paths(&scenario.nodes.cluster, voter);
-    all.retain(|it| is_promised(it));
+    all.retain(|it| kind != Kind::StaleFile || !undetected.contains(&name_of(it)));
     let path = last.or_else(|| rng.choice(all))?;
     let nodes = &mut scenario.nodes;
     if kind != Kind::StaleFile {
@@ -308,7 +302,8 @@ pub(super) fn harm_file(
     let host = nodes.cluster.host(voter);
     let data = used(&bytes)?;
     let at = place_in(&(0..data.end as i64), rng) as usize;
-    if is_of_recording(&path) {
+    let is_of_recording = path.extension().is_some_and(|e| e == "rec" || e == "sum");
+    if is_of_recording {
         for stream in [Stream::Log, Stream::Output, Stream::Snapshot] {
             scenario.budget.on_damage(voter, stream, EVERYWHERE);
         }
@@ -324,14 +319,15 @@ pub(super) fn harm_file(
         Kind::TruncateFile => simulation.write_file(host, &path, &bytes[..at]).ok()?,
         Kind::DeleteFile => {
             simulation.remove_file(host, &path).ok()?;
-            if is_of_recording(&path) && rng.bool() {
+            if is_of_recording && rng.bool() {
                 // The segment may have no checksums yet.
                 let _ = simulation.remove_file(host, &path.with_extension("sum"));
             }
         }
         _ => {
             let (path, bytes) = (&*path, &bytes[..data.end]);
-            Place { path, bytes, at }.damage(&mut nodes.cluster, voter, true, rng)?;
+            let place = Place { path, bytes, at };
+            damage(&mut nodes.cluster, voter, place, true, true, rng)?;
         }
     }
     nodes.apply(voter, SimAction::WriteBack);
