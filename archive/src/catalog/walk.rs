@@ -182,6 +182,10 @@ pub(super) fn next_frame(
     let length = u64::from(geometry.segment_length().unsigned_abs());
     let end = UnwrittenRanges::of(disk, path, length)?.written_end(length);
     for offset in (from.offset.next_multiple_of(HEADER as u64)..end).step_by(HEADER) {
+        // Past the end of a short file, each step would read again.
+        if file.get(offset, HEADER)?.len() < HEADER {
+            break;
+        }
         let position = from.base.saturating_add_unsigned(offset);
         if file.frame(offset, position, geometry)?.is_some() {
             return Ok(Some(position));
