@@ -20,13 +20,7 @@ struct Ticking {
 
 impl Ticking {
     fn schedule_next(&self, cluster: &mut Cluster<'_>) -> Handled {
-        let deadline = cluster.time() + TICK_MS;
-        while let Err(refused) = cluster.schedule_timer(self.count + 1, deadline) {
-            if !refused.is_retryable() {
-                return Err(refused.into());
-            }
-            cluster.idle()?;
-        }
+        cluster.schedule_timer(self.count + 1, cluster.time() + TICK_MS)?;
         Ok(())
     }
 }
