@@ -241,6 +241,10 @@ impl Election {
             let held = ExecutorInput::Held(held);
             state = step_any(state, &mut self.common, &facts, held, &mut self.effects);
         }
+        if matches!(&state, State::FollowerCatchup(it) if it.is_connecting != log.is_connecting()) {
+            let change = ExecutorInput::Connecting(log.is_connecting());
+            state = step_any(state, &mut self.common, &facts, change, &mut self.effects);
+        }
         self.state = step_any(state, &mut self.common, &facts, input, &mut self.effects);
         self.deadlines = self.ticked.filter(|_| !self.is_brief).and_then(|_| {
             Deadlines::after_tick(&self.state, &self.common, &self.settings, self.ticked_ns)

@@ -36,6 +36,8 @@ pub(crate) enum ExecutorInput {
     Purged(i64),
     /// The applied position at which a snapshot still holds the log, if any.
     Held(Option<i64>),
+    /// Whether the driver has yet to add or remove a log destination of a follower that catches up.
+    Connecting(bool),
     /// A request for this leader to transfer leadership to a member, or to any that has the whole log.
     /// The executor appends nothing after `log_position`, and repeats the input until the leader has
     /// stepped down or the transfer is cancelled.

@@ -265,6 +265,7 @@ fn joined(code: Code, following: Following, turn: &mut StepContext<'_>) -> State
     let state = FollowerCatchup {
         following,
         live_added: false,
+        is_connecting: false,
         live_from: None,
         progress,
     };
@@ -296,7 +297,7 @@ pub(crate) fn catchup_tick(mut state: FollowerCatchup, turn: &mut StepContext<'_
         Rules::Aeron => target,
         Rules::Mixed | Rules::Strict => state.live_from.unwrap_or(target),
     };
-    let is_live = state.live_from.is_some();
+    let is_live = state.live_from.is_some() && !state.is_connecting;
     if !is_live || !turn.has_consumed(end) || !turn.common.writes.is_empty() {
         return State::FollowerCatchup(state);
     }

@@ -403,6 +403,9 @@ pub struct Joining {
 pub struct FollowerCatchup {
     pub(crate) following: Following,
     pub(crate) live_added: bool,
+    /// Whether the driver has yet to change the log's destinations. The catch-up must not end
+    /// meanwhile, because the leader then revokes the replay, which may be the image's only source.
+    pub(crate) is_connecting: bool,
     /// The leader's announced position when the catch-up replay ended and only the live log
     /// remained, or when a standby joined. This member has caught up once it has applied the log
     /// that far.

@@ -116,6 +116,11 @@ fn transition(mut state: State, turn: &mut StepContext<'_>, input: ExecutorInput
         Input::RecordingStopped => return recording_stopped(state, turn),
         Input::Purged(log_start) => common.log_start = common.log_start.max(log_start),
         Input::Held(position) => common.held = position,
+        Input::Connecting(is_connecting) => {
+            if let State::FollowerCatchup(catchup) = &mut state {
+                catchup.is_connecting = is_connecting;
+            }
+        }
         Input::HandOver { to, log_position } => {
             return transfer::hand_over(state, turn, to, log_position);
         }

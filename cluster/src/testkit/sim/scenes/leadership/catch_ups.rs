@@ -4,16 +4,27 @@ use super::*;
 
 const CATCHUP_PORT: u16 = 20_440;
 
-fn patient_stage() -> Stage {
-    let mut stage = Stage::new(1);
+/// Starts a cluster whose blocking operations take `chore_ns`, and returns a follower too. The
+/// follower cannot succeed by timing out and asking again, because no test waits that long.
+fn start(chore_ns: u64) -> (Stage, usize) {
+    let mut stage = Stage::in_world(1, |it| it.chore = Delay::between(chore_ns / 2, chore_ns));
     stage.change_members(|it| it.catchup = it.catchup.replace(":0", &format!(":{CATCHUP_PORT}")));
-    // Make the heartbeat timeout longer than any wait in the test, so that the follower cannot
-    // succeed by timing out and asking again.
-    stage.set = |settings| {
-        settings.cluster.context.leader_heartbeat_timeout = Nanos(20_000_000_000);
-        settings.cluster.context.startup_canvass_timeout = Nanos(40_000_000_000);
-    };
-    stage
+    stage.set = be_patient;
+    let follower = (stage.start_all() + 1) % 3;
+    (stage, follower)
+}
+
+/// The follower's driver needs longer to bind the live log's socket than the whole catch-up takes.
+#[test]
+fn a_catch_up_lasts_until_the_driver_has_added_the_live_log() {
+    let (mut stage, follower) = start(20 * MS);
+    for missed in [1, 5, 20] {
+        stage.kill(follower);
+        stage.call(missed);
+        stage.rejoin(follower);
+        stage.run_for(SECOND_NS);
+        assert_eq!(stage.elections()[follower], Some(1), "{missed}");
+    }
 }
 
 /// All replays to one endpoint have the session id of the log, and the leader's driver refuses a
@@ -21,8 +32,7 @@ fn patient_stage() -> Stage {
 /// the leader must retry the replay.
 #[test]
 fn a_follower_that_needs_a_second_catch_up_at_once_does_not_wait_for_a_timeout() {
-    let mut stage = patient_stage();
-    let follower = (stage.start_all() + 1) % 3;
+    let (mut stage, follower) = start(MS / 10);
     let messages = Messages::capture();
     for _ in 0..2 {
         stage.kill(follower);
@@ -38,8 +48,7 @@ fn a_follower_that_needs_a_second_catch_up_at_once_does_not_wait_for_a_timeout()
 fn the_replay_runs_until_the_follower_has_left_it() {
     /// The flags of a revoked stream's heartbeat, and their offset.
     const REVOKED: (u8, usize) = (0xF0, 5);
-    let mut stage = patient_stage();
-    let follower = (stage.start_all() + 1) % 3;
+    let (mut stage, follower) = start(MS / 10);
     stage.kill(follower);
     stage.call(5);
     let (messages, revocations) = (Messages::capture(), Shared::default());

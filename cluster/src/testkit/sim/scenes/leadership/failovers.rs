@@ -137,13 +137,11 @@ fn a_slow_disk_costs_a_failover_its_writes_and_no_ballot_timeout() {
     /// The most disk writes in a row that the client waits for: nine in an election, one more for
     /// the split vote, and two for the client's message.
     const WRITES: i64 = 12;
-    let mut world = configs::world(1);
-    let write_ns = (WRITE_MS * MS).unsigned_abs();
-    world.link.loss_ppm = 0;
-    world.disk.slow_ppm = 0;
-    world.disk.buffered_write = Delay::between(write_ns, write_ns);
-    world.disk.direct_write = world.disk.buffered_write;
-    let waits = waits_ms(Stage::in_world(world), 5);
+    let stage = Stage::in_world(1, |world| {
+        world.disk.buffered_write = Delay::exactly((WRITE_MS * MS).unsigned_abs());
+        world.disk.direct_write = world.disk.buffered_write;
+    });
+    let waits = waits_ms(stage, 5);
     assert!(waits[4] <= TIMEOUT_MS + WRITES * WRITE_MS, "{waits:?}");
 }
 
