@@ -274,6 +274,10 @@ fn joined(code: Code, following: Following, turn: &mut StepContext<'_>) -> State
 
 pub(crate) fn catchup_tick(mut state: FollowerCatchup, turn: &mut StepContext<'_>) -> State {
     let timeout_ns = turn.facts.settings.leader_heartbeat_timeout_ns;
+    if turn.common.held.is_some() {
+        // The member's own snapshot pauses the log, so only a silent leader is a reason to give up.
+        state.progress.at_ns = state.progress.at_ns.max(state.following.heard_ns);
+    }
     if state
         .progress
         .is_stuck(turn.append().position(), turn.now(), timeout_ns)
