@@ -126,10 +126,16 @@ impl Inspector {
 
     /// Has the data from a position on verified, because another component has met damage there.
     pub(super) fn suspect(&mut self, recording_id: i64, position: i64) {
-        let range = position & -SECTOR..(position + CHUNK) & -SECTOR;
+        if self.damage.run_at(recording_id, position).is_none() {
+            let range = position & -SECTOR..(position + CHUNK) & -SECTOR;
+            self.confirm(recording_id, range);
+        }
+    }
+
+    /// Queues the verification of a range, unless it is queued already.
+    fn confirm(&mut self, recording_id: i64, range: Range<i64>) {
         let is_queued = |it: &Task| it.recording_id == recording_id && it.range == range;
-        if self.damage.run_at(recording_id, position).is_none() && !self.queue.iter().any(is_queued)
-        {
+        if !self.queue.iter().any(is_queued) {
             let purpose = Purpose::Confirm;
             self.queue.push_back(Task {
                 recording_id,
@@ -427,6 +433,11 @@ impl Inspector {
             let text = sums::describe(directory, segment, &run);
             tracing::warn!("{text}");
             health.count_error(&text);
+            // An unreadable page can be written only as a whole, so all of its damage must be known.
+            let pages = sums::widen(&run, sums::PAGE);
+            if pages.start < reader.range().start || pages.end > reader.range().end {
+                self.confirm(recording_id, pages);
+            }
         }
         // A long range is repaired piece by piece, and is logged at its end.
         for (_, run) in repaired
