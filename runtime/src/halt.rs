@@ -108,6 +108,11 @@ pub mod __private {
         halt.reason.get().is_some_and(|it| it.1 == cause)
     }
 
+    /// Returns the cause with which `fault` stops its node.
+    pub const fn cause_of(fault: &Fault) -> Cause {
+        fault.halt_cause
+    }
+
     /// Makes `fault` stop its node with this cause.
     pub const fn with_cause(mut fault: Fault, cause: Cause) -> Fault {
         fault.halt_cause = cause;

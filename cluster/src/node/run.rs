@@ -14,7 +14,7 @@ use taranis_runtime::{
     clock::Now,
     cycle::Rng,
     halt::{
-        __private::{Cause, has_cause},
+        __private::{Cause, cause_of, has_cause},
         Halt, HaltReason,
     },
     heartbeat::Heartbeats,
@@ -399,12 +399,13 @@ impl Running {
             .shutdown_request
             .reason()
             .or_else(|| self.supervisor.reason());
+        let is_by_client = |halt| has_cause(halt, Cause::ClientRequest);
+        let is_by_client = is_by_client(&self.shutdown_request)
+            || self.layers.iter().any(|it| is_by_client(&it.halt));
         let (reason, kind) = match first.and_then(Layer::fault) {
             // On a client's termination request, the driver conductor records the request and then
             // stops as if it had failed. The request therefore takes precedence.
-            _ if has_cause(&self.shutdown_request, Cause::ClientRequest) => {
-                (self.shutdown_request.reason()?, Ending::ByClient)
-            }
+            _ if is_by_client => (self.shutdown_request.reason()?, Ending::ByClient),
             Some(fault) => (fault, Ending::Failure),
             None => (request?, Ending::Planned),
         };
@@ -486,7 +487,8 @@ fn fault_handler(
                     tracing::warn!("{text}{again}");
                 }
             }
-            FaultClass::Stop if halt.is_requested() => {
+            // The shutdown can begin between a client's request and the conductor's stop.
+            FaultClass::Stop if halt.is_requested() && cause_of(fault) != Cause::ClientRequest => {
                 tracing::error!("{agent} failed during shutdown: {fault}");
                 unclean.get_or_init(|| HaltReason {
                     by: agent.to_owned(),

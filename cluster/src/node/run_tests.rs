@@ -4,12 +4,22 @@ use std::{thread, time::Duration};
 
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
+    clock::Now,
     cycle::Cycle,
-    halt::Halt,
+    halt::{
+        __private::{Cause, with_cause},
+        Halt,
+    },
+    mem::RegionMapper,
     scheduler::Scheduler,
+    testing::{FreshDir, wait_for},
+};
+use taranis_transport::{
+    client::{DriverState, driver_state, request_driver_termination},
+    driver::TerminationRule,
 };
 
-use super::{NodeBuilder, Process};
+use super::{NodeBuilder, NodeSettings, Process};
 
 /// A stand-in for the conductor that fails in its first duty cycle.
 struct Failing(fn() -> Result<WorkStatus, Fault>);
@@ -53,8 +63,8 @@ fn a_fault_and_a_panic_are_reported_before_wait_is_called() {
     }
 }
 
-/// An agent that requests a shutdown, and then fails while closing.
-struct FailingAtTheEnd(Halt);
+/// An agent that requests a shutdown, and then fails with this cause while closing.
+struct FailingAtTheEnd(Halt, Cause);
 
 impl Agent for FailingAtTheEnd {
     fn name(&self) -> &str {
@@ -68,14 +78,14 @@ impl Agent for FailingAtTheEnd {
     }
 
     fn close_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-        Err(Fault::stop("the disk is gone"))
+        Err(with_cause(Fault::stop("the disk is gone"), self.1))
     }
 }
 
 #[test]
 fn a_requested_shutdown_that_fails_is_reported_as_a_fault() {
     let mut builder = NodeBuilder::without_signals();
-    let agent = Box::new(FailingAtTheEnd(builder.halt()));
+    let agent = Box::new(FailingAtTheEnd(builder.halt(), Cause::Other));
     builder.agents.push(("archive-conductor", agent));
     let running = builder.run(&Process::default()).unwrap();
     let ended = running.wait().unwrap_err().to_string();
@@ -83,11 +93,44 @@ fn a_requested_shutdown_that_fails_is_reported_as_a_fault() {
 }
 
 #[test]
+fn a_stop_for_a_client_is_no_fault_although_the_shutdown_has_begun() {
+    let mut builder = NodeBuilder::without_signals();
+    let agent = Box::new(FailingAtTheEnd(builder.halt(), Cause::ClientRequest));
+    builder.agents.push(("conductor", agent));
+    let running = builder.run(&Process::default()).unwrap();
+    assert_eq!(running.wait().unwrap().why, "enough");
+}
+
+#[test]
+fn a_client_terminates_an_embedded_driver_without_a_fault_whoever_asks_first() {
+    for first in ["client", "signal"] {
+        let fresh = FreshDir::in_shm(&format!("run-terminated-{first}"));
+        let (dir, files) = (fresh.join("driver"), RegionMapper::of_files());
+        let mut settings = NodeSettings::default();
+        settings.driver.dir = Some(dir.clone());
+        settings.driver.termination_validator = TerminationRule::Allow;
+        let mut builder = NodeBuilder::without_signals();
+        builder.add_driver(&settings).unwrap();
+        let halt = builder.halt();
+        let running = builder.run(&settings.process).unwrap();
+        if first == "signal" {
+            halt.request("signal", "SIGTERM");
+        }
+        assert!(request_driver_termination(&files, &dir, b"").unwrap());
+        wait_for("the driver stops", || {
+            driver_state(&files, &dir, 60_000_000_000, Now::read()).unwrap()
+                == DriverState::Inactive
+        });
+        halt.request("signal", "SIGTERM");
+        assert_eq!(running.wait().unwrap().by, first);
+    }
+}
+
+#[test]
 fn the_threads_of_a_node_use_its_scheduler() {
     use taranis_runtime::{
         mem::Word64,
         scheduler::{self, RoundRobin},
-        testing::wait_for,
     };
 
     struct Counting(Word64);

@@ -26,6 +26,7 @@ use taranis_runtime::{
     agent::{Agent, AgentProfile, Fault, WorkStatus},
     clock::Now,
     cycle::Cycle,
+    halt::__private::{Cause, with_cause},
     io::Outcome,
     scheduler::{Depth, Probe},
     wakers::WakerRegistry,
@@ -291,7 +292,8 @@ impl Agent for DriverConductor {
             .at(due_ns.min(self.next_heartbeat_ns).max(cycle.now.mono_ns));
         self.discard_unawaited_completions();
         if self.commands.is_termination_requested() {
-            return Err(Fault::stop("a client requested termination of the driver"));
+            let stop = Fault::stop("a client requested termination of the driver");
+            return Err(with_cause(stop, Cause::ClientRequest));
         }
         Ok(WorkStatus::Worked(work))
     }
