@@ -8,8 +8,9 @@ use taranis_archive::{
     conductor::ArchiveThreadingMode, context::WriteMode,
 };
 use taranis_runtime::{
-    __private::SimAction,
+    __private::{FileDamage, SimAction},
     cycle::Rng,
+    mem::counters::AtomicCounter,
     sim::{DiskFaults, Settings},
 };
 use taranis_transport::client::ExclusivePublication;
@@ -56,18 +57,20 @@ impl World {
         self.signal(RecordingSignal::Stop)
     }
 
+    fn integrity_counter(&self, which: IntegrityCounter) -> Option<AtomicCounter> {
+        let (counters, key) = (
+            self.aeron.counters(),
+            self.session.archive_id().to_le_bytes(),
+        );
+        let found = counters
+            .iter()
+            .find(|it| it.type_id() == which as i32 && it.key().starts_with(&key));
+        counters.atomic(found?.id())
+    }
+
     /// Runs a scrub, and returns the number of bytes that are damaged after it.
     pub(crate) fn scrub(&mut self) -> i64 {
-        let counter = |world: &Self, which: IntegrityCounter| {
-            let (counters, key) = (
-                world.aeron.counters(),
-                world.session.archive_id().to_le_bytes(),
-            );
-            let found = counters
-                .iter()
-                .find(|it| it.type_id() == which as i32 && it.key().starts_with(&key));
-            counters.atomic(found?.id())
-        };
+        let counter = Self::integrity_counter;
         let done = self.until("the counters", |it| {
             counter(it, IntegrityCounter::ScrubRequestsDone)
         });
@@ -121,6 +124,23 @@ fn a_flipped_bit_in_any_byte_of_a_frame_ends_the_replay_with_the_file_and_the_po
         world.flip("0-0.rec", at);
     }
     assert_eq!((world.replay_to(end), world.scrub()), (Ok(()), 0));
+}
+
+/// A disk accepts an unreadable page only as a whole, so a repair must know all of its sectors.
+#[test]
+fn a_read_in_the_middle_of_an_unreadable_page_finds_the_whole_page() {
+    let mut world = World::new(1).with_checksums(true);
+    world.append(None, &[992; 12]);
+    world.scrub();
+    let path = world.archive_file("0-0.rec");
+    (FileDamage::Unreadable.apply(&mut world.simulation, world.host, &path, 4_096)).unwrap();
+    let mut replay = whole(0, "aeron:ipc");
+    replay.position = 7_168;
+    let _subscription = world.subscribe("aeron:ipc", 77);
+    world.session.replay(&replay).unwrap();
+    world.run_for(100 * MS);
+    let damaged = world.integrity_counter(IntegrityCounter::DamagedBytes);
+    assert_eq!(damaged.unwrap().get(), 4_096);
 }
 
 #[test]

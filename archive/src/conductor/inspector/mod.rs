@@ -124,10 +124,10 @@ impl Inspector {
             .map(|job| job.reader.segment().recording_id)
     }
 
-    /// Has the data from a position on verified, because another component has met damage there.
+    /// Has the data from a position's page on verified, because another component has met damage.
     pub(super) fn suspect(&mut self, recording_id: i64, position: i64) {
         if self.damage.run_at(recording_id, position).is_none() {
-            let range = position & -SECTOR..(position + CHUNK) & -SECTOR;
+            let range = position & -sums::PAGE..(position + CHUNK) & -sums::PAGE;
             self.confirm(recording_id, range);
         }
     }
