@@ -1,6 +1,9 @@
 //! The validated description of a recording, as stored in its catalog entry (06 §2.4).
 
-use taranis_transport::log::{Shape, frame::FRAME_ALIGNMENT};
+use taranis_transport::{
+    log::{Shape, frame::FRAME_ALIGNMENT},
+    uri::{ChannelUri, keys},
+};
 
 use crate::{
     codecs::catalog::RecordingDescriptor,
@@ -46,6 +49,14 @@ pub struct Stop {
     pub position: i64,
     /// The stop time in epoch milliseconds.
     pub timestamp_ms: i64,
+}
+
+/// Damage to a recording's original channel.
+pub(super) enum ChannelDamage {
+    /// This part of the stripped channel can replace it.
+    Restorable(String),
+    /// Both channels are damaged, or either of them could be.
+    Unrestorable,
 }
 
 /// Aeron's null value for positions and timestamps.
@@ -129,6 +140,27 @@ impl Recording {
             && (fragment.is_empty() || channel.windows(fragment.len()).any(|part| part == fragment))
     }
 
+    /// Checks the original channel against the stripped one, which holds a copy of its alias.
+    pub(super) fn channel_damage(&self) -> Option<ChannelDamage> {
+        let (original, stripped) = (&self.original_channel, &self.stripped_channel);
+        // A lost write can have zeroed the end of the stripped channel too.
+        let intact = match stripped.split_once('\0') {
+            Some((start, _)) => start
+                .rsplit_once('|')
+                .filter(|it| cluster_alias(it.0).is_some())
+                .map_or(start, |it| it.0),
+            None => stripped,
+        };
+        match (cluster_alias(intact), cluster_alias(original)) {
+            (Some(_), None) => Some(ChannelDamage::Restorable(intact.to_owned())),
+            (Some(copy), Some(alias)) if copy != alias => Some(ChannelDamage::Unrestorable),
+            (None, None) if stripped.contains('\0') || original.contains('\0') => {
+                Some(ChannelDamage::Unrestorable)
+            }
+            _ => None,
+        }
+    }
+
     /// Returns the stream position of the first byte of the segment file that contains `position`.
     pub fn segment_base(&self, position: i64) -> i64 {
         self.geometry.base(self.start_position, position)
@@ -141,4 +173,16 @@ impl Recording {
             base: self.segment_base(position),
         }
     }
+}
+
+/// Returns a channel's alias if it is exactly that of a snapshot or of an output stream.
+fn cluster_alias(channel: &str) -> Option<String> {
+    let uri = ChannelUri::parse(channel).ok()?;
+    let alias = uri.get(keys::ALIAS)?;
+    let ids = || {
+        let ids = alias.strip_prefix("cluster-")?.strip_suffix("-output")?;
+        let (cluster, service) = ids.split_once("-service-")?;
+        cluster.parse::<i32>().ok().zip(service.parse::<i32>().ok())
+    };
+    (alias == "snapshot" || ids().is_some()).then(|| alias.to_owned())
 }

@@ -8,9 +8,10 @@ use std::{
 use taranis_runtime::io::Disk;
 
 use super::{
-    file::{Changes, Step},
+    file::{Changes, Room, Step},
     index::Catalog,
     layout::{self, BadCatalog, FILE_NAME},
+    recording::ChannelDamage,
 };
 use crate::{
     checksum::Checksum,
@@ -97,6 +98,7 @@ pub fn open(
         path: path.clone(),
         problem,
     })?;
+    restore_channels(disk, &path, &mut catalog).map_err(at(&path))?;
     let capacity = capacity.min(layout::CAPACITY_MAX);
     if catalog.capacity < capacity {
         match disk.write_at(&path, capacity - 1, &[0]) {
@@ -108,6 +110,29 @@ pub fn open(
         }
     }
     Ok(catalog)
+}
+
+/// Repairs or reports the original channels that are damaged. No stamp covers them, but a cluster
+/// recognises its snapshots and output streams by them.
+fn restore_channels(disk: &mut dyn Disk, path: &Path, catalog: &mut Catalog) -> io::Result<()> {
+    let damaged = (catalog.from(0)).filter_map(|it| Some((it.id, it.channel_damage()?)));
+    let name = path.display();
+    for (id, damage) in damaged.collect::<Vec<_>>() {
+        if let ChannelDamage::Restorable(channel) = &damage
+            && let Ok(Room::Here { .. }) = catalog.room_to_update_channel(id, channel, channel)
+            && let Ok(changes) = catalog.channel_updated(id, channel, channel)
+        {
+            write(disk, path, changes)?;
+            disk.sync(path)?;
+            tracing::warn!("{name} had a damaged channel in recording {id}, which is repaired");
+        } else {
+            tracing::warn!(
+                "{name}: the channel of recording {id} is damaged. The recording is kept, but a \
+                 search by channel may not find it"
+            );
+        }
+    }
+    Ok(())
 }
 
 /// Rejects a catalog in an older format. Any other problem is left for [`open`] to report.

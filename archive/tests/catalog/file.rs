@@ -82,6 +82,47 @@ fn a_missing_or_blank_catalog_beside_segment_files_is_refused_and_left_unchanged
     }
 }
 
+/// Opens a catalog file, and returns the original channel that its recording then has on disk.
+fn channel_after_opening(file: &[u8]) -> String {
+    let (mut disk, directory) = (MemoryDisk::default(), Path::new(DIRECTORY));
+    disk.create_directory(directory).unwrap();
+    disk.create(&directory.join(FILE_NAME), file, 0).unwrap();
+    let opened = catalog::open(&mut disk, directory, 0, None).unwrap();
+    let stored = Catalog::decode(&disk.read(&directory.join(FILE_NAME)).unwrap(), None).unwrap();
+    assert_eq!(opened.get(0), stored.get(0));
+    opened.get(0).unwrap().original_channel.clone()
+}
+
+#[test]
+fn the_alias_of_a_snapshot_or_an_output_stream_survives_damage_to_one_of_its_copies() {
+    for alias in ["alias=snapshot", "alias=cluster-0-service-0-output"] {
+        let channel = format!("aeron:ipc?{alias}|session-id=123");
+        let (mut catalog, mut new) = (Catalog::new(1_024, None), new_recording(0, 1 << 20, 123));
+        (new.stripped_channel, new.original_channel) = (channel.clone(), channel.clone());
+        drop(catalog.added(new).unwrap());
+        let sound = catalog.image();
+        let stripped = sound.windows(6).position(|it| it == b"aeron:").unwrap();
+        let original = stripped + channel.len() + 4;
+        let has_alias =
+            |it: &str| it.starts_with("aeron:ipc?") && it.split(['?', '|']).any(|it| it == alias);
+        for at in stripped + channel.find('|').unwrap()..original + channel.len() {
+            let mut file = sound.clone();
+            file[at..].fill(0);
+            assert!(has_alias(&channel_after_opening(&file)), "zeros from {at}");
+        }
+        for (at, bit) in (0..channel.len()).flat_map(|at| (0..7).map(move |bit| (at, bit))) {
+            let mut file = sound.clone();
+            file[stripped + at] ^= 1 << bit;
+            assert_eq!(channel_after_opening(&file), channel);
+            file.swap(stripped + at, original + at);
+            // Either copy could be the right one if they differ in an id.
+            let is_other_id = sound[original + at] == b'0' && file[original + at].is_ascii_digit();
+            let found = channel_after_opening(&file);
+            assert_eq!(has_alias(&found), !is_other_id, "{found:?}");
+        }
+    }
+}
+
 /// Even at sync level 0, the catalog writes that add, truncate or purge a recording are synced. The
 /// write that stops a recording is not.
 #[test]

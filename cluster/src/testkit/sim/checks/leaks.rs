@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use taranis_archive::{
-    catalog::{self, Catalog},
+    catalog::{self, Catalog, Recording},
     checksum::Checksum,
 };
 use taranis_runtime::sim::{HostId, Simulation};
@@ -18,22 +18,24 @@ pub(crate) fn leaked_recordings(
     host: HostId,
     checksum: Option<Checksum>,
 ) -> Vec<String> {
-    find(simulation, host, checksum).unwrap_or_else(|error| vec![error.to_string()])
+    let read = |dir, name| simulation.read_file(host, &Path::new(DATA_DIR).join(dir).join(name));
+    let find = || -> Result<_, Box<dyn std::error::Error>> {
+        let catalog = Catalog::decode(&read("archive", catalog::layout::FILE_NAME)?, checksum)?;
+        let entries = layout::entries(&read("cluster", layout::FILE_NAME)?)?;
+        let all = || catalog.from(0).filter(|it| !has_lost_its_alias(it));
+        let output = all().find(|it| it.stream_id == output::STREAM_ID);
+        let is_named = |id| entries.iter().any(|entry| entry.recording_id == id);
+        let leaked = all().filter(|it| !is_named(it.id) && Some(*it) != output);
+        let describe = |it: &Recording| format!("recording {} of stream {}", it.id, it.stream_id);
+        Ok(leaked.map(describe).collect())
+    };
+    find().unwrap_or_else(|error| vec![error.to_string()])
 }
 
-fn find(
-    simulation: &Simulation,
-    host: HostId,
-    checksum: Option<Checksum>,
-) -> Result<Vec<String>, Box<dyn std::error::Error>> {
-    let read = |dir, name| simulation.read_file(host, &Path::new(DATA_DIR).join(dir).join(name));
-    let catalog = Catalog::decode(&read("archive", catalog::layout::FILE_NAME)?, checksum)?;
-    let entries = layout::entries(&read("cluster", layout::FILE_NAME)?)?;
-    let is_named = |id| entries.iter().any(|entry| entry.recording_id == id);
-    let output = catalog.from(0).find(|it| it.stream_id == output::STREAM_ID);
-    let is_needed = |id| is_named(id) || output.is_some_and(|it| it.id == id);
-    let leaked = catalog.from(0).filter(|recording| !is_needed(recording.id));
-    let describe =
-        |it: &catalog::Recording| format!("recording {} of stream {}", it.id, it.stream_id);
-    Ok(leaked.map(describe).collect())
+/// A member keeps an output recording whose alias is damaged in an id, or in both channels.
+fn has_lost_its_alias(it: &Recording) -> bool {
+    let lacks = |channel: &str| !channel.contains("cluster-0-service-0-output");
+    let shape = it.original_channel.replace(char::is_numeric, "0");
+    let is_beyond_repair = !lacks(&shape) || lacks(&it.stripped_channel);
+    it.stream_id == output::STREAM_ID && lacks(&it.original_channel) && is_beyond_repair
 }

@@ -75,16 +75,12 @@ fn read_in(cluster: &SimCluster, node: usize, directory: &str, name: &str) -> Op
 
 /// Returns the paths of a node's files, without the mark files.
 pub(super) fn paths(cluster: &SimCluster, node: usize) -> Vec<PathBuf> {
-    let list = |directory: &'static str| {
-        let files = cluster
-            .simulation
-            .list(cluster.host(node), &path_of(directory, ""));
-        let names = files.unwrap_or_default().into_iter().map(|it| it.name);
-        names
-            .filter(|it| !it.contains("-mark"))
-            .map(move |it| path_of(directory, &it))
+    let list = |directory: PathBuf| {
+        let files = cluster.simulation.list(cluster.host(node), &directory);
+        (files.into_iter().flatten()).map(move |it| directory.join(it.name))
     };
-    ["archive", "cluster"].into_iter().flat_map(list).collect()
+    let all = list(path_of("archive", "")).chain(list(path_of("cluster", "")));
+    all.filter(|it| !name_of(it).contains("-mark")).collect()
 }
 
 /// Returns whether a node has confirmed the identity of its cluster.
@@ -114,8 +110,7 @@ pub(crate) fn segments(
     };
     let log_stream_id = ModuleContext::default().log_stream_id;
     let is_wanted = |segment: &SegmentName| {
-        let recording = catalog.from(0).find(|it| it.id == segment.recording_id);
-        recording.is_some_and(|it| match it.stream_id {
+        (catalog.get(segment.recording_id)).is_some_and(|it| match it.stream_id {
             output::STREAM_ID => stream == Stream::Output,
             id if id == log_stream_id => stream == Stream::Log,
             _ => stream == Stream::Snapshot,

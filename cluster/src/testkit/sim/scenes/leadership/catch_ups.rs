@@ -4,12 +4,15 @@ use super::*;
 
 const CATCHUP_PORT: u16 = 20_440;
 
-/// Starts a cluster whose blocking operations take `chore_ns`, and returns a follower too. The
+/// Starts a cluster whose blocking operations take `op_ns`, and returns a follower too. The
 /// follower cannot succeed by timing out and asking again, because no test waits that long.
-fn start(chore_ns: u64) -> (Stage, usize) {
-    let mut stage = Stage::in_world(1, |it| it.chore = Delay::between(chore_ns / 2, chore_ns));
+fn start(op_ns: u64) -> (Stage, usize) {
+    let mut stage = Stage::in_world(1, |it| it.chore = Delay::between(op_ns / 2, op_ns));
     stage.change_members(|it| it.catchup = it.catchup.replace(":0", &format!(":{CATCHUP_PORT}")));
-    stage.set = be_patient;
+    stage.set = |it| {
+        it.cluster.context.leader_heartbeat_timeout = Nanos(20_000_000_000);
+        it.cluster.context.startup_canvass_timeout = Nanos(40_000_000_000);
+    };
     let follower = (stage.start_all() + 1) % 3;
     (stage, follower)
 }
