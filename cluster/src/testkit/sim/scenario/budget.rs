@@ -18,6 +18,8 @@ pub(super) const EVERYWHERE: Range<i64> = 0..i64::MAX;
 pub(super) struct Budget<'p> {
     plan: &'p Plan,
     copies: Vec<Data>,
+    /// Whether a damaged sector of a log was incomplete, so that no disk need hold all of it.
+    pub(super) has_partial_sector: bool,
 }
 
 /// What a cluster must still have after a majority has lost its page cache.
@@ -68,7 +70,11 @@ impl<'p> Budget<'p> {
             damage: Vec::new(),
         };
         let copies = (0..plan.shape.voters).map(copy).collect();
-        Self { plan, copies }
+        Self {
+            plan,
+            copies,
+            has_partial_sector: false,
+        }
     }
 
     /// Notes what each voter has, and which have recovered.
@@ -77,9 +83,7 @@ impl<'p> Budget<'p> {
         let committed = nodes.cluster.observer.rules.committed();
         for (voter, copy) in self.copies.iter_mut().enumerate() {
             let is_harming = |it: &Active| it.node == voter && it.fault.kind.loses_copy();
-            let shown = nodes
-                .shown(voter)
-                .filter(|_| !active.iter().any(is_harming));
+            let shown = (nodes.shown(voter)).filter(|_| !active.iter().any(is_harming));
             if copy.harm == Harm::None {
                 copy.goal = committed;
             } else if let Some(shown) = shown {
@@ -109,12 +113,8 @@ impl<'p> Budget<'p> {
 
     /// Returns whether the promises cover one more fault, and then accounts for it.
     pub(super) fn admit(&mut self, kind: Kind, node: usize) -> bool {
-        let others = || {
-            (0..)
-                .zip(&self.copies)
-                .filter(|it| it.0 != node)
-                .map(|it| it.1)
-        };
+        let all = || self.copies.iter().enumerate();
+        let others = || all().filter_map(|(at, it)| (at != node).then_some(it));
         // An impaired voter cannot know that it has lost nothing, so it waits for a damaged longer log.
         let is_harmed =
             |it: &&Data| it.harm != Harm::None || !it.has_recovered && kind != Kind::Wipe;
@@ -134,7 +134,7 @@ impl<'p> Budget<'p> {
                 let mut damage = copy.damage.iter();
                 let is_ambiguous = damage.any(|it| it.0 == Stream::Log && it.1.end > copy.synced);
                 let is_any_lost = self.copies.iter().any(|it| it.harm == Harm::Lost);
-                !is_ambiguous && (is_minority || !is_any_lost)
+                !is_ambiguous && (is_minority || !is_any_lost && !self.has_partial_sector)
             }
             // A replacement removes a member with a new disk at once, which cannot be undone.
             Some(copy) => kind != Kind::UndoReplace || copy.harm != Harm::Lost,
@@ -176,11 +176,9 @@ impl<'p> Budget<'p> {
 
     /// Returns whether the faults have left these positions of a voter's recording alone.
     pub(super) fn is_intact(&self, voter: usize, stream: Stream, range: &Range<i64>) -> bool {
-        let overlaps = |(its, damaged): &(Stream, Range<i64>)| {
-            *its == stream && damaged.start < range.end && range.start < damaged.end
-        };
-        let copy = &self.copies[voter];
-        copy.harm == Harm::None && !copy.damage.iter().any(overlaps)
+        let Data { harm, damage, .. } = &self.copies[voter];
+        let overlaps = |it: &Range<i64>| it.start < range.end && range.start < it.end;
+        *harm == Harm::None && !damage.iter().any(|it| it.0 == stream && overlaps(&it.1))
     }
 
     pub(super) fn on_damage(&mut self, voter: usize, stream: Stream, range: Range<i64>) {

@@ -205,6 +205,8 @@ pub(super) fn damage_recording(
     scenario.budget.on_damage(voter, stream, hit.clone());
     // The page that a process is writing is in the page cache.
     let may_be_unreadable = !scenario.nodes.is_up(voter) || hit.end < data.end;
+    let unit = if may_be_unreadable { PAGE } else { SECTOR };
+    scenario.budget.has_partial_sector |= stream == Stream::Log && position >= data.end & -unit;
     let (path, bytes, at) = (&*path, &bytes[..offset(data.end)], offset(position));
     let place = Place { path, bytes, at };
     let cluster = &mut scenario.nodes.cluster;
