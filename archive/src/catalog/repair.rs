@@ -217,6 +217,7 @@ fn complete(
         let range = from.map(|it| it.max(recording.start_position)..end.repair.stop);
         ends.push(RecoveredEnd {
             recording_id: id,
+            format: describe_range(recording, 0..0, None).format,
             certain_end: end.certain_end,
             may_be_torn: end.may_be_torn(),
             is_uncertain: catalog.is_uncertain(id),

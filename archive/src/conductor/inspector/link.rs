@@ -29,6 +29,8 @@ pub struct Damage {
 pub struct RecoveredEnd {
     /// The recording id.
     pub recording_id: i64,
+    /// The [format](Damage::format) in which every other copy can be asked for its data.
+    pub format: i32,
     /// A position before which no power failure has torn the recording.
     pub certain_end: i64,
     /// Whether the archive has had to assume a power failure that may have torn later data.

@@ -227,7 +227,7 @@ impl Common {
             .iter()
             .position(|&id| id == settings.member_id);
         let own = own.expect("the member id in the settings must be one of the members");
-        let impaired = Impaired::diagnose(settings, &recovered, now_ns);
+        let impaired = Impaired::diagnose(settings, &recovered, options.checks_cuts, now_ns);
         let on_disk = recovered.node_state.map(|(_, entry)| entry);
         let mut entry = on_disk.unwrap_or(NodeStateEntry::ABSENT);
         entry.impaired = impaired.is_some();
@@ -248,7 +248,8 @@ impl Common {
             .node_state
             .map_or(-1, |(proposed, _)| proposed.candidate_term());
         let last_term = recovered.ladder.last_term();
-        let cut = entry.truncation;
+        // A power failure may have left less of the log than a truncation was to keep.
+        let cut = (entry.truncation).filter(|it| it.to <= recovered.append.position());
         let common = Self {
             own,
             members: settings

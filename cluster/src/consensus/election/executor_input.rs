@@ -16,6 +16,8 @@ use crate::consensus::{
 pub(crate) struct StartOptions {
     /// The term of the snapshot from which an operator has restarted the log (09 §19.4 S 5).
     pub(crate) seed_term: Option<i64>,
+    /// Whether the cut of a doubtful tail waits for [`ExecutorInput::CutChecked`].
+    pub(crate) checks_cuts: bool,
     pub(crate) commit_pacing: CommitPacing,
 }
 
@@ -65,6 +67,11 @@ pub(crate) enum ExecutorInput {
     /// The frames of an abstaining member's log are wrong from this position on (09 §19.4 V 7).
     Misframed {
         position: i64,
+    },
+    /// A leader has checked its copy of what this member is about to cut off (09 §19.4 D 5).
+    CutChecked {
+        leader: i32,
+        is_damaged: bool,
     },
     /// The archive has refused a truncation, because no frame begins at its position.
     TruncationRefused,

@@ -4,6 +4,8 @@
 //! Such a member may have forgotten votes that it cast and log data that it acknowledged. It must
 //! not act as if it had never voted or acknowledged anything.
 
+use std::task::Poll;
+
 use super::{
     common::Recovered,
     effect::{Effect, NodeStateEntry, Report, Ticket, Truncation},
@@ -25,6 +27,7 @@ pub(crate) struct Impaired {
     pub(crate) term_history_above_log: bool,
     /// The position from which the log may be damaged.
     doubtful_from: Option<i64>,
+    leader_copy: LeaderCopy,
     /// The leader and term that this node may follow without waiting further for silent members.
     given_up: Option<(usize, i64)>,
     /// The term and position that this node must reach to recover. The position is the first commit
@@ -37,11 +40,32 @@ pub(crate) struct Impaired {
     is_reported: bool,
 }
 
+/// What is known about a leader's copy of the doubtful end of the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum LeaderCopy {
+    /// It is taken as sound, because this node could not repair it.
+    Trusted,
+    Unknown,
+    Checking(ProposedCut),
+    /// The copy of the member with this id has passed the check.
+    Checked(i32),
+}
+
+/// A truncation that waits until the leader has checked its own copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ProposedCut {
+    pub(crate) to: i64,
+    pub(crate) leader: i32,
+    /// When that leader has last announced its term.
+    pub(crate) heard_ns: i64,
+}
+
 impl Impaired {
     /// Checks the recovered files for signs of lost state. Returns `None` if the node is intact.
     pub(crate) fn diagnose(
         settings: &Settings,
         recovered: &Recovered,
+        checks_cuts: bool,
         now_ns: i64,
     ) -> Option<Self> {
         if !settings.rules.ours() || settings.bootstrap {
@@ -51,7 +75,8 @@ impl Impaired {
             .node_state
             .map_or(NodeStateEntry::ABSENT, |(_, entry)| entry);
         let append = recovered.append.position();
-        let has_cut = entry.truncation.is_some();
+        let kept = entry.truncation.map(|it| it.to);
+        let has_cut = kept.is_some_and(|it| it <= append);
         let above = recovered
             .ladder
             .entries()
@@ -63,13 +88,35 @@ impl Impaired {
             || recovered.recording_id.is_none();
         let was_longer =
             entry.commit.max(recovered.snapshot) > append || recovered.doubtful_from.is_some();
-        let lost_bytes = above || (was_longer && !has_cut);
+        // An unfinished truncation explains only the loss of what it was to remove.
+        let certain_end = recovered.doubtful_from.map_or(append, |it| it.min(append));
+        let lost_bytes = above || kept.map_or(was_longer, |it| certain_end < it);
         let is_impaired = entry.impaired || forgot_files || lost_bytes;
         is_impaired.then_some(Self {
             term_history_above_log: above,
             doubtful_from: recovered.doubtful_from,
+            leader_copy: if checks_cuts {
+                LeaderCopy::Unknown
+            } else {
+                LeaderCopy::Trusted
+            },
             ..Self::since(now_ns)
         })
+    }
+
+    pub(crate) const fn proposed_cut(&self) -> Option<ProposedCut> {
+        match (self.leader_copy, self.doubtful_from) {
+            (LeaderCopy::Checking(cut), Some(_)) => Some(cut),
+            _ => None,
+        }
+    }
+
+    /// Allows the proposed cut, or gives it up if the own copy may be the only sound one.
+    pub(super) const fn on_cut_checked(&mut self, leader: i32, is_damaged: bool) {
+        self.leader_copy = LeaderCopy::Checked(leader);
+        if is_damaged {
+            self.doubtful_from = None;
+        }
     }
 
     const fn since(start_ns: i64) -> Self {
@@ -77,6 +124,7 @@ impl Impaired {
             start_ns,
             term_history_above_log: false,
             doubtful_from: None,
+            leader_copy: LeaderCopy::Trusted,
             given_up: None,
             goal: None,
             least_rank: None,
@@ -163,22 +211,34 @@ impl StepContext<'_> {
     /// Returns the truncation that drops the possibly damaged end of the log, if this leader can
     /// supply all of it again. The whole end is dropped because a torn write cannot be detected.
     /// Data that the services have already applied is kept, so that they receive nothing twice.
-    pub(crate) fn cut_doubtful(&mut self, message: &NewLeadershipTerm) -> Option<Truncation> {
-        let (own, applied) = (self.rank(), self.facts.applied);
-        let impaired = self.common.impaired.as_mut()?;
-        let to = impaired.doubtful_from?.max(applied);
-        if message.log_position < own.position {
-            return None;
+    /// The result is pending while the leader checks its copy.
+    pub(crate) fn cut_doubtful(&mut self, message: &NewLeadershipTerm) -> Poll<Option<Truncation>> {
+        let (own, heard_ns, leader) = (self.rank(), self.now(), message.leader_member_id);
+        let impaired =
+            (self.common.impaired.as_mut()).filter(|_| message.log_position >= own.position);
+        let Some((from, impaired)) = impaired.and_then(|it| Some((it.doubtful_from?, it))) else {
+            return Poll::Ready(None);
+        };
+        let to = from.max(self.facts.applied);
+        let may_cut =
+            [LeaderCopy::Trusted, LeaderCopy::Checked(leader)].contains(&impaired.leader_copy);
+        if to < own.position && !may_cut {
+            impaired.leader_copy = LeaderCopy::Checking(ProposedCut {
+                to,
+                leader,
+                heard_ns,
+            });
+            return Poll::Pending;
         }
         impaired.doubtful_from = None;
         if to >= own.position {
-            return None;
+            return Poll::Ready(None);
         }
         // Invalidate the `TERM` entries after the truncation point. If their positions were only
         // lowered to that point, they would wrongly show those terms as beginning there.
         impaired.term_history_above_log = true;
         let term = own.term;
-        Some(Truncation { to, term })
+        Poll::Ready(Some(Truncation { to, term }))
     }
 
     /// Makes this node impaired, and returns the state that then truncates its log to `to`. The node
@@ -319,28 +379,58 @@ mod tests {
     use crate::consensus::recorded::Recorded;
     use crate::consensus::term_history::{Change, TermHistory, TermHistoryWritten};
 
-    /// If all members have lost the same data, other entries will take its positions.
-    #[test]
-    fn positions_whose_data_is_lost_do_not_count_as_committed() {
+    /// Starts a member whose log ends at position 1024.
+    fn start(entry: NodeStateEntry, snapshot: i64, doubtful_from: Option<i64>) -> (Common, State) {
         let mut ladder = TermHistory::default();
         let first = Change::Term { term: 0, base: 0 };
         ladder.complete(TermHistoryWritten::completed(first));
-        let entry = NodeStateEntry {
-            commit: 4096,
-            ..NodeStateEntry::ABSENT
-        };
         let recovered = Recovered {
             node_state: Some((TermProposed::completed(0), entry)),
             ladder,
             recording_id: Some(0),
             log_start: 0,
             append: Recorded::completed(1024),
-            snapshot: 2048,
+            snapshot,
             snapshot_term: 0,
-            doubtful_from: None,
+            doubtful_from,
         };
-        let (common, _) = Common::start(&Settings::new(0, vec![0, 1, 2]), recovered, 0);
+        Common::start(&Settings::new(0, vec![0, 1, 2]), recovered, 0)
+    }
+
+    /// If all members have lost the same data, other entries will take its positions.
+    #[test]
+    fn positions_whose_data_is_lost_do_not_count_as_committed() {
+        let entry = NodeStateEntry {
+            commit: 4096,
+            ..NodeStateEntry::ABSENT
+        };
+        let (common, _) = start(entry, 2048, None);
         assert!(common.is_impaired());
         assert_eq!((common.floor(), common.protected()), (1024, 1024));
+    }
+
+    #[test]
+    fn an_unfinished_truncation_does_not_hide_the_loss_of_what_it_keeps() {
+        // Whether the member is impaired, and whether it repeats the truncation.
+        for (to, doubtful_from, expected) in [
+            (512, None, (false, true)),
+            (1024, None, (false, true)),
+            (512, Some(512), (false, true)),
+            (512, Some(256), (true, true)),
+            (2048, None, (true, false)),
+            (2048, Some(1024), (true, false)),
+        ] {
+            let entry = NodeStateEntry {
+                truncation: Some(Truncation { to, term: 0 }),
+                ..NodeStateEntry::ABSENT
+            };
+            let (common, state) = start(entry, 0, doubtful_from);
+            let repeats = matches!(state, State::Init(init) if init.cut.is_some());
+            assert_eq!(
+                (common.is_impaired(), repeats),
+                expected,
+                "{to}, {doubtful_from:?}"
+            );
+        }
     }
 }

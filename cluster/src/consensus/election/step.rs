@@ -133,6 +133,11 @@ fn transition(mut state: State, turn: &mut StepContext<'_>, input: ExecutorInput
                 return turn.cut_misframed(position);
             }
         }
+        Input::CutChecked { leader, is_damaged } => {
+            if let Some(impaired) = &mut common.impaired {
+                impaired.on_cut_checked(leader, is_damaged);
+            }
+        }
         Input::TruncationRefused => init::abandon_truncation(&mut state, common),
         Input::Diverged => {
             common.diverged_ns = Some(facts.now_ns);

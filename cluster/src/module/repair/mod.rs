@@ -5,12 +5,14 @@
 //! |---|---|
 //! | In the log | [`log`]: the same range from any member that has it in the same term |
 //! | In a tail of the log whose checksums were lost | [`tail`]: a comparison with the other members' copies, before the first election |
+//! | In the leader's copy of a tail that this member is about to cut | [`cut_check`]: the cut waits for the leader's repair |
 //! | In a service's output stream | [`output`]: the same range from any member that has the same hash after it |
 //! | In a snapshot, or in a range of the log that no member supplies | [`snapshot`]: a member's snapshot from that position on, or else a new one |
 //!
 //! A member that cannot replay its log stays out of elections, so that the others can elect one of
 //! themselves. It keeps its log, and goes on answering their queries.
 
+mod cut_check;
 mod frames;
 mod log;
 mod output;
@@ -24,10 +26,11 @@ mod validation;
 
 use std::ops::Range;
 
-use taranis_archive::__private::{Damage, RecoveredEnd, RepairLink, Report};
+use taranis_archive::__private::{Damage, RepairLink, Report};
 use taranis_runtime::clock::Now;
 
 use self::{
+    cut_check::CutCheck,
     log::LogRepair,
     output::OutputRepair,
     reads::{Purpose, Reads},
@@ -70,6 +73,8 @@ pub(crate) struct RepairStart {
     unloadable: Vec<At>,
     /// The tail of the log that must be compared with other copies.
     unverified: Option<(Damage, LogShape)>,
+    /// The format and shape of a log that has checksums.
+    log_format: Option<(i32, LogShape)>,
 }
 
 impl RepairStart {
@@ -104,16 +109,26 @@ impl RepairStart {
         }
     }
 
-    /// Returns what the archive's recovery knows about the end of the log. Call this once.
-    pub(crate) fn on_log(&mut self, log: RecordingInfo) -> Option<RecoveredEnd> {
-        let Report::Recovered(ends) = self.link.as_ref()?.receive()? else {
-            return None;
+    /// Takes what the archive's recovery knows about the end of the log. Call this once. Returns the
+    /// position from which the log may be torn, if its end may have been lost.
+    pub(crate) fn on_log(&mut self, log: RecordingInfo, may_have_lost_data: bool) -> Option<i64> {
+        let ends = match self.link.as_ref().and_then(RepairLink::receive) {
+            Some(Report::Recovered(ends)) => ends,
+            _ => Vec::new(),
         };
-        let mut end = ends
-            .into_iter()
-            .find(|it| it.recording_id == log.recording_id)?;
-        self.unverified = end.unverified.take().map(|it| (it, log.shape));
-        Some(end)
+        let end = ends.iter().find(|it| it.recording_id == log.recording_id);
+        self.unverified = end.and_then(|it| Some((it.unverified.clone()?, log.shape)));
+        self.log_format = end.map(|it| (it.format, log.shape));
+        // The archive has its own evidence, and may be on another file system.
+        if may_have_lost_data || end.is_some_and(|it| it.may_be_torn) {
+            return Some(end.map_or(0, |it| it.certain_end).max(log.forced()));
+        }
+        end.filter(|it| it.is_uncertain).map(|_| log.stop_position)
+    }
+
+    /// Returns whether other members can repair their logs from this one.
+    pub(crate) const fn can_supply_log(&self) -> bool {
+        self.log_format.is_some()
     }
 }
 
@@ -157,6 +172,7 @@ pub(crate) struct Repair {
     output: OutputRepair,
     snapshot: SnapshotRepair,
     tail: Option<TailCheck>,
+    cut: Option<CutCheck>,
     tail_supply: TailSupply,
     validation: Validation,
     /// The damaged ranges of the log that no member has supplied in time.
@@ -178,6 +194,7 @@ impl Create for Repair {
         needs.control.set(Activity::Abstaining, abstains);
         Self {
             tail,
+            cut: None,
             tail_supply: TailSupply::default(),
             log: LogRepair::default(),
             output: OutputRepair::default(),
@@ -197,6 +214,8 @@ impl Component for Repair {
             Due::Busy
         } else if !self.log.damage.is_empty()
             || self.tail.is_some()
+            || self.cut.is_some()
+            || CutCheck::wanted(needs).is_some()
             || self.output.has_damage()
             || self.snapshot.has_losses()
             || needs.repair_start.lacks_state
@@ -268,6 +287,7 @@ impl Component for Repair {
             Some(Report::Recovered(_)) | None => {}
         }
         self.tail.take_if(|it| it.poll(needs));
+        CutCheck::poll(&mut self.cut, needs);
         self.log.query(needs);
         self.output.query(needs);
         let unreadable = self.log.damage.unreadable(now_ns);
@@ -308,7 +328,12 @@ impl Component for Repair {
     fn on_event(&mut self, event: &Event, needs: &mut RepairNeeds<'_>) -> Result<(), ModuleError> {
         match event {
             Event::Elected { .. } => self.validation.on_elected(needs),
-            Event::LogQuery(query) => self.log.on_query(query, self.verified(), needs),
+            Event::LogQuery(query) => {
+                if let Some(cut) = &mut self.cut {
+                    cut.on_log_query(query, needs.now.mono_ns);
+                }
+                self.log.on_query(query, self.verified(), needs);
+            }
             Event::LogBytes(supplied) => {
                 if let Some(tail) = &mut self.tail {
                     tail.on_log_bytes(supplied, needs.now.mono_ns);
@@ -319,6 +344,10 @@ impl Component for Repair {
             Event::Tail(TailMessage::Answer(answer)) => {
                 if let Some(tail) = &mut self.tail {
                     tail.on_answer(answer, needs);
+                }
+                if let Some(cut) = &mut self.cut {
+                    cut.on_answer(answer, needs.now.mono_ns);
+                    CutCheck::poll(&mut self.cut, needs);
                 }
             }
             Event::OutputRepair(message) => self.output.on_message(message, needs),

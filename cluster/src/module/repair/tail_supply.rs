@@ -19,6 +19,8 @@ use crate::consensus::{
 
 /// The time after which a read that the archive has not answered is requested again.
 pub(super) const READ_TIMEOUT_NS: i64 = 1_000_000_000;
+/// The end of the missing range if a member's log does not continue in the term that is asked for.
+pub(super) const NEVER: i64 = i64::MAX & -BLOCK;
 
 /// What a member has of a range of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -130,11 +132,7 @@ impl TailSupply {
             } else {
                 Status::Missing
             };
-            return send(
-                query,
-                answer(query, status, i64::MAX & -BLOCK, needs),
-                needs,
-            );
+            return send(query, answer(query, status, NEVER, needs), needs);
         }
         let (id, member_id) = (needs.recording.id(), query.member_id);
         if id.is_none() || needs.repair_start.link.is_none() {

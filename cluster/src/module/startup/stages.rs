@@ -3,7 +3,6 @@
 
 use std::{collections::VecDeque, mem, path::PathBuf, task::Poll};
 
-use taranis_archive::__private::RecoveredEnd;
 use taranis_archive::{
     client::{ArchiveContext, Connect},
     error::ErrorCode,
@@ -472,7 +471,6 @@ impl Starting {
         // Use the newest snapshot even if it is beyond the end of the log, because that shows the
         // election that this node has lost log data.
         let snapshot = files.log.snapshot();
-        let end = recovering.log.and_then(|log| self.repair.on_log(log));
         let recovered = Recovered {
             node_state: recovering
                 .node_state
@@ -483,7 +481,8 @@ impl Starting {
             append,
             snapshot: snapshot.map_or(0, |newest| newest.log_position),
             snapshot_term: snapshot.map_or(-1, |newest| newest.leadership_term_id),
-            doubtful_from: (recovering.log).and_then(|log| Self::doubtful_from(&files, log, end)),
+            doubtful_from: (recovering.log)
+                .and_then(|log| self.repair.on_log(log, files.may_have_lost_data())),
         };
         let mut sessions = Sessions::new(self.session_settings(), self.aeron.clone());
         sessions.protect_streams(&self.context, self.archive.context(), &self.members);
@@ -517,6 +516,7 @@ impl Starting {
         });
         let options = StartOptions {
             seed_term: files.log.seed_term(),
+            checks_cuts: self.repair.can_supply_log(),
             // A window has at most half a term, and the join window a quarter.
             commit_pacing: CommitPacing::within(self.context.commit_position_interval.0)
                 .for_window(2 * settings.live_join_window),
@@ -555,20 +555,6 @@ impl Starting {
             all,
             mem::take(&mut self.faults),
         )))
-    }
-
-    /// Returns the position from which the log may be torn, if its end may have been lost. The log is
-    /// kept up to there, because it may be the only sound copy.
-    fn doubtful_from(
-        files: &ModuleFiles,
-        log: RecordingInfo,
-        end: Option<RecoveredEnd>,
-    ) -> Option<i64> {
-        // The archive has its own evidence, and may be on another file system.
-        if files.may_have_lost_data() || end.as_ref().is_some_and(|it| it.may_be_torn) {
-            return Some(end.map_or(0, |it| it.certain_end).max(log.forced()));
-        }
-        end.filter(|it| it.is_uncertain).map(|_| log.stop_position)
     }
 
     fn log_at(&self, snapshot: Option<&LoadedSnapshot>) -> Log {
