@@ -5,7 +5,7 @@ use std::{collections::VecDeque, ops::Range};
 
 use super::{faults::Active, files::Stream, nodes::Nodes, settings::disk_faults};
 use crate::{
-    module::monitoring::statistics::IMPAIRED,
+    module::monitoring::statistics::{HEARTBEAT, IMPAIRED},
     testkit::sim::{
         observer::MemberState,
         plan::{Kind, Plan},
@@ -69,10 +69,9 @@ impl<'p> Budget<'p> {
             writeback_ns: disk_faults(plan, voter).writeback_ns,
             damage: Vec::new(),
         };
-        let copies = (0..plan.shape.voters).map(copy).collect();
         Self {
             plan,
-            copies,
+            copies: (0..plan.shape.voters).map(copy).collect(),
             has_partial_sector: false,
         }
     }
@@ -84,17 +83,18 @@ impl<'p> Budget<'p> {
         for (voter, copy) in self.copies.iter_mut().enumerate() {
             let is_harming = |it: &Active| it.node == voter && it.fault.kind.loses_copy();
             let shown = (nodes.shown(voter)).filter(|_| !active.iter().any(is_harming));
+            let commit = shown.map(|it| it.commit_position);
             if copy.harm == Harm::None {
                 copy.goal = committed;
-            } else if let Some(shown) = shown {
-                if shown.commit_position >= copy.goal.min(committed) && nodes.is_voting(voter) {
-                    copy.harm = Harm::None;
-                } else {
-                    // A member that recovers may truncate its log, and copy it again.
-                    copy.forget();
-                }
+            } else if commit >= Some(copy.goal.min(committed)) && nodes.is_voting(voter) {
+                copy.harm = Harm::None;
+            } else if shown.is_some() {
+                // A member that recovers may truncate its log, and copy it again.
+                copy.forget();
             }
-            let is_unimpaired = || nodes.cluster.observer.counter(voter, IMPAIRED) == Some(0);
+            // A new counter is zero until the member's first heartbeat.
+            let counter = |type_id| nodes.cluster.observer.counter(voter, type_id);
+            let is_unimpaired = || counter(HEARTBEAT) > Some(0) && counter(IMPAIRED) == Some(0);
             copy.has_recovered = copy.harm == Harm::None && (copy.has_recovered || is_unimpaired());
             copy.note(now_ns, shown.filter(|_| copy.harm == Harm::None));
         }
