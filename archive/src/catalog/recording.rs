@@ -152,6 +152,10 @@ impl Recording {
             None => stripped,
         };
         match (cluster_alias(intact), cluster_alias(original)) {
+            // The zeros may have shortened another alias, which the original channel still has.
+            (Some(_), None) if intact != stripped && is_well_formed(original) => {
+                Some(ChannelDamage::Unrestorable)
+            }
             (Some(_), None) => Some(ChannelDamage::Restorable(intact.to_owned())),
             (Some(copy), Some(alias)) if copy != alias => Some(ChannelDamage::Unrestorable),
             (None, None) if stripped.contains('\0') || original.contains('\0') => {
@@ -173,6 +177,10 @@ impl Recording {
             base: self.segment_base(position),
         }
     }
+}
+
+fn is_well_formed(channel: &str) -> bool {
+    !channel.contains('\0') && ChannelUri::parse(channel).is_ok()
 }
 
 /// Returns a channel's alias if it is exactly that of a snapshot or of an output stream.

@@ -115,16 +115,19 @@ pub fn open(
 /// Repairs or reports the original channels that are damaged. No stamp covers them, but a cluster
 /// recognises its snapshots and output streams by them.
 fn restore_channels(disk: &mut dyn Disk, path: &Path, catalog: &mut Catalog) -> io::Result<()> {
-    let damaged = (catalog.from(0)).filter_map(|it| Some((it.id, it.channel_damage()?)));
+    let damaged = (catalog.from(0))
+        .filter_map(|it| Some((it.id, it.channel_damage()?, it.original_channel.clone())));
     let name = path.display();
-    for (id, damage) in damaged.collect::<Vec<_>>() {
+    for (id, damage, original) in damaged.collect::<Vec<_>>() {
         if let ChannelDamage::Restorable(channel) = &damage
             && let Ok(Room::Here { .. }) = catalog.room_to_update_channel(id, channel, channel)
             && let Ok(changes) = catalog.channel_updated(id, channel, channel)
         {
             write(disk, path, changes)?;
             disk.sync(path)?;
-            tracing::warn!("{name} had a damaged channel in recording {id}, which is repaired");
+            tracing::warn!(
+                "{name} had the damaged channel {original:?} in recording {id}, which is repaired"
+            );
         } else {
             tracing::warn!(
                 "{name}: the channel of recording {id} is damaged. The recording is kept, but a \

@@ -123,6 +123,23 @@ fn the_alias_of_a_snapshot_or_an_output_stream_survives_damage_to_one_of_its_cop
     }
 }
 
+#[test]
+fn zeros_that_shorten_a_stripped_alias_do_not_replace_the_original_channel() {
+    for alias in ["snapshots", "cluster-0-service-0-outputs"] {
+        let stripped = format!("aeron:ipc?alias={alias}");
+        let original = format!("{stripped}|mtu=4096");
+        let (mut catalog, mut new) = (Catalog::new(1_024, None), new_recording(0, 1 << 20, 123));
+        (new.stripped_channel, new.original_channel) = (stripped.clone(), original.clone());
+        drop(catalog.added(new).unwrap());
+        let mut file = catalog.image();
+        let start = file.windows(6).position(|it| it == b"aeron:").unwrap();
+        for at in (start..start + stripped.len()).rev() {
+            file[at] = 0;
+            assert_eq!(channel_after_opening(&file), original, "zeros from {at}");
+        }
+    }
+}
+
 /// Even at sync level 0, the catalog writes that add, truncate or purge a recording are synced. The
 /// write that stops a recording is not.
 #[test]
