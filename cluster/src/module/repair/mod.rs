@@ -330,7 +330,7 @@ impl Component for Repair {
             Event::Elected { .. } => self.validation.on_elected(needs),
             Event::LogQuery(query) => {
                 if let Some(cut) = &mut self.cut {
-                    cut.on_log_query(query, needs.now.mono_ns);
+                    cut.on_log_query(query);
                 }
                 self.log.on_query(query, self.verified(), needs);
             }
@@ -346,7 +346,7 @@ impl Component for Repair {
                     tail.on_answer(answer, needs);
                 }
                 if let Some(cut) = &mut self.cut {
-                    cut.on_answer(answer, needs.now.mono_ns);
+                    cut.on_answer(answer, needs.term_end(answer.position));
                     CutCheck::poll(&mut self.cut, needs);
                 }
             }
