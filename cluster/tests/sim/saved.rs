@@ -22,11 +22,11 @@ fn plans() -> Vec<(String, String)> {
     plans
 }
 
-/// Returns the kinds of fault that a report of coverage shows as skipped and never begun.
+/// Returns the kinds of fault that a report of coverage shows as skipped, even if only once.
 fn skipped_kinds(report: &str) -> impl Iterator<Item = &str> {
     report.lines().filter_map(
         |line| match line.split_whitespace().collect::<Vec<_>>()[..] {
-            [kind, "0", skipped, _, _] if skipped != "0" => Some(kind),
+            [kind, _, skipped, _, _] if skipped.parse().is_ok_and(|it: u64| it > 0) => Some(kind),
             _ => None,
         },
     )
