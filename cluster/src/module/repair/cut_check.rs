@@ -165,6 +165,9 @@ impl CutCheck {
         if query.member_id != self.cut.leader || query.length <= 0 {
             return;
         }
+        if !self.is_repairing() {
+            self.progress_ns = self.clock_ns;
+        }
         self.repairing_until_ns = self.clock_ns + READ_TIMEOUT_NS;
         if let Some((position, _)) = self.skipped.take() {
             self.advance(position);
@@ -263,6 +266,8 @@ mod tests {
         let check = &mut start();
         answer(check, PROBE, Status::Missing, NEVER);
         assert_eq!(run(check, |_| {}), Decision::Wait);
+        check.on_log_query(&REPAIR);
+        assert_eq!(hear_after(check, CANVASS_NS), Decision::Wait);
         answer(check, 0, Status::Verified, BLOCK);
         answer(check, BLOCK, Status::Verified, END);
         assert_eq!(hear_after(check, 0), Decision::Cut);
