@@ -31,7 +31,7 @@ pub(crate) fn tick(mut canvass: Canvass, turn: &mut StepContext<'_>) -> State {
     turn.report_blank();
     let reason = may_nominate(&canvass, turn);
     if canvass.sees_only_deposed_leaders(turn) {
-        canvass.deposed_since_ns = None;
+        canvass.deposed_heard_ns = None;
         turn.depose_java();
     }
     match reason {
@@ -133,7 +133,13 @@ impl Canvass {
     fn sees_only_deposed_leaders(&self, turn: &StepContext<'_>) -> bool {
         let timeout_ns = turn.facts.settings.leader_heartbeat_timeout_ns;
         let is_over = |since_ns: i64| turn.now() - since_ns >= timeout_ns;
-        turn.rules().ours() && self.deposed_since_ns.is_some_and(is_over)
+        // Old messages that arrive together after a partition do not show that their sender still leads.
+        let still_leads = |(first_ns, last_ns): (i64, i64)| {
+            is_over(first_ns) && !is_over(last_ns) && last_ns - first_ns >= timeout_ns / 2
+        };
+        turn.rules().ours()
+            && self.deposed_heard_ns.is_some_and(still_leads)
+            && turn.common.leader_update_ns.is_none_or(is_over)
     }
 }
 

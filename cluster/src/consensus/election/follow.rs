@@ -173,13 +173,18 @@ const fn is_below_promise(turn: &StepContext<'_>, term: i64) -> bool {
 }
 
 /// Drops a message from a deposed leader, whose term is below one that this member has voted in or
-/// followed (09 §19.4 P 1). In `CANVASS`, notes since when only such leaders have been seen (P 5).
+/// followed (09 §19.4 P 1). In `CANVASS`, notes for how long such leaders have been heard (P 5).
 fn drop_deposed(state: State, turn: &StepContext<'_>) -> State {
     let State::Canvass(canvass) = state else {
         return state;
     };
-    let deposed_since_ns = Some(canvass.deposed_since_ns.unwrap_or_else(|| turn.now()));
-    State::Canvass(Canvass { deposed_since_ns })
+    let (now_ns, timeout_ns) = (turn.now(), turn.facts.settings.leader_heartbeat_timeout_ns);
+    let first_ns = match canvass.deposed_heard_ns {
+        Some((first_ns, last_ns)) if now_ns - last_ns < timeout_ns => first_ns,
+        _ => now_ns,
+    };
+    let deposed_heard_ns = Some((first_ns, now_ns));
+    State::Canvass(Canvass { deposed_heard_ns })
 }
 
 fn leave_term(turn: &mut StepContext<'_>, term: i64) -> State {

@@ -225,9 +225,9 @@ impl Init {
 /// The data of the `CANVASS` state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Canvass {
-    /// The time since which this node has heard only from leaders of terms below the one that it
-    /// has promised to honour (09 §19.4 P 5).
-    pub(crate) deposed_since_ns: Option<i64>,
+    /// When this node has first and last heard from leaders of terms below the one that it has
+    /// promised to honour, with no heartbeat timeout in between (09 §19.4 P 5).
+    pub(crate) deposed_heard_ns: Option<(i64, i64)>,
 }
 
 /// The data of the `NOMINATE` state.
