@@ -22,11 +22,13 @@ fn plans() -> Vec<(String, String)> {
     plans
 }
 
-/// Returns the kinds of fault that a report of coverage shows as skipped, even if only once.
-fn skipped_kinds(report: &str) -> impl Iterator<Item = &str> {
+/// Returns the kinds of fault that a report of coverage shows as skipped, and whether each has also begun.
+fn skipped_kinds(report: &str) -> impl Iterator<Item = (&str, bool)> {
     report.lines().filter_map(
         |line| match line.split_whitespace().collect::<Vec<_>>()[..] {
-            [kind, _, skipped, _, _] if skipped.parse().is_ok_and(|it: u64| it > 0) => Some(kind),
+            [kind, begun, skipped, _, _] if skipped.parse().is_ok_and(|it: u64| it > 0) => {
+                Some((kind, begun != "0"))
+            }
             _ => None,
         },
     )
@@ -49,11 +51,13 @@ fn every_plan_that_has_failed_once_passes() {
             rate <= ROUNDS_PER_MS_MAX,
             "{name}: a thread spins, with {rate} rounds per ms"
         );
-        for kind in skipped_kinds(&report) {
-            let comment = format!("# The run may skip `{kind}`.");
+        for (kind, has_begun) in skipped_kinds(&report) {
+            let all = format!("# The run may skip `{kind}`.");
+            let some = format!("# The run may skip some of `{kind}`.");
+            let comment = if has_begun { &some } else { &all };
             assert!(
-                text.contains(&comment),
-                "{name} no longer injects `{kind}`. Adjust it, or add: {comment}"
+                text.contains(comment) || text.contains(&all),
+                "{name} skips `{kind}`. Adjust it, or add: {comment}"
             );
             skips += 1;
         }
