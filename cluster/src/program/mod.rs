@@ -141,3 +141,22 @@ fn setup_failed(error: ServiceError) -> NodeError {
         },
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The flags of `node` and `dev` are in the list of the command `taranis`.
+    #[test]
+    fn the_released_commands_and_the_flags_of_replay_are_accepted() {
+        for line in [
+            "program --log-level info node",
+            "program dev",
+            "program replay data --snapshot 64 --to 128",
+            "program replay --config node.toml",
+        ] {
+            let parsed = Arguments::try_parse_from(line.split(' '));
+            assert!(parsed.is_ok(), "{line}: {parsed:?}");
+        }
+    }
+}

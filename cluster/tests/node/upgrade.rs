@@ -21,7 +21,9 @@ use crate::{
 
 /// The environment variable that holds the path of the latest released `taranis` binary.
 const RELEASED_BINARY: &str = "TARANIS_RELEASED_BINARY";
-/// The same for the release before it.
+/// The same for `957d1fb2`.
+const PREVIOUS_BINARY: &str = "TARANIS_PREVIOUS_BINARY";
+/// The same for `7131d61c`, which has no service versions.
 const FORMER_BINARY: &str = "TARANIS_FORMER_BINARY";
 /// The same for `bb080b1`, which has no roster and no exactly-once requests.
 const OLDEST_BINARY: &str = "TARANIS_OLDEST_BINARY";
@@ -132,8 +134,14 @@ fn a_rolling_upgrade_from_the_released_build_loses_no_bid() {
 }
 
 #[test]
-#[ignore = "needs TARANIS_FORMER_BINARY; `.ci/run full` builds that binary and runs this test"]
+#[ignore = "needs TARANIS_PREVIOUS_BINARY; `.ci/run full` builds that binary and runs this test"]
 fn a_rolling_upgrade_that_skips_a_release_loses_no_bid() {
+    upgrade_under_load("node-upgrade-previous", binary_in(PREVIOUS_BINARY));
+}
+
+#[test]
+#[ignore = "needs TARANIS_FORMER_BINARY; `.ci/run full` builds that binary and runs this test"]
+fn a_rolling_upgrade_that_skips_two_releases_loses_no_bid() {
     upgrade_under_load("node-upgrade-former", former_binary());
 }
 

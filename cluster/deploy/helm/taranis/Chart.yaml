@@ -2,7 +2,7 @@ apiVersion: v2
 name: taranis
 description: A Taranis cluster, which implements Aeron Cluster
 type: application
-version: 0.3.0
+version: 0.4.0
 appVersion: "0.1.0"
 # Pods have their ordinal as a label since this version.
 kubeVersion: ">=1.28.0-0"

@@ -10,6 +10,8 @@ use taranis::{
     Bytes, CycleStatus, Halt, HaltReason, IdMap, IdleStrategy, Nanos, Now, Stopping, client,
     config, driver, node, pin, runtime, security, transport, uri,
 };
+// Released in 41ccdf84.
+use taranis::{Program, cluster::ClusterConnection, typed};
 // Released in 957d1fb2.
 use taranis::replay;
 // Released in 7131d61c.
