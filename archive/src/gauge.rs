@@ -57,7 +57,8 @@ impl Gauge {
     }
 
     pub(crate) fn id(&self) -> Option<i32> {
-        self.counter.as_ref().map(Counter::id)
+        let open = self.counter.as_ref().filter(|it| !it.is_closed());
+        open.map(Counter::id)
     }
 
     #[cold]

@@ -140,6 +140,18 @@ pub enum ContainerError {
         /// The service's log position.
         service: i64,
     },
+    /// The log's image has moved while the service was not reading it.
+    #[error(
+        "the log continues at position {begin}, but its last entry has ended at {expected}; the \
+         service stops, because it would otherwise skip entries or apply them twice"
+    )]
+    #[non_exhaustive]
+    LogMoved {
+        /// The position at which the next entry begins.
+        begin: i64,
+        /// The position up to which the service has read the log.
+        expected: i64,
+    },
     /// The log was written by an incompatible version of the application.
     #[error(
         "app version {actual:#08x} of the log is incompatible with this service's {own:#08x}: by \

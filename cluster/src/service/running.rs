@@ -424,7 +424,8 @@ impl Running {
                 })
             })
         }));
-        let polled = polled.unwrap_or_else(|panic| name_entry(&mut self.state, cycle.now, &*panic));
+        let polled =
+            polled.unwrap_or_else(|panic| name_entry(&mut self.state, cycle.now, &*panic))?;
         if let Some(cause) = broken {
             if matches!(
                 cause,

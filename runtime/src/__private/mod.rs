@@ -13,6 +13,7 @@ mod socket_buffers;
 mod threads;
 
 pub use crate::group::{AGENT_TIMES_FILE, TurnTimes};
+pub use crate::mem::counters::held::HeldCounter;
 pub use crate::sim::invariants::checks_all_invariants;
 pub use crate::testing::ports::reserve_ports;
 pub use crate::thread_bound::ThreadBound;

@@ -290,6 +290,7 @@ impl Aeron {
     }
 
     /// Returns whether the client is closed or closing.
+    #[inline]
     pub fn is_closed(&self) -> bool {
         self.link().signals.is_closed()
     }
@@ -317,6 +318,7 @@ impl Aeron {
         }
     }
 
+    #[inline]
     fn link(&self) -> &Link {
         &self.0.0
     }

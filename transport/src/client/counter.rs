@@ -3,20 +3,20 @@
 
 use std::sync::Arc;
 
-use taranis_runtime::mem::counters::AtomicCounter;
+use taranis_runtime::{__private::HeldCounter, mem::Word64};
 
 use super::{lifeline::HandleState, link::Link};
 
 /// A counter that this client owns. Dropping it frees it in the driver, unless it is static.
 ///
 /// It may be shared between threads. Writes to a closed counter are ignored, because its id may
-/// have been reused.
+/// have been reused. A counter is closed as soon as the driver has freed it.
 #[derive(Debug)]
 pub struct Counter {
     pub(super) link: Arc<Link>,
     pub(super) registration_id: i64,
     pub(super) lifeline: HandleState,
-    pub(super) value: AtomicCounter,
+    pub(super) value: HeldCounter,
     pub(super) is_static: bool,
 }
 
@@ -37,40 +37,43 @@ impl Counter {
     }
 
     /// Returns the value, or 0 if the counter is closed.
+    #[inline]
     pub fn get(&self) -> i64 {
-        let value = self.value.get();
-        if self.is_closed() { 0 } else { value }
+        match self.value.last_value() {
+            Some((value, _)) if !self.is_closed() => value,
+            _ => 0,
+        }
     }
 
     /// Sets the value, with release ordering.
+    #[inline]
     pub fn set(&self, value: i64) {
-        if !self.is_closed() {
-            self.value.set(value);
+        if let Some(word) = self.word() {
+            word.store_release(value);
         }
     }
 
     /// Adds `delta` atomically. Returns the previous value, or 0 if the counter is closed.
+    #[inline]
     pub fn add(&self, delta: i64) -> i64 {
-        if self.is_closed() {
-            0
-        } else {
-            self.value.add(delta)
-        }
+        self.word().map_or(0, |word| word.fetch_add(delta))
     }
 
     /// Adds 1 atomically. Returns the previous value, or 0 if the counter is closed.
+    #[inline]
     pub fn increment(&self) -> i64 {
         self.add(1)
     }
 
     /// Sets the value to `update` if it equals `expected`, and returns whether it did so.
     pub fn compare_and_set(&self, expected: i64, update: i64) -> bool {
-        !self.is_closed() && self.value.compare_and_set(expected, update)
+        (self.word()).is_some_and(|word| word.compare_and_set(expected, update))
     }
 
-    /// Returns whether the counter or its client has been closed.
+    /// Returns whether the counter or its client has been closed, or the driver has freed the counter.
+    #[inline]
     pub fn is_closed(&self) -> bool {
-        self.lifeline.is_closed()
+        self.word().is_none()
     }
 
     /// Closes the counter, as dropping it does.
@@ -80,6 +83,11 @@ impl Counter {
         } else {
             self.link.release(&self.lifeline, false);
         }
+    }
+
+    #[inline]
+    fn word(&self) -> Option<&Word64> {
+        self.value.word().filter(|_| !self.lifeline.is_closed())
     }
 }
 

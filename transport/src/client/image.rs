@@ -51,6 +51,9 @@ impl fmt::Debug for ImageHandlers {
 /// block methods deliver frames as they are stored in the log buffer. Reading ([`Image::frames`],
 /// [`Image::block`]) is separate from advancing the position ([`Image::commit`]), so that several
 /// blocks can be in flight. Do not mix these styles on one image.
+///
+/// If the driver has stopped waiting for the image, the next read closes it, even before the client's
+/// conductor has heard of that.
 #[derive(Debug)]
 pub struct Image {
     reader: Reader,
@@ -244,6 +247,7 @@ struct Shared {
     shape: Shape,
     mtu: i32,
     join_position: i64,
+    /// The reader's own position, and not the driver's counter.
     position: Word64,
     latch: Latch,
     last: LastValues,
@@ -262,13 +266,12 @@ pub(crate) struct ImageFacts {
     pub(super) channel: Arc<str>,
 }
 
-/// The values captured when the image closes, after which its counter and log buffer may be reused.
-/// The conductor writes them before it marks the image as closed, and readers load them only after
-/// they see that mark.
+/// The values captured when the conductor closes the image, after which its log buffer may be reused.
 struct LastValues {
-    position: Word64,
     end_of_stream_position: Word64,
     is_revoked: Word32,
+    /// The conductor sets this after the values. An image whose reader has closed it has none until then.
+    is_captured: Word32,
 }
 
 impl ImageInfo {
@@ -361,12 +364,7 @@ impl ImageInfo {
     /// closed.
     #[inline]
     pub fn position(&self) -> i64 {
-        let open = self.0.position.load_acquire();
-        if self.is_closed() {
-            self.0.last.position.load_relaxed()
-        } else {
-            open
-        }
+        self.0.position.load_acquire()
     }
 
     /// Returns whether the image is closed and will deliver nothing more.
@@ -376,15 +374,17 @@ impl ImageInfo {
     }
 
     /// Returns the end-of-stream position, or `i64::MAX` if it is not known yet.
+    #[inline]
     pub fn end_of_stream_position(&self) -> i64 {
         match self.1.look(Status::end_of_stream_position) {
-            Some(open) if !self.is_closed() => open,
+            Some(open) if !self.0.last.is_captured() => open,
             _ => self.0.last.end_of_stream_position.load_relaxed(),
         }
     }
 
     /// Returns whether the stream has ended and all of it is consumed. If this is false for a
     /// closed image, the image lost its publisher, or was rejected, revoked or dropped early.
+    #[inline]
     pub fn is_end_of_stream(&self) -> bool {
         self.position() >= self.end_of_stream_position()
     }
@@ -392,7 +392,7 @@ impl ImageInfo {
     /// Returns whether the publisher revoked the publication, discarding unconsumed data.
     pub fn is_publication_revoked(&self) -> bool {
         match self.1.look(Status::is_publication_revoked) {
-            Some(open) if !self.is_closed() => open,
+            Some(open) if !self.0.last.is_captured() => open,
             _ => self.0.last.is_revoked.load_relaxed() != 0,
         }
     }
@@ -437,15 +437,12 @@ impl ImageInfo {
 
     /// Captures the final values and closes the image. Only the conductor calls this.
     pub(super) fn close(&self) {
-        if self.is_closed() {
-            return;
-        }
         let last = &self.0.last;
-        last.position.store_relaxed(self.0.position.load_acquire());
         last.end_of_stream_position
             .store_relaxed(self.end_of_stream_position());
         last.is_revoked
             .store_relaxed(self.is_publication_revoked().into());
+        last.is_captured.store_release(1);
         self.0.latch.close();
     }
 }
@@ -492,16 +489,17 @@ impl fmt::Debug for ImageInfo {
 
 impl LastValues {
     fn new() -> Self {
-        let region = Region::heap(24);
-        let word = |offset| {
-            region
-                .word64(offset)
-                .expect("two words of eight bytes lie in 24 bytes")
-        };
+        let region = Region::heap(16);
+        let flag = |offset| region.word32(offset).expect("the flags lie in 16 bytes");
         Self {
-            position: word(0),
-            end_of_stream_position: word(8),
-            is_revoked: region.word32(16).expect("a word at 16 lies in 24 bytes"),
+            end_of_stream_position: region.word64(0).expect("a word lies in 16 bytes"),
+            is_revoked: flag(8),
+            is_captured: flag(12),
         }
+    }
+
+    #[inline]
+    fn is_captured(&self) -> bool {
+        self.is_captured.load_acquire() != 0
     }
 }

@@ -74,6 +74,7 @@ impl ImageSet {
     }
 
     /// Returns whether a poll would advance an image.
+    #[inline]
     pub fn has_data(&mut self) -> bool {
         self.read_arrivals();
         let has_data = |id: &i64| self.entries.get(*id).is_some_and(|it| it.image.has_data());

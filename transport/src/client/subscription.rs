@@ -10,7 +10,7 @@ use super::{
     image::{Image, ImageInfo},
     lifeline::HandleState,
     link::{Link, Stream},
-    status::{self, ChannelStatus},
+    status::{ChannelStatus, StatusCounter},
 };
 use crate::{
     log::{Action, Block, Fragment},
@@ -37,7 +37,7 @@ pub struct Subscription {
     pub(super) registration_id: i64,
     pub(super) stream: Stream,
     pub(super) lifeline: HandleState,
-    channel_status_id: i32,
+    channel_status: StatusCounter,
     feed: ImageFeed,
     seen: i64,
     images: Vec<Image>,
@@ -81,11 +81,11 @@ impl Subscription {
         feed: ImageFeed,
     ) -> Self {
         Self {
+            channel_status: StatusCounter::open(&link.counters, channel_status_id),
             link,
             registration_id,
             stream,
             lifeline,
-            channel_status_id,
             feed,
             seen: 0,
             images: Vec::new(),
@@ -218,6 +218,7 @@ impl Subscription {
     /// available before it is reported as unavailable, and an image that closed before another
     /// arrived is reported first. An image that arrived and closed while many others were queued
     /// may be omitted.
+    #[inline]
     pub fn next_image_change(&mut self) -> Option<ImageChange> {
         self.refresh();
         self.tracker.as_mut()?.unreported.pop_front()
@@ -245,26 +246,18 @@ impl Subscription {
 
     /// Returns the id of the channel status counter, or −1 if there is none.
     pub fn channel_status_id(&self) -> i32 {
-        self.channel_status_id
+        self.channel_status.id()
     }
 
     /// Returns the status of the channel's socket.
     pub fn channel_status(&self) -> ChannelStatus {
-        status::channel_status(
-            &self.link.counters,
-            self.channel_status_id,
-            self.is_closed(),
-        )
+        self.channel_status.status(self.is_closed())
     }
 
     /// Returns the local addresses of the channel's sockets. The list is empty unless the channel
     /// is active.
     pub fn local_socket_addresses(&self) -> Vec<String> {
-        status::local_socket_addresses(
-            &self.link.counters,
-            self.channel_status_id,
-            self.channel_status(),
-        )
+        (self.channel_status).local_socket_addresses(&self.link.counters, self.is_closed())
     }
 
     /// Returns the channel with a wildcard endpoint port (port 0) replaced by the bound port, so

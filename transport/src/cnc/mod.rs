@@ -133,6 +133,12 @@ impl Cnc {
         self.counters_values.word64(at).ok()
     }
 
+    /// Returns the word after a counter's value, which holds its registration id.
+    pub(crate) fn counter_registration_id(&self, counter_id: i32) -> Option<Word64> {
+        let at = usize::try_from(counter_id).ok()? * layout::COUNTER_VALUE_LENGTH;
+        self.counters_values.word64(at + size_of::<i64>()).ok()
+    }
+
     /// Returns the driver's distinct error log.
     pub fn error_log(&self) -> &Region {
         &self.error_log

@@ -16,6 +16,7 @@ impl Latch {
     }
 
     /// Closes the latch permanently.
+    #[cold]
     pub fn close(&self) {
         self.0.store_release(1);
     }

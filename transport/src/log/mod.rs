@@ -21,7 +21,7 @@
 //! | `frame`, `term`, `bulk` | the frame header; all raw access to the terms' bytes |
 //! | `claim`, `append/` | producing: the appenders, the tail counters, and telling an idle driver |
 //! | `load` | reading frames from a file into a term |
-//! | `read`, `block`, `assemble` | consuming |
+//! | `read`, `block`, `assemble`, `position` | consuming, and reporting that to the driver |
 //! | `network/`, `unblock`, `clean` | the driver's operations |
 //!
 //! # Soundness
@@ -94,6 +94,7 @@ pub mod layout;
 pub mod load;
 pub mod metadata;
 mod network;
+pub(crate) mod position;
 pub(crate) mod prefault;
 pub mod read;
 pub mod shape;

@@ -9,6 +9,7 @@ use super::{
     block::Block,
     frame::{self, FRAME_ALIGNMENT, Fragment, Header, HeaderWords, TYPE_PAD, aligned, halves},
     latch::Latch,
+    position::SubscriberPosition,
     shape::Shape,
     strides::{self, Strides},
     term::{Term, Terms},
@@ -47,6 +48,8 @@ pub struct Reader {
     /// be higher.
     seen: Word64,
     strides: Strides,
+    /// The driver's counter, if `counter` is private to this client.
+    reported: Option<SubscriberPosition>,
 }
 
 impl Reader {
@@ -57,7 +60,15 @@ impl Reader {
             closed,
             seen: Word64::alone(0),
             strides: Strides::silent(),
+            reported: None,
         }
+    }
+
+    /// Makes the reader copy its position to the driver's counter. It closes itself as soon as the
+    /// driver has taken that counter back.
+    pub(crate) fn reporting_to(mut self, counter: SubscriberPosition) -> Self {
+        self.reported = Some(counter);
+        self
     }
 
     /// Makes the reader wake a parked driver each time it has consumed a fixed number of bytes, so
@@ -93,7 +104,8 @@ impl Reader {
     /// Returns whether a frame, which may be padding, is committed at the reader's position.
     #[inline]
     pub(crate) fn has_frame(&self) -> bool {
-        self.frames().committed().is_some()
+        let frames = Frames::new(&self.terms, &self.closed, self.position(), i64::MAX);
+        frames.committed().is_some()
     }
 
     /// Passes at most `limit` fragments to the handler and returns their number.
@@ -176,7 +188,7 @@ impl Reader {
     /// without consuming them. Padding is skipped.
     #[inline]
     pub fn frames(&self) -> Frames<'_> {
-        Frames::new(&self.terms, &self.closed, self.position(), i64::MAX)
+        Frames::new(&self.terms, &self.closed, self.checked_position(), i64::MAX)
     }
 
     /// Returns a block of complete frames from `position`, at most `limit` bytes within one term.
@@ -187,7 +199,7 @@ impl Reader {
     /// `limit`, or `position` is behind the reader or beyond the term after the reader's.
     #[inline]
     pub fn block(&self, position: i64, limit: usize) -> Option<Block<'_>> {
-        if !self.holds(position) {
+        if position < self.checked_position() || !self.holds(position) {
             return None;
         }
         let block = Block::scan(&self.terms, &self.closed, position, limit)?;
@@ -208,12 +220,30 @@ impl Reader {
     pub fn commit(&mut self, position: i64) {
         let last = position.saturating_sub(i64::from(FRAME_ALIGNMENT));
         if self.holds(last) && self.is_committed(position) && !self.closed.is_closed() {
-            let before = self.position();
-            // SYNC position-consumed: pairs with the driver's Acquire load of this counter before
-            // it zeroes consumed space.
-            self.counter.store_release(position);
-            self.strides.moved(before, position);
+            self.advance(self.position(), position);
         }
+    }
+
+    /// Returns the position from which to read. If the driver no longer waits for this reader, the data
+    /// there may have been overwritten, so this closes the reader.
+    #[inline]
+    fn checked_position(&self) -> i64 {
+        let position = self.position();
+        if (self.reported.as_ref()).is_some_and(|it| !it.is_awaited(position)) {
+            self.closed.close();
+        }
+        position
+    }
+
+    #[inline]
+    fn advance(&self, from: i64, to: i64) {
+        // SYNC position-consumed: pairs with the driver's Acquire load of this counter before it zeroes
+        // consumed space.
+        self.counter.store_release(to);
+        if (self.reported.as_ref()).is_some_and(|it| !it.advance(from, to)) {
+            self.closed.close();
+        }
+        self.strides.moved(from, to);
     }
 
     /// Returns the position up to which the publisher is known to have committed all frames. A
@@ -283,8 +313,7 @@ impl Reader {
 /// A guard for a poll in progress. It stores the position reached when the poll ends, even by a
 /// panic.
 struct Progress<'a> {
-    counter: &'a Word64,
-    strides: &'a Strides,
+    reader: &'a Reader,
     begin: i64,
     frames: Frames<'a>,
 }
@@ -292,10 +321,9 @@ struct Progress<'a> {
 impl<'a> Progress<'a> {
     #[inline]
     fn new(reader: &'a Reader, limit_position: i64) -> Self {
-        let begin = reader.position();
+        let begin = reader.checked_position();
         Self {
-            counter: &reader.counter,
-            strides: &reader.strides,
+            reader,
             begin,
             frames: Frames::new(&reader.terms, &reader.closed, begin, limit_position),
         }
@@ -306,13 +334,8 @@ impl<'a> Progress<'a> {
     #[inline]
     fn store(&mut self) {
         let position = self.frames.position();
-        // Check that the reader is still open just before the store, because a closed reader's
-        // counter may have been reused.
         if position > self.begin && !self.frames.closed.is_closed() {
-            // SYNC position-consumed: pairs with the driver's Acquire load of this counter before
-            // it zeroes consumed space.
-            self.counter.store_release(position);
-            self.strides.moved(self.begin, position);
+            self.reader.advance(self.begin, position);
             self.begin = position;
         }
     }

@@ -227,14 +227,9 @@ fn a_client_closes_if_its_heartbeat_counter_is_reused_and_does_not_write_to_it()
     let beat = world.driver.counters.reader().get(id).unwrap().value();
     assert_eq!(beat, world.driver.now().epoch_ms());
     world.driver.counters.free(0, id).unwrap();
-    assert_eq!(
-        world
-            .driver
-            .counters
-            .allocate(0, 1000, &[], "another")
-            .unwrap(),
-        id
-    );
+    // The driver reuses a counter that a client holds only when no other id is left.
+    let counters = &mut world.driver.counters;
+    while counters.allocate(0, 1000, &[], "another").unwrap() != id {}
     world.driver.pass(600);
     world.driver.turn(&mut world.conductor);
     world.assert_closed();

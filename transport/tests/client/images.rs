@@ -53,6 +53,8 @@ fn a_closed_image_keeps_its_last_values_and_stores_no_position() {
     let mut subscription = driver.complete(&mut conductor, pending).unwrap();
     let id = subscription.registration_id();
     let position_id = driver.announce_image(id, 500);
+    let position = driver.counters.owned(position_id).unwrap();
+    position.set(96);
     driver.turn(&mut conductor);
     let image = subscription.images()[0].info().clone();
     assert_eq!(
@@ -60,8 +62,6 @@ fn a_closed_image_keeps_its_last_values_and_stores_no_position() {
         (500, "127.0.0.1:4000")
     );
     assert!(!image.is_end_of_stream());
-    let position = driver.counters.owned(position_id).unwrap();
-    position.set(96);
     driver
         .log(500)
         .status_writer()

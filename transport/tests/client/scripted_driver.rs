@@ -265,7 +265,8 @@ impl ScriptedDriver {
     /// counter.
     pub(crate) fn announce_image(&mut self, subscription_id: i64, image_id: i64) -> i32 {
         let path = self.make_log(image_id, 7, Kind::Image);
-        let position = self.counter(type_id::SUBSCRIBER_POSITION, image_id);
+        let position = self.counter(type_id::SUBSCRIBER_POSITION, subscription_id);
+        self.counters.set_reference_id(position, image_id).unwrap();
         self.send(Event::AvailableImage(AvailableImage {
             correlation_id: image_id,
             session_id: i32::try_from(image_id).unwrap(),
@@ -367,6 +368,9 @@ impl ScriptedDriver {
                 let counter_id = self
                     .counters
                     .allocate(self.now_ms, type_id, key, label)
+                    .unwrap();
+                self.counters
+                    .set_registration_id(counter_id, correlation_id)
                     .unwrap();
                 self.client_counters.insert(correlation_id, counter_id);
                 self.send(Event::CounterReady {
@@ -493,6 +497,9 @@ impl ScriptedDriver {
         for (subscription_id, publication_id) in links {
             self.linked.insert((subscription_id, publication_id));
             let position = self.counter(type_id::SUBSCRIBER_POSITION, subscription_id);
+            self.counters
+                .set_reference_id(position, publication_id)
+                .unwrap();
             let publication = &self.publications[&publication_id];
             let (stream_id, path) = (publication.stream_id, publication.path.clone());
             self.log(publication_id).status_writer().set_connected(true);

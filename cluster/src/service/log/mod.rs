@@ -59,6 +59,8 @@ enum Step {
 #[derive(Debug)]
 pub(crate) struct JoinedLog {
     image: Image,
+    /// The position at which the last poll ended, and at which the next entry must begin.
+    read_to: i64,
     max_position: i64,
     /// Keeps the image alive.
     _source: Source,
@@ -197,6 +199,7 @@ impl Joining {
 impl JoinedLog {
     fn live(image: Image, subscription: Box<Subscription>, max_position: i64) -> Self {
         Self {
+            read_to: image.info().join_position(),
             image,
             max_position,
             _source: Source::Live(subscription),
@@ -207,6 +210,7 @@ impl JoinedLog {
     /// Wraps an archive replay of the log that ends at `end`.
     pub(super) fn missed(Replayed { image, source }: Replayed, end: i64) -> Self {
         Self {
+            read_to: image.info().join_position(),
             image,
             max_position: end,
             _source: Source::Archive(source),
@@ -269,17 +273,61 @@ impl JoinedLog {
     /// Passes reassembled events to `handler`, up to the commit position. The caller owns the
     /// assembler, because the commit position can lie inside an event when one log ends and the
     /// next begins (09 §13.4).
+    ///
+    /// # Errors
+    /// Fails, and reads nothing, unless the image continues where the last poll has ended. Within a
+    /// poll, each frame begins where the one before it ends.
     pub(super) fn poll(
         &mut self,
         committed: Committed,
         fragment_limit: usize,
         assembler: &mut ImageAssembler,
         mut handler: impl FnMut(Fragment<'_>) -> Action,
-    ) -> usize {
+    ) -> Result<usize, ContainerError> {
+        let (begin, expected) = (self.image.position(), self.read_to);
+        if begin != expected {
+            return Err(ContainerError::LogMoved { begin, expected });
+        }
         let limit = committed.position().min(self.max_position);
-        self.image
-            .bounded_controlled_poll_fragments(limit, fragment_limit, |fragment| {
-                assembler.on_controlled_fragment(fragment, &mut handler)
-            })
+        let polled = (self.image).bounded_controlled_poll_fragments(limit, fragment_limit, |it| {
+            assembler.on_controlled_fragment(it, &mut handler)
+        });
+        self.read_to = self.image.position();
+        Ok(polled)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use taranis_runtime::testing::FreshDir;
+
+    use super::*;
+    use crate::testkit::test_driver::{CYCLES_MAX, TestDriver};
+
+    #[test]
+    fn an_entry_that_does_not_begin_where_the_last_one_ended_is_refused() {
+        let dir = FreshDir::in_shm("log-moved");
+        let (mut driver, aeron) = TestDriver::start(&dir);
+        let adding = aeron.async_add_subscription("aeron:ipc", 1, ImageHandlers::default());
+        let mut subscription = Box::new(driver.wait(adding.unwrap()));
+        let publication = driver.wait(aeron.async_add_publication("aeron:ipc", 1).unwrap());
+        let mut offers = (0..CYCLES_MAX).filter_map(|_| {
+            driver.turn();
+            publication.offer(b"entry").ok()
+        });
+        assert_eq!(offers.nth(2), Some(192));
+        let image = subscription.take_image_by_session_id(publication.session_id());
+        let mut log = JoinedLog::live(image.unwrap(), subscription, i64::MAX);
+
+        let (committed, mut assembler) = (Committed::read_by_service(192), Default::default());
+        let polled = log.poll(committed, 1, &mut assembler, |_| Action::Continue);
+        assert_eq!(polled.unwrap(), 1);
+        log.image.commit(128);
+        let polled = log.poll(committed, 1, &mut assembler, |_| panic!("it is applied"));
+        let text = polled.unwrap_err().to_string();
+        assert!(
+            text.contains("at position 128, but its last entry has ended at 64"),
+            "{text}"
+        );
     }
 }

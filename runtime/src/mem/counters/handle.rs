@@ -144,6 +144,7 @@ impl ReadableCounter {
     }
 
     /// Returns the value, or `None` if the counter was freed or its id was reused.
+    #[inline]
     pub fn get_if_alive(&self) -> Option<i64> {
         // SYNC counter-reuse: if the value belongs to the next counter with this id, the change of
         // registration id is visible too. Pairs with the release stores of
@@ -153,6 +154,7 @@ impl ReadableCounter {
     }
 
     /// Whether the counter is still the one this handle was made for.
+    #[inline]
     pub fn is_alive(&self) -> bool {
         self.registration_id.load_acquire() == self.registered_as
             && self.state.load_acquire() == ALLOCATED

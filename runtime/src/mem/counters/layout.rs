@@ -3,8 +3,8 @@
 //!
 //! ```text
 //!  values, 128 bytes each
-//!  0       8                 16         24             32 … 128
-//!  ├ value ┼ registration id ┼ owner id ┼ reference id ┼ padding
+//!  0       8                 16         24             32        120    128
+//!  ├ value ┼ registration id ┼ owner id ┼ reference id ┼ padding ┼ hold ┤
 //!
 //!  metadata, 512 bytes each
 //!  0       4         8                    16         128            132          512
@@ -13,13 +13,15 @@
 //!
 //! The state is 0 for unused (neither this id nor any higher one has been used), 1 for allocated
 //! and −1 for reclaimed. A reclaimed id goes directly back to allocated, so a reader must compare
-//! the counter's registration id before and after using it.
+//! the counter's registration id before and after using it. The hold is padding to Aeron. It is not
+//! zero while a Taranis client has a handle through which it could write the value.
 //!
 //! | word | only writer | ordering | readers |
 //! |---|---|---|---|
 //! | value | the counter's owner; several writers if they use get-and-add | release | any reader (acquire) |
 //! | registration id | manager | release | any reader (acquire) |
 //! | owner id, reference id | manager | relaxed | any reader (relaxed) |
+//! | hold | the client that owns the counter; the manager when it reuses the id | read-modify-write | manager |
 //! | state | manager | release, last when allocating, first when freeing | any reader (acquire) |
 //! | type id | manager | release, after the registration id's reset | any reader (acquire), before the registration id |
 //! | key, free-for-reuse deadline | manager | relaxed | any reader, after the state |
@@ -34,6 +36,7 @@ pub(super) const OWNER_ID_OFFSET: usize = REGISTRATION_ID_OFFSET + 8;
 pub(super) const REFERENCE_ID_OFFSET: usize = OWNER_ID_OFFSET + 8;
 /// The length of a counter's record in the values array, in bytes.
 pub const VALUE_RECORD_LEN: usize = REFERENCE_ID_OFFSET + 8 + 96;
+pub(super) const HOLD_OFFSET: usize = VALUE_RECORD_LEN - 8;
 
 pub(super) const STATE_OFFSET: usize = 0;
 pub(super) const TYPE_ID_OFFSET: usize = STATE_OFFSET + 4;
@@ -87,11 +90,13 @@ impl Arrays {
     }
 
     /// Returns the maximum number of counters.
+    #[inline]
     pub(super) fn capacity(&self) -> i32 {
         self.capacity
     }
 
     /// Returns the offsets of a counter's records, or `None` if the id is out of range.
+    #[inline]
     pub(super) fn slot(&self, counter_id: i32) -> Option<Slot> {
         if !(0..self.capacity).contains(&counter_id) {
             return None;

@@ -5,13 +5,16 @@ use std::collections::VecDeque;
 use super::{
     AtomicCounter, Label, OwnedCounter, label,
     layout::{
-        ALLOCATED, Arrays, BadCounters, DEADLINE_OFFSET, IN_USE, KEY_OFFSET, MAX_KEY_LEN,
-        OWNER_ID_OFFSET, RECLAIMED, REFERENCE_ID_OFFSET, REGISTRATION_ID_OFFSET, STATE_OFFSET,
-        Slot, TYPE_ID_OFFSET, VALUE_OFFSET,
+        ALLOCATED, Arrays, BadCounters, DEADLINE_OFFSET, HOLD_OFFSET, IN_USE, KEY_OFFSET,
+        MAX_KEY_LEN, OWNER_ID_OFFSET, RECLAIMED, REFERENCE_ID_OFFSET, REGISTRATION_ID_OFFSET,
+        STATE_OFFSET, Slot, TYPE_ID_OFFSET, VALUE_OFFSET,
     },
     reader::CountersReader,
 };
 use crate::mem::region::Region;
+
+/// The number of freed ids that are kept for the clients that hold them. A killed client never lets go.
+pub(super) const HELD_MAX: usize = 256;
 
 /// The single allocator of a set of counters, such as the driver's conductor. The caller passes in
 /// times, in milliseconds since the epoch.
@@ -36,7 +39,8 @@ struct FreeListEntry {
 
 impl CountersManager {
     /// Creates an empty manager over zeroed regions. A freed id is not reused until
-    /// `free_to_reuse_timeout_ms` has passed; 0 allows immediate reuse.
+    /// `free_to_reuse_timeout_ms` has passed; 0 allows immediate reuse. An id for which a client still has
+    /// a handle is kept longer, unless no other id is left or more than 256 are kept.
     ///
     /// # Errors
     /// [`BadCounters`] if no counter fits, or the metadata region is too small for the values.
@@ -189,10 +193,7 @@ impl CountersManager {
         let full = CountersFull {
             max_counter_id: self.max_counter_id(),
         };
-        let reusable = self
-            .freed
-            .iter()
-            .position(|freed| freed.reusable_at_ms <= now_ms);
+        let reusable = self.find_reusable(now_ms);
         if let Some(freed) = reusable.and_then(|index| self.freed.remove(index)) {
             let slot = self.arrays.slot(freed.id).ok_or(full)?;
             self.reset(slot);
@@ -205,6 +206,34 @@ impl CountersManager {
         Ok((id, slot))
     }
 
+    /// Returns the index in `freed` of the id to use next, or `None` if an unused id is better.
+    fn find_reusable(&self, now_ms: i64) -> Option<usize> {
+        let all = self.freed.iter().enumerate();
+        let mut due = all.filter(|(_, freed)| freed.reusable_at_ms <= now_ms);
+        let (oldest, _) = due.clone().next()?;
+        let has_unused = self.allocated.len() < self.arrays.capacity() as usize;
+        let mut kept = 0;
+        let found = due.find(|(_, freed)| {
+            let is_held = self.is_held(freed.id);
+            kept += usize::from(is_held);
+            !is_held || kept > HELD_MAX
+        });
+        match found {
+            Some((index, _)) if kept <= HELD_MAX => Some(index),
+            None if has_unused => None,
+            Some(_) | None => Some(oldest),
+        }
+    }
+
+    /// Returns whether a client may still write to a freed counter.
+    fn is_held(&self, counter_id: i32) -> bool {
+        let slot = self.arrays.slot(counter_id);
+        let hold = slot.and_then(|it| self.arrays.values.word64(it.value + HOLD_OFFSET).ok());
+        // SYNC counter-hold: a client that marks the counter after this sees that it was freed. Pairs
+        // with `HeldCounter::take`.
+        hold.is_some_and(|hold| hold.fetch_add(0) != 0)
+    }
+
     /// Clears the values left by the previous counter in this slot.
     fn reset(&self, slot: Slot) {
         let values = &self.arrays.values;
@@ -213,6 +242,7 @@ impl CountersManager {
         values.store_release64(slot.value + REGISTRATION_ID_OFFSET, 0);
         values.store_relaxed64(slot.value + OWNER_ID_OFFSET, 0);
         values.store_relaxed64(slot.value + REFERENCE_ID_OFFSET, 0);
+        values.store_relaxed64(slot.value + HOLD_OFFSET, 0);
         // SYNC counter-reuse: the value is reset after the registration id. Pairs with
         // `ReadableCounter::get_if_alive`.
         values.store_release64(slot.value + VALUE_OFFSET, 0);

@@ -23,6 +23,7 @@
 //! ```
 
 mod handle;
+pub(crate) mod held;
 mod label;
 mod layout;
 mod manager;

@@ -29,18 +29,24 @@ impl CountersReader {
         Self { arrays }
     }
 
+    pub(super) const fn arrays(&self) -> &Arrays {
+        &self.arrays
+    }
+
     /// Returns the largest counter id that fits in the regions.
     pub fn max_counter_id(&self) -> i32 {
         self.arrays.capacity() - 1
     }
 
     /// Returns the allocation state of an id, or `None` if the id is out of range.
+    #[inline]
     pub fn state(&self, counter_id: i32) -> Option<State> {
         let slot = self.arrays.slot(counter_id)?;
         Some(self.state_at(slot))
     }
 
     /// Returns the counter with this id, or `None` if the id is not allocated.
+    #[inline]
     pub fn get(&self, counter_id: i32) -> Option<Counter<'_>> {
         let slot = self.arrays.slot(counter_id)?;
         (self.state_at(slot) == State::Allocated).then_some(Counter {
@@ -51,6 +57,7 @@ impl CountersReader {
     }
 
     /// Iterates over all allocated counters, in order of id.
+    #[inline]
     pub fn iter(&self) -> impl Iterator<Item = Counter<'_>> {
         (0..self.arrays.capacity())
             .take_while(|id| self.state(*id) != Some(State::Unused))
@@ -98,6 +105,7 @@ impl CountersReader {
         Some(Label::of(&self.arrays, counter.slot))
     }
 
+    #[inline]
     fn state_at(&self, slot: Slot) -> State {
         // SYNC counter-state: pairs with `CountersManager::allocate`.
         match self
@@ -134,11 +142,13 @@ pub struct Counter<'a> {
 
 impl Counter<'_> {
     /// Returns the counter's id.
+    #[inline]
     pub fn id(&self) -> i32 {
         self.id
     }
 
     /// Returns the counter's type id.
+    #[inline]
     pub fn type_id(&self) -> i32 {
         // SYNC counter-type: pairs with `CountersManager::allocate`.
         let at = self.slot.metadata + TYPE_ID_OFFSET;
@@ -146,6 +156,7 @@ impl Counter<'_> {
     }
 
     /// Returns the counter's value.
+    #[inline]
     pub fn value(&self) -> i64 {
         // SYNC counter-value: pairs with `OwnedCounter::set`.
         let at = self.slot.value + VALUE_OFFSET;
@@ -153,6 +164,7 @@ impl Counter<'_> {
     }
 
     /// Returns the counter's registration id, or 0 if it has not been stored yet.
+    #[inline]
     pub fn registration_id(&self) -> i64 {
         // SYNC counter-registration: pairs with `CountersManager::set_registration_id`.
         let at = self.slot.value + REGISTRATION_ID_OFFSET;

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use taranis_runtime::mem::Word64;
+use taranis_runtime::{__private::HeldCounter, mem::Word64};
 
 use super::{
     ConductorState,
@@ -23,11 +23,12 @@ use crate::{
             Publication,
             exclusive::ExclusivePublication,
             facts::{IPC, PublicationIds, PublicationInfo},
+            limit::PositionLimit,
         },
         subscription::Subscription,
     },
     command::{AvailableImage, ErrorCode, Event, PublicationReady},
-    log::{LogBuffer, LogError},
+    log::{LogBuffer, LogError, position::SubscriberPosition},
 };
 
 impl ConductorState {
@@ -253,7 +254,8 @@ impl ConductorState {
         stream: Stream,
         take_appender: impl FnOnce(&mut LogBuffer) -> Result<A, LogError>,
     ) -> Result<(A, PublicationInfo), ClientError> {
-        let limit = self.counter_value(ready.limit_counter_id)?;
+        let limit = PositionLimit::open(&self.link.cnc, ready.limit_counter_id)
+            .ok_or_else(|| self.no_such_counter(ready.limit_counter_id))?;
         let mut log = self.logs.acquire(ready.registration_id, ready.log_path())?;
         let appender = take_appender(&mut log).map_err(|source| {
             self.logs.release(ready.registration_id, self.now_ns);
@@ -342,17 +344,33 @@ impl ConductorState {
         };
         let channel = Arc::clone(&entry.channel);
         match self.open_image(event, channel) {
-            Ok(image) => self.enter_image(event, image),
+            Ok(Some(image)) => self.enter_image(event, image),
+            Ok(None) => {}
             Err(error) => self.report(&error),
         }
     }
 
+    /// Returns `None` if the event is so old that the image has ended and its counter has been reused.
     fn open_image(
         &mut self,
         event: &AvailableImage<'_>,
         channel: Arc<str>,
-    ) -> Result<Image, ClientError> {
-        let position = self.counter_value(event.subscriber_position_id)?;
+    ) -> Result<Option<Image>, ClientError> {
+        let (id, image_id) = (event.subscriber_position_id, event.correlation_id);
+        if self.link.counters.state(id).is_none() {
+            return Err(self.no_such_counter(id));
+        }
+        let counter =
+            HeldCounter::take(&self.link.counters, id, |registration_id, reference_id| {
+                registration_id == event.subscription_id
+                    && SubscriberPosition::is_of_image(reference_id, image_id)
+            });
+        let Some((counter, join_position)) =
+            counter.and_then(|it| SubscriberPosition::new(it, image_id))
+        else {
+            return Ok(None);
+        };
+        let position = Word64::alone(join_position);
         let log = self.logs.acquire(event.correlation_id, event.log_path())?;
         let facts = ImageFacts {
             correlation_id: event.correlation_id,
@@ -364,12 +382,12 @@ impl ConductorState {
             channel,
         };
         let info = ImageInfo::new(facts, &log, position.clone(), Arc::clone(&self.link));
-        let mut reader = log.reader(position, info.latch().clone());
+        let mut reader = (log.reader(position, info.latch().clone())).reporting_to(counter);
         if let Some(remote_waker) = &self.link.remote_waker {
             let is_ipc = event.source_identity == IPC.as_bytes();
             reader = reader.with_remote_waker(is_ipc, Arc::clone(remote_waker));
         }
-        Ok(Image::new(reader, info, log.tails().ok()))
+        Ok(Some(Image::new(reader, info, log.tails().ok())))
     }
 
     fn enter_image(&mut self, event: &AvailableImage<'_>, image: Image) {
@@ -429,7 +447,10 @@ impl ConductorState {
             }
             Some(CommandState::Late(_)) | None => return,
         };
-        let Some(value) = self.link.counters.atomic(counter_id) else {
+        let value = HeldCounter::take(&self.link.counters, counter_id, |it, _| {
+            it == registration_id
+        });
+        let Some(value) = value.filter(|it| it.word().is_some()) else {
             reply.fail(self.no_such_counter(counter_id));
             return;
         };
@@ -482,11 +503,6 @@ impl ConductorState {
             "the response to command {correlation_id} ({ask:?}) has the wrong type for that command"
         );
         ask.fail(ClientError::Malformed { what: "event", why });
-    }
-
-    fn counter_value(&self, counter_id: i32) -> Result<Word64, ClientError> {
-        let found = self.link.cnc.counter_value(counter_id);
-        found.ok_or_else(|| self.no_such_counter(counter_id))
     }
 
     fn no_such_counter(&self, counter_id: i32) -> ClientError {

@@ -1,7 +1,10 @@
 //! The client's heartbeat, a counter that the driver allocates on the client's first command
 //! (spec 05 §1.5).
 
-use taranis_runtime::mem::counters::{AtomicCounter, Counter, CountersReader};
+use taranis_runtime::{
+    __private::HeldCounter,
+    mem::counters::{AtomicCounter, Counter, CountersReader},
+};
 
 use crate::{
     client::error::ClientError,
@@ -14,6 +17,8 @@ pub(super) struct Heartbeat {
     client_id: i64,
     client_name: String,
     counter: Option<AtomicCounter>,
+    /// Keeps the driver from reusing the counter while this thread or its stand-in may write to it.
+    hold: Option<HeldCounter>,
 }
 
 impl Heartbeat {
@@ -22,6 +27,7 @@ impl Heartbeat {
             client_id,
             client_name,
             counter: None,
+            hold: None,
         }
     }
 
@@ -43,6 +49,9 @@ impl Heartbeat {
         let current = counters.get(counter_id);
         if !current.is_some_and(|it| is_heartbeat_of(&it, self.client_id)) {
             return Err(ClientError::HeartbeatCounterGone { counter_id });
+        }
+        if self.hold.is_none() {
+            self.hold = HeldCounter::take(counters, counter_id, |id, _| id == self.client_id);
         }
         counter.set(epoch_ms);
         Ok(true)

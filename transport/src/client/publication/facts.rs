@@ -3,14 +3,13 @@
 
 use std::sync::Arc;
 
-use taranis_runtime::mem::Word64;
-
+use super::limit::PositionLimit;
 use crate::{
     client::{
         error::ClientError,
         lifeline::HandleState,
         link::{Link, Stream},
-        status::{self, ChannelStatus},
+        status::{ChannelStatus, StatusCounter},
     },
     log::{Claim, LogBuffer, Refused, Shape, Status, append::waker::AppendWaker},
 };
@@ -25,7 +24,8 @@ pub struct PublicationInfo {
     ids: PublicationIds,
     shape: Shape,
     status: Status,
-    limit: Word64,
+    limit: PositionLimit,
+    channel_status: StatusCounter,
     lifeline: HandleState,
     link: Arc<Link>,
     append_waker: AppendWaker,
@@ -53,7 +53,7 @@ pub(crate) struct PublicationIds {
 impl PublicationInfo {
     pub(crate) fn new(
         log: &LogBuffer,
-        limit: Word64,
+        limit: PositionLimit,
         ids: PublicationIds,
         lifeline: HandleState,
         link: Arc<Link>,
@@ -75,6 +75,7 @@ impl PublicationInfo {
             is_ipc,
         );
         Self {
+            channel_status: StatusCounter::open(&link.counters, ids.channel_status_id),
             ids,
             shape: *log.shape(),
             status: log.status().clone(),
@@ -90,7 +91,7 @@ impl PublicationInfo {
     /// publication is closed.
     #[inline]
     pub fn position_limit(&self) -> Option<i64> {
-        (!self.is_closed()).then(|| self.limit.load_acquire())
+        self.open_limit().ok()
     }
 
     /// Returns whether the publication is open and has a subscriber.
@@ -148,21 +149,13 @@ impl PublicationInfo {
 
     /// Returns the status of the channel's socket.
     pub fn channel_status(&self) -> ChannelStatus {
-        status::channel_status(
-            &self.link.counters,
-            self.channel_status_id(),
-            self.is_closed(),
-        )
+        self.channel_status.status(self.is_closed())
     }
 
     /// Returns the local addresses of the channel's socket. The list is empty unless the channel is
     /// active.
     pub fn local_socket_addresses(&self) -> Vec<String> {
-        status::local_socket_addresses(
-            &self.link.counters,
-            self.channel_status_id(),
-            self.channel_status(),
-        )
+        (self.channel_status).local_socket_addresses(&self.link.counters, self.is_closed())
     }
 
     /// Returns whether the publication or its client has been closed.
@@ -179,7 +172,11 @@ impl PublicationInfo {
         if self.is_closed() {
             return Err(Refused::Closed);
         }
-        Ok(self.limit.load_acquire())
+        self.limit.get().ok_or_else(|| {
+            // The driver has timed the client out while its threads were stopped.
+            self.lifeline.latch().close();
+            Refused::Closed
+        })
     }
 
     /// Makes a claim wake the driver when it ends, or wakes the driver now if it was refused.

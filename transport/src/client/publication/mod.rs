@@ -2,6 +2,7 @@
 
 pub(super) mod exclusive;
 pub(crate) mod facts;
+pub(super) mod limit;
 pub(super) mod loader;
 
 use std::{ops::Deref, sync::Arc};
