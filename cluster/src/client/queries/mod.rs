@@ -131,13 +131,25 @@ impl<'s> Queries<'s> {
         query: &[u8],
         now: Now,
     ) -> Result<Option<i64>, ClusterError> {
+        self.offer_as(None, options, query, now)
+    }
+
+    /// Like [`Self::offer`]. With an `id`, it repeats the query that was sent with that id.
+    #[inline]
+    fn offer_as(
+        &mut self,
+        id: Option<i64>,
+        options: QueryOptions,
+        query: &[u8],
+        now: Now,
+    ) -> Result<Option<i64>, ClusterError> {
         if let State::Closed { why } = self.0.state() {
             return Err(ClusterError::Closed { why });
         }
         let first_id = self.0.queries.first_id;
         let active = self.0.queries.active.take();
         let mut active = active.unwrap_or_else(|| Active::starting_at(first_id));
-        let offered = active.offer(self.0, options, query, now);
+        let offered = active.offer(self.0, (id, options), query, now);
         self.0.queries.active = Some(active);
         offered
     }
@@ -168,7 +180,7 @@ impl Active {
     fn offer(
         &mut self,
         session: &mut ClusterSession,
-        options: QueryOptions,
+        (repeated, options): (Option<i64>, QueryOptions),
         query: &[u8],
         now: Now,
     ) -> Result<Option<i64>, ClusterError> {
@@ -195,9 +207,9 @@ impl Active {
             Level::Linearizable => Level::Linearizable,
             Level::AtLeast(position) => Level::AtLeast(position.max(self.inbox.log_position())),
         };
-        let (id, options) = (self.next_id, options.with_level(level));
+        let (id, options) = (repeated.unwrap_or(self.next_id), options.with_level(level));
         let is_taken = self.links[at].offer(session, (id, options), query, now)?;
-        self.next_id += i64::from(is_taken);
+        self.next_id += i64::from(is_taken && repeated.is_none());
         Ok(is_taken.then_some(id))
     }
 }

@@ -12,7 +12,8 @@ const LONGEST_PATIENCE_NS: i64 = 1_000_000_000;
 /// A non-blocking form of [`AeronCluster::query`](crate::client::AeronCluster::query), for use in
 /// the application's own loop. It handles one query at a time.
 ///
-/// It repeats the query at growing intervals, after a leader change and on a new session. It does
+/// It repeats the query at growing intervals, after a leader change and on a new session. Within a
+/// session, a repetition has the id of the original, so a member does not run it again. It does
 /// not poll the session, so it works beside a [`Requester`](crate::client::Requester) or a
 /// [`ClusterClient`](crate::client::ClusterClient). While a query is pending, it discards the answers
 /// to the session's other queries.
@@ -43,8 +44,8 @@ pub struct Querier {
     deadline_ns: Option<i64>,
     /// The session id and the term in which the query was last sent.
     sent_in: Option<(i64, i64)>,
-    /// The ids under which the query was sent. Each was sent after `begin`, so any answer will do.
-    ids: Vec<i64>,
+    /// The query's id in that session. It was first sent after `begin`, so any answer will do.
+    id: Option<i64>,
     repeat_ns: i64,
     patience_ns: i64,
     answer: Vec<u8>,
@@ -60,7 +61,7 @@ impl Querier {
             query: Vec::new(),
             deadline_ns: None,
             sent_in: None,
-            ids: Vec::new(),
+            id: None,
             repeat_ns: 0,
             patience_ns: 0,
             answer: Vec::new(),
@@ -71,7 +72,7 @@ impl Querier {
     /// Starts a query, which the next poll sends. A query that is still pending is abandoned.
     pub fn begin(&mut self, options: QueryOptions, query: &[u8], now: Now) {
         query.clone_into(&mut self.query);
-        self.ids.clear();
+        self.id = None;
         (self.options, self.sent_in, self.patience_ns) = (options, None, FIRST_PATIENCE_NS);
         self.deadline_ns = Some(now.mono_ns.saturating_add(self.timeout.0));
     }
@@ -130,10 +131,10 @@ impl Querier {
 
     fn receive(&mut self, session: &mut ClusterSession) -> Result<bool, ClusterError> {
         if self.sent_in.map(|it| it.0) != Some(session.cluster_session_id()) {
-            self.ids.clear();
+            self.id = None;
         }
         while let Some((id, answer)) = session.queries().take_answer() {
-            if self.ids.contains(&id) {
+            if self.id == Some(id) {
                 let answer = answer?;
                 answer.bytes.clone_into(&mut self.answer);
                 self.log_position = answer.log_position;
@@ -148,9 +149,9 @@ impl Querier {
         if self.sent_in == current && now.mono_ns < self.repeat_ns {
             return Ok(());
         }
-        match session.queries().offer(self.options, &self.query, now) {
+        match (session.queries()).offer_as(self.id, self.options, &self.query, now) {
             Ok(Some(id)) => {
-                self.ids.push(id);
+                self.id = Some(id);
                 self.sent_in = current;
                 self.repeat_ns = now.mono_ns.saturating_add(self.patience_ns);
                 self.patience_ns = LONGEST_PATIENCE_NS.min(2 * self.patience_ns);

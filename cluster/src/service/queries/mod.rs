@@ -3,18 +3,20 @@
 //! A batch of queries waits here until the service has reached its log position and its client can
 //! take the answers. Nothing else waits for it, except later batches of the same session if the
 //! client is the cause. Answers bypass the digest of the service's output, because only one member
-//! produces them.
+//! produces them. A repeated query gets the answer that was kept, and does not run again.
 #![expect(
     clippy::arithmetic_side_effects,
     reason = "the terms are buffer lengths, local counts and times of the local clock"
 )]
 
 pub(super) mod api;
+mod kept;
 mod outlet;
 mod responder;
 
 use std::{collections::VecDeque, mem};
 
+pub(super) use kept::KeptAnswer;
 pub(super) use outlet::Outlet;
 pub(super) use responder::Sink;
 
@@ -40,6 +42,8 @@ struct Batch {
     entries: Vec<u8>,
     /// The length of the entries that have been answered.
     answered: usize,
+    /// Whether the message has exactly one query, with an id of the client's choice.
+    may_be_repeated: bool,
     /// The time of the first duty cycle in which the batch has waited.
     since_ns: Option<i64>,
 }
@@ -92,6 +96,7 @@ impl Queries {
             },
             entries,
             answered: 0,
+            may_be_repeated: !message.is_plain && query::Entries(message.entries).nth(1).is_none(),
             since_ns: None,
         });
     }
@@ -124,7 +129,10 @@ impl Queries {
                 subscribe(batch, &mut turn, publisher);
                 true
             } else {
-                is_due && self.responder.answer(batch, &mut turn) == Progress::Done
+                // A repetition need not wait for its later position. Its client's next query might
+                // replace the kept answer meanwhile.
+                (is_due || has_answer(batch, turn.state))
+                    && self.responder.answer(batch, &mut turn) == Progress::Done
             };
             let stays = !is_done && now_ns - since_ns < TIMEOUT_NS;
             if !stays {
@@ -136,6 +144,14 @@ impl Queries {
         self.burst.end(now_ns, answered);
         answered.max(before - self.waiting.len())
     }
+}
+
+/// Returns whether the batch repeats a query whose answer is kept.
+fn has_answer(batch: &Batch, state: &mut ServiceState) -> bool {
+    let (session_id, id) = (batch.head.cluster_session_id, batch.head.first_id);
+    batch.may_be_repeated
+        && (state.sessions().get(session_id))
+            .is_some_and(|session| session.kept_answer.to(session_id, id).is_some())
 }
 
 /// Passes a consumer's query on, if its session is open.

@@ -2,7 +2,7 @@
 
 use taranis_transport::client::{Aeron, ExclusivePublication, Publication, Refused};
 
-use super::Batch;
+use super::{Batch, KeptAnswer};
 use crate::{
     consensus::codecs::{
         SessionMessageHeader,
@@ -18,6 +18,8 @@ use crate::{
 
 /// The longest reason for a failure that is sent to a client, in bytes.
 const REASON_MAX: usize = 1_000;
+/// More than the headers and the alignment of a frame with answers.
+const FRAME_OVERHEAD: usize = 128;
 
 /// What the batches of one duty cycle share.
 pub(super) struct Turn<'a> {
@@ -60,6 +62,7 @@ struct Exchange<'a> {
     standing: Standing,
     budget: &'a mut usize,
     faults: &'a mut Vec<ContainerError>,
+    kept: &'a mut KeptAnswer,
 }
 
 impl Responder {
@@ -81,6 +84,7 @@ impl Responder {
         }
         self.principal.clear();
         self.principal.extend_from_slice(&session.encoded_principal);
+        let mut kept = std::mem::take(&mut session.kept_answer);
         let sink = Sink::of(id, session, aeron, turn.now_ns, faults);
         let progress = sink.map_or(Progress::Waiting, |sink| {
             let mut exchange = Exchange {
@@ -97,13 +101,17 @@ impl Responder {
                 standing,
                 budget: &mut turn.budget,
                 faults,
+                kept: &mut kept,
             };
             if batch.head.is_plain {
                 exchange.answer_plain(batch, &mut self.answer)
+            } else if batch.may_be_repeated {
+                exchange.answer_once(batch, &mut self.answer, &mut self.entries)
             } else {
                 exchange.answer_all(batch, &mut self.answer, &mut self.entries)
             }
         });
+        session.kept_answer = kept;
         if progress == Progress::Waiting {
             session.outlet.blocked_in_pass = turn.pass;
         }
@@ -112,8 +120,36 @@ impl Responder {
 }
 
 impl Exchange<'_> {
-    /// Answers a batch in as few frames as possible. The queries of a frame that the publication
-    /// refuses are run again later, which is harmless because they change nothing.
+    /// Answers a single query, and runs it only if its answer is not kept.
+    fn answer_once(
+        &mut self,
+        batch: &Batch,
+        answer: &mut Vec<u8>,
+        entries: &mut Vec<u8>,
+    ) -> Progress {
+        let (cluster_session_id, first_id) = (self.query.session_id, batch.head.first_id);
+        if self.kept.to(cluster_session_id, first_id).is_none()
+            && let Some(query) = Entries(&batch.entries).next()
+        {
+            let (_, message_max) = self.sink.limits();
+            let code = self.call(query, answer, message_max.saturating_sub(ANSWER_OVERHEAD));
+            entries.clear();
+            push_answer(entries, code, answer);
+            self.kept.keep(&Answer {
+                cluster_session_id,
+                first_id,
+                log_position: self.query.log_position,
+                entries,
+            });
+        }
+        match self.kept.to(cluster_session_id, first_id) {
+            Some(it) if !self.sink.offer(&[&it.head(), it.entries]) => Progress::Waiting,
+            Some(_) | None => Progress::Done,
+        }
+    }
+
+    /// Answers a batch in as few frames as possible. A query runs only while the publication has room
+    /// for its answer, so it runs again only if the client's connection is lost.
     fn answer_all(
         &mut self,
         batch: &mut Batch,
@@ -123,11 +159,13 @@ impl Exchange<'_> {
         let (frame_max, message_max) = self.sink.limits();
         let answer_max = message_max.saturating_sub(ANSWER_OVERHEAD);
         let mut queries = Entries(batch.entries.get(batch.answered..).unwrap_or_default());
-        let mut count = 0;
+        let (mut count, mut window) = (0, self.sink.window());
         entries.clear();
         loop {
-            let (unanswered, has_budget) = (queries.0.len(), *self.budget > 0);
-            let query = has_budget.then(|| queries.next()).flatten();
+            // The answers so far may be sent first, in fragments and after padding of their length.
+            let has_room = count == 0 || window > 3 * (entries.len() + FRAME_OVERHEAD);
+            let (unanswered, may_run) = (queries.0.len(), has_room && *self.budget > 0);
+            let query = may_run.then(|| queries.next()).flatten();
             let code = query.map(|query| self.call(query, answer, answer_max));
             let fits = entries.len() + ANSWER_OVERHEAD + answer.len() <= frame_max;
             if count > 0 && (code.is_none() || !fits) {
@@ -143,7 +181,7 @@ impl Exchange<'_> {
                 batch.head.first_id = batch.head.first_id.wrapping_add(count);
                 batch.answered = batch.entries.len() - unanswered;
                 entries.clear();
-                count = 0;
+                (count, window) = (0, self.sink.window());
             }
             match code {
                 Some(code) => push_answer(entries, code, answer),
@@ -261,6 +299,15 @@ impl<'a> Sink<'a> {
             Self::Egress(it) => (it.max_payload_length(), it.max_message_length()),
             Self::Outlet(it) => (it.max_payload_length(), it.max_message_length()),
         }
+    }
+
+    /// Returns the number of bytes before the position limit. A message that begins there is accepted.
+    fn window(&self) -> usize {
+        let window = match self {
+            Self::Egress(it) => it.available_window(),
+            Self::Outlet(it) => it.available_window(),
+        };
+        usize::try_from(window.unwrap_or(0)).unwrap_or(0)
     }
 
     pub(in crate::service) fn offer(&mut self, parts: &[&[u8]]) -> bool {

@@ -10,7 +10,10 @@ use taranis_transport::{
 use super::queue::{Backlog, Progress, Queue};
 use crate::{
     consensus::codecs::{log::SessionOpenEvent, snapshot},
-    service::{error::ContainerError, queries::Outlet},
+    service::{
+        error::ContainerError,
+        queries::{KeptAnswer, Outlet},
+    },
 };
 
 /// The open sessions, by id.
@@ -27,6 +30,7 @@ pub(crate) struct Session {
     pub(in crate::service) encoded_principal: Box<[u8]>,
     /// The publication for answers to queries, while the session has no egress.
     pub(in crate::service) outlet: Outlet,
+    pub(in crate::service) kept_answer: KeptAnswer,
     pub(in crate::service) is_closing: bool,
     /// Whether an oversized response to this session has been recorded in the error log.
     pub(in crate::service) was_reported: bool,
@@ -92,6 +96,7 @@ impl Sessions {
             response_channel: event.response_channel.into(),
             encoded_principal: event.encoded_principal.into(),
             outlet: Outlet::default(),
+            kept_answer: KeptAnswer::default(),
             is_closing: false,
             was_reported: false,
             queue: Queue::default(),

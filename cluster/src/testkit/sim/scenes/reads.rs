@@ -136,6 +136,28 @@ fn a_client_that_does_not_read_blocks_nobody_and_later_gets_its_answers_in_order
 }
 
 #[test]
+fn a_member_runs_a_query_once_however_often_the_client_repeats_it() {
+    let mut stage = Stage::with_settings(|settings| {
+        let cluster = &mut settings.cluster.context;
+        cluster.leader_heartbeat_timeout = Nanos(10 * SECOND_NS.cast_signed());
+        cluster.startup_canvass_timeout = Nanos(20 * SECOND_NS.cast_signed());
+    });
+    stage.mode = ThreadingMode::Dedicated;
+    let (mut stage, client, leader) = started(stage);
+    let mut runs = 0;
+    for member in [leader, (leader + 1) % 3] {
+        client.read(&mut stage, on(member), b"");
+        let cluster = &mut stage.cluster;
+        cluster.machines[member].stall_service(&mut cluster.simulation, 2 * SECOND_NS);
+        // Any repetition of the first query would have run before the second.
+        for _ in 0..2 {
+            runs += 1;
+            assert_eq!(client.read(&mut stage, on(member), b"runs").rest, [runs]);
+        }
+    }
+}
+
+#[test]
 fn each_failure_of_a_query_names_its_cause() {
     let (mut stage, client, leader) = started(Stage::new(1));
     for member in [leader, (leader + 1) % 3] {
