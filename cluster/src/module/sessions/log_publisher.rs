@@ -4,6 +4,7 @@
 use taranis_runtime::sbe::Message;
 use taranis_transport::client::{ExclusivePublication, Refused};
 
+use super::ingress::throttle::Allowance;
 use crate::consensus::codecs::{
     CloseReason, ClusterAction, ClusterTimeUnit, SessionMessageHeader,
     log::{
@@ -28,8 +29,8 @@ pub struct LogPublisher {
     publication: ExclusivePublication,
     leadership_term_id: i64,
     has_begun: bool,
-    /// Whether clients' messages must wait, because the services are too far behind.
-    pub(super) is_throttled: bool,
+    /// Which of the clients' messages must wait, because the services are too far behind.
+    pub(super) allowance: Allowance,
     /// The reserved value of the last client message, in which a driver can note its arrival.
     arrived_ns: i64,
 }
@@ -92,7 +93,7 @@ impl LogPublisher {
             publication,
             leadership_term_id,
             has_begun: false,
-            is_throttled: false,
+            allowance: Allowance::UNLIMITED,
             arrived_ns: 0,
         }
     }

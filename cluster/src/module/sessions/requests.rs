@@ -183,13 +183,14 @@ impl Sessions {
         if session.is_for_queries {
             return self.queries.on_plain(session, message.payload, taken, time);
         }
-        if log.is_throttled {
+        let start = log.position();
+        if !log.allowance.admits(start, session.last_message_end) {
             // The client's keep-alives wait behind this message.
             session.heard_ns = time.mono_ns;
             return Action::Abort;
         }
         // An exactly-once client puts each message's number into the timestamp (09 §19.4 O 3).
-        let (number, start) = (message.header.timestamp.wrapping_abs(), log.position());
+        let number = message.header.timestamp.wrapping_abs();
         let expected = self.callers.table.next_number(id);
         if let Some(expected) = expected.filter(|expected| *expected != number) {
             self.upkeep.close(session, CloseReason::ClientAction);
@@ -210,6 +211,7 @@ impl Sessions {
                 session.heard_ns = time.mono_ns;
                 session.taken = taken;
                 session.time_of_last_activity = time.timestamp;
+                session.last_message_end = end;
                 Action::Continue
             }
             // The message can never fit, so it is dropped, but only once the client has been

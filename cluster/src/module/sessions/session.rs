@@ -36,6 +36,8 @@ pub struct ClusterSession {
     /// Whether use of this session's id by another image has been reported.
     pub(super) has_foreign_sender: bool,
     pub(super) taken: IngressPosition,
+    /// The log position after the last of its messages that this member has appended.
+    pub(super) last_message_end: i64,
 }
 
 /// The position in a client's ingress stream after the last message that this leader accepted, or 0
@@ -114,6 +116,7 @@ impl ClusterSession {
             resume_token: None,
             has_foreign_sender: false,
             taken: IngressPosition::default(),
+            last_message_end: 0,
         }
     }
 

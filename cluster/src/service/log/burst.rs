@@ -3,10 +3,13 @@
 //! The limit is high while the callbacks are fast and low while they are slow, because other agents
 //! on the same thread have to wait for them.
 
-/// The lowest value to which the fragment limit adapts, however slow the last duty cycle was.
+/// The lowest value to which the fragment limit adapts, unless that would exceed `LONGEST_CYCLE_NS`. A slow
+/// cycle may be due to the thread's other agents.
 const MIN_FRAGMENTS: usize = 50;
 /// The target duration of a duty cycle. A longer cycle lowers the limit for the next one.
 const TARGET_CYCLE_NS: i64 = 1_000_000;
+/// The consensus module sees the service's progress only between duty cycles, and admits messages by it.
+const LONGEST_CYCLE_NS: i64 = 50_000_000;
 
 /// The fragment limit per duty cycle, adapted to the duration of earlier cycles.
 #[derive(Debug)]
@@ -38,9 +41,12 @@ impl Burst {
             let took_ns = now_ns.saturating_sub(began_ns);
             if took_ns > TARGET_CYCLE_NS {
                 let taken = i64::try_from(taken).unwrap_or(i64::MAX);
-                let in_time = taken.saturating_mul(TARGET_CYCLE_NS).checked_div(took_ns);
-                self.share = usize::try_from(in_time.unwrap_or(0))
-                    .map_or(MIN_FRAGMENTS, |it| it.max(MIN_FRAGMENTS));
+                let within = |ns| {
+                    let count = taken.saturating_mul(ns).checked_div(took_ns);
+                    usize::try_from(count.unwrap_or(0)).unwrap_or(0)
+                };
+                let least = within(LONGEST_CYCLE_NS).clamp(1, MIN_FRAGMENTS);
+                self.share = within(TARGET_CYCLE_NS).max(least);
             } else if taken >= self.share {
                 self.share = self.share.saturating_mul(2);
             }
@@ -87,6 +93,10 @@ mod tests {
         assert_eq!(shares(&mut burst, 10 * US, 4), [2_000, 100, 200, 100]);
         burst.last = None;
         assert_eq!(shares(&mut burst, 1_000 * US, 3)[1..], [50, 50]);
+        burst.last = None;
+        assert_eq!(shares(&mut burst, 20_000 * US, 3)[1..], [2, 2]);
+        burst.last = None;
+        assert_eq!(shares(&mut burst, 3_000_000 * US, 3)[1..], [1, 1]);
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 pub(super) mod image_index;
 pub(crate) mod subscriptions;
-mod throttle;
+pub(super) mod throttle;
 
 use taranis_transport::{
     client::{ClientError, ImageChange, ImageInfo, ImageSet, Pending, Subscription},

@@ -4,7 +4,7 @@
 use taranis_runtime::{clock::Now, retry_backoff::RetryBackoff};
 use taranis_transport::client::{ImageHandlers, Pending, Subscription};
 
-use super::throttle::Throttle;
+use super::throttle::{Progress, Throttle};
 use crate::module::{
     channels,
     commands::toggles::Toggle,
@@ -114,13 +114,20 @@ impl Component for ClientIngress {
         let changes = usize::from(ingress.has_image_changes());
         let (sessions, time) = (&mut *needs.sessions, needs.log.time(*needs.now));
         let mut role = needs.leader_log.session_role(needs.election.leads());
-        if let SessionRole::Leader(log) = &mut role {
-            let (commit, applied) = (needs.log.applied(), || needs.services.least_position());
-            // A service may pause at a snapshot. Once it goes on, a backlog would cost the leadership, and
-            // with it the snapshot.
-            let is_exempt =
-                || !needs.context.rules.ours() || applied() <= needs.control.snapshot_position();
-            log.is_throttled = self.throttle.holds(commit, time.mono_ns, applied) && !is_exempt();
+        if let SessionRole::Leader(log) = &mut role
+            && needs.context.rules.ours()
+        {
+            let progress = Progress {
+                appended: log.position(),
+                committed: needs.log.applied(),
+                now_ns: time.mono_ns,
+            };
+            log.allowance = self.throttle.allowance(progress, || {
+                // A service may pause at a snapshot. Once it goes on, a backlog would cost the leadership,
+                // and with it the snapshot.
+                let applied = needs.services.least_position()?;
+                Some((applied, Some(applied) <= needs.control.snapshot_position()))
+            });
         }
         let polled = sessions.poll_ingress(ingress, role, time);
         // An authorised client requests a snapshot as an operator would.
@@ -136,6 +143,7 @@ impl Component for ClientIngress {
     /// The successor in a leadership transfer keeps its ingress, because it has already invited the
     /// clients to connect to it.
     fn on_election(&mut self, _: i64, needs: &mut ClientIngressNeeds<'_>) {
+        self.throttle.reset();
         if !needs.control.has(Activity::Succession) {
             self.stream = Stream::None;
         }

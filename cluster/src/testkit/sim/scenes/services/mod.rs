@@ -6,6 +6,7 @@ mod floods;
 mod history;
 mod odd_service;
 mod several_services;
+mod slow_services;
 mod stopped_services;
 mod timer_workload;
 
