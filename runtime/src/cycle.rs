@@ -58,7 +58,8 @@ impl Cycle<'_> {
 
     /// Runs one duty cycle of the other agents on this thread, and then updates `now`. It is meant
     /// for a callback that idles, for example on back pressure. Agents whose own callbacks may idle
-    /// are skipped. Returns the other agents' work count.
+    /// are skipped. If the others have no work, the thread then pauses as its idle strategy says.
+    /// Returns their work count.
     ///
     /// # Errors
     /// [`Stopping`] if the node is stopping. The callback must then give up and return.

@@ -12,6 +12,7 @@ use crate::{
     group::{AgentGroup, LONGEST_NS, ParkCheck, TurnTimes, Turns},
     halt::Halt,
     heartbeat::{CycleClock, HeartbeatWriter},
+    idle::IdleStrategy,
     io::{Backend, IoWork},
     scheduler::{ReadyDriven, Scheduler},
     thread_bound::ThreadBound,
@@ -131,6 +132,15 @@ impl Invoker {
         }
     }
 
+    /// Binds the invoker to this thread, and makes a callback that waits follow the thread's idle strategy.
+    pub(crate) fn set_callback_idle(&mut self, idle: IdleStrategy) {
+        // On the wrong thread, the next duty cycle reports the error.
+        let _ = self.with_group(|group, _, _| {
+            group.callback_idle = idle;
+            CycleStatus::Worked(0)
+        });
+    }
+
     pub(crate) fn set_timing(&mut self, is_on: bool) {
         if let State::Bound(group) = &mut self.state
             && let Some(group) = group.get()
@@ -187,6 +197,8 @@ impl Invoker {
             return Ok(());
         }
         let parked = self.with_group(|group, halt, on_fault| {
+            // A loop that parks does not want a waiting callback to spin.
+            group.callback_idle = IdleStrategy::BACKOFF;
             group.wake_others();
             group.park(max_ns.min(LONGEST_NS), halt, on_fault)
         });

@@ -250,6 +250,7 @@ fn run(plan: ThreadPlan, mut invoker: Invoker, halt: &Halt) {
 }
 
 fn run_loop(invoker: &mut Invoker, mut idle: IdleStrategy) {
+    invoker.set_callback_idle(idle);
     // This thread owns the invoker, so `WrongThread` cannot occur.
     let Ok(CycleStatus::Worked(_)) = invoker.cycle_in_loop() else {
         return;
@@ -279,7 +280,64 @@ fn text_of(panic: &(dyn Any + Send)) -> &str {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::mpsc::{Sender, channel};
+
     use super::*;
+    use crate::{
+        agent::{Agent, AgentProfile, Fault, WorkStatus},
+        cycle::{Cycle, Rng},
+        io::plain::PlainBackend,
+        mem::RegionMapper,
+    };
+
+    const WAIT_NS: i64 = 50_000_000;
+
+    /// Waits inside its duty cycle, and sends how often it has idled.
+    struct Waiter(Sender<u32>);
+
+    impl Agent for Waiter {
+        fn name(&self) -> &str {
+            "waiter"
+        }
+
+        fn profile(&self) -> AgentProfile {
+            AgentProfile::MAY_IDLE
+        }
+
+        fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
+            let (until_ns, mut count) = (cycle.now.mono_ns + WAIT_NS, 0);
+            while cycle.now.mono_ns < until_ns && cycle.run_peers().is_ok() {
+                count += 1;
+            }
+            self.0.send(count).unwrap();
+            Ok(WorkStatus::Finished)
+        }
+    }
+
+    /// A slower machine only lowers the counts. Without a pause, they are above 10,000.
+    #[test]
+    #[cfg_attr(miri, ignore = "parks in the kernel")]
+    fn a_callback_that_waits_follows_the_idle_strategy() {
+        for alias in ["backoff", "sleep-ms"] {
+            let (halt, (sender, counts)) = (Halt::new(), channel());
+            let invoker = Invoker::new(
+                vec![Box::new(Waiter(sender))],
+                Box::new(|| Box::new(PlainBackend::new(RegionMapper::of_files(), None))),
+                Rng::with_seed(1),
+                halt.clone(),
+                Box::new(|agent, fault| panic!("{agent}: {fault}")),
+            );
+            let plan = ThreadPlan {
+                name: "waiter".to_owned(),
+                core: None,
+                idle: IdleStrategy::from_alias(alias).unwrap(),
+            };
+            let mut runners = Runners::new(halt);
+            runners.start(plan, invoker).unwrap();
+            let count = counts.recv().unwrap();
+            assert!(count < 3_000, "{alias}: {count}");
+        }
+    }
 
     #[test]
     fn a_shutdown_waits_longer_for_a_callback_that_began_because_of_it() {

@@ -176,8 +176,8 @@ impl<'a> Cluster<'a> {
         self.send_to_module(|state| state.send_timer_request(correlation_id, None, &request))
     }
 
-    /// Runs one duty cycle of the other agents on this thread. Call this in every iteration of a
-    /// loop in which a callback waits or retries.
+    /// Runs one duty cycle of the other agents on this thread, and then follows the thread's idle
+    /// strategy. Call this in every iteration of a loop in which a callback waits or retries.
     ///
     /// # Errors
     /// Returns [`Stopping`] if the node is stopping. The callback must then return that error.

@@ -3,6 +3,7 @@
 
 mod agents;
 mod brief;
+mod peers;
 mod timing;
 mod waiting;
 
@@ -20,15 +21,16 @@ pub use self::{
 };
 use self::{
     brief::{FullCycles, SHORT_TURN_NS},
+    peers::Peers,
     timing::TurnTimer,
 };
 use crate::{
     agent::{Agent, AgentProfile, Fault, FaultClass, WorkStatus},
     clock::Now,
-    cycle::{PeerRunner, Rng, Stopping},
+    cycle::{PeerRunner, Rng},
     halt::Halt,
     heartbeat::{CycleClock, Heartbeats},
-    idle::WaitPolicy,
+    idle::{IdleStrategy, WaitPolicy},
     invoker::{CycleStatus, FaultHandler},
     io::{AgentId, Backend, IoQueues, IoWork, Wake},
     mem::RegionMapper,
@@ -69,6 +71,10 @@ pub(crate) struct AgentGroup {
     /// The kinds of work for which other threads wake this one.
     listens: Listener,
     wait_policy: WaitPolicy,
+    /// What the thread does while a callback waits and no other agent has work.
+    pub(crate) callback_idle: IdleStrategy,
+    /// When a waiting callback last went on.
+    callback_resumed_ns: i64,
     /// Publishes when the running duty cycle began, so that other threads can detect a stall.
     clock: CycleClock,
     timer: TurnTimer,
@@ -208,6 +214,8 @@ impl AgentGroup {
             waker: None,
             listens: Listener::Worker,
             wait_policy: WaitPolicy::default(),
+            callback_idle: IdleStrategy::NoOp,
+            callback_resumed_ns: 0,
             clock,
             activity: Activity::Nothing,
             next_cycle: NextCycle::Ordinary,
@@ -550,41 +558,5 @@ impl Slot {
             progress: Progress::default(),
             times: TurnTimes::default(),
         }
-    }
-}
-
-/// The other agents of a thread, as seen from the agent that is running.
-struct Peers<'a> {
-    /// The slot of the running agent.
-    at: u16,
-    group: &'a mut AgentGroup,
-    halt: &'a Halt,
-    on_fault: &'a mut FaultHandler,
-}
-
-impl PeerRunner for Peers<'_> {
-    fn turn(&mut self) -> Result<(usize, Now), Stopping> {
-        self.check()?;
-        let group = &mut *self.group;
-        group.timer.end(&group.slots[usize::from(self.at)].times);
-        // Other threads may be waiting for what the callback did before it idled.
-        group.wake_others();
-        let mut work = group.round(Turns::NoIdlers, self.halt, self.on_fault);
-        work += group.backend.run_others();
-        group.timer.pause();
-        group.timer.begin();
-        self.check()?;
-        self.group.now = self.group.backend.now();
-        self.group.clock.begin(self.at, self.group.now.mono_ns);
-        Ok((work, self.group.now))
-    }
-}
-
-impl Peers<'_> {
-    fn check(&self) -> Result<(), Stopping> {
-        if self.halt.is_requested() || self.group.backend.is_lost() {
-            return Err(Stopping);
-        }
-        Ok(())
     }
 }
