@@ -10,7 +10,7 @@ pub(crate) mod files;
 pub(crate) mod net;
 mod watch;
 
-use std::rc::Rc;
+use std::{mem::MaybeUninit, rc::Rc};
 
 use self::{
     files::AgentFiles,
@@ -37,19 +37,24 @@ use crate::{
 /// completion queues.
 pub(crate) const RECEIVE_BUFFERS: usize = 256;
 
-/// Allocates a buffer whose pages take memory only once they are used. An allocator zeroes memory that it
-/// reuses, so after a restart within the process, the buffers of all threads would be resident.
+/// Allocates a buffer whose pages take memory only once they are used. The kernel zeroes its whole pages.
+/// The allocator would fault them all in to do that, which is 16 MiB for each thread that starts.
 pub(crate) fn receive_buffer(length: usize) -> ReceiveBuffer {
-    let mut buffer = vec![0_u8; length].into_boxed_slice();
+    let mut buffer = Box::<[u8]>::new_uninit_slice(length);
     // SAFETY: a library call without pointers.
     let page = unsafe { libc::sysconf(libc::_SC_PAGESIZE) } as usize;
-    let start = buffer.as_ptr().align_offset(page);
-    if let Some(rest) = buffer.get_mut(start..).filter(|_| !cfg!(miri)) {
-        let length = rest.len() / page * page;
-        // SAFETY: these whole pages belong to the buffer, and read as zeros afterwards too.
-        unsafe { libc::madvise(rest.as_mut_ptr().cast(), length, libc::MADV_DONTNEED) };
+    let start = buffer.as_ptr().align_offset(page).min(length);
+    let (head, rest) = buffer.split_at_mut(start);
+    let (pages, tail) = rest.split_at_mut(rest.len() / page * page);
+    let (address, length) = (pages.as_mut_ptr().cast(), pages.len());
+    // SAFETY: these whole pages belong to the buffer. The call fails for locked memory.
+    if cfg!(miri) || unsafe { libc::madvise(address, length, libc::MADV_DONTNEED) } != 0 {
+        pages.fill(MaybeUninit::new(0));
     }
-    buffer
+    head.fill(MaybeUninit::new(0));
+    tail.fill(MaybeUninit::new(0));
+    // SAFETY: each byte was written above, or lies in a page that the kernel supplies when it is used.
+    unsafe { buffer.assume_init() }
 }
 
 /// The backend that uses plain system calls. It performs sends and file operations after each
@@ -290,5 +295,6 @@ mod tests {
         // SAFETY: the pages belong to the buffer, and `resident` has a byte for each.
         unsafe { libc::mincore(pages, 15 * 4_096, resident.as_mut_ptr()) };
         assert_eq!(resident, [0; 15]);
+        assert!(buffer.iter().all(|byte| *byte == 0));
     }
 }
