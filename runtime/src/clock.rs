@@ -22,6 +22,7 @@ impl Now {
     }
 
     /// Returns the milliseconds since the Unix epoch, which is the format of heartbeats.
+    #[inline]
     pub fn epoch_ms(self) -> i64 {
         self.epoch_ns.div_euclid(1_000_000)
     }

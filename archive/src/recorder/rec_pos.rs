@@ -124,6 +124,7 @@ impl RecPos {
     }
 
     /// Returns the recorded position, or `None` once the recording has stopped.
+    #[inline]
     pub fn recorded(&self) -> Option<Recorded> {
         self.counter.get_if_alive().map(Recorded::completed)
     }

@@ -161,6 +161,7 @@ pub const fn wake_others(wake: &mut Wake) {
 
 /// Requests a duty cycle for an agent that has no deadline, but must not seem stalled. The times are
 /// aligned, so that one wake-up serves all such agents, and half the default threshold of a stall.
+#[inline]
 pub fn wake_when_idle(wake: &mut Wake, now: Now) {
     const IDLE_NS: i64 = 2 * TICK_NS;
     wake.at((now.mono_ns.div_euclid(IDLE_NS) + 1).saturating_mul(IDLE_NS));

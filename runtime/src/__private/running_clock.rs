@@ -33,6 +33,7 @@ impl RunningClock {
 
     /// Returns the member's time, and the nanoseconds of pause that were excluded since the last
     /// reading. The epoch time is passed through unchanged.
+    #[inline]
     pub fn read(&mut self, system: Now) -> (Now, i64) {
         let step_ns = system.mono_ns - self.read_ns;
         let left_out_ns = (step_ns - self.longest_step_ns).max(0);

@@ -26,6 +26,7 @@ impl Region {
     ///
     /// # Errors
     /// [`OutOfRegion`] when the word is misaligned or out of bounds.
+    #[inline]
     pub fn word64(&self, offset: usize) -> Result<Word64, OutOfRegion> {
         self.pin64(offset).map(Word64)
     }
@@ -75,6 +76,7 @@ impl Region {
         Ok(())
     }
 
+    #[inline]
     pub(super) fn load_acquire32(&self, offset: usize) -> i32 {
         self.slot32(offset).load(Ordering::Acquire)
     }
@@ -91,6 +93,7 @@ impl Region {
         self.slot32(offset).store(value, Ordering::Relaxed);
     }
 
+    #[inline]
     pub(super) fn load_acquire64(&self, offset: usize) -> i64 {
         self.slot64(offset).load(Ordering::Acquire)
     }

@@ -142,6 +142,7 @@ impl Region {
     ///
     /// # Errors
     /// [`OutOfRegion`] if the range is empty, not aligned to 8 bytes, or out of bounds.
+    #[inline]
     pub fn part(&self, offset: usize, len: usize) -> Result<Self, OutOfRegion> {
         self.check(offset, len, 8)?;
         Ok(Self {
@@ -155,6 +156,7 @@ impl Region {
     ///
     /// # Errors
     /// [`OutOfRegion`] if the range is out of bounds.
+    #[inline]
     pub fn span(&self, offset: usize, len: usize) -> Result<Span, OutOfRegion> {
         self.check(offset, len, 1)?;
         Ok(Span {

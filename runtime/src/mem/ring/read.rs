@@ -104,6 +104,7 @@ struct Batch<'a> {
 }
 
 impl<'a> Batch<'a> {
+    #[inline]
     fn new(ring: &'a Ring) -> Self {
         // Relaxed: the consumer is this word's only writer.
         let head = ring.head.load_relaxed();
@@ -153,6 +154,7 @@ impl<'a> Batch<'a> {
 }
 
 impl Drop for Batch<'_> {
+    #[inline]
     fn drop(&mut self) {
         self.publish();
     }
