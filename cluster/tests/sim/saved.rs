@@ -1,6 +1,10 @@
-//! A test that runs the saved plans. Each has failed once, and must pass.
+//! One test for each saved plan. Each plan has failed once, and must pass.
 
-use std::{fs, path::Path};
+use std::{
+    collections::BTreeSet,
+    fs,
+    path::{Path, PathBuf},
+};
 
 use taranis_cluster::__private::{Plan, run_plan};
 
@@ -9,17 +13,90 @@ use crate::{application::auction, auction::Auction};
 /// About twice as many as the busiest plan needs.
 const ROUNDS_PER_MS_MAX: u64 = 50;
 
-/// Returns the name and the text of each saved plan.
-fn plans() -> Vec<(String, String)> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/sim/plans");
-    let read = |entry: std::io::Result<fs::DirEntry>| {
-        let path = entry.unwrap().path();
-        let name = path.file_stem().unwrap().to_str().unwrap().to_owned();
-        (name, fs::read_to_string(path).unwrap())
+/// Declares a test for each plan. Its name is that of the file, with underscores for hyphens.
+macro_rules! plans {
+    ($($name:ident,)*) => {
+        const TESTS: &[&str] = &[$(stringify!($name)),*];
+        $(
+            #[test]
+            fn $name() {
+                assert_passes(&stringify!($name).replace('_', "-"));
+            }
+        )*
     };
-    let plans: Vec<_> = fs::read_dir(folder).unwrap().map(read).collect();
-    assert!(!plans.is_empty());
-    plans
+}
+
+plans! {
+    candidate_reaches_one_of_five,
+    damage_drops_output,
+    damage_in_a_kept_recording,
+    damaged_tail_fires_no_timer_twice,
+    damaged_tail_is_compared,
+    departed_leader_hears_its_service,
+    disk_fills_as_a_node_starts,
+    failed_checksums_are_stored_later,
+    failed_starts_forget_the_owner,
+    first_recording_on_a_full_disk,
+    first_recording_without_a_service,
+    followers_just_within_half_a_term,
+    gaps_of_an_outage_are_repaired_together,
+    heartbeat_beyond_a_stale_window,
+    hung_disk_with_full_windows,
+    hung_service_leads,
+    impaired_members_count_as_harmed,
+    install_drops_output,
+    install_finds_a_late_orphan,
+    invalid_header_hides_the_third_copy,
+    kill_then_power_cut_keeps_the_log,
+    late_follower_has_longest_log,
+    late_follower_wins,
+    leader_is_repaired_before_a_cut_in_the_sector,
+    leader_is_repaired_before_followers_cut,
+    leader_waits_for_a_receiver,
+    long_datagrams_among_five,
+    long_datagrams_of_leader,
+    long_datagrams_reach_no_follower_that_catches_up,
+    long_datagrams_reach_no_follower_that_is_behind,
+    long_datagrams_reach_no_follower_that_replicates,
+    longest_log_reaches_nobody,
+    lost_request_for_a_setup,
+    lost_segment_costs_the_vote,
+    needed_follower_is_overrun,
+    new_disk_before_an_identity,
+    old_messages_depose_no_leader,
+    output_alias_is_restored,
+    power_cut_during_a_truncation,
+    queries_follow_a_name,
+    redirects_are_paced,
+    roster_then_restart,
+    session_id_repeats_after_a_total_loss,
+    short_segment_cuts_a_frame,
+    sick_leader_does_not_hear_a_voter,
+    sick_leader_lacks_a_link,
+    sick_leader_stays,
+    stopping_leader_shows_its_old_term,
+    swapped_addresses_mute_a_candidate,
+    synced_log_survives_damage_and_power_cuts,
+    torn_frame_is_cut,
+    torn_write_in_a_copied_segment,
+    truncation_in_a_deleted_segment,
+    unreadable_page_is_found_whole,
+    unreadable_tail_is_repaired,
+    wiped_member_is_replaced,
+}
+
+fn folder() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/sim/plans")
+}
+
+#[test]
+fn every_saved_plan_has_a_test() {
+    let files = fs::read_dir(folder()).unwrap();
+    let files: BTreeSet<_> = files.map(|it| it.unwrap().file_name()).collect();
+    let tested = TESTS.iter().map(|name| name.replace('_', "-") + ".plan");
+    let tested: BTreeSet<_> = tested.map(Into::into).collect();
+    let untested: Vec<_> = files.difference(&tested).collect();
+    assert!(untested.is_empty(), "add {untested:?} to `plans!`");
 }
 
 /// Returns the kinds of fault that a report of coverage shows as skipped, and whether each has also begun.
@@ -34,33 +111,43 @@ fn skipped_kinds(report: &str) -> impl Iterator<Item = (&str, bool)> {
     )
 }
 
+/// Runs a plan that must pass, and returns its report of coverage and its virtual milliseconds.
+fn report_of(name: &str, text: &str) -> (String, u64) {
+    let plan = Plan::parse(name, text).unwrap();
+    let (outcome, coverage) = run_plan(&plan, auction(), || Box::new(Auction::new()), None);
+    let took_ms = outcome.unwrap_or_else(|it| panic!("{name}: {it}")).took_ns / 1_000_000;
+    (coverage.to_string(), took_ms)
+}
+
 /// A change of timing or of the budget can make a run skip the fault that its plan was saved for.
-#[test]
-fn every_plan_that_has_failed_once_passes() {
-    let mut skips = 0;
-    for (name, text) in plans() {
-        let plan = Plan::parse(&name, &text).unwrap();
-        let (outcome, coverage) = run_plan(&plan, auction(), || Box::new(Auction::new()), None);
-        let took_ms = outcome.unwrap_or_else(|it| panic!("{name}: {it}")).took_ns / 1_000_000;
-        let report = coverage.to_string();
-        let rounds = report
-            .lines()
-            .find_map(|it| it.strip_suffix(" rounds of duty cycles ran."));
-        let rate = rounds.unwrap().parse::<u64>().unwrap() / took_ms;
+fn assert_passes(name: &str) {
+    let text = fs::read_to_string(folder().join(format!("{name}.plan"))).unwrap();
+    let (report, took_ms) = report_of(name, &text);
+    let rounds = report
+        .lines()
+        .find_map(|it| it.strip_suffix(" rounds of duty cycles ran."));
+    let rate = rounds.unwrap().parse::<u64>().unwrap() / took_ms;
+    assert!(
+        rate <= ROUNDS_PER_MS_MAX,
+        "{name}: a thread spins, with {rate} rounds per ms"
+    );
+    for (kind, has_begun) in skipped_kinds(&report) {
+        let all = format!("# The run may skip `{kind}`.");
+        let some = format!("# The run may skip some of `{kind}`.");
+        let comment = if has_begun { &some } else { &all };
         assert!(
-            rate <= ROUNDS_PER_MS_MAX,
-            "{name}: a thread spins, with {rate} rounds per ms"
+            text.contains(comment) || text.contains(&all),
+            "{name} skips `{kind}`. Adjust it, or add: {comment}"
         );
-        for (kind, has_begun) in skipped_kinds(&report) {
-            let all = format!("# The run may skip `{kind}`.");
-            let some = format!("# The run may skip some of `{kind}`.");
-            let comment = if has_begun { &some } else { &all };
-            assert!(
-                text.contains(comment) || text.contains(&all),
-                "{name} skips `{kind}`. Adjust it, or add: {comment}"
-            );
-            skips += 1;
-        }
     }
-    assert!(skips > 0, "some plans were saved to show a skipped fault");
+}
+
+/// The budget allows no majority to lose its disks.
+#[test]
+fn a_skipped_fault_is_noticed() {
+    let (report, _) = report_of(
+        "wipes",
+        "bids 100\nat 500ms wipe leader+1 for 200ms\nat 500ms wipe leader+2 for 200ms",
+    );
+    assert_eq!(Vec::from_iter(skipped_kinds(&report)), [("wipe", true)]);
 }
