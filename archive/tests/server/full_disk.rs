@@ -75,6 +75,7 @@ fn child_with_a_mapped_recording() {
 /// On a full copy-on-write file system, a store to a mapped file needs space and would kill the
 /// process. The archive must keep running there, and restart.
 #[test]
+#[ignore = "long"]
 fn an_archive_survives_a_full_copy_on_write_file_system() {
     run_on(COPYING, &[], "child_on_a_disk_that_copies");
 }

@@ -67,6 +67,7 @@ impl OurNode {
         let mut driver_settings = DriverSettings {
             term_buffer_length: Bytes(1 << 20),
             ipc_term_buffer_length: Bytes(1 << 20),
+            counters_buffer_length: Bytes(1 << 20),
             ..DriverSettings::default()
         };
         let control_channel = format!("aeron:udp?endpoint=127.0.0.1:{}", free_ports(1)[0]);

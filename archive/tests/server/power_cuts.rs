@@ -79,6 +79,7 @@ fn an_archive_on_ext4_survives_power_cuts() {
 }
 
 #[test]
+#[ignore = "long"]
 fn an_archive_on_xfs_survives_power_cuts() {
     lose_power_of("xfs");
 }

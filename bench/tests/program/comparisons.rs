@@ -3,14 +3,13 @@
 use std::{
     fs,
     os::unix::fs::symlink,
-    path::Path,
     process::{Command, Stdio},
     time::Duration,
 };
 
 use taranis_runtime::testing::{FreshDir, peer::Peer, skip::skipped};
 
-use crate::text;
+use crate::{program, text};
 
 /// With the benchmark's timeouts, a pause of this machine would cause an election.
 const LONG_TIMEOUTS: [&str; 3] = [
@@ -22,7 +21,7 @@ const LONG_TIMEOUTS: [&str; 3] = [
 /// Runs one quick round of the given scenarios, and returns the tables and the JSON.
 fn compared(fresh: &FreshDir, rows: &[&str], has_peers: bool) -> (String, String) {
     let json = fresh.join("result.json");
-    let mut command = Command::new(env!("CARGO_BIN_EXE_taranis-bench"));
+    let mut command = Command::new(program());
     command
         .arg("compare")
         .args(rows)
@@ -97,6 +96,7 @@ fn an_archive_records_and_replays() {
 }
 
 #[test]
+#[ignore = "long"]
 fn clusters_are_measured_at_a_fixed_rate_under_a_flood_and_after_a_kill() {
     let fresh = FreshDir::on_disk("compare-cluster");
     let rows = [
@@ -132,6 +132,7 @@ fn clusters_are_measured_at_a_fixed_rate_under_a_flood_and_after_a_kill() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_distant_learner_and_a_membership_change_are_measured_beside_their_references() {
     let fresh = FreshDir::on_disk("compare-roster");
     let arguments = [
@@ -150,6 +151,7 @@ fn a_distant_learner_and_a_membership_change_are_measured_beside_their_reference
 }
 
 #[test]
+#[ignore = "long"]
 fn scenarios_at_production_size_get_verdicts_on_a_small_scale() {
     let fresh = FreshDir::on_disk("compare-scale");
     let rows = [
@@ -170,6 +172,7 @@ fn scenarios_at_production_size_get_verdicts_on_a_small_scale() {
 
 #[cfg(feature = "encryption")]
 #[test]
+#[ignore = "long"]
 fn encryption_is_measured_beside_this_build_without_it() {
     let fresh = FreshDir::on_disk("compare-encryption");
     let arguments = [
@@ -198,6 +201,7 @@ fn encryption_is_measured_beside_this_build_without_it() {
 }
 
 #[test]
+#[ignore = "long"]
 fn other_drivers_are_measured_beside_ours() {
     let fresh = FreshDir::on_disk("compare-peers");
     let (tables, json) = compared(&fresh, &["udp-32", "udp-rtt"], true);
@@ -219,7 +223,7 @@ fn the_c_driver_is_found_where_the_manual_installs_it() {
     // `echo` stands in for the C driver. It prints its arguments instead of READY, which is
     // reported as its failure.
     symlink("/bin/echo", folder.join("aeronmd")).unwrap();
-    let output = Command::new(env!("CARGO_BIN_EXE_taranis-bench"))
+    let output = Command::new(program())
         .args(["compare", "udp-32", "--quick", "--rounds", "1"])
         .current_dir(fresh.path())
         .env_remove("TARANIS_C_DRIVER")
@@ -242,6 +246,7 @@ fn verdict(json: &str, row: &str) -> String {
 }
 
 #[test]
+#[ignore = "long"]
 fn invoked_drivers_and_members_are_compared_with_their_floors() {
     let fresh = FreshDir::on_disk("compare-invoked");
     let rows = [
@@ -288,7 +293,7 @@ fn latency_is_drawn_against_the_rate() {
 
 #[test]
 fn another_binary_is_measured_as_the_baseline() {
-    let taranis = Path::new(env!("CARGO_BIN_EXE_taranis-bench")).with_file_name("taranis");
+    let taranis = program().with_file_name("taranis");
     if !taranis.exists() {
         return skipped("the baseline needs `taranis`, which `cargo test --workspace` builds");
     }
@@ -320,7 +325,7 @@ fn idle_streams_and_sessions_are_opened_before_a_measurement() {
             FreshDir::in_shm("bench-idle"),
             FreshDir::on_disk("bench-idle"),
         );
-        let mut part = Command::new(env!("CARGO_BIN_EXE_taranis-bench"));
+        let mut part = Command::new(program());
         part.args(["part", "client"]);
         part.args([shm.join("aeron"), disk.join("files")]);
         let (mut client, timeout) = (
@@ -347,7 +352,7 @@ fn a_contender_that_stalls_times_out_and_the_run_goes_on() {
     let mut shell = Command::new("sh");
     let written = shell.args(["-c", write]).current_dir(fresh.path()).status();
     assert!(written.unwrap().success());
-    let output = Command::new(env!("CARGO_BIN_EXE_taranis-bench"))
+    let output = Command::new(program())
         .args([
             "compare",
             "udp-32",

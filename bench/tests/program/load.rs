@@ -24,9 +24,8 @@ use taranis_runtime::{
 use taranis_transport::{counters::type_id::ELECTION_STATE, tools::stat::Stat};
 
 use self::hosts::Hosts;
-use crate::{bench, text};
+use crate::{bench, program, text};
 
-const PROGRAM: &str = env!("CARGO_BIN_EXE_taranis-bench");
 const HDR_HISTOGRAM: &str =
     ".m2/repository/org/hdrhistogram/HdrHistogram/2.2.2/HdrHistogram-2.2.2.jar";
 const ELECTION_CLOSED: i64 = 17;
@@ -69,14 +68,14 @@ fn only_member(fresh: &FreshDir, mut command: Command) -> (Peer, String) {
 }
 
 fn taranis(part: &str) -> Command {
-    let mut command = Command::new(PROGRAM);
+    let mut command = Command::new(program());
     command.args(["part", part]);
     command
 }
 
 /// Runs a short load. `--aeron-dir` is absent, so `AERON_DIR` keeps it from using another driver.
 fn load(fresh: &FreshDir, endpoint: &str, more: &[&str]) -> Output {
-    let mut command = Command::new(PROGRAM);
+    let mut command = Command::new(program());
     command
         .args([
             "load",
@@ -214,7 +213,7 @@ fn a_failover_shows_in_an_interrupted_run_from_another_host() {
             "replication_channel=aeron:udp?endpoint={}:0",
             hosts.address(id)
         );
-        let mut command = hosts.command(id, PROGRAM);
+        let mut command = hosts.command(id, program().to_str().unwrap());
         command
             .args(["part", "node"])
             .args(member(&fresh, id, &members.join("|")))
@@ -230,7 +229,7 @@ fn a_failover_shows_in_an_interrupted_run_from_another_host() {
         .args([
             "-c",
             "exec \"$0\" \"$@\" 2>&1",
-            PROGRAM,
+            program().to_str().unwrap(),
             "load",
             "--idle=backoff",
         ])

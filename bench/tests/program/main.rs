@@ -9,11 +9,22 @@ mod load;
 mod measures;
 mod refusals;
 
-use std::process::{Command, Output, Stdio};
+use std::{
+    env,
+    path::PathBuf,
+    process::{Command, Output, Stdio},
+};
+
+/// Returns the path of `taranis-bench`. Cargo's variable for it has a hyphen, so some shells do not pass it
+/// through `.cargo/rustc`.
+fn program() -> PathBuf {
+    let test = env::current_exe().unwrap();
+    test.parent().unwrap().with_file_name("taranis-bench")
+}
 
 /// Runs `taranis-bench` to completion. No timeout is needed, because a stalled run exits by itself.
 fn bench(arguments: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_taranis-bench"))
+    Command::new(program())
         .args(arguments)
         .stdin(Stdio::null())
         .output()

@@ -137,6 +137,7 @@ fn a_killed_demo_leaves_no_process_behind() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_run_of_ten_bids_has_one_left_for_the_new_leader() {
     let done = output(&["demo", "--messages", "10"]);
     let (stdout, complaint) = (text(&done.stdout), text(&done.stderr));

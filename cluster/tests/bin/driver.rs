@@ -17,7 +17,7 @@ use taranis_runtime::{
 };
 use taranis_transport::client::{DriverState, request_driver_termination};
 
-use crate::harness::{DriverProcess, TIMEOUT, output, state_of, text, until};
+use crate::harness::{ALL_COUNTERS, DriverProcess, TIMEOUT, output, state_of, text, until};
 
 const IPC: &str = "aeron:ipc";
 
@@ -200,7 +200,7 @@ fn a_killed_drivers_directory_is_taken_over_at_once() {
 #[test]
 fn it_serves_more_endpoints_than_its_soft_limit_of_open_files() {
     const ENDPOINTS: usize = 1_100;
-    let driver = DriverProcess::start("bin-endpoints", &[]);
+    let driver = DriverProcess::start("bin-endpoints", &ALL_COUNTERS);
     let lowered = Command::new("prlimit")
         .args([&format!("--pid={}", driver.pid()), "--nofile=256:"])
         .stderr(Stdio::null())

@@ -22,7 +22,10 @@ use taranis_transport::{
 
 pub(crate) use taranis_runtime::testing::{TIMEOUT, until};
 
-/// Returns the `taranis` command with a cleared environment and small term buffers. The process
+/// The flags that give a driver its default number of counters.
+pub(crate) const ALL_COUNTERS: [&str; 2] = ["--set", "driver.counters_buffer_length=8m"];
+
+/// Returns the `taranis` command with a cleared environment and small buffers. The process
 /// ends at the latest when this thread does.
 pub(crate) fn taranis(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_taranis"));
@@ -33,6 +36,7 @@ pub(crate) fn taranis(arguments: &[&str]) -> Command {
         .envs([
             ("AERON_TERM_BUFFER_LENGTH", "1m"),
             ("AERON_IPC_TERM_BUFFER_LENGTH", "1m"),
+            ("AERON_COUNTERS_BUFFER_LENGTH", "1m"),
         ])
         .args(arguments)
         .stdin(Stdio::null());

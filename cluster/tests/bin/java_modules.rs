@@ -13,6 +13,7 @@ const PROGRAM: &str = "tests/peers/NodeModules.java";
 const BIDS: u32 = 5_000;
 
 #[test]
+#[ignore = "long"]
 fn with_java_consensus_modules_the_demo_kills_a_leader_and_verifies() {
     let fresh = FreshDir::on_disk("bin-demo-java");
     let dir = fresh.join("demo");

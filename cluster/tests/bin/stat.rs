@@ -5,11 +5,11 @@ use std::{io::Read, process::Stdio};
 
 use taranis_cluster::node::{StatView, show_counters};
 
-use crate::harness::{DriverProcess, output, taranis, text, until};
+use crate::harness::{ALL_COUNTERS, DriverProcess, output, taranis, text, until};
 
 #[test]
 fn stat_shows_the_counters_of_a_running_driver() {
-    let driver = DriverProcess::start("bin-stat", &[]);
+    let driver = DriverProcess::start("bin-stat", &ALL_COUNTERS);
     let mut client = driver.client();
     let _publication = client.add_publication("aeron:ipc", 4711).unwrap();
     let shown = output(&["stat", "--dir", driver.dir()]);

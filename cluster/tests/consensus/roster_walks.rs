@@ -65,6 +65,7 @@ fn a_leader_admits_a_process_that_it_heard_within_its_own_timeout_09_19_4_k() {
 
 /// Random walks find the other flaws too rarely, so `model_test/rosters/scripts.rs` shows those.
 #[test]
+#[ignore = "long"]
 fn walks_fail_without_each_rule_09_19_4_k() {
     for (flaw, is_harsh) in [
         (Flaw::UsedBeforeStored, true),

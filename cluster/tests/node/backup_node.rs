@@ -53,7 +53,8 @@ impl BackupNode {
             (disk.path().display(), of("archive"), of("backup"));
         let text = format!(
             "[process]\nthreading_mode = \"SHARED\"\n\
-             [driver]\ndir = \"{}\"\nterm_buffer_length = \"1m\"\nipc_term_buffer_length = \"1m\"\nimage_liveness_timeout = \"2s\"\n\
+             [driver]\ndir = \"{}\"\nterm_buffer_length = \"1m\"\nipc_term_buffer_length = \"1m\"\n\
+             counters_buffer_length = \"1m\"\nimage_liveness_timeout = \"2s\"\n\
              [archive]\ndir = \"{directory}/archive\"\n{segment}{of_archive}\
              [cluster]\ndir = \"{directory}/cluster\"\npurge_delay = \"0ns\"\n{members}\n\
              [backup]\nendpoint = \"127.0.0.1:0\"\ninterval = \"200ms\"\nresponse_timeout = \"2s\"\ncool_down_interval = \"3s\"\n{of_backup}",

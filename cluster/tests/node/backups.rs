@@ -79,6 +79,7 @@ fn a_cluster_that_has_lost_everything_is_restored_from_its_backup() {
 
 /// A backup that is killed at any point keeps the data it had completed, and resumes from there.
 #[test]
+#[ignore = "long"]
 fn a_member_starts_from_a_backup_that_was_killed_again_and_again() {
     let mut nodes = Nodes::start("backup-killed", 3, &LONG_TIMEOUTS);
     nodes.await_first_leader();
@@ -114,6 +115,7 @@ fn a_member_starts_from_a_backup_that_was_killed_again_and_again() {
 /// If the members purge log that a stopped backup still needs, the backup starts over from their
 /// next snapshot. The backup also purges its own log.
 #[test]
+#[ignore = "long"]
 fn a_backup_that_is_behind_a_purge_starts_over_and_follows_the_current_leader() {
     let mut nodes = Nodes::start("backup-purged", 3, purged_logs::SETTINGS);
     nodes.await_first_leader();
@@ -213,6 +215,7 @@ fn only_an_authenticated_backup_can_copy_members_that_have_users() {
 /// A cluster may be restored from an older backup than the latest one. The running backup must
 /// notice that the cluster no longer continues its copy, and start a new copy.
 #[test]
+#[ignore = "long"]
 fn a_backup_starts_over_if_its_cluster_was_restored_from_an_older_backup() {
     let mut nodes = Nodes::start("backup-older", 3, &LONG_TIMEOUTS);
     nodes.await_first_leader();

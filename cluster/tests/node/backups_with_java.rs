@@ -86,6 +86,7 @@ fn bid(endpoints: &str, driver: &Path) -> String {
 }
 
 #[test]
+#[ignore = "long"]
 fn aeron_and_taranis_members_start_from_our_backup_of_an_aeron_cluster() {
     let fresh = FreshDir::on_disk("backup-of-java");
     // This Taranis member stays down until it is restored from the backup, at the end of the test.

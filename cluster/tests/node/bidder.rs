@@ -57,6 +57,7 @@ impl ClientDriver {
             .env_clear()
             .env("AERON_THREADING_MODE", "SHARED")
             .env("AERON_TERM_BUFFER_LENGTH", "1m")
+            .env("AERON_COUNTERS_BUFFER_LENGTH", "1m")
             .args(["--log-level", "info", "driver", "--dir"])
             .arg(dir.join("driver"))
             .args(flags)
@@ -108,6 +109,8 @@ struct Shared {
     is_held: AtomicBool,
     is_over: AtomicBool,
     answered: AtomicUsize,
+    /// The number of answers that the test waits for.
+    awaited: AtomicUsize,
     outstanding: AtomicUsize,
     sessions: AtomicUsize,
     /// The sequence number that the auction gave each bid, indexed by bid id. It is 0 for an
@@ -169,6 +172,7 @@ impl Bidder {
     /// Waits until `more` further bids are answered.
     pub(crate) fn await_more(&self, nodes: &Nodes, more: usize) {
         let wanted = self.answered() + more;
+        self.shared.awaited.store(wanted, Ordering::Release);
         nodes.until(&format!("{wanted} bids are answered"), || {
             assert!(
                 !self.thread.as_ref().unwrap().is_finished(),
@@ -359,10 +363,18 @@ impl Bidding {
                 last_send_ns = now.mono_ns;
             }
             if polled + sent == 0 {
-                thread::sleep(Duration::from_micros(200));
+                thread::sleep(self.pause());
             }
         }
         Ok(())
+    }
+
+    /// Returns the time between two polls. While the test waits for something else, a full window every few
+    /// milliseconds keeps messages in flight, and leaves the cores to the members.
+    fn pause(&self) -> Duration {
+        let count = |it: &AtomicUsize| it.load(Ordering::Acquire);
+        let is_awaited = count(&self.shared.answered) < count(&self.shared.awaited);
+        Duration::from_micros(if is_awaited { 500 } else { 4_000 })
     }
 
     fn poll(&mut self, session: &mut ClusterSession, now: Now) -> Result<usize, ClusterError> {

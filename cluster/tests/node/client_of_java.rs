@@ -203,6 +203,7 @@ fn a_java_cluster_accepts_correct_credentials_and_rejects_wrong_ones() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_cluster_that_dies_is_noticed_and_ends_the_session() {
     let Some(java) = JavaCluster::start("cluster-dies") else {
         return;

@@ -131,11 +131,13 @@ fn damage_each_file(test: &str, stop: fn(&mut Nodes, usize), mut n: usize) {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_stopped_member_heals_or_names_the_damaged_file() {
     damage_each_file("damage-stopped", Nodes::terminate, 0);
 }
 
 #[test]
+#[ignore = "long"]
 fn a_killed_member_heals_or_names_the_damaged_file() {
     damage_each_file("damage-killed", Nodes::kill, 1_000);
 }

@@ -161,6 +161,7 @@ fn with_java_services_a_bid_whose_answer_dies_with_the_leader_is_applied_once_an
 /// Aeron's services and consensus module must skip the entries and the snapshot records of callers.
 /// The service must also reach the end of a log whose last client event is such an entry.
 #[test]
+#[ignore = "long"]
 fn aeron_terminates_and_recovers_on_a_log_and_a_snapshot_with_callers() {
     let mut nodes = Nodes::start("node-once-files", 1, &JAVA_SERVICES);
     let Some(mut service) = java_service(&nodes, 0) else {

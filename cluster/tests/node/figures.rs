@@ -23,7 +23,7 @@ use taranis_runtime::{clock::Now, testing::FreshDir};
 
 use crate::{
     bidder::{ClientDriver, context},
-    harness::{LONG_TIMEOUTS, Nodes, SETTINGS, TIMEOUT},
+    harness::{DEDICATED, LONG_TIMEOUTS, Nodes, SETTINGS, TIMEOUT},
     snapshots::taken,
 };
 
@@ -103,7 +103,12 @@ fn measure(test: &str, state_mib: usize, with: impl FnOnce(&Nodes, &mut ClusterS
         ("archive", "segment_file_length = \"128m\""),
         ("cluster", "session_timeout = \"60s\""),
     ];
-    let mut nodes = Nodes::configure(test, None, 3, &[LONG_TIMEOUTS, own].concat());
+    let mut nodes = Nodes::configure(
+        test,
+        None,
+        3,
+        &[&LONG_TIMEOUTS[..], &own, &[DEDICATED]].concat(),
+    );
     for id in 0..3 {
         let mut node = Command::new(env::current_exe().unwrap());
         node.args([

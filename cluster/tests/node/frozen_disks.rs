@@ -19,7 +19,7 @@ use taranis_runtime::{
 
 use crate::{
     bidder::Bidder,
-    harness::{Nodes, SETTINGS},
+    harness::{DEDICATED, Nodes, SETTINGS},
     identity::await_identity,
 };
 
@@ -80,7 +80,7 @@ fn child_whose_disk_stands_still() {
     prefaults_without_the_mmap_lock(disk.path());
     // Appoint member 0 as the leader, because the test freezes the leader's disk and only this
     // member gets a disk of its own.
-    let first = [("cluster", "appointed_leader_id = 0")];
+    let first = [("cluster", "appointed_leader_id = 0"), DEDICATED];
     let mut nodes = Nodes::start("node-frozen", 3, &first);
     nodes.await_first_leader();
     await_identity(&nodes, &[0, 1, 2]);

@@ -29,6 +29,9 @@ pub(crate) const LONG_TIMEOUTS: [(&str, &str); 2] = [
     ("cluster", "startup_canvass_timeout = \"20s\""),
 ];
 
+/// The default threading mode. Other tests use `AUTO`, which saves a small machine most wake-ups.
+pub(crate) const DEDICATED: (&str, &str) = ("process", "threading_mode = \"DEDICATED\"");
+
 /// The state of one node's auction, read from its counters of types 1201 to 1203.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Auction {
@@ -68,7 +71,7 @@ impl Node {
 }
 
 impl Nodes {
-    /// Starts `count` nodes with short timeouts. `more` holds extra settings as (section, line)
+    /// Starts `count` nodes with short timeouts and small buffers. `more` holds extra settings as (section, line)
     /// pairs.
     ///
     /// Two section names are special. `absent` names the host of an additional member that never
@@ -428,12 +431,14 @@ fn config_text(
     let admin = Some(of("admin")).filter(|lines| !lines.is_empty());
     let admin = admin.map(|it| format!("[admin]\n{it}")).unwrap_or_default();
     format!(
-        "[process]\n{}\
-         [driver]\ndir = \"{driver}\"\nterm_buffer_length = \"1m\"\nipc_term_buffer_length = \"1m\"\n{}\
+        "[process]\n{}{}\
+         [driver]\ndir = \"{driver}\"\nterm_buffer_length = \"1m\"\nipc_term_buffer_length = \"1m\"\n\
+         counters_buffer_length = \"1m\"\n{}\
          [archive]\ndir = \"{disk}/archive{id}\"\n\
          {}{}\
          [cluster]\ndir = \"{disk}/cluster{id}\"\nmember_id = {id}\nmembers = \"{members}\"\n\
          {}{}{}election_timeout = \"500ms\"\n{}{admin}",
+        or("process", "threading_mode", "AUTO"),
         of("process"),
         of("driver"),
         or("archive", "segment_file_length", "4m"),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::{
     bidder::{Bidder, sees_no_progress},
-    harness::Nodes,
+    harness::{DEDICATED, Nodes},
 };
 
 /// The number of bids that are answered before and after each kill.
@@ -83,7 +83,7 @@ fn a_leader_that_shuts_down_cleanly_is_replaced_at_once() {
 
 #[test]
 fn five_rounds_of_kills_under_load_lose_nothing_that_was_answered() {
-    let mut nodes = Nodes::start("node-kills", 3, &[]);
+    let mut nodes = Nodes::start("node-kills", 3, &[DEDICATED]);
     nodes.await_first_leader();
     let bidder = Bidder::start("node-kills", &nodes, SIZES);
     let leader = nodes.await_leader();

@@ -9,7 +9,11 @@ use std::{
 use taranis_cluster::node::{Flag, Invoked, NodeBuilder, NodeSettings};
 use taranis_runtime::invoker::CycleStatus;
 
-use crate::{bidder::Bidder, harness::Nodes, kills::kill_one};
+use crate::{
+    bidder::Bidder,
+    harness::{DEDICATED, Nodes},
+    kills::kill_one,
+};
 
 fn a_killed_leader_loses_nothing(test: &str, more: &[(&str, &str)]) {
     let mut nodes = Nodes::start(test, 3, more);
@@ -21,8 +25,7 @@ fn a_killed_leader_loses_nothing(test: &str, more: &[(&str, &str)]) {
 
 #[test]
 fn nodes_with_a_thread_for_each_agent_survive_a_killed_leader() {
-    let mode = "threading_mode = \"DEDICATED\"";
-    a_killed_leader_loses_nothing("node-dedicated", &[("process", mode)]);
+    a_killed_leader_loses_nothing("node-dedicated", &[DEDICATED]);
 }
 
 #[test]

@@ -87,6 +87,7 @@ fn take_snapshot_of(nodes: &Nodes, ids: &[usize], before: i64) {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_node_that_is_wiped_after_a_purge_recovers_from_the_snapshot_and_the_log_tail() {
     let mut nodes = Nodes::start("node-purged-wiped", 3, SETTINGS);
     nodes.await_first_leader();

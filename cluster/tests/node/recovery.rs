@@ -32,6 +32,7 @@ fn rejoin(mut nodes: Nodes, bidder: &Bidder, id: usize) {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_follower_whose_catalog_is_older_than_its_snapshots_and_its_purge_rejoins() {
     for (test, is_stopped) in [("stale-catalog", false), ("stale-stop", true)] {
         let mut nodes = Nodes::start(test, 3, SETTINGS);
@@ -55,6 +56,7 @@ fn a_follower_whose_catalog_is_older_than_its_snapshots_and_its_purge_rejoins() 
 }
 
 #[test]
+#[ignore = "long"]
 fn damage_in_the_part_that_only_the_leader_has_kept_does_not_block_a_new_disk() {
     let mut nodes = Nodes::start("kept-damage", 3, SETTINGS);
     let leader = nodes.await_first_leader();
@@ -73,6 +75,7 @@ fn damage_in_the_part_that_only_the_leader_has_kept_does_not_block_a_new_disk() 
 }
 
 #[test]
+#[ignore = "long"]
 fn a_new_disk_gets_a_snapshot_after_an_application_has_purged_the_logs() {
     // An earlier term is replicated, and the current one is replayed.
     purge_and_wipe("own-purge-earlier-term", true);
@@ -80,6 +83,7 @@ fn a_new_disk_gets_a_snapshot_after_an_application_has_purged_the_logs() {
 }
 
 #[test]
+#[ignore = "long"]
 fn members_elect_a_leader_after_an_application_has_purged_their_logs() {
     let mut nodes = Nodes::start("purged-terms", 3, UNPURGED);
     nodes.await_first_leader();

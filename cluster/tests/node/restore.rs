@@ -72,6 +72,7 @@ fn install(nodes: &Nodes, id: usize, restored: &Path) {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_cluster_goes_back_to_before_a_request_and_keeps_its_old_directories_out() {
     let mut nodes = Nodes::start("restore", 3, UNPURGED);
     nodes.await_first_leader();

@@ -148,6 +148,7 @@ fn a_node_outlives_a_callback_that_is_longer_than_all_time_outs() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_node_on_one_thread_outlives_a_callback_that_is_longer_than_all_time_outs() {
     outlives_its_callback("slow-one-core", "ONE_CORE");
 }

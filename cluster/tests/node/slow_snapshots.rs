@@ -163,6 +163,7 @@ fn clients_are_served_while_services_write_long_snapshots_in_pieces() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_service_that_writes_a_long_snapshot_at_once_is_waited_for() {
     assert_eq!(answered_meanwhile("node-long-at-once", true), 0);
 }

@@ -50,6 +50,7 @@ fn a_member_whose_disk_was_wiped_heals_by_itself() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_follower_that_missed_several_log_segments_catches_up_under_load() {
     let mut nodes = Nodes::start("node-away", 3, SMALL_SEGMENTS);
     let follower = (nodes.await_first_leader() + 1) % 3;

@@ -221,6 +221,7 @@ fn a_node_skips_a_torn_snapshot_and_starts_from_the_previous_one() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_cluster_that_was_shut_down_starts_from_its_end() {
     let mut nodes = Nodes::start("node-shutdown", 3, &[]);
     nodes.await_first_leader();

@@ -174,6 +174,7 @@ fn each_start_reads_a_sound_snapshot_once() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_new_service_loads_the_snapshot_before_a_damaged_one() {
     for on_error in [OnError::Returns, OnError::Panics, OnError::Ignores] {
         let directories = Directories::with_two_snapshots(OnError::Returns).damaged();

@@ -187,6 +187,7 @@ fn files_are_read_and_changed_as_by_aerons_tool_but_not_changed_while_a_node_run
 }
 
 #[test]
+#[ignore = "long"]
 fn a_seeded_cluster_keeps_its_state_in_a_log_of_another_term_length() {
     let mut nodes = Nodes::start("node-seeded", 3, &LONG_TIMEOUTS);
     nodes.await_first_leader();

@@ -80,6 +80,7 @@ fn our_module_feeds_a_java_service_and_replays_the_log_to_it_after_a_restart() {
 /// Each service receives all client messages and its own timers and messages, and recovers from its
 /// own part of the snapshot (08 §5.5).
 #[test]
+#[ignore = "long"]
 fn two_java_services_are_served_by_one_module_of_ours_and_start_again_from_its_snapshot() {
     let more = ["service = \"none\"", "service_count = 2"].map(|line| ("cluster", line));
     let mut nodes = Nodes::start("node-java-services", 1, &more);

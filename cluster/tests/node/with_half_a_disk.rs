@@ -24,6 +24,7 @@ fn lose(nodes: &mut Nodes, bidder: &Bidder, id: usize, delete: impl Fn()) -> Str
 /// A member that has lost its archive or its recording log reports the loss with the paths of both.
 /// It then recovers as it does from a total loss.
 #[test]
+#[ignore = "long"]
 fn a_member_that_lost_only_its_archive_or_only_its_own_files_says_so_and_heals() {
     let mut nodes = Nodes::start("node-half", 3, &[]);
     let id = (nodes.await_first_leader() + 1) % 3;

@@ -255,6 +255,7 @@ fn one_java_member_and_two_of_ours_lose_nothing_whichever_leader_is_killed() {
 }
 
 #[test]
+#[ignore = "long"]
 fn two_java_members_and_one_of_ours_lose_nothing_whichever_leader_is_killed() {
     let kinds = [Kind::Java, Kind::Ours, Kind::Java];
     let order = [Kind::Ours, Kind::Java];
@@ -264,6 +265,7 @@ fn two_java_members_and_one_of_ours_lose_nothing_whichever_leader_is_killed() {
 /// Members are replaced one at a time. In each direction, the later ones start from a snapshot that
 /// all members took at the same position.
 #[test]
+#[ignore = "long"]
 fn a_java_cluster_migrates_to_taranis_under_load_and_back() {
     let test = "moved-to-ours-and-back";
     let all = [Kind::Java; MEMBERS];

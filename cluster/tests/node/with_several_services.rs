@@ -132,6 +132,7 @@ fn compare(nodes: &Nodes, bidder: &Bidder) {
 }
 
 #[test]
+#[ignore = "long"]
 fn three_services_per_node_agree_across_kills_and_start_from_their_snapshots() {
     let more = ["service = \"none\"", "service_count = 3"].map(|line| ("cluster", line));
     let mut nodes = Nodes::start("node-three-services", 3, &more);

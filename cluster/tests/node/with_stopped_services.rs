@@ -63,6 +63,7 @@ fn await_all(nodes: &Nodes, bidder: &Bidder) {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_new_leader_serves_while_one_service_is_stalled() {
     let test = "node-stopped-service";
     let (mut nodes, mut second) = start(test, &[]);

@@ -158,6 +158,7 @@ fn start_driver(dir: &Path) -> Runners {
     let settings = DriverSettings {
         term_buffer_length: Bytes(1 << 20),
         ipc_term_buffer_length: Bytes(1 << 20),
+        counters_buffer_length: Bytes(1 << 20),
         ..DriverSettings::default()
     };
     let seeds = (Now::read(), Rng::with_seed(2));

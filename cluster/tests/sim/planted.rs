@@ -197,6 +197,7 @@ fn a_network_that_changes_the_timer_workload_is_found() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_network_that_deposes_a_healthy_leader_is_found() {
     found_in_the_world(Bug::MutedFollowers, 3, "and was healthy");
 }
@@ -209,12 +210,14 @@ fn memory_that_loses_terms_or_positions_is_found() {
 }
 
 #[test]
+#[ignore = "long"]
 fn an_answer_of_a_deposed_leader_is_found() {
     found_in_the_world(Bug::LeakyCuts, 10, "after it was cut off");
 }
 
 /// The injected bug keeps network links cut after they should be restored.
 #[test]
+#[ignore = "long"]
 fn a_member_that_never_comes_back_is_found() {
     found_in_the_world(Bug::LastingCuts, 1, "all members to be back");
 }

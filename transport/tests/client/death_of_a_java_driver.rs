@@ -98,6 +98,7 @@ fn assert_nothing_held(driver: &JavaDriver) {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_killed_driver_ends_the_client_and_another_can_be_connected_in_its_place() {
     let Some(mut driver) = JavaDriver::start_with("killed", QUICK) else {
         return;

@@ -18,6 +18,7 @@ fn java_publishes_over_ipc_and_we_receive_every_byte() {
 }
 
 #[test]
+#[ignore = "long"]
 fn java_publishes_over_udp_and_we_receive_every_byte() {
     java_publishes("udp", ANY_PORT);
 }

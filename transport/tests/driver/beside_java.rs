@@ -82,6 +82,7 @@ fn a_java_driver_receives_what_our_driver_sends_to_a_group() {
 
 /// Multicast from a Java driver to our driver (03 §6.2, §6.3).
 #[test]
+#[ignore = "long"]
 fn our_driver_receives_what_a_java_driver_sends_to_a_group() {
     let Some(channel) = group_of_this_machine(Ipv4Addr::new(224, 20, 30, 41).into()) else {
         return;

@@ -51,6 +51,7 @@ impl OurDriver {
         let mut settings = DriverSettings {
             term_buffer_length: Bytes(1 << 20),
             ipc_term_buffer_length: Bytes(1 << 20),
+            counters_buffer_length: Bytes(2 << 20),
             ..DriverSettings::default()
         };
         change(&mut settings);

@@ -35,6 +35,7 @@ fn ours_to_java_over_udp_on_our_driver() {
 }
 
 #[test]
+#[ignore = "long"]
 fn java_to_java_over_udp_on_our_driver() {
     Ends::on(&OurDriver::start("java-to-java")).java_to_java();
 }

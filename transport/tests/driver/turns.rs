@@ -56,6 +56,7 @@ impl SteppedDriver {
         DriverSettings {
             term_buffer_length: Bytes(term_length),
             ipc_term_buffer_length: Bytes(term_length),
+            counters_buffer_length: Bytes(2 << 20),
             ..DriverSettings::default()
         }
     }

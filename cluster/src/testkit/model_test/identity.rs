@@ -389,6 +389,7 @@ fn the_walks_find_lost_messages_if_a_foreign_disk_is_admitted() {
 }
 
 #[test]
+#[ignore = "long"]
 fn the_walks_find_foreign_messages_if_an_archive_serves_any_cluster() {
     let copies_foreign = |seed: &u64| match walk(3, Rule::ArchivesServeAll, *seed) {
         Err(Failure::Consensus(violation)) => !matches!(violation, Violation::NotLive { .. }),

@@ -51,6 +51,7 @@ pub fn start_with(
     settings.driver.dir = Some(place.shm.join("driver"));
     settings.driver.term_buffer_length = "64k".parse().unwrap();
     settings.driver.ipc_term_buffer_length = "64k".parse().unwrap();
+    settings.driver.counters_buffer_length = "1m".parse().unwrap();
     settings.archive.storage.dir = place.disk.join("archive");
     settings.cluster.context.dir = place.disk.join("cluster");
     settings.cluster.context.members = Some(place.members.parse().unwrap());

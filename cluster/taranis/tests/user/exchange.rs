@@ -82,6 +82,7 @@ impl Exchange {
             .env("AERON_DIR", self.driver_dir(host))
             .env("AERON_THREADING_MODE", "SHARED")
             .env("AERON_TERM_BUFFER_LENGTH", "1m")
+            .env("AERON_COUNTERS_BUFFER_LENGTH", "1m")
             .env("AERON_IPC_TERM_BUFFER_LENGTH", "1m")
             .stdout(fs::File::create(self.disk.join(format!("{at}.out"))).unwrap());
         if at < DRIVER {

@@ -75,6 +75,7 @@ impl Fixture {
             .env("AERON_CLUSTER_MESSAGE_TIMEOUT", "1min")
             .env("AERON_CLUSTER_LOG_CHANNEL", "aeron:udp?term-length=1m")
             .env("AERON_TERM_BUFFER_LENGTH", "1m")
+            .env("AERON_COUNTERS_BUFFER_LENGTH", "1m")
             .stdout(Stdio::piped());
         command
     }

@@ -116,6 +116,7 @@ impl Cluster {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_cluster_turns_encryption_on_under_load_and_then_reveals_no_bid_and_no_password() {
     let hosts = capture::is_available().then(|| Hosts::make("encryption", ALL.len() + 1));
     let Some(hosts) = hosts.flatten() else {

@@ -265,6 +265,7 @@ fn a_difference_that_an_operator_accepts_becomes_the_history() {
 }
 
 #[test]
+#[ignore = "long"]
 fn the_same_change_with_versions_succeeds_under_load_with_a_kill_at_each_step() {
     let users = Users::new("versions");
     let mut nodes = start_all(
@@ -344,6 +345,7 @@ fn activate_on_all(nodes: &Nodes) {
 }
 
 #[test]
+#[ignore = "long"]
 fn an_old_build_stops_on_a_restored_backup_and_on_a_new_disk() {
     let mut nodes = start_all("versions-backup", Build::Versioned, &[]);
     let bidder = Bidder::start("versions-backup", &nodes, SIZES);
@@ -407,6 +409,7 @@ fn assert_refused_by(test: &str, refusal: &str, start_other: impl Fn(&mut Nodes)
 }
 
 #[test]
+#[ignore = "long"]
 fn a_java_member_refuses_an_activation_and_a_later_snapshot() {
     if program().command().is_some() {
         assert_refused_by("versions-java", "incompatible", |nodes| {

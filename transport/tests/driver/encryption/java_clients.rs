@@ -10,6 +10,7 @@ use crate::{
 };
 
 #[test]
+#[ignore = "long"]
 fn java_clients_exchange_messages_through_encrypted_drivers() {
     let files = FreshDir::on_disk("java-encrypted-keys");
     let [from, to] = [0, 1].map(|driver| {

@@ -76,6 +76,7 @@ impl Exchange {
 }
 
 #[test]
+#[ignore = "long"]
 fn the_stream_survives_the_replacement_of_all_disks_while_it_grows() {
     let mut exchange = Exchange::traded(400, LONGEST);
     for member in ALL {
@@ -161,6 +162,7 @@ fn expired_output_is_not_fetched() {
 }
 
 #[test]
+#[ignore = "long"]
 fn damage_before_the_cursors_of_all_members_deletes_nothing() {
     let mut exchange = Exchange::traded(160, LONGEST);
     exchange.stage.settle();

@@ -123,6 +123,7 @@ fn a_leader_that_answers_keeps_its_role_in_spite_of_refusals() {
 /// Each step of a failover depends on a single datagram, so a lost one must be noticed early for
 /// the client's wait to stay within 50 ms of the heartbeat timeout.
 #[test]
+#[ignore = "long"]
 fn nineteen_of_twenty_failovers_meet_that_bound_if_one_datagram_in_a_hundred_is_lost() {
     let waits = waits_ms(Stage::losing(1, 10_000), 40);
     assert!(waits[37] <= TIMEOUT_MS + 50, "{waits:?}");

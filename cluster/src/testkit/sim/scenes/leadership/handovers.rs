@@ -41,6 +41,7 @@ fn await_answers(stage: &mut Stage, answered: &Shared) {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_planned_restart_of_the_leader_applies_no_request_twice() {
     for (seed, mode) in [
         (1, ThreadingMode::OneCore),

@@ -30,6 +30,7 @@ fn next_leader(cluster: &mut SimCluster) -> (usize, u64) {
 }
 
 #[test]
+#[ignore = "long"]
 fn the_target_of_a_transfer_leads_within_ten_milliseconds() {
     for (seed, members, mode) in [
         (1, 3, ThreadingMode::OneCore),

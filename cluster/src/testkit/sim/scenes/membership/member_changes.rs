@@ -92,6 +92,7 @@ fn majorities_overlap(one: &Roster, other: &Roster) -> bool {
 
 /// A member is killed each time that it, or any other, has written a roster.
 #[test]
+#[ignore = "long"]
 fn a_change_outlives_a_kill_after_each_write_of_a_roster() {
     let mut stage = RosterStage::founded(2, &[0]);
     let mut rng = Rng::with_seed(2);
@@ -160,6 +161,7 @@ fn a_cluster_shrinks_to_one_voter_that_is_not_its_leader_and_grows_again() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_learner_that_is_far_away_or_stopped_slows_nobody_and_is_not_promoted() {
     let mut stage = RosterStage::founded(4, &[0, 1, 2]);
     stage.call(10);

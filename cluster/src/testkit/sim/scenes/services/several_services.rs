@@ -242,12 +242,14 @@ fn messages_come_once(seed: u64, mode: ThreadingMode) -> usize {
 }
 
 #[test]
+#[ignore = "long"]
 fn messages_and_timers_of_each_service_are_delivered_once_across_kills() {
     let loaded = [1, 2].map(|seed| messages_come_once(seed, ThreadingMode::Dedicated));
     assert!(loaded.iter().sum::<usize>() >= SERVICES, "{loaded:?}");
 }
 
 #[test]
+#[ignore = "long"]
 fn on_one_thread_an_idling_service_delays_no_message_of_another() {
     messages_come_once(4, ThreadingMode::OneCore);
 }

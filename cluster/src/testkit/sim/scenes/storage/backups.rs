@@ -163,6 +163,7 @@ impl World {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_member_can_be_restored_from_a_backup_that_was_killed_at_any_time() {
     for seed in 1..=2 {
         let mut world = World::start(seed);

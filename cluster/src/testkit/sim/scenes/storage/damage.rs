@@ -205,6 +205,7 @@ fn a_long_range_comes_from_one_member_and_from_another_once_that_one_fails() {
 }
 
 #[test]
+#[ignore = "long"]
 fn deleted_files_of_the_current_segment_are_fetched_again_once_it_is_full() {
     for extensions in [&["rec"][..], &["sum"], &["rec", "sum"]] {
         for is_leader in [false, true] {

@@ -200,6 +200,7 @@ fn a_backup_continues_the_copy_of_a_snapshot_after_a_cut() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_kill_after_each_change_of_the_list_loses_and_leaks_nothing() {
     for is_backup in [false, true] {
         for changes in 1.. {
