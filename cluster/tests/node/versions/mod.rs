@@ -423,6 +423,9 @@ fn a_java_member_refuses_an_activation_and_a_later_snapshot() {
 fn the_release_refuses_an_activation_and_a_later_snapshot() {
     let released = released_binary();
     assert_refused_by("versions-released", "supports only version 1", |nodes| {
+        // The release runs its example only where no other service has left its mark file.
+        let mark = nodes.cluster_dir(0).join("cluster-mark-service-0.dat");
+        fs::remove_file(mark).unwrap();
         start_released(nodes, 0, &released);
     });
 }
