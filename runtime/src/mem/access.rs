@@ -167,6 +167,7 @@ impl Region {
         let _ = slot.fetch_update(Ordering::Relaxed, Ordering::Relaxed, patch);
     }
 
+    #[inline]
     fn slot32(&self, offset: usize) -> &AtomicI32 {
         &self.slots32(offset, 1)[0]
     }
