@@ -217,7 +217,11 @@ impl Machine {
             self.reports.on_egress(egress);
             self.request.on_egress(term, egress, matcher, now);
             handler(egress);
-        })?;
+        });
+        if std::mem::take(&mut session.has_term_repeated) {
+            self.request.forget_leader();
+        }
+        let polled = polled?;
         if let Some(numbering) = &mut session.numbering {
             self.request.after_poll(numbering, matcher);
             if numbering.caller.is_bound() {

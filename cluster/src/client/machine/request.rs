@@ -131,10 +131,15 @@ impl Request {
         }
     }
 
+    /// Stops expecting responses to what has been sent, even if the next leader has the same term id.
+    pub(super) const fn forget_leader(&mut self) {
+        (self.term, self.unanswered) = (-1, 0);
+    }
+
     /// Notes that another session has taken over. Returns whether the request may now be applied twice.
     pub(super) fn on_session_lost(&mut self) -> bool {
         // The responses to earlier requests go to the old session.
-        (self.term, self.unanswered) = (-1, 0);
+        self.forget_leader();
         let resends = self.stage == Stage::Sent && self.resending != Resending::IfNotApplied;
         if resends {
             self.stage = Stage::ToSend;

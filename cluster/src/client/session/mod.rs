@@ -78,6 +78,9 @@ pub struct ClusterSession {
     pub(super) unconfirmed: Unconfirmed,
     resumption: Resumption,
     may_have_lost: bool,
+    /// Whether another leader has come with the last one's term id, until the client takes it. That
+    /// happens if the cluster has been restored, or has lost its latest votes.
+    pub(super) has_term_repeated: bool,
     /// The number of messages and admin requests sent, apart from those of the client's `begin`.
     pub(super) offered: u64,
     /// Set if the connect request was repeated, and may open further sessions.
@@ -117,6 +120,7 @@ impl ClusterSession {
             unconfirmed: Unconfirmed::default(),
             resumption: Resumption::default(),
             may_have_lost: false,
+            has_term_repeated: false,
             offered: 0,
             spares: None,
             answers_pending: None,
@@ -554,6 +558,8 @@ impl ClusterSession {
     }
 
     fn on_new_leader(&mut self, new_leader: NewLeader, now: Now) -> Result<(), ClusterError> {
+        self.has_term_repeated |= self.opened.leadership_term_id == new_leader.leadership_term_id
+            && self.opened.image_id != new_leader.image_id;
         self.opened.leadership_term_id = new_leader.leadership_term_id;
         self.opened.leader_member_id = new_leader.leader_member_id;
         self.opened.image_id = new_leader.image_id;

@@ -380,6 +380,48 @@ fn a_late_answer_to_a_timed_out_request_is_not_mistaken_for_the_next_answer() {
     assert_eq!(asking.poll().unwrap(), Some("TWO"));
 }
 
+/// A restored cluster elects its first leader in a term that the former cluster may have had.
+#[test]
+fn requests_go_on_under_another_leader_of_the_same_term() {
+    for has_timed_out in [false, true] {
+        let mut asking = RequestFixture::new("request-restored");
+        asking.ask(4, "one");
+        if has_timed_out {
+            asking.now.mono_ns += 31_000_000_000;
+            asking.poll().unwrap_err();
+        }
+        asking.world.lead(1, 4);
+        if has_timed_out {
+            asking.poll().unwrap();
+            asking.world.requester.begin(b"two", asking.now);
+        }
+        let request = if has_timed_out { "two" } else { "one" };
+        asking.await_ingress(&framed(4, request));
+        asking.world.leaders[1].offer(&framed(4, "OK")).unwrap();
+        assert_eq!(asking.poll().unwrap(), Some("OK"));
+    }
+}
+
+#[test]
+fn a_request_is_not_sent_again_if_its_leader_announces_itself() {
+    let mut asking = RequestFixture::new("request-announced");
+    asking.ask(4, "one");
+    asking.world.lead(0, 4);
+    let keep_alive = SessionKeepAlive {
+        leadership_term_id: 4,
+        cluster_session_id: ID,
+    };
+    for _ in 0..2 {
+        asking.now.mono_ns += 1_000_000_000;
+        asking.await_ingress(&keep_alive.to_vec());
+    }
+    asking.answer(0, "ONE");
+    assert_eq!(asking.poll().unwrap(), Some("ONE"));
+    asking.ask(4, "two");
+    asking.answer(0, "TWO");
+    assert_eq!(asking.poll().unwrap(), Some("TWO"));
+}
+
 #[test]
 fn an_answer_is_found_among_other_messages_and_none_of_them_is_lost() {
     let mut asking = RequestFixture::new("request-matching");
