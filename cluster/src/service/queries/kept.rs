@@ -14,10 +14,12 @@ pub(crate) struct KeptAnswer {
 }
 
 impl KeptAnswer {
+    /// Forgets the last answer, and returns the empty buffer for that to this query.
     #[inline]
-    pub(super) fn keep(&mut self, answer: &Answer<'_>) {
-        (self.id, self.log_position) = (Some(answer.first_id), answer.log_position);
-        answer.entries.clone_into(&mut self.entries);
+    pub(super) fn replace(&mut self, query_id: i64, log_position: i64) -> &mut Vec<u8> {
+        (self.id, self.log_position) = (Some(query_id), log_position);
+        self.entries.clear();
+        &mut self.entries
     }
 
     /// Returns the answer, if it is the one to this query.

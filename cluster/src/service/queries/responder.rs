@@ -106,7 +106,7 @@ impl Responder {
             if batch.head.is_plain {
                 exchange.answer_plain(batch, &mut self.answer)
             } else if batch.may_be_repeated {
-                exchange.answer_once(batch, &mut self.answer, &mut self.entries)
+                exchange.answer_once(batch, &mut self.answer)
             } else {
                 exchange.answer_all(batch, &mut self.answer, &mut self.entries)
             }
@@ -121,26 +121,15 @@ impl Responder {
 
 impl Exchange<'_> {
     /// Answers a single query, and runs it only if its answer is not kept.
-    fn answer_once(
-        &mut self,
-        batch: &Batch,
-        answer: &mut Vec<u8>,
-        entries: &mut Vec<u8>,
-    ) -> Progress {
+    fn answer_once(&mut self, batch: &Batch, answer: &mut Vec<u8>) -> Progress {
         let (cluster_session_id, first_id) = (self.query.session_id, batch.head.first_id);
         if self.kept.to(cluster_session_id, first_id).is_none()
             && let Some(query) = Entries(&batch.entries).next()
         {
             let (_, message_max) = self.sink.limits();
             let code = self.call(query, answer, message_max.saturating_sub(ANSWER_OVERHEAD));
-            entries.clear();
-            push_answer(entries, code, answer);
-            self.kept.keep(&Answer {
-                cluster_session_id,
-                first_id,
-                log_position: self.query.log_position,
-                entries,
-            });
+            let kept = self.kept.replace(first_id, self.query.log_position);
+            push_answer(kept, code, answer);
         }
         match self.kept.to(cluster_session_id, first_id) {
             Some(it) if !self.sink.offer(&[&it.head(), it.entries]) => Progress::Waiting,
