@@ -31,6 +31,7 @@ use super::{
     application::Placements,
     checks::shared_driver::DriverClaims,
     directories::{LockedDirectory, Role, hold},
+    directory_watch::DirectoryWatch,
     encryption::check_driver,
     environment::{Environment, Network},
     error::NodeError,
@@ -219,6 +220,12 @@ impl NodeBuilder {
             agents::driver(settings, &mut self.environment, self.halt.clone())?;
         self.driver_heartbeat = Some(driver_heartbeat);
         self.agents.extend(made);
+        if self.environment.network != Network::Simulated {
+            self.add(
+                "chores",
+                Box::new(DirectoryWatch::new(&directory, self.halt())),
+            );
+        }
         let busy_poll = settings.added.tuning.socket_busy_poll;
         self.busy_poll = busy_poll.try_into().unwrap_or_default();
         self.driver_directory = Some((directory, settings.driver.dir_delete_on_shutdown));

@@ -131,13 +131,14 @@ impl NodeBuilder {
     }
 }
 
-#[cfg(test)]
 impl NodeBuilder {
     /// Replaces the consensus module's agent with one that wraps it.
+    #[cfg(test)]
     pub(crate) fn wrap_module(&mut self, wrap: impl FnOnce(Box<dyn Agent>) -> Box<dyn Agent>) {
         self.wrap_role(super::agents::MODULE_ROLE, wrap);
     }
 
+    /// Replaces the agent with this role, which must exist, with one that wraps it.
     pub(crate) fn wrap_role(
         &mut self,
         of: &str,

@@ -34,6 +34,7 @@ use super::{
     agents::{ARCHIVE_WORKERS, Agents},
     application::Placements,
     builder::{BY_PROGRAM, NodeBuilder},
+    directory_watch::{DriverFiles, NEEDS_DIRECTORY},
     error::NodeError,
     event_log, invoked, low_latency,
     metrics::{
@@ -85,6 +86,7 @@ pub struct Running {
     wakers: Wakers,
     blocking_ops: BlockingOpCounter,
     driver_directory: Option<(PathBuf, bool)>,
+    driver_files: Option<DriverFiles>,
     /// The directory locks. Every thread holds a reference to them, because a stalled thread that
     /// was abandoned at shutdown may still write to the directories.
     locks: Arc<Vec<DirectoryLock>>,
@@ -141,6 +143,7 @@ impl Running {
             let log = LongTurnLog::new(times.clone(), builder.placements.roles());
             builder.add("pulse", Box::new(log));
         }
+        let driver_files = directory.as_deref().map(DriverFiles::of);
         builder.locks.iter().for_each(DirectoryLock::settle);
         if builder.is_low_latency {
             low_latency::lock();
@@ -180,6 +183,7 @@ impl Running {
             wakers,
             blocking_ops: builder.blocking_ops,
             driver_directory: builder.driver_directory,
+            driver_files,
             locks: Arc::new(builder.locks),
             _claims: builder.claims,
             clean_stop: builder.clean_stop,
@@ -275,6 +279,8 @@ impl Running {
             stop.record(&mut taranis_runtime::io::OsDisk);
         }
         match &self.driver_directory {
+            // The lock has gone with the directory, so a new one may be another driver's.
+            _ if (self.driver_files.as_ref()).is_some_and(|it| it.lost().is_some()) => {}
             Some((directory, true)) => directory::remove(directory)?,
             Some((directory, false)) => directory::remove_log_buffers(directory)?,
             None => {}
@@ -506,7 +512,8 @@ fn fault_handler(
 /// so the node fetched the leader's snapshot instead. [`run_member`](super::run_member) and
 /// [`Supervisor`](super::Supervisor) then start it again. An application that uses neither must
 /// create a new [`NodeBuilder`] with a new service instance. Under a supervisor, it also happens once
-/// if a service fails to load its snapshot.
+/// if a service fails to load its snapshot. Any node with a driver stops in the same way if the
+/// driver's directory has been removed.
 pub fn needs_restart(reason: &HaltReason) -> bool {
-    [NEEDS_RESTART, NEEDS_CHECK].contains(&&*reason.why)
+    [NEEDS_RESTART, NEEDS_CHECK, NEEDS_DIRECTORY].contains(&&*reason.why)
 }

@@ -113,8 +113,8 @@ impl Supervisor {
     }
 
     /// Runs any node. `run_once` receives an empty builder, adds the components, runs them, and
-    /// returns the result of `wait`. It is called again after a snapshot install, and once after a failed
-    /// load of a snapshot.
+    /// returns the result of `wait`. It is called again after a snapshot install, once after a failed
+    /// load of a snapshot, and if the driver's directory has been removed.
     ///
     /// ```no_run
     /// # use taranis_cluster::{auction::Auction, node::{NodeError, NodeSettings, Supervisor}};

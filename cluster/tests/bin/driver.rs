@@ -90,7 +90,14 @@ fn clients_exchange_messages_in_every_threading_mode() {
         let mode = format!("process.threading_mode={mode}");
         let driver = DriverProcess::start("bin-modes", &["--set", &mode]);
         a_message_goes_through(&driver, IPC);
-        assert_eq!(driver.threads(), threads, "{mode}");
+        // The first threads serve clients while the last are being started, and each sets its own name.
+        let has_started = |found: &Vec<String>| {
+            found.len() >= threads.len() && found.iter().all(|name| name != "taranis")
+        };
+        let found = until("all threads run", || {
+            Some(driver.threads()).filter(has_started)
+        });
+        assert_eq!(found, threads, "{mode}");
     }
     let driver = DriverProcess::start("bin-plain", &["--set", "process.io=plain"]);
     a_message_goes_through(&driver, "aeron:udp?endpoint=127.0.0.1:0");
@@ -115,6 +122,30 @@ fn a_signal_shuts_the_driver_down_cleanly() {
         assert_eq!(state_of(&driver.dir), DriverState::Inactive);
         assert!(!driver.dir.join("publications").exists());
     }
+}
+
+#[test]
+fn a_driver_whose_files_are_removed_starts_again_with_new_ones() {
+    let mut driver = DriverProcess::start("bin-removed", &[]);
+    let (dir, moved) = (driver.dir.clone(), driver.dir.with_extension("moved"));
+    let removals: [&dyn Fn() -> std::io::Result<()>; 4] = [
+        &|| fs::remove_dir_all(&dir),
+        &|| fs::rename(&dir, &moved),
+        &|| fs::remove_file(dir.join("cnc.dat")),
+        &|| fs::remove_dir_all(dir.join("images")),
+    ];
+    for remove in removals {
+        a_message_goes_through(&driver, IPC);
+        remove().unwrap();
+        until("the driver is back", || {
+            (dir.join("images").exists() && state_of(&dir) == DriverState::Active).then_some(())
+        });
+    }
+    a_message_goes_through(&driver, "aeron:udp?endpoint=127.0.0.1:0");
+    driver.signal("TERM");
+    let (status, _, err) = driver.ended();
+    assert_eq!(status.code(), Some(15), "{err}");
+    assert_eq!(err.matches("has been removed").count(), 4, "{err}");
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 use taranis_cluster::__private::SettingsFlags;
-use taranis_cluster::node::{NodeBuilder, NodeError, ProcessRole};
+use taranis_cluster::node::{NodeError, ProcessRole, Supervisor};
 use taranis_runtime::config::Setting;
 
 use crate::archive_tool::Tool;
@@ -39,22 +39,23 @@ impl Archive {
         let Some(settings) = self.settings.load(ProcessRole::Archive)? else {
             return Ok(ExitCode::SUCCESS);
         };
-        let mut builder = NodeBuilder::new()?;
-        if !self.no_driver {
-            builder.add_driver(&settings)?;
-        }
-        builder.add_archive(&settings)?;
-        let running = builder.run(&settings.process)?;
-        crate::CLI.print_info(&format!(
-            "archive in {} on {}: {}, {}\n",
-            settings.archive.storage.dir.display(),
-            settings.aeron_dir().display(),
-            settings.process.threading_mode.show(),
-            running.backend()
-        ));
-        let reason = running
-            .wait()
-            .map_err(|error| error.naming_setting(&settings))?;
+        let reason = Supervisor::new()?.run(|mut builder| {
+            if !self.no_driver {
+                builder.add_driver(&settings)?;
+            }
+            builder.add_archive(&settings)?;
+            let running = builder.run(&settings.process)?;
+            crate::CLI.print_info(&format!(
+                "archive in {} on {}: {}, {}\n",
+                settings.archive.storage.dir.display(),
+                settings.aeron_dir().display(),
+                settings.process.threading_mode.show(),
+                running.backend()
+            ));
+            running
+                .wait()
+                .map_err(|error| error.naming_setting(&settings))
+        })?;
         crate::CLI.print_info(&format!("archive ended: {} {}\n", reason.by, reason.why));
         Ok(ExitCode::SUCCESS)
     }

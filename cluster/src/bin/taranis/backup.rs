@@ -6,7 +6,7 @@ use clap::Args;
 use taranis_cluster::__private::SettingsFlags;
 use taranis_cluster::{
     command_line::Progress,
-    node::{NodeBuilder, NodeError, NodeSettings, ProcessRole, Running},
+    node::{NodeError, NodeSettings, ProcessRole, Running, Supervisor},
     operator,
 };
 use taranis_runtime::config::Setting;
@@ -33,21 +33,22 @@ impl Backup {
         let Some(settings) = self.settings.load(ProcessRole::Backup)? else {
             return Ok(ExitCode::SUCCESS);
         };
-        let mut builder = NodeBuilder::new()?;
-        builder.add_driver(&settings)?;
-        builder.add_archive(&settings)?;
-        builder.add_backup(&settings)?;
-        let running = builder.run(&settings.process)?;
-        crate::CLI.print_info(&format!(
-            "backup in {} and {} on {}: {}, {}\n",
-            settings.cluster.context.dir.display(),
-            settings.archive.storage.dir.display(),
-            settings.aeron_dir().display(),
-            settings.process.threading_mode.show(),
-            running.backend()
-        ));
-        show_progress(&running, &settings);
-        let reason = running.wait()?;
+        let reason = Supervisor::new()?.run(|mut builder| {
+            builder.add_driver(&settings)?;
+            builder.add_archive(&settings)?;
+            builder.add_backup(&settings)?;
+            let running = builder.run(&settings.process)?;
+            crate::CLI.print_info(&format!(
+                "backup in {} and {} on {}: {}, {}\n",
+                settings.cluster.context.dir.display(),
+                settings.archive.storage.dir.display(),
+                settings.aeron_dir().display(),
+                settings.process.threading_mode.show(),
+                running.backend()
+            ));
+            show_progress(&running, &settings);
+            running.wait()
+        })?;
         crate::CLI.print_info(&format!("backup ended: {} {}\n", reason.by, reason.why));
         Ok(ExitCode::SUCCESS)
     }

@@ -5,7 +5,7 @@ use std::{env, ffi::OsString, path::Path, process::ExitCode};
 
 use clap::Args;
 use taranis_cluster::__private::SettingsFlags;
-use taranis_cluster::node::{NodeBuilder, NodeError, ProcessRole};
+use taranis_cluster::node::{NodeError, ProcessRole, Supervisor};
 use taranis_runtime::{config::Setting, signals::signal_number};
 
 /// Run a media driver until SIGTERM, SIGINT or a client stops it.
@@ -51,16 +51,17 @@ impl Driver {
         let Some(settings) = self.settings.load(ProcessRole::Driver)? else {
             return Ok(ExitCode::SUCCESS);
         };
-        let mut builder = NodeBuilder::new()?;
-        builder.add_driver(&settings)?;
-        let running = builder.run(&settings.process)?;
-        crate::CLI.print_info(&format!(
-            "media driver in {}: {}, {}\n",
-            settings.aeron_dir().display(),
-            settings.process.threading_mode.show(),
-            running.backend()
-        ));
-        let reason = running.wait()?;
+        let reason = Supervisor::new()?.run(|mut builder| {
+            builder.add_driver(&settings)?;
+            let running = builder.run(&settings.process)?;
+            crate::CLI.print_info(&format!(
+                "media driver in {}: {}, {}\n",
+                settings.aeron_dir().display(),
+                settings.process.threading_mode.show(),
+                running.backend()
+            ));
+            running.wait()
+        })?;
         crate::CLI.print_info(&format!(
             "media driver ended: {} {}\n",
             reason.by, reason.why
