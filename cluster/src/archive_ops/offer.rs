@@ -1,8 +1,13 @@
 //! The exchange in which one member describes its newest snapshot to another. It uses Aeron's
 //! messages for backup nodes (08 §1.8, 09 §18).
 
+use taranis_runtime::sbe::Message as _;
+
 use crate::{
-    consensus::codecs::backup::{BackupResponse, Snapshot},
+    consensus::{
+        codecs::backup::{BackupResponse, Snapshot},
+        identity::Trailer,
+    },
     storage::recording_log::{At, Part, SnapshotSet, layout::NO_SERVICE},
 };
 
@@ -23,6 +28,13 @@ pub(crate) struct BackupInfo {
     pub(crate) member_id: Option<i32>,
     pub(crate) cluster_members: String,
     pub(crate) snapshots: Vec<Snapshot>,
+}
+
+/// Returns the commit position that a member sends to a backup node, between its response and the
+/// trailer. Java members and releases up to `41ccdf84` send none.
+pub(crate) fn commit_position(response: &BackupResponse<'_>, message: &[u8]) -> Option<i64> {
+    let (position, trailer) = message.get(response.encoded_len()..)?.split_first_chunk()?;
+    (Trailer::of(message)?.to_bytes() == trailer).then_some(i64::from_le_bytes(*position))
 }
 
 /// A snapshot that another member offers to this node.

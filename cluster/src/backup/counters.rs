@@ -7,6 +7,10 @@ use taranis_transport::{
 
 use crate::module::monitoring::counters::{Row, VERSION, poll_all};
 
+/// The type id of the counter of committed bytes that a backup lacks, which is 0 while it keeps up.
+/// Aeron has no such counter.
+pub(crate) const BACKUP_LAG: i32 = 2_123;
+
 /// The values of the backup state counter (type id 208).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BackupState {
@@ -41,10 +45,11 @@ enum CounterKind {
     Deadline,
     Errors,
     Snapshots,
+    Lag,
 }
 
 /// The type id, label and initial value of each counter, in the order of [`CounterKind`].
-const LABELS: [Row; 5] = [
+const LABELS: [Row; 6] = [
     (type_id::BACKUP_STATE, "ClusterBackup State", 0),
     (
         type_id::BACKUP_LIVE_LOG_POSITION,
@@ -62,6 +67,7 @@ const LABELS: [Row; 5] = [
         "ClusterBackup snapshots retrieved",
         0,
     ),
+    (BACKUP_LAG, "ClusterBackup lag in bytes", 0),
 ];
 
 /// The backup's counters, while the requests to add them to the driver are pending.
@@ -96,6 +102,10 @@ impl Counters {
     /// Publishes the position up to which the log has been copied.
     pub(super) fn set_position(&self, log_position: i64) {
         self.set(CounterKind::Position, log_position);
+    }
+
+    pub(super) fn set_lag(&self, bytes: i64) {
+        self.set(CounterKind::Lag, bytes);
     }
 
     /// Publishes the time of the next backup query, in epoch milliseconds.

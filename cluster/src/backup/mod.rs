@@ -20,6 +20,7 @@
 //! | `sources`, `response` | Backup queries to members, and validation of their responses |
 //! | `retrieval`, `output` | The copy of a snapshot, and of the output streams before it |
 //! | `live` | The live copy of the log |
+//! | `watch` | The comparison of that copy with what the members have committed |
 //! | `identity` | The check that responses come from the same cluster |
 //! | `known_members` | The members that the node has learned of |
 //! | `context`, `counters`, `error` | Settings, counters and errors |
@@ -37,9 +38,10 @@ mod retrieval;
 mod running;
 mod sources;
 mod start;
+mod watch;
 
 pub use agent::ClusterBackup;
 pub use context::{BackupContext, ReplayStart, SourceType};
-pub(crate) use counters::BackupState;
+pub(crate) use counters::{BACKUP_LAG, BackupState};
 pub use error::BackupError;
 pub(crate) use known_members::KnownMembers;

@@ -14,8 +14,9 @@ use super::{
     output::OutputHistory,
     response::{Source, read},
     retrieval::Retrieval,
-    sources::Sources,
+    sources::{QueryContext, Sources},
     start::{Contexts, Starting},
+    watch::{Doubt, Watch},
 };
 use crate::{
     archive_ops::{
@@ -54,6 +55,7 @@ pub(super) struct Backup {
     identity: BackupIdentity,
     step: Step,
     live: Option<Live>,
+    watch: Watch,
     /// The recording of the live copy, if that was new.
     live_lease: Option<Lease>,
     /// The recordings of the snapshot that is being copied, or is `copied`.
@@ -109,6 +111,7 @@ impl Backup {
             identity: mem::take(&mut starting.identity),
             step: Step::Query,
             live: None,
+            watch: Watch::default(),
             live_lease: None,
             copies: Copies::default(),
             copied: None,
@@ -150,6 +153,8 @@ impl Backup {
         }
         self.tidy();
         self.counters.set_state(self.state());
+        let timeout_ns = self.contexts.backup.progress_timeout.0;
+        (self.counters).set_lag(self.watch.lag(timeout_ns, self.now.mono_ns));
         self.schedule_wake(cycle);
         Ok(work)
     }
@@ -237,18 +242,16 @@ impl Backup {
     }
 
     fn advance(&mut self, step: Step, cycle: &mut Cycle<'_>) -> Result<Step, BackupError> {
-        let (aeron, contexts, now_ns) = (&self.aeron, &self.contexts, self.now.mono_ns);
+        let now_ns = self.now.mono_ns;
         Ok(match step {
             Step::Pause if !self.backoff.is_due(now_ns) => Step::Pause,
             Step::Pause => Step::Query,
-            Step::Query => match self
-                .sources
-                .ask(aeron, contexts, &mut self.identity, now_ns)?
-            {
-                Some(response) => {
+            Step::Query => match self.query(Sources::ask)? {
+                Some(answer) => {
                     let endpoint = self.sources.endpoint();
+                    self.watch.on_report(answer.report, now_ns);
                     let response =
-                        read(response).map_err(|why| BackupError::Answer { endpoint, why })?;
+                        read(answer.info).map_err(|why| BackupError::Answer { endpoint, why })?;
                     self.choose(response, cycle)?
                 }
                 None => Step::Query,
@@ -261,7 +264,10 @@ impl Backup {
                     Step::Retrieve(retrieval)
                 }
             }
-            Step::Begin if self.live.as_ref().is_some_and(Live::follows) => Step::Name(-1, now_ns),
+            Step::Begin if self.live.as_ref().is_some_and(Live::follows) => {
+                self.watch.on_following(now_ns);
+                Step::Name(-1, now_ns)
+            }
             Step::Name(..)
                 if self.copied.is_none() && self.is_live_log_listed() && self.log.is_idle() =>
             {
@@ -271,20 +277,60 @@ impl Backup {
                 let interval_ms = self.contexts.backup.interval.0 / NS_PER_MS;
                 let next_ms = self.now.epoch_ms().saturating_add(interval_ms);
                 self.counters.set_deadline(next_ms);
+                // The survey has paused since the query.
+                self.watch.on_source_heard(now_ns);
                 Step::Rest
             }
             Step::Rest if self.now.epoch_ms() > self.counters.deadline() => Step::Query,
             Step::Name(come_to, since_ns) => self.await_snapshot(come_to, since_ns)?,
-            Step::Rest => {
-                // The copy of the log does not depend on this query, so it goes on after an error.
-                let refreshed = self
-                    .sources
-                    .refresh(aeron, contexts, &mut self.identity, now_ns);
-                self.faults.extend(refreshed.err());
-                Step::Rest
-            }
+            Step::Rest => self.watch_source()?,
             Step::Begin => Step::Begin,
         })
+    }
+
+    fn query<T>(&mut self, poll: impl FnOnce(&mut Sources, &mut QueryContext<'_>) -> T) -> T {
+        let mut ctx = QueryContext {
+            aeron: &self.aeron,
+            contexts: &self.contexts,
+            identity: &mut self.identity,
+            now_ns: self.now.mono_ns,
+        };
+        poll(&mut self.sources, &mut ctx)
+    }
+
+    /// Surveys the members, and abandons the live copy if its source no longer supplies their log.
+    fn watch_source(&mut self) -> Result<Step, BackupError> {
+        let (surveyed, now_ns) = (self.query(Sources::survey), self.now.mono_ns);
+        let Some(member_id) = self.live.as_ref().map(|it| it.source.member.id) else {
+            return Ok(Step::Query);
+        };
+        let watch = &mut self.watch;
+        match surveyed {
+            Ok(Some(answer)) => {
+                if answer.info.member_id == Some(member_id) {
+                    watch.on_source_heard(now_ns);
+                }
+                watch.on_report(answer.report, now_ns);
+            }
+            Ok(None) => {}
+            // The copy of the log does not depend on this query, so it goes on after an error.
+            Err(error) => self.faults.push(error),
+        }
+        let timeout_ns = self.contexts.backup.progress_timeout.0;
+        let round_ns = self.sources.round_ns(&self.contexts);
+        let (what, waited_ns, ahead) = match watch.doubt(timeout_ns, round_ns, now_ns) {
+            None => return Ok(Step::Rest),
+            Some(Doubt::Behind(ns, at)) => ("committed entries have not arrived", ns, Some(at)),
+            Some(Doubt::Silent(ns)) => ("it has supplied nothing and answered no query", ns, None),
+        };
+        self.leave_log();
+        self.fail(BackupError::NoProgress {
+            member_id,
+            what,
+            waited_ms: waited_ns / NS_PER_MS,
+        })?;
+        ahead.inspect(|endpoint| self.sources.prefer(endpoint));
+        Ok(Step::Pause)
     }
 
     /// Waits for the log copy to reach the copied snapshot, and for that snapshot to enter the
@@ -428,6 +474,7 @@ impl Backup {
         }
         let read = polled?;
         if let (Some(id), Some(recorded)) = (live.recording_id(), live.recorded()) {
+            self.watch.on_recorded(recorded, self.now.mono_ns);
             self.counters.set_position(recorded);
             self.name(id, recorded);
         }

@@ -1,5 +1,7 @@
 //! Sends a backup query to each known member in turn, until one of them responds (09 §18).
 
+use std::mem;
+
 use taranis_runtime::{cycle::Rng, sbe::Message as _};
 use taranis_transport::{
     client::{Adding, Aeron, ExclusivePublication, Subscription},
@@ -8,9 +10,13 @@ use taranis_transport::{
 
 use super::{
     error::BackupError, identity::BackupIdentity, known_members::KnownMembers, start::Contexts,
+    watch::Report,
 };
 use crate::{
-    archive_ops::{login::Credentials, offer::BackupInfo},
+    archive_ops::{
+        login::Credentials,
+        offer::{BackupInfo, commit_position},
+    },
     client::PROTOCOL_VERSION,
     consensus::{
         codecs::{
@@ -25,11 +31,36 @@ use crate::{
 /// The maximum number of fragments read per poll.
 const FRAGMENT_LIMIT: usize = 10;
 
-/// The interval at which a cluster with a roster is queried for its members.
-const REFRESH_NS: i64 = 5_000_000_000;
+/// The pause after each answer in the survey.
+const SURVEY_NS: i64 = 5_000_000_000;
 
-/// A member's response, and its trailer if it has one.
-type Answer = (BackupInfo, Option<Trailer>);
+/// A member's response.
+pub(super) struct Answer {
+    pub(super) info: BackupInfo,
+    pub(super) report: Report,
+    trailer: Option<Trailer>,
+}
+
+/// What a query needs in each step.
+pub(super) struct QueryContext<'a> {
+    pub(super) aeron: &'a Aeron,
+    pub(super) contexts: &'a Contexts,
+    pub(super) identity: &'a mut BackupIdentity,
+    pub(super) now_ns: i64,
+}
+
+/// The index of an endpoint that is being queried, or is queried next. It wraps around.
+#[derive(Debug, Default)]
+struct Cursor {
+    at: usize,
+    query: Option<PendingQuery>,
+}
+
+impl Cursor {
+    fn advance(&mut self) {
+        (self.at, self.query) = (self.at + 1, None);
+    }
+}
 
 /// The members to query, and the subscription for their responses.
 #[derive(Debug)]
@@ -39,13 +70,13 @@ pub(super) struct Sources {
     response_channel: String,
     configured: Vec<String>,
     pub(super) known: KnownMembers,
-    /// The time of the next query for the members, or `None` if the cluster has no roster.
-    refresh_ns: Option<i64>,
     /// The configured and the learned endpoints.
     endpoints: Vec<String>,
-    /// The index of the endpoint that is being queried, or is queried next.
-    at: usize,
-    pending_query: Option<PendingQuery>,
+    /// The member that is asked for a snapshot and a log.
+    source: Cursor,
+    /// The member that the survey asks, and from when on.
+    survey: Cursor,
+    survey_ns: i64,
     /// Whether to request the oldest snapshot instead of the latest. An operator may have begun the
     /// cluster's log anew from a snapshot (the seed), and such a log is useless without that
     /// snapshot (09 §19.4 S 5).
@@ -55,6 +86,7 @@ pub(super) struct Sources {
 /// A backup query to one member that is awaiting its response.
 #[derive(Debug)]
 struct PendingQuery {
+    endpoint: String,
     since_ns: i64,
     publication: Adding<ExclusivePublication>,
     /// The correlation id of the query, or of the latest challenge response.
@@ -80,109 +112,124 @@ impl Sources {
             endpoints: known.merged_with(&configured),
             configured,
             known,
-            refresh_ns: None,
-            at: 0,
-            pending_query: None,
+            source: Cursor::default(),
+            survey: Cursor::default(),
+            survey_ns: i64::MAX,
             seeks_seed: false,
         }
     }
 
-    /// Returns the endpoint that is being queried, or is queried next.
+    /// Returns the endpoint that is being queried for a snapshot and a log, or is queried next.
     pub(super) fn endpoint(&self) -> String {
-        self.endpoints.get(self.at).cloned().unwrap_or_default()
+        self.endpoint_at(self.source.at)
+    }
+
+    fn endpoint_at(&self, at: usize) -> String {
+        let at = at % self.endpoints.len().max(1);
+        self.endpoints.get(at).cloned().unwrap_or_default()
     }
 
     /// Abandons the current query and moves on to the next member.
     pub(super) fn next_member(&mut self) {
-        self.pending_query = None;
-        self.at = (self.at + 1) % self.endpoints.len().max(1);
+        self.source.advance();
+    }
+
+    /// Makes the member at `endpoint` the next one to be queried.
+    pub(super) fn prefer(&mut self, endpoint: &str) {
+        let at = self.endpoints.iter().position(|it| it == endpoint);
+        self.source.at = at.unwrap_or(self.source.at);
     }
 
     /// Advances the query, and returns the response once a member of this node's cluster has sent
     /// it.
     pub(super) fn ask(
         &mut self,
-        aeron: &Aeron,
-        contexts: &Contexts,
-        identity: &mut BackupIdentity,
-        now_ns: i64,
-    ) -> Result<Option<BackupInfo>, BackupError> {
-        let Some((info, trailer)) = self.poll(aeron, contexts, now_ns)? else {
-            return Ok(None);
-        };
-        identity.check(trailer.and_then(|it| it.identity), &self.endpoint())?;
-        let has_roster = trailer.is_some_and(|it| it.sender.is_some());
-        self.refresh_ns = has_roster.then(|| now_ns.saturating_add(REFRESH_NS));
-        if has_roster && let Ok(members) = info.cluster_members.parse::<Members>() {
-            self.learn(&members);
-        }
-        Ok(Some(info))
+        ctx: &mut QueryContext<'_>,
+    ) -> Result<Option<Answer>, BackupError> {
+        (self.survey.query, self.survey_ns) = (None, ctx.now_ns.saturating_add(SURVEY_NS));
+        let mut cursor = mem::take(&mut self.source);
+        let polled = self.poll(&mut cursor, ctx);
+        self.source = cursor;
+        polled
     }
 
-    /// Keeps the list of members current between the queries for snapshots. Otherwise all members
-    /// that the node knows could be replaced while it follows the log of the last one.
-    pub(super) fn refresh(
+    /// Queries one member after the other, between the queries for snapshots. That shows how far the
+    /// cluster has come, and keeps the list of members current. Otherwise all members that the node
+    /// knows could be replaced while it follows the log of the last one.
+    pub(super) fn survey(
         &mut self,
-        aeron: &Aeron,
-        contexts: &Contexts,
-        identity: &mut BackupIdentity,
-        now_ns: i64,
-    ) -> Result<(), BackupError> {
-        if self.refresh_ns.is_none_or(|at_ns| now_ns < at_ns) {
-            return Ok(());
+        ctx: &mut QueryContext<'_>,
+    ) -> Result<Option<Answer>, BackupError> {
+        if ctx.now_ns < self.survey_ns {
+            return Ok(None);
         }
-        let polled = self.ask(aeron, contexts, identity, now_ns);
-        polled.map(drop).inspect_err(|_| {
-            self.next_member();
-            self.refresh_ns = Some(now_ns.saturating_add(REFRESH_NS));
-        })
+        let mut cursor = mem::take(&mut self.survey);
+        let polled = self.poll(&mut cursor, ctx);
+        if !matches!(polled, Ok(None)) {
+            cursor.advance();
+            self.survey_ns = ctx.now_ns.saturating_add(SURVEY_NS);
+        }
+        self.survey = cursor;
+        polled
     }
 
-    fn learn(&mut self, members: &Members) {
+    /// Returns the longest time in which the survey reaches every member.
+    pub(super) fn round_ns(&self, contexts: &Contexts) -> i64 {
+        let one_ns = SURVEY_NS.saturating_add(contexts.backup.response_timeout.0);
+        one_ns.saturating_mul(self.endpoints.len() as i64)
+    }
+
+    /// Takes a roster's members, and keeps the cursors at their endpoints.
+    fn learn(&mut self, members: &Members, cursor: &mut Cursor) {
         let endpoints = members.iter().map(|it| it.consensus.clone());
         if self.known.replace(endpoints.collect()) {
-            let current = self.endpoint();
+            let (source, queried) = (self.endpoint(), self.endpoint_at(cursor.at));
             self.endpoints = self.known.merged_with(&self.configured);
-            self.at = (self.endpoints.iter().position(|it| *it == current)).unwrap_or(0);
+            self.prefer(&source);
+            cursor.at = (self.endpoints.iter().position(|it| *it == queried)).unwrap_or(0);
         }
     }
 
+    /// Advances the query of a cursor, which moves on if its member does not answer in time.
     fn poll(
         &mut self,
-        aeron: &Aeron,
-        contexts: &Contexts,
-        now_ns: i64,
+        cursor: &mut Cursor,
+        ctx: &mut QueryContext<'_>,
     ) -> Result<Option<Answer>, BackupError> {
-        let Some(pending_query) = &mut self.pending_query else {
-            self.pending_query = Some(self.begin(aeron, contexts, now_ns)?);
+        let Some(query) = &mut cursor.query else {
+            cursor.query = Some(self.begin(self.endpoint_at(cursor.at), ctx)?);
             return Ok(None);
         };
-        if let Some(publication) = pending_query.publication.poll_mut()? {
-            pending_query
-                .unsent
-                .take_if(|message| publication.offer(message).is_ok());
+        if let Some(publication) = query.publication.poll_mut()? {
+            (query.unsent).take_if(|message| publication.offer(message).is_ok());
         }
-        let waited_ns = now_ns.saturating_sub(pending_query.since_ns);
-        let answer = pending_query.poll_response(&mut self.answers, aeron);
+        let answer = query.poll_response(&mut self.answers, ctx.aeron);
         let answer = answer.map_err(|why| BackupError::Refused {
-            endpoint: self.endpoint(),
+            endpoint: query.endpoint.clone(),
             why,
         })?;
-        if answer.is_some() {
-            self.pending_query = None;
-        } else if waited_ns > contexts.backup.response_timeout.0 {
-            self.next_member();
+        let Some(answer) = answer else {
+            if ctx.now_ns.saturating_sub(query.since_ns) > ctx.contexts.backup.response_timeout.0 {
+                cursor.advance();
+            }
+            return Ok(None);
+        };
+        cursor.query = None;
+        (ctx.identity).check(
+            answer.trailer.and_then(|it| it.identity),
+            &answer.report.endpoint,
+        )?;
+        if answer.trailer.is_some_and(|it| it.sender.is_some())
+            && let Ok(members) = answer.info.cluster_members.parse::<Members>()
+        {
+            self.learn(&members, cursor);
         }
-        Ok(answer)
+        Ok(Some(answer))
     }
 
-    fn begin(
-        &self,
-        aeron: &Aeron,
-        contexts: &Contexts,
-        now_ns: i64,
-    ) -> Result<PendingQuery, BackupError> {
-        let channel = format!("aeron:udp?endpoint={}|term-length=64k", self.endpoint());
+    fn begin(&self, endpoint: String, ctx: &QueryContext<'_>) -> Result<PendingQuery, BackupError> {
+        let (aeron, contexts) = (ctx.aeron, ctx.contexts);
+        let channel = format!("aeron:udp?endpoint={endpoint}|term-length=64k");
         let stream_id = self.answers.stream_id();
         let mut supplier = contexts.credentials.as_ref().map(Credentials::supplier);
         let supplied = supplier.as_mut().map(|it| it.encoded_credentials());
@@ -196,7 +243,8 @@ impl Sources {
             encoded_credentials: supplied.as_deref().unwrap_or(set),
         };
         Ok(PendingQuery {
-            since_ns: now_ns,
+            endpoint,
+            since_ns: ctx.now_ns,
             publication: Adding::Pending(
                 aeron.async_add_exclusive_publication(&channel, stream_id)?,
             ),
@@ -220,7 +268,18 @@ impl PendingQuery {
                 ConsensusMessage::decode(message.payload)
             {
                 if response.correlation_id == query_id {
-                    answer = Some((BackupInfo::of(&response), Trailer::of(message.payload)));
+                    // Without a commit position, only the last term's first entry is known.
+                    let in_term = response.last_term_base_log_position.saturating_add(1);
+                    let report = Report {
+                        endpoint: self.endpoint.clone(),
+                        term: response.last_leadership_term_id,
+                        committed: commit_position(&response, message.payload).unwrap_or(in_term),
+                    };
+                    answer = Some(Answer {
+                        info: BackupInfo::of(&response),
+                        report,
+                        trailer: Trailer::of(message.payload),
+                    });
                 }
                 return;
             }

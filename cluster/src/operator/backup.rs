@@ -11,14 +11,18 @@ use super::{
     table::{Cell, Table},
     vitals::Streams,
 };
-use crate::{backup::BackupState, command_line::bytes};
+use crate::{
+    backup::{BACKUP_LAG, BackupState},
+    command_line::bytes,
+};
 
-const HEADS: [&str; 5] = [
+const HEADS: [&str; 6] = [
     "state",
     "log_position",
     "snapshots",
     "errors",
     "next_query_ms",
+    "lag",
 ];
 
 /// A view of a Taranis or Aeron cluster backup through its driver's counters.
@@ -58,7 +62,8 @@ impl Backup {
     ///
     /// In the state `BACKING_UP`, a member can start from the backup's files. `snapshots` counts
     /// the snapshots copied since the backup started. `next_query_ms` is the time of the next query
-    /// for newer snapshots, in milliseconds since the Unix epoch.
+    /// for newer snapshots, in milliseconds since the Unix epoch. `lag` is the number of committed bytes
+    /// that the backup lacks, or 0 while it keeps up.
     pub fn describe(&self) -> Table {
         let mut table = Table::new(&HEADS);
         let state = name_among(&BackupState::NAMES, self.view.state());
@@ -67,6 +72,7 @@ impl Backup {
             type_id::BACKUP_SNAPSHOT_RETRIEVE_COUNT,
             type_id::BACKUP_ERRORS,
             type_id::BACKUP_QUERY_DEADLINE,
+            BACKUP_LAG,
         ];
         let numbers = numbers.map(|type_id| Cell::Number(self.view.value(type_id)));
         let name = Cell::Text(state.to_owned());

@@ -17,7 +17,7 @@ use super::{
     name_among, state_name,
 };
 use crate::{
-    backup::BackupState,
+    backup::{BACKUP_LAG, BackupState},
     consensus::{election::Code, output::Gap},
     module::{
         MemberRole,
@@ -141,13 +141,15 @@ impl Condition {
     }
 
     fn of_backup(state: i64, value: &dyn Fn(i32) -> i64) -> Self {
-        let name = name_among(&BackupState::NAMES, state);
+        let (name, lag) = (name_among(&BackupState::NAMES, state), value(BACKUP_LAG));
+        let behind = (lag > 0).then(|| format!(", {} bytes behind", grouped(lag)));
         Self {
             part: "backup",
-            is_healthy: name == "BACKING_UP",
+            is_healthy: name == "BACKING_UP" && lag == 0,
             leads: false,
             state: format!(
-                "{name}, log position {}, errors {}",
+                "{name}{}, log position {}, errors {}",
+                behind.unwrap_or_default(),
                 grouped(value(type_id::BACKUP_LIVE_LOG_POSITION)),
                 value(type_id::BACKUP_ERRORS)
             ),

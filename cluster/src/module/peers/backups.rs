@@ -27,6 +27,7 @@ use crate::{
         error::ModuleError,
         events::Event,
         member_list::MemberList,
+        monitoring::counters::ModuleState,
         sessions::{NodeRequest, RequestKind},
     },
     storage::recording_log::{RecordingLog, SnapshotSet},
@@ -74,10 +75,15 @@ impl Component for BackupQueries {
     }
 
     /// Advances the requests of backup and standby nodes. They are answered only outside elections,
-    /// and once the log has a term.
+    /// and once the log has a term. Unlike Aeron's, a suspended member answers too, so that a backup
+    /// can tell it from one that is cut off.
     fn poll(&mut self, needs: &mut BackupQueriesNeeds<'_>) -> Result<usize, ModuleError> {
         let here = needs.view();
-        let is_settled = needs.election.is_closed() && needs.control.is_active();
+        let is_paused = matches!(
+            needs.control.state(),
+            ModuleState::Suspended | ModuleState::Snapshot
+        );
+        let is_settled = needs.election.is_closed() && (needs.control.is_active() || is_paused);
         if !is_settled || here.term_history.last().is_none() {
             return Ok(0);
         }
@@ -86,6 +92,7 @@ impl Component for BackupQueries {
             .sessions
             .answer_backups(time, |correlation_id, up_to| {
                 let mut answer = here.answer(correlation_id, up_to);
+                answer.extend(needs.election.common().commit().to_le_bytes());
                 answer.extend(trailer.to_bytes());
                 answer
             }))

@@ -10,7 +10,7 @@ pub(super) const REPORT_NS: u64 = 4 * SECOND_NS;
 pub(super) const SUSPEND: i64 = 2;
 pub(super) const RESUME: i64 = 3;
 
-fn sample(stage: &Stage, member: usize) -> Sample {
+pub(super) fn sample(stage: &Stage, member: usize) -> Sample {
     let host = stage.host(member);
     let stat = Stat::open(&stage.cluster.simulation.names(host), Path::new(AERON_DIR)).unwrap();
     stat.sample(stage.cluster.simulation.now_of(host))
