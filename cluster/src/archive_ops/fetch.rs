@@ -1,5 +1,5 @@
-//! Copies one recording from another node's archive into the local archive, for installs, repairs,
-//! backups and output streams. A fetch fails if it stalls, and can resume an earlier attempt.
+//! Copies one recording from another node's archive into the local archive, for installs, repairs
+//! and backups. A fetch fails if it stalls, and can resume an earlier attempt.
 
 use std::task::Poll;
 

@@ -11,8 +11,8 @@ use taranis_runtime::clock::Now;
 use super::{error::BackupError, live::CopyContext, response::Source};
 use crate::{
     archive_ops::output::{
-        Base, BaseSearch, Change, Changes, Extent, Failure, Listing, Local, OutputFetch, Probe,
-        Remote,
+        Base, BaseSearch, Change, Changes, Extent, Failure, Goal, Listing, Local, Probe, Remote,
+        VerifiedCopy,
     },
     consensus::output::{TERM_LENGTH, alias},
     service::Ages,
@@ -49,7 +49,7 @@ enum Step {
     FindBase(Extent, i64, BaseSearch),
     /// The own recording reaches that far, and must have the same hash there.
     Compare(Extent, i64, Base, Box<Probe>),
-    Copy(i64, Box<OutputFetch>),
+    Copy(i64, Box<VerifiedCopy>),
     SetAside(Changes),
     Expire(Changes),
 }
@@ -153,7 +153,7 @@ impl OutputCopy {
                     Some(it) if it.extent.end >= end => {
                         Step::Compare(theirs, end, it, Box::new(Probe::new(&theirs, end, now_ns)))
                     }
-                    _ => Step::Copy(end, OutputFetch::new(base, &theirs, [0, end], now_ns)),
+                    _ => Step::Copy(end, VerifiedCopy::new(base, &theirs, 0, now_ns)),
                 })
             }
             &mut Step::Compare(theirs, end, base, ref mut probe) => {
@@ -165,8 +165,16 @@ impl OutputCopy {
                 }
             }
             &mut Step::Copy(end, ref mut fetch) => {
-                let is_complete = fetch.poll(&mut self.remote, local)?;
-                is_complete.then(|| self.go_on(end))
+                // The next copy, or a member that starts from this one, checks the last message.
+                let goal = Goal {
+                    position: end,
+                    hash: None,
+                };
+                let mut source = self.remote.recording(aeron, fetch.source_id)?;
+                fetch
+                    .fetch(&mut source, local, goal)?
+                    .is_none()
+                    .then(|| self.go_on(end))
             }
             Step::SetAside(changes) => changes.poll(local)?.then(|| self.go_on(0)),
             Step::Expire(changes) => changes.poll(local)?.then(|| {

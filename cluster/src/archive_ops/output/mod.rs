@@ -3,15 +3,14 @@
 //! A node usually has one recording of a stream, and several while it lacks a part.
 //!
 //! ```text
-//!   another archive ──► OutputFetch ──► an earlier recording ──► Join ──► the live recording
+//!   another archive ──► VerifiedCopy ──► an earlier recording ◄── VerifiedCopy ◄── the live recording
 //! ```
 #![expect(
     clippy::arithmetic_side_effects,
     reason = "the terms are buffer lengths, checked positions and times of the local clock"
 )]
 
-mod fetch;
-mod join;
+mod copy;
 mod reader;
 mod recordings;
 mod remote;
@@ -24,8 +23,7 @@ use taranis_transport::{
 };
 
 pub(crate) use self::{
-    fetch::OutputFetch,
-    join::Join,
+    copy::{Goal, VerifiedCopy},
     reader::{Probe, Reader, Recording},
     recordings::{Base, BaseSearch, Change, Changes, Extent, Listing},
     remote::Remote,
@@ -64,8 +62,6 @@ pub(crate) enum Failure {
     RecordingStopped(i64),
     #[error("the replay of recording {id} has stopped at position {position}")]
     ReplayStopped { id: i64, position: i64 },
-    #[error("the copy {0}")]
-    NotCopied(&'static str),
     #[error("a message ends at position {position}; expected {expected}")]
     Misplaced { position: i64, expected: i64 },
     /// The source contradicts itself, or the cursor that it should lead to.
@@ -81,10 +77,9 @@ impl From<ArchiveOpError> for Failure {
         match error {
             ArchiveOpError::Archive(error) => error.into(),
             ArchiveOpError::Channel(error) => error.into(),
-            ArchiveOpError::NotCopied { what, .. } => Self::NotCopied(what),
-            ArchiveOpError::ArchiveGone | ArchiveOpError::UnknownRecording { .. } => {
-                Self::Disconnected
-            }
+            ArchiveOpError::ArchiveGone
+            | ArchiveOpError::UnknownRecording { .. }
+            | ArchiveOpError::NotCopied { .. } => Self::Disconnected,
         }
     }
 }

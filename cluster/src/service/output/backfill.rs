@@ -15,8 +15,8 @@ use crate::{
         deletion::{Deletion, Reason},
         login::ArchiveLogin,
         output::{
-            Base, BaseSearch, Change, Changes, Extent, Failure, Join, Listing, Local, OutputFetch,
-            Probe, Reader, Recording, Remote, TIMEOUT_NS, Writer,
+            Base, BaseSearch, Change, Changes, Extent, Failure, Listing, Local, Probe, Reader,
+            Recording, Remote, TIMEOUT_NS, VerifiedCopy, Writer,
         },
         replication::Origin,
     },
@@ -100,8 +100,8 @@ enum Step {
     ListTheirs(Listing),
     /// Their recording is read up to the anchor.
     Check(Extent, Box<Probe>),
-    Fetch(Box<OutputFetch>),
-    Join(Box<Join>),
+    Fetch(Box<VerifiedCopy>),
+    Join(Box<VerifiedCopy>),
 }
 
 impl Backfill {
@@ -134,12 +134,12 @@ impl Backfill {
     /// there.
     #[inline]
     pub(super) fn holds(&self, tail_start: Cursor) -> bool {
-        matches!(&self.step, Step::Join(it) if it.has_offered(tail_start))
+        matches!(&self.step, Step::Join(it) if it.has_offered(tail_start.position))
     }
 
     pub(super) fn gap(&self) -> Gap {
         let fetched = match &self.step {
-            Step::Fetch(fetch) => fetch.fetched(),
+            Step::Fetch(fetch) => fetch.stored(),
             _ => 0,
         };
         let missing = (self.missing - fetched).max(self.missing.min(1));
@@ -203,7 +203,7 @@ impl Backfill {
         let mut step = mem::replace(&mut self.step, Step::Idle);
         let advanced = match &mut step {
             Step::Idle => Ok(None),
-            Step::Fetch(fetch) => self.fetch(fetch, local, needs),
+            Step::Fetch(fetch) => self.fetch(fetch, local, needs, &mut work),
             Step::Join(step) => join(step, local, needs, &mut work).map(|writer| {
                 joined = writer.zip(self.base.map(|it| it.extent));
                 joined.is_some().then(|| self.on_progress())
@@ -264,7 +264,7 @@ impl Backfill {
                 (self.base, self.query.index) = (base, 0);
                 match base {
                     Some(it) if it.cursor.hash == self.anchor.hash => {
-                        Step::Join(Join::new(it, live.start, now_ns))
+                        Step::Join(VerifiedCopy::new(Some(it), live, 0, now_ns))
                     }
                     Some(it) if it.extent.end >= self.anchor.position => set_aside(it.extent.id),
                     _ if self.anchor.position <= needs.expired => self.end_round(now_ns),
@@ -361,8 +361,7 @@ impl Backfill {
                     }
                     Some(_) => {
                         let base = self.base.filter(|it| it.extent.end >= theirs.start);
-                        let fetch =
-                            OutputFetch::new(base, theirs, [needs.expired, position], now_ns);
+                        let fetch = VerifiedCopy::new(base, theirs, needs.expired, now_ns);
                         tracing::info!(
                             target: crate::NOTICE,
                             "fetching the output stream from position {} to {position} from member {}",
@@ -379,19 +378,28 @@ impl Backfill {
 
     fn fetch(
         &mut self,
-        fetch: &mut OutputFetch,
+        fetch: &mut VerifiedCopy,
         local: &mut Local<'_>,
         needs: &Needs<'_>,
+        work: &mut usize,
     ) -> Result<Option<Step>, Failure> {
         let remote = self.remote.as_mut().ok_or(Failure::Disconnected)?;
-        let polled = remote.poll(local.aeron, needs.now);
-        match polled.and_then(|_| fetch.poll(remote, local)) {
+        let polled = remote.poll(local.aeron, needs.now).and_then(|_| {
+            let mut source = remote.recording(local.aeron, fetch.source_id)?;
+            fetch.fetch(&mut source, local, self.anchor.into())
+        });
+        match polled {
             // The next attempt must find the new end of the own recording.
-            Err(failure) if fetch.fetched() > 0 => {
+            Err(failure) if fetch.stored() > 0 => {
                 tracing::info!("the fetch of output is interrupted: {failure}");
                 Ok(Some(self.on_progress()))
             }
-            is_complete => Ok(is_complete?.then(|| self.on_progress())),
+            Err(failure) => Err(failure),
+            Ok(None) => Ok(Some(self.on_progress())),
+            Ok(Some(read)) => {
+                *work += read;
+                Ok(None)
+            }
         }
     }
 
@@ -438,12 +446,12 @@ fn set_aside(id: i64) -> Step {
 
 /// Copies the live recording up to the tail.
 fn join(
-    join: &mut Join,
+    join: &mut VerifiedCopy,
     local: &mut Local<'_>,
     needs: &Needs<'_>,
     work: &mut usize,
 ) -> Result<Option<Writer>, Failure> {
     let mut live = Recording::own(local.link, local.aeron, needs.live.id);
-    *work += join.read(&mut live, needs.tail_start, local.now_ns)?;
-    join.write(local, needs.tail_start)
+    *work += join.read(&mut live, needs.tail_start.into(), local.now_ns)?;
+    join.write(local, needs.tail_start.into())
 }

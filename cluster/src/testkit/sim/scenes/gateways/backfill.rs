@@ -303,3 +303,47 @@ fn a_backup_keeps_what_the_members_lack_and_a_gap_that_nobody_fills_is_passed() 
     };
     assert_eq!(exchange.read(oldest, 0).fills.unwrap().1, 940);
 }
+
+/// The offset of some payload in the stream's first segment.
+const FALSIFIED_AT: usize = 8_800;
+
+impl Exchange {
+    /// Changes a message of a member's stream so that no checksum shows it.
+    fn falsify(&mut self, member: usize) {
+        self.stage.terminate(member);
+        self.damage(member, 0, FALSIFIED_AT as u64, 8);
+        let segment = segments(&self.stage, member, Stream::Output, None)[0];
+        let sums = segment.path_in(&data("archive")).with_extension("sum");
+        self.remove_file(member, &sums);
+        self.write_file(member, &sums.with_extension("sum.ignored"), &[]);
+        self.stage.rejoin(member);
+    }
+
+    fn has_falsified_message(&self, node: usize) -> bool {
+        let all = segments(&self.stage, node, Stream::Output, None).into_iter();
+        all.filter(|it| it.base == 0).any(|it| {
+            let bytes = self.read_file(node, &it.path_in(&data("archive"))).unwrap();
+            bytes[FALSIFIED_AT..].starts_with(&[7; 8])
+        })
+    }
+}
+
+#[test]
+fn a_new_member_does_not_fetch_a_message_that_breaks_the_hash_chain() {
+    let mut exchange = Exchange::traded(200, LONGEST);
+    exchange.purge_log(&ALL);
+    exchange.falsify(0);
+    exchange.stage.replace_disk(2);
+    exchange.await_whole(2);
+    assert!(exchange.has_falsified_message(0) && !exchange.has_falsified_message(2));
+    assert_eq!(exchange.read(Cursor::START, 2).fills, Some((1, 2_200)));
+}
+
+#[test]
+fn a_backup_does_not_copy_a_message_that_breaks_the_hash_chain() {
+    let mut exchange = Exchange::traded(200, LONGEST);
+    exchange.purge_log(&ALL);
+    ALL.into_iter().for_each(|it| exchange.falsify(it));
+    exchange.back_up();
+    assert!(exchange.has_falsified_message(0) && !exchange.has_falsified_message(BACKUP));
+}
