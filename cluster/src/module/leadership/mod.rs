@@ -4,7 +4,6 @@
 pub(super) mod departure;
 pub(super) mod failed_copies;
 pub(super) mod giving_way;
-mod other_voters;
 mod probes;
 pub(super) mod succession;
 pub(super) mod transfer;
