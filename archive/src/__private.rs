@@ -15,6 +15,7 @@ pub use crate::{
     conductor::inspector::{
         counters::IntegrityCounter,
         link::{Damage, End, RecoveredEnd, RepairLink, Report, Request},
+        place::SCRUB_FILE,
         scrub::ScrubSettings,
     },
     io_failure::read_at_most,

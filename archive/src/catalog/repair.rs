@@ -214,10 +214,11 @@ fn complete(
         let id = recording.id;
         let new = end.complete(disk, directory, recording, catalog.coverage(id))?;
         let from = new.into_iter().chain(noted.get(&id).copied()).min();
+        // A full disk has no room for the note.
+        let from = from.or_else(|| end.may_be_torn().then_some(end.certain_end));
         let range = from.map(|it| it.max(recording.start_position)..end.repair.stop);
         ends.push(RecoveredEnd {
             recording_id: id,
-            format: describe_range(recording, 0..0, None).format,
             certain_end: end.certain_end,
             may_be_torn: end.may_be_torn(),
             is_uncertain: catalog.is_uncertain(id),

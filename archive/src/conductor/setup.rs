@@ -25,6 +25,7 @@ use super::{
     inspector::{
         Integrity,
         link::{RepairLink, Report},
+        place::Place,
         scrub::ScrubSettings,
     },
     replays::tokens,
@@ -145,6 +146,7 @@ pub struct ArchiveSetup {
     /// Whether small writes go through mappings of the segment files.
     pub(super) mapping: Mapping,
     pub(super) integrity: Option<Integrity>,
+    scrub_place: Place,
     pub(super) token_key: Option<tokens::Key>,
 }
 
@@ -212,6 +214,7 @@ impl ArchiveSetup {
             &client.aeron_dir,
             activation,
         )?;
+        let scrub_place = Place::load(disk, directory);
         match recover(&context, disk, names.as_ref(), now) {
             Ok((catalog, progress, recovered)) => Ok(Self {
                 context,
@@ -228,6 +231,7 @@ impl ArchiveSetup {
                 replayer: Link::shared(),
                 mapping: Mapping::None,
                 integrity: None,
+                scrub_place,
                 token_key: tokens::system_key(disk),
             }),
             Err(error) => {
@@ -288,7 +292,11 @@ impl ArchiveSetup {
         let (theirs, link) = RepairLink::pair();
         self.catalog.record_sums();
         link.send(Report::Recovered(self.recovered.ends.clone()));
-        self.integrity = Some(Integrity { scrub, link });
+        self.integrity = Some(Integrity {
+            scrub,
+            place: self.scrub_place,
+            link,
+        });
         theirs
     }
 

@@ -19,6 +19,7 @@ mod processes;
 mod recording;
 mod replaying;
 mod responses;
+mod scrubs;
 mod sessions;
 mod stopping;
 mod sums;

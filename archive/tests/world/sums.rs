@@ -57,7 +57,7 @@ impl World {
         self.signal(RecordingSignal::Stop)
     }
 
-    fn integrity_counter(&self, which: IntegrityCounter) -> Option<AtomicCounter> {
+    pub(crate) fn integrity_counter(&self, which: IntegrityCounter) -> Option<AtomicCounter> {
         let (counters, key) = (
             self.aeron.counters(),
             self.session.archive_id().to_le_bytes(),

@@ -13,7 +13,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use taranis_archive::client::{Archive, ArchiveError};
+use taranis_archive::{
+    __private::SCRUB_FILE,
+    client::{Archive, ArchiveError},
+};
 use taranis_runtime::{io::OsDisk, mem::dir_lock::LOCK_FILE_NAME};
 use taranis_transport::tools::stat::grouped;
 
@@ -372,6 +375,7 @@ fn is_history(path: &Path) -> bool {
     let others = [
         "archive-mark",
         "cut-",
+        SCRUB_FILE,
         LOCK_FILE_NAME,
         identity_files::FILE_NAME,
     ];

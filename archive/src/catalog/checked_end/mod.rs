@@ -49,9 +49,6 @@ pub(crate) struct CheckedEnd {
     /// Whether a power failure may have torn any data after that position.
     is_rest_suspect: bool,
     gaps: Gaps,
-    /// Whether a member relies on the data that has no entries. After a power failure without syncs, it
-    /// copies that again instead.
-    is_relied_on: bool,
 }
 
 impl CheckedEnd {
@@ -86,7 +83,7 @@ impl CheckedEnd {
             gaps: &self.gaps.skipped,
             is_adopted: self.is_rest_suspect,
             has_unchecked_part: coverage != Coverage::Whole,
-            is_unverified: may_be_log && self.is_relied_on && self.unstored.is_none(),
+            is_unverified: may_be_log && self.unstored.is_none(),
         };
         recovery::complete(disk, directory, recording, range, crash)
     }
@@ -156,8 +153,6 @@ impl Findings<'_> {
             certain_end: synced,
             is_rest_suspect: false,
             gaps: Gaps::default(),
-            is_relied_on: self.writes.durability == Durability::OnDisk
-                || decision.search == Search::Written,
         };
         let written_end = |range| recovery::written_end(disk, self.directory, recording, &range);
         if catalog.is_sealed(recording) {

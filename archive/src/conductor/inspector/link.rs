@@ -29,8 +29,6 @@ pub struct Damage {
 pub struct RecoveredEnd {
     /// The recording id.
     pub recording_id: i64,
-    /// The [format](Damage::format) in which every other copy can be asked for its data.
-    pub format: i32,
     /// A position before which no power failure has torn the recording.
     pub certain_end: i64,
     /// Whether the archive has had to assume a power failure that may have torn later data.
@@ -41,7 +39,7 @@ pub struct RecoveredEnd {
     pub unverified: Option<Damage>,
 }
 
-/// A request to the archive. Except for a `Write`, its range lies within one aligned block of 64 KiB.
+/// A request to the archive. Except for a `Write` or a `Save`, its range lies within one aligned block of 64 KiB.
 #[derive(Debug)]
 pub enum Request {
     /// Reads a range for another copy. The archive answers with [`Report::Read`].
@@ -59,6 +57,9 @@ pub enum Request {
     Write(Damage, Vec<u8>),
     /// Replaces a part of an [unverified](RecoveredEnd::unverified) tail with these bytes.
     Replace(Damage, Vec<u8>),
+    /// Copies any range of the recording with this id into a file that is never deleted. The archive
+    /// answers with [`Report::Saved`], unless it fails or is saving another.
+    Save(i64, Range<i64>),
 }
 
 /// A message from the archive.
@@ -68,6 +69,8 @@ pub enum Report {
     Recovered(Vec<RecoveredEnd>),
     /// All damage that is known now, in order of recording id and position.
     Damage(Vec<Damage>),
+    /// The range from this position on has been saved.
+    Saved(i64),
     /// The first part of a requested range that matches its checksums. It may be empty.
     Read {
         /// The value from the request.
@@ -78,6 +81,8 @@ pub enum Report {
         bytes: Vec<u8>,
         /// Whether the part is empty only because the range cannot be verified yet.
         is_early: bool,
+        /// Whether the range is damaged before that part. Otherwise it is purged or has no checksums there.
+        is_damaged: bool,
     },
 }
 

@@ -12,6 +12,8 @@ mod damage;
 mod files;
 pub(crate) mod link;
 mod patch;
+pub(crate) mod place;
+mod saving;
 pub(crate) mod scrub;
 
 use std::{
@@ -35,6 +37,8 @@ use self::{
     files::Extent,
     link::{Damage, End, Report, Request},
     patch::Patch,
+    place::{Place, PlaceFile},
+    saving::Saving,
     scrub::{Next, Scrub, ScrubSettings},
 };
 use super::{health::Health, services::Services};
@@ -49,6 +53,7 @@ const RECHECK_NS: i64 = 2_000_000_000;
 /// How an archive with checksums is set up.
 pub(crate) struct Integrity {
     pub(crate) scrub: ScrubSettings,
+    pub(crate) place: Place,
     pub(crate) link: End<Report, Request>,
 }
 
@@ -56,12 +61,14 @@ pub(crate) struct Integrity {
 pub(crate) struct Inspector {
     link: End<Report, Request>,
     scrub: Scrub,
+    place_file: PlaceFile,
     counters: Counters,
     damage: DamageSet,
     /// The damage as last sent over the link.
     reported: Vec<Damage>,
     queue: VecDeque<Task>,
     job: Option<Job>,
+    saving: Option<Box<Saving>>,
     /// The scrub's reader between two of its reads.
     spare: Option<SectorReader>,
     /// The reader of a job that has just ended. Only one that begins in the next turn may take it.
@@ -103,12 +110,14 @@ impl Inspector {
     pub(super) fn new(integrity: Integrity, services: &Services) -> Self {
         Self {
             link: integrity.link,
-            scrub: Scrub::new(integrity.scrub, services.now),
+            scrub: Scrub::new(integrity.scrub, integrity.place, services.now),
+            place_file: PlaceFile::new(&services.context.dir, integrity.place),
             counters: Counters::add(&services.aeron, services.archive_id),
             damage: DamageSet::default(),
             reported: Vec::new(),
             queue: VecDeque::new(),
             job: None,
+            saving: None,
             spare: None,
             last: None,
             retry_ns: 0,
@@ -147,6 +156,9 @@ impl Inspector {
 
     /// Takes the completion of the current job's operation, and returns any other.
     pub(super) fn ended(&mut self, completion: Completion) -> Option<Completion> {
+        let completion = self.place_file.ended(completion)?;
+        let completion =
+            (self.saving.iter_mut()).try_fold(completion, |left, it| it.ended(left))?;
         match &mut self.job {
             Some(Job {
                 patch: Some(patch), ..
@@ -214,8 +226,32 @@ impl Inspector {
                 self.publish(files, cycle.now.mono_ns);
             }
         }
+        self.place_file.poll(self.scrub.place(), cycle);
         self.counters.show();
-        work
+        work + self.save(health, cycle)
+    }
+
+    /// Advances the copy of a range that is about to be cut off, and returns the work count.
+    fn save(&mut self, health: &mut Health, cycle: &mut Cycle<'_>) -> usize {
+        let Some(saving) = &mut self.saving else {
+            return 0;
+        };
+        let Poll::Ready(saved) = saving.poll(cycle) else {
+            return 0;
+        };
+        saving.close(cycle.files);
+        let path = saving.path.display();
+        match saved {
+            Ok(()) => {
+                tracing::warn!(
+                    "what is cut off is saved in {path}; remove that file if you don't need it"
+                );
+                self.link.send(Report::Saved(saving.start));
+            }
+            Err(failure) => health.report_error(&format!("{path} could not be written: {failure}")),
+        }
+        self.saving = None;
+        1
     }
 
     fn close_spare(&mut self, files: &mut FileOps) {
@@ -293,6 +329,7 @@ impl Inspector {
                         position: range.start,
                         bytes: Vec::new(),
                         is_early,
+                        is_damaged: false,
                     });
                     return true;
                 };
@@ -308,6 +345,13 @@ impl Inspector {
                     return true;
                 }
                 (id, range, Purpose::Repair(part, bytes))
+            }
+            Some(Request::Save(id, range)) => {
+                if let (None, Some(recording)) = (&self.saving, files.catalog.get(id)) {
+                    let (directory, now_ms) = (&files.context.dir, cycle.now.epoch_ms());
+                    self.saving = Some(Box::new(Saving::new(directory, recording, range, now_ms)));
+                }
+                return true;
             }
             None if now_ns >= self.recheck_ns => {
                 self.recheck_ns = now_ns + RECHECK_NS;
@@ -457,11 +501,16 @@ impl Inspector {
             let sound = reader.first_run(|it| matches!(it, Verdict::Sound | Verdict::EntryDamaged));
             let sound = sound.unwrap_or_else(|| reader.range().start..reader.range().start);
             let (position, bytes) = (sound.start, reader.bytes(sound).to_vec());
+            let mut skipped = reader
+                .verdicts()
+                .take_while(|it| bytes.is_empty() || it.0 < position);
+            let is_damaged = skipped.any(|it| it.1 == Verdict::Damaged);
             self.link.send(Report::Read {
                 token,
                 position,
                 bytes,
                 is_early: false,
+                is_damaged,
             });
         }
     }
@@ -517,6 +566,8 @@ impl Job {
 impl Readiness for Inspector {
     fn add_deadlines(&self, schedule: &mut Schedule) {
         schedule.add(Due::busy_if(self.counters.is_pending()));
+        schedule.add(self.place_file.due());
+        schedule.add(Due::busy_if(self.saving.iter().any(|it| !it.is_waiting())));
         schedule.add(match &self.job {
             Some(job) => {
                 Due::busy_if(!job.reader.is_waiting() && !job.patch.iter().any(Patch::is_waiting))

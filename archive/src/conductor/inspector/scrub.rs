@@ -4,7 +4,7 @@ use std::{collections::VecDeque, ops::Range};
 
 use taranis_runtime::clock::Now;
 
-use super::Files;
+use super::{Files, place::Place};
 use crate::sums::{CHUNK, SECTOR, SectorReader, Verdict};
 
 /// The time from the archive's start to its first pass.
@@ -42,6 +42,8 @@ pub(super) struct Scrub {
     next_read_ns: i64,
     /// What remains of the current pass, which covers the data that existed at its start.
     pass: Option<VecDeque<(i64, Range<i64>)>>,
+    /// Where the latest pass is, or was when it was interrupted. The next one begins there.
+    place: Place,
     /// The number of operators' requests at the start of the latest pass.
     requests: i64,
     /// The recording id and the range that the pass is reading.
@@ -59,7 +61,7 @@ pub(super) enum Next {
 }
 
 impl Scrub {
-    pub(super) fn new(settings: ScrubSettings, now: Now) -> Self {
+    pub(super) fn new(settings: ScrubSettings, place: Place, now: Now) -> Self {
         let is_on = settings.interval_ns > 0;
         Self {
             settings,
@@ -70,6 +72,7 @@ impl Scrub {
             },
             next_read_ns: 0,
             pass: None,
+            place,
             requests: 0,
             reading: None,
             unverified: 0,
@@ -78,6 +81,10 @@ impl Scrub {
 
     pub(super) const fn requests(&self) -> i64 {
         self.requests
+    }
+
+    pub(super) const fn place(&self) -> Place {
+        self.place
     }
 
     pub(super) const fn is_running(&self) -> bool {
@@ -127,7 +134,7 @@ impl Scrub {
         self.next_read_ns = now_ns + FAILURE_PAUSE_NS;
     }
 
-    /// Takes the next step. A new request restarts the pass.
+    /// Takes the next step. A new request restarts the pass, which then ends at its current place.
     pub(super) fn next(&mut self, files: &Files<'_>, requests: i64, now_ns: i64) -> Next {
         if requests != self.requests || self.pass.is_none() && now_ns >= self.next_pass_ns {
             let all = files.catalog.from(i64::MIN).filter_map(|it| {
@@ -135,7 +142,8 @@ impl Scrub {
             });
             let (pass, others): (VecDeque<_>, _) = all.partition(|it| files.extent(it.0).is_some());
             self.unverified = others.iter().map(|(_, it)| it.end - it.start).sum();
-            (self.pass, self.requests, self.next_read_ns) = (Some(pass), requests, now_ns);
+            self.pass = Some(beginning_at(self.place, pass));
+            (self.requests, self.next_read_ns) = (requests, now_ns);
             if self.settings.interval_ns > 0 {
                 self.next_pass_ns = now_ns.saturating_add(self.settings.interval_ns);
             }
@@ -159,11 +167,33 @@ impl Scrub {
                 self.next_read_ns = now_ns
                     .saturating_add_unsigned(length * 1_000_000_000 / self.settings.rate.max(1));
                 self.reading = Some((*id, range.clone()));
+                self.place = Place {
+                    recording_id: *id,
+                    position: range.start,
+                };
                 return Next::Read(*id, range);
             }
             pass.pop_front();
         }
-        self.pass = None;
+        (self.pass, self.place) = (None, Place::default());
         Next::Finish(self.requests)
     }
+}
+
+/// Moves the parts of the recordings that lie before `place` to the end.
+fn beginning_at(place: Place, pass: VecDeque<(i64, Range<i64>)>) -> VecDeque<(i64, Range<i64>)> {
+    let (mut first, mut last) = (VecDeque::new(), Vec::new());
+    for (id, range) in pass {
+        let position = place.position & -SECTOR;
+        if id == place.recording_id && range.start < position && position < range.end {
+            first.push_back((id, position..range.end));
+            last.push((id, range.start..position));
+        } else if id < place.recording_id {
+            last.push((id, range));
+        } else {
+            first.push_back((id, range));
+        }
+    }
+    first.extend(last);
+    first
 }

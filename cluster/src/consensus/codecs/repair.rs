@@ -57,9 +57,10 @@ sbe::messages! {
         /// The last term and the end of the sender's log.
         log_leadership_term_id: i64,
         log_position: i64,
-        /// The CRC-32 of the log up to `end`, with zeros for the frames' session ids and stream ids.
+        /// The CRC-32 of the log up to `end`, with zeros for the frames' session ids and stream ids. If the
+        /// copy is missing, this is 1 if it is purged or has no checksums, and otherwise 0.
         crc: i32,
-        /// The sender's copy is 0 missing, 1 unverified, 2 verified, or 3 superseded by a later term.
+        /// The sender's copy is 0 missing or damaged, 1 unverified, 2 verified, or 3 superseded by a later term.
         status: i32,
         member_id: i32,
         /// The leader that the sender is or follows, or -1 during an election.

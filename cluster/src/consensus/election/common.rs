@@ -227,7 +227,7 @@ impl Common {
             .iter()
             .position(|&id| id == settings.member_id);
         let own = own.expect("the member id in the settings must be one of the members");
-        let impaired = Impaired::diagnose(settings, &recovered, options.checks_cuts, now_ns);
+        let impaired = Impaired::diagnose(settings, &recovered, options.compares_tail, now_ns);
         let on_disk = recovered.node_state.map(|(_, entry)| entry);
         let mut entry = on_disk.unwrap_or(NodeStateEntry::ABSENT);
         entry.impaired = impaired.is_some();

@@ -16,8 +16,9 @@ use crate::consensus::{
 pub(crate) struct StartOptions {
     /// The term of the snapshot from which an operator has restarted the log (09 §19.4 S 5).
     pub(crate) seed_term: Option<i64>,
-    /// Whether the cut of a doubtful tail waits for [`ExecutorInput::CutChecked`].
-    pub(crate) checks_cuts: bool,
+    /// Whether a doubtful tail is compared with other copies. It is then cut off only after
+    /// [`ExecutorInput::TailUnconfirmed`].
+    pub(crate) compares_tail: bool,
     pub(crate) commit_pacing: CommitPacing,
 }
 
@@ -64,15 +65,12 @@ pub(crate) enum ExecutorInput {
     Refused,
     /// The member cannot replay its log, and leaves the election that it is in (09 §19.4 V).
     Abstain,
-    /// The frames of an abstaining member's log are wrong from this position on (09 §19.4 V 7).
+    /// The frames of an abstaining member's log are wrong or lost from this position on (09 §19.4 V 7, V 8).
     Misframed {
         position: i64,
     },
-    /// A leader has checked its copy of what this member is about to cut off (09 §19.4 D 5).
-    CutChecked {
-        leader: i32,
-        is_damaged: bool,
-    },
+    /// No member could confirm the tail of an abstaining member's log, and none needs it (09 §19.4 D 5).
+    TailUnconfirmed,
     /// The archive has refused a truncation, because no frame begins at its position.
     TruncationRefused,
     /// The member's services have replayed the log differently. It gives up any candidacy or

@@ -3,8 +3,6 @@
 //! [`decide`] is the decision table for a `NewLeadershipTerm` message. The rest of the file acts on
 //! its result.
 
-use std::task::Poll;
-
 use super::{
     edges::Code,
     effect::{Fatal, Truncation},
@@ -278,14 +276,8 @@ fn consider(
         let leader = message.leader_member_id;
         return turn.stop(code, Fatal::LeaderNotSeeded { leader });
     }
-    match turn.cut_doubtful(message) {
-        Poll::Ready(Some(cut)) => {
-            return turn.enter(code, init::truncating(cut), Reason::Truncating);
-        }
-        Poll::Ready(None) => {}
-        // The leader repeats its message in answer to each canvass.
-        Poll::Pending if code == Code::Canvass => return state,
-        Poll::Pending => return turn.enter_canvass(code, Reason::Truncating),
+    if let Some(cut) = turn.cut_doubtful(message) {
+        return turn.enter(code, init::truncating(cut), Reason::Truncating);
     }
     match decide(turn.rank(), message, turn.rules()) {
         Decision::OtherLogTerm => {

@@ -4,8 +4,6 @@
 //! Such a member may have forgotten votes that it cast and log data that it acknowledged. It must
 //! not act as if it had never voted or acknowledged anything.
 
-use std::task::Poll;
-
 use super::{
     common::Recovered,
     effect::{Effect, NodeStateEntry, Report, Ticket, Truncation},
@@ -20,6 +18,7 @@ use crate::consensus::{evidence::Rank, rules::PROTOCOL_TARANIS};
 
 /// The recovery progress of a node that may have lost votes or log data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 pub(crate) struct Impaired {
     start_ns: i64,
     /// Whether some `TERM` entries lie beyond the log data that exists or will be kept. They are
@@ -27,7 +26,8 @@ pub(crate) struct Impaired {
     pub(crate) term_history_above_log: bool,
     /// The position from which the log may be damaged.
     doubtful_from: Option<i64>,
-    leader_copy: LeaderCopy,
+    /// Whether that part stays, because it has been compared with the other members' copies.
+    pub(super) keeps_tail: bool,
     /// The leader and term that this node may follow without waiting further for silent members.
     given_up: Option<(usize, i64)>,
     /// The term and position that this node must reach to recover. The position is the first commit
@@ -40,32 +40,12 @@ pub(crate) struct Impaired {
     is_reported: bool,
 }
 
-/// What is known about a leader's copy of the doubtful end of the log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum LeaderCopy {
-    /// It is taken as sound, because this node could not repair it.
-    Trusted,
-    Unknown,
-    Checking(ProposedCut),
-    /// The copy of the member with this id has passed the check.
-    Checked(i32),
-}
-
-/// A truncation that waits until the leader has checked its own copy.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct ProposedCut {
-    pub(crate) to: i64,
-    pub(crate) leader: i32,
-    /// When that leader has last announced its term.
-    pub(crate) heard_ns: i64,
-}
-
 impl Impaired {
     /// Checks the recovered files for signs of lost state. Returns `None` if the node is intact.
     pub(crate) fn diagnose(
         settings: &Settings,
         recovered: &Recovered,
-        checks_cuts: bool,
+        compares_tail: bool,
         now_ns: i64,
     ) -> Option<Self> {
         if !settings.rules.ours() || settings.bootstrap {
@@ -95,28 +75,9 @@ impl Impaired {
         is_impaired.then_some(Self {
             term_history_above_log: above,
             doubtful_from: recovered.doubtful_from,
-            leader_copy: if checks_cuts {
-                LeaderCopy::Unknown
-            } else {
-                LeaderCopy::Trusted
-            },
+            keeps_tail: compares_tail,
             ..Self::since(now_ns)
         })
-    }
-
-    pub(crate) const fn proposed_cut(&self) -> Option<ProposedCut> {
-        match (self.leader_copy, self.doubtful_from) {
-            (LeaderCopy::Checking(cut), Some(_)) => Some(cut),
-            _ => None,
-        }
-    }
-
-    /// Allows the proposed cut, or gives it up if the own copy may be the only sound one.
-    pub(super) const fn on_cut_checked(&mut self, leader: i32, is_damaged: bool) {
-        self.leader_copy = LeaderCopy::Checked(leader);
-        if is_damaged {
-            self.doubtful_from = None;
-        }
     }
 
     const fn since(start_ns: i64) -> Self {
@@ -124,7 +85,7 @@ impl Impaired {
             start_ns,
             term_history_above_log: false,
             doubtful_from: None,
-            leader_copy: LeaderCopy::Trusted,
+            keeps_tail: false,
             given_up: None,
             goal: None,
             least_rank: None,
@@ -211,38 +172,23 @@ impl StepContext<'_> {
     /// Returns the truncation that drops the possibly damaged end of the log, if this leader can
     /// supply all of it again. The whole end is dropped because a torn write cannot be detected.
     /// Data that the services have already applied is kept, so that they receive nothing twice.
-    /// The result is pending while the leader checks its copy.
-    pub(crate) fn cut_doubtful(&mut self, message: &NewLeadershipTerm) -> Poll<Option<Truncation>> {
-        let (own, heard_ns, leader) = (self.rank(), self.now(), message.leader_member_id);
-        let impaired =
-            (self.common.impaired.as_mut()).filter(|_| message.log_position >= own.position);
-        let Some((from, impaired)) = impaired.and_then(|it| Some((it.doubtful_from?, it))) else {
-            return Poll::Ready(None);
-        };
-        let to = from.max(self.facts.applied);
-        let may_cut =
-            [LeaderCopy::Trusted, LeaderCopy::Checked(leader)].contains(&impaired.leader_copy);
-        if to < own.position && !may_cut {
-            impaired.leader_copy = LeaderCopy::Checking(ProposedCut {
-                to,
-                leader,
-                heard_ns,
-            });
-            return Poll::Pending;
-        }
-        impaired.doubtful_from = None;
+    pub(crate) fn cut_doubtful(&mut self, message: &NewLeadershipTerm) -> Option<Truncation> {
+        let own = self.rank();
+        let impaired = (self.common.impaired.as_mut())
+            .filter(|it| !it.keeps_tail && message.log_position >= own.position)?;
+        let to = impaired.doubtful_from.take()?.max(self.facts.applied);
         if to >= own.position {
-            return Poll::Ready(None);
+            return None;
         }
         // Invalidate the `TERM` entries after the truncation point. If their positions were only
         // lowered to that point, they would wrongly show those terms as beginning there.
         impaired.term_history_above_log = true;
         let term = own.term;
-        Poll::Ready(Some(Truncation { to, term }))
+        Some(Truncation { to, term })
     }
 
     /// Makes this node impaired, and returns the state that then truncates its log to `to`. The node
-    /// must not have left `INIT` since its start.
+    /// must be in `INIT`, and must not have applied anything beyond `to`.
     pub(super) fn cut_misframed(&mut self, to: i64) -> State {
         let (now_ns, term) = (self.now(), self.rank().term);
         let common = &mut *self.common;

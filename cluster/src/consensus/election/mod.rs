@@ -72,7 +72,6 @@ pub use effect::{
 };
 pub(crate) use executor_input::{ExecutorInput, StartOptions};
 pub use facts::{Image, Settings, StepInputs};
-pub(crate) use impaired::ProposedCut;
 pub use message::{
     APPEND_POSITION_FLAG_CATCHUP, AppendPosition, CanvassPosition, CatchupPosition, CommitPosition,
     Message, NewLeadershipTerm, Proven, RequestVote, StopCatchup, UnsentMessage, Vote,

@@ -133,9 +133,9 @@ fn transition(mut state: State, turn: &mut StepContext<'_>, input: ExecutorInput
                 return turn.cut_misframed(position);
             }
         }
-        Input::CutChecked { leader, is_damaged } => {
+        Input::TailUnconfirmed => {
             if let Some(impaired) = &mut common.impaired {
-                impaired.on_cut_checked(leader, is_damaged);
+                impaired.keeps_tail = false;
             }
         }
         Input::TruncationRefused => init::abandon_truncation(&mut state, common),

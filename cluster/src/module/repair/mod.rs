@@ -5,16 +5,17 @@
 //! |---|---|
 //! | In the log | [`log`]: the same range from any member that has it in the same term |
 //! | In a tail of the log whose checksums were lost | [`tail`]: a comparison with the other members' copies, before the first election |
-//! | In the leader's copy of a tail that this member is about to cut | [`cut_check`]: the cut waits for the leader's repair |
+//! | In an end of the log that no other voter has | [`lost_end`]: a [`cut`], unless it is known to be committed |
 //! | In a service's output stream | [`output`]: the same range from any member that has the same hash after it |
 //! | In a snapshot, or in a range of the log that no member supplies | [`snapshot`]: a member's snapshot from that position on, or else a new one |
 //!
 //! A member that cannot replay its log stays out of elections, so that the others can elect one of
 //! themselves. It keeps its log, and goes on answering their queries.
 
-mod cut_check;
+mod cut;
 mod frames;
 mod log;
+mod lost_end;
 mod output;
 mod ranges;
 mod reads;
@@ -30,13 +31,14 @@ use taranis_archive::__private::{Damage, RepairLink, Report};
 use taranis_runtime::clock::Now;
 
 use self::{
-    cut_check::CutCheck,
+    cut::Cut,
     log::LogRepair,
+    lost_end::LostEnd,
     output::OutputRepair,
     reads::{Purpose, Reads},
     snapshot::SnapshotRepair,
     tail::TailCheck,
-    tail_supply::TailSupply,
+    tail_supply::{Sound, TailSupply},
     validation::Validation,
 };
 pub(crate) use self::{output::OutputMessage, tail_supply::TailMessage};
@@ -72,9 +74,11 @@ pub(crate) struct RepairStart {
     /// The snapshots that such a member has tried.
     unloadable: Vec<At>,
     /// The tail of the log that must be compared with other copies.
-    unverified: Option<(Damage, LogShape)>,
-    /// The format and shape of a log that has checksums.
-    log_format: Option<(i32, LogShape)>,
+    unverified: Option<Damage>,
+    /// The position from which the log may be torn.
+    torn_from: Option<i64>,
+    /// The shape of a log that has checksums.
+    shape: Option<LogShape>,
 }
 
 impl RepairStart {
@@ -117,18 +121,20 @@ impl RepairStart {
             _ => Vec::new(),
         };
         let end = ends.iter().find(|it| it.recording_id == log.recording_id);
-        self.unverified = end.and_then(|it| Some((it.unverified.clone()?, log.shape)));
-        self.log_format = end.map(|it| (it.format, log.shape));
+        self.unverified = end.and_then(|it| it.unverified.clone());
+        self.shape = end.map(|_| log.shape);
         // The archive has its own evidence, and may be on another file system.
-        if may_have_lost_data || end.is_some_and(|it| it.may_be_torn) {
-            return Some(end.map_or(0, |it| it.certain_end).max(log.forced()));
-        }
-        end.filter(|it| it.is_uncertain).map(|_| log.stop_position)
+        self.torn_from = if may_have_lost_data || end.is_some_and(|it| it.may_be_torn) {
+            Some(end.map_or(0, |it| it.certain_end).max(log.forced()))
+        } else {
+            end.filter(|it| it.is_uncertain).map(|_| log.stop_position)
+        };
+        self.torn_from
     }
 
-    /// Returns whether other members can repair their logs from this one.
-    pub(crate) const fn can_supply_log(&self) -> bool {
-        self.log_format.is_some()
+    /// Returns whether the log has checksums, so that a doubtful end is compared instead of cut.
+    pub(crate) const fn has_checksums(&self) -> bool {
+        self.shape.is_some()
     }
 }
 
@@ -172,7 +178,8 @@ pub(crate) struct Repair {
     output: OutputRepair,
     snapshot: SnapshotRepair,
     tail: Option<TailCheck>,
-    cut: Option<CutCheck>,
+    lost_end: Option<LostEnd>,
+    cut: Option<Cut>,
     tail_supply: TailSupply,
     validation: Validation,
     /// The damaged ranges of the log that no member has supplied in time.
@@ -184,16 +191,87 @@ impl Repair {
     fn verified(&self) -> i64 {
         self.tail.as_ref().map_or(i64::MAX, TailCheck::position)
     }
+
+    fn on_report(&mut self, report: Report, needs: &mut RepairNeeds<'_>) {
+        let now_ns = needs.now.mono_ns;
+        match report {
+            Report::Read {
+                token,
+                position,
+                bytes,
+                is_early,
+                is_damaged,
+            } => match needs.repair_start.reads.take(token) {
+                Some(Purpose::Log {
+                    member_id,
+                    elections,
+                }) => {
+                    self.log
+                        .supply((member_id, elections), position, &bytes, needs);
+                }
+                Some(Purpose::OwnTail) => {
+                    if let Some(tail) = &mut self.tail {
+                        tail.on_read(position, bytes, is_early);
+                    }
+                }
+                Some(Purpose::LostEnd) => {
+                    (self.lost_end.iter_mut()).for_each(|it| it.on_read(position, &bytes));
+                }
+                Some(Purpose::Tail { member_id }) => {
+                    let sound = Sound {
+                        position,
+                        bytes: &bytes,
+                        follows_damage: is_damaged,
+                    };
+                    let (read, verified) = ((!is_early).then_some(sound), self.verified());
+                    self.tail_supply
+                        .on_read((member_id, token), read, verified, needs);
+                }
+                Some(Purpose::Output(purpose)) => {
+                    self.output.on_read(purpose, position, &bytes, needs)
+                }
+                None => {}
+            },
+            Report::Damage(mut damage) => {
+                let in_output: Vec<_> = damage.extract_if(.., |it| it.is_output).collect();
+                self.output.set_damage(&in_output, now_ns);
+                for other in
+                    damage.extract_if(.., |it| Some(it.recording_id) != needs.recording.id())
+                {
+                    self.snapshot.on_damage(other.recording_id, needs);
+                }
+                self.log.damage.set(damage, now_ns);
+            }
+            Report::Saved(position) => Cut::on_saved(&mut self.cut, position, needs),
+            Report::Recovered(_) => {}
+        }
+    }
+
+    /// Advances the first of these that applies: a cut, the comparison of an unverified tail, and the check
+    /// of an end whose damage nothing else can repair.
+    fn check_end(&mut self, is_stuck: bool, needs: &mut RepairNeeds<'_>) {
+        if let Some(cut) = &mut self.cut {
+            cut.request(needs);
+        } else if let Some(tail) = &mut self.tail {
+            let is_complete = tail.poll(needs);
+            self.cut = tail.cut.take();
+            self.tail.take_if(|_| is_complete);
+        } else {
+            let damage = is_stuck.then(|| self.log.damage.first_after(needs.log.applied()));
+            self.cut = LostEnd::poll(&mut self.lost_end, damage.flatten(), needs);
+        }
+    }
 }
 
 impl Create for Repair {
     fn new(needs: &mut RepairNeeds<'_>) -> Self {
-        let unverified = needs.repair_start.unverified.clone();
+        let unverified = (needs.repair_start.unverified.clone()).zip(needs.repair_start.shape);
         let tail = unverified.and_then(|(range, shape)| TailCheck::new(range, shape));
         let abstains = needs.repair_start.lacks_state || tail.is_some();
         needs.control.set(Activity::Abstaining, abstains);
         Self {
             tail,
+            lost_end: None,
             cut: None,
             tail_supply: TailSupply::default(),
             log: LogRepair::default(),
@@ -215,7 +293,6 @@ impl Component for Repair {
         } else if !self.log.damage.is_empty()
             || self.tail.is_some()
             || self.cut.is_some()
-            || CutCheck::wanted(needs).is_some()
             || self.output.has_damage()
             || self.snapshot.has_losses()
             || needs.repair_start.lacks_state
@@ -244,50 +321,9 @@ impl Component for Repair {
             .as_ref()
             .and_then(RepairLink::receive);
         let work = usize::from(report.is_some()) + self.validation.poll(needs);
-        match report {
-            Some(Report::Read {
-                token,
-                position,
-                bytes,
-                is_early,
-            }) => match needs.repair_start.reads.take(token) {
-                Some(Purpose::Log {
-                    member_id,
-                    elections,
-                }) => {
-                    self.log
-                        .supply((member_id, elections), position, &bytes, needs);
-                }
-                Some(Purpose::OwnTail) => {
-                    if let Some(tail) = &mut self.tail {
-                        tail.on_read(position, bytes, is_early);
-                    }
-                }
-                Some(Purpose::Tail { member_id }) => {
-                    let (read, verified) =
-                        ((!is_early).then_some((position, &*bytes)), self.verified());
-                    self.tail_supply
-                        .on_read((member_id, token), read, verified, needs);
-                }
-                Some(Purpose::Output(purpose)) => {
-                    self.output.on_read(purpose, position, &bytes, needs)
-                }
-                None => {}
-            },
-            Some(Report::Damage(mut damage)) => {
-                let in_output: Vec<_> = damage.extract_if(.., |it| it.is_output).collect();
-                self.output.set_damage(&in_output, now_ns);
-                for other in
-                    damage.extract_if(.., |it| Some(it.recording_id) != needs.recording.id())
-                {
-                    self.snapshot.on_damage(other.recording_id, needs);
-                }
-                self.log.damage.set(damage, now_ns);
-            }
-            Some(Report::Recovered(_)) | None => {}
+        if let Some(report) = report {
+            self.on_report(report, needs);
         }
-        self.tail.take_if(|it| it.poll(needs));
-        CutCheck::poll(&mut self.cut, needs);
         self.log.query(needs);
         self.output.query(needs);
         let unreadable = self.log.damage.unreadable(now_ns);
@@ -309,7 +345,9 @@ impl Component for Repair {
         // Under a leader, the member may learn that the damaged range was never committed.
         let follows =
             self.log.hears_leader(now_ns) && !lacks_state && !self.snapshot.has_offer(now_ns);
-        let abstains = is_blocked && !follows || self.tail.is_some();
+        let is_stuck = is_blocked && !lacks_state && !self.log.hears_leader(now_ns);
+        self.check_end(is_stuck && !self.snapshot.has_offer(now_ns), needs);
+        let abstains = is_blocked && !follows || self.tail.is_some() || self.cut.is_some();
         if abstains && !matches!(needs.election.state(), State::Init(_)) {
             needs.outbox.submit(ExecutorInput::Abstain);
         }
@@ -328,12 +366,7 @@ impl Component for Repair {
     fn on_event(&mut self, event: &Event, needs: &mut RepairNeeds<'_>) -> Result<(), ModuleError> {
         match event {
             Event::Elected { .. } => self.validation.on_elected(needs),
-            Event::LogQuery(query) => {
-                if let Some(cut) = &mut self.cut {
-                    cut.on_log_query(query);
-                }
-                self.log.on_query(query, self.verified(), needs);
-            }
+            Event::LogQuery(query) => self.log.on_query(query, self.verified(), needs),
             Event::LogBytes(supplied) => {
                 if let Some(tail) = &mut self.tail {
                     tail.on_log_bytes(supplied, needs.now.mono_ns);
@@ -342,13 +375,11 @@ impl Component for Repair {
             }
             Event::Tail(TailMessage::Query(query)) => self.tail_supply.on_query(query, needs),
             Event::Tail(TailMessage::Answer(answer)) => {
-                if let Some(tail) = &mut self.tail {
+                if let (Some(tail), None) = (&mut self.tail, &self.cut) {
                     tail.on_answer(answer, needs);
+                    self.cut = tail.cut.take();
                 }
-                if let Some(cut) = &mut self.cut {
-                    cut.on_answer(answer, needs.term_end(answer.position));
-                    CutCheck::poll(&mut self.cut, needs);
-                }
+                self.lost_end.iter_mut().for_each(|it| it.on_answer(answer));
             }
             Event::OutputRepair(message) => self.output.on_message(message, needs),
             Event::OutputSourceQuery(query) => sources::answer(*query, needs)?,

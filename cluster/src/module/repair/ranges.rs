@@ -93,6 +93,14 @@ impl DamagedRanges {
         self.unit
     }
 
+    /// Returns the first damage that ends after `position`.
+    pub(super) fn first_after(&self, position: i64) -> Option<Damage> {
+        self.damage
+            .iter()
+            .find(|it| it.range.end > position)
+            .cloned()
+    }
+
     /// Returns the end of the damage that has this position.
     pub(super) fn end_at(&self, position: i64) -> Option<i64> {
         let damage = self.damage.iter().find(|it| it.range.contains(&position));

@@ -19,6 +19,8 @@ pub(super) enum Purpose {
     },
     /// The own copy of an unverified tail.
     OwnTail,
+    /// The own frames before a damaged end.
+    LostEnd,
     /// This member's comparison of its tail.
     Tail {
         member_id: i32,

@@ -1,15 +1,17 @@
 //! Compares the unverified tail of the log with the other members' copies, before this member takes
 //! part in an election (09 §19.4 V 7).
 //!
-//! At sync level 1, a power failure keeps the log but can lose its latest checksums. The archive
-//! computes them again from the data, so they do not show damage that has happened before.
+//! A power failure can lose the log's latest checksums. The archive computes them again from the data,
+//! so they do not show damage that has happened before.
 //!
 //! | Another copy is | The own bytes are |
 //! |---|---|
 //! | The same | Confirmed, even if that copy is unverified too |
 //! | Different and verified | Replaced |
 //! | Different and unverified | Not used until a frame's own checksum or a third copy decides |
-//! | Not to be had from enough members for an election | Used as they are |
+//! | Damaged, or missing from enough members for an election | Used as they are |
+//! | Purged or without checksums, or that of a member that ignores the comparison | Cut off if they may be torn, unless another copy is damaged |
+//! | That of a leader that does not answer | Not used until it does |
 
 use std::collections::BTreeMap;
 
@@ -18,19 +20,16 @@ use taranis_transport::log::Shape;
 
 use super::{
     RepairNeeds, Supplied,
+    cut::Cut,
     frames::Frames,
     log::BLOCK,
     ranges::INTERVAL_NS,
     reads::Purpose,
-    tail_supply::{Answer, READ_TIMEOUT_NS, Status},
+    tail_supply::{Answer, READ_TIMEOUT_NS, Status, query_of},
 };
 use crate::{
     archive_ops::link::LogShape,
-    consensus::{
-        codecs::repair::{LogQuery, TailQuery},
-        election::{ExecutorInput, To},
-        rules::Rules,
-    },
+    consensus::{codecs::repair::LogQuery, election::To, rules::Rules},
     module::{error::ModuleError, monitoring::alarm::STALL_NS, tasks::EVENT_LENGTH},
 };
 
@@ -51,6 +50,19 @@ pub(super) struct TailCheck {
     dispute: Option<(i64, bool)>,
     /// The number of bytes that no other copy has confirmed.
     unconfirmed: i64,
+    remedy: Remedy,
+    /// The cut that the comparison has found necessary, until it is taken.
+    pub(super) cut: Option<Cut>,
+}
+
+/// What becomes of a tail that may be torn. Of those that its parts need, the last one applies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Remedy {
+    None,
+    /// Another member can supply it or a later snapshot, but could not confirm it.
+    Cut,
+    /// It may be the last sound copy.
+    Keep,
 }
 
 /// The own copy of the block that is being compared.
@@ -73,7 +85,7 @@ struct Peer {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Finding {
-    MissingUntil(i64),
+    MissingUntil(i64, Remedy),
     Differs,
 }
 
@@ -89,6 +101,8 @@ impl TailCheck {
             quorum_ns: None,
             dispute: None,
             unconfirmed: 0,
+            remedy: Remedy::None,
+            cut: None,
         })
     }
 
@@ -113,8 +127,8 @@ impl TailCheck {
             let (position, term_end) = (self.position(), needs.term_end(self.position()));
             // The log before an installed snapshot has no known terms, and is not replayed.
             let is_unknown = needs.term_before(position + 1).is_none();
-            let Some(end) = is_unknown
-                .then_some(term_end)
+            let Some((end, remedy)) = is_unknown
+                .then_some((term_end, Remedy::None))
                 .or_else(|| self.unobtainable(needs))
             else {
                 self.report_dispute(needs);
@@ -122,8 +136,12 @@ impl TailCheck {
                 return false;
             };
             self.unconfirmed += end.min(term_end) - position;
+            self.remedy = self.remedy.max(remedy);
             self.advance(end.min(term_end));
         }
+        let append = needs.election.append().position();
+        let is_cut = |from: &i64| self.remedy == Remedy::Cut && *from < append;
+        self.cut = (needs.repair_start.torn_from.filter(is_cut)).map(Cut::of_torn_tail);
         let (member, unconfirmed_bytes) = (needs.own.id, self.unconfirmed);
         tracing::info!(
             member,
@@ -183,22 +201,11 @@ impl TailCheck {
             }
             return;
         };
-        let Some(term) = needs
-            .term_before(position + 1)
-            .filter(|_| now_ns >= self.query_due_ns)
+        let (format, member_id) = (self.rest.format, needs.own.id);
+        let range = position..needs.term_end(position).min(position + length);
+        let Some(query) = query_of(range, format, needs).filter(|_| now_ns >= self.query_due_ns)
         else {
             return;
-        };
-        let (format, member_id) = (self.rest.format, needs.own.id);
-        let query = TailQuery {
-            position,
-            leadership_term_id: term.id,
-            term_base_log_position: term.base,
-            length: length.min(needs.term_end(position) - position) as i32,
-            format,
-            initial_term_id: self.shape.initial_term_id(),
-            term_length: self.shape.term_length(),
-            member_id,
         };
         needs.outbox.send(To::All, &query);
         // Only an earlier release answers an empty query.
@@ -255,7 +262,9 @@ impl TailCheck {
     fn judge(&mut self, answer: &Answer, needs: &mut RepairNeeds<'_>) -> Option<Finding> {
         let position = self.position();
         match answer.status {
-            Status::Missing => return Some(Finding::MissingUntil(answer.end)),
+            Status::Missing => return Some(Finding::MissingUntil(answer.end, Remedy::None)),
+            Status::Purged => return Some(Finding::MissingUntil(answer.end, Remedy::Cut)),
+            Status::Damaged => return Some(Finding::MissingUntil(answer.end, Remedy::Keep)),
             // The election will truncate the rest.
             Status::Superseded => {
                 self.advance(self.rest.range.end);
@@ -303,7 +312,7 @@ impl TailCheck {
             answer.member_id
         );
         match cut {
-            Some(position) => needs.outbox.submit(ExecutorInput::Misframed { position }),
+            Some(position) => self.cut = Some(Cut::at(position)),
             None => self.replace(&own.corrected(&answer.bytes), needs),
         }
         // The position advances only once the files have changed.
@@ -341,8 +350,9 @@ impl TailCheck {
         link.send(Request::Replace(Damage { range, ..self.rest }, bytes));
     }
 
-    /// Returns the position up to which no other copy is worth waiting for, if there is one.
-    fn unobtainable(&mut self, needs: &RepairNeeds<'_>) -> Option<i64> {
+    /// Returns the position up to which no other copy is worth waiting for, if there is one, and what
+    /// that part needs.
+    fn unobtainable(&mut self, needs: &RepairNeeds<'_>) -> Option<(i64, Remedy)> {
         let now_ns = needs.now.mono_ns;
         self.quorum_ns = self
             .has_quorum(needs)
@@ -350,26 +360,39 @@ impl TailCheck {
         let (common, quorum_ns) = (needs.election.common(), self.quorum_ns?);
         // No query goes out while the own copy is being read.
         self.frames()?;
-        common.other_ids().try_fold(i64::MAX, |end, id| {
-            let peer = self.peers.get(&id);
-            let waited_ns = now_ns - peer.map_or(quorum_ns, |it| it.answered_ns.max(quorum_ns));
-            match peer.and_then(|it| it.finding) {
-                Some(Finding::MissingUntil(until)) => Some(end.min(until)),
-                Some(Finding::Differs) => None,
-                None => (waited_ns >= STALL_NS).then_some(end),
-            }
-        })
+        common
+            .other_ids()
+            .try_fold((i64::MAX, Remedy::None), |(end, remedy), id| {
+                let peer = self.peers.get(&id);
+                let waited_ns = now_ns - peer.map_or(quorum_ns, |it| it.answered_ns.max(quorum_ns));
+                match peer.and_then(|it| it.finding) {
+                    Some(Finding::MissingUntil(until, its)) => {
+                        Some((end.min(until), remedy.max(its)))
+                    }
+                    Some(Finding::Differs) => None,
+                    None if waited_ns < STALL_NS => None,
+                    None if self.may_ignore_queries(id, needs) => {
+                        Some((end, remedy.max(Remedy::Cut)))
+                    }
+                    None => Some((end, remedy)),
+                }
+            })
+    }
+
+    /// Returns whether a member is heard, and may run Java or a release that does not compare logs.
+    fn may_ignore_queries(&self, id: i32, needs: &RepairNeeds<'_>) -> bool {
+        let since_ns = needs.now.mono_ns - STALL_NS;
+        (needs.context.rules == Rules::Mixed || self.earlier_release_ns > Some(since_ns))
+            && needs.election.common().is_heard_since(id, since_ns)
     }
 
     /// Returns whether the members that are present have a leader, or could elect one with this
     /// member. A leader that is absent serves without this member, which therefore can wait for it.
     fn has_quorum(&self, needs: &RepairNeeds<'_>) -> bool {
         let (common, since_ns) = (needs.election.common(), needs.now.mono_ns - STALL_NS);
-        let some_ignore_queries =
-            needs.context.rules == Rules::Mixed || self.earlier_release_ns > Some(since_ns);
         let peer = |id: i32| self.peers.get(&id).filter(|it| it.answered_ns > since_ns);
         let is_heard = |id: i32| common.is_heard_since(id, since_ns);
-        let is_present = |id: i32| peer(id).is_some() || some_ignore_queries && is_heard(id);
+        let is_present = |id: i32| peer(id).is_some() || self.may_ignore_queries(id, needs);
         let leads = |id: &i32| {
             let mut peers = common.other_ids().filter_map(peer);
             common.claims_to_lead(*id) && is_heard(*id) && peer(*id).is_none()

@@ -1,6 +1,6 @@
 //! Answers the members that compare the unverified tails of their logs with this one (09 §19.4 V 7).
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::Range};
 
 use taranis_archive::__private::PAGE;
 use taranis_transport::log::Shape;
@@ -20,16 +20,54 @@ use crate::consensus::{
 /// The time after which a read that the archive has not answered is requested again.
 pub(super) const READ_TIMEOUT_NS: i64 = 1_000_000_000;
 /// The end of the missing range if a member's log does not continue in the term that is asked for.
-pub(super) const NEVER: i64 = i64::MAX & -BLOCK;
+const NEVER: i64 = i64::MAX & -BLOCK;
 
 /// What a member has of a range of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Status {
+    /// Its log does not have that term there.
     Missing,
+    /// It needs another copy itself. Release `41ccdf84` also says this of what it has purged.
+    Damaged,
+    /// It has purged the range, or has no checksums for it.
+    Purged,
     Unverified,
     Verified,
     /// It has committed a later term without that range, which therefore will never be committed.
     Superseded,
+}
+
+impl Status {
+    /// Returns the values of `status` and of `crc` in an answer without bytes.
+    const fn codes(self) -> (i32, i32) {
+        match self {
+            Self::Missing | Self::Damaged => (0, 0),
+            Self::Purged => (0, 1),
+            Self::Unverified => (1, 0),
+            Self::Verified => (2, 0),
+            Self::Superseded => (3, 0),
+        }
+    }
+
+    const fn of(answer: &TailAnswer<'_>) -> Option<Self> {
+        Some(match (answer.status, answer.crc, answer.end) {
+            (0, 1, _) => Self::Purged,
+            (0, _, NEVER) => Self::Missing,
+            (0, ..) => Self::Damaged,
+            (1, ..) => Self::Unverified,
+            (2, ..) => Self::Verified,
+            (3, ..) => Self::Superseded,
+            _ => return None,
+        })
+    }
+}
+
+/// The first sound part of a range that the archive has read. It may be empty.
+#[derive(Clone, Copy)]
+pub(super) struct Sound<'a> {
+    pub(super) position: i64,
+    pub(super) bytes: &'a [u8],
+    pub(super) follows_damage: bool,
 }
 
 /// An owned copy of a message of the comparison.
@@ -56,13 +94,11 @@ pub(crate) struct Answer {
 impl TailMessage {
     /// Copies an answer, unless it is malformed.
     pub(crate) fn of(answer: &TailAnswer<'_>) -> Option<Self> {
-        use Status::{Missing, Superseded, Unverified, Verified};
-        let mut all = [Missing, Unverified, Verified, Superseded].into_iter();
-        let status = all.find(|it| *it as i32 == answer.status)?;
+        let status = Status::of(answer)?;
         let is_valid = answer.end > answer.position
             && answer.end % UNIT as i64 == 0
             && answer.bytes.len().is_multiple_of(UNIT)
-            && answer.bytes.is_empty() == matches!(status, Missing | Superseded);
+            && answer.bytes.is_empty() != matches!(status, Status::Unverified | Status::Verified);
         is_valid.then(|| {
             Self::Answer(Answer {
                 position: answer.position,
@@ -125,18 +161,17 @@ impl TailSupply {
         let (own_term, end) = (needs.term_before(position + 1), needs.term_end(position));
         if own_term != Some(term) || end <= position {
             let committed = needs.term_before(needs.log.applied());
-            // The terms before an installed snapshot are unknown.
-            let is_superseded = own_term.is_some() && committed.is_some_and(|it| it.id > term.id);
-            let status = if is_superseded {
-                Status::Superseded
-            } else {
-                Status::Missing
+            let status = match own_term {
+                // The terms before an installed snapshot are unknown.
+                None if end > position => Status::Purged,
+                Some(_) if committed.is_some_and(|it| it.id > term.id) => Status::Superseded,
+                _ => Status::Missing,
             };
             return send(query, answer(query, status, NEVER, needs), needs);
         }
         let (id, member_id) = (needs.recording.id(), query.member_id);
         if id.is_none() || needs.repair_start.link.is_none() {
-            return send(query, answer(query, Status::Missing, end, needs), needs);
+            return send(query, answer(query, Status::Purged, end, needs), needs);
         }
         let (end, purpose) = (end.min(position + length), Purpose::Tail { member_id });
         if let Some(token) = needs
@@ -154,12 +189,12 @@ impl TailSupply {
         }
     }
 
-    /// Answers a query with the position and the bytes of the first sound part, if that is known. The
-    /// own log is unverified from the position `verified` on.
+    /// Answers a query with the first sound part, if that is known. The own log is unverified from
+    /// the position `verified` on.
     pub(super) fn on_read(
         &mut self,
         (member_id, token): (i32, i64),
-        sound: Option<(i64, &[u8])>,
+        sound: Option<Sound<'_>>,
         verified: i64,
         needs: &mut RepairNeeds<'_>,
     ) {
@@ -168,13 +203,18 @@ impl TailSupply {
             .get(&member_id)
             .is_some_and(|it| it.token == token);
         let read = is_current.then(|| self.reads.remove(&member_id)).flatten();
-        let (Some(read), Some((position, bytes))) = (read, sound) else {
+        let (Some(read), Some(sound)) = (read, sound) else {
             return;
         };
-        let query = &read.query;
+        let (query, position, bytes) = (&read.query, sound.position, sound.bytes);
         if bytes.is_empty() || position > query.position {
             let end = if bytes.is_empty() { read.end } else { position };
-            return send(query, answer(query, Status::Missing, end, needs), needs);
+            let status = if sound.follows_damage {
+                Status::Damaged
+            } else {
+                Status::Purged
+            };
+            return send(query, answer(query, status, end, needs), needs);
         }
         let end = position + bytes.len() as i64;
         let (status, end) = if position < verified {
@@ -198,6 +238,28 @@ impl TailSupply {
     }
 }
 
+/// Returns the query for a range of the own log that lies within one term and one block.
+pub(super) fn query_of(
+    range: Range<i64>,
+    format: i32,
+    needs: &RepairNeeds<'_>,
+) -> Option<TailQuery> {
+    let (term, shape) = (
+        needs.term_before(range.start + 1)?,
+        needs.repair_start.shape?,
+    );
+    Some(TailQuery {
+        position: range.start,
+        leadership_term_id: term.id,
+        term_base_log_position: term.base,
+        length: (range.end - range.start) as i32,
+        format,
+        initial_term_id: shape.initial_term_id,
+        term_length: shape.term_length,
+        member_id: needs.own.id,
+    })
+}
+
 fn answer(
     query: &TailQuery,
     status: Status,
@@ -205,13 +267,14 @@ fn answer(
     needs: &RepairNeeds<'_>,
 ) -> TailAnswer<'static> {
     let rank = needs.election.common().rank(needs.election.append());
+    let (status, crc) = status.codes();
     TailAnswer {
         position: query.position,
         end,
         log_leadership_term_id: rank.term,
         log_position: rank.position,
-        crc: 0,
-        status: status as i32,
+        crc,
+        status,
         member_id: needs.own.id,
         leader_member_id: needs.election.leader(),
         is_impaired: needs.election.common().is_impaired().into(),

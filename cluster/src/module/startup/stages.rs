@@ -516,7 +516,7 @@ impl Starting {
         });
         let options = StartOptions {
             seed_term: files.log.seed_term(),
-            checks_cuts: self.repair.can_supply_log(),
+            compares_tail: self.repair.has_checksums(),
             // A window has at most half a term, and the join window a quarter.
             commit_pacing: CommitPacing::within(self.context.commit_position_interval.0)
                 .for_window(2 * settings.live_join_window),

@@ -51,7 +51,7 @@ impl Scene {
         self.until("all is applied", |stage| stage.count_of(leader) == sent);
     }
 
-    fn purge(&mut self, members: &[usize]) {
+    pub(super) fn purge(&mut self, members: &[usize]) {
         self.send(20);
         (0..2).for_each(|_| self.stage.snapshot(members));
         self.stage.run_for(SECOND_NS / 10);
@@ -277,6 +277,69 @@ fn damage_in_a_tail_that_no_other_member_has_is_truncated() {
     scene.stage.start_each(ALL);
     scene.pass_seconds(6);
     scene.assert_healed();
+}
+
+impl Scene {
+    /// Returns the lengths of the files in which a member has saved what it has cut off its log.
+    pub(super) fn saved_lengths(&self, member: usize) -> Vec<u64> {
+        let files = self.list(member, "archive").into_iter();
+        let saved =
+            files.filter(|it| it.name.starts_with("cut-") && it.name.matches('.').count() == 2);
+        saved.map(|it| it.len).collect()
+    }
+}
+
+/// The follower that has lost its power elects nobody until it hears the former leader.
+#[test]
+fn a_damaged_end_that_no_other_voter_has_is_saved_and_cut() {
+    // The first, a middle and the last sector of two uncommitted entries.
+    for (offset, damage) in [
+        (0, GARBAGE),
+        (6_000, GARBAGE),
+        (8_400, GARBAGE),
+        (6_000, FileDamage::Unreadable),
+    ] {
+        let mut scene = Scene::new(2);
+        let (leader, end) = (scene.leader, scene.stage.committed(0));
+        let [impaired, killed] = scene.followers;
+        scene.pass_seconds(1);
+        scene.stage.cut_power(impaired);
+        scene.stage.kill(killed);
+        scene.unsent.add(2);
+        scene.stage.run_for(SECOND_NS / 10);
+        scene.stage.terminate(leader);
+        scene.damage_log(leader, end + offset, damage);
+        scene.stage.start_each([leader, impaired]);
+        scene.pass_seconds(8);
+        assert_eq!(scene.saved_lengths(leader), [], "a voter has not answered");
+        scene.stage.start(killed);
+        scene.stage.await_leader();
+        // The entries before the damage survive.
+        let count = scene.stage.settle();
+        scene.sent = scene.stage.count_of(count);
+        assert!((2..4).contains(&scene.sent), "{offset}: {}", scene.sent);
+        assert_eq!(scene.saved_lengths(leader).len(), 1, "{offset}");
+        scene.assert_healed();
+    }
+}
+
+#[test]
+fn a_damaged_end_that_is_known_to_be_committed_is_kept() {
+    let mut scene = Scene::new(2);
+    let (leader, [wiped, lagging]) = (scene.leader, scene.followers);
+    scene.stage.kill(lagging);
+    scene.send(1);
+    let end = scene.stage.committed(leader);
+    scene.pass_seconds(2);
+    scene.stage.kill_each([leader, wiped]);
+    scene.stage.wipe(wiped);
+    scene.damage_log(leader, end - 1_000, GARBAGE);
+    scene.stage.start_each(ALL);
+    scene.pass_seconds(11);
+    assert_eq!(
+        (scene.stage.leader(), scene.saved_lengths(leader)),
+        (None, vec![])
+    );
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Tests in which a power failure at sync level 1 loses the checksums of the log's tail (09 §19.4 V 7).
+//! Tests in which a power failure loses the checksums of the log's tail (09 §19.4 V 7).
 //! The service panics if a damaged message reaches it.
 
 use std::ops::Range;
@@ -230,4 +230,90 @@ fn damage_in_a_terms_first_event_does_not_cost_the_only_sound_copy_of_later_entr
     scene.damage_log(damaged, 50, GARBAGE);
     damage_payload(&mut scene, keeper, &tail, 3);
     scene.assert_heals_on_start(ALL);
+}
+
+#[test]
+fn without_syncs_no_damaged_copy_replaces_the_sound_ones() {
+    for damaged in ALL {
+        let mut scene = scene_with(|_| {});
+        let tail = append_unverified_tail(&mut scene);
+        damage_payload(&mut scene, damaged, &tail, 1);
+        scene.assert_heals_on_start(ALL);
+    }
+}
+
+/// Turns the messages that begin with this block length and template id into ones that no member knows.
+fn garble(scene: &mut Scene, (block_length, template_id): (u16, u16)) {
+    let header = [block_length, template_id].map(u16::to_le_bytes).concat();
+    scene.set_wire(move |datagram| {
+        for frame in datagram.bytes.chunks_mut(32) {
+            if frame.starts_with(&header) {
+                frame[3] = 0x7f;
+            }
+        }
+        Fate::Pass
+    });
+}
+
+#[test]
+fn silence_does_not_cost_the_last_sound_copy() {
+    const QUERY: (u16, u16) = (44, 1057);
+    const ANSWER: (u16, u16) = (52, 1058);
+    for lost in [QUERY, ANSWER] {
+        let mut scene = scene_with(|_| {});
+        let (tail, [keeper, other]) = (append_tail(&mut scene), scene.followers);
+        lose_checksums(&mut scene, keeper, &tail);
+        for member in [scene.leader, other] {
+            damage_payload(&mut scene, member, &tail, 1);
+        }
+        garble(&mut scene, lost);
+        scene.stage.start(keeper);
+        scene.pass_seconds(7);
+        scene.mend_wire();
+        scene.assert_healed();
+    }
+}
+
+/// The others cannot confirm the damaged tail, so the member must not replay it.
+#[test]
+fn without_syncs_a_tail_that_the_others_have_purged_is_not_used() {
+    let mut scene = scene_with(|_| {});
+    let (tail, [member, other]) = (append_tail(&mut scene), scene.followers);
+    lose_checksums(&mut scene, member, &tail);
+    damage_payload(&mut scene, member, &tail, 1);
+    scene.purge(&[scene.leader, other]);
+    scene.assert_heals_on_start([member]);
+}
+
+#[test]
+fn without_syncs_a_tail_is_copied_again_from_a_leader_that_has_no_checksums() {
+    let mut scene = scene_with(|_| {});
+    let (leader, [member, other]) = (scene.leader, scene.followers);
+    scene.stage.set = |it| it.added.integrity.checksums = Some(false);
+    for unchecked in [other, leader] {
+        scene.stage.restart(unchecked);
+        scene.leader = scene.stage.settle();
+    }
+    scene.stage.set = |_| {};
+    let tail = append_tail(&mut scene);
+    lose_checksums(&mut scene, member, &tail);
+    damage_payload(&mut scene, member, &tail, 1);
+    scene.stage.await_leader();
+    scene.stage.start(member);
+    wait_for_all_messages(&mut scene, &ALL);
+}
+
+#[test]
+fn without_syncs_a_tail_is_copied_again_from_a_leader_that_ignores_the_comparison_as_java_does() {
+    let mut scene = scene_with(|it| it.cluster.context.rules = Rules::Mixed);
+    let (tail, member) = (append_tail(&mut scene), scene.followers[0]);
+    lose_checksums(&mut scene, member, &tail);
+    damage_payload(&mut scene, member, &tail, 1);
+    garble(&mut scene, (44, 1057));
+    scene.assert_heals_on_start([member]);
+    let saved = scene.saved_lengths(member);
+    assert!(
+        saved.len() == 1 && saved[0] >= (tail.end - tail.start) as u64,
+        "{saved:?}"
+    );
 }
