@@ -24,6 +24,7 @@ mod checks;
 pub(crate) mod cluster;
 pub(crate) mod configs;
 pub(crate) mod coverage;
+mod delayed;
 mod encryption;
 mod error;
 pub(crate) mod machine;

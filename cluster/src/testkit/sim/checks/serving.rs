@@ -3,8 +3,8 @@
 
 use crate::testkit::sim::observer::MemberState;
 
-/// The longest time for which a sound majority may owe the client an answer.
-pub(crate) const SERVE_NS: u64 = 20_000_000_000;
+/// The number of heartbeat timeouts for which a sound majority may owe the client an answer.
+pub(crate) const SERVE_TIMEOUTS: u64 = 20;
 
 /// How long a member may send to a peer's former address after that peer's restart has begun. Its
 /// driver looks once per second for peers that have been silent for 5 s (`docs/configuration.md`).
@@ -24,8 +24,14 @@ pub(crate) struct ServingCheck {
     heartbeat_timeout_ns: u64,
     /// The bid whose answer a sound majority owes, and since when.
     owed: Option<(usize, u64)>,
-    /// The term that a sound majority has settled in, and since when.
-    settled: Option<(i64, u64)>,
+    /// The time before which no wait counts.
+    excused_ns: u64,
+    /// The term and the index of the latest leader.
+    leader: Option<(i64, usize)>,
+    /// Since when each voter has been sound and in reach of that leader, after it has followed it.
+    following_ns: Vec<Option<u64>>,
+    /// Whether that leader had to stay at the last check.
+    is_kept: bool,
     /// The time until which a fault that has ended may still cause an election.
     calm_ns: u64,
 }
@@ -35,7 +41,10 @@ impl ServingCheck {
         Self {
             heartbeat_timeout_ns,
             owed: None,
-            settled: None,
+            excused_ns: 0,
+            leader: None,
+            following_ns: Vec::new(),
+            is_kept: false,
             calm_ns: 0,
         }
     }
@@ -45,9 +54,9 @@ impl ServingCheck {
         self.owed.is_some()
     }
 
-    /// Gives the cluster the whole time again, because another fault has begun.
-    pub(crate) fn on_fault(&mut self, now_ns: u64) {
-        self.owed = self.owed.map(|(bid, _)| (bid, now_ns));
+    /// Gives the cluster the whole time again from `from_ns` on, because of another fault.
+    pub(crate) fn excuse_waits(&mut self, from_ns: u64) {
+        self.excused_ns = self.excused_ns.max(from_ns);
     }
 
     /// Returns for how long a sound majority has owed an answer. `answered` is the number of answered
@@ -58,10 +67,12 @@ impl ServingCheck {
         voters: &[Voter],
         answered: Option<usize>,
     ) -> u64 {
-        let answered = answered.filter(|_| has_majority(voters, |_| true));
+        let answered = answered.filter(|_| has_majority(voters));
         let before = self.owed.filter(|(bid, _)| Some(*bid) == answered);
         self.owed = before.or_else(|| Some((answered?, now_ns)));
-        self.owed.map_or(0, |(_, since_ns)| now_ns - since_ns)
+        self.owed.map_or(0, |(_, since_ns)| {
+            now_ns.saturating_sub(since_ns.max(self.excused_ns))
+        })
     }
 
     /// Notes a fault that may cause an election, and is in effect until `end_ns`.
@@ -69,47 +80,54 @@ impl ServingCheck {
         self.calm_ns = self.calm_ns.max(end_ns + 3 * self.heartbeat_timeout_ns);
     }
 
-    /// Returns whether the current leader must stay. `may_elect` is whether a fault is in effect that
-    /// is a reason for an election, whichever member it hits.
+    /// Returns whether the latest leader must stay. That holds while it has a quorum of sound voters that
+    /// have followed it, whatever happens to the others. `is_harsh` is whether a fault is in effect that may
+    /// still cause an election after its end, if it hits that quorum.
     pub(crate) fn must_keep_leader(
         &mut self,
         now_ns: u64,
         voters: &[Voter],
-        may_elect: bool,
+        is_harsh: bool,
     ) -> bool {
-        if may_elect {
+        let leads =
+            |(at, it): (usize, &Voter)| Some((it.shown.filter(MemberState::is_leader)?.term, at));
+        let latest = voters.iter().enumerate().filter_map(leads).max();
+        if latest.is_some() && latest != self.leader {
+            (self.leader, self.following_ns) = (latest, vec![None; voters.len()]);
+        }
+        let Some((term, leader)) = self.leader else {
+            return false;
+        };
+        // While the leader must stay, neither a voter that leaves nor its own step down is an excuse.
+        for (voter, since_ns) in voters.iter().zip(&mut self.following_ns) {
+            let is_sound = voter.is_sound && voter.unreachable >> leader & 1 == 0;
+            *since_ns = voter.shown.filter(|_| is_sound).and_then(|shown| {
+                let follows = shown.is_settled() && shown.term == term;
+                let before = since_ns.filter(|_| follows || self.is_kept);
+                before.or_else(|| follows.then_some(now_ns))
+            });
+        }
+        let has_quorum = |until_ns| {
+            let follows = |it: &&Option<u64>| it.is_some_and(|ns| ns <= until_ns);
+            follows(&&self.following_ns[leader])
+                && self.following_ns.iter().filter(follows).count() > voters.len() / 2
+        };
+        let is_settled = has_quorum(now_ns.saturating_sub(self.heartbeat_timeout_ns / 2));
+        if is_harsh && !has_quorum(now_ns) {
             self.excuse_elections(now_ns);
         }
-        let mut sound = voters.iter().filter(|it| it.is_sound);
-        let leader = sound.find_map(|it| it.shown.filter(MemberState::is_leader));
-        let Some(term) = leader.map(|it| it.term) else {
-            // The leader's own step down is no excuse, but its death is.
-            let is_sound = voters.iter().all(|it| it.is_sound && it.shown.is_some());
-            self.settled = self.settled.filter(|_| is_sound);
-            return self.is_calm(now_ns);
-        };
-        let follows = |it: &Voter| {
-            it.shown
-                .is_some_and(|it| it.is_settled() && it.term == term)
-        };
-        let before = self.settled.filter(|(before, _)| *before == term);
-        self.settled = has_majority(voters, follows).then(|| before.unwrap_or((term, now_ns)));
-        self.is_calm(now_ns)
-    }
-
-    fn is_calm(&self, now_ns: u64) -> bool {
-        let is_old = |(_, since_ns)| now_ns > since_ns + self.heartbeat_timeout_ns / 2;
-        now_ns > self.calm_ns && self.settled.is_some_and(is_old)
+        self.is_kept = is_settled && now_ns > self.calm_ns;
+        self.is_kept
     }
 }
 
-/// Returns whether a majority of the voters is sound, fulfils `is_so`, and has good links among itself.
-fn has_majority(voters: &[Voter], is_so: impl Fn(&Voter) -> bool) -> bool {
+/// Returns whether a majority of the voters is sound, and has good links among itself.
+fn has_majority(voters: &[Voter]) -> bool {
     let mut sets = (0_u32..1 << voters.len()).rev();
     sets.any(|set| {
         let mut members = (0..).zip(voters).filter(|(at, _)| set >> at & 1 == 1);
         set.count_ones() as usize == voters.len() / 2 + 1
-            && members.all(|(_, it)| it.is_sound && it.unreachable & set == 0 && is_so(it))
+            && members.all(|(_, it)| it.is_sound && it.unreachable & set == 0)
     })
 }
 

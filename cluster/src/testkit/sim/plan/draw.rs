@@ -83,8 +83,39 @@ impl Plan {
             let kind = pick(&mut rng, &[Kind::CutLink, Kind::CutOneWay]);
             plan.faults.push(Fault { kind, ..fault });
         }
+        if plan.bug.is_none() {
+            plan.add_long_fault(span_ns, &mut rng);
+        }
         plan.faults.sort_by_key(|it| it.at_ns);
         plan
+    }
+
+    /// Gives some plans a fault that shows its effects only if it is long, or if the leader changes during it.
+    fn add_long_fault(&mut self, span_ns: u64, rng: &mut Rng) {
+        let (kind, lasts_ms) = match rng.u8(..100) {
+            0..8 => (Kind::HungService, rng.u64(4_000..9_000)),
+            8..14 => (Kind::Overload, rng.u64(3_000..6_000)),
+            14..20 => (Kind::Restore, rng.u64(200..3_000)),
+            _ => return,
+        };
+        let fault = Fault {
+            at_ns: rng.u64(..span_ns / MS) * MS,
+            lasts_ns: lasts_ms * MS,
+            kind,
+            target: Target::FromLeader(0),
+            detail: rng.u16(..),
+            until_served: kind == Kind::Overload,
+        };
+        self.faults.push(fault);
+        // An election makes a driver reuse its counters, and a restored cluster repeat a term.
+        if kind != Kind::Overload && self.shape.voters > 1 {
+            self.faults.push(Fault {
+                at_ns: fault.at_ns + lasts_ms * rng.u64(70..95) / 100 * MS,
+                lasts_ns: 0,
+                kind: Kind::Transfer,
+                ..fault
+            });
+        }
     }
 
     /// Adds a fault of this kind on one voter or several, and the actions that go with it.
@@ -233,7 +264,10 @@ fn is_needed(feature: Feature, bug: Bug) -> Option<bool> {
 
 /// Returns the kinds from which a plan takes its faults.
 fn kinds(rng: &mut Rng, plan: &Plan) -> Vec<Kind> {
-    let is_drawn = |it: &Kind| *it != Kind::Activate && it.obstacle_in(plan).is_none();
+    let is_drawn = |it: &Kind| {
+        !matches!(it, Kind::Activate | Kind::Overload | Kind::Restore)
+            && it.obstacle_in(plan).is_none()
+    };
     let mut kinds: Vec<_> = Kind::ALL.iter().copied().filter(is_drawn).collect();
     rng.shuffle(&mut kinds);
     kinds.truncate(rng.usize(2..=6));

@@ -98,6 +98,10 @@ listed! {
         Remove,
         /// One operator replaces the voter with a node that never starts, and another undoes that.
         UndoReplace,
+        /// A further client offers 2,000 messages per second, each of which takes every service 4 to 8 ms.
+        Overload,
+        /// At the end of the fault, all voters restart with the files that they had at its beginning.
+        Restore,
     }
 }
 
@@ -161,7 +165,7 @@ impl Kind {
 
     /// Returns whether the fault can go on for as long as the run likes.
     pub(super) const fn may_be_extended(self) -> bool {
-        !self.is_instant() && !matches!(self, SlowDisk | DeafClient | UndoReplace)
+        !self.is_instant() && !matches!(self, SlowDisk | DeafClient | UndoReplace | Restore)
     }
 
     pub(crate) const fn keeps_down(self) -> bool {
@@ -203,8 +207,27 @@ impl Kind {
         stops_work || self.loses_copy() || matches!(self, Pause | Isolate)
     }
 
-    /// Returns whether the fault is a reason for an election, even if it hits a follower.
-    pub(crate) const fn may_cause_election(self) -> bool {
+    /// Returns whether the fault changes nothing on the disks, so that a restore undoes all its effects.
+    pub(crate) const fn may_meet_restore(self) -> bool {
+        let of_links = matches!(
+            self,
+            Isolate | CutOff | CutLink | CutOneWay | Mute | Deafen | Split
+        );
+        let of_speed = matches!(
+            self,
+            BadLinks | SlowLinks | SlowService | HungService | Overload
+        );
+        of_links || of_speed || matches!(self, Kill | Stop | Pause | Snapshot | Transfer)
+    }
+
+    /// Returns whether the fault acts on the leader or changes its quorum, whatever its target is.
+    pub(crate) const fn hits_leader(self) -> bool {
+        let of_clients = matches!(self, DeafClient | Overload);
+        of_clients || matches!(self, Transfer | Demote | Remove | UndoReplace | Restore)
+    }
+
+    /// Returns whether the fault may cause an election soon after its end, if it hits the leader's quorum.
+    pub(crate) const fn is_harsh(self) -> bool {
         let is_harmless = matches!(
             self,
             Kill | Stop | PowerCut | Remount | Wipe | ForeignDisk | NewBuild

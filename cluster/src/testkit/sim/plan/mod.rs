@@ -185,9 +185,10 @@ impl Plan {
         self.shape.heartbeat_timeout.0.unsigned_abs()
     }
 
-    /// Returns whether power failures may lose committed messages.
+    /// Returns whether power failures or a restore may lose committed messages.
     pub(crate) fn may_lose_data(&self) -> bool {
         self.shape.sync_level == 0 && self.page_cache_losses() >= self.majority()
+            || self.has_fault(&[Kind::Restore])
     }
 
     pub(super) fn page_cache_losses(&self) -> usize {

@@ -3,7 +3,12 @@
 
 use std::{collections::VecDeque, ops::Range};
 
-use super::{faults::Active, files::Stream, nodes::Nodes, settings::disk_faults};
+use super::{
+    faults::Active,
+    files::{Damaged, Stream},
+    nodes::Nodes,
+    settings::disk_faults,
+};
 use crate::{
     module::monitoring::statistics::{HEARTBEAT, IMPAIRED},
     testkit::sim::{
@@ -15,11 +20,16 @@ use crate::{
 /// All positions of a recording.
 pub(super) const EVERYWHERE: Range<i64> = 0..i64::MAX;
 
+/// The interval at which damaged places are read again.
+const LOOK_NS: u64 = 50_000_000;
+
 pub(super) struct Budget<'p> {
     plan: &'p Plan,
     copies: Vec<Data>,
     /// Whether a damaged sector of a log was incomplete, so that no disk need hold all of it.
     pub(super) has_partial_sector: bool,
+    /// When the damaged places are next read.
+    look_ns: u64,
 }
 
 /// What a cluster must still have after a majority has lost its page cache.
@@ -53,6 +63,8 @@ struct Data {
     writeback_ns: u64,
     /// The places that were damaged. They count until the end of the faults.
     damage: Vec<(Stream, Range<i64>)>,
+    /// Those of its log and its snapshots that it has neither rewritten nor deleted.
+    unrepaired: Vec<Damaged>,
 }
 
 impl<'p> Budget<'p> {
@@ -68,11 +80,13 @@ impl<'p> Budget<'p> {
             unwritten: VecDeque::new(),
             writeback_ns: disk_faults(plan, voter).writeback_ns,
             damage: Vec::new(),
+            unrepaired: Vec::new(),
         };
         Self {
             plan,
             copies: (0..plan.shape.voters).map(copy).collect(),
             has_partial_sector: false,
+            look_ns: 0,
         }
     }
 
@@ -80,6 +94,12 @@ impl<'p> Budget<'p> {
     pub(super) fn observe(&mut self, nodes: &mut Nodes<'_>, active: &[Active]) {
         let now_ns = nodes.cluster.now_ns();
         let committed = nodes.cluster.observer.rules.committed();
+        if now_ns >= self.look_ns {
+            self.look_ns = now_ns + LOOK_NS;
+            for copy in &mut self.copies {
+                copy.unrepaired.retain(|it| it.remains(&nodes.cluster));
+            }
+        }
         for (voter, copy) in self.copies.iter_mut().enumerate() {
             let is_harming = |it: &Active| it.node == voter && it.fault.kind.loses_copy();
             let shown = (nodes.shown(voter)).filter(|_| !active.iter().any(is_harming));
@@ -103,7 +123,7 @@ impl<'p> Budget<'p> {
     /// Returns whether a voter has all its data.
     pub(super) fn is_whole(&self, voter: usize) -> bool {
         let copy = &self.copies[voter];
-        copy.harm == Harm::None && copy.damage.iter().all(|it| it.0 == Stream::Output)
+        copy.harm == Harm::None && copy.unrepaired.is_empty()
     }
 
     /// Returns whether a voter that is new or has lost data has stopped waiting for absent members.
@@ -157,6 +177,24 @@ impl<'p> Budget<'p> {
         })
     }
 
+    /// Returns what copies of all voters' files would hold, unless one of them is incomplete or damaged.
+    pub(super) fn restorable(&self) -> Option<Kept> {
+        let is_intact = |it: &Data| it.harm == Harm::None && it.damage.is_empty();
+        let held = self.copies.iter().filter_map(|it| it.held);
+        self.copies.iter().all(is_intact).then(|| Kept {
+            state: held.max_by_key(|it| it.commit_position),
+        })
+    }
+
+    /// Notes that all voters have got such copies, and must recover as after a power failure.
+    pub(super) fn on_restore(&mut self, kept: &Kept) {
+        for copy in &mut self.copies {
+            copy.forget();
+            (copy.harm, copy.synced) = (Harm::Unsynced, 0);
+            copy.goal = kept.state.map_or(0, |it| it.commit_position);
+        }
+    }
+
     /// Notes that the kernel has written back everything on a voter's machine.
     pub(super) fn on_write_back(&mut self, voter: usize) {
         let copy = &mut self.copies[voter];
@@ -183,6 +221,11 @@ impl<'p> Budget<'p> {
 
     pub(super) fn on_damage(&mut self, voter: usize, stream: Stream, range: Range<i64>) {
         self.copies[voter].damage.push((stream, range));
+    }
+
+    /// Notes damage that keeps a voter from being sound until it is repaired.
+    pub(super) fn await_repair(&mut self, voter: usize, damaged: Damaged) {
+        self.copies[voter].unrepaired.push(damaged);
     }
 }
 

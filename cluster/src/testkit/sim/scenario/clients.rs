@@ -24,6 +24,7 @@ use crate::{
             workloads::{
                 bidder::{Bidder, ClientCommand, ClientEvent},
                 gateway::{Command, Gateway, GatewayControl, Refusal},
+                overload::Flooder,
                 tally_client::{TallyClient, TallyControl, TallyOptions},
             },
         },
@@ -99,6 +100,13 @@ impl<'p> Clients<'p> {
                 let (agent, control) = Gateway::new(aeron.clone(), context.clone(), may_lose_data);
                 builder.add("bidder", Box::new(agent));
                 gateway = Some(control);
+            }
+            if plan.has_fault(&[Kind::Overload]) {
+                let cost = nodes.flood_cost.clone();
+                builder.add(
+                    "bidder",
+                    Box::new(Flooder::new(aeron.clone(), context.clone(), cost)),
+                );
             }
             let mut bidder = Bidder::new(
                 aeron,

@@ -10,6 +10,7 @@ use taranis_runtime::{
 
 use super::{
     Scenario,
+    budget::Kept,
     changes::Procedure,
     files::{self, Copies, Stream},
     links,
@@ -62,6 +63,8 @@ enum State {
     /// The terms that the other cluster has yet to see, and the time at which one is over.
     Founding(i64, u64),
     Procedure(Procedure),
+    /// The voters' files, and the most advanced state that they are known to hold.
+    Restore(Vec<Copies>, Kept),
 }
 
 impl Active {
@@ -142,7 +145,7 @@ fn inject(scenario: &mut Scenario<'_>, fault: Fault) {
         scenario
             .coverage
             .on_fault(kind, plan.shape.threading_mode, others);
-        scenario.serving.on_fault(now_ns);
+        scenario.serving.excuse_waits(now_ns);
         active.excuse_exits(&mut scenario.nodes);
         scenario.active.push(active);
     } else {
@@ -156,6 +159,10 @@ fn exclude_each_other(one: &Active, other: &Active) -> bool {
     let both = |is_so: fn(Kind) -> bool| is_so(one.fault.kind) && is_so(other.fault.kind);
     both(|it| matches!(it, Kind::Demote | Kind::Remove | Kind::UndoReplace))
         || both(|it| it == Kind::SwapAddresses)
+        || both(|it| it == Kind::Overload)
+        || [(one, other), (other, one)].iter().any(|(one, other)| {
+            one.fault.kind == Kind::Restore && !other.fault.kind.may_meet_restore()
+        })
         || one.node == other.node && both(|it| it.loses_copy() || it == Kind::UndoReplace)
 }
 
@@ -250,6 +257,11 @@ fn begin(scenario: &mut Scenario<'_>, active: &mut Active) -> Option<()> {
             nodes.all[node].is_turned_on = true;
             nodes.stop(node);
         }
+        Kind::Overload => nodes.flood_cost.set(rng.u64(4 * MS..8 * MS).cast_signed()),
+        Kind::Restore => {
+            let copies = (0..plan.shape.voters).map(|it| Copies::of_all(&nodes.cluster, it));
+            active.state = State::Restore(copies.collect(), scenario.budget.restorable()?);
+        }
         Kind::Demote | Kind::Remove | Kind::UndoReplace => {
             active.state = State::Procedure(Procedure::new(kind, node, plan, rng));
         }
@@ -332,6 +344,16 @@ fn end(scenario: &mut Scenario<'_>, active: Active) {
         }
         (Kind::SlowService | Kind::HungService, _) => nodes.stall_service(node, 0),
         (Kind::KillService | Kind::OldBuild, _) => nodes.kill(node),
+        (Kind::Overload, _) => nodes.flood_cost.set(0),
+        (_, State::Restore(copies, kept)) => {
+            for (voter, copies) in copies.into_iter().enumerate() {
+                nodes.wipe(voter);
+                copies.restore(nodes, voter);
+                nodes.apply(voter, SimAction::WriteBack);
+            }
+            scenario.budget.on_restore(&kept);
+            scenario.roll_back(&kept);
+        }
         _ => {}
     }
 }

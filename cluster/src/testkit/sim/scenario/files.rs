@@ -1,6 +1,7 @@
 //! The faults of single files (09 §19.4 V).
 
 use std::{
+    io,
     ops::Range,
     path::{Path, PathBuf},
 };
@@ -53,6 +54,35 @@ impl Copies {
         for (path, bytes) in self.0 {
             let written = nodes.cluster.simulation.write_file(host, &path, &bytes);
             written.expect("the disk has held these files before");
+        }
+    }
+}
+
+/// The bytes of a file that a fault has damaged.
+pub(super) struct Damaged {
+    node: usize,
+    path: PathBuf,
+    /// The offset of each changed byte, and what it was changed to. It is empty if the file is unreadable.
+    changes: Vec<(usize, u8)>,
+}
+
+impl Damaged {
+    fn since(before: &[u8], cluster: &SimCluster, node: usize, path: &Path) -> Self {
+        let after = read(cluster, node, path).into_iter().flatten().enumerate();
+        Self {
+            node,
+            path: path.to_owned(),
+            changes: after
+                .filter(|(at, it)| before.get(*at) != Some(it))
+                .collect(),
+        }
+    }
+
+    /// Returns whether the file still exists, and is unreadable or has one of the wrong bytes.
+    pub(super) fn remains(&self, cluster: &SimCluster) -> bool {
+        match (cluster.simulation).read_file(cluster.host(self.node), &self.path) {
+            Ok(bytes) => (self.changes.iter()).any(|(at, it)| bytes.get(*at) == Some(it)),
+            Err(error) => error.kind() != io::ErrorKind::NotFound,
         }
     }
 }
@@ -207,10 +237,18 @@ pub(super) fn damage_recording(
     let may_be_unreadable = !scenario.nodes.is_up(voter) || hit.end < data.end;
     let unit = if may_be_unreadable { PAGE } else { SECTOR };
     scenario.budget.has_partial_sector |= stream == Stream::Log && position >= data.end & -unit;
-    let (path, bytes, at) = (&*path, &bytes[..offset(data.end)], offset(position));
-    let place = Place { path, bytes, at };
+    let place = Place {
+        path: &path,
+        bytes: &bytes[..offset(data.end)],
+        at: offset(position),
+    };
     let cluster = &mut scenario.nodes.cluster;
-    damage(cluster, voter, place, may_be_zeroed, may_be_unreadable, rng)
+    damage(cluster, voter, place, may_be_zeroed, may_be_unreadable, rng)?;
+    if stream != Stream::Output {
+        let damaged = Damaged::since(&bytes, cluster, voter, &path);
+        scenario.budget.await_repair(voter, damaged);
+    }
+    Some(())
 }
 
 /// Returns a random place. Many are at the end, which recovery could take for a torn tail.

@@ -21,10 +21,15 @@ use std::{
 use taranis_runtime::sim::{NotReached, Sink};
 
 pub use self::ending::Outcome;
-use self::{budget::Budget, clients::Clients, faults::Active, nodes::Nodes};
+use self::{
+    budget::{Budget, Kept},
+    clients::Clients,
+    faults::Active,
+    nodes::Nodes,
+};
 use super::{
     bug::Bug,
-    checks::serving::{SERVE_NS, STALE_ADDRESS_NS, ServingCheck, Voter},
+    checks::serving::{SERVE_TIMEOUTS, STALE_ADDRESS_NS, ServingCheck, Voter},
     coverage::{Branch, Coverage},
     error::SimError,
     options::Options,
@@ -235,13 +240,20 @@ impl<'p> Scenario<'p> {
         let voters: Vec<_> = (0..self.plan.shape.voters).map(voter).collect();
         let kinds = || self.active.iter().map(|it| it.fault.kind);
         let rules = &mut self.nodes.cluster.observer.rules;
-        let may_elect = kinds().any(|it| it.may_cause_election());
+        if kinds().any(Kind::hits_leader) {
+            self.serving.excuse_elections(now_ns);
+        }
         if kinds().any(|it| it == Kind::SwapAddresses) {
             // A driver pauses after a lookup for as long as that has taken (`docs/deviations.md`, D-90).
             let lookup_ns = u64::from(self.nodes.had_unknown_name) * 2 * settings::LOOKUP_NS;
-            (self.serving).excuse_elections(now_ns + STALE_ADDRESS_NS.max(lookup_ns));
+            let end_ns = now_ns + STALE_ADDRESS_NS.max(lookup_ns);
+            self.serving.excuse_elections(end_ns);
+            self.serving.excuse_waits(end_ns);
         }
-        if self.serving.must_keep_leader(now_ns, &voters, may_elect) {
+        if self
+            .serving
+            .must_keep_leader(now_ns, &voters, kinds().any(Kind::is_harsh))
+        {
             rules.keep_leader();
         } else {
             rules.release_leader();
@@ -249,12 +261,11 @@ impl<'p> Scenario<'p> {
         let owed = self.clients.unanswered();
         let waited_ns = self.serving.waited_ns(now_ns, &voters, owed);
         self.coverage.on_wait(waited_ns);
-        if waited_ns <= SERVE_NS {
+        if waited_ns <= SERVE_TIMEOUTS * self.plan.heartbeat_timeout_ns() {
             return Ok(());
         }
         Err(SimError::Broken(vec![format!(
-            "a sound majority has not answered for {} s: {}",
-            SERVE_NS / 1_000_000_000,
+            "a sound majority has not answered for {SERVE_TIMEOUTS} heartbeat timeouts: {}",
             self.describe()
         )]))
     }
@@ -262,12 +273,13 @@ impl<'p> Scenario<'p> {
     /// Cuts the power of a node, and makes the checks forget what the cluster may lose thereby.
     fn lose_page_cache(&mut self, node: usize, reboots: bool) {
         self.nodes.lose_page_cache(node, reboots);
-        let Some(kept) = self
-            .budget
-            .on_lost_page_cache(node, self.nodes.latest_leader)
-        else {
-            return;
-        };
+        if let Some(kept) = (self.budget).on_lost_page_cache(node, self.nodes.latest_leader) {
+            self.roll_back(&kept);
+        }
+    }
+
+    /// Makes the checks forget everything after the state that must survive.
+    fn roll_back(&mut self, kept: &Kept) {
         self.coverage.on_branch(Branch::RollbackAllowed);
         self.nodes.cluster.observer.rules.forget_after(kept.state);
         self.clients

@@ -23,6 +23,7 @@ use crate::{
             cluster::SimCluster,
             configs::{self, CLIENT, machine_of},
             coverage::{Branch, Coverage},
+            delayed::delay_service,
             encryption::Encrypted,
             error::SimError,
             machine::{self, Machine},
@@ -30,7 +31,11 @@ use crate::{
             plan::{Feature, Kind, Plan},
             roster::{Operator, found, stored_on},
             stray,
-            workloads::{extra_load::ExtraLoad, timer_workload::TimerWorkload},
+            workloads::{
+                extra_load::ExtraLoad,
+                overload::{Cost, Spent},
+                timer_workload::TimerWorkload,
+            },
         },
     },
 };
@@ -54,6 +59,7 @@ pub(super) struct Nodes<'p> {
     pub(super) is_activated: bool,
     /// Whether a name has been unknown, so that its lookup may have hung.
     pub(super) had_unknown_name: bool,
+    pub(super) flood_cost: Cost,
     encrypted: Option<Encrypted>,
     service: fn() -> Box<dyn ClusteredService>,
 }
@@ -151,6 +157,7 @@ impl<'p> Nodes<'p> {
             latest_leader: 0,
             is_activated: false,
             had_unknown_name: false,
+            flood_cost: Cost::default(),
             encrypted: encrypted.transpose()?,
             service,
         })
@@ -316,7 +323,9 @@ impl<'p> Nodes<'p> {
         } else {
             self.all[node].highest_version
         };
+        let spent = Spent::at(&self.flood_cost);
         let workload = TimerWorkload::around((self.service)())
+            .with_overload(spent.clone())
             .with_tally()
             .with_orders(plan.has(Feature::Gateway))
             .up_to_version(highest_version)
@@ -332,6 +341,9 @@ impl<'p> Nodes<'p> {
         };
         machine.start(simulation, &settings, |builder| {
             machine::add_node(builder, &settings, service)?;
+            if own_process.is_none() {
+                delay_service(builder, spent.clone());
+            }
             for operator in &mut self.operators[..operators] {
                 operator.attach(builder, &settings)?;
             }
@@ -344,7 +356,7 @@ impl<'p> Nodes<'p> {
             process.kill(simulation);
             settings.cluster.parts.module = ModuleChoice::None;
             process.start(simulation, &settings, |it| {
-                it.add_service(&settings, service)
+                (it.add_service(&settings, service)).map(|()| delay_service(it, spent))
             })?;
         }
         // The invariants apply only to members of this cluster.

@@ -4,6 +4,7 @@ pub(super) mod bidder;
 pub(super) mod extra_load;
 pub(super) mod gateway;
 pub(super) mod orders;
+pub(super) mod overload;
 mod reader;
 pub(super) mod tally;
 pub(super) mod tally_client;

@@ -11,7 +11,12 @@ use taranis_runtime::{
 };
 use taranis_transport::client::Counter;
 
-use super::{extra_load::ExtraLoad, orders::Orders, tally::Tally};
+use super::{
+    extra_load::ExtraLoad,
+    orders::Orders,
+    overload::{self, Spent},
+    tally::Tally,
+};
 use crate::service::{
     ClientSession, Cluster, ClusteredService, Query, QueryError, ServiceError, Snapshot,
     SnapshotReader, SnapshotWriter,
@@ -52,6 +57,7 @@ pub struct TimerWorkload {
     tally: Option<Tally>,
     orders: Option<Orders>,
     highest_version: u16,
+    spent: Option<Spent>,
 }
 
 /// Read-only handles to the counters of a member's timer workload.
@@ -84,6 +90,7 @@ impl TimerWorkload {
             tally: None,
             orders: None,
             highest_version: 1,
+            spent: None,
         }
     }
 
@@ -109,6 +116,12 @@ impl TimerWorkload {
     /// Makes the workload apply the orders of a gateway too, if `has_gateway` is set.
     pub(crate) fn with_orders(mut self, has_gateway: bool) -> Self {
         self.orders = has_gateway.then(Orders::default);
+        self
+    }
+
+    /// Makes the workload take the messages of a flood too, and add up their time.
+    pub(crate) fn with_overload(mut self, spent: Spent) -> Self {
+        self.spent = Some(spent);
         self
     }
 
@@ -270,6 +283,10 @@ impl ClusteredService for TimerWorkload {
         {
             self.ledger.on_message(id, cluster.log_position())?;
             self.show();
+            return Ok(());
+        }
+        if let Some(spent) = self.spent.as_ref().filter(|_| message == overload::MESSAGE) {
+            spent.on_message();
             return Ok(());
         }
         if let Some(tally) = self.tally.as_mut().filter(|_| Tally::is_request(message)) {

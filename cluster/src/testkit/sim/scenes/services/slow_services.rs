@@ -67,7 +67,7 @@ fn clients(aeron: Aeron, mut connects: [Connect; 2], seen: Seen) -> impl Agent {
 
 #[test]
 fn beside_a_flood_a_second_client_waits_under_a_second_and_the_service_stays_busy() {
-    for cost_ns in [1_000_000, 4_000_000, 20_000_000] {
+    for cost_ns in [100_000, 1_000_000, 4_000_000, 20_000_000] {
         COST_NS.set(cost_ns);
         let mut stage = Stage::with_service(slow);
         (stage.mode, stage.log_channel) = (ThreadingMode::Dedicated, "aeron:udp?term-length=4m");

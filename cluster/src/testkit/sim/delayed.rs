@@ -1,0 +1,87 @@
+//! Gives a service's agents the delays of real callbacks. A simulated duty cycle takes no time, and a
+//! simulated stall begins and ends between two cycles of a thread.
+
+use taranis_runtime::{
+    agent::{Agent, AgentProfile, Fault, WorkStatus},
+    cycle::Cycle,
+    scheduler::Probe,
+};
+
+use super::workloads::overload::Spent;
+use crate::node::NodeBuilder;
+
+/// A thread that has not run for this long has been stalled.
+const STALL_NS: i64 = 500_000_000;
+/// After a stall, the container runs for this long before its Aeron client does.
+const HEAD_START_NS: i64 = 2_000_000;
+
+/// Delays the container for the time that its callbacks have spent. After a stall, it also lets the
+/// container go on before its client learns what the driver has done, as if a callback had returned.
+pub(super) fn delay_service(builder: &mut NodeBuilder, spent: Spent) {
+    for (role, spent) in [("service", Some(spent)), ("service-client", None)] {
+        builder.wrap_role(role, |agent| {
+            Box::new(Delayed {
+                agent,
+                spent,
+                seen_ns: None,
+                until_ns: i64::MIN,
+            })
+        });
+    }
+}
+
+struct Delayed {
+    agent: Box<dyn Agent>,
+    /// Only the container has this.
+    spent: Option<Spent>,
+    /// When the thread last ran.
+    seen_ns: Option<i64>,
+    until_ns: i64,
+}
+
+impl Delayed {
+    fn is_held(&mut self, now_ns: i64) -> bool {
+        let before_ns = self.seen_ns.replace(now_ns);
+        if self.spent.is_none() && before_ns.is_some_and(|it| now_ns - it > STALL_NS) {
+            self.until_ns = now_ns + HEAD_START_NS;
+        }
+        now_ns < self.until_ns
+    }
+}
+
+impl Agent for Delayed {
+    fn name(&self) -> &str {
+        self.agent.name()
+    }
+
+    fn on_start(&mut self, cycle: &mut Cycle<'_>) -> Result<(), Fault> {
+        self.agent.on_start(cycle)
+    }
+
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
+        let now_ns = cycle.now.mono_ns;
+        if self.is_held(now_ns) {
+            cycle.wake.at(self.until_ns);
+            return Ok(WorkStatus::Worked(0));
+        }
+        let status = self.agent.do_work(cycle);
+        self.until_ns = now_ns + self.spent.as_ref().map_or(0, Spent::take_ns);
+        status
+    }
+
+    fn has_work(&mut self, probe: Probe) -> bool {
+        self.is_held(probe.now.mono_ns) || self.agent.has_work(probe)
+    }
+
+    fn close_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
+        self.agent.close_work(cycle)
+    }
+
+    fn on_close(&mut self, cycle: &mut Cycle<'_>) {
+        self.agent.on_close(cycle);
+    }
+
+    fn profile(&self) -> AgentProfile {
+        AgentProfile::of(&*self.agent)
+    }
+}
