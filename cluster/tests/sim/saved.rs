@@ -46,6 +46,7 @@ plans! {
     impaired_members_count_as_harmed,
     install_drops_output,
     install_finds_a_late_orphan,
+    install_finds_an_active_orphan,
     invalid_header_hides_the_third_copy,
     kill_then_power_cut_keeps_the_log,
     late_follower_has_longest_log,

@@ -228,7 +228,7 @@ impl Store {
         if self.successor != successor {
             (self.successor, self.has_changed) = (successor, true);
             // No later search finds what is older than the new log.
-            self.search.restart();
+            self.search.restart_as_last();
         }
         self.retire(&log.recordings_before(i64::MAX));
         if let Some(recording_id) = old_log {

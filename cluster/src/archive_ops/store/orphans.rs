@@ -7,7 +7,8 @@
 //! - Its channel names this member as its [`Owner`].
 //! - It is newer than the log's recording. Older ones belong to a log that an operator has replaced
 //!   or whose recording log was lost, and they are the operator's to delete.
-//! - It has stopped, and the recording log does not name it while no snapshot is in progress.
+//! - The recording log does not name it while no snapshot is in progress.
+//! - It has stopped, or no later search can find it, because the log's recording is about to be replaced.
 
 use std::{collections::BTreeSet, task::Poll};
 
@@ -32,9 +33,11 @@ pub(super) struct OrphanSearch {
     /// Whether the search has passed an active recording on this stream, which the next search must
     /// revisit.
     has_passed_active: bool,
-    /// The stopped recordings that were no orphans so far. They are checked after each search, because an
+    /// Whether this search also takes the recordings that are still active.
+    is_last: bool,
+    /// The recordings that were no orphans so far. They are checked after each search, because an
     /// election can remove a snapshot's entries.
-    stopped: Vec<i64>,
+    candidates: Vec<i64>,
     request: Request,
 }
 
@@ -55,6 +58,12 @@ impl OrphanSearch {
         self.begin_stream(0);
     }
 
+    /// Begins the last search that sees the present recordings.
+    pub(super) fn restart_as_last(&mut self) {
+        self.is_last = true;
+        self.restart();
+    }
+
     /// Continues the search, and returns the orphans at its end.
     pub(super) fn poll(
         &mut self,
@@ -65,17 +74,18 @@ impl OrphanSearch {
         if !self.is_busy() {
             return Ok(Vec::new());
         }
-        let next = self.next_stopped(archive, log_recording_id)?;
-        self.stopped.extend(next);
+        let next = self.next_candidate(archive, log_recording_id)?;
+        self.candidates.extend(next);
         if self.is_busy() {
             return Ok(Vec::new());
         }
+        self.is_last = false;
         // A search revisits what follows an active recording.
-        self.stopped.sort_unstable();
-        self.stopped.dedup();
+        self.candidates.sort_unstable();
+        self.candidates.dedup();
         let named: BTreeSet<_> = log.recordings().collect();
         Ok(self
-            .stopped
+            .candidates
             .extract_if(.., |it| !named.contains(it))
             .collect())
     }
@@ -85,8 +95,8 @@ impl OrphanSearch {
         self.has_passed_active = false;
     }
 
-    /// Returns this member's next recording that has stopped and is newer than the log recording.
-    fn next_stopped(
+    /// Returns this member's next recording that is newer than the log recording, if it may be an orphan.
+    fn next_candidate(
         &mut self,
         archive: &mut ArchiveLink,
         log_recording_id: Option<i64>,
@@ -114,6 +124,6 @@ impl OrphanSearch {
         if !self.has_passed_active {
             *seen_below = next;
         }
-        Ok(has_stopped.then_some(recording.recording_id))
+        Ok((has_stopped || self.is_last).then_some(recording.recording_id))
     }
 }
