@@ -24,7 +24,6 @@ mod builder;
 mod builder_tests;
 pub(crate) mod checks;
 pub(crate) mod directories;
-mod directory_watch;
 pub(crate) mod encryption;
 pub(crate) mod environment;
 mod error;

@@ -1,6 +1,8 @@
 //! Running a node's agents on threads until the process is asked to stop, and then stopping them in
 //! dependency order.
 
+pub(super) mod directory_watch;
+
 use std::{
     path::PathBuf,
     sync::{Arc, OnceLock},
@@ -30,11 +32,11 @@ use taranis_runtime::{
 };
 use taranis_transport::{cnc::DriverHeartbeat, driver::directory};
 
+use self::directory_watch::{DriverFiles, NEEDS_DIRECTORY};
 use super::{
     agents::{ARCHIVE_WORKERS, Agents},
     application::Placements,
     builder::{BY_PROGRAM, NodeBuilder},
-    directory_watch::{DriverFiles, NEEDS_DIRECTORY},
     error::NodeError,
     event_log, invoked, low_latency,
     metrics::{

@@ -16,14 +16,14 @@ use taranis_runtime::{
 use taranis_transport::{cnc::CNC_FILE, driver::directory::FOLDERS};
 
 /// Why such a node stops. See [`needs_restart`](super::needs_restart).
-pub(super) const NEEDS_DIRECTORY: &str = "has lost its directory, and needs a restart";
+pub(in crate::node) const NEEDS_DIRECTORY: &str = "has lost its directory, and needs a restart";
 const INTERVAL_NS: i64 = 1_000_000_000;
 
 /// The files that a driver needs under their names, with the device and the inode of each.
-pub(super) struct DriverFiles(Vec<(PathBuf, (u64, u64))>);
+pub(in crate::node) struct DriverFiles(Vec<(PathBuf, (u64, u64))>);
 
 impl DriverFiles {
-    pub(super) fn of(directory: &Path) -> Self {
+    pub(in crate::node) fn of(directory: &Path) -> Self {
         let names = [CNC_FILE].into_iter().chain(FOLDERS);
         let paths = names.filter_map(|it| std::path::absolute(directory.join(it)).ok());
         Self(Vec::from_iter(paths.filter_map(|path| {
@@ -33,7 +33,7 @@ impl DriverFiles {
     }
 
     /// Returns a file that has been removed or replaced. Any other error may pass, and does not count.
-    pub(super) fn lost(&self) -> Option<&Path> {
+    pub(in crate::node) fn lost(&self) -> Option<&Path> {
         let is_lost = |(path, identity): &&(PathBuf, _)| match identity_of(path) {
             Ok(found) => found != *identity,
             Err(error) => error.kind() == io::ErrorKind::NotFound,
@@ -47,14 +47,14 @@ fn identity_of(path: &Path) -> io::Result<(u64, u64)> {
 }
 
 /// The agent that looks at those files once a second. It belongs on a thread that may block.
-pub(super) struct DirectoryWatch {
+pub(in crate::node) struct DirectoryWatch {
     files: DriverFiles,
     halt: Halt,
     due_ns: i64,
 }
 
 impl DirectoryWatch {
-    pub(super) fn new(directory: &Path, halt: Halt) -> Self {
+    pub(in crate::node) fn new(directory: &Path, halt: Halt) -> Self {
         Self {
             files: DriverFiles::of(directory),
             halt,
