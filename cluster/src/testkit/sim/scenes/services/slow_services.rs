@@ -10,15 +10,18 @@ thread_local! {
     /// The virtual time, which the clients' agent keeps for the service.
     static NOW_NS: Cell<i64> = const { Cell::new(0) };
     static COST_NS: Cell<i64> = const { Cell::new(0) };
+    /// The time that the callbacks have taken. Each ends at the first reading of the clock after its cost.
+    static BUSY_NS: Cell<i64> = const { Cell::new(0) };
 }
 
 /// The simulator runs no service within another one's callback, so only the leader's takes time.
 fn slow(counting: Counting) -> Service {
     handling(counting, |counting, cluster, session, time, message| {
-        let done_ns = NOW_NS.get() + COST_NS.get();
-        while cluster.role() == Role::Leader && NOW_NS.get() < done_ns {
+        let began_ns = NOW_NS.get();
+        while cluster.role() == Role::Leader && NOW_NS.get() < began_ns + COST_NS.get() {
             cluster.idle()?;
         }
+        BUSY_NS.set(BUSY_NS.get() + NOW_NS.get() - began_ns);
         counting.on_session_message(cluster, session, time, message)
     })
 }
@@ -26,7 +29,6 @@ fn slow(counting: Counting) -> Service {
 /// What the clients have seen during the flood.
 #[derive(Clone, Default)]
 struct Seen {
-    answers: Shared,
     longest_ns: Shared,
     is_over: Shared,
 }
@@ -56,7 +58,6 @@ fn clients(aeron: Aeron, mut connects: [Connect; 2], seen: Seen) -> impl Agent {
         seen.longest_ns.set(seen.longest_ns.get().max(waited_ns));
         let mut on_egress = |egress: Egress<'_>| {
             if let Egress::Message { payload, .. } = egress {
-                seen.answers.add(1);
                 sent_ns.take_if(|_| payload.ends_with(&[1]));
             }
         };
@@ -85,7 +86,7 @@ fn beside_a_flood_a_second_client_waits_under_a_second_and_the_service_stays_bus
         });
         stage.until("the flood is over", |_| seen.is_over.get() == 1);
 
-        let (longest_ns, busy_ns) = (seen.longest_ns.get(), seen.answers.get() * cost_ns);
+        let (longest_ns, busy_ns) = (seen.longest_ns.get(), BUSY_NS.take());
         assert!(
             longest_ns < SECOND_NS.cast_signed(),
             "{cost_ns}: {longest_ns}"
