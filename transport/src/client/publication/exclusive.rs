@@ -35,7 +35,12 @@ impl ExclusivePublication {
     #[inline(always)]
     pub fn offer(&mut self, message: &[u8]) -> Result<i64, Refused> {
         let limit = self.facts.open_limit()?;
-        let offered = self.appender.offer(message, limit);
+        // With a path of its own, the usual result stays in a register across the wake-up.
+        if let Some(position) = self.appender.offer_at_once(message, limit) {
+            self.facts.wake_consumers();
+            return Ok(position);
+        }
+        let offered = self.appender.offer_slowly(message, limit);
         self.facts.wake_consumers();
         offered
     }

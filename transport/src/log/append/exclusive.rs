@@ -88,11 +88,18 @@ impl Appender {
     /// while the publication is below its limit (05 §3.2).
     #[inline(always)]
     pub fn offer(&mut self, message: &[u8], limit: i64) -> Result<i64, Refused> {
-        match self.reserve_one(message.len(), limit) {
-            // SAFETY: the only producer has just moved its tail past this single-frame space.
-            Some(room) => Ok(unsafe { self.producer.write_one(room, message) }),
+        match self.offer_at_once(message, limit) {
+            Some(position) => Ok(position),
             None => self.offer_slowly(message, limit),
         }
+    }
+
+    /// Appends a message if it fits into one frame of the space that is known to be free.
+    #[inline(always)]
+    pub(crate) fn offer_at_once(&mut self, message: &[u8], limit: i64) -> Option<i64> {
+        let room = self.reserve_one(message.len(), limit)?;
+        // SAFETY: the only producer has just moved its tail past this single-frame space.
+        Some(unsafe { self.producer.write_one(room, message) })
     }
 
     /// Like [`Appender::offer`], but `supplier` provides the reserved value of each frame.
@@ -375,7 +382,7 @@ impl Appender {
     }
 
     #[inline(never)]
-    fn offer_slowly(&mut self, message: &[u8], limit: i64) -> Result<i64, Refused> {
+    pub(crate) fn offer_slowly(&mut self, message: &[u8], limit: i64) -> Result<i64, Refused> {
         self.append(&[message], message.len(), limit, None)
     }
 
