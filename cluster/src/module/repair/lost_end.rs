@@ -1,8 +1,9 @@
 //! Gives up the end of the log from a damaged frame on, if no other voter has that frame and it is not
 //! known to be committed (09 §19.4 V 8).
 //!
-//! Such a member abstains for good, and an impaired voter elects nobody without hearing it. No copy can
-//! come, and the entries after the damage cannot be applied without it.
+//! Without that cut, the member with the damaged log would stay out of every election, and an impaired voter
+//! that waits for its term would never vote. No voter can supply the frame, and the entries after it cannot
+//! be applied without it.
 
 use std::{collections::BTreeSet, ops::Range};
 

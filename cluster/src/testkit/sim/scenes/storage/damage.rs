@@ -289,7 +289,7 @@ impl Scene {
     }
 }
 
-/// The follower that has lost its power elects nobody until it hears the former leader.
+/// After its power failure, the follower does not vote until it has heard from the former leader.
 #[test]
 fn a_damaged_end_that_no_other_voter_has_is_saved_and_cut() {
     // The first, a middle and the last sector of two uncommitted entries.
