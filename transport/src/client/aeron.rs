@@ -167,10 +167,22 @@ impl Aeron {
         stream_id: i32,
         handlers: ImageHandlers,
     ) -> Result<Pending<Subscription>, ClientError> {
+        self.request_subscription(channel, stream_id, handlers, None)
+    }
+
+    /// Requests a subscription. `unused` gets the handlers back if the driver rejects the request.
+    pub(super) fn request_subscription(
+        &self,
+        channel: &str,
+        stream_id: i32,
+        handlers: ImageHandlers,
+        unused: Option<crossbeam_channel::Sender<ImageHandlers>>,
+    ) -> Result<Pending<Subscription>, ClientError> {
         let stream = stream(channel, stream_id)?;
         self.link().ask(|reply| Operation::AddSubscription {
             stream,
             handlers,
+            unused,
             reply,
         })
     }

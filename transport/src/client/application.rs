@@ -19,6 +19,8 @@ use super::{
     subscription::Subscription,
 };
 
+/// How often a blocking call repeats a request after a temporary error. That takes several seconds.
+const REPETITIONS_MAX: u32 = 16;
 /// The sleep between polls while a blocking call waits for the driver.
 const AWAIT_SLEEP: Duration = Duration::from_millis(1);
 
@@ -132,7 +134,24 @@ impl Client {
         })
     }
 
-    /// Adds a concurrent publication, which several threads may share.
+    /// Sends a request and waits for its response. It repeats the request while the driver is still
+    /// closing an earlier endpoint of the channel. The conductor paces those rejections.
+    fn add<T>(
+        &mut self,
+        mut send: impl FnMut(&Aeron) -> Result<Pending<T>, ClientError>,
+    ) -> Result<T, ClientError> {
+        let mut repetitions = 0..REPETITIONS_MAX;
+        loop {
+            let pending = send(&self.aeron)?;
+            match self.wait(pending) {
+                Err(error) if error.is_temporary() && repetitions.next().is_some() => {}
+                response => return response,
+            }
+        }
+    }
+
+    /// Adds a concurrent publication, which several threads may share. If the driver is still closing
+    /// the channel's socket, this waits for that, like the other calls that add a stream.
     ///
     /// # Errors
     /// Fails if the driver rejects the request, or with [`ClientError::NoResponse`] if it does not
@@ -142,8 +161,7 @@ impl Client {
         channel: &str,
         stream_id: i32,
     ) -> Result<Publication, ClientError> {
-        let pending = self.aeron.async_add_publication(channel, stream_id)?;
-        self.wait(pending)
+        self.add(|aeron| aeron.async_add_publication(channel, stream_id))
     }
 
     /// Adds an exclusive publication, which has a single writer.
@@ -155,10 +173,7 @@ impl Client {
         channel: &str,
         stream_id: i32,
     ) -> Result<ExclusivePublication, ClientError> {
-        let pending = self
-            .aeron
-            .async_add_exclusive_publication(channel, stream_id)?;
-        self.wait(pending)
+        self.add(|aeron| aeron.async_add_exclusive_publication(channel, stream_id))
     }
 
     /// Adds a subscription.
@@ -183,10 +198,13 @@ impl Client {
         stream_id: i32,
         handlers: ImageHandlers,
     ) -> Result<Subscription, ClientError> {
-        let pending = self
-            .aeron
-            .async_add_subscription(channel, stream_id, handlers)?;
-        self.wait(pending)
+        let (unused, returned) = crossbeam_channel::bounded(1);
+        let mut first = Some(handlers);
+        self.add(|aeron| {
+            let handlers = first.take().or_else(|| returned.try_recv().ok());
+            let handlers = handlers.ok_or(ClientError::Closed)?;
+            aeron.request_subscription(channel, stream_id, handlers, Some(unused.clone()))
+        })
     }
 
     /// Adds a counter.

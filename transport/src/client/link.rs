@@ -157,6 +157,8 @@ pub(crate) enum Operation {
     AddSubscription {
         stream: Stream,
         handlers: ImageHandlers,
+        /// Gets the handlers back if the request fails, for a caller that repeats it.
+        unused: Option<Sender<ImageHandlers>>,
         reply: Reply<Subscription>,
     },
     AddCounter {
@@ -292,7 +294,18 @@ impl Operation {
         match self {
             Self::AddPublication { reply, .. } => reply.fail(error),
             Self::AddExclusivePublication { reply, .. } => reply.fail(error),
-            Self::AddSubscription { reply, .. } => reply.fail(error),
+            Self::AddSubscription {
+                handlers,
+                unused,
+                reply,
+                ..
+            } => {
+                if let Some(unused) = unused {
+                    // This fails only if the caller is gone.
+                    _ = unused.try_send(handlers);
+                }
+                reply.fail(error);
+            }
             Self::AddCounter { reply, .. } | Self::AddStaticCounter { reply, .. } => {
                 reply.fail(error)
             }

@@ -2,7 +2,7 @@
 //! subscriptions continue (04 §2.9, 03 §4.7).
 #![expect(clippy::disallowed_types, reason = "a plain socket occupies a port")]
 
-use std::{fs, net::UdpSocket, path::Path};
+use std::{fs, net::UdpSocket, path::Path, sync::mpsc};
 
 use taranis_runtime::{
     config::Nanos,
@@ -84,6 +84,32 @@ fn a_thousand_subscriptions_on_one_port_leave_no_descriptor_and_the_other_stream
     until("nothing more is open than before", || {
         (descriptors() == before).then_some(())
     });
+}
+
+/// The driver closes a socket on another agent, and rejects its channel until that is done.
+#[test]
+fn a_blocking_call_adds_a_stream_on_a_channel_that_it_has_just_closed() {
+    let fresh = FreshDir::in_shm("closing");
+    let dir = fresh.path();
+    let _driver = start_driver(dir);
+    let mut client = Client::launch(Context::new(dir), Handlers::default()).unwrap();
+    let port = free_ports(1)[0];
+    let channel = format!("aeron:udp?endpoint=127.0.0.1:{port}|term-length=64k|linger=0");
+    let (available, images) = mpsc::channel();
+    let mut subscription = None;
+    for round in 0..200 {
+        let available = available.clone();
+        let handlers = ImageHandlers {
+            available: Some(Box::new(move |_| available.send(round).unwrap())),
+            unavailable: None,
+        };
+        drop(subscription);
+        let added = client.add_subscription_with(&channel, STREAM, handlers);
+        subscription = Some(added.unwrap());
+    }
+    let mut publication = client.add_exclusive_publication(&channel, STREAM).unwrap();
+    a_message_goes(&mut publication, &mut subscription.unwrap());
+    assert_eq!(images.recv(), Ok(199), "the handlers survive a repetition");
 }
 
 fn a_message_goes(publication: &mut ExclusivePublication, subscription: &mut Subscription) {

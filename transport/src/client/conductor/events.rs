@@ -292,6 +292,7 @@ impl ConductorState {
                     stream,
                     handlers,
                     reply,
+                    ..
                 } => {
                     let subscription = self.enter_subscription(
                         registration_id,
