@@ -239,7 +239,6 @@ impl Inspector {
         let Poll::Ready(saved) = saving.poll(cycle) else {
             return 0;
         };
-        saving.close(cycle.files);
         let path = saving.path.display();
         match saved {
             Ok(()) => {
@@ -248,7 +247,7 @@ impl Inspector {
                 );
                 self.link.send(Report::Saved(saving.start));
             }
-            Err(failure) => health.report_error(&format!("{path} could not be written: {failure}")),
+            Err(failure) => health.report_error(&format!("{path} could not be saved: {failure}")),
         }
         self.saving = None;
         1

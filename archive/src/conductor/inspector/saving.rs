@@ -2,6 +2,7 @@
 //! same form as those of recovery, `cut-<recording id>-<position>.<epoch ms>.dat`.
 
 use std::{
+    io::ErrorKind,
     ops::Range,
     path::{Path, PathBuf},
     task::{Poll, ready},
@@ -9,14 +10,28 @@ use std::{
 
 use taranis_runtime::{
     cycle::Cycle,
-    io::{Completion, Durability, FileOps, IoFailure, Opening},
+    io::{BlockingOp, Completion, Durability, IoFailure, Opening},
     mem::Span,
 };
 
 use crate::{
     catalog::Recording,
+    io_failure::is_damage,
     sums::{CHUNK, LazyFile, PAGE, span_of},
 };
+
+/// The name of a copy until it is complete. All copies share it, so interrupted ones leave only one file.
+const UNFINISHED: &str = "cut-unfinished.tmp";
+
+#[derive(Clone, Copy)]
+enum Stage {
+    /// What an interrupted copy has left is being removed.
+    Clearing,
+    Copying,
+    Naming,
+    Saved,
+    Discarding(IoFailure),
+}
 
 /// A copy in progress.
 pub(super) struct Saving {
@@ -30,6 +45,7 @@ pub(super) struct Saving {
     part: Option<(Span, Option<LazyFile>)>,
     /// The position up to which the parts are single pages, because a longer read has failed.
     paged_to: i64,
+    stage: Stage,
 }
 
 impl Saving {
@@ -44,7 +60,12 @@ impl Saving {
         Self {
             recording: recording.clone(),
             directory: directory.to_owned(),
-            target: LazyFile::new(path.clone(), Opening::New { len }),
+            target: LazyFile::new(directory.join(UNFINISHED), Opening::NewUnsynced { len }),
+            stage: if range.is_empty() {
+                Stage::Saved
+            } else {
+                Stage::Clearing
+            },
             path,
             start: range.start,
             rest: range,
@@ -68,8 +89,36 @@ impl Saving {
         (self.source().into_iter()).try_fold(completion, |left, it| it.ended(left))
     }
 
-    /// Is ready once the copy is on disk. It has zeros for the pages that cannot be read.
+    /// Is ready once the copy is on disk under its name, or has failed and is removed.
     pub(super) fn poll(&mut self, cycle: &mut Cycle<'_>) -> Poll<Result<(), IoFailure>> {
+        let unlink = |path| BlockingOp::Unlink { path };
+        loop {
+            let (result, next) = match self.stage {
+                Stage::Clearing => (ready!(self.target.perform(unlink, cycle)), Stage::Copying),
+                Stage::Copying => (ready!(self.copy(cycle)), Stage::Naming),
+                Stage::Naming => {
+                    let to = &self.path;
+                    let rename = |from| BlockingOp::Rename {
+                        from,
+                        to: to.clone(),
+                    };
+                    (ready!(self.target.perform(rename, cycle)), Stage::Saved)
+                }
+                Stage::Saved => return Poll::Ready(Ok(())),
+                Stage::Discarding(failure) => {
+                    // If the file stays, the next copy replaces it.
+                    let _ = ready!(self.target.perform(unlink, cycle));
+                    return Poll::Ready(Err(failure));
+                }
+            };
+            self.target.close(cycle.files);
+            self.stage = result.map_or_else(Stage::Discarding, |()| next);
+        }
+    }
+
+    /// Copies the rest. It writes zeros for what the disk has lost: an unreadable page, and a segment file
+    /// that is missing or too short. Any other error may pass, so it fails the copy.
+    fn copy(&mut self, cycle: &mut Cycle<'_>) -> Poll<Result<(), IoFailure>> {
         while !self.rest.is_empty() {
             let (position, segment) = (self.rest.start, self.recording.segment_of(self.rest.start));
             let unit = if position < self.paged_to {
@@ -86,21 +135,31 @@ impl Saving {
             if let Some(file) = source {
                 let at = (position - segment.base).unsigned_abs();
                 let read = ready!(file.read(span.clone(), at, cycle));
+                let is_open = file.is_open();
                 file.close(cycle.files);
                 *source = None;
-                if read.is_err() && unit > PAGE {
-                    (self.part, self.paged_to) = (None, end);
-                    continue;
+                match read {
+                    Ok(0) => {}
+                    // A read can end early, as before an unreadable page.
+                    Ok(count) => {
+                        *span = (span.region().span(0, count)).expect("it is a part of the span");
+                    }
+                    Err(failure) if !is_open && failure.kind() == ErrorKind::NotFound => {}
+                    Err(failure) if !is_open || !is_damage(&failure.into()) => {
+                        return Poll::Ready(Err(failure));
+                    }
+                    Err(_) if unit > PAGE => {
+                        (self.part, self.paged_to) = (None, end);
+                        continue;
+                    }
+                    Err(_) => {}
                 }
             }
             let at = (position - self.start).unsigned_abs();
             ready!(self.target.write(span, at, Durability::OnDisk, cycle))?;
-            (self.part, self.rest.start) = (None, end);
+            self.rest.start += span.len() as i64;
+            self.part = None;
         }
         Poll::Ready(Ok(()))
-    }
-
-    pub(super) fn close(&mut self, files: &mut FileOps) {
-        self.target.close(files);
     }
 }
