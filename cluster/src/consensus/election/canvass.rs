@@ -71,6 +71,32 @@ pub(crate) fn answer(turn: &mut StepContext<'_>, member: usize) {
     }
 }
 
+/// Notes that a member's report arrives, before it is stored (09 §19.4 M). Reports that a broken link has
+/// held back arrive together, and their sender may have found a leader since. A member that still has none
+/// repeats its report, so only a repetition counts after a silence.
+pub(crate) fn on_report(turn: &mut StepContext<'_>, member: usize) {
+    let (now_ns, interval_ns) = (turn.now(), turn.facts.settings.election_status_interval_ns);
+    let may_doubt = turn.majority_wins() && !turn.common.is_in_first_canvass();
+    let common = &mut *turn.common;
+    let last_ns = common.evidence[member].map(|it| it.at_ns);
+    let counts_from_ns = &mut common.members[member].counts_from_ns;
+    // A member with a longer interval is silent before each report, and must still be able to repeat one.
+    let is_repetition = last_ns.is_some_and(|it| it < *counts_from_ns);
+    let silence_ns = now_ns - last_ns.unwrap_or(common.since_ns);
+    if may_doubt && !is_repetition && silence_ns > 2 * interval_ns {
+        *counts_from_ns = now_ns + interval_ns / 2;
+    }
+}
+
+/// Returns whether a member's report from this time shows that the member has no leader now.
+fn is_current(turn: &StepContext<'_>, member: usize, at_ns: i64) -> bool {
+    let settings = turn.facts.settings;
+    let lasts_ns =
+        (settings.leader_heartbeat_timeout_ns / 2).max(2 * settings.election_status_interval_ns);
+    !turn.majority_wins()
+        || at_ns >= turn.common.members[member].counts_from_ns && turn.now() - at_ns <= lasts_ns
+}
+
 fn may_nominate(canvass: &Canvass, turn: &StepContext<'_>) -> Option<Reason> {
     let settings = turn.facts.settings;
     if settings
@@ -97,6 +123,7 @@ fn may_nominate(canvass: &Canvass, turn: &StepContext<'_>) -> Option<Reason> {
     let since_ns = turn.common.yields_until_ns.filter(|_| turn.majority_wins());
     let not_better = |member: usize| {
         (turn.common.evidence_at_stamp(member))
+            .filter(|evidence| is_current(turn, member, evidence.at_ns))
             .is_some_and(|evidence| evidence.rank() <= own && Some(evidence.at_ns) >= since_ns)
     };
     let count = 1 + turn

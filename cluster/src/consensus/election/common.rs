@@ -71,6 +71,8 @@ pub(crate) struct MemberRecord {
     pub(crate) fenced_since_ns: Option<i64>,
     /// The time until which the member counts as behind with its work (09 §19.4 L 2).
     pub(super) late_until_ns: Option<i64>,
+    /// The time from which the member's reports count towards this node's candidacy (09 §19.4 M).
+    pub(super) counts_from_ns: i64,
     pub(crate) catchup: Catchup,
     /// The time since which the member has been sending `AppendPosition` to this node, although
     /// this node is not the leader.
@@ -487,6 +489,7 @@ impl MemberRecord {
             leads: None,
             fenced_since_ns: None,
             late_until_ns: None,
+            counts_from_ns: i64::MIN,
             catchup: Catchup::NotRequested,
             misdirected_since_ns: None,
             catchup_end: None,

@@ -323,6 +323,7 @@ fn canvass_position(
         position: message.log_position,
     };
     let is_first = turn.common.evidence[member].is_none();
+    canvass::on_report(turn, member);
     turn.report_of(member, Kind::Canvass, rank, message.leadership_term_id);
     if is_first && let State::Nominate(nominate) = &mut state {
         precedence::reconsider(nominate, turn);
@@ -350,6 +351,7 @@ fn append_position(
             term: message.leadership_term_id,
             position: message.log_position,
         };
+        canvass::on_report(turn, member);
         turn.report_of(member, Kind::Append, rank, message.leadership_term_id);
     }
     state
