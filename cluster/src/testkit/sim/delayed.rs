@@ -4,6 +4,7 @@
 use taranis_runtime::{
     agent::{Agent, AgentProfile, Fault, WorkStatus},
     cycle::Cycle,
+    mem::Word64,
     scheduler::Probe,
 };
 
@@ -14,15 +15,47 @@ use crate::node::NodeBuilder;
 const STALL_NS: i64 = 500_000_000;
 /// After a stall, the container runs for this long before its Aeron client does.
 const HEAD_START_NS: i64 = 2_000_000;
+/// The duration of each callback of a blocking service. A driver frees a counter within a second, and keeps
+/// it for another.
+const CALLBACK_NS: i64 = 3_000_000_000;
+
+/// The number of faults that put a long callback between any two duty cycles of a node's service.
+#[derive(Clone, Debug)]
+pub(crate) struct Blocking(Word64);
+
+impl Default for Blocking {
+    fn default() -> Self {
+        Self(Word64::alone(0))
+    }
+}
+
+impl Blocking {
+    pub(super) fn begin(&self) {
+        self.0.fetch_add(1);
+    }
+
+    /// Ends a fault. The end of the last one also makes the callback return.
+    pub(super) fn end(&self) {
+        self.0.fetch_add(-1);
+    }
+
+    pub(crate) fn is_in_effect(&self) -> bool {
+        self.0.load_relaxed() > 0
+    }
+}
 
 /// Delays the container for the time that its callbacks have spent. After a stall, it also lets the
 /// container go on before its client learns what the driver has done, as if a callback had returned.
-pub(super) fn delay_service(builder: &mut NodeBuilder, spent: Spent) {
+pub(super) fn delay_service(builder: &mut NodeBuilder, spent: Spent, blocking: &Blocking) {
+    let returns_ns = Word64::alone(i64::MIN);
     for (role, spent) in [("service", Some(spent)), ("service-client", None)] {
         builder.wrap_role(role, |agent| {
             Box::new(Delayed {
                 agent,
                 spent,
+                blocking: blocking.clone(),
+                returns_ns: returns_ns.clone(),
+                followed_ns: None,
                 seen_ns: None,
                 until_ns: i64::MIN,
             })
@@ -34,6 +67,11 @@ struct Delayed {
     agent: Box<dyn Agent>,
     /// Only the container has this.
     spent: Option<Spent>,
+    blocking: Blocking,
+    /// When the latest callback of a blocking service returns. The container and its client share this.
+    returns_ns: Word64,
+    /// The value of `returns_ns` at the client's last duty cycle.
+    followed_ns: Option<i64>,
     /// When the thread last ran.
     seen_ns: Option<i64>,
     until_ns: i64,
@@ -46,6 +84,19 @@ impl Delayed {
             self.until_ns = now_ns + HEAD_START_NS;
         }
         now_ns < self.until_ns
+    }
+
+    /// Returns whether a blocking service lets this agent run now. Whenever a callback returns, the
+    /// container runs one duty cycle, and then its client does.
+    fn takes_turn(&mut self, now_ns: i64) -> bool {
+        let returns_ns = self.returns_ns.load_relaxed();
+        if self.spent.is_none() {
+            return self.followed_ns.replace(returns_ns) != Some(returns_ns);
+        }
+        if now_ns >= returns_ns {
+            self.returns_ns.store_relaxed(now_ns + CALLBACK_NS);
+        }
+        now_ns >= returns_ns
     }
 }
 
@@ -60,8 +111,13 @@ impl Agent for Delayed {
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let now_ns = cycle.now.mono_ns;
-        if self.is_held(now_ns) {
+        // Completions are offered in one duty cycle only.
+        let may_wait = cycle.mail.is_empty();
+        if self.is_held(now_ns) && may_wait {
             cycle.wake.at(self.until_ns);
+            return Ok(WorkStatus::Worked(0));
+        }
+        if self.blocking.is_in_effect() && !self.takes_turn(now_ns) && may_wait {
             return Ok(WorkStatus::Worked(0));
         }
         let status = self.agent.do_work(cycle);
@@ -70,7 +126,9 @@ impl Agent for Delayed {
     }
 
     fn has_work(&mut self, probe: Probe) -> bool {
-        self.is_held(probe.now.mono_ns) || self.agent.has_work(probe)
+        self.is_held(probe.now.mono_ns)
+            || self.blocking.is_in_effect()
+            || self.agent.has_work(probe)
     }
 
     fn close_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {

@@ -138,6 +138,8 @@ pub(super) struct Throttle {
     stalled: Sample,
     /// The time until which the clients count as faster than the services.
     overloaded_until_ns: i64,
+    /// When the allowance was last computed.
+    renewed_ns: i64,
     allowance: Allowance,
 }
 
@@ -152,6 +154,7 @@ impl Throttle {
                 ns: 0,
             },
             overloaded_until_ns: i64::MIN,
+            renewed_ns: i64::MIN,
             allowance: Allowance::UNLIMITED,
         }
     }
@@ -188,6 +191,11 @@ impl Throttle {
         }
         let awaits_quorum =
             applied >= log.committed && log.now_ns - self.stalled.ns > period_ns / 4;
+        // The leader takes no messages while its services reach a snapshot, so it sees no end of an overload.
+        let renewed_ns = std::mem::replace(&mut self.renewed_ns, log.now_ns);
+        if is_at_snapshot && renewed_ns < self.overloaded_until_ns {
+            self.overloaded_until_ns = log.now_ns + period_ns;
+        }
         // Neither wait shows that the services are slow. If they were before it, they would never catch up.
         let was_overloaded = log.now_ns < self.overloaded_until_ns;
         let is_excused = (awaits_quorum || is_at_snapshot) && !was_overloaded;
@@ -319,6 +327,16 @@ mod tests {
                 assert_eq!(longest * 4 * MS < 550 * MS, is_overloaded, "{longest}");
             }
         }
+    }
+
+    #[test]
+    fn an_overload_outlasts_the_wait_for_the_services_to_reach_a_snapshot() {
+        let mut leader = Leader::new(1);
+        leader.run(2_000 * MS, POLL_MAX, 4 * MS);
+        leader.log.now_ns += 600 * MS;
+        (leader.applied, leader.is_at_snapshot) = (leader.log.committed, true);
+        let (longest, _) = leader.run(10 * MS, POLL_MAX, 4 * MS);
+        assert!(longest * 4 * MS < 550 * MS, "{longest}");
     }
 
     #[test]

@@ -96,9 +96,10 @@ impl Plan {
             0..8 => (Kind::HungService, rng.u64(4_000..9_000)),
             8..14 => (Kind::Overload, rng.u64(3_000..6_000)),
             14..20 => (Kind::Restore, rng.u64(200..3_000)),
+            20..26 => (Kind::BlockingService, rng.u64(6_000..10_000)),
             _ => return,
         };
-        let fault = Fault {
+        let mut fault = Fault {
             at_ns: rng.u64(..span_ns / MS) * MS,
             lasts_ns: lasts_ms * MS,
             kind,
@@ -106,9 +107,14 @@ impl Plan {
             detail: rng.u16(..),
             until_served: kind == Kind::Overload,
         };
+        // The client's wait has a tight bound only while an overload is the only fault.
+        if kind == Kind::Overload && rng.bool() {
+            let ends = self.faults.iter().map(|it| it.at_ns + it.lasts_ns);
+            fault.at_ns += ends.max().unwrap_or(0);
+        }
         self.faults.push(fault);
         // An election makes a driver reuse its counters, and a restored cluster repeat a term.
-        if kind != Kind::Overload && self.shape.voters > 1 {
+        if matches!(kind, Kind::HungService | Kind::Restore) && self.shape.voters > 1 {
             self.faults.push(Fault {
                 at_ns: fault.at_ns + lasts_ms * rng.u64(70..95) / 100 * MS,
                 lasts_ns: 0,
@@ -265,8 +271,10 @@ fn is_needed(feature: Feature, bug: Bug) -> Option<bool> {
 /// Returns the kinds from which a plan takes its faults.
 fn kinds(rng: &mut Rng, plan: &Plan) -> Vec<Kind> {
     let is_drawn = |it: &Kind| {
-        !matches!(it, Kind::Activate | Kind::Overload | Kind::Restore)
-            && it.obstacle_in(plan).is_none()
+        !matches!(
+            it,
+            Kind::Activate | Kind::BlockingService | Kind::Overload | Kind::Restore
+        ) && it.obstacle_in(plan).is_none()
     };
     let mut kinds: Vec<_> = Kind::ALL.iter().copied().filter(is_drawn).collect();
     rng.shuffle(&mut kinds);

@@ -76,6 +76,9 @@ listed! {
         SlowService,
         /// The service's thread does not run, as in a long callback.
         HungService,
+        /// The service runs one duty cycle in 3 s, as between slow queries. Another client of its driver takes
+        /// the counters that become free.
+        BlockingService,
         /// Only the service's process is killed. The fault ends with a restart of the node.
         KillService,
         /// The node runs the service's first build, also if the second version is active.
@@ -189,7 +192,7 @@ impl Kind {
     pub(crate) const fn sickens(self) -> bool {
         matches!(
             self,
-            SlowDisk | HungDisk | SlowService | HungService | CutLong
+            SlowDisk | HungDisk | SlowService | HungService | BlockingService | CutLong
         )
     }
 
@@ -215,7 +218,7 @@ impl Kind {
         );
         let of_speed = matches!(
             self,
-            BadLinks | SlowLinks | SlowService | HungService | Overload
+            BadLinks | SlowLinks | SlowService | HungService | BlockingService | Overload
         );
         of_links || of_speed || matches!(self, Kill | Stop | Pause | Snapshot | Transfer)
     }

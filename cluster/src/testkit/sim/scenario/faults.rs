@@ -83,7 +83,8 @@ impl Active {
 
     fn excuse_exits(&self, nodes: &mut Nodes<'_>) {
         let (kind, now_ns) = (self.fault.kind, nodes.cluster.now_ns());
-        let is_stall = kind.sickens() || kind == Kind::Pause;
+        // No callback of a blocking service outlasts a timeout.
+        let is_stall = kind.sickens() && kind != Kind::BlockingService || kind == Kind::Pause;
         if kind.may_end_process() || is_stall && now_ns > self.began_ns + TIMEOUTS_NS {
             nodes.all[self.node].may_exit_until_ns = now_ns + TIMEOUTS_NS;
         }
@@ -236,6 +237,7 @@ fn begin(scenario: &mut Scenario<'_>, active: &mut Active) -> Option<()> {
             nodes.stall_service(node, FOR_GOOD_NS);
             active.state = State::HungService(active.began_ns + HEARTBEAT_NS);
         }
+        Kind::BlockingService => nodes.all[node].blocking.begin(),
         Kind::KillService => nodes.kill_service(node),
         Kind::DeafClient => scenario.clients.pause_reading(lasts_ns),
         Kind::Snapshot => _ = nodes.cluster.observer.order_snapshot()?,
@@ -343,6 +345,7 @@ fn end(scenario: &mut Scenario<'_>, active: Active) {
             nodes.all[node].disk = Disk::Own;
         }
         (Kind::SlowService | Kind::HungService, _) => nodes.stall_service(node, 0),
+        (Kind::BlockingService, _) => nodes.all[node].blocking.end(),
         (Kind::KillService | Kind::OldBuild, _) => nodes.kill(node),
         (Kind::Overload, _) => nodes.flood_cost.set(0),
         (_, State::Restore(copies, kept)) => {

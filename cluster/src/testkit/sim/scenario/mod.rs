@@ -29,7 +29,10 @@ use self::{
 };
 use super::{
     bug::Bug,
-    checks::serving::{SERVE_TIMEOUTS, STALE_ADDRESS_NS, ServingCheck, Voter},
+    checks::{
+        overload::{OVERLOAD_WAIT_NS, OverloadCheck, Trouble},
+        serving::{SERVE_TIMEOUTS, STALE_ADDRESS_NS, ServingCheck, Voter},
+    },
     coverage::{Branch, Coverage},
     error::SimError,
     options::Options,
@@ -102,6 +105,7 @@ struct Scenario<'p> {
     clients: Clients<'p>,
     budget: Budget<'p>,
     serving: ServingCheck,
+    overload: OverloadCheck,
     coverage: &'p mut Coverage,
     /// The time at which the cluster was first complete, from which the plan's times count.
     origin_ns: u64,
@@ -124,6 +128,7 @@ impl<'p> Scenario<'p> {
             nodes,
             budget: Budget::new(plan),
             serving: ServingCheck::new(plan.heartbeat_timeout_ns()),
+            overload: OverloadCheck::default(),
             coverage,
             origin_ns: 0,
             pending: &[],
@@ -238,6 +243,7 @@ impl<'p> Scenario<'p> {
             unreachable: links::unreachable_from(voter, &self.active, self.plan),
         };
         let voters: Vec<_> = (0..self.plan.shape.voters).map(voter).collect();
+        self.check_overload(&voters)?;
         let kinds = || self.active.iter().map(|it| it.fault.kind);
         let rules = &mut self.nodes.cluster.observer.rules;
         if kinds().any(Kind::hits_leader) {
@@ -266,6 +272,29 @@ impl<'p> Scenario<'p> {
         }
         Err(SimError::Broken(vec![format!(
             "a sound majority has not answered for {SERVE_TIMEOUTS} heartbeat timeouts: {}",
+            self.describe()
+        )]))
+    }
+
+    /// Checks that an overload alone delays the bids only a little.
+    fn check_overload(&mut self, voters: &[Voter]) -> Result<(), SimError> {
+        let is_well = |it: &Voter| it.is_sound && it.shown.is_some_and(|it| it.is_settled());
+        let mut kinds = self.active.iter().map(|it| it.fault.kind);
+        let trouble = if !voters.iter().all(is_well) || kinds.any(|it| it != Kind::Overload) {
+            Trouble::Other
+        } else if self.active.is_empty() {
+            Trouble::None
+        } else {
+            Trouble::OnlyOverload
+        };
+        let (now_ns, is_waiting) = (self.now_ns(), self.clients.unanswered().is_some());
+        let answered = self.clients.answered;
+        let waited_ns = (self.overload).waited_ns(now_ns, trouble, answered, is_waiting);
+        if waited_ns <= OVERLOAD_WAIT_NS {
+            return Ok(());
+        }
+        Err(SimError::Broken(vec![format!(
+            "another client's flood has kept a bid waiting for a second: {}",
             self.describe()
         )]))
     }

@@ -23,7 +23,7 @@ use crate::{
             cluster::SimCluster,
             configs::{self, CLIENT, machine_of},
             coverage::{Branch, Coverage},
-            delayed::delay_service,
+            delayed::{Blocking, delay_service},
             encryption::Encrypted,
             error::SimError,
             machine::{self, Machine},
@@ -33,6 +33,7 @@ use crate::{
             stray,
             workloads::{
                 extra_load::ExtraLoad,
+                neighbour::add_neighbour,
                 overload::{Cost, Spent},
                 timer_workload::TimerWorkload,
             },
@@ -76,6 +77,7 @@ pub(super) struct Node {
     pub(super) disk: Disk,
     /// The number of the machine whose address the node has.
     pub(super) address: u8,
+    pub(super) blocking: Blocking,
     service: Option<Machine>,
 }
 
@@ -131,6 +133,7 @@ impl<'p> Nodes<'p> {
                 is_turned_on: false,
                 disk: Disk::Own,
                 address: machine_of(at),
+                blocking: Blocking::default(),
                 service: has_service.then(|| machine.another_process("service")),
             }
         };
@@ -323,7 +326,7 @@ impl<'p> Nodes<'p> {
         } else {
             self.all[node].highest_version
         };
-        let spent = Spent::at(&self.flood_cost);
+        let (spent, blocking) = (Spent::at(&self.flood_cost), self.all[node].blocking.clone());
         let workload = TimerWorkload::around((self.service)())
             .with_overload(spent.clone())
             .with_tally()
@@ -342,7 +345,10 @@ impl<'p> Nodes<'p> {
         machine.start(simulation, &settings, |builder| {
             machine::add_node(builder, &settings, service)?;
             if own_process.is_none() {
-                delay_service(builder, spent.clone());
+                delay_service(builder, spent.clone(), &blocking);
+            }
+            if plan.has_fault(&[Kind::BlockingService]) {
+                add_neighbour(builder, &settings, blocking.clone())?;
             }
             for operator in &mut self.operators[..operators] {
                 operator.attach(builder, &settings)?;
@@ -356,7 +362,7 @@ impl<'p> Nodes<'p> {
             process.kill(simulation);
             settings.cluster.parts.module = ModuleChoice::None;
             process.start(simulation, &settings, |it| {
-                (it.add_service(&settings, service)).map(|()| delay_service(it, spent))
+                (it.add_service(&settings, service)).map(|()| delay_service(it, spent, &blocking))
             })?;
         }
         // The invariants apply only to members of this cluster.

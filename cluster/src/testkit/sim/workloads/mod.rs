@@ -3,6 +3,7 @@
 pub(super) mod bidder;
 pub(super) mod extra_load;
 pub(super) mod gateway;
+pub(super) mod neighbour;
 pub(super) mod orders;
 pub(super) mod overload;
 mod reader;
