@@ -69,10 +69,10 @@ fn a_block_that_is_not_in_the_source_is_not_an_excerpt() {
 fn every_rust_block_is_an_excerpt_of_compiled_code() {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut sources = files(&package.join("examples"), "rs");
-    for folder in ["tutorial", "exchange", "ledger"] {
+    for folder in ["tutorial", "exchange", "ledger", "venue"] {
         sources.extend(files(&package.join("examples").join(folder), "rs"));
     }
-    sources.push(package.join("tests/user/typed.rs"));
+    sources.push(package.join("tests/user/typed/changed_types.rs"));
     sources.push(package.join("tests/user/snippets.rs"));
     let sources: Vec<_> = sources
         .iter()

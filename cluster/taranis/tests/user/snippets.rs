@@ -3,13 +3,14 @@
 
 use std::{collections::BTreeMap, error::Error, ops::RangeInclusive, path::Path, time::Duration};
 
+use rustix::event::{PollFd, PollFlags, poll};
 use taranis::{
     Now,
     archive::{Archive, RecordingReader},
-    client::SharedClient,
+    client::{Aeron, SharedClient},
     cluster::{
-        BlockingClient, ClientEvent, ClientSession, Cluster, ClusterClient, ClusterContext,
-        ClusterError, ClusteredService, Level, Query, QueryError, ServiceError,
+        BlockingClient, CallerId, ClientEvent, ClientSession, Cluster, ClusterClient,
+        ClusterContext, ClusterError, ClusteredService, Level, Query, QueryError, ServiceError,
     },
     config::system_environment,
     node::{NodeError, NodeSettings, Supervisor, run_member},
@@ -97,6 +98,21 @@ fn request_exactly_once(context: ClusterContext) -> Result<(), Box<dyn Error>> {
         Err(ClusterError::AppliedUnanswered) => println!("applied once, but the answer is lost"),
         Err(error) => println!("applied at most once: {error}"),
     }
+    Ok(())
+}
+
+fn open_a_window(client: ClusterClient, stored_id: Option<CallerId>) {
+    let client = match stored_id {
+        Some(caller_id) => client.resume(caller_id, 1_024),
+        None => client.with_window(1_024),
+    };
+    client.close(Now::read());
+}
+
+fn wait_for_work(client: &mut ClusterClient, aeron: &Aeron) -> Result<(), Box<dyn Error>> {
+    let timeout = client.prepare_to_wait(aeron, Now::read());
+    let descriptor = PollFd::from_borrowed_fd(client.descriptor()?, PollFlags::IN);
+    poll(&mut [descriptor], timeout.try_into().ok().as_ref())?;
     Ok(())
 }
 
