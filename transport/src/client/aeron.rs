@@ -181,7 +181,7 @@ impl Aeron {
         let stream = stream(channel, stream_id)?;
         self.link().ask(|reply| Operation::AddSubscription {
             stream,
-            handlers,
+            handlers: Box::new(handlers),
             unused,
             reply,
         })

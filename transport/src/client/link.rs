@@ -156,7 +156,7 @@ pub(crate) enum Operation {
     },
     AddSubscription {
         stream: Stream,
-        handlers: ImageHandlers,
+        handlers: Box<ImageHandlers>,
         /// Gets the handlers back if the request fails, for a caller that repeats it.
         unused: Option<Sender<ImageHandlers>>,
         reply: Reply<Subscription>,
@@ -302,7 +302,7 @@ impl Operation {
             } => {
                 if let Some(unused) = unused {
                     // This fails only if the caller is gone.
-                    _ = unused.try_send(handlers);
+                    _ = unused.try_send(*handlers);
                 }
                 reply.fail(error);
             }

@@ -298,7 +298,7 @@ impl ConductorState {
                         registration_id,
                         channel_status_id,
                         stream,
-                        handlers,
+                        *handlers,
                     );
                     reply.done(subscription);
                 }
