@@ -138,6 +138,7 @@ pub const NOTICE: &str = "taranis_cluster::notice";
 /// Items for the crate `taranis`, and for the commands `taranis` and `taranis-bench`. They may change in any release.
 #[doc(hidden)]
 pub mod __private {
+    pub use crate::client::typed::{client_of_consumer, declare_version, take_replies};
     pub use crate::consensus::output::{hash, mix};
     pub use crate::module::monitoring::statistics::IMPAIRED;
     pub use crate::node::metrics::agents::{AgentTable, AgentTimes};
@@ -158,12 +159,16 @@ pub mod __private {
         node::NodeFlags,
         settings::SettingsFlags,
     };
-    pub use crate::service::cluster::last_snapshot_position;
+    pub use crate::service::{
+        cluster::{declared_version, last_snapshot_position, prepare_snapshot},
+        typed::{Exchange, Job, MessageKind, StateHash, TYPES_QUERY, TypedService, Work},
+    };
     pub use crate::testkit::sim::{
         coverage::Coverage,
         plan::{Constraints, Plan, shrink_plan},
         scenario::run_plan,
     };
+    pub use crate::testkit::testing::cluster::connect_typed;
     pub use crate::testkit::{auction::rounds::bid_through, echo::Echo, local_node::LocalNode};
     #[cfg(feature = "cli")]
     pub use crate::tools::client::*;

@@ -52,6 +52,18 @@ thread_local! {
     static UNPINNED: Cell<Option<Mask>> = const { Cell::new(None) };
 }
 
+/// The cores to which threads of this process have been pinned.
+#[expect(
+    clippy::disallowed_types,
+    reason = "it is locked only while a thread starts"
+)]
+static PINNED: std::sync::Mutex<Vec<Core>> = std::sync::Mutex::new(Vec::new());
+
+/// Returns the cores to which threads of this process have been pinned.
+pub(crate) fn pinned_cores() -> Vec<Core> {
+    PINNED.lock().map(|it| it.clone()).unwrap_or_default()
+}
+
 /// Pins the calling thread to one core. Threads that [`Runners`](crate::runner::Runners) starts
 /// from this thread do not inherit the pinning.
 ///
@@ -61,6 +73,11 @@ pub fn pin_current_thread(core: Core) -> Result<(), CoreRefused> {
     let before = unpinned_mask().or_else(|| whole_mask().ok());
     if bind(core) {
         UNPINNED.set(before);
+        if let Ok(mut pinned) = PINNED.lock()
+            && !pinned.contains(&core)
+        {
+            pinned.push(core);
+        }
         return Ok(());
     }
     Err(CoreRefused {

@@ -19,14 +19,14 @@ thread_local! {
 /// The value need not be `Send`, because [`Self::get`] returns it only on the owning thread and a
 /// drop on any other thread leaks it. In particular, another thread never frees an `io_uring`
 /// instance whose buffers the kernel may still write to.
-pub struct ThreadBound<T> {
+pub(crate) struct ThreadBound<T> {
     owner: Thread,
     value: ManuallyDrop<T>,
 }
 
 impl<T> ThreadBound<T> {
     /// Binds a value to the calling thread.
-    pub fn new(value: T) -> Self {
+    pub(crate) fn new(value: T) -> Self {
         Self {
             owner: thread::current(),
             value: ManuallyDrop::new(value),
@@ -34,7 +34,7 @@ impl<T> ThreadBound<T> {
     }
 
     /// Returns the value, or `None` if the caller is not on the owning thread.
-    pub fn get(&mut self) -> Option<&mut T> {
+    pub(crate) fn get(&mut self) -> Option<&mut T> {
         self.is_here().then(|| &mut *self.value)
     }
 

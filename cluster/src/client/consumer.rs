@@ -45,8 +45,8 @@ const PATIENCE_NS: i64 = 1_000_000_000;
 /// ```
 #[derive(Debug)]
 pub struct Consumer {
-    client: ClusterClient,
-    service_id: i32,
+    pub(super) client: ClusterClient,
+    pub(super) service_id: i32,
     subscription: Subscription,
 }
 
@@ -134,7 +134,7 @@ impl Consumer {
     ///
     /// # Errors
     /// The consumer stays at its cursor, and may be polled again after any error. It waits without one
-    /// while no member answers.
+    /// while no member answers, and logs a warning if it has no session.
     /// - [`ClusterError::UnknownCursor`], once each member has refused the cursor or has not answered.
     /// - [`ClusterError::OutputPurged`], once all members have refused the cursor, or after
     ///   `request_timeout` if some do not answer.
@@ -147,7 +147,7 @@ impl Consumer {
         now: Now,
         mut handler: impl FnMut(&[u8], Cursor),
     ) -> Result<usize, ClusterError> {
-        let work = self.client.work(aeron, now, &mut None, |_| {})?;
+        let work = self.client.work_patiently(aeron, now, &mut None, |_| {})?;
         let (Some(session), subscription) = (self.client.session(), &mut self.subscription) else {
             return Ok(work);
         };

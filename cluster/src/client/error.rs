@@ -10,6 +10,9 @@ use taranis_transport::{
 
 use crate::consensus::output::Cursor;
 
+/// What precedes a service's own reason in the error event for a rejected message.
+pub(crate) const REJECTED: &str = "the service rejected it: ";
+
 /// An error of the cluster client.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -191,6 +194,16 @@ pub enum ClusterError {
 }
 
 impl ClusterError {
+    /// Returns the reason without any prefix, if the request or the query has been rejected. The reason for a request
+    /// has under 1,000 characters, and `?` in place of each that is not ASCII.
+    pub fn rejection(&self) -> Option<&str> {
+        match self {
+            Self::Unanswerable { detail } => detail.strip_prefix(REJECTED),
+            Self::QueryRejected { detail } => Some(detail),
+            _ => None,
+        }
+    }
+
     /// Returns whether the media driver could not resolve a hostname. The name of a container is
     /// unknown while it is down, so to a client that has had a session this is an absent member.
     pub(super) fn is_unknown_host(&self) -> bool {

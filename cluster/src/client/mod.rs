@@ -20,6 +20,7 @@
 //! A [query](BlockingClient::query) reads a service's state without writing to the log. A
 //! [`Consumer`] reads its output stream.
 
+mod absence;
 mod admin;
 mod aeron_cluster;
 mod backlog;
@@ -39,6 +40,7 @@ mod queries;
 mod requester;
 mod session;
 mod texts;
+pub(crate) mod typed;
 mod waiting;
 
 #[doc(hidden)]
@@ -55,6 +57,7 @@ pub use egress::Egress;
 pub use endpoints::Endpoints;
 pub(crate) use endpoints::following_name;
 pub use error::ClusterError;
+pub(crate) use error::REJECTED;
 pub use event::{ClientEvent, Reconnection};
 pub use non_blocking::ClusterClient;
 pub use queries::{Level, Querier, Queries, QueryAnswer, QueryOptions};

@@ -4,6 +4,7 @@ use taranis_runtime::clock::Now;
 use taranis_transport::client::{Aeron, Refused};
 
 use super::{
+    absence::Absence,
     context::ClusterContext,
     error::ClusterError,
     event::{ClientEvent, EventRelay},
@@ -41,6 +42,7 @@ pub struct ClusterClient {
     pub(super) machine: Machine,
     querier: Querier,
     pub(super) waiter: Waiter,
+    absence: Absence,
 }
 
 impl ClusterClient {
@@ -54,6 +56,7 @@ impl ClusterClient {
             querier: Querier::new(&context),
             machine: Machine::new(context.concluded(&endpoints)?),
             waiter: Waiter::default(),
+            absence: Absence::default(),
         })
     }
 
@@ -176,14 +179,15 @@ impl ClusterClient {
     /// answer) and [`ClusterError::NotTaken`] (too long) end the request. Connecting fails if the
     /// cluster rejects the credentials or the media driver refuses a channel. Its timeout, a full
     /// cluster and a closed Aeron client are not errors, and neither is an unknown hostname once the
-    /// client has had a session. The client may be polled again after any error.
+    /// client has had a session. A wait of over 5 s is logged as a warning. The client may be polled again
+    /// after any error.
     pub fn poll(
         &mut self,
         aeron: &Aeron,
         now: Now,
         handler: impl FnMut(ClientEvent<'_>),
     ) -> Result<Option<&[u8]>, ClusterError> {
-        self.work(aeron, now, &mut None, handler)?;
+        self.work_patiently(aeron, now, &mut None, handler)?;
         Ok(self.machine.conclude(now)?.then(|| self.machine.answer()))
     }
 
@@ -199,7 +203,7 @@ impl ClusterClient {
         mut is_answer: impl FnMut(&[u8]) -> bool,
         handler: impl FnMut(ClientEvent<'_>),
     ) -> Result<Option<&[u8]>, ClusterError> {
-        self.work(aeron, now, &mut Some(&mut is_answer), handler)?;
+        self.work_patiently(aeron, now, &mut Some(&mut is_answer), handler)?;
         Ok(self.machine.conclude(now)?.then(|| self.machine.answer()))
     }
 
@@ -228,6 +232,25 @@ impl ClusterClient {
     /// Closes the session, if there is one.
     pub fn close(self, now: Now) {
         self.machine.close(now);
+    }
+
+    /// Has the warnings about a long wait printed, if the program logs nothing.
+    pub(crate) const fn printing_warnings(mut self) -> Self {
+        self.absence.prints = true;
+        self
+    }
+
+    /// Like [`Self::work`], for a caller that has no timeout, and so needs a warning.
+    pub(super) fn work_patiently(
+        &mut self,
+        aeron: &Aeron,
+        now: Now,
+        matcher: &mut Matcher<'_>,
+        handler: impl FnMut(ClientEvent<'_>),
+    ) -> Result<usize, ClusterError> {
+        let has_session = self.machine.session().is_some();
+        (self.absence).on_poll(has_session, self.machine.context(), now);
+        self.work(aeron, now, matcher, handler)
     }
 
     /// Connects or polls the session, and returns the work count.

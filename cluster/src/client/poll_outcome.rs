@@ -88,14 +88,23 @@ impl PollOutcome {
                 dispatch(&egress, (known, image_id), self, &mut |_, _| {});
             }
             Ok(egress) => {
-                if let (ToClient::SessionMessage(it), Some((numbering, queue))) =
-                    (&egress, numbering)
-                    && it.header.cluster_session_id == known.cluster_session_id
-                {
-                    if numbering.is_overtaken(it.header.leadership_term_id) {
-                        return Action::Continue;
+                let (mine, tag) = (known.cluster_session_id, message.header.reserved_value);
+                match (&egress, numbering) {
+                    (ToClient::SessionMessage(it), Some((numbering, queue)))
+                        if it.header.cluster_session_id == mine =>
+                    {
+                        if numbering.is_overtaken(it.header.leadership_term_id) {
+                            return Action::Continue;
+                        }
+                        numbering.on_response(tag, queue);
+                        numbering.on_reply(tag, Ok(it.payload));
                     }
-                    numbering.on_response(message.header.reserved_value, queue);
+                    (ToClient::SessionEvent(it), Some((numbering, _)))
+                        if it.cluster_session_id == mine && it.code == EventCode::Error =>
+                    {
+                        numbering.on_reply(tag, Err(it.detail));
+                    }
+                    _ => {}
                 }
                 dispatch(&egress, (known, image_id), self, handler);
             }

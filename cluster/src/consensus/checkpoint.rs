@@ -8,6 +8,12 @@ use super::codecs::CLUSTER;
 /// The `from_position` of the checkpoint that follows the loading of a snapshot, and has no output.
 pub(crate) const NO_RANGE: i64 = -1;
 
+/// Each hash has a number, and its digests form a series of their own. Their `service_id` is the service's plus
+/// this many times that number. The number of a service's own `digest` is 0.
+pub(crate) const HASH_FACTOR: i32 = 16;
+/// What the hash of a typed service's whole state adds to the `service_id`.
+pub(crate) const WHOLE_STATE: i32 = HASH_FACTOR;
+
 sbe::messages! {
     schema CLUSTER;
 
@@ -57,6 +63,11 @@ impl Checkpoint {
     /// Returns the place of this checkpoint in the order of one service's checkpoints.
     pub(crate) const fn place(&self) -> (i64, i64) {
         (self.timestamp, self.position)
+    }
+
+    /// Returns whether this is the digest of a typed service's whole state, which has no output.
+    pub(crate) const fn is_of_whole_state(&self) -> bool {
+        self.service_id >= WHOLE_STATE
     }
 
     /// Returns whether this checkpoint covers the same interval as `earlier`, and more of it.

@@ -30,4 +30,5 @@ pub mod rules;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod term_history;
 pub(crate) mod time_unit;
+pub(crate) mod types;
 pub(crate) mod versions;

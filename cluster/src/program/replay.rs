@@ -13,9 +13,12 @@ use taranis_runtime::config::system_environment;
 use crate::{
     command_line::{OutputError, number},
     node::{NodeError, NodeSettings},
-    service::ClusteredService,
+    service::{
+        ClusteredService, Output,
+        typed::{MessageKind, TypedService},
+    },
     testkit::{
-        replay::{RecordedLog, Replay},
+        replay::{Event, EventKind, RecordedLog, Replay},
         testing::comparison::describe,
     },
 };
@@ -91,12 +94,48 @@ fn print_steps(
     while printed.is_ok()
         && let Some(step) = replay.step()?
     {
-        printed = writeln!(out, "{:>12}  {}", step.event.position, step.event).and_then(|()| {
-            let mut sent = step.outputs.iter().map(|it| describe(it, 0, false));
+        let (event, outputs) = (step.event.clone(), step.outputs.to_vec());
+        let typed = replay.service().__typed(replay.version());
+        let text = typed.and_then(|it| named_event(it, &event));
+        let text = text.unwrap_or_else(|| event.to_string());
+        printed = writeln!(out, "{:>12}  {text}", event.position).and_then(|()| {
+            let mut sent = outputs.iter().map(|output| {
+                let named = typed.and_then(|it| named_output(it, output));
+                named.unwrap_or_else(|| describe(output, 0, false))
+            });
             sent.try_for_each(|text| writeln!(out, "{:14}  sends {text}", ""))
         });
     }
-    let digest = replay.service().digest();
+    let digest = match replay.service().__typed(replay.version()) {
+        Some(typed) => typed.hash(usize::MAX).map(|it| it.value),
+        None => replay.service().digest(),
+    };
     let digest = digest.map(|it| format!("the state's digest is {it:#018x}\n"));
     Ok(printed.and_then(|()| out.write_all(digest.unwrap_or_default().as_bytes())))
+}
+
+fn named_event(typed: &dyn TypedService, event: &Event) -> Option<String> {
+    let message = (event.kind == EventKind::Message).then_some(&event.payload)?;
+    let request = typed.describe(MessageKind::Request, message)?;
+    Some(match event.session_id {
+        Some(id) => format!("message session={id} {request}"),
+        None => format!("message {request}"),
+    })
+}
+
+fn named_output(typed: &dyn TypedService, output: &Output) -> Option<String> {
+    let (kind, message, place) = match output {
+        Output::Response {
+            session_id,
+            message,
+        } => (
+            MessageKind::Response,
+            message,
+            format!("to session {session_id}"),
+        ),
+        Output::Message(message) => (MessageKind::Request, message, "to the cluster".into()),
+        Output::Published(message) => (MessageKind::Event, message, "in the output stream".into()),
+        Output::Timer { .. } | Output::Rejection(_) => return None,
+    };
+    Some(format!("{} {place}", typed.describe(kind, message)?))
 }

@@ -46,6 +46,11 @@ impl CheckpointSchedule {
         }
     }
 
+    #[inline]
+    pub(super) const fn position(&self) -> i64 {
+        self.position
+    }
+
     pub(super) const fn request(&mut self, position: i64) {
         self.requested = position;
     }

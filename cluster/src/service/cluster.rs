@@ -1,5 +1,7 @@
 //! The handle through which a service's callbacks access the cluster (08 §5.2).
 
+use std::io;
+
 use taranis_runtime::{
     clock::Now,
     cycle::{Cycle, Stopping},
@@ -11,6 +13,7 @@ use super::{
     error::NotSent,
     session::ClientSession,
     state::ServiceState,
+    typed::{Job, Work},
 };
 use crate::consensus::codecs::{
     ClusterTimeUnit,
@@ -212,6 +215,11 @@ impl<'a> Cluster<'a> {
         self.state.aeron()
     }
 
+    /// Has the work of the helper thread done at once, as virtual time requires.
+    pub(crate) const fn work_inline(&mut self) {
+        self.state.typed().digests.helper.work_inline();
+    }
+
     /// Returns the local time, for timeouts only. The replicated state must not depend on it.
     pub(super) fn now(&self) -> Now {
         self.peers.now()
@@ -252,6 +260,26 @@ impl<'a> Cluster<'a> {
 /// it has left that snapshot out.
 pub const fn last_snapshot_position(cluster: &Cluster<'_>) -> i64 {
     cluster.state.standing().snapshot_position
+}
+
+/// Has the helper thread prepare the snapshot that is being taken. The container reads the snapshot's first piece
+/// only after that work has ended.
+///
+/// # Errors
+/// Fails if the thread cannot be started.
+pub fn prepare_snapshot<T: Send + 'static>(
+    cluster: &mut Cluster<'_>,
+    work: Work<T>,
+) -> io::Result<Job<T>> {
+    let typed = cluster.state.typed();
+    let job = typed.digests.helper.submit(work)?;
+    typed.preparation = job.unfinished().clone();
+    Ok(job)
+}
+
+/// Returns the version of its types that a session's client has declared.
+pub fn declared_version(cluster: &Cluster<'_>, session: ClientSession) -> Option<u16> {
+    cluster.state.sessions().get(session.id())?.types_version
 }
 
 const fn ensure_number(name: &'static str, value: i64) -> Result<(), NotSent> {

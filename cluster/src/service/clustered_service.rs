@@ -9,6 +9,7 @@ use super::{
     queries::api::{Query, QueryError},
     session::ClientSession,
     snapshot::{Snapshot, SnapshotReader, SnapshotWriter},
+    typed::TypedService,
 };
 use crate::consensus::codecs::{CloseReason, log::NewLeadershipTermEvent};
 
@@ -240,6 +241,12 @@ pub trait ClusteredService: Send {
     #[doc(hidden)]
     fn __is_example(&self) -> bool {
         false
+    }
+
+    /// Returns the types that a typed service has in this version. Do not override it.
+    #[doc(hidden)]
+    fn __typed(&self, _version: u16) -> Option<&dyn TypedService> {
+        None
     }
 
     /// Returns the versions of its logic that this build supports. It must not change while the

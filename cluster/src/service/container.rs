@@ -92,6 +92,8 @@ pub struct ServiceContainer {
     output: OutputSettings,
     /// When the service's background work is due.
     background_ns: Option<i64>,
+    /// Whether rejections wait for their counter.
+    has_uncounted: bool,
 }
 
 enum Stage {
@@ -148,6 +150,7 @@ impl ServiceContainer {
             validator: Validator::default(),
             output: OutputSettings::default(),
             background_ns: Some(i64::MIN),
+            has_uncounted: false,
         })
     }
 
@@ -401,11 +404,13 @@ impl ServiceContainer {
         Ok(())
     }
 
-    fn count_snapshot(&mut self) {
-        if let (Stage::Running(running), Some(counters)) = (&mut self.stage, &mut self.counters)
-            && let Some(took_ns) = running.take_snapshot_duration_ns()
-        {
-            counters.on_snapshot(took_ns);
+    fn update_counters(&mut self) {
+        if let (Stage::Running(running), Some(counters)) = (&mut self.stage, &mut self.counters) {
+            if let Some(took_ns) = running.take_snapshot_duration_ns() {
+                counters.on_snapshot(took_ns);
+            }
+            let count = running.state.rejections();
+            self.has_uncounted = !counters.show_rejections(count, &self.aeron, &self.context);
         }
     }
 
@@ -488,7 +493,7 @@ impl Agent for ServiceContainer {
             counters.on_duty_cycle(probe.now.mono_ns);
         }
         match &mut self.stage {
-            Stage::Running(running) => running.has_work(probe.now.mono_ns),
+            Stage::Running(running) => running.has_work(probe.now.mono_ns) || self.has_uncounted,
             _ => true,
         }
     }
@@ -510,7 +515,7 @@ impl Agent for ServiceContainer {
         }
         match worked {
             Ok(work) => {
-                self.count_snapshot();
+                self.update_counters();
                 let due_ns = self.background_ns;
                 let more = due_ns.map_or(0, |due_ns| self.work_in_background(due_ns, cycle));
                 Ok(WorkStatus::Worked(work.saturating_add(more)))

@@ -9,6 +9,9 @@ use taranis_transport::{
 
 use super::context::ServiceContext;
 
+/// The type id of the counter of rejected events. A container adds it with its first rejection.
+pub(crate) const REJECTIONS: i32 = 2_172;
+
 /// The counters for errors, duty cycle times and snapshot durations. Updates are dropped for a
 /// counter that the driver has not yet allocated or has refused.
 #[derive(Debug)]
@@ -21,6 +24,9 @@ pub(crate) struct ServiceCounters {
     snapshots_exceeded: Slot,
     longest_snapshot_ns: i64,
     snapshot_threshold_ns: i64,
+    rejections: Option<Slot>,
+    /// The value of that counter.
+    rejected: i64,
 }
 
 /// One counter, or `None` if the driver has refused it.
@@ -68,6 +74,8 @@ impl ServiceCounters {
             )?,
             longest_snapshot_ns: 0,
             snapshot_threshold_ns: of_snapshots.0,
+            rejections: None,
+            rejected: 0,
         })
     }
 
@@ -90,6 +98,32 @@ impl ServiceCounters {
         if took_ns > self.snapshot_threshold_ns {
             self.snapshots_exceeded.with(Counter::increment);
         }
+    }
+
+    /// Shows the number of rejected events, and returns whether that is done.
+    #[inline]
+    pub(super) fn show_rejections(
+        &mut self,
+        count: i64,
+        aeron: &Aeron,
+        context: &ServiceContext,
+    ) -> bool {
+        if count != self.rejected {
+            let slot = self.rejections.get_or_insert_with(|| {
+                let (cluster_id, service_id) = (context.cluster_id, context.service_id);
+                let key = [cluster_id, service_id].map(i32::to_le_bytes);
+                let label = format!(
+                    "Cluster container rejections - clusterId={cluster_id} serviceId={service_id}"
+                );
+                let pending = aeron.async_add_counter(REJECTIONS, key.as_flattened(), &label);
+                Slot(pending.ok().map(Adding::Pending))
+            });
+            slot.with(|counter| counter.set(count));
+            if !matches!(slot.0, Some(Adding::Pending(_))) {
+                self.rejected = count;
+            }
+        }
+        count == self.rejected
     }
 
     pub(super) fn on_error(&mut self) {

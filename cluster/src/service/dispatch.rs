@@ -1,6 +1,7 @@
 //! Dispatch of log events to a service (09 §14.4). Each event first updates the service's position
 //! in the log and then invokes the matching callback.
 
+use taranis_runtime::sbe::Decode as _;
 use taranis_transport::log::Action;
 
 use super::{
@@ -10,7 +11,8 @@ use super::{
     repeats,
     session::ClientSession,
     snapshot::Snapshots,
-    state::{CallbackFailure, ServiceState},
+    state::{CallbackFailure, ServiceState, rejection::Rejection},
+    typed::Exchange,
 };
 use crate::{
     consensus::codecs::{
@@ -20,6 +22,7 @@ use crate::{
             TimerEvent,
         },
     },
+    consensus::types::TypesPart,
     consensus::versions::{is_activation, service_version, without_service_version},
     storage::recording_log::At,
 };
@@ -49,6 +52,9 @@ impl Dispatch<'_> {
             Ok(LogEvent::SessionMessage(message)) => self.on_message(&message, position),
             Ok(LogEvent::Unknown(_)) => {
                 repeats::on_entry(self.state, self.peers, event, position)?;
+                if TypesPart::decode(event).is_ok_and(|it| self.state.on_types_part(&it)) {
+                    self.state.check_types(self.service, position)?;
+                }
                 Ok(self.next_action())
             }
             Ok(event) => self.on_other(&event, position),
@@ -70,7 +76,11 @@ impl Dispatch<'_> {
         state.enter(position, timestamp, self.service);
         let id = message.header.cluster_session_id;
         let session = state.on_message(id).then(|| ClientSession::of(id));
+        let mismatch = state.mismatch(id, Exchange::Requests);
         state.apply(self.peers, "on_session_message", session, |cluster| {
+            if let Some(reason) = mismatch {
+                return Err(Rejection::new(reason).into());
+            }
             self.service
                 .on_session_message(cluster, session, timestamp, message.payload)
         })?;
@@ -151,6 +161,11 @@ impl Dispatch<'_> {
         state.enter(event.log_position, event.timestamp, self.service);
         state.set_version(version);
         if is_activation(event) {
+            let (typed, cursor) = (self.service.__typed(version), state.output_cursor());
+            state.typed().records.on_activation(typed, cursor);
+        }
+        state.record_types(self.service);
+        if is_activation(event) {
             return state.apply(self.peers, "on_version_change", None, |cluster| {
                 self.service.on_version_change(cluster, previous)
             });
@@ -184,7 +199,7 @@ impl Dispatch<'_> {
     }
 
     const fn next_action(&self) -> Action {
-        if self.state.has_faults() {
+        if self.state.has_faults() || self.state.awaits_whole_digest() {
             Action::Break
         } else {
             Action::Continue

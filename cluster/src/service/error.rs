@@ -178,6 +178,20 @@ pub enum ContainerError {
         /// The versions that the service supports.
         supported: RangeInclusive<u16>,
     },
+    /// The log or a snapshot was written with other types than this build has for the same version.
+    #[error(
+        "this build would misread the data of service version {version} at log position {log_position}, \
+         because a type has changed: {conflict}. Restore the old type, and add the new one with Typed::then"
+    )]
+    #[non_exhaustive]
+    Types {
+        /// The version that is in force.
+        version: u16,
+        /// The position of the snapshot, or the one after the log's record of the types.
+        log_position: i64,
+        /// The place at which the types differ.
+        conflict: String,
+    },
     /// The log contains a malformed event.
     #[error("log position {log_position}: {malformed}")]
     Log {

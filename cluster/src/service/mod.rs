@@ -28,6 +28,7 @@
 //! | `module`, `recovery` | The consensus module's control streams and recovery counter |
 //! | `snapshot/` | Taking and loading snapshots of the service's state |
 //! | `state/` | The state that the callbacks and the container share, and rejections |
+//! | `typed/` | The recorded types of a typed service, the digests of its whole state, and its helper thread |
 //! | `counters` | The counters that tools read, in addition to the mark file ([`crate::storage::mark`]) |
 //!
 //! If a service does not support snapshots, the container acknowledges a snapshot request as
@@ -59,6 +60,7 @@ mod running;
 mod session;
 mod snapshot;
 mod state;
+pub(crate) mod typed;
 
 pub use capture::Output;
 pub use cluster::Cluster;
@@ -67,6 +69,8 @@ pub use clustered_service::{ClusteredService, Role, ServiceError};
 pub use container::ServiceContainer;
 pub use context::ServiceContext;
 pub(crate) use context::mark_name;
+#[cfg(test)]
+pub(crate) use counters::REJECTIONS;
 pub use error::{ContainerError, NotSent};
 pub(crate) use failure::ServiceFailure;
 pub(crate) use module::joined_log;

@@ -91,6 +91,8 @@ pub(crate) struct ModuleProxy {
     /// The checkpoints that the publication has not yet accepted. They go before the acks, and the log
     /// is not read while one is queued.
     checkpoints: VecDeque<Checkpoint>,
+    /// The parts of a record of types that the publication has not yet accepted.
+    types: VecDeque<Vec<u8>>,
     /// What follows the ack of the start, in the same message: the [`ServiceVersions`], or a
     /// [`ServiceFailure`].
     ack_trailer: Vec<u8>,
@@ -105,6 +107,7 @@ impl ModuleProxy {
             next_ack_id: 0,
             unsent: VecDeque::new(),
             checkpoints: VecDeque::new(),
+            types: VecDeque::new(),
             ack_trailer: Vec::new(),
         }
     }
@@ -114,6 +117,11 @@ impl ModuleProxy {
         if !self.checkpoints.is_empty() || self.send(&checkpoint).is_err() {
             self.checkpoints.push_back(checkpoint);
         }
+    }
+
+    /// Queues the parts of a record of types, for the leader to append.
+    pub(super) fn queue_types(&mut self, parts: Vec<Vec<u8>>) {
+        self.types.extend(parts);
     }
 
     /// Queues an ack that the service has reached `log_position`.
@@ -129,7 +137,7 @@ impl ModuleProxy {
     }
 
     pub(super) fn has_unsent(&self) -> bool {
-        !self.unsent.is_empty() || !self.checkpoints.is_empty()
+        !self.unsent.is_empty() || !self.checkpoints.is_empty() || !self.types.is_empty()
     }
 
     /// Sends as many queued checkpoints and acks as the publication accepts. Returns whether none is
@@ -150,6 +158,10 @@ impl ModuleProxy {
         while let Some(checkpoint) = self.checkpoints.front() {
             self.send(checkpoint)?;
             self.checkpoints.pop_front();
+        }
+        while let Some(part) = self.types.front() {
+            self.offer(&[part])?;
+            self.types.pop_front();
         }
         while let Some(ack) = self.unsent.front() {
             self.send_with(ack, &self.ack_trailer)?;

@@ -18,7 +18,10 @@ use super::{
     snapshot::Snapshots,
     state::{CallbackFailure, ServiceState},
 };
-use crate::{archive_ops::login::ArchiveLogin, consensus::quorum::Committed};
+use crate::{
+    archive_ops::login::ArchiveLogin,
+    consensus::{checkpoint::WHOLE_STATE, quorum::Committed},
+};
 
 /// The number of attempts to send the ack of a termination.
 const LAST_ACK_ATTEMPTS: usize = 5;
@@ -113,7 +116,10 @@ impl Running {
     /// Returns whether the container reads the live log, and neither takes a snapshot nor holds queries.
     fn only_reads(&self) -> bool {
         let is_reading = matches!(&self.log, Log::Joined(log) if !log.is_part());
-        is_reading && !self.snapshots.is_taking() && self.queries.is_empty()
+        is_reading
+            && !self.snapshots.is_taking()
+            && self.queries.is_empty()
+            && !self.state.awaits_whole_digest()
     }
 
     /// Returns whether a duty cycle might find work. This is exact only while the container reads
@@ -131,7 +137,8 @@ impl Running {
             || self.snapshots.hold_log()
             || self.state.has_work()
             || self.publisher.has_work(self.state.output(), now_ns)
-            || self.state.checkpoints().is_idle(now_ns);
+            || self.state.checkpoints().is_idle(now_ns)
+            || self.state.is_whole_digest_due(now_ns);
         if !has_work {
             // The idle time that follows must not count as the duration of the last callbacks.
             self.burst.adapt(now_ns);
@@ -172,10 +179,16 @@ impl Running {
             .snapshots
             .work(&mut self.state, service, cycle, is_overtaken)?;
         work = work.saturating_add(taken);
-        if !self.snapshots.hold_log() {
+        if self.state.is_whole_digest_due(cycle.now.mono_ns) {
+            self.state.digest_whole(service, false);
+            work = work.saturating_add(1);
+        }
+        if !self.snapshots.hold_log() && !self.state.awaits_whole_digest() {
             work = work.saturating_add(self.work_on_log(committed, service, cycle)?);
         }
-        if self.state.checkpoints().is_idle(cycle.now.mono_ns) {
+        // A later checkpoint would end the comparison of the replay.
+        if self.state.checkpoints().is_idle(cycle.now.mono_ns) && !self.state.awaits_whole_digest()
+        {
             self.state.checkpoints().on_idle(cycle.now.mono_ns);
             self.state.checkpoint(service);
             work = work.saturating_add(1);
@@ -207,6 +220,7 @@ impl Running {
         cycle: &mut Cycle<'_>,
     ) -> End {
         self.state.checkpoint(service);
+        self.state.digest_whole(service, true);
         // Best effort: the consensus module may be gone already.
         let _ = self.state.module().flush();
         let ended = self
@@ -226,6 +240,11 @@ impl Running {
         service: &mut dyn ClusteredService,
         cycle: &mut Cycle<'_>,
     ) -> End {
+        // A shutdown ends with a snapshot, after which nothing is replayed.
+        let standing = *self.state.standing();
+        if standing.snapshot_position == standing.log_position {
+            self.state.typed().digests.skip(standing.log_position);
+        }
         let end = self.terminate(service, cycle);
         if termination.ack_required {
             self.state.ack(-1);
@@ -275,8 +294,11 @@ impl Running {
             ControlCommand::OutputSource(source) => self.publisher.on_source(source),
             ControlCommand::NewestSnapshot(it) => self.snapshots.leave_out_before(it.log_position),
             ControlCommand::Checkpoint(query) => {
-                if query.service_id == self.state.context().service_id {
-                    self.state.checkpoints().request(query.position);
+                let own = self.state.context().service_id;
+                match query.service_id.wrapping_sub(own) {
+                    0 => self.state.checkpoints().request(query.position),
+                    WHOLE_STATE => self.state.typed().digests.request(query.position),
+                    _ => {}
                 }
             }
         }
@@ -441,6 +463,7 @@ impl Running {
         self.burst.end(began_ns, polled);
         if polled > 0 {
             self.state.checkpoints().on_progress(cycle.now.mono_ns);
+            self.state.typed().digests.on_progress(cycle.now.mono_ns);
         }
         if polled == 0 && log.is_done() {
             self.state.skip_to(log.position());

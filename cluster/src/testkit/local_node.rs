@@ -11,6 +11,7 @@ use std::{
 
 use taranis_runtime::{
     clock::Now,
+    config::system_variables,
     mem::{RegionMapper, counters::CountersReader},
     signals::{end_with_this_thread, terminate},
 };
@@ -44,10 +45,15 @@ impl LocalNode {
     }
 
     /// Like `start`, with all output in the log. The node gets its own process group, so that a
-    /// terminal's Ctrl-C does not reach it, and no variables, which would override its settings.
+    /// terminal's Ctrl-C does not reach it, and none of the variables that would override its settings.
     pub fn start_isolated(&mut self, command: &mut Command) -> io::Result<u32> {
         let output = self.open_log()?;
-        self.start(command.env_clear().process_group(0).stdout(output))
+        for name in system_variables() {
+            if ["AERON_", "TARANIS_"].iter().any(|it| name.starts_with(it)) {
+                command.env_remove(name);
+            }
+        }
+        self.start(command.process_group(0).stdout(output))
     }
 
     /// Returns the id of the process, until its exit has been reported.

@@ -16,7 +16,6 @@ pub use crate::group::{AGENT_TIMES_FILE, TurnTimes};
 pub use crate::mem::counters::held::HeldCounter;
 pub use crate::sim::invariants::checks_all_invariants;
 pub use crate::testing::ports::reserve_ports;
-pub use crate::thread_bound::ThreadBound;
 pub use crate::wakers::descriptor::{WakeDescriptor, wake_listeners};
 pub use cycle_time::{CycleStatus, CycleTime};
 pub use file_damage::FileDamage;
@@ -32,6 +31,6 @@ pub use running_clock::RunningClock;
 pub use sim_action::SimAction;
 pub use socket_buffers::granted_buffers;
 pub use threads::{
-    keep_off_cores, pinned_core, reserve_cores, set_timing, share_turn_times,
+    keep_off_cores, pinned_core, reserve_cores, set_timing, share_turn_times, spawn_batch_thread,
     use_real_time_priority,
 };

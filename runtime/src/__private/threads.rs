@@ -1,6 +1,6 @@
 //! The placement and the measurement of a node's threads.
 
-use std::io;
+use std::{io, thread};
 
 use crate::{
     group::TurnTimes,
@@ -24,6 +24,23 @@ pub fn pinned_core() -> Option<Core> {
     pin::unpinned_mask().and_then(|_| pin::present_cores().pop())
 }
 
+/// Starts a thread for long computations. It avoids all pinned cores if it has others, and does not inherit
+/// a real-time priority.
+///
+/// # Errors
+/// Fails if the thread cannot be spawned.
+pub fn spawn_batch_thread(name: &str, run: impl FnOnce() + Send + 'static) -> io::Result<()> {
+    let unpinned = pin::unpinned_mask();
+    let thread = thread::Builder::new().name(name.to_owned()).spawn(move || {
+        // If a call fails, the thread keeps what it has inherited.
+        let _ = unpinned.map(|mask| pin::set_mask(&mask));
+        pin::keep_off(&pin::pinned_cores());
+        let _ = set_policy(libc::SCHED_BATCH, 0);
+        run();
+    });
+    thread.map(drop)
+}
+
 /// Has an invoker write its agents' times to `times`, which has the same order as the agents. Call it
 /// before the first cycle.
 pub fn share_turn_times(invoker: &mut Invoker, times: Vec<TurnTimes>) {
@@ -40,14 +57,40 @@ pub fn set_timing(invoker: &mut Invoker, is_on: bool) {
 /// # Errors
 /// Fails without `CAP_SYS_NICE` or a limit for real-time priorities.
 pub fn use_real_time_priority() -> io::Result<()> {
+    set_policy(libc::SCHED_FIFO, 1)
+}
+
+fn set_policy(policy: i32, level: i32) -> io::Result<()> {
     // SAFETY: all zeros are a valid value of this structure of integers.
     let mut priority: libc::sched_param = unsafe { std::mem::zeroed() };
-    priority.sched_priority = 1;
+    priority.sched_priority = level;
     // SAFETY: the thread exists, and the call only reads the structure.
-    match unsafe {
-        libc::pthread_setschedparam(libc::pthread_self(), libc::SCHED_FIFO, &raw const priority)
-    } {
+    match unsafe { libc::pthread_setschedparam(libc::pthread_self(), policy, &raw const priority) }
+    {
         0 => Ok(()),
         errno => Err(io::Error::from_raw_os_error(errno)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use super::*;
+
+    #[test]
+    #[cfg_attr(miri, ignore = "asks the kernel")]
+    fn a_batch_thread_does_not_inherit_the_core_of_a_pinned_thread() {
+        let (sender, cores) = mpsc::channel();
+        let all = pin::present_cores();
+        let core = all[0];
+        let parent = thread::Builder::new().spawn(move || {
+            pin::pin_current_thread(core).unwrap();
+            spawn_batch_thread("batch", move || sender.send(pin::present_cores()).unwrap())
+        });
+        parent.unwrap().join().unwrap().unwrap();
+        // Other tests may have pinned threads to all other cores.
+        let cores = cores.recv().unwrap();
+        assert!(!cores.contains(&core) || cores == all, "{cores:?}");
     }
 }

@@ -24,7 +24,7 @@ pub(crate) struct SnapshotRecording {
     owner: Option<Owner>,
     archive: Archive,
     /// The time of the last progress, from which the timeout runs. `position` is the recorded
-    /// position at that time.
+    /// position at that time, or -1 until all pieces are offered, which may take the service long.
     last_progress_ns: i64,
     /// The clock of the timeouts, which leaves out the time in a service's callbacks.
     clock: RunningClock,
@@ -70,7 +70,7 @@ impl SnapshotRecording {
             archive: Archive::Connecting(Box::new(connect)),
             last_progress_ns: now.mono_ns,
             clock: RunningClock::new(now.mono_ns, super::LONGEST_STEP_NS),
-            position: 0,
+            position: -1,
         })
     }
 

@@ -180,6 +180,17 @@ impl Machine {
         current.unwrap_or(&self.numbering).as_deref()
     }
 
+    #[inline]
+    pub(super) fn numbering_mut(&mut self) -> Option<&mut Numbering> {
+        let current = self.session.as_mut().map(|it| &mut it.numbering);
+        current.unwrap_or(&mut self.numbering).as_deref_mut()
+    }
+
+    /// Returns the egress channel of later sessions.
+    pub(super) const fn egress_channel_mut(&mut self) -> &mut String {
+        &mut self.context.egress_channel
+    }
+
     /// Fails if the client has ended, or if its session has and no other is to replace it.
     #[inline]
     pub(super) fn check_open(&self) -> Result<(), ClusterError> {

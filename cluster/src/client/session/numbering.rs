@@ -6,7 +6,7 @@ use taranis_transport::client::Refused;
 
 use super::{ClusterSession, SessionInfo, unconfirmed::Unconfirmed, window::Window};
 use crate::{
-    client::{egress::Egress, error::ClusterError},
+    client::{egress::Egress, error::ClusterError, typed::Replies},
     consensus::{
         codecs::callers::{AnswerKind, Applied, BindCode, Bound, CallerId, ResponseTag, ToCaller},
         exactly_once::{Caller, Fate, RolledBack},
@@ -46,6 +46,8 @@ pub(crate) struct Numbering {
     pub(crate) repeated: Vec<(AnswerKind, Vec<u8>)>,
     /// Set if the client sends its offers again.
     pub(crate) window: Option<Window>,
+    /// Set if the client pairs responses with its offers.
+    pub(crate) replies: Option<Replies>,
     /// With a window, the leader's consent, until a service has reported in the same attempt.
     consent: Option<Bound>,
     /// The latest attempt in which a service has reported.
@@ -127,6 +129,14 @@ impl Numbering {
     pub(crate) fn on_response(&mut self, reserved_value: i64, queue: &Unconfirmed) {
         if let Some(window) = &mut self.window {
             window.on_response(ResponseTag::decode(reserved_value), queue);
+        }
+    }
+
+    /// Keeps a response or an error, if the client pairs them with its offers.
+    #[inline]
+    pub(in crate::client) fn on_reply(&mut self, reserved_value: i64, reply: Result<&[u8], &str>) {
+        if let Some(replies) = &mut self.replies {
+            replies.push(ResponseTag::decode(reserved_value).count, reply);
         }
     }
 

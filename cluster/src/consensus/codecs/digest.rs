@@ -22,8 +22,8 @@ sbe::messages! {
         /// A digest of the service's state at the end of the range, if the service provides one.
         state: Option<i64>,
         member_id: i32,
-        /// The id of the service, plus 256 times the version of its `digest` function. Digests of
-        /// different versions are thus never compared.
+        /// The id of the service, plus 16 times the number of the hash, plus 256 times the version of its
+        /// `digest` function. Digests of different hashes or versions are thus never compared.
         service_id: i32,
     }
 }

@@ -10,6 +10,7 @@ mod readers;
 pub(super) mod replays;
 mod reports;
 pub(super) mod requests;
+mod types;
 mod unjoined;
 pub(super) mod watch;
 
@@ -43,6 +44,7 @@ use crate::{
     consensus::{
         checkpoint::Checkpoint,
         output::{OutputEnd, OutputSourceQuery},
+        types::TypesPart,
         versions::ServiceVersions,
     },
     service::ServiceFailure,
@@ -71,7 +73,7 @@ const MESSAGE_MAX: usize = 8192;
 
 sbe::dispatch! {
     schema CLUSTER;
-    /// A message from a service or a tool on the control stream. Only Taranis sends the last seven.
+    /// A message from a service or a tool on the control stream. Only Taranis sends the last nine.
     pub enum FromService<'a> {
         SessionMessage<'a>,
         CloseSession,
@@ -87,6 +89,7 @@ sbe::dispatch! {
         ServiceVersions,
         OutputSourceQuery,
         OutputEnd,
+        TypesPart<'a>,
     }
 }
 
@@ -244,6 +247,7 @@ impl Services {
                 {
                     self.source_queries.push(it);
                 }
+                Ok(FromService::TypesPart(_)) => requests.types().push(message.payload),
                 Ok(FromService::OutputEnd(end)) => self.reports.on_output_end(end),
                 Ok(FromService::ChangeRequest(it)) => self.change_request = Some(Request::of(&it)),
                 Ok(FromService::ScheduleTimer(timer)) => {

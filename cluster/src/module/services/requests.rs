@@ -5,6 +5,7 @@
 
 use taranis_transport::client::Refused;
 
+use super::types::TypeParts;
 use crate::{
     consensus::codecs::{
         SessionMessage, SessionMessageHeader,
@@ -33,6 +34,7 @@ pub(crate) struct ServiceRequests {
     timers: Timers,
     /// The pending messages, indexed by service id.
     messages: Vec<ServiceMessages>,
+    types: TypeParts,
 }
 
 impl ServiceRequests {
@@ -44,7 +46,12 @@ impl ServiceRequests {
             messages: ids
                 .map(|id| ServiceMessages::new(id, PENDING_MAX))
                 .collect(),
+            types: TypeParts::default(),
         }
+    }
+
+    pub(super) const fn types(&mut self) -> &mut TypeParts {
+        &mut self.types
     }
 
     pub(crate) const fn timers(&self) -> &Timers {
@@ -142,7 +149,7 @@ impl ServiceRequests {
             .on_event(event.correlation_id, event.timestamp, position);
     }
 
-    /// Appends due timers and then service messages on the leader, and returns how many. Entries
+    /// Appends records of types, due timers and then service messages on the leader, and returns how many. Entries
     /// that meet back pressure wait for the next duty cycle.
     ///
     /// # Errors
@@ -154,6 +161,13 @@ impl ServiceRequests {
         faults: &mut Faults,
     ) -> Result<usize, NotAppended> {
         let mut appended = 0;
+        if !self.types.is_empty() {
+            match self.types.append(log, timestamp) {
+                Ok(()) => appended += 1,
+                Err(not_yet) if not_yet.is_temporary() => return Ok(0),
+                Err(ended) => return Err(ended),
+            }
+        }
         while appended < APPENDS_MAX
             && let Some(id) = self.timers.next_due(timestamp)
         {
@@ -190,9 +204,9 @@ impl ServiceRequests {
         Ok(appended)
     }
 
-    /// Returns whether a service message has yet to be appended.
+    /// Returns whether a service message or a record of types has yet to be appended.
     pub(super) fn has_messages_to_append(&self) -> bool {
-        self.messages.iter().any(|it| it.next_to_append().is_some())
+        !self.types.is_empty() || self.messages.iter().any(|it| it.next_to_append().is_some())
     }
 
     /// Releases the messages that this leader has appended up to the commit position.
@@ -204,6 +218,8 @@ impl ServiceRequests {
 
     /// Rolls back the appends above `log_position` when an election begins, since they may be lost.
     pub(crate) fn take_back(&mut self, log_position: i64) {
+        // The next leader's services send their own.
+        self.types = TypeParts::default();
         self.timers.take_back(log_position);
         for messages in &mut self.messages {
             messages.take_back(log_position);

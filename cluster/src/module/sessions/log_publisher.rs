@@ -270,6 +270,11 @@ impl LogPublisher {
         })
     }
 
+    /// Appends an encoded entry that Aeron does not define.
+    pub(crate) fn append_entry(&mut self, entry: &[u8]) -> Result<i64, NotAppended> {
+        self.offer(&[entry])
+    }
+
     fn ensure_begun(&self) -> Result<(), NotAppended> {
         if self.has_begun {
             return Ok(());

@@ -2,7 +2,7 @@
 
 use taranis_transport::{
     client::{Aeron, ImageInfo},
-    uri::UriError,
+    uri::{ChannelUri, UriError},
 };
 
 use super::{
@@ -18,6 +18,7 @@ use crate::{
     consensus::{
         codecs::{EventCode, egress::SessionEvent, ingress::SessionConnectRequest},
         members::Members,
+        types::{VERSION_PARAMETER, declared_version},
     },
 };
 
@@ -68,7 +69,13 @@ impl Messenger {
         let refined = self.settings.refine(request.response_channel, admits_ipc)?;
         self.member_streams.check(&refined, stream_id)?;
         let channel = queries::keep_alias(request.response_channel, refined)?;
-        Ok(image.origin().pin(channel))
+        let Some(version) = declared_version(request.response_channel) else {
+            return Ok(image.origin().pin(channel));
+        };
+        // The services learn the version of the client's types from the session's channel.
+        let mut channel = ChannelUri::parse(&channel)?;
+        channel.put(VERSION_PARAMETER, &version.to_string())?;
+        Ok(image.origin().pin(channel.to_string()))
     }
 
     pub(super) const fn aeron(&self) -> &Aeron {

@@ -6,13 +6,18 @@ use std::{
     process::{Command, ExitStatus},
 };
 
-use crate::{node::NodeError, operator::Condition, testkit::local_node::LocalNode};
+use crate::{
+    module::monitoring::problem::{Area, Cause, Problem},
+    node::NodeError,
+    operator::Condition,
+    testkit::local_node::LocalNode,
+};
 use taranis_runtime::{clock::Now, mem::RegionMapper};
-use taranis_transport::tools::stat::Stat;
+use taranis_transport::tools::{sample::Sample, stat::Stat};
 
 use crate::program::{
     CLI,
-    member_files::{self, system},
+    member_files::{self, quoted, system},
 };
 
 /// The settings that suit three nodes on one machine: small buffers, and a quick failover.
@@ -76,17 +81,40 @@ impl NodeProcess {
 
     /// Returns whether the node leads, or `None` if it is neither a leader nor a healthy follower.
     pub(super) fn leads(&self) -> Option<bool> {
-        let pid = self.process.pid()?;
-        let stat = Stat::open(&RegionMapper::of_files_to_read(), &self.driver).ok()?;
-        let sample = stat.sample(Now::read());
-        let member = Condition::all_of(&sample)
+        let member = Condition::all_of(&self.sample()?)
             .into_iter()
             .find(|it| it.part == "member")?;
-        // The counters of a killed process remain until its successor replaces them.
-        (sample.pid == i64::from(pid) && member.is_healthy).then_some(member.leads)
+        member.is_healthy.then_some(member.leads)
     }
 
-    /// Notices the node's exit, and restarts a killed node. An exit with an error is an error.
+    fn sample(&self) -> Option<Sample> {
+        let pid = self.process.pid()?;
+        let stat = Stat::open(&RegionMapper::of_files_to_read(), &self.driver).ok()?;
+        // The counters of a killed process remain until its successor replaces them.
+        Some(stat.sample(Now::read())).filter(|it| it.pid == i64::from(pid))
+    }
+
+    /// Returns whether the node has found that its build treats the old log differently.
+    fn differs(&self) -> bool {
+        self.sample().is_some_and(|sample| {
+            let problems = sample.of_type(Area::History.type_id());
+            let mut causes = problems.filter_map(|it| Problem::of(it.value)?.cause());
+            causes.any(|it| it == Cause::HistoryDiffers)
+        })
+    }
+
+    /// Returns the advice for a directory that another build has written.
+    fn afresh(&self) -> String {
+        let root = self.command.get_current_dir().map(quoted);
+        format!(
+            "To start afresh, delete {}. To keep the data, undo the change, or put it into a new version \
+             of the service.",
+            root.unwrap_or_default()
+        )
+    }
+
+    /// Notices the node's exit, and restarts a killed node. An exit with an error is an error, and so is a
+    /// first replay that differs.
     pub(super) fn supervise(&mut self, is_ready: bool) -> Result<(), NodeError> {
         let (id, now_ns) = (self.id, Now::read().mono_ns);
         let program = PathBuf::from(self.command.get_program());
@@ -96,6 +124,16 @@ impl NodeProcess {
             CLI.print_info(&format!("Restarted {self}\n"));
         }
         match self.process.try_exit().map_err(system(&program))? {
+            None if !is_ready && self.differs() => {
+                return Err(NodeError::Fault {
+                    by: format!("node {id}"),
+                    why: format!(
+                        "this build treats the old log differently than the build that has written it, so \
+                         the cluster does not start.\n{}",
+                        self.afresh()
+                    ),
+                });
+            }
             None => {}
             Some(status) if status.success() => {
                 CLI.print_info(&format!("Node {id} has stopped.\n"))
@@ -118,6 +156,8 @@ impl NodeProcess {
             let name = Path::new(self.command.get_program()).file_name();
             let name = name.unwrap_or_default().display();
             format!("\nFor a new cluster on free ports, run `{name} dev --port 0`.")
+        } else if last.contains("Typed::then") || last.contains("but this build supports") {
+            format!("\n{}", self.afresh())
         } else {
             String::new()
         };

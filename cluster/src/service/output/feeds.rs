@@ -254,6 +254,13 @@ impl Feed {
             .get_mut(self.session_id)
             .filter(|_| now_ns < self.expires_ns)?;
         let (aeron, tail) = (turn.parts.aeron, &turn.parts.stream.tail);
+        let readable = (turn.parts.types).readable_events(session.types_version, self.position);
+        let end = readable.unwrap_or_else(|why| {
+            if !matches!(self.source, Source::Failure(..)) {
+                self.source = Source::Failure(AnswerCode::Rejected, why);
+            }
+            i64::MAX
+        });
         let Some(mut sink) = Sink::of(self.session_id, session, aeron, now_ns, turn.parts.faults)
         else {
             self.on_blocked(now_ns);
@@ -293,7 +300,8 @@ impl Feed {
                 }
             }
         }
-        self.send(&mut sink, tail, now_ns).map(|sent| work + sent)
+        self.send(&mut sink, tail, end, now_ns)
+            .map(|sent| work + sent)
     }
 
     fn on_blocked(&mut self, now_ns: i64) {
@@ -329,8 +337,8 @@ impl Feed {
         };
     }
 
-    /// Sends what the source has, and returns like [`Self::work`].
-    fn send(&mut self, sink: &mut Sink<'_>, tail: &Tail, now_ns: i64) -> Option<usize> {
+    /// Sends what the source has before the position `limit`, and returns like [`Self::work`].
+    fn send(&mut self, sink: &mut Sink<'_>, tail: &Tail, limit: i64, now_ns: i64) -> Option<usize> {
         let mut chunk = OutputChunk {
             position: self.position,
             hash: 0,
@@ -358,7 +366,18 @@ impl Feed {
             return Some(0);
         }
         let room = CHUNK_MAX.min(sink.limits().1.saturating_sub(ANSWER_OVERHEAD + CHUNK_HEAD));
-        let end = records.len().min(self.offset + room);
+        let mut end = records.len().min(self.offset + room);
+        if limit < i64::MAX {
+            let (mut position, mut length) = (self.position, 0);
+            while position < limit
+                && length < end
+                && let Some(record) = Record::first_of(records.split_at(length).1)
+            {
+                position = position_after(position, record.message.len());
+                length += record.encoded_len();
+            }
+            end = end.min(length);
+        }
         let (sent, _) = records.split_at(end);
         if !self.offer_chunk(sink, &chunk, sent.get(self.offset..).unwrap_or_default()) {
             self.on_blocked(now_ns);

@@ -13,6 +13,7 @@ use crate::{
         panics::read_only,
         session::{Session, encoded, error_event},
         state::{QueryingSession, ServiceState, Standing},
+        typed::{self, TYPES_QUERY},
     },
 };
 
@@ -63,6 +64,8 @@ struct Exchange<'a> {
     budget: &'a mut usize,
     faults: &'a mut Vec<ContainerError>,
     kept: &'a mut KeptAnswer,
+    /// Why the client no longer matches the service's types, if it does not.
+    mismatch: Option<String>,
 }
 
 impl Responder {
@@ -70,6 +73,7 @@ impl Responder {
     pub(super) fn answer(&mut self, batch: &mut Batch, turn: &mut Turn<'_>) -> Progress {
         let (id, standing) = (batch.head.cluster_session_id, *turn.state.standing());
         let output_cursor = turn.state.output_cursor();
+        let mismatch = turn.state.mismatch(id, typed::Exchange::Queries);
         let Some(QueryingSession {
             session,
             aeron,
@@ -102,6 +106,7 @@ impl Responder {
                 budget: &mut turn.budget,
                 faults,
                 kept: &mut kept,
+                mismatch,
             };
             if batch.head.is_plain {
                 exchange.answer_plain(batch, &mut self.answer)
@@ -216,6 +221,18 @@ impl Exchange<'_> {
             bytes,
             ..self.query
         };
+        if bytes == TYPES_QUERY
+            && let Some(typed) = self.service.__typed(self.standing.version)
+        {
+            answer.extend(typed.types_version().to_le_bytes());
+            answer.extend(typed.shapes());
+            return match answer.len() <= answer_max {
+                true => AnswerCode::Answered,
+                false => explain(Ok(()), answer, answer_max),
+            };
+        } else if let Some(reason) = &self.mismatch {
+            return explain(Err(QueryError::rejected(reason)), answer, answer_max);
+        }
         match read_only(|| self.service.on_query(&query, answer)) {
             Some(Ok(())) if answer.len() <= answer_max => AnswerCode::Answered,
             Some(result) => explain(result, answer, answer_max),

@@ -155,7 +155,7 @@ impl Session {
                         [length, max].map(|it| it.saturating_sub(SessionMessageHeader::LENGTH));
                     let error = ContainerError::AnswerTooLong { id, length, max };
                     let event = error_event(id, sending.standing, &error.to_string());
-                    offer(publication, &[&event], 0)?;
+                    offer(publication, &[&event], stamp)?;
                     sending
                         .faults
                         .extend((!mem::replace(&mut was_reported, true)).then_some(error));

@@ -9,7 +9,10 @@ use taranis_transport::{
 
 use super::queue::{Backlog, Progress, Queue};
 use crate::{
-    consensus::codecs::{log::SessionOpenEvent, snapshot},
+    consensus::{
+        codecs::{log::SessionOpenEvent, snapshot},
+        types::declared_version,
+    },
     service::{
         error::ContainerError,
         queries::{KeptAnswer, Outlet},
@@ -28,6 +31,8 @@ pub(crate) struct Session {
     pub(in crate::service) response_stream_id: i32,
     pub(in crate::service) response_channel: Box<str>,
     pub(in crate::service) encoded_principal: Box<[u8]>,
+    /// The version of its types that a typed client has declared.
+    pub(in crate::service) types_version: Option<u16>,
     /// The publication for answers to queries, while the session has no egress.
     pub(in crate::service) outlet: Outlet,
     pub(in crate::service) kept_answer: KeptAnswer,
@@ -95,6 +100,7 @@ impl Sessions {
             response_stream_id: event.response_stream_id,
             response_channel: event.response_channel.into(),
             encoded_principal: event.encoded_principal.into(),
+            types_version: declared_version(event.response_channel),
             outlet: Outlet::default(),
             kept_answer: KeptAnswer::default(),
             is_closing: false,

@@ -13,6 +13,7 @@ use crate::{
     consensus::{
         codecs::{SnapshotMark, SnapshotRecord, log::SessionOpenEvent},
         output::OutputState,
+        types::TypesPart,
         versions::{FIRST_VERSION, service_version},
     },
     service::{repeats, running::Running, state::ServiceState},
@@ -123,6 +124,10 @@ impl StoredState {
             SnapshotRecord::Unknown(header) if header.template_id == OutputState::TEMPLATE_ID => {
                 let record = OutputState::decode(self.replay.piece());
                 state.output().load(&record.map_err(unreadable)?);
+            }
+            SnapshotRecord::Unknown(header) if header.template_id == TypesPart::TEMPLATE_ID => {
+                let part = TypesPart::decode(self.replay.piece());
+                state.on_types_part(&part.map_err(unreadable)?);
             }
             SnapshotRecord::Unknown(_) => {
                 repeats::load(state, self.replay.piece()).map_err(unreadable)?;

@@ -17,6 +17,7 @@ use crate::{
         error::ContainerError,
         panics::CaughtDrop,
         state::{CallbackFailure, ServiceState},
+        typed::Unfinished,
     },
     storage::recording_log::At,
 };
@@ -46,6 +47,8 @@ struct ActiveSnapshot {
     /// The messages (pieces) still to write: the container's section with the open sessions, then
     /// the service's state.
     pieces: iter::Peekable<Pieces>,
+    /// The work of the helper thread, for which the first of the service's pieces would wait.
+    preparation: Unfinished,
     /// Whether `write_snapshot` has yet to be called to write the service's state.
     is_at_once: bool,
     began_ns: i64,
@@ -195,11 +198,17 @@ impl Snapshots {
             }
         };
         let rate = context.snapshot_rate.0;
-        let pieces: Pieces = Box::new(section(state, at).into_iter().map(Ok).chain(pieces));
+        let pieces: Pieces = Box::new(
+            section(state, service, at)
+                .into_iter()
+                .map(Ok)
+                .chain(pieces),
+        );
         self.taking = Some(Box::new(ActiveSnapshot {
             at,
             recording,
             pieces: pieces.peekable(),
+            preparation: std::mem::take(&mut state.typed().preparation),
             is_at_once,
             began_ns: now.mono_ns,
             pace: Pace::new(rate, state.standing().log_position, now.mono_ns),
@@ -240,7 +249,7 @@ impl ActiveSnapshot {
         cycle: &mut Cycle<'_>,
     ) -> Result<Step, Stop> {
         self.pace.on_cycle(cycle.now.mono_ns);
-        if !self.recording.poll(state.aeron(), cycle.now)? {
+        if !self.recording.poll(state.aeron(), cycle.now)? || self.preparation.is_pending() {
             return Ok(Step::InProgress(0));
         }
         let mut written = 0_usize;
@@ -292,9 +301,9 @@ fn fail(state: &mut ServiceState, at: At, source: ServiceError) {
     });
 }
 
-/// Encodes the container's section of a snapshot, which holds the open sessions, the kept answers and
-/// the end of the output stream.
-fn section(state: &mut ServiceState, at: At) -> Vec<Vec<u8>> {
+/// Encodes the container's section of a snapshot, which holds the open sessions, the kept answers, the
+/// end of the output stream and the record of types.
+fn section(state: &mut ServiceState, service: &dyn ClusteredService, at: At) -> Vec<Vec<u8>> {
     let convention = state.convention();
     let mark = |mark| at.mark(SERVICE_TYPE, mark, convention);
     let mut pieces = vec![mark(SnapshotMark::Begin)];
@@ -302,6 +311,8 @@ fn section(state: &mut ServiceState, at: At) -> Vec<Vec<u8>> {
     let kept = state.kept_answers().snapshot();
     pieces.extend(kept.map(|answers| answers.to_vec()));
     pieces.extend(state.output().on_snapshot());
+    let key = (state.context().service_id, state.standing().version);
+    pieces.extend((state.typed().records).for_snapshot(key, service.__typed(key.1)));
     pieces.push(mark(SnapshotMark::End));
     pieces
 }

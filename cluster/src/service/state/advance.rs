@@ -6,13 +6,14 @@ use std::mem;
 use super::{CallbackFailure, ServiceState};
 use crate::{
     consensus::{
-        checkpoint::{Checkpoint, NO_RANGE},
+        checkpoint::{Checkpoint, NO_RANGE, WHOLE_STATE},
         codecs::{
             ClusterTimeUnit,
             digest::{DIGEST_VERSION_FACTOR, ServiceDigest},
             log::NewLeadershipTermEvent,
         },
         output::{Cursor, mix},
+        types::TypesPart,
     },
     service::{
         cluster::PeerRunner,
@@ -22,6 +23,7 @@ use crate::{
         module::{Join, joined_log},
         panics::{read_only, recall_entry},
         snapshot::StoredState,
+        typed::Place,
     },
     storage::mark::ClusterMark,
 };
@@ -38,6 +40,7 @@ impl ServiceState {
         recall_entry(self, is_new_log, peers.now());
         if snapshot.is_some() {
             ensure_supported(service, self.standing.version, self.standing.log_position)?;
+            self.check_types(service, self.standing.log_position)?;
         }
         self.call_without_sending(peers, "on_start", |cluster| service.on_start(cluster))?;
         snapshot.map_or(Ok(()), |snapshot| {
@@ -157,6 +160,11 @@ impl ServiceState {
         let second = self.convention().time_unit.of_nanos(1_000_000_000);
         let seconds = [self.standing.time, time].map(|it| it.div_euclid(second));
         let is_due = self.checkpoints.is_digest_due(seconds);
+        if let Some(typed) = service.__typed(self.standing.version) {
+            let place = self.place(service);
+            let digest = self.typed.digests.on_second(seconds, place, typed);
+            self.send_whole_digest(digest);
+        }
         let digest = |this: &mut Self| match is_due {
             true => this.state_digest(service),
             // Members compare only digests of the same version, also those of the output.
@@ -183,6 +191,100 @@ impl ServiceState {
             member_id: self.standing.member_id.unwrap_or(-1),
             service_id: self.context.service_id.saturating_add(version),
         });
+    }
+
+    /// Returns whether the log must wait for a digest of the whole state.
+    #[inline]
+    pub(in crate::service) const fn awaits_whole_digest(&self) -> bool {
+        self.typed.digests.holds_log(self.checkpoints.position())
+    }
+
+    #[inline]
+    pub(in crate::service) fn is_whole_digest_due(&mut self, now_ns: i64) -> bool {
+        (self.typed.digests).is_due(self.checkpoints.position(), now_ns)
+    }
+
+    /// Begins or completes a digest of the whole state, or with `is_last` does both.
+    #[cold]
+    pub(in crate::service) fn digest_whole(
+        &mut self,
+        service: &dyn ClusteredService,
+        is_last: bool,
+    ) {
+        // Aeron's consensus module compares nothing. A callback that was told to stop may have applied only a
+        // part of its event.
+        let is_wanted =
+            (self.answers.is_enabled || self.awaits_whole_digest()) && !self.was_stopped;
+        let typed = service.__typed(self.standing.version).filter(|_| is_wanted);
+        let place = self.place(service);
+        let digest = match typed {
+            Some(typed) if is_last => self.typed.digests.finish(place, typed),
+            _ if is_last => None,
+            _ => self.typed.digests.poll(place, typed),
+        };
+        self.send_whole_digest(digest);
+    }
+
+    fn place(&self, service: &dyn ClusteredService) -> Place {
+        let typed = service.__typed(self.standing.version);
+        Place {
+            position: self.checkpoints.position(),
+            timestamp: self.standing.time,
+            digest_version: typed.map_or(0, |_| service.digest_version()),
+        }
+    }
+
+    /// Sends the digest as a checkpoint, and for the members' vote.
+    fn send_whole_digest(&mut self, digest: Option<(Place, u64)>) {
+        let Some((place, value)) = digest else {
+            return;
+        };
+        let service_id = self.context.service_id.saturating_add(WHOLE_STATE);
+        self.module.queue_checkpoint(Checkpoint {
+            from_position: NO_RANGE,
+            position: place.position,
+            timestamp: place.timestamp,
+            output: 0,
+            state: Some(value.cast_signed()),
+            service_id,
+            digest_version: place.digest_version,
+            has_responses: 0,
+        });
+        let version = i32::from(place.digest_version).saturating_mul(DIGEST_VERSION_FACTOR);
+        self.module.send_digest(&ServiceDigest {
+            from_position: place.position,
+            to_position: place.position,
+            sent: 0,
+            answers: 0,
+            state: Some(value.cast_signed()),
+            member_id: self.standing.member_id.unwrap_or(-1),
+            service_id: service_id.saturating_add(version),
+        });
+    }
+
+    /// Takes a part of a record of types from the log or a snapshot, and returns whether it has completed one.
+    pub(in crate::service) fn on_types_part(&mut self, part: &TypesPart<'_>) -> bool {
+        (part.service_id, part.version) == (self.context.service_id, self.standing.version)
+            && self.typed.records.on_part(part)
+    }
+
+    /// Fails if the service would misread data that has the recorded types.
+    pub(in crate::service) fn check_types(
+        &self,
+        service: &dyn ClusteredService,
+        log_position: i64,
+    ) -> Result<(), ContainerError> {
+        let version = self.standing.version;
+        (self.typed.records).check(service.__typed(version), version, log_position)
+    }
+
+    /// Has a leader append the record of a typed service's types.
+    pub(in crate::service) fn record_types(&mut self, service: &dyn ClusteredService) {
+        let key = (self.context.service_id, self.standing.version);
+        if let Some(typed) = service.__typed(key.1).filter(|_| self.has_clients) {
+            let parts = self.typed.records.for_log(key, typed);
+            self.module.queue_types(parts);
+        }
     }
 
     /// The output stream counts as state, because a difference in it never heals.

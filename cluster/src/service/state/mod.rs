@@ -33,6 +33,7 @@ use crate::{
         panics::Panics,
         recovery::RecoveryState,
         session::{MOCKED_OFFER, Sending, Session, Sessions, encoded},
+        typed::{TypeRecords, TypedState},
     },
     storage::mark::ClusterMark,
 };
@@ -48,6 +49,7 @@ pub(crate) struct ServiceState {
     answers: OutputDigest,
     last_digest: advance::StateDigest,
     checkpoints: CheckpointSchedule,
+    typed: TypedState,
     validator: Validator,
     /// Whether responses go to clients. They do on a leader, unless it is replayed offline.
     has_clients: bool,
@@ -61,8 +63,7 @@ pub(crate) struct ServiceState {
     settings: OutputSettings,
     /// Whether a callback has been told that the node is stopping.
     was_stopped: bool,
-    /// The earliest monotonic time at which another rejected event may be written to the error log.
-    records_rejection_from_ns: i64,
+    rejections: rejection::Rejections,
     panics: Panics,
     mark: Option<ClusterMark>,
     /// Non-fatal errors to report in later duty cycles. Each event adds at most one.
@@ -100,6 +101,7 @@ pub(super) struct Publishing<'a> {
     pub(super) settings: &'a OutputSettings,
     pub(super) standing: &'a Standing,
     pub(super) module: &'a ModuleProxy,
+    pub(super) types: &'a TypeRecords,
 }
 
 /// The reason why a callback did not complete.
@@ -144,6 +146,7 @@ impl ServiceState {
             answers: OutputDigest::default(),
             last_digest: advance::StateDigest::default(),
             checkpoints: CheckpointSchedule::new(recovery.log_position, recovery.has_snapshot()),
+            typed: TypedState::new(recovery.log_position),
             validator: Validator::default(),
             has_clients: false,
             kept: KeptAnswers::default(),
@@ -152,7 +155,7 @@ impl ServiceState {
             output: OutputStream::default(),
             settings: OutputSettings::default(),
             was_stopped: false,
-            records_rejection_from_ns: i64::MIN,
+            rejections: rejection::Rejections::default(),
             panics,
             mark,
             faults: Vec::new(),
@@ -201,6 +204,11 @@ impl ServiceState {
         &mut self.checkpoints
     }
 
+    #[inline]
+    pub(super) const fn typed(&mut self) -> &mut TypedState {
+        &mut self.typed
+    }
+
     pub(super) const fn set_validator(&mut self, validator: Validator) {
         self.validator = validator;
     }
@@ -229,6 +237,7 @@ impl ServiceState {
             settings: &self.settings,
             standing: &self.standing,
             module: &self.module,
+            types: &self.typed.records,
         }
     }
 

@@ -1,6 +1,5 @@
 //! An error by which a callback says that it has left the replicated state unchanged.
 
-use crate::consensus::codecs::callers::AnswerKind;
 use crate::service::{
     answers::Destination,
     capture::Output,
@@ -9,9 +8,11 @@ use crate::service::{
     error::{ContainerError, NotSent},
     session::{ClientSession, error_event},
     state::{CallbackFailure, ServiceState},
+    typed::Exchange,
 };
+use crate::{client::REJECTED, consensus::codecs::callers::AnswerKind};
 
-/// The least time between two rejections in the error log, which a client could otherwise fill.
+/// The least time between two rejections in the log, which a client could otherwise fill.
 const RECORD_INTERVAL_NS: i64 = 10_000_000_000;
 /// The longest reason that a client is sent, in characters. It fits the smallest egress term.
 const REASON_MAX: usize = 1_000;
@@ -21,7 +22,8 @@ const REASON_MAX: usize = 1_000;
 /// Any other error stops the node. If a client's message causes it, it stops every member, and
 /// stops them again when they replay the log. After a `Rejection`, the service goes on with the
 /// next event. The client of a rejected message receives a session event with the code `ERROR` and
-/// the reason, and the service's error log records at most one rejection in ten seconds.
+/// the reason, which [`ClusterError::rejection`](crate::client::ClusterError::rejection) returns. A rejection
+/// is no error of the node. It has a counter of its own, and at most one in ten seconds is logged.
 ///
 /// The decision must be deterministic, like the rest of the service. Members compare their
 /// rejections as they compare their answers.
@@ -38,7 +40,7 @@ const REASON_MAX: usize = 1_000;
 /// assert!(add(&mut 0, b"short").unwrap_err().is::<Rejection>());
 /// ```
 #[derive(Debug, thiserror::Error)]
-#[error("the service rejected it: {reason}")]
+#[error("{REJECTED}{reason}")]
 #[non_exhaustive]
 pub struct Rejection {
     reason: ServiceError,
@@ -71,7 +73,32 @@ impl From<NotSent> for Rejection {
     }
 }
 
+/// The rejections so far.
+#[derive(Debug, Default)]
+pub(super) struct Rejections {
+    count: i64,
+    /// The earliest monotonic time at which another may be logged.
+    logs_from_ns: Option<i64>,
+}
+
 impl ServiceState {
+    /// Returns the number of events that the service has rejected since its start.
+    #[inline]
+    pub(in crate::service) const fn rejections(&self) -> i64 {
+        self.rejections.count
+    }
+
+    /// Returns why a session's client no longer matches the service's types, if it does not.
+    #[inline]
+    pub(in crate::service) fn mismatch(
+        &self,
+        session_id: i64,
+        exchange: Exchange,
+    ) -> Option<String> {
+        let records = Some(&self.typed.records).filter(|it| it.has_changes())?;
+        records.refusal(self.sessions.get(session_id)?.types_version, exchange)
+    }
+
     /// Runs the callback for a log event. If the service rejects the event, `sender` receives an
     /// error.
     #[inline]
@@ -110,9 +137,15 @@ impl ServiceState {
             captured.push(Output::Rejection(reason.clone()));
         }
         let now_ns = peers.now().mono_ns;
-        if now_ns >= self.records_rejection_from_ns {
-            self.records_rejection_from_ns = now_ns.saturating_add(RECORD_INTERVAL_NS);
-            self.faults.push(error);
+        self.rejections.count = self.rejections.count.wrapping_add(1);
+        if Some(now_ns) >= self.rejections.logs_from_ns {
+            self.rejections.logs_from_ns = Some(now_ns.saturating_add(RECORD_INTERVAL_NS));
+            let (position, reason) = (self.standing.log_position, reason.escape_debug());
+            match sender {
+                Some(_) => tracing::info!("the message at log position {position}: {reason}"),
+                // No client learns of this one.
+                None => tracing::warn!("the event at log position {position}: {reason}"),
+            }
         }
         let Some(sender) = sender else {
             return Ok(());

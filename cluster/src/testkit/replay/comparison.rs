@@ -3,9 +3,12 @@
 use std::fmt;
 
 use super::{Event, EventKind, Output, RecordedLog, Replay, ReplayError};
-use crate::{service::ClusteredService, testkit::testing::comparison::describe};
+use crate::{
+    service::{ClusteredService, typed::SMALL_STATE},
+    testkit::testing::comparison::describe,
+};
 
-/// The first event that two builds treat differently. The arrays have the old build's value first.
+/// The first event after which two builds are found to differ. The arrays have the old build's value first.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Difference {
@@ -13,8 +16,11 @@ pub struct Difference {
     pub event: Event,
     /// What each build has sent for the event.
     pub outputs: [Vec<Output>; 2],
-    /// Each build's [digest](ClusteredService::digest) after the event.
+    /// Each build's [digest](ClusteredService::digest) after the event, or the hash of its typed state.
     pub digests: [Option<u64>; 2],
+    /// The position of the last event after which the states were the same, if they have not been compared
+    /// after each event since then. The cause lies between that event and this one.
+    pub agreed_position: Option<i64>,
 }
 
 /// The result of replaying a log with two builds side by side, and how much it proves.
@@ -26,7 +32,7 @@ pub struct Comparison {
     pub difference: Option<Difference>,
     /// The number of client and service messages that both builds have applied.
     pub messages: u64,
-    /// Whether states were compared after any message. That needs a digest of the same version in
+    /// Whether the states were compared after the last message. That needs a digest of the same version in
     /// both builds.
     pub has_compared_state: bool,
     /// The version that the new build was in at the end, if the log had not activated it.
@@ -34,7 +40,8 @@ pub struct Comparison {
 }
 
 impl Comparison {
-    /// Replays `log` with both builds. If they agree, this also activates each later version that the
+    /// Replays `log` with both builds. A typed state of n times 32 KiB is compared after every nth event, at
+    /// each snapshot and at the end. If they agree, this also activates each later version that the
     /// new build supports, so a fault in `on_version_change` shows here and not in the cluster.
     ///
     /// # Errors
@@ -47,7 +54,6 @@ impl Comparison {
         old: impl ClusteredService,
         new: impl ClusteredService,
     ) -> Result<Self, ReplayError> {
-        let has_same_digest = old.digest_version() == new.digest_version();
         let (mut old, mut new) = (Replay::new(log, old)?, Replay::new(log, new)?);
         let mut event = old.start.clone();
         let mut this = Self {
@@ -56,24 +62,38 @@ impl Comparison {
             has_compared_state: false,
             activated: None,
         };
+        let (mut states, mut has_ended) = (States::default(), false);
         loop {
-            let digests = [old.service.digest(), new.service.digest()];
-            let states = digests[0].zip(digests[1]).filter(|_| has_same_digest);
-            this.has_compared_state |= states.is_some() && this.messages > 0;
-            let outputs = [old.container.outputs(), new.container.outputs()];
-            if states.is_some_and(|(a, b)| a != b) || outputs[0] != outputs[1] {
-                this.difference = Some(Difference {
-                    event,
-                    outputs: outputs.map(<[_]>::to_vec),
-                    digests,
-                });
-                return Ok(this);
+            let is_due = has_ended || states.is_due() || event.kind == EventKind::Snapshot;
+            let outputs_differ = old.container.outputs() != new.container.outputs();
+            if is_due || outputs_differ {
+                let agreed_position = states.agreed.filter(|_| states.skipped > 0);
+                let (digests, are_equal) = states.compare(&old, &new, event.position);
+                this.has_compared_state |= are_equal.is_some() && this.messages > 0;
+                if are_equal == Some(false) || outputs_differ {
+                    let outputs = [old.container.outputs(), new.container.outputs()];
+                    this.difference = Some(Difference {
+                        event,
+                        outputs: outputs.map(<[_]>::to_vec),
+                        digests,
+                        agreed_position: agreed_position.filter(|_| !outputs_differ),
+                    });
+                    return Ok(this);
+                }
+            } else {
+                states.skipped += 1;
             }
             match (old.step()?, new.step()?) {
                 (Some(step), Some(_)) => event.clone_from(step.event),
-                _ => break,
+                _ if states.skipped == 0 => break,
+                _ => {
+                    has_ended = true;
+                    continue;
+                }
             }
-            this.messages += u64::from(event.kind == EventKind::Message);
+            if event.kind == EventKind::Message {
+                (this.messages, this.has_compared_state) = (this.messages + 1, false);
+            }
         }
         for version in (new.container.version()..=*new.service.versions().end()).skip(1) {
             let (service, sandbox) = (&mut new.service, &mut new.sandbox);
@@ -81,6 +101,44 @@ impl Comparison {
             this.activated = Some(version);
         }
         Ok(this)
+    }
+}
+
+/// Compares the builds' states at a cost per event that does not depend on their length.
+#[derive(Default)]
+struct States {
+    /// The position at which they last were the same.
+    agreed: Option<i64>,
+    /// The number of events since then, and the length of a typed state at that time.
+    skipped: usize,
+    length: usize,
+}
+
+impl States {
+    const fn is_due(&self) -> bool {
+        (self.skipped + 1) * SMALL_STATE >= self.length
+    }
+
+    /// Returns both digests, and whether they are equal if they are comparable.
+    fn compare(
+        &mut self,
+        old: &Replay<impl ClusteredService>,
+        new: &Replay<impl ClusteredService>,
+        position: i64,
+    ) -> ([Option<u64>; 2], Option<bool>) {
+        let (version, old, new) = (old.container.version(), &old.service, &new.service);
+        let digests = match old.__typed(version).zip(new.__typed(version)) {
+            Some((old, new)) => {
+                let hashes = [old, new].map(|it| it.hash(usize::MAX));
+                self.length = hashes[0].map_or(self.length, |it| it.length);
+                hashes.map(|hash| hash.map(|it| it.value))
+            }
+            None => [old.digest(), new.digest()],
+        };
+        let both = digests[0].zip(digests[1]);
+        let both = both.filter(|_| old.digest_version() == new.digest_version());
+        (self.agreed, self.skipped) = (both.map(|_| position), 0);
+        (digests, both.map(|(one, other)| one == other))
     }
 }
 
@@ -111,8 +169,8 @@ impl fmt::Display for Comparison {
             ),
             (None, count, false) => write!(
                 f,
-                "the builds send the same for {count} messages, but no state was compared, because \
-                 they have no digest of the same version"
+                "the builds send the same for {count} messages, but no state was compared after the last, \
+                 because they have no digest of the same version"
             ),
             (None, count, true) => {
                 write!(
@@ -132,6 +190,12 @@ impl fmt::Display for Difference {
         match event.position {
             0 => f.write_str("the builds differ at log position 0, before any event")?,
             position => write!(f, "the builds differ at log position {position}: {event}")?,
+        }
+        if let Some(position) = self.agreed_position {
+            write!(
+                f,
+                "\n  their states were last compared, and the same, at log position {position}"
+            )?;
         }
         for ((build, outputs), digest) in ["old", "new"].iter().zip(&self.outputs).zip(self.digests)
         {

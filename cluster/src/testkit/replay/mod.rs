@@ -127,6 +127,12 @@ impl<S: ClusteredService> Replay<S> {
         &self.service
     }
 
+    /// Returns the version that is in force.
+    #[cfg(feature = "main")]
+    pub(crate) const fn version(&self) -> u16 {
+        self.container.version()
+    }
+
     #[inline]
     fn step_before(&mut self, position: i64) -> Result<Option<Step<'_>>, ReplayError> {
         let Some((event, entry)) = self.events.read_before(position)? else {

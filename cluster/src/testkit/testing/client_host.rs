@@ -39,7 +39,7 @@ pub(super) enum News {
     Term(usize, Option<i64>),
     Sent,
     Message(usize, Vec<u8>),
-    Response(Result<Vec<u8>, String>),
+    Response(Result<Vec<u8>, ClusterError>),
     OwnClientFinished,
     Failed(String),
 }
@@ -157,7 +157,7 @@ impl HostedSession {
                 | ClusterError::AppliedUnanswered
                 | ClusterError::Expired
                 | ClusterError::NotTaken(_)),
-            ) => tell(News::Response(Err(error.to_string()))),
+            ) => tell(News::Response(Err(error))),
             Err(error) => tell(News::Failed(error.to_string())),
         }
         if let Some(answer) = self
@@ -166,7 +166,7 @@ impl HostedSession {
             .transpose()
         {
             let answer = answer.map(|answer| answer.bytes.to_vec());
-            tell(News::Response(answer.map_err(|error| error.to_string())));
+            tell(News::Response(answer));
         }
         while let Some(message) = self.unsent.front() {
             match self.cluster_client.offer(message, now) {

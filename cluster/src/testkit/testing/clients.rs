@@ -6,6 +6,7 @@ use std::{
 };
 
 use super::client_host::{Command, News};
+use crate::client::ClusterError;
 
 /// A handle to a client of a [`TestCluster`](super::TestCluster).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,7 +20,7 @@ pub(super) struct Clients {
     unsent: usize,
     received: usize,
     running: usize,
-    response: Option<Result<Vec<u8>, String>>,
+    response: Option<Result<Vec<u8>, ClusterError>>,
 }
 
 #[derive(Default)]
@@ -110,17 +111,23 @@ impl Clients {
     }
 
     /// Takes the outcome of the pending request. A response leaves the client's inbox.
-    pub(super) fn take_response(&mut self, client: TestClient) -> Option<Result<Vec<u8>, String>> {
+    pub(super) fn take_response(
+        &mut self,
+        client: TestClient,
+    ) -> Option<Result<Vec<u8>, ClusterError>> {
         let response = self.response.take()?;
         let inbox = &mut self.sessions[client.0].inbox;
-        if let Some(at) = inbox.iter().rposition(|it| Ok(it) == response.as_ref()) {
+        if let Some(at) = inbox
+            .iter()
+            .rposition(|it| Some(it) == response.as_ref().ok())
+        {
             inbox.remove(at);
         }
         Some(response)
     }
 
     /// Takes the outcome of the pending query.
-    pub(super) fn take_answer(&mut self) -> Option<Result<Vec<u8>, String>> {
+    pub(super) fn take_answer(&mut self) -> Option<Result<Vec<u8>, ClusterError>> {
         self.response.take()
     }
 

@@ -14,7 +14,7 @@ use super::{
     testbed::{STEP_NS, Setup, Testbed},
 };
 use crate::{
-    client::{ClusterClient, ClusterContext, Querier, QueryOptions},
+    client::{ClusterClient, ClusterContext, Querier, QueryOptions, typed::declare_version},
     service::ServiceError,
 };
 
@@ -37,6 +37,17 @@ pub struct TestCluster {
     rng: Rng,
     /// Whether messages that were sent may still be on their way.
     has_traffic: bool,
+}
+
+/// Connects an exactly-once client that declares the version of its types.
+///
+/// # Errors
+/// Fails like [`TestCluster::connect`].
+pub fn connect_typed(cluster: &mut TestCluster, version: u16) -> Result<TestClient, Failure> {
+    cluster.connect_as(|mut client| {
+        declare_version(&mut client, version);
+        client.exactly_once()
+    })
 }
 
 impl TestCluster {
@@ -72,7 +83,7 @@ impl TestCluster {
 
     fn connect_as(
         &mut self,
-        set: fn(ClusterClient) -> ClusterClient,
+        set: impl FnOnce(ClusterClient) -> ClusterClient,
     ) -> Result<TestClient, Failure> {
         let client = self.testbed.clients.next_handle();
         self.testbed.log(&format!("client {} connects", client.0));
@@ -114,7 +125,8 @@ impl TestCluster {
         }
         response.map_err(|error| {
             let what = format!("the request {text} failed: {error}");
-            self.testbed.failure(FailureKind::Client, what)
+            let failure = self.testbed.failure(FailureKind::Client, what);
+            failure.with_rejection(error.rejection())
         })
     }
 
@@ -151,7 +163,8 @@ impl TestCluster {
         let answer = testbed.wait("an answer", |it| it.clients.take_answer())?;
         answer.map_err(|error| {
             let what = format!("the query {text} failed: {error}");
-            self.testbed.failure(FailureKind::Client, what)
+            let failure = self.testbed.failure(FailureKind::Client, what);
+            failure.with_rejection(error.rejection())
         })
     }
 

@@ -27,6 +27,8 @@ pub enum FailureKind {
     Usage,
     /// Two builds of the service treated an event differently, or an activation was refused.
     Upgrade,
+    /// The service changed its state, and then rejected the event.
+    Rejection,
 }
 
 /// The reason why a test failed. `Debug` prints the same report as `Display`, so a test can return
@@ -40,6 +42,7 @@ pub struct Failure {
     steps: Vec<String>,
     /// The name of the test, which the test harness gives to its thread.
     test: Option<String>,
+    rejection: Option<Box<str>>,
 }
 
 impl Failure {
@@ -51,7 +54,18 @@ impl Failure {
             seed,
             steps: steps.to_vec(),
             test: thread.name().filter(|it| *it != "main").map(str::to_owned),
+            rejection: None,
         }
+    }
+
+    pub(super) fn with_rejection(mut self, reason: Option<&str>) -> Self {
+        self.rejection = reason.map(Box::from);
+        self
+    }
+
+    /// Returns the reason as the service has given it, if the service has rejected a request or a query.
+    pub fn rejection(&self) -> Option<&str> {
+        self.rejection.as_deref()
     }
 
     /// Returns the kind of failure.

@@ -47,12 +47,13 @@
 
 mod client_host;
 mod clients;
-mod cluster;
+pub(crate) mod cluster;
 pub(crate) mod comparison;
 mod failure;
 mod queries;
 mod random;
 mod recorder;
+mod rejections;
 mod seed;
 mod service_test;
 mod settings;

@@ -1,5 +1,7 @@
 //! The faults and the script that a seed chooses.
 
+use std::ops::RangeInclusive;
+
 use taranis_runtime::cycle::Rng;
 
 use super::{
@@ -67,6 +69,7 @@ impl TestCluster {
 pub(super) struct RandomScript<'a> {
     pub(super) generate: &'a mut dyn FnMut(&mut Rng) -> Vec<u8>,
     pub(super) messages: usize,
+    pub(super) versions: RangeInclusive<u16>,
 }
 
 impl RandomScript<'_> {
@@ -84,7 +87,20 @@ impl RandomScript<'_> {
         cluster.restart(follower)?;
 
         let mut left = self.messages - 2 * quarter;
+        // The newest version gets at least the last two faults.
+        let mut later: Vec<_> = self
+            .versions
+            .clone()
+            .skip(1)
+            .rev()
+            .take(FAULTS - 1)
+            .collect();
         for faults in (1..=FAULTS).rev() {
+            if faults <= later.len().max(2) + 1
+                && let Some(version) = later.pop()
+            {
+                cluster.activate(version)?;
+            }
             let share = left / faults;
             left -= share;
             self.send(cluster, clients, share / 2)?;

@@ -7,12 +7,17 @@ use taranis_runtime::clock::Now;
 use super::{
     comparison::{Instance, Record, quoted},
     queries::{Question, Questions},
+    rejections::Rejections,
 };
 use crate::{
-    consensus::codecs::{CloseReason, log::NewLeadershipTermEvent},
+    consensus::{
+        codecs::{CloseReason, log::NewLeadershipTermEvent},
+        output::mix,
+    },
     service::{
         ClientSession, Cluster, ClusteredService, Output, Pieces, Query, QueryError, Rejection,
         Role, ServiceError, Snapshot, SnapshotReader, SnapshotWriter,
+        typed::{SMALL_STATE, TypedService},
     },
 };
 
@@ -26,6 +31,10 @@ pub(super) enum Note {
     Record(Box<Record>),
     /// A client has sent this query.
     Query(Question),
+    /// A long state has not been hashed after an event.
+    SkippedDigest,
+    /// The service has changed its state, and then rejected the event.
+    ChangedBeforeRejection(String),
     /// The service does not support snapshots.
     NoSnapshots,
     /// The service returned this error while it was saving a snapshot.
@@ -37,6 +46,8 @@ pub(super) struct Links {
     pub(super) instance: Instance,
     pub(super) notes: Sender<Note>,
     pub(super) questions: Questions,
+    /// It is `None` if the service may change its state before a rejection.
+    pub(super) rejections: Option<Rejections>,
 }
 
 /// Wraps one instance of the service under test.
@@ -48,6 +59,9 @@ pub(super) struct Recorder<S> {
     questions: Questions,
     /// The log position and the time of the service's state, before a callback changes it.
     state_at: (i64, i64),
+    rejections: Option<Rejections>,
+    /// The length of a typed service's state when it was last hashed.
+    length: usize,
 }
 
 /// Passes on a snapshot's pieces as the container asks for them, and reports them after the last.
@@ -66,6 +80,8 @@ impl<S: ClusteredService> Recorder<S> {
             notes: links.notes,
             questions: links.questions,
             state_at: (0, 0),
+            rejections: links.rejections,
+            length: 0,
         }
     }
 
@@ -84,6 +100,9 @@ impl<S: ClusteredService> Recorder<S> {
             report(&self.notes, Note::Record(record));
         }
         self.state_at = (cluster.log_position(), cluster.time());
+        let position = cluster.log_position();
+        let is_rejected = self.rejections.as_ref().is_some_and(|it| it.has(position));
+        let before = is_rejected.then(|| self.state(cluster));
         cluster.start_capture();
         let result = callback(&mut self.service, cluster);
         let rejection = result.as_ref().err();
@@ -91,8 +110,16 @@ impl<S: ClusteredService> Recorder<S> {
         if let Some(mut outputs) = cluster.finish_capture()
             && rejection.is_none_or(|error| error.is::<Rejection>())
         {
+            if let (Some(reason), Some(rejections)) = (rejection, &self.rejections) {
+                rejections.add(position);
+                if before.is_some_and(|before| before != self.state(cluster)) {
+                    let what = Rejections::explain(&event, position, &reason.to_string());
+                    report(&self.notes, Note::ChangedBeforeRejection(what));
+                }
+            }
             outputs.extend(rejection.map(|error| Output::Rejection(error.to_string())));
-            let mut record = self.with_state(cluster, self.record(cluster, subject, event));
+            let record = self.record(cluster, subject, event);
+            let mut record = self.with_state(cluster, record);
             record.outputs = outputs;
             report(&self.notes, Note::Record(record));
         }
@@ -114,17 +141,37 @@ impl<S: ClusteredService> Recorder<S> {
         })
     }
 
-    fn with_state(&self, cluster: &Cluster<'_>, mut record: Box<Record>) -> Box<Record> {
-        record.state = self.describe.map(|describe| describe(&self.service));
-        record.digest = self.service.digest();
+    /// Returns the description and the digest of the whole state.
+    fn state(&mut self, cluster: &Cluster<'_>) -> (Option<String>, Option<u64>) {
+        let description = self.describe.map(|describe| describe(&self.service));
+        let Some(typed) = self.service.__typed(cluster.version()) else {
+            return (description, self.service.digest());
+        };
+        let hash = typed.hash(usize::MAX);
+        self.length = hash.map_or(0, |it| it.length);
+        (description, hash.map(|it| it.value))
+    }
+
+    fn with_state(&mut self, cluster: &Cluster<'_>, mut record: Box<Record>) -> Box<Record> {
+        // A state that is n times as long as a small one is hashed after one of n frequent events. All instances
+        // choose the same ones, because n is a power of two.
+        let stride = self.length.div_ceil(SMALL_STATE).next_power_of_two() as u64;
+        let is_frequent = matches!(record.subject, "message" | "timer");
+        if is_frequent && !mix(0, record.position.cast_unsigned()).is_multiple_of(stride) {
+            record.state = self.describe.map(|describe| describe(&self.service));
+            report(&self.notes, Note::SkippedDigest);
+        } else {
+            (record.state, record.digest) = self.state(cluster);
+        }
         let at = (cluster.log_position(), cluster.time());
         record.answers = self.questions.ask(&self.service, cluster, at);
         record
     }
 
-    fn report_state(&self, cluster: &Cluster<'_>, event: &str) {
+    fn report_state(&mut self, cluster: &Cluster<'_>, event: &str) {
         let record = self.record(cluster, SNAPSHOT_STATE, event.to_owned());
-        report(&self.notes, Note::Record(self.with_state(cluster, record)));
+        let record = self.with_state(cluster, record);
+        report(&self.notes, Note::Record(record));
     }
 
     fn pieces_record(&self, cluster: &Cluster<'_>) -> Box<Record> {
@@ -134,6 +181,7 @@ impl<S: ClusteredService> Recorder<S> {
 
 impl<S: ClusteredService> ClusteredService for Recorder<S> {
     fn on_start(&mut self, cluster: &mut Cluster<'_>) -> Result<(), ServiceError> {
+        cluster.work_inline();
         self.service.on_start(cluster)
     }
 
@@ -295,6 +343,10 @@ impl<S: ClusteredService> ClusteredService for Recorder<S> {
 
     fn versions(&self) -> RangeInclusive<u16> {
         self.service.versions()
+    }
+
+    fn __typed(&self, version: u16) -> Option<&dyn TypedService> {
+        self.service.__typed(version)
     }
 
     fn digest(&self) -> Option<u64> {

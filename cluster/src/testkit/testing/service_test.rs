@@ -34,6 +34,7 @@ pub struct ServiceTest<S> {
     members: Vec<NodeSettings>,
     seeds: Vec<u64>,
     compares_pieces: bool,
+    checks_rejections: bool,
     queries: Option<Vec<Vec<u8>>>,
     seed: Option<Rc<Seed>>,
 }
@@ -47,6 +48,7 @@ impl<S: ClusteredService + 'static> ServiceTest<S> {
             members: (0..MEMBERS).map(settings::member).collect(),
             seeds: vec![1],
             compares_pieces: true,
+            checks_rejections: true,
             queries: Some(Vec::new()),
             seed: None,
         }
@@ -80,6 +82,12 @@ impl<S: ClusteredService + 'static> ServiceTest<S> {
     /// different bytes. The order of the pieces is ignored in any case.
     pub fn ignore_snapshot_bytes(mut self) -> Self {
         self.compares_pieces = false;
+        self
+    }
+
+    /// Lets the service change its state before it rejects an event, for example to count failed attempts.
+    pub fn allow_changes_before_rejections(mut self) -> Self {
+        self.checks_rejections = false;
         self
     }
 
@@ -128,8 +136,8 @@ impl<S: ClusteredService + 'static> ServiceTest<S> {
                 script(&mut cluster)?;
                 cluster.heal()?;
                 cluster.wait_for_clients()?;
-                if cluster.testbed.has_questions() {
-                    // All instances answer the last queries before this event.
+                if cluster.testbed.has_questions() || cluster.testbed.has_skipped_digest {
+                    // All instances answer the last queries before this event, and hash their state after it.
                     cluster.connect()?;
                 }
                 cluster.settle()
@@ -147,6 +155,9 @@ impl<S: ClusteredService + 'static> ServiceTest<S> {
     /// first half of the messages meets no fault, and includes a snapshot from which one member
     /// then restarts. The second half meets four faults.
     ///
+    /// If the service supports several [versions](ClusteredService::versions), the second half activates the
+    /// newest three, one after another.
+    ///
     /// # Errors
     /// Fails like [`Self::run`].
     pub fn run_random<M: Into<Vec<u8>>>(
@@ -155,7 +166,12 @@ impl<S: ClusteredService + 'static> ServiceTest<S> {
         mut generate: impl FnMut(&mut Rng) -> M,
     ) -> Result<(), Failure> {
         let generate = &mut |rng: &mut Rng| generate(rng).into();
-        let mut script = RandomScript { generate, messages };
+        let versions = (self.make_service)().versions();
+        let mut script = RandomScript {
+            generate,
+            messages,
+            versions,
+        };
         self.run(|cluster| script.run(cluster))
     }
 
@@ -171,6 +187,7 @@ impl<S: ClusteredService + 'static> ServiceTest<S> {
             }),
             members,
             compares_pieces: self.compares_pieces,
+            checks_rejections: self.checks_rejections,
             queries: self.queries.clone(),
             seed: self.seed.clone(),
         }

@@ -16,6 +16,7 @@ use super::{
     failure::{Failure, FailureKind},
     queries::{Question, Questions},
     recorder::{Links, Note},
+    rejections::Rejections,
     seed::Seed,
     settings::{self, MEMBERS},
 };
@@ -48,6 +49,7 @@ pub(super) struct Setup {
     pub(super) make_service: MakeService,
     pub(super) members: Vec<NodeSettings>,
     pub(super) compares_pieces: bool,
+    pub(super) checks_rejections: bool,
     /// The queries to ask after each event, or `None` if no answers are compared.
     pub(super) queries: Option<Vec<Vec<u8>>>,
     pub(super) seed: Option<Rc<Seed>>,
@@ -67,6 +69,9 @@ pub(super) struct Testbed {
     pub(super) client_context: ClusterContext,
     notes: (Sender<Note>, Receiver<Note>),
     comparison: Comparison,
+    rejections: Option<Rejections>,
+    /// Whether a long state has not been compared after some event.
+    pub(super) has_skipped_digest: bool,
     /// Whether the service has declined a snapshot, because it does not support them.
     pub(super) lacks_snapshots: bool,
     steps: Vec<String>,
@@ -114,6 +119,8 @@ impl Testbed {
         started.map_err(|error| usage(error.to_string()))?;
         Ok(Self {
             comparison: Comparison::new(setup.compares_pieces),
+            rejections: setup.checks_rejections.then(Rejections::default),
+            has_skipped_digest: false,
             builds: vec![Rc::clone(&setup.make_service)],
             questions: Vec::new(),
             setup,
@@ -158,6 +165,7 @@ impl Testbed {
                 restored_at: None,
             },
             notes: self.notes.0.clone(),
+            rejections: self.rejections.clone(),
             questions: Questions::new(self.setup.queries.as_deref().unwrap_or_default(), new),
         });
         self.members[member].applied = 0;
@@ -323,6 +331,10 @@ impl Testbed {
                     checked.map_err(|(kind, what)| self.failure(kind, what))?;
                 }
                 Note::Query(question) => self.on_query(question),
+                Note::SkippedDigest => self.has_skipped_digest = true,
+                Note::ChangedBeforeRejection(what) => {
+                    return Err(self.failure(FailureKind::Rejection, what));
+                }
                 Note::NoSnapshots => self.lacks_snapshots = true,
                 Note::SnapshotError(error) => {
                     let what = format!("the service failed to save a snapshot: {error}");

@@ -46,6 +46,8 @@ pub struct ClusterConnection {
 /// Returns a client of the members with these ingress endpoints, written as `0=host:port,1=host:port`. It
 /// receives on the address from which this machine reaches them. Environment variables override both.
 ///
+/// If the program has no `tracing` subscriber, the client prints its warning about a long wait for the cluster.
+///
 /// # Errors
 /// Fails if the endpoints or a variable are invalid.
 pub fn client_of(endpoints: &str) -> Result<ClusterClient, ClusterError> {
@@ -55,7 +57,7 @@ pub fn client_of(endpoints: &str) -> Result<ClusterClient, ClusterError> {
         let egress = egress::egress_towards(&context.ingress_endpoints);
         context.egress_channel = egress.unwrap_or_default();
     }
-    ClusterClient::new(context)
+    Ok(ClusterClient::new(context)?.printing_warnings())
 }
 
 impl ClientDriver {

@@ -1,28 +1,47 @@
 //! Runs a typed service as a [`ClusteredService`], with the types of the version that is in force.
 
-use std::{marker::PhantomData, ops::RangeInclusive};
+use std::{
+    cell::OnceCell,
+    marker::PhantomData,
+    ops::RangeInclusive,
+    panic::{AssertUnwindSafe, catch_unwind},
+};
 
-use taranis_cluster::__private::last_snapshot_position;
+use taranis_cluster::__private::{
+    Exchange, MessageKind, StateHash, TypedService, Work, declared_version, last_snapshot_position,
+};
 
 use super::{
-    decode_message,
+    CodecError,
+    codec::{decode, decode_message, describe, encode_into},
     digest::{self, SnapshotDigest},
-    encode_into,
+    hasher::{self, Hash},
     service::{Context, Service},
     snapshot,
+    stack::on_large_stack,
+    types::Types,
 };
 use crate::cluster::{
     ClientSession, CloseReason, Cluster, ClusteredService, NewLeadershipTermEvent, Query,
     QueryError, Rejection, ServiceError, Snapshot, SnapshotReader,
 };
 
+/// What the rejection of a query that does not decode calls it.
+const QUERY: &str = "a query of this service";
+
 /// A [`Service`] as a [`ClusteredService`]. Pass `Typed::<YourService>::default` to whatever makes services.
 ///
 /// A request or query that does not [decode](super::decode) is rejected.
 ///
-/// Members compare a digest of the state, in which the order of maps and sets does not count. A state of up
-/// to 32 KiB is hashed about once per second. A larger one is hashed while each snapshot is written, so a
-/// difference shows after the next snapshot, or as soon as it changes a response or an event.
+/// Members compare a digest of the whole state, in which the order of maps and sets does not count. It is taken
+/// about once per second for each 16 MiB of the state, when the log is idle, and when a member stops. A helper
+/// thread hashes a clone of a state of over 32 KiB.
+///
+/// That thread also encodes each snapshot, and decodes it again before it is written. It then holds the encoded
+/// state and one more copy.
+///
+/// A service that wraps a `Typed` has the snapshots, but neither the record of the types nor that digest. Its
+/// [`digest`](ClusteredService::digest) covers a state of over 32 KiB only at each snapshot.
 #[derive(Default)]
 #[non_exhaustive]
 pub struct Typed<S> {
@@ -33,6 +52,7 @@ pub struct Typed<S> {
     first_version: Option<u16>,
     buffer: Vec<u8>,
     snapshot_digest: SnapshotDigest,
+    types: OnceCell<Types>,
 }
 
 /// A service whose state can be converted to an `S`.
@@ -58,18 +78,19 @@ impl<P: Service, S, F: FnOnce(P) -> S + Send> Earlier<S> for (Typed<P>, F) {
 }
 
 impl<S: Service> Typed<S> {
-    /// Adds the next version of the service, which has types of its own and a higher [`Service::VERSION`].
+    /// Adds the next version of the service, which has types of its own and a higher [`Service::VERSION`]. A
+    /// version that keeps the types needs only [`Service::LAST_VERSION`].
     ///
     /// Until an operator activates that version, the earlier types alone decide which requests are accepted
     /// and how a snapshot is written, so that old and new builds agree. `convert` then makes the new state,
     /// at the same log position on all members. A log that begins in the new version begins with its default.
     ///
     /// Clients are not converted. Those of the earlier version keep working if the types of the messages
-    /// have only gained variants at their ends.
+    /// have only gained variants at their ends, or wider integers. Otherwise they are refused.
     pub fn then<N: Service>(self, convert: impl FnOnce(S) -> N + Send + 'static) -> Typed<N> {
         const {
             assert!(
-                N::VERSION > S::VERSION,
+                N::VERSION > S::VERSION && N::VERSION > S::LAST_VERSION,
                 "the next service needs a higher VERSION"
             )
         };
@@ -83,6 +104,10 @@ impl<S: Service> Typed<S> {
     /// Returns the state, or `None` while an earlier version is in force.
     pub fn state(&self) -> Option<&S> {
         self.earlier.is_none().then_some(&self.state)
+    }
+
+    fn types(&self) -> &Types {
+        self.types.get_or_init(Types::of::<S>)
     }
 
     /// Leaves the earlier versions out if a new log or a snapshot begins after them.
@@ -109,6 +134,24 @@ impl<S: Service> Typed<S> {
     }
 }
 
+/// Explains a request that does not decode. Only the client's session can tell whether it is of a later version,
+/// because members must agree on the text, whatever later versions their builds have.
+#[cold]
+fn undecodable(
+    error: CodecError,
+    cluster: &Cluster<'_>,
+    session: Option<ClientSession>,
+) -> Rejection {
+    match session.and_then(|it| declared_version(cluster, it)) {
+        Some(version) if version > cluster.version() => format!(
+            "this request needs version {version}, which is not active; version {} is in force",
+            cluster.version()
+        )
+        .into(),
+        _ => error.into(),
+    }
+}
+
 /// Returns the result of the same call on the earlier service, if that is in force.
 macro_rules! defer {
     ($this:ident . $service:ident () . $($call:tt)*) => {
@@ -121,6 +164,14 @@ macro_rules! defer {
 }
 
 impl<S: Service> ClusteredService for Typed<S> {
+    fn on_start(&mut self, cluster: &mut Cluster<'_>) -> Result<(), ServiceError> {
+        for problem in self.types().problems() {
+            tracing::warn!("version {} of the service: {problem}", S::VERSION);
+        }
+        defer!(self.service_mut().on_start(cluster));
+        Ok(())
+    }
+
     #[inline]
     fn on_session_message(
         &mut self,
@@ -135,7 +186,8 @@ impl<S: Service> ClusteredService for Typed<S> {
         );
         self.on_event(cluster, session, |state, context| {
             // Members compare rejections, and a type may have another name in the next build.
-            let request = decode_message(message, "a request of this service")?;
+            let request = decode_message(message, "a request of this service")
+                .map_err(|error| undecodable(error, context, session))?;
             let response = state.apply(context, request)?;
             if let Some(session) = session {
                 session.send(context.cluster, encode_into(&response, context.buffer)?)?;
@@ -209,9 +261,21 @@ impl<S: Service> ClusteredService for Typed<S> {
     }
 
     fn on_query(&self, query: &Query<'_>, answer: &mut Vec<u8>) -> Result<(), QueryError> {
-        defer!(self.service().on_query(query, answer));
-        let decoded =
-            decode_message(query.bytes, "a query of this service").map_err(QueryError::rejected)?;
+        if let Some(earlier) = &self.earlier {
+            return match earlier.service().on_query(query, answer) {
+                Err(QueryError::Rejected(text))
+                    if text.contains(QUERY) && decode::<S::Query>(query.bytes).is_ok() =>
+                {
+                    let text = format!(
+                        "this query needs version {}, which is not active",
+                        S::VERSION
+                    );
+                    Err(QueryError::Rejected(text))
+                }
+                answered => answered,
+            };
+        }
+        let decoded = decode_message(query.bytes, QUERY).map_err(QueryError::rejected)?;
         encode_into(&self.state.answer(decoded, query)?, answer).map_err(QueryError::rejected)?;
         Ok(())
     }
@@ -219,7 +283,7 @@ impl<S: Service> ClusteredService for Typed<S> {
     fn on_take_snapshot(&mut self, cluster: &mut Cluster<'_>) -> Result<Snapshot, ServiceError> {
         defer!(self.service_mut().on_take_snapshot(cluster));
         let digest = self.snapshot_digest.on_snapshot(cluster.log_position());
-        snapshot::take(&self.state, digest)
+        snapshot::take(&self.state, cluster, digest)
     }
 
     fn on_load_snapshot(
@@ -249,6 +313,55 @@ impl<S: Service> ClusteredService for Typed<S> {
     }
 
     fn versions(&self) -> RangeInclusive<u16> {
-        self.first_version.unwrap_or(S::VERSION)..=S::VERSION
+        self.first_version.unwrap_or(S::VERSION)..=S::VERSION.max(S::LAST_VERSION)
+    }
+
+    fn __typed(&self, version: u16) -> Option<&dyn TypedService> {
+        match &self.earlier {
+            Some(earlier) if version < S::VERSION => earlier.service().__typed(version),
+            _ => Some(self),
+        }
+    }
+}
+
+#[doc(hidden)]
+impl<S: Service> TypedService for Typed<S> {
+    fn types_version(&self) -> u16 {
+        S::VERSION
+    }
+
+    fn shapes(&self) -> &[u8] {
+        self.types().encoded()
+    }
+
+    fn stored_conflict(&self, recorded: &[u8]) -> Option<String> {
+        self.types().conflict_with_stored(recorded)
+    }
+
+    fn client_conflict(&self, shapes: &[u8], exchange: Exchange) -> Option<String> {
+        self.types().conflict_with_client(shapes, exchange)
+    }
+
+    fn hash(&self, length_max: usize) -> Option<StateHash> {
+        let hash = || hasher::hash(&self.state, Hash::WholeState, length_max, &|| true);
+        // A panic of `Serialize` must not stop a member that only compares.
+        on_large_stack(|| catch_unwind(AssertUnwindSafe(hash)).ok()?.ok()).ok()?
+    }
+
+    fn hash_of_clone(&self) -> Work<Option<StateHash>> {
+        let clone = || catch_unwind(AssertUnwindSafe(|| self.state.clone())).ok();
+        let clone = on_large_stack(clone).ok().flatten();
+        Box::new(move |is_wanted| {
+            let hash = move || hasher::hash(&clone?, Hash::WholeState, usize::MAX, is_wanted).ok();
+            on_large_stack(hash).ok()?
+        })
+    }
+
+    fn describe(&self, kind: MessageKind, bytes: &[u8]) -> Option<String> {
+        match kind {
+            MessageKind::Request => describe(&decode::<S::Request>(bytes).ok()?),
+            MessageKind::Response => describe(&decode::<S::Response>(bytes).ok()?),
+            MessageKind::Event => describe(&decode::<S::Event>(bytes).ok()?),
+        }
     }
 }

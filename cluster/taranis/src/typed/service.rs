@@ -7,7 +7,7 @@ use std::{
 
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::encode_into;
+use super::codec::encode_into;
 use crate::cluster::{ClientSession, CloseReason, Cluster, Cursor, Query, QueryError, Rejection};
 
 /// The state of a replicated service, and the functions that change and read it. Run it as a
@@ -16,13 +16,13 @@ use crate::cluster::{ClientSession, CloseReason, Cluster, Cursor, Query, QueryEr
 /// A new cluster begins with the default value. What the functions do may depend only on the state, the
 /// arguments and the [`Context`], and not on a clock, random numbers or the order of a hash map.
 ///
-/// A snapshot clones the state, which pauses the service, and then writes the clone in the background. Keep
-/// a large state in persistent collections, such as those of the crate `imbl`, whose clones share their
-/// data. The clone must not share anything that changes in place, as an `Arc<Mutex<_>>` does.
+/// A snapshot or a digest clones the state, which pauses the service, and then a helper thread works on the
+/// clone. Keep a large state in persistent collections, such as those of the crate `imbl`, whose clones share
+/// their data. The clone must not share anything that changes in place, as an `Arc<Mutex<_>>` does.
 ///
 /// # Errors
 /// A [`Rejection`] refuses one event and the member continues, so check a request before you change the
-/// state. `?` makes one of a `&str` or a `String`.
+/// state. `?` makes one of a `&str` or a `String`. The test kit reports a change before a rejection.
 #[expect(unused_variables, reason = "the names are documentation")]
 pub trait Service: Serialize + DeserializeOwned + Clone + Default + Send + 'static {
     /// A message that changes the state, and goes through the log.
@@ -36,9 +36,12 @@ pub trait Service: Serialize + DeserializeOwned + Clone + Default + Send + 'stat
     /// A message in the output stream, or `()`.
     type Event: Serialize + DeserializeOwned;
 
-    /// The [version](Cluster::version) from which these types and this logic are in force. See
+    /// The [version](Cluster::version) from which these types are in force. See
     /// [`Typed::then`](super::Typed::then).
     const VERSION: u16 = 1;
+    /// The last version that has these types. To change only the logic, raise this, and branch on
+    /// [`context.version()`](Cluster::version).
+    const LAST_VERSION: u16 = Self::VERSION;
     /// Raise this in a build that keeps the format of the state, but replaces a collection by one of
     /// another type. Members compare only digests of the same version.
     const DIGEST_VERSION: u16 = 0;

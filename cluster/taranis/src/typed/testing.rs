@@ -2,7 +2,10 @@
 
 use std::marker::PhantomData;
 
-use super::{CodecError, Typed, decode, encode, service::Service};
+use serde::{Serialize, de::DeserializeOwned};
+use taranis_cluster::__private::connect_typed;
+
+use super::{CodecError, Typed, codec::ensure_round_trip, decode, encode, service::Service};
 use crate::{
     cluster::Output,
     replay::{self, EventKind},
@@ -18,7 +21,7 @@ pub fn service_test<S: Service>(make: impl Fn() -> Typed<S> + 'static) -> Servic
 /// A client of a simulated cluster, whose requests are applied exactly once.
 ///
 /// # Panics
-/// Its functions panic if a message cannot be encoded or decoded, which fails the test.
+/// Its functions panic if a message cannot be encoded or decoded, or would be misread, which fails the test.
 #[non_exhaustive]
 pub struct TestClient<S>(pub testing::TestClient, PhantomData<fn() -> S>);
 
@@ -28,7 +31,7 @@ impl<S: Service> TestClient<S> {
     /// # Errors
     /// Fails like [`TestCluster::connect_exactly_once`].
     pub fn connect(cluster: &mut TestCluster) -> Result<Self, Failure> {
-        Ok(Self(cluster.connect_exactly_once()?, PhantomData))
+        Ok(Self(connect_typed(cluster, S::VERSION)?, PhantomData))
     }
 
     /// Sends a request, and returns its response.
@@ -40,9 +43,7 @@ impl<S: Service> TestClient<S> {
         cluster: &mut TestCluster,
         request: &S::Request,
     ) -> Result<S::Response, Failure> {
-        Ok(or_panic(decode(
-            &cluster.request(self.0, or_panic(encode(request)))?,
-        )))
+        Ok(received(&cluster.request(self.0, sent(request))?))
     }
 
     /// Sends a query to the leader, and returns its answer.
@@ -50,10 +51,16 @@ impl<S: Service> TestClient<S> {
     /// # Errors
     /// Fails like [`TestCluster::query`].
     pub fn query(&self, cluster: &mut TestCluster, query: &S::Query) -> Result<S::Answer, Failure> {
-        Ok(or_panic(decode(
-            &cluster.query(self.0, or_panic(encode(query)))?,
-        )))
+        Ok(received(&cluster.query(self.0, sent(query))?))
     }
+}
+
+fn sent<T: Serialize + DeserializeOwned>(message: &T) -> Vec<u8> {
+    or_panic(ensure_round_trip(message).and_then(|()| encode(message)))
+}
+
+fn received<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> T {
+    or_panic(decode(bytes).and_then(|it| ensure_round_trip(&it).map(|()| it)))
 }
 
 fn or_panic<T>(result: Result<T, CodecError>) -> T {

@@ -26,7 +26,10 @@ const ARGUMENTS: &str = "TARANIS_TEST_ARGUMENTS";
 pub fn run_child(run: impl Fn(&[String]) -> Result<ExitCode, Box<dyn Error>>) {
     let arguments = system_environment(ARGUMENTS).unwrap();
     let words: Vec<_> = arguments.split(' ').map(str::to_owned).collect();
-    assert_eq!(run(&words).unwrap(), ExitCode::SUCCESS);
+    // A failed assertion would add lines to the program's own last ones.
+    if run(&words).unwrap() != ExitCode::SUCCESS {
+        std::process::exit(1);
+    }
 }
 
 /// A working directory with a script that stands for an example's program.
@@ -34,12 +37,14 @@ pub struct Project {
     dev: Option<Child>,
     pub endpoints: String,
     pub disk: FreshDir,
+    /// Further variables of the program.
+    pub variables: Vec<(&'static str, &'static str)>,
 }
 
 impl Project {
     /// `module` has the ignored test `child`.
     pub fn new(module: &str) -> Self {
-        let disk = FreshDir::on_disk(module);
+        let disk = FreshDir::on_disk(&module.replace("::", "-"));
         // A process that another test is starting could hold a script open for writing, which fails its
         // `exec`. A child process therefore writes it.
         let script = format!(
@@ -58,6 +63,7 @@ impl Project {
             dev: None,
             endpoints,
             disk,
+            variables: Vec::new(),
         }
     }
 
@@ -67,7 +73,8 @@ impl Project {
         command
             .args(arguments.split(' '))
             .current_dir(self.disk.path())
-            .env_clear();
+            .env_clear()
+            .envs(self.variables.iter().copied());
         command.env("AERON_DIR", self.disk.join("no-driver"));
         command.env("AERON_CLUSTER_INGRESS_ENDPOINTS", &self.endpoints);
         command

@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     hint::black_box,
     iter,
-    sync::{OnceLock, mpsc},
+    sync::{Arc, LazyLock, OnceLock, mpsc},
     thread::{self, ThreadId},
 };
 
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use taranis::{
     Now,
     cluster::{ClientSession, Cluster, ClusteredService, Rejection, ServiceError, Snapshot},
-    runtime::testing::{TIMEOUT, until},
+    runtime::testing::{TIMEOUT, until, wait_for},
     typed::{Context, Service, Typed, encode},
 };
 use taranis_cluster::operator::{AdminCommand, Member};
@@ -72,6 +72,44 @@ impl Drop for ClonedOn {
     }
 }
 
+/// Counts its clones that exist, and cannot be loaded.
+#[derive(Default, Serialize, Deserialize)]
+#[expect(dead_code, reason = "the second field is only counted")]
+struct Unloadable(rust_decimal::Decimal, #[serde(skip)] Option<Arc<()>>);
+
+static CLONES: LazyLock<Arc<()>> = LazyLock::new(Arc::default);
+
+impl Clone for Unloadable {
+    fn clone(&self) -> Self {
+        Self(self.0, Some(Arc::clone(&CLONES)))
+    }
+}
+
+impl Service for Unloadable {
+    type Request = ();
+    type Response = ();
+    type Query = ();
+    type Answer = ();
+    type Event = ();
+
+    fn apply(&mut self, _: &mut Context<'_, '_, Self>, (): ()) -> Result<(), Rejection> {
+        Ok(())
+    }
+}
+
+#[test]
+fn a_snapshot_that_fails_frees_its_clone_and_the_member_serves_on() {
+    let place = Fixture::new("user-failed-clone");
+    let (_node, client) = start_with(&place, Typed::<Unloadable>::default());
+    let mut cluster = connect(&client, &place, TIMEOUT);
+    let member = Member::find(&place.shm.join("driver"), None).unwrap();
+    for _ in 0..2 {
+        member.order(AdminCommand::Snapshot, TIMEOUT).unwrap_err();
+        cluster.request(&[]).unwrap();
+    }
+    wait_for("no clone remains", || Arc::strong_count(&CLONES) == 1);
+}
+
 fn snapshot(place: &Fixture) {
     let member = Member::find(&place.shm.join("driver"), None).unwrap();
     member.order(AdminCommand::Snapshot, 4 * TIMEOUT).unwrap();
@@ -87,7 +125,7 @@ fn the_clone_for_a_snapshot_is_freed_on_another_thread() {
     assert!(until("the clone is dropped", || IS_DROPPED_ELSEWHERE.get()));
 }
 
-/// Sends the durations of a snapshot's start and of each piece, in nanoseconds.
+/// Sends the durations of a digest's start, of a snapshot's start and of each piece, in nanoseconds.
 struct Timed(Typed<Store>, mpsc::Sender<i64>);
 
 fn timed<T>(durations: &mpsc::Sender<i64>, work: impl FnOnce() -> T) -> T {
@@ -109,7 +147,10 @@ impl ClusteredService for Timed {
     }
 
     fn on_take_snapshot(&mut self, cluster: &mut Cluster<'_>) -> Result<Snapshot, ServiceError> {
-        let durations = self.1.clone();
+        let (durations, typed) = (self.1.clone(), self.0.__typed(1).unwrap());
+        drop(timed(&durations, || {
+            (typed.hash(32 << 10), typed.hash_of_clone())
+        }));
         let Snapshot::TryInPieces(mut pieces) =
             timed(&durations, || self.0.on_take_snapshot(cluster))?
         else {
@@ -141,10 +182,10 @@ fn figures_of_a_snapshot_of_one_gib() {
     });
     let mut all: Vec<_> = durations.try_iter().map(|ns| ns / 1_000).collect();
     let last = all[all.len() - 1];
-    all[2..].sort_unstable();
-    let [clone, start, p999, longest] =
-        [0, 1, all.len() * 999 / 1_000, all.len() - 1].map(|at| all[at]);
+    all[3..].sort_unstable();
+    let [clone, digest, start, p999, longest] =
+        [0, 1, 2, all.len() * 999 / 1_000, all.len() - 1].map(|at| all[at]);
     println!(
-        "µs: a clone {clone}, the start {start}, the end {last}; a piece at p99.9 {p999}, and at most {longest}"
+        "µs: a clone {clone}, a digest {digest}, the start {start}, the end {last}; a piece at p99.9 {p999}, and at most {longest}"
     );
 }

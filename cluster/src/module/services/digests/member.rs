@@ -2,9 +2,12 @@
 //! they send. A digest is a hash of a service's output or state, which reveals a service that has
 //! diverged.
 
+use std::collections::BTreeMap;
+
 use super::{Difference, DigestKind, Digests};
 use crate::{
     consensus::{
+        checkpoint::HASH_FACTOR,
         codecs::digest::{DIGEST_VERSION_FACTOR, ServiceDigest},
         diverged::StopDiverged,
         election::To,
@@ -26,7 +29,8 @@ needs! {
 /// The component that exchanges and compares the services' digests.
 #[derive(Debug, Default)]
 pub(crate) struct DigestExchange {
-    digests: Digests,
+    /// By service and hash. A digest that takes long must not lose its round to those of every second.
+    series: BTreeMap<i32, Digests>,
     /// For each service, the log position at which its state was last compared.
     compared: [i64; SERVICES_MAX],
 }
@@ -82,7 +86,9 @@ impl Component for DigestExchange {
 
 impl DigestExchange {
     fn compare(&mut self, digest: ServiceDigest, needs: &mut DigestExchangeNeeds<'_>) {
-        for difference in self.digests.take(digest, needs.members.all().len()) {
+        let series = self.series.entry(digest.service_id % DIGEST_VERSION_FACTOR);
+        let digests = series.or_default();
+        for difference in digests.take(digest, needs.members.all().len()) {
             needs.counters.on_difference();
             let ends = match needs.context.stop_diverged {
                 StopDiverged::Never => false,
@@ -96,8 +102,8 @@ impl DigestExchange {
             let stops = ends && is_own;
             needs.faults.report(error(&difference, stops));
         }
-        let service = usize::try_from(digest.service_id % DIGEST_VERSION_FACTOR).ok();
-        if self.digests.has_compared(&digest, needs.own.id)
+        let service = usize::try_from(digest.service_id % HASH_FACTOR).ok();
+        if digests.has_compared(&digest, needs.own.id)
             && let Some(position) = service.and_then(|it| self.compared.get_mut(it))
         {
             *position = digest.to_position.max(*position);
@@ -117,7 +123,7 @@ fn error(difference: &Difference, stops: bool) -> ModuleError {
         what,
         digests: (digest, agreed),
     } = *difference;
-    let (what, service_id) = (what.text(), service_id % DIGEST_VERSION_FACTOR);
+    let (what, service_id) = (what.text(), service_id % HASH_FACTOR);
     match member_id {
         Some(member_id) => ModuleError::ServiceDiffers {
             member_id,

@@ -19,7 +19,7 @@ use self::questions::Questions;
 use super::digests::DigestKind;
 use crate::{
     consensus::{
-        checkpoint::{Checkpoint, CheckpointAnswer, CheckpointQuery},
+        checkpoint::{Checkpoint, CheckpointAnswer, CheckpointQuery, HASH_FACTOR, WHOLE_STATE},
         election::{ExecutorInput, To},
     },
     module::{
@@ -61,7 +61,7 @@ impl From<CheckpointAnswer<'_>> for HistoryMessage {
     }
 }
 
-/// How far the comparison of one service has come.
+/// How far the comparison of one series of a service has come.
 #[derive(Debug)]
 struct Progress {
     service_id: i32,
@@ -88,7 +88,8 @@ pub(crate) struct History {
 impl Create for History {
     fn new(needs: &mut HistoryNeeds<'_>) -> Self {
         let start = needs.log.applied();
-        let ids: Vec<_> = needs.services.reports().checkpointing().collect();
+        let ids = needs.services.reports().checkpointing();
+        let ids: Vec<_> = ids.flat_map(|id| [id, id + WHOLE_STATE]).collect();
         for newest in ids.iter().filter_map(|id| needs.checkpoints.newest(*id)) {
             let query = CheckpointQuery {
                 timestamp: newest.timestamp,
@@ -189,7 +190,13 @@ impl Component for History {
 impl History {
     fn on_checkpoint(&mut self, own: Checkpoint, needs: &mut HistoryNeeds<'_>) {
         let stored = needs.checkpoints.first_from(own.service_id, own.place());
-        if stored.is_none() && self.asks_leader && !needs.comparison.has_left_history() {
+        // A long state is hashed so rarely that its first digest may follow the end of the comparison.
+        let is_late = own.is_of_whole_state()
+            && needs.context.rules.ours()
+            && needs.election.following().is_some()
+            && self.comparison_end.is_some_and(|end| own.position <= end.1);
+        let asks_leader = self.asks_leader || is_late;
+        if stored.is_none() && asks_leader && !needs.comparison.has_left_history() {
             self.questions.push(own);
         } else {
             self.settle(own, stored.copied(), "this member", needs);
@@ -251,7 +258,12 @@ impl History {
         {
             // The log may end with entries that a service skips, or with an earlier time.
             let has_passed = |it: &Progress| it.reached.0 >= timestamp || it.reached.1 >= position;
-            if self.services.iter().all(has_passed) {
+            // A service sends the requested digest of its whole state before any later checkpoint.
+            let mut awaited = self
+                .services
+                .iter()
+                .filter(|it| it.service_id < WHOLE_STATE);
+            if awaited.all(has_passed) {
                 self.asks_leader = false;
                 needs.comparison.complete();
                 needs.checkpoints.end_acceptance();
@@ -290,7 +302,7 @@ impl HistoryNeeds<'_> {
         if self.comparison.on_difference(is_of_state, own.position) {
             self.counters.on_difference();
             self.faults.report(ModuleError::HistoryDiffers {
-                service_id: own.service_id,
+                service_id: own.service_id % HASH_FACTOR,
                 from,
                 to: own.position,
                 what: if is_of_state { "state" } else { "output" },

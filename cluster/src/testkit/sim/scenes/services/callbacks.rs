@@ -229,8 +229,13 @@ fn a_rejected_message_is_answered_and_stops_no_member_now_or_on_replay() {
         stage.settle();
         assert_eq!(stage.count(), 3);
         let faults = stage.take_faults();
-        let is_rejection = |(_, fault): &&(_, String)| fault.contains("the service rejected it");
-        assert_eq!(faults.iter().filter(is_rejection).count(), 3, "{faults:?}");
+        let is_rejection = |(_, fault): &(_, String)| fault.contains("the service rejected it");
+        assert!(!faults.iter().any(is_rejection), "{faults:?}");
+        for member in ALL {
+            let errors = type_id::CLUSTERED_SERVICE_ERRORS;
+            let counts = [crate::service::REJECTIONS, errors].map(|it| stage.counter(member, it));
+            assert_eq!(counts, [Some(3), Some(0)]);
+        }
         stage.kill_each(ALL);
         stage.start_each(ALL);
     }

@@ -4,6 +4,13 @@
     reason = "users keep their state in hash maps"
 )]
 
+mod changed_types;
+mod decode_target;
+mod decoding;
+mod gateway;
+mod members;
+mod sizes;
+
 use std::{
     cell::Cell,
     collections::{HashMap, HashSet},
@@ -36,6 +43,8 @@ macro_rules! service {
         }
     };
 }
+
+use service;
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Groups(HashMap<u8, HashSet<u8>>);
@@ -119,36 +128,6 @@ fn a_deeply_nested_message_is_rejected_but_a_state_may_be_deep() -> Result<(), F
     })
 }
 
-/// Keeps the order of a hash set in a list, and never shows it to a client.
-#[derive(Clone, Default, Serialize, Deserialize)]
-struct Leaky(Vec<u32>);
-
-service!(Leaky, u32 => (), |this, _, count| {
-    this.0.extend((0..count).collect::<HashSet<_>>());
-    Ok(())
-});
-
-#[test]
-fn a_difference_in_the_state_alone_is_found_at_once_or_after_a_snapshot() {
-    for (count, needs_snapshot) in [(50, false), (40_000, true)] {
-        let run = |takes_snapshot| {
-            service_test(Typed::<Leaky>::default).run(|cluster| {
-                TestClient::<Leaky>::connect(cluster)?.request(cluster, &count)?;
-                if takes_snapshot {
-                    cluster.snapshot()?;
-                }
-                cluster.connect().map(drop)
-            })
-        };
-        assert_eq!(run(false).is_ok(), needs_snapshot, "{count}");
-        assert_eq!(
-            run(true).unwrap_err().kind(),
-            FailureKind::NonDeterminism,
-            "{count}"
-        );
-    }
-}
-
 thread_local! {
     /// The number of values that have been serialized, and cloned.
     static COUNTS: Cell<(usize, usize)> = const { Cell::new((0, 0)) };
@@ -181,20 +160,20 @@ service!(Large, u32 => u64, |this, _, count| {
 });
 
 #[test]
-fn a_large_state_is_walked_only_for_a_snapshot_and_never_copied() -> Result<(), Failure> {
+fn a_large_state_is_never_copied_and_is_hashed_after_few_requests() -> Result<(), Failure> {
     const COUNT: u32 = 50_000;
     service_test(Typed::<Large>::default).run(|cluster| {
         let client = TestClient::<Large>::connect(cluster)?;
         let sum = client.request(cluster, &COUNT)?;
         COUNTS.take();
-        for _ in 0..3 {
-            cluster.run_for(Duration::from_secs(1))?;
+        for _ in 0..40 {
             client.request(cluster, &0)?;
         }
-        assert_eq!(COUNTS.take(), (0, 0));
         cluster.snapshot()?;
-        // Each of three members writes and hashes it once.
-        assert_eq!(COUNTS.take(), (6 * COUNT as usize, 0));
+        // The state has nine times the length up to which the kit hashes it after every request.
+        let (serialized, cloned) = COUNTS.take();
+        assert!(serialized < 3 * 15 * COUNT as usize, "{serialized}");
+        assert_eq!(cloned, 0);
         for member in 0..3 {
             cluster.kill(member)?;
             cluster.restart(member)?;
@@ -202,52 +181,6 @@ fn a_large_state_is_walked_only_for_a_snapshot_and_never_copied() -> Result<(), 
         }
         Ok(())
     })
-}
-
-#[derive(Clone, Serialize, Deserialize)]
-#[serde(untagged)]
-enum Untagged {
-    Number(u32),
-}
-
-#[derive(Clone, Default, Serialize, Deserialize)]
-struct Sparse {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    value: Option<u32>,
-}
-
-#[derive(Clone, Default, Serialize, Deserialize)]
-struct Flattened {
-    #[serde(flatten)]
-    rest: HashMap<String, u32>,
-}
-
-#[derive(Clone, Default, Serialize, Deserialize)]
-struct Unreadable(Vec<u8>, Vec<Untagged>, Vec<Sparse>, Vec<Flattened>);
-
-service!(Unreadable, (usize, u8) => (), |this, _, (padding, kind)| {
-    this.0.resize(padding, 0);
-    match kind {
-        0 => this.1.push(Untagged::Number(1)),
-        1 => this.2.push(Sparse::default()),
-        _ => this.3.push(Flattened::default()),
-    }
-    Ok(())
-});
-
-#[test]
-fn a_state_that_postcard_cannot_read_fails_its_snapshot() {
-    for request in [(0, 0), (0, 1), (0, 2), (100_000, 1), (100_000, 2)] {
-        let failure = service_test(Typed::<Unreadable>::default).run(|cluster| {
-            TestClient::<Unreadable>::connect(cluster)?.request(cluster, &request)?;
-            cluster.snapshot()
-        });
-        let text = failure.unwrap_err().to_string();
-        assert!(
-            text.contains("postcard supports none of"),
-            "{request:?}: {text}"
-        );
-    }
 }
 
 mod v1 {

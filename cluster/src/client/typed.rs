@@ -1,0 +1,56 @@
+//! What the typed clients of the crate `taranis` need beyond the public API.
+
+use taranis_transport::uri::ChannelUri;
+
+use super::{ClusterClient, Consumer};
+use crate::consensus::{message_queue::MessageQueue, types::VERSION_PARAMETER};
+
+/// The responses and errors that a client with a window has received, with the numbers of their requests.
+#[derive(Debug, Default)]
+pub(crate) struct Replies(MessageQueue);
+
+impl Replies {
+    #[inline]
+    pub(in crate::client) fn push(&mut self, number: i64, reply: Result<&[u8], &str>) {
+        // The sign tells the two kinds apart. A message that no request has caused has the number 0.
+        match reply {
+            _ if number <= 0 => {}
+            Ok(response) => self.0.push(number, &[response]),
+            Err(detail) => self.0.push(-number, &[detail.as_bytes()]),
+        }
+    }
+}
+
+/// Has the client's sessions declare the version of its types, so that the cluster can refuse it once it no
+/// longer matches.
+pub fn declare_version(client: &mut ClusterClient, version: u16) {
+    let channel = client.machine.egress_channel_mut();
+    // The client has parsed the channel before, and a number is a valid value.
+    if let Ok(mut uri) = ChannelUri::parse(channel)
+        && uri.put(VERSION_PARAMETER, &version.to_string()).is_ok()
+    {
+        *channel = uri.to_string();
+    }
+}
+
+/// Passes the responses and errors that the last poll has received to `handler`, each with the number of its
+/// request. The first call makes a client with a window keep them.
+#[inline]
+pub fn take_replies(client: &mut ClusterClient, mut handler: impl FnMut(u64, Result<&[u8], &str>)) {
+    let Some(numbering) = client.machine.numbering_mut() else {
+        return;
+    };
+    let Replies(queue) = numbering.replies.get_or_insert_default();
+    while let Some((tag, _)) = queue.front() {
+        match (tag > 0, queue.get(0, 0)) {
+            (true, response) => handler(tag.unsigned_abs(), Ok(response)),
+            (false, detail) => handler(tag.unsigned_abs(), Err(&String::from_utf8_lossy(detail))),
+        }
+        queue.remove(1);
+    }
+}
+
+/// Returns the client of a consumer, and the id of the service that it reads.
+pub const fn client_of_consumer(consumer: &mut Consumer) -> (&mut ClusterClient, i32) {
+    (&mut consumer.client, consumer.service_id)
+}

@@ -1,0 +1,72 @@
+//! The messages that record the types of a typed service (09 §19.4 Y 7). Aeron's members and services, and
+//! earlier releases, ignore them (08 §1.1).
+
+use taranis_runtime::sbe;
+
+use super::codecs::CLUSTER;
+
+/// The parameter of a response channel by which a client declares the version of its types.
+pub(crate) const VERSION_PARAMETER: &str = "service-version";
+
+sbe::messages! {
+    schema CLUSTER;
+
+    /// One part of a record of types, on the control stream, in the log and in a snapshot. The parts
+    /// together are any number of [`TypeChange`]s, and then one [`TypeShapes`].
+    TypesPart<'a> = 1080, block 10 {
+        service_id: i32,
+        /// The service version that was in force.
+        version: u16,
+        index: u16,
+        count: u16,
+        ;
+        bytes: &'a [u8],
+    }
+
+    /// An activation after which earlier clients would misread one kind of message.
+    TypeChange<'a> = 1081, block 19 {
+        /// The end of the output stream at the activation.
+        position: i64,
+        hash: i64,
+        /// The version of the new types.
+        version: u16,
+        /// 0 for requests and responses, 1 for queries and answers, and 2 for events.
+        kind: u8,
+        ;
+        /// The place at which the types differ.
+        conflict: &'a [u8],
+    }
+
+    /// The shapes of one version's types, which only the crate `taranis` can read.
+    TypeShapes<'a> = 1082, block 1 {
+        /// 1 if the log has had a record of this service's types, so that all members know one.
+        is_in_log: u8,
+        ;
+        shapes: &'a [u8],
+    }
+}
+
+/// Returns the version that a response channel declares.
+pub(crate) fn declared_version(channel: &str) -> Option<u16> {
+    let mut parameters = channel.split(['?', '|']).skip(1);
+    let value = parameters.find_map(|it| it.strip_prefix(VERSION_PARAMETER)?.strip_prefix('='));
+    value?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_whole_parameter_declares_a_version() {
+        for (channel, version) in [
+            ("aeron:ipc?service-version=2", Some(2)),
+            ("aeron:udp?endpoint=a:1|service-version=7|mtu=8k", Some(7)),
+            ("aeron:ipc?alias=service-version=2", None),
+            ("aeron:ipc?service-version=70000", None),
+            ("aeron:ipc", None),
+        ] {
+            assert_eq!(declared_version(channel), version, "{channel}");
+        }
+    }
+}

@@ -1,0 +1,52 @@
+//! The records of their types that a leader's services want in the log (09 §19.4 Y 7).
+
+use std::collections::VecDeque;
+
+use crate::{
+    consensus::codecs::ClusterAction,
+    module::sessions::{LogPublisher, NotAppended},
+};
+
+/// The most parts that wait. A record that has lost one does not count.
+const PARTS_MAX: usize = 4_096;
+
+/// The parts that have yet to be appended.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct TypeParts {
+    waiting: VecDeque<Vec<u8>>,
+    /// Whether a part has been appended that no entry of Aeron's follows yet. A service's position advances only
+    /// with those, so it would never reach the end of the log.
+    is_open: bool,
+}
+
+impl TypeParts {
+    pub(super) fn push(&mut self, part: &[u8]) {
+        if self.waiting.len() < PARTS_MAX {
+            self.waiting.push_back(part.to_vec());
+        }
+    }
+
+    #[inline]
+    pub(super) fn is_empty(&self) -> bool {
+        self.waiting.is_empty() && !self.is_open
+    }
+
+    /// Appends what waits, until the log refuses an entry.
+    #[cold]
+    pub(super) fn append(
+        &mut self,
+        log: &mut LogPublisher,
+        timestamp: i64,
+    ) -> Result<(), NotAppended> {
+        while let Some(part) = self.waiting.front() {
+            log.append_entry(part)?;
+            self.is_open = true;
+            self.waiting.pop_front();
+        }
+        if self.is_open {
+            log.append_cluster_action(timestamp, ClusterAction::Resume, 0)?;
+            self.is_open = false;
+        }
+        Ok(())
+    }
+}

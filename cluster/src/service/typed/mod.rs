@@ -1,0 +1,103 @@
+//! The container's part in the safeguards of a typed service, which the crate `taranis` implements.
+//!
+//! | File | Contents |
+//! |---|---|
+//! | `records` | The types that the log and the snapshots have recorded, and the clients that no longer match them |
+//! | `digests` | When the whole state is hashed |
+//! | `helper` | The thread that hashes, encodes and checks a clone of the state |
+
+mod digests;
+mod helper;
+mod records;
+
+pub(crate) use self::digests::SMALL_STATE;
+pub use self::helper::{Job, Work};
+pub(super) use self::{
+    digests::{Place, StateDigests},
+    helper::{Helper, Unfinished},
+    records::TypeRecords,
+};
+
+/// The query to which a container answers with the version of its service's types, as a little-endian `u16`,
+/// and their shapes. It begins with a number that postcard cannot read, so an earlier release rejects it.
+pub const TYPES_QUERY: &[u8] =
+    b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff taranis types 1";
+
+/// What a container keeps for a typed service.
+#[derive(Debug)]
+pub(super) struct TypedState {
+    pub(super) records: TypeRecords,
+    pub(super) digests: StateDigests,
+    /// The helper's work on the snapshot that has just begun.
+    pub(super) preparation: Unfinished,
+}
+
+impl TypedState {
+    /// Creates the state of a service that starts at `position`.
+    pub(super) fn new(position: i64) -> Self {
+        Self {
+            records: TypeRecords::default(),
+            digests: StateDigests::new(position),
+            preparation: Unfinished::default(),
+        }
+    }
+}
+
+/// The messages that one kind of client exchanges with a service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Exchange {
+    /// Requests and their responses.
+    Requests,
+    /// Queries and their answers.
+    Queries,
+    /// The output stream.
+    Events,
+}
+
+impl Exchange {
+    const ALL: [Self; 3] = [Self::Requests, Self::Queries, Self::Events];
+}
+
+/// A kind of message that a replay shows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MessageKind {
+    /// A message in the log.
+    Request,
+    /// A message to a client.
+    Response,
+    /// A message in the output stream.
+    Event,
+}
+
+/// The hash of a whole state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StateHash {
+    /// The hash.
+    pub value: u64,
+    /// The length of the state, in about the bytes of its snapshot. Equal states have equal lengths.
+    pub length: usize,
+}
+
+/// What the container, the test kit and a replay ask of the types of one version.
+pub trait TypedService {
+    /// Returns the lowest version that has these types.
+    fn types_version(&self) -> u16;
+
+    /// Returns the encoded shapes of the types.
+    fn shapes(&self) -> &[u8];
+
+    /// Returns the place at which data that was written with the `recorded` shapes would be misread.
+    fn stored_conflict(&self, recorded: &[u8]) -> Option<String>;
+
+    /// Returns the place at which this service and a client with these shapes would misread each other.
+    fn client_conflict(&self, shapes: &[u8], exchange: Exchange) -> Option<String>;
+
+    /// Hashes the state, unless it is longer than `length_max` or cannot be encoded.
+    fn hash(&self, length_max: usize) -> Option<StateHash>;
+
+    /// Clones the state, and returns the work that hashes the clone.
+    fn hash_of_clone(&self) -> Work<Option<StateHash>>;
+
+    /// Returns a message with its names, if it decodes.
+    fn describe(&self, kind: MessageKind, bytes: &[u8]) -> Option<String>;
+}

@@ -1,0 +1,131 @@
+//! The blocking consumer that takes a service's types.
+
+use std::{collections::VecDeque, io, os::fd::BorrowedFd, time::Duration};
+
+use rustix::event::{PollFd, PollFlags, poll};
+use taranis_cluster::__private::{Exchange, client_of_consumer, declare_version};
+
+use super::{
+    agreement::Agreement,
+    service::Service,
+    types::{Root, Types},
+};
+use crate::{
+    Now,
+    client::{ClientError, SharedClient},
+    cluster::{self, ClientDriver, ClusterError, Cursor, client_of},
+};
+
+/// A blocking reader of the events that the service `S` publishes. As an iterator, it never ends.
+///
+/// Each event comes with the cursor after it. Store the two together, and resume from that cursor.
+#[non_exhaustive]
+pub struct Consumer<S: Service> {
+    /// It is `None` only while the consumer is dropped.
+    consumer: Option<cluster::Consumer>,
+    received: VecDeque<Result<(S::Event, Cursor), ClusterError>>,
+    types: Types,
+    agreement: Agreement,
+    aeron: SharedClient,
+    _driver: ClientDriver,
+}
+
+impl<S: Service> Consumer<S> {
+    /// Reads the events after `cursor` from the members with these endpoints. It starts a media driver if
+    /// none runs.
+    ///
+    /// # Errors
+    /// Fails like [`client_of`] and [`Self::connect_with`].
+    pub fn connect(endpoints: &str, cursor: Cursor) -> Result<Self, ClusterError> {
+        Self::connect_with(cluster::Consumer::new(client_of(endpoints)?, cursor))
+    }
+
+    /// Reads with the options of `consumer`.
+    ///
+    /// # Errors
+    /// Fails like [`ClientDriver::find_or_start`]. It does not wait for the cluster.
+    pub fn connect_with(mut consumer: cluster::Consumer) -> Result<Self, ClusterError> {
+        let driver = ClientDriver::find_or_start()?;
+        let (client, service_id) = client_of_consumer(&mut consumer);
+        declare_version(client, S::VERSION);
+        Ok(Self {
+            consumer: Some(consumer),
+            received: VecDeque::new(),
+            types: Types::of::<S>(),
+            agreement: Agreement::with_service(Exchange::Events, service_id),
+            aeron: driver.connect()?,
+            _driver: driver,
+        })
+    }
+
+    /// Returns the next event, or `None` if there is none within `timeout`.
+    ///
+    /// # Errors
+    /// Fails like [`cluster::Consumer::poll`], or if the media driver is gone. After
+    /// [`ClusterError::Codec`], the next call returns the event after the one that does not decode, unless the
+    /// cluster has another type of events. [`ClusterError::QueryRejected`] names the cursor at which a version has
+    /// changed that type, if the next event is on the other side of it.
+    pub fn next_within(
+        &mut self,
+        timeout: Duration,
+    ) -> Result<Option<(S::Event, Cursor)>, ClusterError> {
+        let (aeron, began_ns) = (self.aeron.aeron(), Now::read().mono_ns);
+        while self.received.is_empty()
+            && let Some(consumer) = &mut self.consumer
+        {
+            if aeron.is_closed() {
+                return Err(ClientError::Closed.into());
+            }
+            let now = Now::read();
+            let (client, _) = client_of_consumer(consumer);
+            if !self.agreement.is_reached() {
+                client.poll(aeron, now, |_| {})?;
+            }
+            if self.agreement.poll(client, &self.types, now)? {
+                let polled = consumer.poll(aeron, now, |bytes, cursor| {
+                    let event = self.types.decode(Root::Event, bytes);
+                    let event = event.map(|event| (event, cursor));
+                    self.received.push_back(event.map_err(Into::into));
+                });
+                // The error comes after the events that have preceded it.
+                self.received.extend(polled.err().map(Err));
+            }
+            let waited = Duration::from_nanos((now.mono_ns - began_ns).unsigned_abs());
+            if !self.received.is_empty() || waited >= timeout {
+                break;
+            }
+            let pause = consumer.prepare_to_wait(aeron, now).min(timeout - waited);
+            wait(consumer.descriptor(), pause)?;
+        }
+        self.received.pop_front().transpose()
+    }
+}
+
+impl<S: Service> Iterator for Consumer<S> {
+    type Item = Result<(S::Event, Cursor), ClusterError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.next_within(Duration::MAX).transpose()
+    }
+}
+
+impl<S: Service> Drop for Consumer<S> {
+    fn drop(&mut self) {
+        if let Some(consumer) = self.consumer.take() {
+            consumer.close(Now::read());
+        }
+    }
+}
+
+/// Waits until a client's descriptor is readable, or a signal arrives.
+pub(super) fn wait(
+    descriptor: io::Result<BorrowedFd<'_>>,
+    timeout: Duration,
+) -> Result<(), ClusterError> {
+    let descriptor = descriptor.map_err(|error| ClusterError::Setup(error.into()))?;
+    let mut descriptors = [PollFd::from_borrowed_fd(descriptor, PollFlags::IN)];
+    match poll(&mut descriptors, timeout.try_into().ok().as_ref()) {
+        Ok(_) | Err(rustix::io::Errno::INTR) => Ok(()),
+        Err(error) => Err(ClusterError::Setup(error.into())),
+    }
+}

@@ -1,0 +1,280 @@
+//! Tests that stored or sent bytes never silently change their meaning.
+
+use std::{marker::PhantomData, panic::catch_unwind};
+
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use taranis::{
+    cluster::{Query, QueryError, Rejection},
+    testing::{Failure, FailureKind, TestCluster},
+    typed::{Context, Service, TestClient, Typed, service_test},
+};
+
+use super::{restart_all, service};
+
+pub trait Type: Serialize + DeserializeOwned + 'static {}
+impl<T: Serialize + DeserializeOwned + 'static> Type for T {}
+
+/// Counts its requests, and publishes each.
+#[derive(Serialize, Deserialize)]
+pub struct Counter<const VERSION: u16, R, Q = (), E = R>(u32, Types<(R, Q, E)>);
+
+type Types<T> = PhantomData<fn() -> T>;
+
+impl<const VERSION: u16, R, Q, E> Clone for Counter<VERSION, R, Q, E> {
+    fn clone(&self) -> Self {
+        Self(self.0, PhantomData)
+    }
+}
+
+impl<const VERSION: u16, R, Q, E> Default for Counter<VERSION, R, Q, E> {
+    fn default() -> Self {
+        Self(0, PhantomData)
+    }
+}
+
+impl<const VERSION: u16, R: Type, Q: Type, E: Type + From<R>> Service
+    for Counter<VERSION, R, Q, E>
+{
+    const VERSION: u16 = VERSION;
+    type Request = R;
+    type Response = u32;
+    type Query = Q;
+    type Answer = u32;
+    type Event = E;
+
+    fn apply(&mut self, context: &mut Context<'_, '_, Self>, it: R) -> Result<u32, Rejection> {
+        context.publish(&it.into())?;
+        self.0 += 1;
+        Ok(self.0)
+    }
+
+    fn answer(&self, _: Q, _: &Query<'_>) -> Result<u32, QueryError> {
+        Ok(self.0)
+    }
+}
+
+pub fn next<const A: u16, const B: u16, R, Q, E, S, T, F>(
+    old: Counter<A, R, Q, E>,
+) -> Counter<B, S, T, F> {
+    Counter(old.0, PhantomData)
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub enum Order {
+    Withdraw(u32),
+    Deposit(u32),
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub enum Sorted {
+    Deposit(u32),
+    Withdraw(u32),
+}
+
+#[derive(Serialize, Deserialize)]
+enum Extended {
+    Debit(u64),
+    Deposit(u64),
+    Close,
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Account<A> {
+    balance: A,
+}
+
+service!(Account<u64>, u8 => (), |this, _, amount| {
+    this.balance += u64::from(amount);
+    Ok(())
+});
+service!(Account<i64>, u8 => (), |this, _, amount| {
+    this.balance += i64::from(amount);
+    Ok(())
+});
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Renamed {
+    funds: u64,
+}
+
+service!(Renamed, u8 => (), |this, _, amount| {
+    this.funds += u64::from(amount);
+    Ok(())
+});
+
+type Step = fn(&mut TestCluster) -> Result<(), Failure>;
+
+#[test]
+fn a_build_with_a_changed_type_stops_wherever_its_data_comes_from() {
+    let new_disk: Step = |cluster| cluster.kill(0).and_then(|()| cluster.replace_disk(0));
+    let sources: [(&str, Step); 3] = [
+        ("the log", |_| Ok(())),
+        ("a snapshot", TestCluster::snapshot),
+        ("the leader", new_disk),
+    ];
+    for (source, prepare) in sources {
+        let failure = service_test(Typed::<Account<u64>>::default).run(|cluster| {
+            TestClient::<Account<u64>>::connect(cluster)?.request(cluster, &100)?;
+            prepare(cluster)?;
+            cluster.upgrade(Typed::<Renamed>::default)?;
+            cluster.restart_with(0, Typed::<Account<i64>>::default)
+        });
+        let failure = failure.unwrap_err();
+        let expected = "`State.balance` is u64 in the data, and i64 in this build";
+        assert_eq!(
+            failure.kind(),
+            FailureKind::MemberStopped,
+            "{source}: {failure}"
+        );
+        assert!(
+            failure.to_string().contains(expected),
+            "{source}: {failure}"
+        );
+    }
+}
+
+#[test]
+fn a_member_with_other_types_for_the_next_version_stops_at_the_activation() {
+    let first = Typed::<Counter<1, Order>>::default;
+    let failure = service_test(move || first().then::<Counter<2, Order>>(next)).run(|cluster| {
+        let follower = cluster.follower()?;
+        cluster.restart_with(follower, move || first().then::<Counter<2, Sorted>>(next))?;
+        cluster.activate(2)
+    });
+    let text = failure.unwrap_err().to_string();
+    assert!(
+        text.contains("`Request::Withdraw` is at index 0 in the data"),
+        "{text}"
+    );
+}
+
+#[test]
+fn an_activation_refuses_only_the_messages_of_old_clients_that_it_would_misread()
+-> Result<(), Failure> {
+    let build = || {
+        Typed::<Counter<1, Order, u64>>::default()
+            .then::<Counter<2, Extended, i64>>(next)
+            .then::<Counter<3, Sorted, i64>>(next)
+    };
+    service_test(build).run(|cluster| {
+        let first = TestClient::<Counter<1, Order, u64>>::connect(cluster)?;
+        let third = TestClient::<Counter<3, Sorted, i64>>::connect(cluster)?;
+        assert_eq!(first.query(cluster, &0)?, 0);
+        cluster.activate(2)?;
+        assert_eq!(first.request(cluster, &Order::Deposit(1))?, 1);
+        let refused = first.query(cluster, &0).unwrap_err();
+        let expected = "this client has the types of version 1, which version 2 has changed: `Query` is u64 in \
+                        the client, and i64 in the service";
+        assert_eq!(refused.rejection(), Some(expected));
+
+        cluster.activate(3)?;
+        for count in 2..=4 {
+            let refused = first.request(cluster, &Order::Deposit(1)).unwrap_err();
+            let expected = "version 3 has changed: `Request::Deposit` is at index 1 in the client";
+            assert!(refused.to_string().contains(expected), "{refused}");
+            assert_eq!(third.request(cluster, &Sorted::Deposit(1))?, count);
+            // The refusal is the same in a replay, after a snapshot, and in a build without the old types.
+            if count == 3 {
+                cluster.snapshot()?;
+                cluster.upgrade(Typed::<Counter<3, Sorted, i64>>::default)?;
+            }
+            restart_all(cluster)?;
+        }
+        Ok(())
+    })
+}
+
+#[test]
+fn a_message_of_a_version_that_is_not_active_is_told_so() -> Result<(), Failure> {
+    type Second = Counter<2, Extended, Extended>;
+    service_test(|| Typed::<Counter<1, Order, Order>>::default().then::<Second>(next)).run(
+        |cluster| {
+            let client = TestClient::<Second>::connect(cluster)?;
+            let request = client.request(cluster, &Extended::Close).unwrap_err();
+            let expected =
+                "this request needs version 2, which is not active; version 1 is in force";
+            assert_eq!(request.rejection(), Some(expected));
+            let query = client.query(cluster, &Extended::Close).unwrap_err();
+            assert_eq!(
+                query.rejection(),
+                Some("this query needs version 2, which is not active")
+            );
+            cluster.activate(2)?;
+            assert_eq!(client.request(cluster, &Extended::Close)?, 1);
+            Ok(())
+        },
+    )
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Side {
+    Hold,
+    #[serde(skip)]
+    _Draft,
+    Buy,
+    Sell,
+}
+
+#[test]
+fn a_test_client_does_not_send_a_variant_that_would_be_read_as_another() {
+    let send = |side: Side| {
+        let test = service_test(Typed::<Counter<1, Side>>::default);
+        test.run(|it| {
+            TestClient::<Counter<1, Side>>::connect(it)?
+                .request(it, &side)
+                .map(drop)
+        })
+    };
+    send(Side::Hold).unwrap();
+    let text = catch_unwind(|| send(Side::Buy))
+        .unwrap()
+        .unwrap_err()
+        .to_string();
+    assert!(text.contains("`Buy` would be read as `Sell`"), "{text}");
+}
+
+/// Charges a fee from version 2 on.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Fees(u64);
+
+impl Service for Fees {
+    const LAST_VERSION: u16 = 2;
+    type Request = u64;
+    type Response = u64;
+    type Query = ();
+    type Answer = ();
+    type Event = ();
+
+    fn apply(&mut self, context: &mut Context<'_, '_, Self>, sum: u64) -> Result<u64, Rejection> {
+        let fee = if context.version() >= 2 { 1 } else { 0 };
+        self.0 += sum - fee;
+        Ok(self.0)
+    }
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Free(u64);
+
+service!(Free, u64 => u64, |this, _, sum| {
+    this.0 += sum;
+    Ok(this.0)
+});
+
+#[test]
+fn a_version_that_keeps_the_types_needs_only_a_branch() -> Result<(), Failure> {
+    service_test(Typed::<Free>::default).run(|cluster| {
+        let client = TestClient::<Free>::connect(cluster)?;
+        cluster.upgrade(Typed::<Fees>::default)?;
+        assert_eq!(client.request(cluster, &10)?, 10);
+        cluster.snapshot()?;
+        cluster.restart_with(0, Typed::<Free>::default)?;
+        cluster.restart_with(0, Typed::<Fees>::default)?;
+        cluster.activate(2)?;
+        assert_eq!(client.request(cluster, &10)?, 19);
+        restart_all(cluster)?;
+        cluster.snapshot()?;
+        restart_all(cluster)?;
+        assert_eq!(client.request(cluster, &10)?, 28);
+        Ok(())
+    })
+}
