@@ -94,9 +94,6 @@ pub fn take(part: &str, arguments: &[String]) -> Result<(), BenchError> {
         ("replay", [cluster_dir, archive_dir]) => servers::replay(cluster_dir, archive_dir),
         ("roster", [aeron_dir, disk]) => roster::client(&site(aeron_dir, disk)),
         ("scale", [aeron_dir, disk, java @ ..]) => scale::client(&site(aeron_dir, disk), java),
-        ("store", [mib, command @ ..]) => {
-            servers::store(mib.parse().map_err(|_| refused())?, command)
-        }
         ("bare-node", [file, member, endpoints, sync_level]) => {
             let member = member.parse().map_err(|_| refused())?;
             bare::cluster::node(file.as_ref(), member, endpoints, *sync_level != "0")

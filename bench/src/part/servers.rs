@@ -1,11 +1,10 @@
 //! The server processes of a comparison: a Taranis driver, archive or cluster node, and the offline
 //! replay of a node. Each runs until its standard input closes.
 
-use std::{io, process::ExitCode};
+use std::io;
 
 use taranis_cluster::{
     __private::Echo,
-    Program,
     node::{NodeBuilder, NodeSettings},
     replay::{RecordedLog, Replay},
     service::ClusteredService,
@@ -14,7 +13,6 @@ use taranis_cluster::{
 use super::{
     print_line,
     site::{self, Site},
-    store::Store,
     wait_for_end_of_input,
 };
 use crate::error::BenchError;
@@ -56,14 +54,6 @@ pub(super) fn node(
     tracing_subscriber::fmt().with_writer(io::stderr).init();
     let mut settings = site.settings(&site::node(&site.aeron_dir, &site.disk, membership))?;
     run(member(&mut settings, service)?, &settings)
-}
-
-/// Runs the store as a user's program would. It takes the commands of [`Program`], and ends on a signal.
-pub(super) fn store(mib: usize, command: &[&str]) -> Result<(), BenchError> {
-    let status = Program::new(|| Store::of_mib(mib)).run(["store"].iter().chain(command));
-    (status == ExitCode::SUCCESS)
-        .then_some(())
-        .ok_or_else(|| BenchError::Failed("the store has failed".to_owned()))
 }
 
 /// Creates all components of a cluster member.
