@@ -1,5 +1,52 @@
-//! Aeron Transport, Archive and Cluster in Rust. This is the only crate that an application needs
-//! to depend on.
+//! Replicated services on Aeron Cluster, with Aeron Transport and Archive, in Rust. This is the only
+//! crate that an application needs to depend on.
+//!
+//! # A typed service
+//!
+//! You write the state, the types of the messages, and the functions that apply and answer them, as a
+//! `typed::Service`. Taranis replicates the requests with Raft, encodes the messages, takes the
+//! snapshots, and checks that the members agree. `Program` supplies the command line of a member.
+//!
+//! This program is a replicated key-value store and its client. It needs the features `typed` and
+//! `main`, which are not enabled by default, and the crates `serde` (with `derive`) and `imbl` (with
+//! `serde`).
+//!
+#![doc = concat!("```no_run\n", include_str!("../examples/tutorial/main.rs"), "```")]
+//!
+//! `cargo run -- dev` starts three members on this machine. In another terminal,
+//! `cargo run -- set colour red` sends a request, and `cargo run -- get colour` sends a query.
+//!
+#![cfg_attr(
+    all(feature = "typed", feature = "main"),
+    doc = "Continue with [`typed::Service`] and [`Program`]."
+)]
+//!
+//! # Which client to choose
+//!
+//! Start with `typed::Client`. It waits for each response, so use a `typed::Gateway` when one request
+//! at a time is too slow, or when your thread must not block.
+//!
+//! | You want to | Client | Blocks |
+//! |---|---|---|
+//! | Send one request or query at a time | `typed::Client` | Yes |
+//! | Keep many requests in flight, without queries | `typed::Gateway` | No |
+//! | Read the events that the service publishes, and resume from a cursor | `typed::Consumer` | Yes |
+//!
+//! A request from `typed::Client::connect` or from a `typed::Gateway` is applied exactly once, even if
+//! the leader fails.
+//!
+//! The untyped clients take bytes. Use them if the service has its own encoding, or is written in Java.
+//! They resend a request to a new leader, so it can be applied twice unless you choose
+//! `cluster::ClusterClient::exactly_once`. That option and queries need Taranis members.
+//!
+//! | You want to | Client | Blocks |
+//! |---|---|---|
+//! | Send requests and queries, and have a media driver started if none runs | `cluster::ClusterConnection` | Yes |
+//! | Do the same through a media driver that you run | `cluster::BlockingClient` | Yes |
+//! | Poll the client in your own loop, or keep many messages in flight | `cluster::ClusterClient` | No |
+//! | Read the output stream of a Taranis service | `cluster::Consumer` | No |
+//!
+//! # Features and modules
 //!
 //! | Feature | Module | Contents | Start with |
 //! |---|---|---|---|
@@ -16,34 +63,36 @@
 //! All features except `typed`, `main` and `cli` are enabled by default. With no features, or with only `archive`, none
 //! of the cluster code is compiled. The `driver` feature compiles as much code as `cluster` does.
 //!
+//! # Programs that use bytes
+//!
 //! The five programs below are complete and run without changes. Aeron's environment variables,
 //! such as `AERON_DIR`, override their settings.
 //!
-//! # Publish and subscribe
+//! ## Publish and subscribe
 //!
 //! `cargo run -p taranis --example publish_subscribe`
 //!
 #![doc = concat!("```no_run\n", include_str!("../examples/publish_subscribe.rs"), "```")]
 //!
-//! # Record and replay
+//! ## Record and replay
 //!
 //! `cargo run -p taranis --example record_replay`
 //!
 #![doc = concat!("```no_run\n", include_str!("../examples/record_replay.rs"), "```")]
 //!
-//! # A clustered service
+//! ## A clustered service
 //!
 //! `cargo run -p taranis --example service`
 //!
 #![doc = concat!("```no_run\n", include_str!("../examples/service.rs"), "```")]
 //!
-//! # A cluster client
+//! ## A cluster client
 //!
 //! `cargo run -p taranis --example client`
 //!
 #![doc = concat!("```no_run\n", include_str!("../examples/client.rs"), "```")]
 //!
-//! # Consensus in your own loop
+//! ## Consensus in your own loop
 //!
 //! `cargo run -p taranis --example own_loop`
 //!
