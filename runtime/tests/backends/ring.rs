@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, fs};
 
+use io_uring::{EnterFlags, IoUring};
 use taranis_runtime::{
     invoker::BackendMaker,
     io::{
@@ -9,7 +10,7 @@ use taranis_runtime::{
         uring::{DormantRing, RingBackend, RingSizes},
     },
     mem::{Region, RegionMapper},
-    testing::skip,
+    testing::{skip, until},
 };
 
 use crate::{
@@ -75,6 +76,35 @@ fn the_ring_carries_datagrams_in_a_bounded_number_of_calls() {
     // At most eight datagrams are in flight, so a loop iteration sends and receives about eight
     // with two system calls. The limit of 700 allows for half that rate.
     assert!(work.system_calls < 700, "{work:?}");
+}
+
+#[test]
+fn a_parked_thread_does_not_count_as_stalled_on_io_if_the_kernel_allows_that() {
+    if !is_here() {
+        return;
+    }
+    let is_allowed = IoUring::new(1).unwrap().params().is_feature_no_iowait();
+    let mut seats = ScriptedAgents::new(1, make(None));
+    seats.bind(0, Interest::Receive);
+    let path = fs::canonicalize("/proc/thread-self/syscall").unwrap();
+    let watcher = std::thread::Builder::new().spawn(move || {
+        until("the thread waits in the ring", || {
+            // The file has the call's number, and then its arguments.
+            let call = fs::read_to_string(&path).unwrap();
+            let words: Vec<_> = call.split(' ').collect();
+            let flags = u32::from_str_radix(words.get(4)?.strip_prefix("0x")?, 16).ok()?;
+            let flags = EnterFlags::from_bits_retain(flags);
+            (words[0].parse() == Ok(libc::SYS_io_uring_enter)
+                && flags.contains(EnterFlags::EXT_ARG))
+            .then_some(flags)
+        })
+    });
+    let watcher = watcher.unwrap();
+    while !watcher.is_finished() {
+        seats.park();
+    }
+    let flags = watcher.join().unwrap();
+    assert_eq!(flags.contains(EnterFlags::NO_IOWAIT), is_allowed);
 }
 
 #[test]

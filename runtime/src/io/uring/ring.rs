@@ -10,7 +10,7 @@ use std::{
 };
 
 use io_uring::{
-    IoUring, cqueue, opcode,
+    EnterFlags, IoUring, cqueue, opcode,
     squeue::Entry,
     types::{self, CancelBuilder, SubmitArgs},
 };
@@ -389,8 +389,15 @@ impl Ring {
     pub(super) fn wait(&mut self, max_ns: u64) {
         let timeout = types::Timespec::new().nsec(max_ns as u32);
         let args = SubmitArgs::new().timespec(&timeout);
+        // The kernel would otherwise count an idle thread as stalled on I/O, because its receives are armed.
+        let mut flags = EnterFlags::empty();
+        flags.set(
+            EnterFlags::NO_IOWAIT,
+            self.uring.params().is_feature_no_iowait(),
+        );
         self.calls += 1;
-        if let Err(error) = self.uring.submitter().submit_with_args(1, &args) {
+        let submitter = self.uring.submitter();
+        if let Err(error) = submitter.submit_with_args_and_flags(1, &args, flags) {
             match error.raw_os_error() {
                 Some(libc::ETIME | libc::EINTR | libc::EAGAIN | libc::EBUSY) => {}
                 _ => broken(&error),
