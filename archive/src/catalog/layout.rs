@@ -282,6 +282,10 @@ fn body(message: &impl Encode) -> Vec<u8> {
 /// Returns advice on converting a file of this version, to append to an error message.
 fn migration_hint(version: i32) -> &'static str {
     match version >> 16 {
+        _ if version == 0 => {
+            "; no release writes that, so the header is damaged: restore the archive from a copy, or give a \
+             cluster member empty directories"
+        }
         2 => "; `taranis archive migrate DIR --yes` converts it",
         0 | 1 => {
             "; convert it with `java -cp aeron-all.jar io.aeron.archive.ArchiveTool DIR migrate`"

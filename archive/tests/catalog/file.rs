@@ -198,6 +198,21 @@ fn a_damaged_catalog_is_refused_by_name_and_not_touched() {
     assert_eq!(disk.read(&path).unwrap(), [1; 64]);
 }
 
+#[test]
+fn a_zeroed_header_is_reported_as_damage_and_not_as_an_old_version() {
+    let mut disk = MemoryDisk::default();
+    let directory = Path::new(DIRECTORY);
+    disk.create_directory(directory).unwrap();
+    let bytes = [[0; 64], [1; 64]].concat();
+    disk.create(&directory.join(FILE_NAME), &bytes, 0).unwrap();
+    let opened = catalog::open(&mut disk, directory, 1 << 16, None);
+    let text = opened.unwrap_err().to_string();
+    assert!(
+        text.contains("the header is damaged") && !text.contains("migrate"),
+        "{text}"
+    );
+}
+
 fn adopted() -> (CatalogFile, HeldQueues) {
     adopted_with(Durability::OnDisk)
 }
