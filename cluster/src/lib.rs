@@ -161,7 +161,9 @@ pub mod __private {
     };
     pub use crate::service::{
         cluster::{declared_version, last_snapshot_position, prepare_snapshot},
-        typed::{Exchange, Job, MessageKind, StateHash, TYPES_QUERY, TypedService, Work},
+        typed::{
+            Exchange, Job, MessageKind, OTHER_TYPES, StateHash, TYPES_QUERY, TypedService, Work,
+        },
     };
     pub use crate::testkit::sim::{
         coverage::Coverage,

@@ -6,7 +6,7 @@ use taranis_runtime::sbe;
 use super::codecs::CLUSTER;
 
 /// The parameter of a response channel by which a client declares the version of its types.
-pub(crate) const VERSION_PARAMETER: &str = "service-version";
+pub(crate) const VERSION_PARAMETER: &str = taranis_transport::uri::keys::SERVICE_VERSION;
 
 sbe::messages! {
     schema CLUSTER;

@@ -97,4 +97,7 @@ keys! {
     /// Whether a sender leaves even its first receiver if the hostname of `endpoint` turns out to
     /// have another address. Only Taranis has it.
     FOLLOW_NAME = "follow-name";
+    /// The version of a typed cluster client. The driver ignores it. Only Taranis has it.
+    #[doc(hidden)]
+    SERVICE_VERSION = "service-version";
 }

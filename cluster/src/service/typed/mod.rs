@@ -18,6 +18,9 @@ pub(super) use self::{
     records::TypeRecords,
 };
 
+/// The beginning of the reason with which a container refuses a client that no longer matches.
+pub const OTHER_TYPES: &str = "this client has the types of version";
+
 /// The query to which a container answers with the version of its service's types, as a little-endian `u16`,
 /// and their shapes. It begins with a number that postcard cannot read, so an earlier release rejects it.
 pub const TYPES_QUERY: &[u8] =

@@ -5,7 +5,7 @@
 
 use taranis_runtime::sbe::{Decode as _, Message as _};
 
-use super::{Exchange, TypedService};
+use super::{Exchange, OTHER_TYPES, TypedService};
 use crate::{
     consensus::{
         output::Cursor,
@@ -188,7 +188,7 @@ impl TypeRecords {
         let (declared, mut changes) = (declared?, self.changes.iter());
         let change = changes.find(|it| it.exchange == exchange && it.version > declared)?;
         Some(format!(
-            "this client has the types of version {declared}, which version {} has changed: {}",
+            "{OTHER_TYPES} {declared}, which version {} has changed: {}",
             change.version, change.conflict
         ))
     }

@@ -16,7 +16,7 @@ use super::{
     codec::{decode, decode_message, describe, encode_into},
     digest::{self, SnapshotDigest},
     hasher::{self, Hash},
-    service::{Context, Service},
+    service::{Context, Service, last_version},
     snapshot,
     stack::on_large_stack,
     types::Types,
@@ -313,7 +313,7 @@ impl<S: Service> ClusteredService for Typed<S> {
     }
 
     fn versions(&self) -> RangeInclusive<u16> {
-        self.first_version.unwrap_or(S::VERSION)..=S::VERSION.max(S::LAST_VERSION)
+        self.first_version.unwrap_or(S::VERSION)..=last_version::<S>()
     }
 
     fn __typed(&self, version: u16) -> Option<&dyn TypedService> {

@@ -6,7 +6,7 @@ use taranis_cluster::__private::{Exchange, declare_version};
 
 use super::{
     agreement::Agreement,
-    service::Service,
+    service::{Service, last_version},
     types::{Root, Types},
 };
 use crate::cluster::{ClusterClient, ClusterConnection, ClusterError, QueryOptions, client_of};
@@ -39,7 +39,7 @@ impl<S: Service> Client<S> {
     /// # Errors
     /// Fails like [`ClusterConnection::open_with`].
     pub fn connect_with(mut client: ClusterClient) -> Result<Self, ClusterError> {
-        declare_version(&mut client, S::VERSION);
+        declare_version(&mut client, last_version::<S>());
         Ok(Self {
             connection: ClusterConnection::open_with(client)?,
             buffer: Vec::new(),

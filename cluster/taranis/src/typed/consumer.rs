@@ -7,7 +7,7 @@ use taranis_cluster::__private::{Exchange, client_of_consumer, declare_version};
 
 use super::{
     agreement::Agreement,
-    service::Service,
+    service::{Service, last_version},
     types::{Root, Types},
 };
 use crate::{
@@ -47,7 +47,7 @@ impl<S: Service> Consumer<S> {
     pub fn connect_with(mut consumer: cluster::Consumer) -> Result<Self, ClusterError> {
         let driver = ClientDriver::find_or_start()?;
         let (client, service_id) = client_of_consumer(&mut consumer);
-        declare_version(client, S::VERSION);
+        declare_version(client, last_version::<S>());
         Ok(Self {
             consumer: Some(consumer),
             received: VecDeque::new(),

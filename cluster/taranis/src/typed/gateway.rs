@@ -9,12 +9,12 @@ use std::{
     time::Duration,
 };
 
-use taranis_cluster::__private::{Exchange, declare_version, take_replies};
+use taranis_cluster::__private::{Exchange, OTHER_TYPES, declare_version, take_replies};
 
 use super::{
     agreement::Agreement,
     consumer::wait,
-    service::Service,
+    service::{Service, last_version},
     types::{Root, Types},
 };
 use crate::{
@@ -83,7 +83,7 @@ impl<S: Service> Gateway<S> {
 
     /// Creates a gateway with your own Aeron client, such as an agent's, and with the options of `client`.
     pub fn new(aeron: &Aeron, mut client: ClusterClient, window: usize) -> Self {
-        declare_version(&mut client, S::VERSION);
+        declare_version(&mut client, last_version::<S>());
         Self {
             client: Some(client.with_window(window)),
             window: window.max(1),
@@ -137,7 +137,7 @@ impl<S: Service> Gateway<S> {
     #[inline]
     pub fn next_number(&self) -> Option<u64> {
         let length = self.flight.requests.len();
-        let has_room = length < self.window && self.unsent.is_none();
+        let has_room = length < self.window && self.unsent.is_none() && self.agreement.is_reached();
         Some(self.flight.first.filter(|_| has_room)? + length as u64)
     }
 
@@ -203,6 +203,10 @@ impl<S: Service> Gateway<S> {
         });
         let polled = polled.map(drop);
         take_replies(client, |number, reply| {
+            // All further requests would be refused too, so the comparison must end them.
+            if reply.is_err_and(|it| it.contains(OTHER_TYPES)) && self.agreement.is_reached() {
+                self.agreement = Agreement::new(Exchange::Requests);
+            }
             flight.end_unanswered(number - 1, &mut handler);
             if let Some(request) = flight.take(number) {
                 let outcome = match reply {
@@ -217,8 +221,8 @@ impl<S: Service> Gateway<S> {
         flight.end_unanswered(lost, &mut handler);
         let ended = before - flight.requests.len();
         polled?;
-        if flight.first.is_none()
-            && self.agreement.poll(client, &self.types, now)?
+        if self.agreement.poll(client, &self.types, now)?
+            && flight.first.is_none()
             && let Some((committed, id)) = client.committed().zip(client.caller_id())
         {
             if let Some(path) = &self.id_file {

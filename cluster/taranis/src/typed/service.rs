@@ -130,3 +130,8 @@ impl<'c, S> DerefMut for Context<'_, 'c, S> {
         self.cluster
     }
 }
+
+/// Returns the highest version that has the types of `S`.
+pub(super) fn last_version<S: Service>() -> u16 {
+    S::VERSION.max(S::LAST_VERSION)
+}

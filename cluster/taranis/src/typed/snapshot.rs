@@ -12,7 +12,7 @@ use super::{
     CodecError,
     codec::decode_state,
     hasher::{Hash, hash},
-    service::Service,
+    service::{Service, last_version},
     stack::{FOR_CHECK, FOR_LOAD, StackLimit, on_large_stack},
     types::{Root, Types},
 };
@@ -85,7 +85,7 @@ pub(super) fn load<S: Service>(
     snapshot: &mut SnapshotReader<'_>,
 ) -> Result<S, ServiceError> {
     let first = snapshot.read(cluster)?.unwrap_or_default();
-    if !(S::VERSION..=S::LAST_VERSION.max(S::VERSION)).any(|it| first == header(it)) {
+    if !(S::VERSION..=last_version::<S>()).any(|it| first == header(it)) {
         let expected = header(S::VERSION);
         let first = &first[..first.len().min(expected.len())];
         return Err(format!(

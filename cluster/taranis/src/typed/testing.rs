@@ -5,7 +5,12 @@ use std::marker::PhantomData;
 use serde::{Serialize, de::DeserializeOwned};
 use taranis_cluster::__private::connect_typed;
 
-use super::{CodecError, Typed, codec::ensure_round_trip, decode, encode, service::Service};
+use super::{
+    CodecError, Typed,
+    codec::ensure_round_trip,
+    decode, encode,
+    service::{Service, last_version},
+};
 use crate::{
     cluster::Output,
     replay::{self, EventKind},
@@ -31,7 +36,10 @@ impl<S: Service> TestClient<S> {
     /// # Errors
     /// Fails like [`TestCluster::connect_exactly_once`].
     pub fn connect(cluster: &mut TestCluster) -> Result<Self, Failure> {
-        Ok(Self(connect_typed(cluster, S::VERSION)?, PhantomData))
+        Ok(Self(
+            connect_typed(cluster, last_version::<S>())?,
+            PhantomData,
+        ))
     }
 
     /// Sends a request, and returns its response.

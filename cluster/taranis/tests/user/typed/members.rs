@@ -7,7 +7,7 @@ use taranis::{
     Now, Program,
     client::SharedClient,
     cluster::{
-        ClusterClient, ClusterContext, Cursor, Rejection,
+        ClusterClient, ClusterContext, ClusterError, Cursor, Rejection,
         operator::{AdminCommand, Condition, Member},
     },
     config::system_environment,
@@ -170,8 +170,17 @@ fn a_gateway_whose_types_do_not_match_is_refused_before_and_after_an_activation(
             text.contains("`Request::Withdraw` is at index 0 in the client"),
             "{text}"
         );
+        let error = until("the gateway fails", || {
+            assert_eq!(old.next_number(), None);
+            old.poll(Now::read(), |_, _| {}).err()
+        });
+        assert!(matches!(error, ClusterError::Codec(_)), "{error}");
     }
     assert_eq!(send(&mut new, Sorted::Deposit(4)), Ok(2));
+    let stat = Stat::open(&RegionMapper::of_files_to_read(), &place.shm.join("driver")).unwrap();
+    let sample = stat.sample(Now::read());
+    let errors = sample.of_type(0).find(|it| it.label.starts_with("Errors"));
+    assert_eq!(errors.map(|it| it.value), Some(0));
 }
 
 #[test]
