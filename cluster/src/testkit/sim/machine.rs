@@ -139,6 +139,11 @@ impl Machine {
             .is_some_and(|process| simulation.is_alive(process))
     }
 
+    /// Returns whether the process has begun to stop by itself.
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.halt.as_ref().and_then(Halt::reason).is_some()
+    }
+
     /// Returns whether the process has stopped in order to be restarted.
     pub(crate) fn needs_restart(&self) -> bool {
         let reason = self.halt.as_ref().and_then(Halt::reason);

@@ -389,7 +389,10 @@ impl TestCluster {
             let reachable = it.reachable();
             let has_caught_up = |id| {
                 let committed = it.state(id).map(|state| state.commit_position);
-                committed >= Some(state.commit_position) && it.applied(id) >= applied
+                // The reason for a stop is reported only once the process has ended.
+                committed >= Some(state.commit_position)
+                    && it.applied(id) >= applied
+                    && !it.is_stopping(id)
             };
             reachable.into_iter().all(has_caught_up).then_some(())
         })

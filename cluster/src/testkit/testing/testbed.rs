@@ -151,6 +151,10 @@ impl Testbed {
         self.cluster.now_ns()
     }
 
+    pub(super) fn is_stopping(&self, member: usize) -> bool {
+        self.cluster.machines[member].is_stopping()
+    }
+
     pub(super) fn start(&mut self, member: usize) -> Result<(), Failure> {
         let (build, (sender, new)) = (self.members[member].build, channel());
         // Sending cannot fail, because the receiver is here.

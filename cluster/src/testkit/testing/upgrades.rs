@@ -56,8 +56,6 @@ impl TestCluster {
                 .testbed
                 .failure(FailureKind::Upgrade, refused.to_string()));
         }
-        self.settle()?;
-        // The leader's services have now sent their types, at which a member with other types stops.
         self.settle()
     }
 
