@@ -88,8 +88,8 @@ impl Running {
         archive: ArchiveLogin,
     ) -> Self {
         Self {
-            queries: Queries::of_service(state.context().service_id),
-            burst: Burst::of(state.context().log_fragment_limit),
+            queries: Queries::of_service(state.context().service_id, state.aeron()),
+            burst: Burst::new(state.context().log_fragment_limit, state.aeron()),
             state,
             control,
             commit,

@@ -3,8 +3,12 @@
 //! The limit is high while the callbacks are fast and low while they are slow, because other agents
 //! on the same thread have to wait for them.
 
-/// The lowest value to which the fragment limit adapts, unless that would exceed `LONGEST_CYCLE_NS`. A slow
-/// cycle may be due to the thread's other agents.
+use taranis_runtime::clock::Now;
+use taranis_transport::{__private::is_simulated, client::Aeron};
+
+/// The lowest value to which the fragment limit adapts, unless the callbacks alone would exceed `LONGEST_CYCLE_NS`.
+/// A slow cycle may be due to a snapshot, the thread's other agents or other threads, which a lower limit would
+/// not shorten.
 const MIN_FRAGMENTS: usize = 50;
 /// The target duration of a duty cycle. A longer cycle lowers the limit for the next one.
 const TARGET_CYCLE_NS: i64 = 1_000_000;
@@ -18,20 +22,41 @@ pub(crate) struct Burst {
     share: usize,
     /// The start time and fragment count of the last duty cycle, if it processed any fragments.
     last: Option<(i64, usize)>,
+    /// Reads the monotonic time. Virtual time has no such clock, because it stands still during a duty cycle.
+    clock: Option<fn() -> i64>,
+    /// Whether the last duty cycle was slow. Only then are the next one's callbacks timed.
+    is_slow: bool,
+    timed_from_ns: Option<i64>,
+    callbacks_ns: Option<i64>,
 }
 
 impl Burst {
-    pub(crate) const fn of(most: usize) -> Self {
+    pub(crate) fn new(most: usize, aeron: &Aeron) -> Self {
+        let clock: fn() -> i64 = || Now::read().mono_ns;
+        Self {
+            clock: (!is_simulated(aeron)).then_some(clock),
+            ..Self::of(most)
+        }
+    }
+
+    const fn of(most: usize) -> Self {
         Self {
             most,
             share: MIN_FRAGMENTS,
             last: None,
+            clock: None,
+            is_slow: false,
+            timed_from_ns: None,
+            callbacks_ns: None,
         }
     }
 
     /// Returns the number of fragments that this duty cycle may process.
     pub(crate) fn begin(&mut self, now_ns: i64) -> usize {
         self.adapt(now_ns);
+        if self.is_slow {
+            self.timed_from_ns = self.clock.map(|read| read());
+        }
         self.share.min(self.most)
     }
 
@@ -39,14 +64,16 @@ impl Burst {
     pub(crate) fn adapt(&mut self, now_ns: i64) {
         if let Some((began_ns, taken)) = self.last.take() {
             let took_ns = now_ns.saturating_sub(began_ns);
-            if took_ns > TARGET_CYCLE_NS {
+            self.is_slow = took_ns > TARGET_CYCLE_NS;
+            let callbacks_ns = self.callbacks_ns.take().unwrap_or(took_ns);
+            if self.is_slow {
                 let taken = i64::try_from(taken).unwrap_or(i64::MAX);
-                let within = |ns| {
-                    let count = taken.saturating_mul(ns).checked_div(took_ns);
+                let within = |ns, took_ns: i64| {
+                    let count = taken.saturating_mul(ns).checked_div(took_ns.max(1));
                     usize::try_from(count.unwrap_or(0)).unwrap_or(0)
                 };
-                let least = within(LONGEST_CYCLE_NS).clamp(1, MIN_FRAGMENTS);
-                self.share = within(TARGET_CYCLE_NS).max(least);
+                let least = within(LONGEST_CYCLE_NS, callbacks_ns).clamp(1, MIN_FRAGMENTS);
+                self.share = within(TARGET_CYCLE_NS, took_ns).max(least);
             } else if taken >= self.share {
                 self.share = self.share.saturating_mul(2);
             }
@@ -57,6 +84,9 @@ impl Burst {
     /// Records the number of fragments that the duty cycle processed.
     pub(crate) fn end(&mut self, now_ns: i64, taken: usize) {
         self.last = (taken > 0).then_some((now_ns, taken));
+        if let Some((from_ns, read)) = self.timed_from_ns.take().zip(self.clock) {
+            self.callbacks_ns = self.last.map(|_| read().saturating_sub(from_ns));
+        }
     }
 }
 
@@ -67,6 +97,8 @@ impl Burst {
     reason = "a failed look-up is a failed test"
 )]
 mod tests {
+    use std::cell::Cell;
+
     use super::*;
 
     const US: i64 = 1_000;
@@ -97,6 +129,30 @@ mod tests {
         assert_eq!(shares(&mut burst, 20_000 * US, 3)[1..], [2, 2]);
         burst.last = None;
         assert_eq!(shares(&mut burst, 3_000_000 * US, 3)[1..], [1, 1]);
+    }
+
+    #[test]
+    fn only_the_time_of_the_callbacks_takes_the_limit_below_its_usual_minimum() {
+        thread_local!(static NOW_NS: Cell<i64> = const { Cell::new(0) });
+        let mut burst = Burst::of(2_000);
+        burst.clock = Some(|| NOW_NS.get());
+        for (fragment_ns, other_ns, expected) in [
+            (5 * US, 400_000 * US, 50),
+            (20_000 * US, 0, 2),
+            (20_000 * US, 400_000 * US, 2),
+            (0, 60_000 * US, 50),
+        ] {
+            let mut turn = |_| {
+                let began_ns = NOW_NS.get();
+                let share = burst.begin(began_ns);
+                NOW_NS.set(began_ns + fragment_ns * share as i64);
+                burst.end(began_ns, share);
+                NOW_NS.set(NOW_NS.get() + other_ns);
+                share
+            };
+            let shares: Vec<_> = (0..5).map(&mut turn).collect();
+            assert_eq!(shares[2..], [expected; 3], "{fragment_ns} {other_ns}");
+        }
     }
 
     #[test]

@@ -16,6 +16,8 @@ mod responder;
 
 use std::{collections::VecDeque, mem};
 
+use taranis_transport::client::Aeron;
+
 pub(super) use kept::KeptAnswer;
 pub(super) use outlet::Outlet;
 pub(super) use responder::Sink;
@@ -61,12 +63,12 @@ pub(crate) struct Queries {
 }
 
 impl Queries {
-    pub(super) fn of_service(service_id: i32) -> Self {
+    pub(super) fn of_service(service_id: i32, aeron: &Aeron) -> Self {
         Self {
             service_id,
             waiting: VecDeque::new(),
             pool: BufferPool::default(),
-            burst: Burst::of(BURST_MAX),
+            burst: Burst::new(BURST_MAX, aeron),
             responder: Responder::default(),
             pass: 0,
         }
