@@ -27,6 +27,7 @@ macro_rules! plans {
 }
 
 plans! {
+    blocking_service_idles_in_a_callback,
     candidate_reaches_one_of_five,
     damage_drops_output,
     damage_in_a_kept_recording,

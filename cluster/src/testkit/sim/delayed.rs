@@ -47,7 +47,7 @@ impl Blocking {
 /// Delays the container for the time that its callbacks have spent. After a stall, it also lets the
 /// container go on before its client learns what the driver has done, as if a callback had returned.
 pub(super) fn delay_service(builder: &mut NodeBuilder, spent: Spent, blocking: &Blocking) {
-    let returns_ns = Word64::alone(i64::MIN);
+    let (returns_ns, running) = (Word64::alone(i64::MIN), Word64::alone(0));
     for (role, spent) in [("service", Some(spent)), ("service-client", None)] {
         builder.wrap_role(role, |agent| {
             Box::new(Delayed {
@@ -55,6 +55,7 @@ pub(super) fn delay_service(builder: &mut NodeBuilder, spent: Spent, blocking: &
                 spent,
                 blocking: blocking.clone(),
                 returns_ns: returns_ns.clone(),
+                running: running.clone(),
                 followed_ns: None,
                 seen_ns: None,
                 until_ns: i64::MIN,
@@ -70,6 +71,8 @@ struct Delayed {
     blocking: Blocking,
     /// When the latest callback of a blocking service returns. The container and its client share this.
     returns_ns: Word64,
+    /// How many of the two are inside a duty cycle.
+    running: Word64,
     /// The value of `returns_ns` at the client's last duty cycle.
     followed_ns: Option<i64>,
     /// When the thread last ran.
@@ -87,11 +90,12 @@ impl Delayed {
     }
 
     /// Returns whether a blocking service lets this agent run now. Whenever a callback returns, the
-    /// container runs one duty cycle, and then its client does.
+    /// container runs one duty cycle, and then its client does. The client also runs while a callback idles.
     fn takes_turn(&mut self, now_ns: i64) -> bool {
         let returns_ns = self.returns_ns.load_relaxed();
         if self.spent.is_none() {
-            return self.followed_ns.replace(returns_ns) != Some(returns_ns);
+            return self.running.load_relaxed() > 0
+                || self.followed_ns.replace(returns_ns) != Some(returns_ns);
         }
         if now_ns >= returns_ns {
             self.returns_ns.store_relaxed(now_ns + CALLBACK_NS);
@@ -120,7 +124,9 @@ impl Agent for Delayed {
         if self.blocking.is_in_effect() && !self.takes_turn(now_ns) && may_wait {
             return Ok(WorkStatus::Worked(0));
         }
+        self.running.fetch_add(1);
         let status = self.agent.do_work(cycle);
+        self.running.fetch_add(-1);
         self.until_ns = now_ns + self.spent.as_ref().map_or(0, Spent::take_ns);
         status
     }
