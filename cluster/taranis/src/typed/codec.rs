@@ -103,15 +103,15 @@ pub(super) fn ensure_round_trip<T: Serialize + DeserializeOwned>(
 ) -> Result<(), CodecError> {
     let hash = |value| hasher::hash(value, Hash::WholeState, usize::MAX, &|| true);
     let before = hash(value).map_err(|stop| CodecError(stop.to_string()))?;
-    let text = describe(value).unwrap_or_default();
+    let text_of = |value: &T| describe(value).unwrap_or_default();
     let copy: T = decode_message(&encode(value)?, "its type").map_err(|error| {
-        let text = excerpt(&text, 0);
+        let text = excerpt(&text_of(value), 0);
         CodecError(format!("`{text}` cannot be read back, as its {error}"))
     })?;
     if hash(&copy).is_ok_and(|after| after == before) {
         return Ok(());
     }
-    let other = describe(&copy).unwrap_or_default();
+    let [text, other] = [value, &copy].map(text_of);
     let common = text.chars().zip(other.chars()).take_while(|(a, b)| a == b);
     let from = common.count().saturating_sub(LEAD_IN);
     let [text, other] = [text, other].map(|it| excerpt(&it, from));

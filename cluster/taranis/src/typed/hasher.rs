@@ -36,7 +36,7 @@ pub(super) enum Hash {
 /// The reason why a value has no hash.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Stop {
-    /// It is too long, or nobody waits for the hash any more.
+    /// The value is too long, or the caller has cancelled the hash.
     Unwanted,
     TooDeep,
     Other(Box<str>),
