@@ -63,9 +63,10 @@ fn encode_checked<S: Service>(
     digest: &Sender<u64>,
     is_wanted: &dyn Fn() -> bool,
 ) -> Result<Vec<u8>, ServiceError> {
-    let before = hash(&state, Hash::First, usize::MAX, is_wanted)?;
     // The service has dropped the receiver if it has no more use for the hash.
-    _ = digest.send(before.value);
+    _ = digest.send(hash(&state, Hash::First, usize::MAX, is_wanted)?.value);
+    // The first hash would miss a change in the order of most lists.
+    let before = hash(&state, Hash::WholeState, usize::MAX, is_wanted)?;
     let mut bytes = Vec::new();
     bytes.try_reserve(before.length)?;
     let bytes = postcard::to_extend(&state, bytes).map_err(CodecError::writing::<S>)?;
@@ -74,7 +75,7 @@ fn encode_checked<S: Service>(
         return Err("the snapshot is abandoned".into());
     }
     let copy: S = decode_state(&bytes, StackLimit::after(FOR_CHECK))?;
-    if hash(&copy, Hash::First, usize::MAX, is_wanted)? != before {
+    if hash(&copy, Hash::WholeState, usize::MAX, is_wanted)? != before {
         return Err("it differs after it has been encoded and decoded".into());
     }
     Ok(bytes)

@@ -64,6 +64,18 @@ impl Drop for Chain {
     }
 }
 
+/// A queue that its `Deserialize` sorts.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(from = "imbl::Vector<u32>")]
+struct Sorted(imbl::Vector<u32>);
+
+impl From<imbl::Vector<u32>> for Sorted {
+    fn from(mut queue: imbl::Vector<u32>) -> Self {
+        queue.sort();
+        Self(queue)
+    }
+}
+
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Careless {
     padding: String,
@@ -77,6 +89,7 @@ struct Careless {
     sparse: Vec<Sparse>,
     flattened: Vec<Flattened>,
     sides: Vec<Side>,
+    sorted: Sorted,
     chain: Chain,
 }
 
@@ -92,6 +105,7 @@ enum Mistake {
     Sparse,
     Flattened,
     SkippedVariant,
+    Unsorted,
     Chain(usize),
 }
 
@@ -114,6 +128,7 @@ service!(Careless, Mistake => usize, |this, _, mistake| {
         Mistake::Sparse => this.sparse.push(Sparse::default()),
         Mistake::Flattened => this.flattened.push(Flattened::default()),
         Mistake::SkippedVariant => this.sides.push(Side::Buy),
+        Mistake::Unsorted => this.sorted.0.extend([2, 1]),
         Mistake::Chain(links) => this.chain = Chain::of(links),
     }
     Ok(this.chain.len())
@@ -191,15 +206,14 @@ fn a_field_that_a_snapshot_leaves_out_is_found_at_every_length() {
 
 #[test]
 fn a_state_that_could_not_be_loaded_fails_its_snapshot_at_every_length() {
+    let differs = "it differs after it has been encoded and decoded";
     for (mistake, expected) in [
         (Mistake::Untagged, "`State.untagged[]` cannot be read"),
         (Mistake::Decimal, "`State.prices[]` cannot be read"),
         (Mistake::Sparse, "the field `value` is left out"),
         (Mistake::Flattened, "cannot encode"),
-        (
-            Mistake::SkippedVariant,
-            "it differs after it has been encoded and decoded",
-        ),
+        (Mistake::SkippedVariant, differs),
+        (Mistake::Unsorted, differs),
     ] {
         for length in [0, 100_000] {
             let text = snapshot_after(length, mistake).unwrap_err().to_string();
