@@ -43,8 +43,6 @@ pub(crate) struct Control {
     state: ModuleState,
     /// One bit for each [`Activity`].
     activities: u32,
-    /// The log position of the newest snapshot in progress.
-    snapshot_position: Option<i64>,
     /// Whether the member's first election has finished.
     has_settled: bool,
 }
@@ -54,7 +52,6 @@ impl Control {
         Self {
             state: ModuleState::Active,
             activities: 0,
-            snapshot_position: None,
             has_settled: false,
         }
     }
@@ -72,17 +69,6 @@ impl Control {
     pub(crate) const fn set(&mut self, activity: Activity, is_in_progress: bool) {
         let bit = 1 << activity as u32;
         self.activities = self.activities & !bit | if is_in_progress { bit } else { 0 };
-    }
-
-    #[inline]
-    pub(super) const fn snapshot_position(&self) -> Option<i64> {
-        self.snapshot_position
-    }
-
-    /// Begins [`Activity::Snapshot`] at a log position, or ends it.
-    pub(super) const fn set_snapshot(&mut self, log_position: Option<i64>) {
-        self.snapshot_position = log_position;
-        self.set(Activity::Snapshot, log_position.is_some());
     }
 
     /// Returns whether a leader may append the requests of clients and services to the log.

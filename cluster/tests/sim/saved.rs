@@ -39,6 +39,7 @@ plans! {
     failed_starts_forget_the_owner,
     first_recording_on_a_full_disk,
     first_recording_without_a_service,
+    flood_begins_in_a_snapshot,
     flood_waits_through_a_snapshot,
     followers_just_within_half_a_term,
     gaps_of_an_outage_are_repaired_together,

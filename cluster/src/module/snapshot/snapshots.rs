@@ -146,7 +146,7 @@ impl Component for Snapshots {
 impl Snapshots {
     fn begin(&mut self, at: At, needs: &mut SnapshotsNeeds<'_>) {
         needs.control.enter(ModuleState::Snapshot, needs.counters);
-        needs.control.set_snapshot(Some(at.log_position));
+        needs.control.set(Activity::Snapshot, true);
         needs.log.set_held(true);
         if let Some(taking) = self.taking.take_if(|taking| taking.is_late()) {
             // The previous snapshot is still waiting for a late service. Abandon it rather than
@@ -163,7 +163,7 @@ impl Snapshots {
 
     fn end(&mut self, control: &mut Control) {
         self.taking = None;
-        control.set_snapshot(None);
+        control.set(Activity::Snapshot, false);
     }
 
     /// Marks the current snapshot's acks as abandoned, since services may still send them.

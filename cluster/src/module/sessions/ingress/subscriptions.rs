@@ -122,12 +122,9 @@ impl Component for ClientIngress {
                 committed: needs.log.applied(),
                 now_ns: time.mono_ns,
             };
-            log.allowance = self.throttle.allowance(progress, || {
-                // A service may pause at a snapshot. Once it goes on, a backlog would cost the leadership,
-                // and with it the snapshot.
-                let applied = needs.services.least_position()?;
-                Some((applied, Some(applied) <= needs.control.snapshot_position()))
-            });
+            log.allowance = self
+                .throttle
+                .allowance(progress, || needs.services.least_position());
         }
         let polled = sessions.poll_ingress(ingress, role, time);
         // An authorised client requests a snapshot as an operator would.

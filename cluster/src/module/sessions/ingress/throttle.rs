@@ -138,8 +138,6 @@ pub(super) struct Throttle {
     stalled: Sample,
     /// The time until which the clients count as faster than the services.
     overloaded_until_ns: i64,
-    /// When the allowance was last computed.
-    renewed_ns: i64,
     allowance: Allowance,
 }
 
@@ -154,18 +152,16 @@ impl Throttle {
                 ns: 0,
             },
             overloaded_until_ns: i64::MIN,
-            renewed_ns: i64::MIN,
             allowance: Allowance::UNLIMITED,
         }
     }
 
-    /// Returns what may be appended now. `services` finds the position of the slowest service, and whether
-    /// it may be pausing for a snapshot.
+    /// Returns what may be appended now. `services` finds the position of the slowest service.
     #[inline]
     pub(super) fn allowance(
         &mut self,
         log: Progress,
-        services: impl FnOnce() -> Option<(i64, bool)>,
+        services: impl FnOnce() -> Option<i64>,
     ) -> Allowance {
         let is_recent = |meter: &Meter| log.now_ns < meter.next_sample_ns();
         if log.appended > self.allowance.limit || !self.meter.as_ref().is_some_and(is_recent) {
@@ -180,7 +176,7 @@ impl Throttle {
     }
 
     #[inline(never)]
-    fn renew(&mut self, (applied, is_at_snapshot): (i64, bool), log: Progress) -> Allowance {
+    fn renew(&mut self, applied: i64, log: Progress) -> Allowance {
         let period_ns = self.period_ns;
         let meter = (self.meter).get_or_insert_with(|| Meter::new(period_ns, applied, log));
         meter.measure(applied, log);
@@ -191,14 +187,9 @@ impl Throttle {
         }
         let awaits_quorum =
             applied >= log.committed && log.now_ns - self.stalled.ns > period_ns / 4;
-        // The leader takes no messages while its services reach a snapshot, so it sees no end of an overload.
-        let renewed_ns = std::mem::replace(&mut self.renewed_ns, log.now_ns);
-        if is_at_snapshot && renewed_ns < self.overloaded_until_ns {
-            self.overloaded_until_ns = log.now_ns + period_ns;
-        }
-        // Neither wait shows that the services are slow. If they were before it, they would never catch up.
+        // That wait does not show that the services are slow. If they were before it, they would never catch up.
         let was_overloaded = log.now_ns < self.overloaded_until_ns;
-        let is_excused = (awaits_quorum || is_at_snapshot) && !was_overloaded;
+        let is_excused = awaits_quorum && !was_overloaded;
         if is_excused || meter.stands_still && self.has_several_services {
             return Allowance::UNLIMITED;
         }
@@ -228,7 +219,6 @@ mod tests {
         log: Progress,
         replicating: VecDeque<i64>,
         has_quorum: bool,
-        is_at_snapshot: bool,
         applied: i64,
         /// The time that the service has spent on its next message.
         spent_ns: i64,
@@ -245,7 +235,6 @@ mod tests {
                 },
                 replicating: VecDeque::from([0, 0]),
                 has_quorum: true,
-                is_at_snapshot: false,
                 applied: 0,
                 spent_ns: 0,
             }
@@ -257,7 +246,7 @@ mod tests {
             let (mut longest, before) = (0, self.applied);
             for _ in 0..ns / STEP_NS {
                 self.log.now_ns += STEP_NS;
-                let services = || Some((self.applied, self.is_at_snapshot));
+                let services = || Some(self.applied);
                 let (allowance, log) = (self.throttle.allowance(self.log, services), &mut self.log);
                 for _ in 0..offered {
                     if !allowance.admits(log.appended, log.appended) {
@@ -315,28 +304,34 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_or_a_lost_quorum_lifts_the_limit_unless_the_service_was_overloaded() {
-        let waits: [fn(&mut Leader); 2] =
-            [|it| it.has_quorum = false, |it| it.is_at_snapshot = true];
-        for begin_wait in waits {
-            for (offered, is_overloaded) in [(0, false), (POLL_MAX, true)] {
-                let mut leader = Leader::new(1);
-                leader.run(2_000 * MS, offered, 4 * MS);
-                begin_wait(&mut leader);
-                let (longest, _) = leader.run(2_000 * MS, 10, 4 * MS);
-                assert_eq!(longest * 4 * MS < 550 * MS, is_overloaded, "{longest}");
-            }
+    fn a_lost_quorum_lifts_the_limit_unless_the_service_was_overloaded() {
+        for (offered, is_overloaded) in [(0, false), (POLL_MAX, true)] {
+            let mut leader = Leader::new(1);
+            leader.run(2_000 * MS, offered, 4 * MS);
+            leader.has_quorum = false;
+            let (longest, _) = leader.run(2_000 * MS, 10, 4 * MS);
+            assert_eq!(longest * 4 * MS < 550 * MS, is_overloaded, "{longest}");
         }
     }
 
     #[test]
-    fn an_overload_outlasts_the_wait_for_the_services_to_reach_a_snapshot() {
+    fn a_flood_is_held_back_whether_it_begins_before_a_pause_of_the_service_or_during_it() {
+        for offered in [0, POLL_MAX] {
+            let mut leader = Leader::new(1);
+            leader.run(2_000 * MS, offered, 4 * MS);
+            leader.run(50 * MS, offered, i64::MAX);
+            let (longest, _) = leader.run(2_000 * MS, POLL_MAX, i64::MAX);
+            assert!(longest * 4 * MS < 550 * MS, "{longest}");
+        }
+    }
+
+    #[test]
+    fn a_short_pause_of_the_service_holds_back_no_steady_traffic() {
         let mut leader = Leader::new(1);
-        leader.run(2_000 * MS, POLL_MAX, 4 * MS);
-        leader.log.now_ns += 600 * MS;
-        (leader.applied, leader.is_at_snapshot) = (leader.log.committed, true);
-        let (longest, _) = leader.run(10 * MS, POLL_MAX, 4 * MS);
-        assert!(longest * 4 * MS < 550 * MS, "{longest}");
+        leader.run(2_000 * MS, 10, 10);
+        let before = leader.log.appended;
+        leader.run(100 * MS, 10, i64::MAX);
+        assert_eq!(leader.log.appended - before, 10 * 1_000 * LENGTH);
     }
 
     #[test]
