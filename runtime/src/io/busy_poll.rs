@@ -1,5 +1,9 @@
 //! Socket busy polling, with which the kernel polls a network card's queue on the receiving thread
 //! instead of waiting for the card's interrupt.
+//!
+//! The kernel polls in two places. A receive that finds its socket empty polls once, if the socket has
+//! `SO_BUSY_POLL` (`__skb_recv_udp`). A wait in a ring polls until the duration has passed
+//! (`io_cqring_wait`).
 
 use std::{
     io,
@@ -8,6 +12,7 @@ use std::{
 };
 
 use super::{
+    backend::Asking,
     net::{NetOp, NetOut},
     socket::Interest,
 };
@@ -20,6 +25,18 @@ impl BusyPoll {
     pub(super) fn new(duration: Duration) -> Self {
         let micros = u32::try_from(duration.as_nanos().div_ceil(1_000)).unwrap_or(u32::MAX);
         Self((micros > 0).then(|| (micros, Arc::new(Once::new()))))
+    }
+
+    /// Returns how a backend must find datagrams, given the user's choice.
+    ///
+    /// A thread that spins never waits in its ring, and neither an armed multishot receive nor
+    /// `epoll_wait` follows `SO_BUSY_POLL`. It therefore polls the card only if it receives from empty
+    /// sockets. A thread that parks in a ring still arms its receives.
+    pub(super) const fn asking(&self, chosen: Asking) -> Asking {
+        match self.0 {
+            Some(_) => Asking::Never,
+            None => chosen,
+        }
     }
 
     /// Enables busy polling on the receiving sockets that an agent is about to adopt.
@@ -64,18 +81,54 @@ mod tests {
     use super::*;
     use crate::{
         cycle::Rng,
-        io::{AgentId, IoQueues, SocketOptions, plain::bind::bind, socket::SocketSource},
+        io::{
+            AgentId, BackendChoice, Backends, IoQueues, SocketOptions, plain::bind::bind,
+            socket::SocketSource, uring::RingSizes,
+        },
         mem::RegionMapper,
+        testing::skip,
     };
+
+    const AGENT: AgentId = AgentId {
+        slot: 0,
+        generation: 0,
+    };
+
+    /// Returns the work of a duty cycle with three empty sockets: its ring entries, or with the plain
+    /// backend its system calls.
+    fn work_of_idle_cycle(choice: BackendChoice, busy_poll: Duration) -> u64 {
+        let backends = Backends::choose(choice).unwrap().busy_polling(busy_poll);
+        let mut backend = backends.maker(RegionMapper::of_files(), None).unwrap()();
+        let mut queues = IoQueues::of(AGENT, RegionMapper::of_files(), Rng::new());
+        for _ in 0..3 {
+            let token = bind((Ipv4Addr::LOCALHOST, 0).into(), &SocketOptions::UNICAST).unwrap();
+            queues.net.adopt(token, Interest::Receive).unwrap();
+        }
+        backend.submit(&mut queues);
+        let [_, before, after] = [(); 3].map(|()| {
+            backend.collect();
+            backend.work()
+        });
+        match choice {
+            BackendChoice::Plain => after.system_calls - before.system_calls,
+            _ => after.ring_entries - before.ring_entries,
+        }
+    }
+
+    #[test]
+    #[cfg_attr(miri, ignore = "binds sockets")]
+    fn a_spinning_thread_receives_from_empty_sockets_only_to_poll_the_card() {
+        let of = |choice| [0, 50].map(|it| work_of_idle_cycle(choice, Duration::from_micros(it)));
+        assert_eq!(of(BackendChoice::Plain), [1, 3]);
+        if skip::ring(RingSizes::default()).is_some() {
+            assert_eq!(of(BackendChoice::Ring), [0, 3]);
+        }
+    }
 
     #[test]
     #[cfg_attr(miri, ignore = "binds sockets")]
     fn only_receiving_sockets_poll_and_for_whole_microseconds() {
-        let agent = AgentId {
-            slot: 0,
-            generation: 0,
-        };
-        let mut queues = IoQueues::of(agent, RegionMapper::of_files(), Rng::new());
+        let mut queues = IoQueues::of(AGENT, RegionMapper::of_files(), Rng::new());
         let sockets = [Interest::Receive, Interest::SendOnly].map(|interest| {
             let token = bind((Ipv4Addr::LOCALHOST, 0).into(), &SocketOptions::UNICAST).unwrap();
             let SocketSource::Os(fd) = &token.source else {

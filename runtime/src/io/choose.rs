@@ -93,7 +93,8 @@ impl Backends {
     }
 
     /// Sets how long the kernel polls the network card's queues before a receive finds a socket
-    /// empty or a thread sleeps (`SO_BUSY_POLL`). With zero, the system's settings apply.
+    /// empty or a thread sleeps (`SO_BUSY_POLL`). With zero, the system's settings apply. Any other
+    /// duration implies [`Asking::Never`], so that a thread that spins polls the card too.
     #[must_use]
     pub fn busy_polling(self, duration: Duration) -> Self {
         Self {
@@ -129,7 +130,7 @@ impl Backends {
         names: RegionMapper,
         blocking_ops: Option<BlockingOpCounter>,
     ) -> Result<BackendMaker, RingRefused> {
-        let (asking, busy_poll) = (self.asking, self.busy_poll.clone());
+        let (asking, busy_poll) = (self.busy_poll.asking(self.asking), self.busy_poll.clone());
         let Some(ring) = self.next_ring()? else {
             return Ok(Box::new(move || {
                 Box::new(

@@ -12,8 +12,9 @@ settings! {
         /// Whether a leader keeps sampled histograms of the time that messages spend in the ingress,
         /// the recording, the wait for a quorum and the service.
         pub stage_histograms: bool = "false", env "TARANIS_STAGE_HISTOGRAMS", allowed "true or false";
-        /// How long the kernel polls the network card's queue before a receive finds a socket empty,
-        /// or a thread sleeps in `io_uring` (`SO_BUSY_POLL`). With 0, the system's settings apply.
+        /// How long the kernel polls the network card's queue before a thread sleeps in `io_uring`.
+        /// A thread that spins polls it once for each socket in every duty cycle (`SO_BUSY_POLL`), as
+        /// if `process.poll_readiness` were false. With 0, the system's settings apply.
         pub socket_busy_poll: Nanos = "0", env "TARANIS_SOCKET_BUSY_POLL",
             allowed "a duration from 0 to 10ms" if |v: &Nanos| (0..=10_000_000).contains(&v.0);
         /// Whether the driver and its clients fault in the pages of log buffers ahead of each
