@@ -29,13 +29,18 @@ pub fn present_cores() -> Vec<Core> {
     whole_mask().map_or_else(|_| Vec::new(), |mask| cores_of(&mask))
 }
 
+/// Returns the cores in the affinity mask that the calling thread passes to unpinned threads.
+pub(crate) fn inherited_cores() -> Vec<Core> {
+    unpinned_mask().map_or_else(present_cores, |mask| cores_of(&mask))
+}
+
 /// Returns how many threads can run at once, if some of them are pinned to the `pinned` cores.
 ///
 /// It counts those cores and the ones in the affinity mask that new threads inherit. A cgroup's CPU
 /// quota limits the result.
 #[doc(hidden)]
 pub fn usable_core_count(pinned: &[Core]) -> usize {
-    let mut cores = unpinned_mask().map_or_else(present_cores, |mask| cores_of(&mask));
+    let mut cores = inherited_cores();
     cores.extend(pinned.iter().filter(|core| core.0 < MASK_CORES));
     // `available_parallelism` applies the cgroup quota to the calling thread's affinity mask, so
     // call it on a temporary thread whose mask is `cores`.
@@ -108,6 +113,16 @@ pub(crate) fn keep_off(reserved: &[Core]) {
         // The kernel refuses an empty mask.
         let _ = set_mask(&mask_of(others.filter(|core| !reserved.contains(core))));
     }
+}
+
+/// Calls `wait` after [`keep_off`], and then restores the calling thread's affinity mask.
+pub(crate) fn keep_off_during<T>(reserved: &[Core], wait: impl FnOnce() -> T) -> T {
+    let before = whole_mask().ok().filter(|_| !reserved.is_empty());
+    keep_off(reserved);
+    let result = wait();
+    // If the kernel refuses the mask, the cpuset has changed, which has replaced it anyway.
+    let _ = before.map(|mask| set_mask(&mask));
+    result
 }
 
 /// Returns the first `cpu_set_t` of the calling thread's affinity mask, for calls that take only
@@ -231,6 +246,19 @@ mod tests {
             assert_eq!(usable_core_count(&[]), most);
         });
         narrowed.unwrap().join().unwrap();
+    }
+
+    #[test]
+    #[cfg_attr(miri, ignore = "asks the kernel")]
+    fn a_waiting_thread_avoids_reserved_cores_only_while_it_waits() {
+        let waiter = thread::Builder::new().spawn(|| {
+            let all = present_cores();
+            let others = if all.len() > 1 { &all[1..] } else { &all[..] };
+            assert_eq!(keep_off_during(&all[..1], present_cores), others);
+            assert_eq!(present_cores(), all);
+            assert_eq!(keep_off_during(&all, present_cores), all);
+        });
+        waiter.unwrap().join().unwrap();
     }
 
     #[test]

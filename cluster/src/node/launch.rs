@@ -1,16 +1,24 @@
 //! The methods with which an application decides where and how a node's agents run, and starts them.
 
-use taranis_runtime::{agent::Agent, scheduler::Scheduler};
+use taranis_runtime::{
+    __private::pinned_core, agent::Agent, mem::mark_file::MarkAgent, scheduler::Scheduler,
+};
 use taranis_transport::client::Aeron;
 
 use super::{
+    agents::Agents,
     application::{AgentThread, Placements, Watched},
     builder::NodeBuilder,
     error::NodeError,
     invoked::{self, Invoked},
     run::Running,
-    settings::{NodeSettings, process::Process},
+    settings::{
+        NodeSettings,
+        cores::{CoreSettings, Threading},
+        process::Process,
+    },
 };
+use crate::client::ClusterClient;
 
 impl NodeBuilder {
     /// Adds an agent of the application, such as a gateway. Call this after adding the node's components.
@@ -41,6 +49,37 @@ impl NodeBuilder {
         Ok(())
     }
 
+    /// Returns a client of the cluster whose member this builder has, for [an agent](Self::add_agent) or
+    /// for any other Aeron client of the member's driver. Call this after adding the member and its services.
+    ///
+    /// The client needs no settings. While that member leads, requests and responses pass through shared
+    /// memory. While another leads, they go over UDP. The session stays the same.
+    ///
+    /// # Errors
+    /// [`NodeError::Settings`] if no consensus module has been added, or if `cluster.members` lacks it.
+    pub fn member_client(&mut self, settings: &NodeSettings) -> Result<ClusterClient, NodeError> {
+        let random = self.environment.rng.i32(..);
+        self.own_member.client(&settings.filled(), random)
+    }
+
+    /// Like [`Self::member_client`], for the loop that will [invoke](Self::invoke) the node. It also returns
+    /// the Aeron client to poll it with, which [`Invoked::cycle`] keeps running. Use both only in that loop.
+    ///
+    /// The Aeron client closes during the shutdown, so leave the loop when the node
+    /// [is stopping](Invoked::is_stopping).
+    ///
+    /// # Errors
+    /// Fails like [`Self::member_client`], and with [`NodeError::Client`] if the driver cannot be reached.
+    pub fn add_invoked_client(
+        &mut self,
+        settings: &NodeSettings,
+    ) -> Result<(Aeron, ClusterClient), NodeError> {
+        let client = self.member_client(settings)?.invoked();
+        let (aeron, conductor) = self.connect(settings, "invoker")?;
+        self.own_member.add_invoked(conductor);
+        Ok((aeron, client))
+    }
+
     /// Replaces the default [scheduler](taranis_runtime::scheduler). `make` is called once for each
     /// thread that runs the node's agents, including the caller's own after `invoke`. A scheduler
     /// can tell by the agents' names which thread it serves.
@@ -55,12 +94,18 @@ impl NodeBuilder {
     /// start the node again if [`needs_restart`](super::needs_restart) returns true for the reason
     /// why it stopped.
     ///
+    /// [`Process`] has no fields for `process.data_path_core` and `process.cpuset_offsets`. They come
+    /// from the settings with which the components were added.
+    ///
     /// # Errors
     /// [`NodeError`] if the thread layout does not fit the machine, or if a thread or an `io_uring`
     /// instance cannot be created. Any threads that have already started are stopped.
+    /// [`NodeError::Settings`] after [`Self::add_invoked_client`], whose client nothing would run.
     pub fn run(self, process: &Process) -> Result<Running, NodeError> {
+        self.own_member.check_none_invoked()?;
         let may_be_held_up = self.may_be_held_up();
-        Running::start(self, process, may_be_held_up)
+        let threading = self.threading(process)?;
+        Running::start(self, &threading, may_be_held_up)
     }
 
     /// Starts the node as [`Self::run`] does, except that the agents with the given roles get no
@@ -102,20 +147,27 @@ impl NodeBuilder {
     /// # Errors
     /// [`NodeError::Layout`] if a role matches no agent or the thread layout does not fit the
     /// machine. It also fails if a thread or an `io_uring` instance cannot be created.
+    /// [`NodeError::Settings`] if `process.data_path_core` is set, and the roles are only a part of the
+    /// data path or mix it with agents that block.
     pub fn invoke(mut self, process: &Process, roles: &[&str]) -> Result<Invoked, NodeError> {
         self.add_marks();
         let may_be_held_up = self.may_be_held_up();
         let mut mine = invoked::take(&mut self.agents, roles)?;
         self.placements.take_along(&mut mine, &mut self.agents);
-        let running = Running::start(self, process, may_be_held_up)?;
-        Invoked::new(running, mine)
+        let threading = self.threading(process)?;
+        threading.check_invoked(&roles_of(&mine), &roles_of(&self.agents), pinned_core())?;
+        let (status, conductors) = std::mem::take(&mut self.own_member).into_parts();
+        mine.extend(conductors);
+        let running = Running::start(self, &threading, may_be_held_up)?;
+        Invoked::new(running, mine, status)
     }
 
     /// Like [`Self::invoke`], for the agents that a message passes through: those of the driver, the
     /// archive, the consensus module and the services, as far as the node has them.
     ///
     /// A message then crosses no thread. Creating files, syncing them, resolving names and
-    /// checking passwords stay on other threads.
+    /// checking passwords stay on other threads. If `process.data_path_core` is set, the first duty
+    /// cycle pins the thread that runs it to that core, and those other threads avoid it.
     ///
     /// # Errors
     /// Fails like [`Self::invoke`].
@@ -124,11 +176,42 @@ impl NodeBuilder {
         self.invoke(process, &roles)
     }
 
+    /// Notes those of a component's settings that concern the whole process.
+    pub(super) fn take_process_settings(&mut self, settings: &NodeSettings) {
+        self.is_low_latency |= settings.added.tuning.low_latency;
+        if settings.cores != CoreSettings::default() {
+            self.placements.cores = settings.cores.clone();
+        }
+    }
+
+    fn threading(&self, process: &Process) -> Result<Threading, NodeError> {
+        let resolved = self.placements.cores.resolve_here(process);
+        resolved.map_err(NodeError::Settings)
+    }
+
+    /// Returns the agents, for a caller that runs them itself.
+    pub(crate) fn into_agents(mut self) -> Agents {
+        self.add_marks();
+        self.agents
+    }
+
+    /// Adds the agent that writes heartbeats to mark files. Call it after adding all components.
+    pub(super) fn add_marks(&mut self) {
+        let marks = std::mem::take(&mut self.marks);
+        if !marks.is_empty() {
+            self.add("marks", Box::new(MarkAgent::new(marks)));
+        }
+    }
+
     /// Returns whether application code or disk I/O may stall any agent's thread.
     pub(super) fn may_be_held_up(&self) -> bool {
         let mut agents = self.agents.iter();
         agents.any(|(_, agent)| agent.may_be_held_up())
     }
+}
+
+fn roles_of(agents: &Agents) -> Vec<&'static str> {
+    agents.iter().map(|(role, _)| *role).collect()
 }
 
 impl NodeBuilder {

@@ -3,7 +3,7 @@
 
 use std::{io, sync::OnceLock};
 
-use crate::{NOTICE, node::Process};
+use crate::{NOTICE, node::NodeSettings};
 use taranis_runtime::{
     __private::keep_off_cores,
     pin::{self, Core},
@@ -54,9 +54,12 @@ impl io::Write for Output {
 }
 
 /// Pins the `log` thread to the core of `process.helper_core`, or else keeps it off the pinned ones.
-pub(super) fn place(process: &Process) {
-    let core = usize::try_from(process.chores_core).ok().map(Core);
-    if CORES.set((core, process.pinned_cores())).is_ok()
+pub(super) fn place(settings: &NodeSettings) {
+    let Ok(threading) = settings.cores.resolve_here(&settings.process) else {
+        return;
+    };
+    let core = threading.process.chores_core.try_into().ok().map(Core);
+    if CORES.set((core, threading.pinned_cores())).is_ok()
         && let Some(queue) = QUEUE.get()
     {
         // An empty line wakes the thread. If the queue is full, the thread is awake anyway.

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use taranis_runtime::{config::Setting as _, halt::HaltReason};
+use taranis_runtime::halt::HaltReason;
 
 use super::{CLI, settings::SettingsFlags};
 use crate::node::{NodeBuilder, NodeError, NodeSettings, ProcessRole, Supervisor};
@@ -47,7 +47,7 @@ impl NodeFlags {
                 "node {} on {}: {}, {}\n",
                 settings.cluster.context.member_id,
                 settings.aeron_dir().display(),
-                settings.process.threading_mode.show(),
+                crate::node::__private::describe_threads(&settings),
                 running.backend()
             ));
             running.wait()

@@ -19,6 +19,16 @@ pub fn keep_off_cores(cores: &[Core]) {
     pin::keep_off(cores);
 }
 
+/// Makes the calling thread avoid these cores, if it has others, until `wait` returns.
+pub fn keep_off_cores_during<T>(cores: &[Core], wait: impl FnOnce() -> T) -> T {
+    pin::keep_off_during(cores, wait)
+}
+
+/// Returns the cores of the unpinned threads that the calling thread starts.
+pub fn inherited_cores() -> Vec<Core> {
+    pin::inherited_cores()
+}
+
 /// Returns the core to which [`pin::pin_current_thread`] has pinned the calling thread.
 pub fn pinned_core() -> Option<Core> {
     pin::unpinned_mask().and_then(|_| pin::present_cores().pop())

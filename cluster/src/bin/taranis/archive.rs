@@ -5,7 +5,6 @@ use std::process::ExitCode;
 use clap::Args;
 use taranis_cluster::__private::SettingsFlags;
 use taranis_cluster::node::{NodeError, ProcessRole, Supervisor};
-use taranis_runtime::config::Setting;
 
 use crate::archive_tool::Tool;
 
@@ -49,7 +48,7 @@ impl Archive {
                 "archive in {} on {}: {}, {}\n",
                 settings.archive.storage.dir.display(),
                 settings.aeron_dir().display(),
-                settings.process.threading_mode.show(),
+                taranis_cluster::node::__private::describe_threads(&settings),
                 running.backend()
             ));
             running

@@ -9,7 +9,6 @@ use taranis_cluster::{
     node::{NodeError, NodeSettings, ProcessRole, Running, Supervisor},
     operator,
 };
-use taranis_runtime::config::Setting;
 
 /// The interval between looks at the backup's counters.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -43,7 +42,7 @@ impl Backup {
                 settings.cluster.context.dir.display(),
                 settings.archive.storage.dir.display(),
                 settings.aeron_dir().display(),
-                settings.process.threading_mode.show(),
+                taranis_cluster::node::__private::describe_threads(&settings),
                 running.backend()
             ));
             show_progress(&running, &settings);

@@ -6,7 +6,7 @@ use std::{env, ffi::OsString, path::Path, process::ExitCode};
 use clap::Args;
 use taranis_cluster::__private::SettingsFlags;
 use taranis_cluster::node::{NodeError, ProcessRole, Supervisor};
-use taranis_runtime::{config::Setting, signals::signal_number};
+use taranis_runtime::signals::signal_number;
 
 /// Run a media driver until SIGTERM, SIGINT or a client stops it.
 ///
@@ -57,7 +57,7 @@ impl Driver {
             crate::CLI.print_info(&format!(
                 "media driver in {}: {}, {}\n",
                 settings.aeron_dir().display(),
-                settings.process.threading_mode.show(),
+                taranis_cluster::node::__private::describe_threads(&settings),
                 running.backend()
             ));
             running.wait()

@@ -11,7 +11,9 @@ use std::{
 };
 
 use taranis_runtime::{
-    __private::{pinned_core, reserve_cores, share_turn_times},
+    __private::{
+        allow_brief_cycles, keep_off_cores_during, pinned_core, reserve_cores, share_turn_times,
+    },
     agent::{Agent, Fault, FaultClass},
     clock::Now,
     cycle::Rng,
@@ -20,7 +22,7 @@ use taranis_runtime::{
         Halt, HaltReason,
     },
     heartbeat::Heartbeats,
-    invoker::{FaultHandler, Invoker},
+    invoker::{BackendMaker, FaultHandler, Invoker},
     io::{Asking, Backends, BlockingOpCounter},
     log_limiter::LogLimiter,
     mem::{RegionMapper, dir_lock::DirectoryLock},
@@ -45,7 +47,8 @@ use super::{
     },
     resolvers,
     settings::{
-        process::{AgentGroup, Process},
+        cores::{Threading, follows_data_path_core},
+        process::AgentGroup,
         threading_mode::HELPERS,
     },
     wakers,
@@ -84,6 +87,10 @@ pub struct Running {
     unclean: Arc<OnceLock<HaltReason>>,
     backends: Backends,
     reserves_heap: bool,
+    /// The core of `process.data_path_core`.
+    data_path: Option<Core>,
+    /// The cores of the pinned threads, which all other threads avoid.
+    pinned: Vec<Core>,
     make_scheduler: Option<SchedulerFactory>,
     wakers: Wakers,
     blocking_ops: BlockingOpCounter,
@@ -131,9 +138,10 @@ impl Running {
     /// Starts threads for the agents that remain in the builder. `invoke` removes its agents first.
     pub(super) fn start(
         mut builder: NodeBuilder,
-        process: &Process,
+        threading: &Threading,
         may_be_held_up: bool,
     ) -> Result<Self, NodeError> {
+        let process = &threading.process;
         builder.add_marks();
         let directory = builder.driver_directory.as_ref().map(|it| it.0.clone());
         let times = AgentTable::create(directory.as_deref());
@@ -150,13 +158,15 @@ impl Running {
         if builder.is_low_latency {
             low_latency::lock();
         }
-        let place = |agents| process.place(agents, pin::allowed_cores());
+        let place = |agents| threading.place(agents, pin::allowed_cores());
         let mut groups = builder.placements.place(builder.agents, place)?;
+        threading.check_groups(&groups)?;
         if directory.is_some() {
             resolvers::add_spares(&mut groups, &builder.blocking_ops, process.spare_resolvers);
         }
         let pinned = groups.iter().filter_map(|it| it.thread.core);
-        let pinned: Vec<_> = pinned.chain(pinned_core()).collect();
+        let callers = [pinned_core(), threading.data_path].into_iter().flatten();
+        let pinned: Vec<_> = pinned.chain(callers).collect();
         let early = builder.wakers.and_then(|it| it.into_wakers(process));
         let wakers = early.unwrap_or_else(|| wakers::create(process, directory.as_deref()));
         let metrics = match &directory {
@@ -181,6 +191,8 @@ impl Running {
                 })
                 .busy_polling(builder.busy_poll),
             reserves_heap: builder.is_low_latency,
+            data_path: threading.data_path,
+            pinned,
             make_scheduler: builder.make_scheduler,
             wakers,
             blocking_ops: builder.blocking_ops,
@@ -274,7 +286,8 @@ impl Running {
     /// [`NodeError::Fault`] if an error stopped the node or prevented an orderly shutdown.
     /// [`NodeError::Directory`] if the driver's directory cannot be removed.
     pub fn wait(mut self) -> Result<HaltReason, NodeError> {
-        let reason = self.stop_on_request();
+        let pinned = self.pinned.clone();
+        let reason = keep_off_cores_during(&pinned, || self.stop_on_request());
         let kind = self.ending.as_ref().map_or(Ending::Failure, |it| it.kind);
         let is_requested = kind != Ending::Failure;
         if let (Some(stop), true, None) = (&self.clean_stop, is_requested, self.unclean.get()) {
@@ -334,6 +347,11 @@ impl Running {
         {
             backend = low_latency::with_reserved_heap(backend);
         }
+        let has_data_path = agents.iter().any(|(role, _)| follows_data_path_core(role));
+        let own_core = self.data_path.filter(|_| has_data_path);
+        if let Some(core) = own_core {
+            backend = pinning(core, backend);
+        }
         let has_driver = agents.iter().any(|(role, _)| *role == "conductor");
         let row = |(role, agent): &(&'static str, Box<dyn Agent>)| {
             self.times.add(
@@ -349,6 +367,9 @@ impl Running {
         let on_fault = fault_handler(halt.clone(), self.unclean.clone(), locks);
         let mut invoker = Invoker::new(agents, backend, Rng::new(), halt, on_fault);
         share_turn_times(&mut invoker, times);
+        if own_core.is_some() {
+            allow_brief_cycles(&mut invoker);
+        }
         if let Some(make) = &self.make_scheduler {
             invoker = invoker.with_scheduler(make());
         }
@@ -472,6 +493,17 @@ impl Running {
             }
         }
     }
+}
+
+/// Makes the thread that creates this backend pin itself first. Only then is it known which of the
+/// application's threads invokes the agents.
+fn pinning(core: Core, backend: BackendMaker) -> BackendMaker {
+    Box::new(move || {
+        if let Err(refusal) = pin::pin_current_thread(core) {
+            tracing::warn!("process.data_path_core: {refusal}; the data path runs unpinned");
+        }
+        backend()
+    })
 }
 
 /// Returns the handler for one thread's faults. It logs non-fatal faults, with a rate limit.

@@ -56,6 +56,30 @@ fn spread_services(layout: &mut Layout, roles: &[&'static str]) {
     layout.threads.splice(at + 1..=at, threads);
 }
 
+/// Assigns agents to the threads of a layout. A pinned thread must use one of `cores`.
+pub(super) fn assign(
+    mut layout: Layout,
+    agents: Agents,
+    cores: &[Core],
+) -> Result<Vec<AgentGroup>, NodeError> {
+    let roles: Vec<_> = agents.iter().map(|(role, _)| *role).collect();
+    if roles.contains(&event_log::ROLE) {
+        layout.threads.push(own_thread(event_log::ROLE));
+    }
+    spread_services(&mut layout, &roles);
+    let assignment = layout.assign(&roles, cores).map_err(NodeError::Layout)?;
+    let mut agents: Vec<_> = agents.into_iter().map(Some).collect();
+    let group = |placement: Placement| AgentGroup {
+        thread: placement.spec,
+        agents: placement
+            .agents
+            .into_iter()
+            .filter_map(|at| agents[at].take())
+            .collect(),
+    };
+    Ok(assignment.threads.into_iter().map(group).collect())
+}
+
 /// The choice of I/O backend ([`BackendChoice`]) as a setting: `auto`, `io_uring` or `plain`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Io(pub BackendChoice);
@@ -203,7 +227,8 @@ settings! {
 }
 
 impl Process {
-    /// Returns the thread layout that these settings describe.
+    /// Returns the thread layout that these settings describe. It does not reflect
+    /// `process.data_path_core` and `process.cpuset_offsets`, which this struct lacks.
     ///
     /// # Errors
     /// Fails if there is no layout with the threading mode's name.
@@ -232,7 +257,7 @@ impl Process {
     }
 
     /// Returns the cores that the settings name for the threads on a message's path.
-    pub(crate) fn pinned_cores(&self) -> Vec<Core> {
+    pub(super) fn pinned_cores(&self) -> Vec<Core> {
         let cores = [
             self.conductor_core,
             self.sender_core,
@@ -245,54 +270,39 @@ impl Process {
         pinned.map(Core).collect()
     }
 
-    /// Assigns agents to threads. A pinned thread must use one of `cores`.
+    /// Returns each setting that names a core, with its current key.
+    pub(super) const fn cores_mut(&mut self) -> [(&'static str, &mut i32); 9] {
+        [
+            ("conductor_core", &mut self.conductor_core),
+            ("sender_core", &mut self.sender_core),
+            ("receiver_core", &mut self.receiver_core),
+            ("helper_core", &mut self.chores_core),
+            ("archive_core", &mut self.archive_core),
+            ("recorder_core", &mut self.recorder_core),
+            ("replayer_core", &mut self.replayer_core),
+            ("consensus_core", &mut self.consensus_core),
+            ("service_core", &mut self.service_core),
+        ]
+    }
+
+    /// Returns the thread layout for the given cores, with the threads of a dedicated archive.
+    pub(super) fn layout_with_workers(&self, cores: &[Core]) -> Result<Layout, NodeError> {
+        let mut layout = self.layout_on(cores).map_err(NodeError::invalid)?;
+        layout.threads.extend(self.archive_workers());
+        Ok(layout)
+    }
+
+    /// Assigns agents to the threads of the threading mode. A pinned thread must use one of `cores`.
     pub(crate) fn place(
         &self,
         agents: Agents,
         cores: &[Core],
     ) -> Result<Vec<AgentGroup>, NodeError> {
-        let mut layout = self.layout_on(cores).map_err(NodeError::invalid)?;
-        let roles: Vec<_> = agents.iter().map(|(role, _)| *role).collect();
-        if roles.contains(&event_log::ROLE) {
-            layout.threads.push(own_thread(event_log::ROLE));
-        }
-        layout.threads.extend(self.archive_workers());
-        spread_services(&mut layout, &roles);
-        let assignment = layout.assign(&roles, cores).map_err(NodeError::Layout)?;
-        let mut agents: Vec<_> = agents.into_iter().map(Some).collect();
-        let group = |placement: Placement| AgentGroup {
-            thread: placement.spec,
-            agents: placement
-                .agents
-                .into_iter()
-                .filter_map(|at| agents[at].take())
-                .collect(),
-        };
-        Ok(assignment.threads.into_iter().map(group).collect())
-    }
-
-    /// Checks that the process may use the cores that its threads are pinned to. This runs before
-    /// any directory is touched.
-    pub(super) fn check_cores(&self) -> Result<(), NodeError> {
-        let cores = pin::allowed_cores();
-        let mut layout = self.layout_on(cores).map_err(NodeError::invalid)?;
-        layout.threads.extend(self.archive_workers());
-        for key in self.unused_cores(&layout) {
-            tracing::warn!(
-                "process.{key} pins nothing, because that agent shares a thread here. Use \
-                 process.threading_mode=DEDICATED, or conductor_core for the shared thread"
-            );
-        }
-        let misfits = layout.check_cores(cores);
-        if misfits.is_empty() {
-            Ok(())
-        } else {
-            Err(NodeError::Layout(misfits))
-        }
+        assign(self.layout_with_workers(cores)?, agents, cores)
     }
 
     /// Returns the settings that name a core to which no thread is pinned.
-    fn unused_cores(&self, layout: &Layout) -> Vec<&'static str> {
+    pub(super) fn unused_cores(&self, layout: &Layout) -> Vec<&'static str> {
         let settings = [
             ("sender_core", self.sender_core),
             ("receiver_core", self.receiver_core),

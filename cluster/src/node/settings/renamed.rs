@@ -8,7 +8,7 @@ use std::{mem, path::Path, sync::LazyLock};
 
 use taranis_runtime::config::{ConfigError, MatchedKey, Row, Settings};
 
-use super::{cluster_section::ClusterSection, process::Process};
+use super::{cluster_section::ClusterSection, process_section::ProcessSection};
 
 /// The two names of a key or of an environment variable.
 #[derive(Clone, Copy)]
@@ -117,9 +117,9 @@ pub(crate) trait RenamedSection: Settings + Default {
     }
 }
 
-impl RenamedSection for Process {
+impl RenamedSection for ProcessSection {
     fn rows_of_both_names() -> &'static [Row] {
-        static ROWS: LazyLock<Vec<Row>> = LazyLock::new(|| with_both_names(Process::rows()));
+        static ROWS: LazyLock<Vec<Row>> = LazyLock::new(|| with_both_names(ProcessSection::rows()));
         &ROWS
     }
 }

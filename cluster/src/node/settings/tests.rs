@@ -188,7 +188,7 @@ fn every_fault_is_named_by_the_spelling_the_user_used() {
 #[test]
 fn every_setting_can_be_set_from_code() {
     let released = [
-        (PROCESS, Process::rows()),
+        (PROCESS, ProcessSection::rows()),
         (DRIVER, DriverSettings::rows()),
         (ARCHIVE, ArchiveSection::rows()),
         (CLUSTER, ClusterSection::rows()),

@@ -8,7 +8,7 @@ use taranis_transport::driver::DriverSettings;
 
 use super::{
     added_sections::added_section_rows, archive::ArchiveSection, cluster_section::ClusterSection,
-    process::Process, renamed::RenamedSection,
+    process_section::ProcessSection, renamed::RenamedSection,
 };
 use crate::{backup::BackupContext, node::error::NodeError};
 
@@ -59,14 +59,21 @@ const MAX_SESSIONS: (&str, &str) = (
     "AERON_CLUSTER_MAX_SESSIONS",
     "AERON_CLUSTER_MAX_CONCURRENT_SESSIONS",
 );
+/// The two names of `process.cpuset_offsets`: Aeron's before 1.54, and Aeron's since then.
+const CPUSET_OFFSETS: (&str, &str) = (
+    "AERON_DRIVER_CPUSET_AFFINITY",
+    "AERON_THREAD_AFFINITY_USE_CPUSET_OFFSETS",
+);
+/// The variables with two names. The second name is the one in the table of settings.
+const TWO_NAMES: [(&str, &str); 2] = [MAX_SESSIONS, CPUSET_OFFSETS];
 
 /// Wraps `lookup` so that a variable with two names is found under either.
 pub(super) fn by_any_name(
     lookup: impl Fn(&str) -> Option<String> + Copy,
 ) -> impl Fn(&str) -> Option<String> + Copy {
     move |name| {
-        let aerons = || (name == MAX_SESSIONS.1).then(|| lookup(MAX_SESSIONS.0))?;
-        lookup(name).or_else(aerons)
+        let by_other = || lookup(TWO_NAMES.iter().find(|names| names.1 == name)?.0);
+        lookup(name).or_else(by_other)
     }
 }
 
@@ -102,7 +109,8 @@ impl fmt::Display for UnusedVariable {
 pub fn unused_variables(names: Vec<String>) -> Result<Vec<UnusedVariable>, NodeError> {
     let known: Vec<_> = rows()
         .filter_map(|row| row.env)
-        .chain([MAX_SESSIONS.0, crate::admin::CREDENTIALS_VARIABLE])
+        .chain(TWO_NAMES.map(|names| names.0))
+        .chain([crate::admin::CREDENTIALS_VARIABLE])
         .collect();
     let is_ours = |name: &String| name.starts_with("AERON_") || name.starts_with("TARANIS_");
     let unused = names
@@ -137,7 +145,7 @@ pub fn ignored_variables(names: Vec<String>) -> Result<Vec<String>, NodeError> {
 
 fn rows() -> impl Iterator<Item = &'static Row> {
     [
-        Process::rows_of_both_names(),
+        ProcessSection::rows_of_both_names(),
         DriverSettings::rows(),
         ArchiveSection::rows(),
         ClusterSection::rows_of_both_names(),

@@ -125,6 +125,83 @@ fn an_agent_runs_beside_the_service_or_on_its_own_thread_in_every_mode() {
     }
 }
 
+/// Returns a member whose data path has the last core, and that core, if there is another one.
+fn with_data_path_core(fixture: &Fixture) -> Option<(NodeSettings, pin::Core)> {
+    let [_, .., core] = pin::present_cores()[..] else {
+        taranis::runtime::testing::skip::left_out("there is only one core");
+        return None;
+    };
+    let mut settings = settings(fixture, ThreadingMode::Dedicated);
+    let number = core.0.to_string();
+    settings.set("process.data_path_core", &number).unwrap();
+    Some((settings, core))
+}
+
+#[test]
+fn an_agent_beside_the_service_runs_on_the_core_of_the_data_path() {
+    for is_invoked in [false, true] {
+        let fixture = Fixture::new("user-data-path-core");
+        let Some((settings, core)) = with_data_path_core(&fixture) else {
+            return;
+        };
+        let (sender, service) = mpsc::channel();
+        let mut builder = NodeBuilder::for_member(&settings, Reporter(Some(sender), 0)).unwrap();
+        let [beside, own] = [
+            ("beside", AgentThread::Beside("receiver")),
+            ("own", AgentThread::Own(IdleStrategy::BACKOFF)),
+        ]
+        .map(|(role, thread)| {
+            let (sender, receiver) = mpsc::channel();
+            builder
+                .add_agent(&settings, role, thread, |_| Reporter(Some(sender), 0))
+                .unwrap();
+            receiver
+        });
+        let [service, beside, own] = if is_invoked {
+            let mut node = builder.invoke_data_path(&settings.process).unwrap();
+            let before = pin::present_cores();
+            let run = move || {
+                let mut cycle = |it: &Receiver<_>| node.cycle().map(|_| it.try_recv().ok());
+                [service, beside, own].map(|it| until("it runs", || cycle(&it).unwrap()))
+            };
+            let places = thread::scope(|scope| scope.spawn(run).join()).unwrap();
+            assert_eq!(pin::present_cores(), before, "only the loop is pinned");
+            places
+        } else {
+            let node = builder.run(&settings.process).unwrap();
+            let places = [service, beside, own].map(|it| it.recv_timeout(TIMEOUT).unwrap());
+            node.stop().unwrap();
+            places
+        };
+        assert_eq!(service.1, [core], "{is_invoked}");
+        assert_eq!(beside, service, "{is_invoked}");
+        assert!(!own.1.contains(&core), "{is_invoked}");
+    }
+}
+
+#[test]
+fn the_data_path_is_neither_split_nor_shares_its_core() {
+    for is_split in [false, true] {
+        let fixture = Fixture::new("user-data-path-rival");
+        let Some((settings, core)) = with_data_path_core(&fixture) else {
+            return;
+        };
+        let mut builder = NodeBuilder::for_member(&settings, Reporter(None, 0)).unwrap();
+        let (refusal, expected) = if is_split {
+            let node = builder.invoke(&settings.process, &["consensus*"]);
+            (node.err(), "is not invoked; call `invoke_data_path`")
+        } else {
+            let pinned = AgentThread::Pinned(core, IdleStrategy::BACKOFF);
+            let added = builder.add_agent(&settings, "rival", pinned, |_| Reporter(None, 0));
+            added.unwrap();
+            let node = builder.run(&settings.process);
+            (node.err(), "`rival` is pinned to core")
+        };
+        let refusal = refusal.unwrap().to_string();
+        assert!(refusal.contains(expected), "{refusal}");
+    }
+}
+
 #[test]
 fn a_role_or_a_place_that_cannot_be_is_refused_with_what_is_allowed() {
     let fixture = Fixture::new("user-roles");

@@ -9,8 +9,8 @@ use taranis::{
     config::{Row, Settings, system_environment},
     driver::DriverSettings,
     node::{
-        ArchiveSection, NodeSettings, Process, added_section_rows, cluster_section_rows,
-        with_current_names,
+        ArchiveSection, NodeSettings, added_section_rows, cluster_section_rows,
+        process_section_rows, with_current_names,
     },
 };
 
@@ -47,7 +47,7 @@ work](configuration.md#renamed-settings), and the fields of the Rust structs kee
 
 fn sections() -> Vec<(&'static str, &'static [Row])> {
     let public = vec![
-        ("process", Process::rows()),
+        ("process", process_section_rows()),
         ("driver", DriverSettings::rows()),
         ("archive", ArchiveSection::rows()),
         ("cluster", cluster_section_rows()),
