@@ -2,12 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use taranis_cluster::node::{__private::HELPERS, NodeSettings};
-use taranis_runtime::{layout::ThreadSpec, pin};
+use taranis_cluster::node::{
+    __private::{HELPERS, thread_layout},
+    NodeSettings,
+};
+use taranis_runtime::{layout::ThreadSpec, pin::Core};
 
-use super::{Finding, Status, host::Host};
+use super::{
+    Finding, Status,
+    host::{Host, cores_in_mask},
+};
 
-const CPU: &str = "sys/devices/system/cpu";
+pub(super) const CPU: &str = "sys/devices/system/cpu";
 const CLOCK: &str = "sys/devices/system/clocksource/clocksource0";
 /// The clock sources that a process reads without a system call, the best first.
 const FAST_CLOCKS: [&str; 5] = [
@@ -20,47 +26,62 @@ const FAST_CLOCKS: [&str; 5] = [
 
 /// The placement of a node's threads.
 pub(super) struct Threads {
-    /// The name and core of each pinned thread on the path of a message.
-    pinned: Vec<(String, usize)>,
+    /// The pinned threads on the path of a message, with their cores.
+    pinned: Vec<(ThreadSpec, usize)>,
     /// The core of the helper threads, if they are pinned.
     helper: Option<usize>,
     /// The cores that a process may use.
-    allowed: BTreeSet<usize>,
+    pub(super) allowed: BTreeSet<usize>,
+    /// Why a node would refuse the settings for its cores.
+    refusal: Option<String>,
 }
 
 impl Threads {
-    pub(super) fn of(settings: &NodeSettings) -> Self {
+    pub(super) fn of(settings: &NodeSettings, allowed: &[Core]) -> Self {
         let is_helper = |thread: &ThreadSpec| {
             let first = thread.roles.first().map(String::as_str);
             first.is_some_and(|role| HELPERS.contains(&role))
         };
-        let process = &settings.process;
-        let layouts = process.layout().into_iter();
-        let (helpers, others): (Vec<_>, _) = layouts.flat_map(|it| it.threads).partition(is_helper);
-        let pinned = others
-            .into_iter()
-            .filter_map(|it| Some((it.name, it.core?.0)));
-        // The layout lacks the threads of a dedicated archive.
-        let workers = [
-            ("recorder", process.recorder_core),
-            ("replayer", process.replayer_core),
-        ];
-        let workers = workers
-            .into_iter()
-            .filter_map(|(name, core)| Some((name.to_owned(), core.try_into().ok()?)));
+        let layout = thread_layout(settings, allowed);
+        let refusal = layout.as_ref().err().map(ToString::to_string);
+        let threads = layout.into_iter().flat_map(|it| it.threads);
+        let (helpers, others): (Vec<_>, _) = threads.partition(is_helper);
+        let with_core = |thread: ThreadSpec| thread.core.map(|core| (thread, core.0));
         Self {
-            pinned: pinned.chain(workers).collect(),
+            pinned: others.into_iter().filter_map(with_core).collect(),
             helper: helpers.iter().find_map(|it| Some(it.core?.0)),
-            allowed: pin::allowed_cores().iter().map(|core| core.0).collect(),
+            allowed: allowed.iter().map(|core| core.0).collect(),
+            refusal,
         }
     }
 
-    fn cores(&self) -> BTreeSet<usize> {
+    pub(super) fn cores(&self) -> BTreeSet<usize> {
         self.pinned.iter().map(|(_, core)| *core).collect()
+    }
+
+    /// Returns the cores of the sender and the receiver, or all pinned cores if they have none.
+    pub(super) fn network_cores(&self) -> BTreeSet<usize> {
+        let has_sockets = |role: &String| role == "sender" || role == "receiver";
+        let threads =
+            (self.pinned.iter()).filter(|(thread, _)| thread.roles.iter().any(has_sockets));
+        let cores: BTreeSet<_> = threads.map(|(_, core)| *core).collect();
+        if cores.is_empty() {
+            self.cores()
+        } else {
+            cores
+        }
+    }
+
+    /// Returns the names of the threads that are pinned to a core.
+    pub(super) fn names_on(&self, core: usize) -> Vec<&str> {
+        let pinned = self.pinned.iter().filter(|(_, its)| *its == core);
+        let helper = (self.helper == Some(core)).then_some("the helper threads");
+        let names = pinned.map(|(thread, _)| thread.name.as_str());
+        names.chain(helper).collect()
     }
 }
 
-fn list<'a>(cores: impl IntoIterator<Item = &'a usize>) -> String {
+pub(super) fn list<'a>(cores: impl IntoIterator<Item = &'a usize>) -> String {
     let cores: Vec<_> = cores.into_iter().map(usize::to_string).collect();
     cores.join(",")
 }
@@ -69,10 +90,26 @@ fn kernel_parameters(cores: &str) -> String {
     format!("Boot with isolcpus={cores} nohz_full={cores} rcu_nocbs={cores}")
 }
 
-pub(super) fn isolation(host: &Host, threads: &Threads) -> Finding {
+/// Returns the cores that `isolcpus`, a cpuset partition or tuned keeps free of other processes.
+pub(super) fn isolated_cores(host: &Host) -> BTreeSet<usize> {
     let mut isolated = host.cores(&format!("{CPU}/isolated"));
     isolated.extend(host.cores("sys/fs/cgroup/cpuset.cpus.isolated"));
-    let cores = threads.cores();
+    // The profile `cpu-partitioning` confines systemd, and so all processes, to this mask.
+    let parameters = host.read("proc/cmdline").unwrap_or_default();
+    let mut parameters = parameters.split_whitespace();
+    let mask = parameters.find_map(|it| it.strip_prefix("tuned.non_isolcpus="));
+    if let Some(shared) = mask.map(cores_in_mask).filter(|it| !it.is_empty()) {
+        isolated.extend(host.cores(&format!("{CPU}/online")).difference(&shared));
+    }
+    isolated
+}
+
+pub(super) fn isolation(host: &Host, threads: &Threads) -> Finding {
+    if let Some(refusal) = &threads.refusal {
+        let advice = "A node does not start with these settings.";
+        return Status::Fail.because(refusal.replace('\n', ". "), advice);
+    }
+    let (isolated, cores) = (isolated_cores(host), threads.cores());
     let mut all = cores.iter().chain(&threads.helper);
     if let Some(core) = all.find(|core| !threads.allowed.contains(core)) {
         return Status::Fail.because(
@@ -80,7 +117,7 @@ pub(super) fn isolation(host: &Host, threads: &Threads) -> Finding {
             format!("Set process.*_core to one of {}.", list(&threads.allowed)),
         );
     }
-    let pin = "pin the threads with process.conductor_core, sender_core and the like";
+    let pin = "set process.data_path_core, or pin each thread with sender_core and the like";
     if cores.is_empty() && isolated.is_empty() {
         return Status::Warn.because(
             "no core is isolated, and no thread is pinned",
@@ -97,12 +134,7 @@ pub(super) fn isolation(host: &Host, threads: &Threads) -> Finding {
         );
     }
     let on = |core: usize| {
-        let pinned = threads.pinned.iter().filter(|(_, its)| *its == core);
-        let helper = (threads.helper == Some(core)).then_some("the helper threads");
-        let names: Vec<_> = pinned
-            .map(|(name, _)| name.as_str())
-            .chain(helper)
-            .collect();
+        let names = threads.names_on(core);
         (names.len() > 1).then(|| format!("{} share core {core}", names.join(" and ")))
     };
     if let Some(found) = cores.iter().find_map(|core| on(*core)) {
@@ -146,8 +178,7 @@ pub(super) fn governor(host: &Host, threads: &Threads) -> Finding {
 pub(super) fn clock_source(host: &Host) -> Finding {
     let file = format!("{CLOCK}/current_clocksource");
     let Some(current) = host.read(&file) else {
-        let advice = "Run this command where /sys is mounted.";
-        return Status::Unknown.because(format!("/{file} is unreadable"), advice);
+        return Finding::unreadable(&file);
     };
     if FAST_CLOCKS.contains(&current.as_str()) {
         return Finding::ok(current);
@@ -172,10 +203,8 @@ mod tests {
     fn threads(flags: &[&str]) -> Threads {
         let flag = |it: &&str| Flag::parse(&format!("process.{it}")).unwrap();
         let flags: Vec<_> = flags.iter().map(flag).collect();
-        Threads {
-            allowed: (0..8).collect(),
-            ..Threads::of(&NodeSettings::load(&[], |_| None, &flags).unwrap())
-        }
+        let settings = NodeSettings::load(&[], |_| None, &flags).unwrap();
+        Threads::of(&settings, &(0..8).map(Core).collect::<Vec<_>>())
     }
 
     #[track_caller]

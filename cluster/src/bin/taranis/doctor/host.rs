@@ -33,6 +33,20 @@ impl Host {
         ranges.flatten().map(usize::from).collect()
     }
 
+    /// Returns the cores in a file with a mask. A missing file has none.
+    pub(super) fn mask(&self, file: &str) -> BTreeSet<usize> {
+        cores_in_mask(&self.read(file).unwrap_or_default())
+    }
+
+    /// Returns the names in a directory. A missing directory has none.
+    pub(super) fn entries(&self, directory: &str) -> Vec<String> {
+        let entries = fs::read_dir(self.root.join(directory))
+            .into_iter()
+            .flatten();
+        let names = entries.filter_map(|it| it.ok()?.file_name().into_string().ok());
+        names.collect()
+    }
+
     /// Returns the type of the file system that a canonical path is on.
     pub(super) fn file_system(&self, path: &Path) -> Option<String> {
         Some(self.mount(path)?.0)
@@ -65,9 +79,24 @@ impl Host {
     }
 }
 
+/// Returns the cores in a hexadecimal mask such as `ff,00000003`. Any other text has none.
+pub(super) fn cores_in_mask(mask: &str) -> BTreeSet<usize> {
+    let digits = mask.chars().rev().filter(|it| *it != ',');
+    let digits: Option<Vec<_>> = digits.map(|it| it.to_digit(16)).collect();
+    let digits = digits.unwrap_or_default();
+    let is_set = |core: &usize| (digits[core / 4] >> (core % 4)) & 1 == 1;
+    (0..4 * digits.len()).filter(is_set).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_mask_may_have_several_words() {
+        assert_eq!(cores_in_mask("A,80000001"), [0, 31, 33, 35].into());
+        assert_eq!(cores_in_mask("${mask}"), [].into());
+    }
 
     #[test]
     fn the_innermost_and_latest_mount_counts() {

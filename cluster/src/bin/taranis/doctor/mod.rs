@@ -1,11 +1,16 @@
 //! The `taranis doctor` command, which checks a host for low-latency use.
 
+mod activity;
 mod cpu;
+mod disturbances;
 mod host;
 mod network;
+mod numa;
 mod storage;
+#[cfg(test)]
+mod tests;
 
-use std::{fmt::Write as _, process::ExitCode};
+use std::{collections::BTreeSet, fmt::Write as _, process::ExitCode, thread, time::Duration};
 
 use clap::Args;
 use taranis_cluster::__private::SettingsFlags;
@@ -13,17 +18,22 @@ use taranis_cluster::{
     node::{NodeError, NodeSettings},
     operator::{Cell, Table},
 };
-use taranis_runtime::__private::locked_memory_limit;
+use taranis_runtime::{__private::locked_memory_limit, pin};
 use taranis_transport::{
     tools::printable,
     uri::{ChannelUri, quantity::parse_size},
 };
 
+use activity::Activity;
 use host::Host;
+
+/// How long the command watches the pinned cores and their siblings.
+const WATCH_TIME: Duration = Duration::from_millis(250);
 
 /// Check this host for low-latency use, and say what to change.
 ///
-/// It checks isolated cores, the CPU governor, the clock source, socket buffer limits, the MTU of
+/// It checks isolated cores and what disturbs them (SMT siblings, the timer tick, interrupts, a distant
+/// network card, a CPU quota), the CPU governor, the clock source, socket buffer limits, the MTU of
 /// the routes to the members, io_uring, shared memory, mount options, the fsync time and disk space.
 /// Give it the node's settings to check the cores, sizes and directories that they name. It changes
 /// nothing, and exits with status 1 if a check fails.
@@ -103,6 +113,11 @@ impl Finding {
             advice: None,
         }
     }
+
+    fn unreadable(file: &str) -> Self {
+        let advice = "Run this command where /sys and /proc are mounted.";
+        Status::Unknown.because(format!("/{file} is unreadable"), advice)
+    }
 }
 
 /// The findings of all checks, with the checks' names.
@@ -111,10 +126,12 @@ pub(crate) struct Report(Vec<(&'static str, Finding)>);
 impl Report {
     /// Runs all checks on this host.
     pub(crate) fn of(settings: &NodeSettings) -> Self {
-        let (host, threads) = (Host::new("/"), cpu::Threads::of(settings));
-        Self(vec![
-            ("isolated-cores", cpu::isolation(&host, &threads)),
-            ("governor", cpu::governor(&host, &threads)),
+        let host = Host::new("/");
+        let threads = cpu::Threads::of(settings, pin::allowed_cores());
+        let interfaces = || numa::interfaces_of(settings);
+        let pause = || thread::park_timeout(WATCH_TIME);
+        let mut findings = of_cores(&host, &threads, interfaces, pause);
+        findings.extend([
             ("clock-source", cpu::clock_source(&host)),
             ("socket-buffers", network::socket_buffers(&host, settings)),
             ("mtu", network::mtu(settings)),
@@ -130,7 +147,8 @@ impl Report {
             ),
             ("fsync", storage::fsync(&host, settings)),
             ("disk-space", storage::disk_space(settings)),
-        ])
+        ]);
+        Self(findings)
     }
 
     fn count(&self, status: Status) -> usize {
@@ -163,6 +181,36 @@ impl Report {
         }
         table
     }
+}
+
+/// Runs the checks of the cores. If a thread is pinned, it watches the host during `pause`, and asks
+/// for the network `interfaces` that the node uses.
+fn of_cores(
+    host: &Host,
+    threads: &cpu::Threads,
+    interfaces: impl FnOnce() -> BTreeSet<String>,
+    pause: impl FnOnce(),
+) -> Vec<(&'static str, Finding)> {
+    let [siblings, tick, interrupts, numa] = if threads.cores().is_empty() {
+        [(); 4].map(|()| Finding::ok("not checked, because no thread is pinned"))
+    } else {
+        let activity = Activity::during(host, pause);
+        [
+            disturbances::siblings(host, threads, &activity),
+            disturbances::timer_tick(host, threads),
+            disturbances::interrupts(host, threads, &activity),
+            numa::check(host, threads, &interfaces()),
+        ]
+    };
+    vec![
+        ("isolated-cores", cpu::isolation(host, threads)),
+        ("smt-siblings", siblings),
+        ("timer-tick", tick),
+        ("interrupts", interrupts),
+        ("numa-node", numa),
+        ("cpu-quota", disturbances::quota(host, threads)),
+        ("governor", cpu::governor(host, threads)),
+    ]
 }
 
 /// Returns the largest value of a size parameter in a member's log and ingress channels. It is 0 if

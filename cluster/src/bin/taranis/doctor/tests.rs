@@ -1,0 +1,261 @@
+//! Tests of the checks of pinned cores, on a copy of `/sys` and `/proc` that each test spoils in one way.
+
+use std::fs;
+
+use taranis_cluster::node::Flag;
+use taranis_runtime::{pin::Core, testing::FreshDir};
+
+use super::{
+    cpu::{CPU, Threads},
+    *,
+};
+
+const PINNED: &str = "data_path_core=2";
+
+/// Returns `/proc/interrupts` with these counts of core 2 for a disk's queue and a card's. Core 1 is
+/// offline there, so that the columns are not the cores' numbers.
+fn interrupts(disk: u32, card: u32) -> String {
+    format!(
+        "       CPU0  CPU2  CPU3\n\
+         \x20 0:     44     0     0  IR-IO-APIC    2-edge      timer\n\
+         \x2041:      0 {disk}    0  IR-PCI-MSIX-0000:01:00.0    3-edge      nvme0q3\n\
+         \x2060: 123456 {card}    0  IR-PCI-MSIX-0000:41:00.0    1-edge      eth0-TxRx-0\n\
+         \x2061:      0     0     0  IR-PCI-MSIX-0000:81:00.0    1-edge      eth1-TxRx-0\n\
+         LOC: 999999  1234  1234   Local timer interrupts\n\
+         ERR:      0"
+    )
+}
+
+/// Returns `/proc/stat` after `elapsed` clock ticks, in `busy` of which core 6 was busy.
+fn stat(elapsed: u32, busy: u32) -> String {
+    let idle = 900 + elapsed - busy;
+    format!("cpu  9 9 9 9 9 9 9 0 0 0\ncpu6 {busy} 0 100 {idle} 0 0 0 0 0 0\nintr 1 2 3")
+}
+
+/// A host with two NUMA nodes of four physical cores each, after tuned's `cpu-partitioning` with
+/// `isolated_cores=2,3,6,7,10,11,14,15`. That profile does not use `isolcpus`.
+struct TunedHost(Host, FreshDir);
+
+impl TunedHost {
+    fn new() -> Self {
+        let cmdline = "ro skew_tick=1 nohz=on nohz_full=2,3,6,7,10,11,14,15 \
+                       tuned.non_isolcpus=00000000,00003333 intel_pstate=disable nosoftlockup";
+        let (host, root) = Host::with(&[
+            ("proc/cmdline", cmdline),
+            ("proc/stat", &stat(0, 0)),
+            ("proc/interrupts", &interrupts(17, 5)),
+            ("proc/irq/default_smp_affinity", "3333"),
+            ("proc/irq/0/smp_affinity_list", "0-15"),
+            ("proc/irq/0/effective_affinity_list", "0"),
+            ("proc/irq/41/effective_affinity_list", "2"),
+            ("proc/irq/60/effective_affinity_list", "0"),
+            ("proc/irq/61/effective_affinity_list", "2"),
+            ("proc/self/cgroup", "0::/system.slice/taranis.service"),
+            ("sys/fs/cgroup/system.slice/cpu.max", "max 100000"),
+            (&format!("{CPU}/online"), "0-15"),
+            (&format!("{CPU}/isolated"), ""),
+            (&format!("{CPU}/nohz_full"), "2-3,6-7,10-11,14-15"),
+            ("sys/devices/system/node/online", "0-1"),
+            ("sys/devices/system/node/node0/cpulist", "0-7"),
+            ("sys/devices/system/node/node1/cpulist", "8-15"),
+            ("sys/class/net/eth0/device/numa_node", "0"),
+            ("sys/class/net/eth0/operstate", "up"),
+            ("sys/class/net/eth1/device/numa_node", "1"),
+            ("sys/class/net/eth1/operstate", "down"),
+        ]);
+        let tuned = Self(host, root);
+        for core in 0..16 {
+            let siblings = format!("{},{}", core & !4, core | 4);
+            tuned.write(
+                &format!("{CPU}/cpu{core}/topology/thread_siblings_list"),
+                &siblings,
+            );
+            let governor = format!("{CPU}/cpu{core}/cpufreq/scaling_governor");
+            tuned.write(&governor, "performance");
+        }
+        tuned
+    }
+
+    fn write(&self, file: &str, text: &str) {
+        let path = self.1.join(file);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, format!("{text}\n")).unwrap();
+    }
+
+    /// Returns the findings that are not `ok`, as the command prints them.
+    fn complaints_during(&self, flags: &str, interfaces: &[&str], pause: impl FnOnce()) -> String {
+        let flag = |it| Flag::parse(&format!("process.{it}")).unwrap();
+        let flags: Vec<_> = flags.split_whitespace().map(flag).collect();
+        let settings = NodeSettings::load(&[], |_| None, &flags).unwrap();
+        let threads = Threads::of(&settings, &(0..16).map(Core).collect::<Vec<_>>());
+        let interfaces = interfaces.iter().map(ToString::to_string).collect();
+        let mut findings = of_cores(&self.0, &threads, || interfaces, pause);
+        assert_eq!(findings.len(), 7);
+        findings.retain(|(_, it)| it.status != Status::Ok);
+        let text = Report(findings).to_text();
+        let lines = text.lines().take_while(|line| !line.is_empty());
+        let words: Vec<_> = lines.flat_map(str::split_whitespace).collect();
+        words.join(" ")
+    }
+
+    fn complaints(&self, flags: &str) -> String {
+        self.complaints_during(flags, &["eth0"], || self.write("proc/stat", &stat(25, 0)))
+    }
+}
+
+/// Checks that there is one complaint, which begins with `start` and has `advice`.
+#[track_caller]
+fn assert_only(complaints: &str, start: &str, advice: &str) {
+    let parts: Vec<_> = complaints.split(" -> ").collect();
+    assert!(
+        matches!(parts[..], [found, its] if found.starts_with(start) && its.contains(advice)),
+        "{complaints}"
+    );
+}
+
+#[test]
+fn a_host_that_tuned_has_partitioned_is_accepted() {
+    let host = TunedHost::new();
+    for flags in [
+        PINNED,
+        "data_path_core=2 helper_core=1",
+        "sender_core=2 receiver_core=3",
+    ] {
+        assert_eq!(host.complaints(flags), "", "{flags}");
+    }
+    let unpinned = "warn isolated-cores no thread is pinned to the isolated cores 2,3,6,7,10,";
+    assert_only(&host.complaints(""), unpinned, "process.data_path_core");
+    let housekeeping = host.complaints("data_path_core=0");
+    for check in ["isolated-cores", "smt-siblings", "timer-tick", "interrupts"] {
+        let warning = format!("warn {check}");
+        assert!(housekeeping.contains(&warning), "{housekeeping}");
+    }
+    let contradiction = host.complaints("data_path_core=2 sender_core=3");
+    let failure = "fail isolated-cores process.sender_core=`3` pins an agent";
+    assert_only(&contradiction, failure, "does not start");
+}
+
+#[test]
+fn a_sibling_must_be_isolated_empty_and_idle() {
+    let host = TunedHost::new();
+    let sibling = |state: &str| format!("warn smt-siblings the sibling 6 of core 2 {state}");
+    let with_ticks =
+        |busy| host.complaints_during(PINNED, &[], || host.write("proc/stat", &stat(25, busy)));
+    assert_only(&with_ticks(20), &sibling("is 80% busy"), "cores 6 ");
+    host.write("proc/stat", &stat(0, 0));
+    assert_eq!(with_ticks(1), "");
+    let pair = host.complaints("sender_core=2 receiver_core=6");
+    assert_only(&pair, &sibling("runs receiver"), "cores 6 ");
+    let helpers = host.complaints("data_path_core=2 helper_core=6");
+    assert_only(&helpers, &sibling("runs the helper threads"), "nosmt");
+    host.write("proc/cmdline", "tuned.non_isolcpus=00003373");
+    let open = sibling("is not isolated");
+    assert_only(&host.complaints(PINNED), &open, "nosmt");
+    host.write(&format!("{CPU}/cpu2/topology/thread_siblings_list"), "2");
+    assert_eq!(host.complaints(PINNED), "");
+}
+
+#[test]
+fn a_pinned_core_must_be_tickless() {
+    let host = TunedHost::new();
+    let file = format!("{CPU}/nohz_full");
+    let found = "warn timer-tick the timer tick interrupts the pinned cores 2";
+    for (text, advice) in [
+        ("3", "Boot with nohz_full=2,3."),
+        ("(null)", "Boot with nohz_full=2."),
+    ] {
+        host.write(&file, text);
+        assert_only(&host.complaints(PINNED), found, advice);
+    }
+    fs::remove_file(host.1.join(&file)).unwrap();
+    assert_only(&host.complaints(PINNED), found, "CONFIG_NO_HZ_FULL");
+}
+
+#[test]
+fn interrupts_that_fire_or_may_fire_on_a_pinned_core_are_named() {
+    let host = TunedHost::new();
+    let found = |it| format!("warn interrupts devices interrupt pinned cores: {it} on core 2");
+    let advice = "echo 0,1,4,5,8,9,12,13 > /proc/irq/";
+    let fire = || host.write("proc/interrupts", &interrupts(18, 5));
+    let fired = host.complaints_during(PINNED, &[], fire);
+    assert_only(&fired, &found("41 (nvme0q3)"), advice);
+
+    let effective = "proc/irq/60/effective_affinity_list";
+    host.write(effective, "2");
+    let card = found("60 (eth0-TxRx-0)");
+    assert_only(&host.complaints(PINNED), &card, advice);
+    host.write(effective, "");
+    host.write("proc/irq/60/smp_affinity_list", "0-3");
+    assert_only(&host.complaints(PINNED), &card, advice);
+
+    host.write(effective, "0");
+    host.write("proc/irq/default_smp_affinity", "ffff");
+    let open = "warn interrupts the kernel may send new interrupts to the pinned cores 2";
+    assert_only(&host.complaints(PINNED), open, "irqaffinity=0,1,4,5,8,");
+}
+
+#[test]
+fn the_card_in_use_must_be_on_the_node_of_the_threads_with_sockets() {
+    let host = TunedHost::new();
+    let with = |flags, interfaces| host.complaints_during(flags, interfaces, || ());
+    let far = "numa-node eth1 is on NUMA node 1, but the pinned cores 2 are not";
+    let (warning, advice) = (format!("warn {far}"), "node 1: 8,9,10,");
+    host.write("sys/class/net/bond0.7/lower_bond0", "");
+    host.write("sys/class/net/bond0/lower_eth0", "");
+    host.write("sys/class/net/bond0/lower_eth1", "");
+    assert_only(&with(PINNED, &["eth1"]), &warning, advice);
+    assert_only(&with(PINNED, &["bond0.7"]), &warning, advice);
+    assert_eq!(with("data_path_core=10", &["eth1"]), "");
+    assert_eq!(with("receiver_core=10 archive_core=2", &["eth1"]), "");
+    assert_eq!(with(PINNED, &["lo"]), "");
+    assert_only(&with(PINNED, &["veth0"]), "unknown numa-node", "host");
+
+    // The settings of a driver do not say which card it will use.
+    assert_eq!(with(PINNED, &[]), "");
+    host.write("sys/class/net/eth1/operstate", "up");
+    assert_only(&with(PINNED, &[]), &format!("unknown {far}"), "only if");
+    host.write("sys/class/net/eth0/operstate", "down");
+    assert_only(&with(PINNED, &[]), &warning, advice);
+    host.write("sys/devices/system/node/online", "0");
+    assert_eq!(with(PINNED, &["eth1"]), "");
+}
+
+#[test]
+fn a_members_interface_is_found_by_its_address() {
+    let flag = Flag::parse("cluster.members=0,127.0.0.1:1,a:2,127.0.0.1:3,a:0,a:5").unwrap();
+    let member = NodeSettings::load(&[], |_| None, &[flag]).unwrap();
+    assert_eq!(Vec::from_iter(numa::interfaces_of(&member)), ["lo"]);
+    assert!(numa::interfaces_of(&NodeSettings::default()).is_empty());
+}
+
+#[test]
+fn the_lowest_quota_of_a_cgroup_and_its_ancestors_counts() {
+    let host = TunedHost::new();
+    let found = |it| format!("warn cpu-quota the cgroup {it} of a core");
+    let own = "sys/fs/cgroup/system.slice/taranis.service/cpu.max";
+    host.write(own, "1600000 100000");
+    assert_eq!(host.complaints(PINNED), "");
+    host.write("sys/fs/cgroup/system.slice/cpu.max", "75000 50000");
+    let of_parent = found("/system.slice has a quota of 150%");
+    assert_only(&host.complaints(PINNED), &of_parent, "CPUQuota=");
+
+    // With cgroup v1, a container sees its own group as the root.
+    host.write("proc/self/cgroup", "3:cpuset:/c/1\n2:cpu,cpuacct:/c/1");
+    let file = |key| format!("sys/fs/cgroup/cpu,cpuacct/cpu.cfs_{key}_us");
+    host.write(&file("period"), "100000");
+    host.write(&file("quota"), "-1");
+    assert_eq!(host.complaints(PINNED), "");
+    host.write(&file("quota"), "200000");
+    let of_container = found("/ has a quota of 200%");
+    assert_only(&host.complaints(PINNED), &of_container, "CPU limit");
+}
+
+#[test]
+fn what_a_host_does_not_show_is_unknown() {
+    let (host, root) = Host::with(&[("proc/interrupts", ""), ("proc/stat", "cpu2 x")]);
+    let complaints = TunedHost(host, root).complaints_during(PINNED, &[], || ());
+    for check in "smt-siblings timer-tick interrupts numa-node cpu-quota".split(' ') {
+        let unknown = format!("unknown {check}");
+        assert!(complaints.contains(&unknown), "{complaints}");
+    }
+}
