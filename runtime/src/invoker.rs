@@ -2,8 +2,11 @@
 
 pub use crate::compat::invoker::*;
 use std::{
-    mem,
+    io, mem,
+    os::fd::{AsFd as _, BorrowedFd},
+    sync::Arc,
     thread::{self, Thread},
+    time::Duration,
 };
 
 use crate::{
@@ -16,7 +19,7 @@ use crate::{
     io::{Backend, IoWork},
     scheduler::{ReadyDriven, Scheduler},
     thread_bound::ThreadBound,
-    wakers::Listener,
+    wakers::{Listener, descriptor::WakeDescriptor},
 };
 
 /// A function that creates a thread's backend, which performs the I/O of its agents. It is called
@@ -37,6 +40,8 @@ pub struct Invoker {
     on_fault: FaultHandler,
     halt: Halt,
     clock: CycleClock,
+    /// It exists once the caller waits in its own event loop.
+    descriptor: Option<Arc<WakeDescriptor>>,
 }
 
 enum State {
@@ -98,6 +103,7 @@ impl Invoker {
             on_fault,
             halt,
             clock: CycleClock::new(),
+            descriptor: None,
         }
     }
 
@@ -161,7 +167,11 @@ impl Invoker {
     /// # Errors
     /// [`WrongThread`] if another thread made the first call.
     pub fn cycle(&mut self) -> Result<CycleStatus, WrongThread> {
+        let may_have_waited = self.descriptor.is_some();
         self.with_group(|group, halt, on_fault| {
+            if may_have_waited {
+                group.wake();
+            }
             // The caller may have produced work for other threads since its last call.
             group.wake_others();
             group.cycle(Turns::All, halt, on_fault)
@@ -203,6 +213,53 @@ impl Invoker {
             group.park(max_ns.min(LONGEST_NS), halt, on_fault)
         });
         parked.map(|_| ())
+    }
+
+    /// Returns a file descriptor for the caller's own `epoll`, `poll` or mio. After
+    /// [`Self::prepare_to_wait`], it becomes readable at each event that would end a [park](Self::park).
+    /// It stays the same for the invoker's lifetime. Do not read from it.
+    ///
+    /// # Errors
+    /// The first call binds the invoker to this thread, as [`Self::cycle`] does. It fails if the invoker
+    /// belongs to another thread or is simulated, or if the process can open no more descriptors.
+    pub fn descriptor(&mut self) -> io::Result<BorrowedFd<'_>> {
+        let descriptor = self.take_descriptor()?;
+        Ok((*self.descriptor.insert(descriptor)).as_fd())
+    }
+
+    /// Runs one more duty cycle, and returns how long the caller may wait for the
+    /// [descriptor](Self::descriptor) before it calls [`Self::cycle`] again. That is zero if there is
+    /// work, and never more than 100 ms. Call it before each wait.
+    ///
+    /// # Errors
+    /// Fails like [`Self::descriptor`], and if the caller is not the invoker's thread.
+    pub fn prepare_to_wait(&mut self) -> io::Result<Duration> {
+        let (descriptor, mut wait_ns) = (self.take_descriptor()?, 0);
+        let prepared = self.with_group(|group, halt, on_fault| {
+            // A loop that waits does not want a waiting callback to spin.
+            group.callback_idle = IdleStrategy::BACKOFF;
+            group.wake_others();
+            let cycled;
+            (cycled, wait_ns) = group.prepare_to_wait(&descriptor, halt, on_fault);
+            cycled
+        });
+        self.descriptor = Some(descriptor);
+        prepared.map_err(io::Error::other)?;
+        Ok(Duration::from_nanos(wait_ns))
+    }
+
+    /// Takes the descriptor, which is created on first use.
+    fn take_descriptor(&mut self) -> io::Result<Arc<WakeDescriptor>> {
+        if let Some(descriptor) = self.descriptor.take() {
+            return Ok(descriptor);
+        }
+        let (descriptor, mut watched) = (Arc::new(WakeDescriptor::new()?), Ok(()));
+        let bound = self.with_group(|group, _, _| {
+            watched = group.signal_through(&descriptor);
+            CycleStatus::Worked(0)
+        });
+        bound.map_err(io::Error::other)?;
+        watched.map(|()| descriptor)
     }
 
     /// Runs one loop iteration of a thread with a waker: a duty cycle, followed by a park if the

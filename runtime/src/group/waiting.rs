@@ -3,7 +3,7 @@
 //! A waker is the handle through which other threads wake a thread. The thread announces that it
 //! will park, runs a final duty cycle, and parks only if that cycle found no work.
 
-use std::{hint, rc::Rc, thread};
+use std::{hint, io, rc::Rc, sync::Arc, thread};
 
 use super::{Activity, AgentGroup, NextCycle, Slot, Turns};
 use crate::{
@@ -12,7 +12,7 @@ use crate::{
     halt::Halt,
     idle::WakeReason,
     invoker::{CycleStatus, FaultHandler},
-    wakers::{Listener, Wakers},
+    wakers::{Listener, Wakers, descriptor::WakeDescriptor},
 };
 
 /// The maximum park durations of a thread with a waker. `LONGEST_NS` applies if all agents have set
@@ -100,12 +100,7 @@ impl AgentGroup {
         }
         if may_wait {
             let all_have_deadlines = self.all_have_deadlines();
-            let longest_ns = match self.listens {
-                Listener::Helper => LONGEST_OF_HELPERS_NS,
-                _ if has_polled_clients => LONGEST_POLLING_NS,
-                _ if all_have_deadlines => LONGEST_NS,
-                _ => LONGEST_WITHOUT_DEADLINE_NS,
-            };
+            let longest_ns = self.longest_park_ns(has_polled_clients, all_have_deadlines);
             let first_ns = if self.had_activity() || !all_have_deadlines {
                 FIRST_POLL_NS
             } else {
@@ -123,6 +118,58 @@ impl AgentGroup {
         }
         self.wake();
         cycled
+    }
+
+    const fn longest_park_ns(&self, has_polled_clients: bool, all_have_deadlines: bool) -> u64 {
+        match self.listens {
+            Listener::Helper => LONGEST_OF_HELPERS_NS,
+            _ if has_polled_clients => LONGEST_POLLING_NS,
+            _ if all_have_deadlines => LONGEST_NS,
+            _ => LONGEST_WITHOUT_DEADLINE_NS,
+        }
+    }
+
+    /// Makes `descriptor` readable at each event that would end a park.
+    pub(crate) fn signal_through(&mut self, descriptor: &Arc<WakeDescriptor>) -> io::Result<()> {
+        self.backend.signal_through(descriptor)?;
+        let wakers = self.waker.iter();
+        let wakers = wakers.flat_map(|it| [it.descriptor(), it.gate_descriptor()]);
+        wakers.flatten().try_for_each(|it| descriptor.add(it))
+    }
+
+    /// Does all that precedes a park, for a caller that then waits for `descriptor`. Returns the result of
+    /// the final duty cycle, and the longest duration of that wait.
+    pub(crate) fn prepare_to_wait(
+        &mut self,
+        descriptor: &WakeDescriptor,
+        halt: &Halt,
+        on_fault: &mut FaultHandler,
+    ) -> (CycleStatus, u64) {
+        let cycled = if self.waker.is_some() {
+            self.look(halt, on_fault).cycled
+        } else {
+            // The caller may have given the agents work since their last duty cycle.
+            self.next_cycle = NextCycle::BeforePark {
+                polls_sockets: false,
+            };
+            self.cycle(Turns::All, halt, on_fault)
+        };
+        if cycled != CycleStatus::Worked(0) {
+            return (cycled, 0);
+        }
+        // This discards the events so far, so the checks of the backend and the waker must follow it.
+        descriptor.reset();
+        let longest_ns = if self.waker.is_none() || self.had_activity() {
+            FIRST_POLL_NS
+        } else {
+            let has_polled_clients = halt.wakers().has_polled_clients();
+            self.longest_park_ns(has_polled_clients, self.all_have_deadlines())
+        };
+        let wait_ns = self.backend.prepare_to_wait(longest_ns.min(LONGEST_NS));
+        match self.is_woken() {
+            true => (cycled, 0),
+            false => (cycled, wait_ns.min(self.due_in_ns())),
+        }
     }
 
     /// Checks for work once more, and then parks for at most `max_ns`.
@@ -215,15 +262,20 @@ impl AgentGroup {
     /// Parks for `max_ns`, unless I/O arrives or an agent's deadline comes first. Returns whether a
     /// deadline determined the timeout.
     pub(crate) fn sleep(&mut self, max_ns: u64) -> bool {
-        let due_in = self.next_wake_ns().map_or(u64::MAX, |at| {
-            let now = self.backend.now().mono_ns;
-            u64::try_from(at.saturating_sub(now)).unwrap_or(0)
-        });
+        let due_in = self.due_in_ns();
         let wait = max_ns.min(due_in);
         if wait > 0 {
             self.backend.park(wait);
         }
         wait == due_in
+    }
+
+    /// Returns the time until the earliest deadline of an agent.
+    fn due_in_ns(&mut self) -> u64 {
+        self.next_wake_ns().map_or(u64::MAX, |at| {
+            let now = self.backend.now().mono_ns;
+            u64::try_from(at.saturating_sub(now)).unwrap_or(0)
+        })
     }
 }
 

@@ -1,9 +1,13 @@
 //! The `Backend` trait, which performs the I/O that agents queue. Each thread has one backend.
 
-use std::rc::Rc;
+use std::{io, rc::Rc, sync::Arc};
 
 use super::queues::IoQueues;
-use crate::{clock::Now, mem::RegionMapper, wakers::Waker};
+use crate::{
+    clock::Now,
+    mem::RegionMapper,
+    wakers::{Waker, descriptor::WakeDescriptor},
+};
 
 /// Executes the I/O that a thread's agents queue, using `io_uring`, plain system calls or the
 /// simulator.
@@ -61,6 +65,22 @@ pub trait Backend {
     /// second. The limit is one millisecond while agents await results from other threads, or while
     /// they receive on sockets and the thread has no waker.
     fn park(&mut self, max_ns: u64);
+
+    /// Makes `descriptor` readable whenever I/O arrives after [`Self::prepare_to_wait`].
+    ///
+    /// # Errors
+    /// Fails if the backend cannot do that, or if the kernel refuses it.
+    #[doc(hidden)]
+    fn signal_through(&mut self, _descriptor: &Arc<WakeDescriptor>) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    /// Like [`Self::park`], but leaves the wait to the caller. Returns its longest duration, which is 0 if
+    /// I/O has arrived.
+    #[doc(hidden)]
+    fn prepare_to_wait(&mut self, max_ns: u64) -> u64 {
+        park_ns(max_ns, false)
+    }
 
     /// Attaches the thread's waker, through which other threads wake it. From then on, a wake-up
     /// also ends a park, and the backend wakes the workers to which it sends blocking operations

@@ -52,6 +52,10 @@ impl Watches {
         self.0.get(index as usize)?.as_ref()
     }
 
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Watch> {
+        self.0.iter().flatten()
+    }
+
     pub(super) fn index_of(&self, ticket: Ticket) -> Option<u32> {
         self.find(|it| it == ticket)
     }

@@ -1,8 +1,9 @@
-//! The file descriptor with which an application's event loop waits for its driver to receive data.
+//! The file descriptor with which an application's event loop waits for its driver to receive data, or
+//! for the agents that it invokes.
 
 use std::{
     io,
-    os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd},
+    os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd},
 };
 
 use super::{RemoteWaker, WakerRegistry};
@@ -11,7 +12,7 @@ use super::{RemoteWaker, WakerRegistry};
 ///
 /// It is an epoll instance that watches the driver's wake-up pipe. Nobody reads that pipe, so only an
 /// edge-triggered wait works on it, whereas this descriptor works with `poll` too. It also stays the
-/// same if the driver restarts.
+/// same if the driver restarts. An invoker's descriptor watches its thread's wakers and backend instead.
 #[derive(Debug)]
 pub struct WakeDescriptor(OwnedFd);
 
@@ -31,22 +32,45 @@ impl WakeDescriptor {
 
     /// Watches a driver for as long as `driver` exists, and returns whether that has worked.
     pub fn watch(&self, driver: &RemoteWaker) -> bool {
-        let events = (libc::EPOLLIN | libc::EPOLLET).cast_unsigned();
-        let mut event = libc::epoll_event { events, u64: 0 };
-        let (own, pipe) = (self.0.as_raw_fd(), driver.descriptor());
+        let error = self.add(driver.descriptor()).err();
+        error.is_none_or(|it| it.kind() == io::ErrorKind::AlreadyExists)
+    }
+
+    /// Makes the descriptor readable at each event of `source`, for as long as that is open.
+    pub(crate) fn add(&self, source: RawFd) -> io::Result<()> {
+        self.add_for(source, libc::EPOLLIN)
+    }
+
+    /// Like [`Self::add`], for these `epoll` events.
+    pub(crate) fn add_for(&self, source: RawFd, events: libc::c_int) -> io::Result<()> {
+        let events = (events | libc::EPOLLET).cast_unsigned();
+        let (own, mut event) = (self.0.as_raw_fd(), libc::epoll_event { events, u64: 0 });
         // SAFETY: the event outlives the call.
-        let added = unsafe { libc::epoll_ctl(own, libc::EPOLL_CTL_ADD, pipe, &raw mut event) };
-        added == 0 || io::Error::last_os_error().kind() == io::ErrorKind::AlreadyExists
+        match unsafe { libc::epoll_ctl(own, libc::EPOLL_CTL_ADD, source, &raw mut event) } {
+            0 => Ok(()),
+            _ => Err(io::Error::last_os_error()),
+        }
+    }
+
+    pub(crate) fn remove(&self, source: RawFd) {
+        let (own, no_event) = (self.0.as_raw_fd(), std::ptr::null_mut());
+        // SAFETY: the event pointer is not read. A failure means that `source` was not watched.
+        unsafe { libc::epoll_ctl(own, libc::EPOLL_CTL_DEL, source, no_event) };
     }
 
     /// Makes the descriptor unreadable, and asks `driver` for a wake-up. Returns whether one will come
     /// with the next data. The caller must then check for data once more.
     pub fn arm(&self, driver: Option<&RemoteWaker>) -> bool {
-        let mut events = [libc::epoll_event { events: 0, u64: 0 }; 4];
-        // SAFETY: the array outlives the call, and has the given length. An event that an error
-        // leaves behind only causes a spurious wake-up.
-        unsafe { libc::epoll_wait(self.0.as_raw_fd(), events.as_mut_ptr(), 4, 0) };
+        self.reset();
         driver.is_some_and(RemoteWaker::listen)
+    }
+
+    /// Makes the descriptor unreadable until the next event.
+    pub(crate) fn reset(&self) {
+        let mut events = [libc::epoll_event { events: 0, u64: 0 }; 64];
+        // SAFETY: the array outlives the call, and has the given length. An event that is left
+        // behind only causes a spurious wake-up.
+        unsafe { libc::epoll_wait(self.0.as_raw_fd(), events.as_mut_ptr(), 64, 0) };
     }
 }
 

@@ -1,6 +1,7 @@
 //! The eventfds, one per thread, that wake a thread which is blocked in a system call.
 
 use std::{
+    io,
     os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd},
     sync::OnceLock,
 };
@@ -16,7 +17,7 @@ pub(super) struct EventFds<const COUNT: usize> {
 impl<const COUNT: usize> EventFds<COUNT> {
     /// Returns the eventfd of slot `at`, creating it if necessary.
     pub(super) fn descriptor(&self, at: usize) -> Option<RawFd> {
-        let eventfd = self.eventfds[at].get_or_init(open).as_ref();
+        let eventfd = self.eventfds[at].get_or_init(|| open().ok()).as_ref();
         eventfd.map(AsRawFd::as_raw_fd)
     }
 
@@ -70,9 +71,12 @@ impl<const COUNT: usize> Default for EventFds<COUNT> {
     }
 }
 
-fn open() -> Option<OwnedFd> {
+/// Creates a non-blocking eventfd.
+pub(crate) fn open() -> io::Result<OwnedFd> {
     // SAFETY: no pointers are passed.
-    let fd = unsafe { libc::eventfd(0, libc::EFD_NONBLOCK | libc::EFD_CLOEXEC) };
-    // SAFETY: the descriptor was just created and has no other owner.
-    (fd >= 0).then(|| unsafe { OwnedFd::from_raw_fd(fd) })
+    match unsafe { libc::eventfd(0, libc::EFD_NONBLOCK | libc::EFD_CLOEXEC) } {
+        -1 => Err(io::Error::last_os_error()),
+        // SAFETY: the descriptor was just created and has no other owner.
+        fd => Ok(unsafe { OwnedFd::from_raw_fd(fd) }),
+    }
 }

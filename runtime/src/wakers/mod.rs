@@ -39,8 +39,8 @@ use std::{
     },
 };
 
-pub(crate) use self::wake_target::WakeTarget;
 use self::{eventfd::EventFds, gate::Gate, registry::Clients};
+pub(crate) use self::{eventfd::open as open_eventfd, wake_target::WakeTarget};
 pub use self::{
     gate::{GATE_FILES, RemoteWaker},
     registry::WakerRegistry,

@@ -115,3 +115,23 @@ fn an_idle_thread_hardly_wakes() {
 fn a_lonely_datagram_costs_few_calls() {
     wakers::a_lonely_datagram_costs_few_calls(make);
 }
+
+#[test]
+fn each_kind_of_event_makes_the_descriptor_readable() {
+    crate::event_loop::each_kind_of_event_makes_the_descriptor_readable(make);
+}
+
+#[test]
+fn no_wake_up_is_lost_in_a_race() {
+    crate::event_loop::no_wake_up_is_lost_in_a_race(make);
+}
+
+#[test]
+fn the_timeout_follows_the_deadline_the_work_and_the_wakers() {
+    crate::event_loop::the_timeout_follows_the_deadline_the_work_and_the_wakers(make);
+}
+
+#[test]
+fn another_thread_cannot_prepare_the_wait() {
+    crate::event_loop::another_thread_cannot_prepare_the_wait(make);
+}

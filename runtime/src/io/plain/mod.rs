@@ -10,7 +10,7 @@ pub(crate) mod files;
 pub(crate) mod net;
 mod watch;
 
-use std::{mem::MaybeUninit, rc::Rc};
+use std::{io, mem::MaybeUninit, os::fd::AsRawFd as _, rc::Rc, sync::Arc};
 
 use self::{
     files::AgentFiles,
@@ -30,7 +30,7 @@ use super::{
 use crate::{
     clock::{Clocks, Now},
     mem::RegionMapper,
-    wakers::Waker,
+    wakers::{Waker, descriptor::WakeDescriptor},
 };
 
 /// The number of receive buffers per thread, which bounds the receives in all of its agents'
@@ -151,6 +151,13 @@ impl PlainBackend {
         }
     }
 
+    /// Returns the longest duration of a wait.
+    fn wait_ns(&self, max_ns: u64) -> u64 {
+        let all_end_it = self.watch.is_empty() || self.has_waker && self.watch.sees_all();
+        let is_quiet = all_end_it && self.blocking_ops.is_idle() && self.flushes.is_idle();
+        park_ns(max_ns, is_quiet)
+    }
+
     /// Tries to receive on every socket.
     fn receive(&mut self) {
         let (first, count) = (self.first, self.agents.len());
@@ -256,11 +263,21 @@ impl Backend for PlainBackend {
         if self.has_deliveries() {
             return;
         }
-        let all_end_it = self.watch.is_empty() || self.has_waker && self.watch.sees_all();
-        let is_quiet = all_end_it && self.blocking_ops.is_idle() && self.flushes.is_idle();
-        self.watch.wait(park_ns(max_ns, is_quiet), &mut self.work);
+        self.watch.wait(self.wait_ns(max_ns), &mut self.work);
         self.post_watched();
         self.work.parks += 1;
+    }
+
+    fn signal_through(&mut self, descriptor: &Arc<WakeDescriptor>) -> io::Result<()> {
+        descriptor.add(self.watch.descriptor()?.as_raw_fd())
+    }
+
+    fn prepare_to_wait(&mut self, max_ns: u64) -> u64 {
+        if self.has_deliveries() || self.watch.has_input(&mut self.work) {
+            self.post_watched();
+            return 0;
+        }
+        self.wait_ns(max_ns)
     }
 
     fn hear(&mut self, waker: &Rc<Waker>) -> bool {

@@ -3,7 +3,7 @@
 
 use std::{
     io,
-    os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd},
+    os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd},
     ptr,
 };
 
@@ -160,6 +160,22 @@ impl Poller {
         work.system_calls += 1;
         self.ask(max_ns);
         self.is_fresh = !self.has_unregistered;
+    }
+
+    /// Returns the epoll instance, for an application that waits for it in its own.
+    pub(super) fn descriptor(&self) -> io::Result<BorrowedFd<'_>> {
+        let missing = || io::Error::other("the thread's epoll instance could not be created");
+        self.epoll.as_ref().map(AsFd::as_fd).ok_or_else(missing)
+    }
+
+    /// Consumes the edge-triggered events, and returns whether anything but a waker is ready. The next
+    /// `look` asks again.
+    pub(super) fn has_input(&mut self, work: &mut IoWork) -> bool {
+        work.system_calls += 1;
+        self.ask(0);
+        self.is_fresh = false;
+        let mut events = self.events[..self.found].iter();
+        events.any(|event| { event.u64 } != WAKER)
     }
 
     fn register(&self, fd: RawFd, events: u32, key: u64) -> bool {

@@ -13,6 +13,7 @@
 
 mod files;
 mod net;
+mod outside;
 mod probe;
 mod provided;
 mod receive;
@@ -24,8 +25,10 @@ mod tests;
 
 use std::{
     mem::{self, ManuallyDrop},
+    os::fd::AsRawFd as _,
     panic::{AssertUnwindSafe, catch_unwind},
     rc::Rc,
+    sync::Arc,
     thread,
 };
 
@@ -53,7 +56,7 @@ use super::{
 use crate::{
     clock::{Clocks, Now},
     mem::RegionMapper,
-    wakers::Waker,
+    wakers::{Waker, descriptor::WakeDescriptor},
 };
 
 /// The `io_uring` backend, with one ring for all agents of a thread.
@@ -208,7 +211,8 @@ impl RingBackend {
     fn unwatch(&mut self, index: Option<u32>) -> bool {
         let Some(index) = index else { return false };
         self.shared.ring.unwatch(index);
-        self.watches.remove(index).is_some()
+        let (watch, outside) = (self.watches.remove(index), &self.shared.ring.outside);
+        watch.map(|it| outside.remove_watch(it.fd())).is_some()
     }
 
     /// Closes an agent's sockets and files. Its last queued writes still happen.
@@ -273,6 +277,24 @@ impl RingBackend {
         {
             provided.refill(receives.pool());
         }
+    }
+
+    /// Makes every datagram end a wait. Returns the longest duration of that wait, or `None` if I/O has
+    /// arrived already.
+    fn arm_sockets(&mut self, max_ns: u64) -> Option<u64> {
+        self.settle();
+        if self.has_deliveries() {
+            return None;
+        }
+        self.provide_buffers();
+        let mut all_end_it = self.has_waker;
+        for io in &mut self.agents {
+            all_end_it &= io.sockets.arm(&mut self.shared.ring);
+        }
+        let is_quiet = self.blocking_ops.is_idle()
+            && self.shared.files.is_quiet()
+            && (all_end_it || self.agents.iter().all(|io| !io.sockets.has_receivers()));
+        Some(park_ns(max_ns, is_quiet))
     }
 
     /// Queues receives on one socket, within the limits for one duty cycle. Returns `false` if the
@@ -407,22 +429,34 @@ impl Backend for RingBackend {
     }
 
     fn park(&mut self, max_ns: u64) {
-        self.settle();
-        if self.has_deliveries() {
+        let Some(wait_ns) = self.arm_sockets(max_ns) else {
             return;
-        }
-        self.provide_buffers();
-        let mut all_end_it = self.has_waker;
-        for io in &mut self.agents {
-            all_end_it &= io.sockets.arm(&mut self.shared.ring);
-        }
-        let is_quiet = self.blocking_ops.is_idle()
-            && self.shared.files.is_quiet()
-            && (all_end_it || self.agents.iter().all(|io| !io.sockets.has_receivers()));
+        };
         let ring = &mut self.shared.ring;
         ring.arm_wakers();
-        ring.wait(park_ns(max_ns, is_quiet));
+        ring.wait(wait_ns);
         self.work.parks += 1;
+    }
+
+    fn signal_through(&mut self, descriptor: &Arc<WakeDescriptor>) -> std::io::Result<()> {
+        let ring = &mut self.shared.ring;
+        ring.signal_through(descriptor)?;
+        for socket in self.agents.iter().flat_map(|io| io.sockets.receivers()) {
+            ring.outside.add_socket(socket.as_raw_fd());
+        }
+        for watch in self.watches.iter() {
+            ring.outside.add_watch(watch.fd());
+        }
+        Ok(())
+    }
+
+    /// The caller watches the wakers itself, so they get no polls here.
+    fn prepare_to_wait(&mut self, max_ns: u64) -> u64 {
+        let wait_ns = self.arm_sockets(max_ns);
+        let ring = &mut self.shared.ring;
+        // The kernel signals new deferred work only if it has none, so this must run what it has.
+        ring.flush();
+        wait_ns.filter(|_| !ring.has_completions()).unwrap_or(0)
     }
 
     fn hear(&mut self, waker: &Rc<Waker>) -> bool {

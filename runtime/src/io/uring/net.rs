@@ -178,6 +178,13 @@ impl AgentSockets {
         self.arm_if(ring, Burst::has_emptied_socket);
     }
 
+    /// Returns the descriptors of the sockets that receive.
+    pub(super) fn receivers(&self) -> impl Iterator<Item = &OwnedFd> {
+        let open = self.open.iter().flatten();
+        let receiving = open.filter(|it| it.interest == Interest::Receive);
+        receiving.map(|it| &it.fd)
+    }
+
     /// Arms the polls of all receiving sockets, and returns whether each of them has one.
     pub(super) fn arm(&mut self, ring: &mut Ring) -> bool {
         self.arm_if(ring, |_| true);
@@ -215,6 +222,7 @@ impl AgentSockets {
         let poll = match interest {
             Interest::Receive => {
                 prepare_arrivals(fd.as_raw_fd(), token.is_offloaded, token.times_arrivals);
+                ring.outside.add_socket(fd.as_raw_fd());
                 self.receiving += 1;
                 self.unarmed.reserve(self.receiving);
                 self.unarmed.push_back(handle.slot);

@@ -6,6 +6,7 @@ use std::{
     io,
     marker::PhantomData,
     os::fd::RawFd,
+    sync::Arc,
     thread::{self, ThreadId},
 };
 
@@ -16,12 +17,14 @@ use io_uring::{
 };
 
 use super::{
+    outside::OutsideWait,
     probe::{DormantRing, RingSizes},
     provided::{GROUP, ProvidedBuffers},
 };
 use crate::{
     io::{socket::Socket, ticket::AgentId},
     pin::present_mask,
+    wakers::descriptor::WakeDescriptor,
 };
 
 /// How often `io_uring_enter` is tried while the kernel has no memory for requests, before the ring
@@ -60,6 +63,7 @@ pub(super) struct Ring {
     /// The sockets whose polls have ended, with their owners.
     pub(super) ended_polls: Vec<((AgentId, Socket), i32)>,
     wakers: Vec<WakerPoll>,
+    pub(super) outside: OutsideWait,
     /// The reaped completions of watches: the index, the result, and whether the poll has ended.
     pub(super) watched: Vec<(u32, i32, bool)>,
     /// The number of file transfers whose completions have not been reaped.
@@ -172,6 +176,7 @@ impl Ring {
             round: Round::default(),
             polls: Polls::default(),
             wakers: Vec::new(),
+            outside: OutsideWait::default(),
             watched: Vec::new(),
             transfers: 0,
             ended: VecDeque::with_capacity(sizes.transfers),
@@ -358,6 +363,7 @@ impl Ring {
 
     /// Queues an edge-triggered poll of an application's descriptor.
     pub(super) fn watch(&mut self, fd: RawFd, index: u32) {
+        self.outside.add_watch(fd);
         let events = libc::POLLIN | libc::POLLOUT | libc::POLLRDHUP;
         let poll = opcode::PollAdd::new(types::Fd(fd), events as u32).multi(true);
         // SAFETY: a poll points to no memory.
@@ -382,6 +388,18 @@ impl Ring {
         if due {
             self.enter(0);
         }
+    }
+
+    /// Makes `descriptor` readable at each completion, and when the kernel begins to defer work.
+    pub(super) fn signal_through(&mut self, descriptor: &Arc<WakeDescriptor>) -> io::Result<()> {
+        self.outside = OutsideWait::new(&self.uring, descriptor)?;
+        Ok(())
+    }
+
+    /// Returns whether a wait would end at once.
+    pub(super) fn has_completions(&mut self) -> bool {
+        let is_deferred = self.uring.submission().taskrun();
+        is_deferred || !self.uring.completion().is_empty()
     }
 
     /// Submits the queued entries, and waits for a completion for at most `max_ns`, which must be
