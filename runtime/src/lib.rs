@@ -20,7 +20,22 @@
 //! - `log_limiter`: rate limiting for log messages.
 //! - [`mem`]: data structures in memory that is shared with other processes.
 //! - [`config`]: settings tables.
-//! - `sim`: a deterministic simulator that runs agents from a seed.
+//! - [`runner`] and [`pin`]: threads for invokers, and their cores.
+//! - [`sim`]: a deterministic simulator that runs agents from a seed.
+//!
+//! # A complete program
+//!
+//! This crate needs no other part of Taranis. In the program below, two agents talk UDP.
+//! `on_pinned_threads` runs them on two cores, through `io_uring` where the kernel allows it. `from_seed`
+//! runs the same agents on two simulated hosts with a lossy link, in virtual time. A seed always gives
+//! the same run, so a failure can be replayed.
+//!
+//! `cargo run -p taranis-runtime --example ping_pong`
+//!
+#![doc = concat!("```no_run\n", include_str!("../examples/ping_pong/program.rs"), "```")]
+//!
+//! To run agents in a loop of your own, call [`Invoker::cycle`](invoker::Invoker::cycle) in place of a
+//! runner. [`Invoker::descriptor`](invoker::Invoker::descriptor) lets that loop wait in its own `epoll`.
 
 // Internal modules are hidden from the documentation. They stay visible to Clippy, because the lint
 // `missing_docs` skips hidden items.
@@ -53,7 +68,6 @@ pub mod sbe;
 pub mod scheduler;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod signals;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod sim;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod testing;

@@ -14,52 +14,8 @@
 //!
 //! The simulator runs the production agents unchanged, because agents do not depend on a particular
 //! backend. A run depends only on the seed, the settings and the calls made on [`Simulation`]; it
-//! uses no real clock, socket or file. Read [`Simulation`] first, then [`settings`].
-//!
-//! ```
-//! use taranis_runtime::{
-//!     agent::{Agent, Fault, WorkStatus},
-//!     cycle::Cycle,
-//!     invoker::Invoker,
-//!     sim::{Settings, Simulation},
-//! };
-//!
-//! /// Finishes after an hour.
-//! struct Patient {
-//!     until_ns: Option<i64>,
-//! }
-//!
-//! impl Agent for Patient {
-//!     fn name(&self) -> &str {
-//!         "patient"
-//!     }
-//!
-//!     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-//!         let now = cycle.now.mono_ns;
-//!         let until = *self.until_ns.get_or_insert(now + 3_600_000_000_000);
-//!         cycle.wake.at(until);
-//!         Ok(if now < until { WorkStatus::Worked(0) } else { WorkStatus::Finished })
-//!     }
-//! }
-//!
-//! let hash_of = |seed| {
-//!     let mut settings = Settings::seeded(seed);
-//!     settings.longest_idle_ns = 60_000_000_000;
-//!     let mut simulation = Simulation::new(settings);
-//!     let host = simulation.add_host("node0", &["10.0.0.1".parse().unwrap()]);
-//!     let process = simulation.start("patient", host, |place| {
-//!         let agents: Vec<Box<dyn Agent>> = vec![Box::new(Patient { until_ns: None })];
-//!         let (backend, rng) = (place.backend(), place.rng());
-//!         vec![Invoker::new(agents, backend, rng, place.halt(), place.fault_handler())]
-//!     });
-//!     simulation
-//!         .run_until(3_700_000_000_000, |simulation| !simulation.is_alive(process))
-//!         .unwrap();
-//!     simulation.hash()
-//! };
-//! assert_eq!(hash_of(7), hash_of(7));
-//! assert_ne!(hash_of(7), hash_of(8));
-//! ```
+//! uses no real clock, socket or file. Read [`Simulation`] first, then [`Settings`]. The
+//! [crate's front page](crate#a-complete-program) has an example.
 
 mod act;
 mod agenda;
@@ -77,6 +33,7 @@ mod place;
 mod random;
 mod schedule;
 mod secrets;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod settings;
 mod simulation;
 mod submit;
@@ -85,19 +42,22 @@ mod trace;
 mod words;
 mod world;
 
+#[cfg_attr(not(clippy), doc(hidden))]
 pub use self::{
     act::Act,
     disk::DiskFaults,
     network::{CutBug, Fate, OnWire, Wire},
-    place::Place,
     random::{Delay, MILLION},
-    settings::Settings,
-    simulation::{NotReached, Simulation},
     trace::{Line, Sink},
     words::{InMemory, Memory, Words},
     world::Watch,
 };
 pub(crate) use self::{disk::SimFile, network::SocketHandle};
+pub use self::{
+    place::Place,
+    settings::{Link, Settings},
+    simulation::{NotReached, Simulation},
+};
 
 use crate::io::IoFailure;
 

@@ -51,6 +51,41 @@ impl Place {
         }
     }
 
+    /// Returns a backend factory for a new thread. The simulator runs blocking operations itself,
+    /// so no worker agent is needed for them, and one that is configured stays idle.
+    pub fn backend(&self) -> BackendMaker {
+        let (world, schedule) = (self.world.clone(), self.schedule.clone());
+        let (names, process) = (self.names(), self.process);
+        let ids = world.with(|world| world.new_thread(process));
+        Box::new(move || Box::new(SimBackend::new(world, schedule, names, process, ids)))
+    }
+
+    /// Returns a random number generator for a new thread. It depends on the seed, the process's
+    /// name and the number of times that it has been started.
+    pub fn rng(&mut self) -> Rng {
+        self.rng.fork()
+    }
+
+    /// Returns the shutdown signal of this process.
+    pub fn halt(&self) -> Halt {
+        self.world
+            .with(|world| world.process(self.process).halt.clone())
+    }
+
+    /// Returns a handler that records agents' faults in the trace and for
+    /// `Simulation::take_faults`.
+    pub fn fault_handler(&self) -> FaultHandler {
+        let (world, process) = (self.world.clone(), self.process);
+        Box::new(move |agent, fault| {
+            let text = format!("{agent}: {fault}");
+            world.with(|world| world.note_fault(process, text));
+        })
+    }
+}
+
+// What only the simulations of Taranis's own crates need.
+#[cfg_attr(not(clippy), doc(hidden))]
+impl Place {
     /// Returns the id of the process.
     pub fn process(&self) -> ProcessId {
         self.process
@@ -86,36 +121,5 @@ impl Place {
     /// Reads the clocks of the process's host, for start-up code.
     pub fn now(&self) -> Now {
         self.world.with(|world| world.now_of(self.host))
-    }
-
-    /// Returns a backend factory for a new thread. The simulator runs blocking operations itself,
-    /// so no worker agent is needed for them, and one that is configured stays idle.
-    pub fn backend(&self) -> BackendMaker {
-        let (world, schedule) = (self.world.clone(), self.schedule.clone());
-        let (names, process) = (self.names(), self.process);
-        let ids = world.with(|world| world.new_thread(process));
-        Box::new(move || Box::new(SimBackend::new(world, schedule, names, process, ids)))
-    }
-
-    /// Returns a random number generator for a new thread. It depends on the seed, the process's
-    /// name and the number of times that it has been started.
-    pub fn rng(&mut self) -> Rng {
-        self.rng.fork()
-    }
-
-    /// Returns the shutdown signal of this process.
-    pub fn halt(&self) -> Halt {
-        self.world
-            .with(|world| world.process(self.process).halt.clone())
-    }
-
-    /// Returns a handler that records agents' faults in the trace and for
-    /// `Simulation::take_faults`.
-    pub fn fault_handler(&self) -> FaultHandler {
-        let (world, process) = (self.world.clone(), self.process);
-        Box::new(move |agent, fault| {
-            let text = format!("{agent}: {fault}");
-            world.with(|world| world.note_fault(process, text));
-        })
     }
 }

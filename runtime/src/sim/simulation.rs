@@ -86,6 +86,66 @@ impl Simulation {
         self.world.with(|world| world.add_host(name, ips))
     }
 
+    /// Starts a process whose threads `make` builds. Reusing a name restarts that process, with
+    /// different random numbers.
+    pub fn start(
+        &mut self,
+        name: &str,
+        host: HostId,
+        make: impl FnOnce(&mut Place) -> Vec<Invoker>,
+    ) -> ProcessId {
+        let mut place = self.place(name, host);
+        let invokers = make(&mut place);
+        let process = place.process();
+        self.schedule
+            .with(|schedule| schedule.add(process, invokers));
+        process
+    }
+
+    /// Runs the simulation until `done` returns `true`, checking after each round. It runs for at
+    /// most `within_ns` of virtual time, plus the time for an idling callback to return.
+    ///
+    /// # Errors
+    /// [`NotReached`] if the time limit passes first.
+    ///
+    /// # Panics
+    /// If a callback idles for a virtual minute past the limit (by default), or if an agent panics.
+    pub fn run_until(
+        &mut self,
+        within_ns: u64,
+        mut done: impl FnMut(&mut Self) -> bool,
+    ) -> Result<(), NotReached> {
+        let deadline = self.now_ns().saturating_add(within_ns);
+        while !done(self) {
+            if self.now_ns() >= deadline {
+                return Err(self.not_reached(within_ns));
+            }
+            self.round(deadline);
+        }
+        Ok(())
+    }
+
+    /// Returns whether a process has neither been killed nor exited.
+    pub fn is_alive(&self, process: ProcessId) -> bool {
+        self.world.with(|world| world.process(process).is_alive)
+    }
+
+    /// Returns the hash of all events so far and their times: delivered bytes, completions, stores
+    /// to watched words, and process starts and exits.
+    pub fn hash(&self) -> u64 {
+        self.world.with(|world| world.trace.hash())
+    }
+
+    /// Removes and returns the faults that agents have reported. Each has its process and a text
+    /// that names the agent and the error.
+    pub fn take_faults(&mut self) -> Vec<(ProcessId, String)> {
+        self.world.with(|world| std::mem::take(&mut world.faults))
+    }
+}
+
+// What only the simulations of Taranis's own crates need.
+#[cfg_attr(not(clippy), doc(hidden))]
+impl Simulation {
     /// Replaces all of a host's addresses, and makes its name resolve to the new ones.
     ///
     /// # Panics
@@ -105,50 +165,11 @@ impl Simulation {
         });
     }
 
-    /// Starts a process whose threads `make` builds. Reusing a name restarts that process, with
-    /// different random numbers.
-    pub fn start(
-        &mut self,
-        name: &str,
-        host: HostId,
-        make: impl FnOnce(&mut Place) -> Vec<Invoker>,
-    ) -> ProcessId {
-        let mut place = self.place(name, host);
-        let invokers = make(&mut place);
-        let process = place.process();
-        self.schedule
-            .with(|schedule| schedule.add(process, invokers));
-        process
-    }
-
     /// Adds a process whose invokers the caller runs itself. The rest of the simulation runs
     /// whenever one of those invokers parks.
     pub fn place(&mut self, name: &str, host: HostId) -> Place {
         let process = self.world.with(|world| world.add_process(name, host));
         Place::new(&self.world, &self.schedule, process)
-    }
-
-    /// Runs the simulation until `done` returns `true`, checking after each round. It runs for at
-    /// most `within_ns` of virtual time, plus the time for an idling callback to return.
-    ///
-    /// # Errors
-    /// [`NotReached`] if the time limit passes first.
-    ///
-    /// # Panics
-    /// If a callback idles for [`Settings::patience_ns`] past the limit, or if an agent panics.
-    pub fn run_until(
-        &mut self,
-        within_ns: u64,
-        mut done: impl FnMut(&mut Self) -> bool,
-    ) -> Result<(), NotReached> {
-        let deadline = self.now_ns().saturating_add(within_ns);
-        while !done(self) {
-            if self.now_ns() >= deadline {
-                return Err(self.not_reached(within_ns));
-            }
-            self.round(deadline);
-        }
-        Ok(())
     }
 
     /// Runs the simulation for `ns` virtual nanoseconds.
@@ -171,11 +192,6 @@ impl Simulation {
             let at = world.now_ns.saturating_add(after_ns);
             world.agenda.plan(at, Event::Act(act));
         });
-    }
-
-    /// Returns whether a process has neither been killed nor exited.
-    pub fn is_alive(&self, process: ProcessId) -> bool {
-        self.world.with(|world| world.process(process).is_alive)
     }
 
     /// Sets the behaviour of the link from `from` to `to`, which may be the same host.
@@ -284,12 +300,6 @@ impl Simulation {
         self.world.with(|world| world.now_ns)
     }
 
-    /// Returns the hash of all events so far and their times: delivered bytes, completions, stores
-    /// to watched words, and process starts and exits.
-    pub fn hash(&self) -> u64 {
-        self.world.with(|world| world.trace.hash())
-    }
-
     /// Returns the number of events so far.
     pub fn events(&self) -> u64 {
         self.world.with(|world| world.trace.lines())
@@ -313,12 +323,6 @@ impl Simulation {
     pub fn watch(&mut self, host: HostId, label: &str, region: &Region, words: Words) {
         self.world
             .with(|world| world.watch_words(host, label, region, words));
-    }
-
-    /// Removes and returns the faults that agents have reported. Each has its process and a text
-    /// that names the agent and the error.
-    pub fn take_faults(&mut self) -> Vec<(ProcessId, String)> {
-        self.world.with(|world| std::mem::take(&mut world.faults))
     }
 
     /// Shared memory of a host, for start-up code and checkers.

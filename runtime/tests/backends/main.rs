@@ -9,6 +9,8 @@
 mod agents;
 mod choice;
 mod conformance;
+mod event_loop;
+mod front_page;
 mod plain;
 mod ring;
 mod seat;
