@@ -32,6 +32,7 @@ mod egress;
 mod endpoints;
 mod error;
 mod event;
+pub(crate) mod local;
 mod machine;
 mod non_blocking;
 mod pending_ingress;

@@ -7,6 +7,7 @@ use super::{
     context::ClusterContext,
     endpoints::{Endpoints, following_name},
     error::ClusterError,
+    local::ipc_ingress,
 };
 
 /// An ingress publication to one member. Adding it is retried after temporary errors.
@@ -58,7 +59,9 @@ impl PendingIngress {
             if self.follows_name {
                 channel = following_name(channel);
             }
-            let add = || aeron.async_add_exclusive_publication(&channel, context.ingress_stream_id);
+            let local = ipc_ingress(&context.ingress_channel, self.member_id);
+            let (channel, stream_id) = local.unwrap_or((channel, context.ingress_stream_id));
+            let add = || aeron.async_add_exclusive_publication(&channel, stream_id);
             return match request.send(add) {
                 Err(error) if !error.is_temporary() => Err(error.into()),
                 _ => Ok(()),

@@ -12,7 +12,7 @@ use taranis_transport::{
     client::Aeron,
 };
 
-use super::non_blocking::ClusterClient;
+use super::{local::is_local, non_blocking::ClusterClient};
 
 /// The timeout while the client waits for something that does not make its descriptor readable.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(1);
@@ -29,6 +29,8 @@ pub(super) struct Waiter {
     event_position: i64,
     polls_until_ns: i64,
     has_refused_offer: bool,
+    /// Whether the client runs in the loop that invokes its node, whose descriptor reports all egress.
+    is_invoked: bool,
 }
 
 impl Waiter {
@@ -39,6 +41,9 @@ impl Waiter {
 
     /// Resets the descriptor, and returns whether it will report all that the client waits for.
     fn arm(&mut self, aeron: &Aeron, now: Now) -> bool {
+        if self.is_invoked {
+            return !std::mem::take(&mut self.has_refused_offer);
+        }
         let Some(descriptor) = &self.descriptor else {
             return false;
         };
@@ -59,6 +64,12 @@ impl Waiter {
 }
 
 impl ClusterClient {
+    /// Marks the client as one whose caller waits for its node's descriptor.
+    pub(crate) const fn invoked(mut self) -> Self {
+        self.waiter.is_invoked = true;
+        self
+    }
+
     /// Returns a file descriptor for `poll`, `epoll`, mio or tokio. It becomes readable when the client
     /// may have work, and stays the same for the client's lifetime. Do not read from it.
     ///
@@ -77,16 +88,20 @@ impl ClusterClient {
     ///
     /// The timeout is zero while messages are unread. It is a polling interval of 1 ms while the client
     /// connects or is back pressured, and if the media driver cannot signal the descriptor. That holds
-    /// for Aeron's drivers, and for an IPC egress channel.
+    /// for Aeron's drivers, and for egress over IPC.
+    ///
+    /// A client from `NodeBuilder::add_invoked_client` needs no descriptor of its own. Wait for that of
+    /// the `Invoked` node, and call this after the node's `prepare_to_wait`.
     pub fn prepare_to_wait(&mut self, aeron: &Aeron, now: Now) -> Duration {
-        let is_armed = self.waiter.arm(aeron, now);
+        let (is_armed, is_invoked) = (self.waiter.arm(aeron, now), self.waiter.is_invoked);
         let Some(egress) = self.session().and_then(|it| it.egress()) else {
             return POLL_INTERVAL;
         };
         if egress.has_work() {
             return Duration::ZERO;
         }
-        let is_signalled = is_armed && !egress.channel().starts_with("aeron:ipc");
+        let may_be_ipc = |channel: &str| channel.starts_with("aeron:ipc") || is_local(channel);
+        let is_signalled = is_armed && (is_invoked || !may_be_ipc(egress.channel()));
         let until_ns = self.idle_until_ns().filter(|_| is_signalled);
         let left_ns = until_ns.and_then(|it| it.saturating_sub(now.mono_ns).try_into().ok());
         left_ns.map_or(POLL_INTERVAL, Duration::from_nanos)

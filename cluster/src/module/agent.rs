@@ -17,6 +17,7 @@ use taranis_transport::{client::Aeron, security::AccessControl};
 
 use super::{
     context::ModuleContext,
+    embedding::Embedding,
     error::{ModuleError, category::WARNING_PREFIX},
     files::ModuleFiles,
     leadership::departure::{Departure, DepartureRunner},
@@ -71,6 +72,7 @@ pub struct ConsensusModule {
     on_termination: Option<Halt>,
     leaving: DepartureRunner,
     samples_stages: bool,
+    embedding: Embedding,
 }
 
 enum Stage {
@@ -113,6 +115,7 @@ impl ConsensusModule {
             on_termination: None,
             leaving: DepartureRunner::default(),
             samples_stages: false,
+            embedding: Embedding::default(),
         })
     }
 
@@ -129,6 +132,10 @@ impl ConsensusModule {
     pub(crate) fn departing(mut self, departure: Departure) -> Self {
         self.leaving = DepartureRunner::new(departure);
         self
+    }
+
+    pub(crate) fn with_embedding(self, embedding: Embedding) -> Self {
+        Self { embedding, ..self }
     }
 
     /// Sets whether the module keeps histograms of where a message's time goes.
@@ -268,6 +275,7 @@ impl Agent for ConsensusModule {
             && !self.leaving.has_work(member)
             && let Some(work) = member.work_briefly(cycle)
         {
+            self.embedding.publish_commit(&member.all);
             return Ok(WorkStatus::Worked(work));
         }
         let worked = match &mut self.stage {
@@ -276,6 +284,7 @@ impl Agent for ConsensusModule {
                     if self.samples_stages {
                         member.sample_stages();
                     }
+                    member.all.local_stream_id = self.embedding.local_stream_id();
                     self.stage = Stage::Member(member);
                     Ok(1)
                 }
@@ -286,6 +295,9 @@ impl Agent for ConsensusModule {
             Stage::Closing(_) => return self.terminate(cycle),
             Stage::Ended => return Ok(WorkStatus::Finished),
         };
+        if let Stage::Member(member) = &self.stage {
+            self.embedding.publish(&member.all);
+        }
         if let (Stage::Member(member), Some(halt)) = (&self.stage, &self.on_termination) {
             // Halt first, so that the services' own termination does not become the halt reason.
             if member.needs_restart() {
@@ -347,6 +359,7 @@ impl Agent for ConsensusModule {
     }
 
     fn on_close(&mut self, _cycle: &mut Cycle<'_>) {
+        self.embedding.publish_end();
         if let Some(mark) = &self.mark {
             mark.signal_terminated();
         }

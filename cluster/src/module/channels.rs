@@ -173,7 +173,7 @@ pub(super) fn ingress_subscription(channel: &str, own: &Member) -> Result<String
 }
 
 /// Returns whether the channel's endpoint is a literal multicast address.
-pub(super) fn is_multicast(channel: &str) -> bool {
+pub(crate) fn is_multicast(channel: &str) -> bool {
     let address = ChannelUri::parse(channel).ok().and_then(|channel| {
         HostPort::parse(keys::ENDPOINT, channel.get(keys::ENDPOINT)?)
             .ok()?

@@ -66,6 +66,8 @@ resources! {
     context: ModuleContext,
     /// This node's id and endpoints.
     own: Member,
+    /// The IPC stream for the clients in this process, if there are any.
+    local_stream_id: Option<i32>,
     members: MemberList,
     archive: ArchiveLink,
     /// The login for other members' archives, which use the same control stream id and credentials

@@ -42,6 +42,7 @@ mod components;
 mod context;
 mod control;
 mod election_state;
+mod embedding;
 mod error;
 mod events;
 mod faults;
@@ -79,6 +80,7 @@ pub(crate) use commands::node_control::NodeToggle;
 pub(crate) use commands::outcome::{ORDER_OUTCOME, OrderOutcome, VALIDATION_OUTCOME};
 pub use context::ModuleContext;
 pub(crate) use context::SERVICES_MAX;
+pub(crate) use embedding::Embedding;
 pub use error::ModuleError;
 pub(crate) use startup::single_read::{NEEDS_CHECK, SingleRead};
 

@@ -17,7 +17,7 @@ use taranis_runtime::{
         Halt,
     },
     io::{Disk, Durability},
-    mem::{dir_lock::Predecessors, mark_file::MarkRelay},
+    mem::{Word64, dir_lock::Predecessors, mark_file::MarkRelay},
 };
 use taranis_transport::{
     client::{Aeron, ClientConductor, Context},
@@ -42,7 +42,7 @@ use crate::{
     archive_ops::{login::Credentials, store::Store},
     backup::ClusterBackup,
     consensus::codecs::mark::ClusterComponentType,
-    module::{ConsensusModule, Departure, ModuleError, ModuleFiles, SingleRead},
+    module::{ConsensusModule, Departure, Embedding, ModuleError, ModuleFiles, SingleRead},
     service::{ClusteredService, ServiceContainer, ServiceContext},
     storage::{
         identity_files::{self, IdentityFiles},
@@ -226,6 +226,7 @@ pub(crate) struct ComponentStart<'a> {
 /// What connects a consensus module to the rest of its process.
 pub(crate) struct ModuleLinks {
     pub(crate) departure: Departure,
+    pub(crate) embedding: Embedding,
     pub(crate) single_read: SingleRead,
     pub(crate) repair: Option<RepairLink>,
 }
@@ -260,6 +261,7 @@ pub(crate) fn module(
         .with_archive_credentials(start.credentials.to_archives.clone())
         .with_halt(start.halt)
         .departing(links.departure)
+        .with_embedding(links.embedding)
         .with_repair(
             links
                 .repair
@@ -338,6 +340,7 @@ pub(crate) fn service(
     (aeron, conductor): Connected,
     context: ServiceContext,
     service: Box<dyn ClusteredService>,
+    applied_position: Word64,
 ) -> Result<(Agents, MarkRelay), NodeError> {
     let (settings, environment) = (start.settings, start.environment);
     let (client_role, role) = service_roles(context.service_id);
@@ -350,6 +353,7 @@ pub(crate) fn service(
     }
     let relay = mark.relay();
     let container = ServiceContainer::new(aeron, context, Some(mark), service)?
+        .with_applied_position(applied_position)
         .with_validator(settings.app_version_validator)
         .with_output(
             settings
@@ -398,16 +402,23 @@ pub(super) fn module_files(
         return Err(ModuleError::Contradiction(format!("membership.{fault}")).into());
     }
     // The kernel's entropy keeps the incarnations of two processes with one seed apart.
-    let random = |disk: &dyn Disk| {
+    let mut random = |disk: &dyn Disk| {
         let key = system_key(disk).unwrap_or_default();
         environment.rng.u64(..) ^ u64::from_le_bytes(key.first_chunk().copied().unwrap_or_default())
     };
-    Ok(ModuleFiles::open_for(
-        &mut *environment.disk,
+    let disk = &mut *environment.disk;
+    super::founding::found_if_new(settings, disk, archive_directory, &mut random)?;
+    let files = ModuleFiles::open_for(
+        disk,
         (&context.dir, archive_directory),
         settings.archive.storage.file_sync_level,
         (membership, random),
-    )?)
+    )?;
+    // Only the archive's own process knows its sync level.
+    if archive_directory.is_some() && environment.network != Network::Simulated {
+        super::checks::safety::check_sync_level(settings, disk);
+    }
+    Ok(files)
 }
 
 /// Returns the driver's termination validator. If it allows a client's request, it records the

@@ -14,7 +14,7 @@ use taranis_runtime::{
     io::{BlockingOpCounter, BlockingWorker},
     mem::{
         dir_lock::{DirectoryLock, LOCK_FILE_NAME, Predecessors},
-        mark_file::{MarkAgent, MarkRelay},
+        mark_file::MarkRelay,
     },
     signals::{SignalAgent, Signals},
 };
@@ -28,7 +28,7 @@ use taranis_transport::{
 
 use super::{
     agents::{self, Agents, Connected, MODULE_ROLE, client_context, service_roles},
-    application::Placements,
+    application::{OwnMember, Placements},
     checks::shared_driver::DriverClaims,
     directories::{LockedDirectory, Role, hold},
     encryption::check_driver,
@@ -65,6 +65,7 @@ pub struct NodeBuilder {
     pub(super) single_read: SingleRead,
     pub(super) agents: Agents,
     pub(super) placements: Placements,
+    pub(super) own_member: OwnMember,
     pub(super) blocking_ops: BlockingOpCounter,
     /// The driver's directory, and whether to delete it after the driver has stopped.
     pub(super) driver_directory: Option<(PathBuf, bool)>,
@@ -79,7 +80,7 @@ pub struct NodeBuilder {
     /// thread is stalled.
     pub(super) driver_heartbeat: Option<DriverHeartbeat>,
     /// The relays that carry the components' heartbeats to their mark files.
-    marks: Vec<MarkRelay>,
+    pub(super) marks: Vec<MarkRelay>,
     /// The termination signals, if this builder handles them.
     pub(super) signals: Option<Signals>,
     /// The locks on the directories in use. They are held until the node has stopped.
@@ -167,6 +168,7 @@ impl NodeBuilder {
                 ("resolver", Box::new(resolver)),
             ],
             placements: Placements::default(),
+            own_member: OwnMember::default(),
             blocking_ops,
             driver_directory: None,
             wakers: None,
@@ -202,7 +204,7 @@ impl NodeBuilder {
     /// [`NodeError::InUse`] if another process holds the directory, [`NodeError::Directory`] if it
     /// cannot be prepared, and [`NodeError::Driver`] if the driver fails to start.
     pub fn add_driver(&mut self, settings: &NodeSettings) -> Result<(), NodeError> {
-        self.is_low_latency |= settings.added.tuning.low_latency;
+        self.take_process_settings(settings);
         let directory = settings.aeron_dir();
         let before = self.hold("driver.dir", &directory, LOCK_FILE_NAME)?;
         let names = self.environment.names();
@@ -258,7 +260,7 @@ impl NodeBuilder {
 
     /// Prepares for a component that uses the driver which the settings name.
     pub(super) fn use_driver(&mut self, settings: &NodeSettings) -> Result<(), NodeError> {
-        self.is_low_latency |= settings.added.tuning.low_latency;
+        self.take_process_settings(settings);
         check_driver(self, settings)
     }
 
@@ -288,9 +290,12 @@ impl NodeBuilder {
         }
         let has_authenticator = self.security.cluster.authenticator.is_some();
         let (environment, agents) = (&mut self.environment, &mut self.agents);
-        super::admin::agent(settings, aeron, has_authenticator, |section, file| {
+        let has_archive = self.archive_directory.is_some();
+        let safety = super::checks::safety::of(settings, &*environment.disk, has_archive);
+        let users = |section: &str, file: Option<&Path>| {
             self.security.users(section, file, environment, agents)
-        })
+        };
+        super::admin::agent(settings, aeron, has_authenticator, safety, users)
     }
 
     /// Adds the fsync worker, if there is none yet. Components with durable files need it.
@@ -424,6 +429,7 @@ impl NodeBuilder {
         let files = agents::module_files(settings, &mut self.environment, archive_directory)?;
         let links = agents::ModuleLinks {
             departure: self.departure.clone(),
+            embedding: self.own_member.add_module(connected.0.client_id()),
             single_read: self.single_read.clone(),
             repair: self.repair.take(),
         };
@@ -547,8 +553,9 @@ impl NodeBuilder {
                 .add_service(service_roles(context.service_id).1);
         }
         let connected = self.connect(settings, &context.name())?;
+        let applied_position = self.own_member.add_service();
         let start = self.component_start(settings, before);
-        let made = agents::service(start, connected, context, service)?;
+        let made = agents::service(start, connected, context, service, applied_position)?;
         self.single_read.add_service();
         self.add_marked(made);
         Ok(())
@@ -576,20 +583,6 @@ impl NodeBuilder {
 
     pub(crate) fn add(&mut self, role: &'static str, agent: Box<dyn Agent>) {
         self.agents.push((role, agent));
-    }
-
-    /// Returns the agents, for a caller that runs them itself.
-    pub(crate) fn into_agents(mut self) -> Agents {
-        self.add_marks();
-        self.agents
-    }
-
-    /// Adds the agent that writes heartbeats to mark files. Call it after adding all components.
-    pub(super) fn add_marks(&mut self) {
-        let marks = mem::take(&mut self.marks);
-        if !marks.is_empty() {
-            self.add("marks", Box::new(MarkAgent::new(marks)));
-        }
     }
 
     /// Connects a client to the driver that the settings name. A driver in this process has created

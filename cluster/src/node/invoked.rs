@@ -1,6 +1,8 @@
 //! A running node in which the caller drives the duty cycles of some agents from its own thread, as
 //! with Aeron's `AgentInvoker`.
 
+use std::{io, os::fd::BorrowedFd, time::Duration};
+
 use taranis_runtime::{
     __private::allow_brief_cycles,
     halt::HaltReason,
@@ -11,6 +13,7 @@ use taranis_runtime::{
 
 use super::{
     agents::{Agents, MODULE_ROLE},
+    application::{MemberStatus, StatusReader},
     error::NodeError,
     run::Running,
 };
@@ -34,7 +37,7 @@ const DATA_PATH: [&str; 6] = [
 /// The other agents run on their own threads. A signal, a client's request, an error or
 /// [`Self::stop`] starts the shutdown. The components then stop in dependency order: services,
 /// consensus module, archive, driver. The caller must therefore keep running duty cycles until
-/// [`CycleStatus::Ended`], and then call [`Self::wait`]. Dropping this value instead stops the
+/// [`CycleStatus::Ended`], or leave that to [`Self::wait`], which it calls last. Dropping this value instead stops the
 /// invoked agents abruptly, as a kill would, and shuts down the others in order.
 ///
 /// # Threading
@@ -46,6 +49,7 @@ pub struct Invoked {
     invoker: Invoker,
     layer: usize,
     running: Running,
+    status: Option<StatusReader>,
 }
 
 /// Returns the invoker of the agents that the caller drives.
@@ -55,13 +59,18 @@ pub const fn invoker_of(node: &mut Invoked) -> &mut Invoker {
 
 impl Invoked {
     /// Joins the threads that are running with the agents that the caller drives.
-    pub(super) fn new(running: Running, agents: Agents) -> Result<Self, NodeError> {
+    pub(super) fn new(
+        running: Running,
+        agents: Agents,
+        status: Option<StatusReader>,
+    ) -> Result<Self, NodeError> {
         let (layer, mut invoker) = running.invoker("invoker", agents)?;
         allow_brief_cycles(&mut invoker);
         Ok(Self {
             invoker,
             layer,
             running,
+            status,
         })
     }
 
@@ -87,6 +96,55 @@ impl Invoked {
     /// As [`Self::cycle`].
     pub fn park(&mut self, max_ns: u64) -> Result<(), WrongThread> {
         self.invoker.park(max_ns)
+    }
+
+    /// Returns a file descriptor for the caller's own `epoll`, `poll` or mio. After
+    /// [`Self::prepare_to_wait`], it becomes readable when I/O arrives for the invoked agents, and when
+    /// another thread or a Taranis client has work for them. Do not read from it.
+    ///
+    /// It stays the same for the lifetime of this value. A node that starts again has a new one.
+    ///
+    /// # Errors
+    /// The first call binds the node to this thread, as [`Self::cycle`] does. It fails if the node belongs
+    /// to another thread, or if the process can open no more descriptors.
+    pub fn descriptor(&mut self) -> io::Result<BorrowedFd<'_>> {
+        self.invoker.descriptor()
+    }
+
+    /// Runs one more duty cycle, and returns how long the caller may wait for the
+    /// [descriptor](Self::descriptor) before it calls [`Self::cycle`] again. Call it before each wait.
+    ///
+    /// The timeout is zero if there is work, and never more than 100 ms. It is a polling interval of 1 ms
+    /// while something may happen without a wake-up, as with Aeron's clients or `process.wakers = false`.
+    ///
+    /// Whatever the node's other threads do after this call makes the descriptor readable. So if the loop
+    /// waits for a response or for a change of [status](Self::status), check for it once more afterwards.
+    ///
+    /// # Errors
+    /// Fails like [`Self::descriptor`], and if the caller is not the node's thread.
+    pub fn prepare_to_wait(&mut self) -> io::Result<Duration> {
+        let timeout = self.invoker.prepare_to_wait()?;
+        // No wake-up says that a thread has ended, or that the leadership has been handed over.
+        Ok(match self.is_stopping() {
+            true => timeout.min(Duration::from_nanos(PARK_NS)),
+            false => timeout,
+        })
+    }
+
+    /// Returns the status of the node's member, or `None` if this process runs no consensus module. It
+    /// takes a few loads, whichever threads run the member's agents.
+    #[inline]
+    pub fn status(&self) -> Option<MemberStatus> {
+        let mut status = self.status.as_ref()?.read();
+        status.is_serving &= !self.is_stopping();
+        Some(status)
+    }
+
+    /// Returns whether a request or an error stops the node. It takes a few loads. The caller may then
+    /// leave its loop and call [`Self::wait`].
+    #[inline]
+    pub fn is_stopping(&self) -> bool {
+        self.running.is_ending()
     }
 
     /// Returns the name of the invoked agents' I/O backend, and counts of the I/O that they have

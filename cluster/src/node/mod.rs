@@ -28,6 +28,7 @@ pub(crate) mod encryption;
 pub(crate) mod environment;
 mod error;
 mod event_log;
+mod founding;
 pub(crate) mod invoked;
 mod launch;
 pub(crate) mod low_latency;
@@ -46,7 +47,7 @@ mod wakers;
 pub use crate::compat::node::*;
 pub use crate::consensus::members::{BadMembers, Member, Members};
 pub(crate) use agents::archive_client;
-pub use application::AgentThread;
+pub use application::{AgentThread, MemberStatus};
 pub use builder::NodeBuilder;
 pub(crate) use encryption::{encrypt_for_members, of_driver as encryption_of_driver};
 pub use error::NodeError;
@@ -63,6 +64,8 @@ pub use settings::cluster::{ClusterSettings, MemberComponents, ModuleChoice, Ser
 pub use settings::cluster_section::cluster_section_rows;
 pub use settings::flag::Flag;
 pub use settings::process::{Io, Process};
+#[doc(hidden)]
+pub use settings::process_section::process_section_rows;
 pub use settings::properties::Properties;
 #[doc(hidden)]
 pub use settings::renamed::with_current_names;
@@ -79,5 +82,6 @@ pub use crate::archive_ops::login::Credentials;
 /// Items for the `taranis` command. They are not part of the API.
 #[doc(hidden)]
 pub mod __private {
+    pub use super::settings::cores::{describe_threads, thread_layout};
     pub use super::{checks::mtu::MtuCheck, settings::threading_mode::HELPERS};
 }

@@ -301,7 +301,7 @@ pub enum Role {
 
 impl Role {
     /// Converts the role code of a `JoinLog` message (08 §1.6).
-    pub(super) fn from_code(code: i32) -> Option<Self> {
+    pub(crate) fn from_code(code: i32) -> Option<Self> {
         match code {
             0 => Some(Self::Follower),
             1 => Some(Self::Candidate),

@@ -7,6 +7,7 @@ use taranis_runtime::{
     config::Nanos,
     cycle::Cycle,
     halt::Halt,
+    mem::Word64,
     scheduler::Probe,
 };
 use taranis_transport::client::Aeron;
@@ -94,6 +95,8 @@ pub struct ServiceContainer {
     background_ns: Option<i64>,
     /// Whether rejections wait for their counter.
     has_uncounted: bool,
+    /// The position up to which the service has applied the log, for the application's threads.
+    applied_position: Word64,
 }
 
 enum Stage {
@@ -151,6 +154,7 @@ impl ServiceContainer {
             output: OutputSettings::default(),
             background_ns: Some(i64::MIN),
             has_uncounted: false,
+            applied_position: Word64::alone(0),
         })
     }
 
@@ -194,6 +198,11 @@ impl ServiceContainer {
 
     pub(crate) const fn with_output(mut self, settings: OutputSettings) -> Self {
         self.output = settings;
+        self
+    }
+
+    pub(crate) fn with_applied_position(mut self, word: Word64) -> Self {
+        self.applied_position = word;
         self
     }
 
@@ -406,6 +415,7 @@ impl ServiceContainer {
 
     fn update_counters(&mut self) {
         if let (Stage::Running(running), Some(counters)) = (&mut self.stage, &mut self.counters) {
+            (self.applied_position).store_release(running.applied_position());
             if let Some(took_ns) = running.take_snapshot_duration_ns() {
                 counters.on_snapshot(took_ns);
             }

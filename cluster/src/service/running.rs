@@ -304,11 +304,17 @@ impl Running {
         }
     }
 
-    fn answer_queries(&mut self, service: &dyn ClusteredService, cycle: &Cycle<'_>) -> usize {
-        let position = match &self.log {
+    /// Returns the position up to which the service has applied the log.
+    #[inline]
+    pub(super) fn applied_position(&self) -> i64 {
+        match &self.log {
             Log::Joined(log) => log.position(),
             Log::None | Log::Joining(_) => self.state.standing().log_position,
-        };
+        }
+    }
+
+    fn answer_queries(&mut self, service: &dyn ClusteredService, cycle: &Cycle<'_>) -> usize {
+        let position = self.applied_position();
         self.queries.answer(
             &mut self.state,
             service,

@@ -1,4 +1,4 @@
-// Sends requests to the `service` or `own_loop` example, through that node's driver.
+// Sends requests to the `service` or `scheduler` example, through that node's driver.
 use std::error::Error;
 
 use taranis::cluster::{BlockingClient, ClusterContext};

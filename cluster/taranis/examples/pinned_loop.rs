@@ -1,27 +1,28 @@
-// A single-member echo cluster whose whole data path spins on the main thread, pinned to a core.
-// For the lowest latency, isolate that core from the kernel's scheduler and from interrupts.
+// A member and its client spin on the main thread, which is pinned to a core. While the member leads,
+// a request crosses no thread and no socket. For the lowest latency, isolate that core.
 use std::error::Error;
 
-use taranis::cluster::{ClientSession, Cluster, ClusteredService, ServiceError};
+use serde::{Deserialize, Serialize};
+use taranis::cluster::{Rejection, Role};
 use taranis::node::{NodeSettings, Supervisor};
-use taranis::{CycleStatus, pin};
+use taranis::typed::{Context, Gateway, Service, Typed};
+use taranis::{CycleStatus, Now, pin};
 
 const MEMBERS: &str = "0,localhost:9002,localhost:9003,localhost:9004,localhost:0,localhost:8010";
 
-struct Echo;
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Total(u64);
 
-impl ClusteredService for Echo {
-    fn on_session_message(
-        &mut self,
-        cluster: &mut Cluster<'_>,
-        session: Option<ClientSession>,
-        _timestamp: i64,
-        message: &[u8],
-    ) -> Result<(), ServiceError> {
-        if let Some(session) = session {
-            session.send(cluster, message)?;
-        }
-        Ok(())
+impl Service for Total {
+    type Request = u64;
+    type Response = u64;
+    type Query = ();
+    type Answer = ();
+    type Event = ();
+
+    fn apply(&mut self, _: &mut Context<'_, '_, Self>, amount: u64) -> Result<u64, Rejection> {
+        self.0 = self.0.checked_add(amount).ok_or("the total is too large")?;
+        Ok(self.0)
     }
 }
 
@@ -29,19 +30,22 @@ fn main() -> Result<(), Box<dyn Error>> {
     let settings = NodeSettings::default().with_members(MEMBERS.parse()?);
     let settings = settings.with_env()?;
     // Threads that the node starts later do not inherit this affinity.
-    let core = *pin::allowed_cores().last().ok_or("no core is allowed")?;
-    pin::pin_current_thread(core)?;
-    println!("the data path spins on core {}", core.0);
-
+    pin::pin_current_thread(*pin::allowed_cores().last().ok_or("no core is allowed")?)?;
     let reason = Supervisor::new()?.run(|builder| {
-        let builder = builder.with_member(&settings, Echo)?;
+        let mut builder = builder.with_member(&settings, Typed::<Total>::default())?;
+        let (aeron, client) = builder.add_invoked_client(&settings)?;
+        let mut gateway = Gateway::<Total>::new(&aeron, client, 64);
         let mut node = builder.invoke_data_path(&settings.process)?;
-        while let CycleStatus::Worked(work) = node.cycle()? {
-            // Do the application's own work here. It must not block.
-            if work == 0 {
-                std::hint::spin_loop();
+        while node.cycle()? != CycleStatus::Ended && !node.is_stopping() {
+            let now = Now::read();
+            gateway.poll(now, |amount, total| println!("added {amount}: {total:?}"))?;
+            // The application's own work goes here. It must not block.
+            let leads = node.status().is_some_and(|it| it.role == Role::Leader);
+            if leads && let Some(amount @ 1..=3) = gateway.next_number() {
+                gateway.send(amount, now)?;
             }
         }
+        drop(gateway);
         Ok::<_, Box<dyn Error>>(node.wait()?)
     })?;
     println!("ended by {}", reason.why);

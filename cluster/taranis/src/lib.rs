@@ -21,6 +21,15 @@
     doc = "Continue with [`typed::Service`] and [`Program`]."
 )]
 //!
+//! # A member in your own loop
+//!
+//! Your thread can run a member's whole data path, and submit requests to it through shared memory. This
+//! program spins on a pinned core. The example `own_loop` waits in `epoll` instead.
+//!
+//! `cargo run -p taranis --example pinned_loop`
+//!
+#![doc = concat!("```no_run\n", include_str!("../examples/pinned_loop.rs"), "```")]
+//!
 //! # Which client to choose
 //!
 //! Start with `typed::Client`. It waits for each response, so use a `typed::Gateway` when one request
@@ -65,7 +74,7 @@
 //!
 //! # Programs that use bytes
 //!
-//! The five programs below are complete and run without changes. Aeron's environment variables,
+//! The four programs below are complete and run without changes. Aeron's environment variables,
 //! such as `AERON_DIR`, override their settings.
 //!
 //! ## Publish and subscribe
@@ -91,12 +100,6 @@
 //! `cargo run -p taranis --example client`
 //!
 #![doc = concat!("```no_run\n", include_str!("../examples/client.rs"), "```")]
-//!
-//! ## Consensus in your own loop
-//!
-//! `cargo run -p taranis --example own_loop`
-//!
-#![doc = concat!("```no_run\n", include_str!("../examples/own_loop.rs"), "```")]
 #![warn(missing_docs)]
 
 #[cfg(feature = "typed")]

@@ -22,6 +22,7 @@ use super::{
     context::ClusterContext,
     endpoints::Endpoints,
     error::ClusterError,
+    local,
     session::{ClusterSession, SessionInfo},
 };
 use crate::consensus::codecs::{
@@ -77,6 +78,8 @@ pub struct Connect {
 #[derive(Debug)]
 enum Step {
     Egress(RetriedRequest<Subscription>),
+    /// The egress of a client on a member's driver gets its destinations.
+    Destinations(Box<Subscription>, Vec<Pending<()>>),
     Asking(Box<Subscription>),
     /// A placeholder during a poll, and the state after success or an error.
     Vacant,
@@ -164,9 +167,25 @@ impl Connect {
         }
         self.step = match std::mem::replace(&mut self.step, Step::Vacant) {
             Step::Egress(mut request) => match request.poll(|| self.add_egress(aeron))? {
+                Some(egress) if self.is_local() => {
+                    let channel = ChannelUri::parse(&self.context.egress_channel)?;
+                    let pending = local::add_destinations(&egress, &channel)?;
+                    Step::Destinations(Box::new(egress), pending)
+                }
                 Some(egress) => Step::Asking(Box::new(egress)),
                 None => Step::Egress(request),
             },
+            Step::Destinations(egress, mut pending) => {
+                while let Some(last) = pending.last_mut()
+                    && last.poll()?.is_some()
+                {
+                    pending.pop();
+                }
+                match pending.is_empty() {
+                    true => Step::Asking(egress),
+                    false => Step::Destinations(egress, pending),
+                }
+            }
             Step::Asking(mut egress) => {
                 if let Some(opened) = self.ask(aeron, &mut egress, now)?
                     && let Some(ingress) = self.contacts.take(opened.leader_member_id)
@@ -198,8 +217,22 @@ impl Connect {
         if uri.media() == Media::Udp {
             uri.put(keys::REJOIN, "false")?;
         }
+        if self.is_local() {
+            local::make_manual(&mut uri)?;
+        }
         let stream_id = self.context.egress_stream_id;
         Ok(aeron.async_add_subscription(&uri.to_string(), stream_id, ImageHandlers::default())?)
+    }
+
+    fn is_local(&self) -> bool {
+        local::is_local(&self.context.egress_channel)
+    }
+
+    fn response_channel(&self, egress: &Subscription) -> Option<String> {
+        match self.is_local() {
+            true => local::response_channel(egress, &self.context.egress_channel),
+            false => egress.try_resolve_channel_endpoint_port(),
+        }
     }
 
     /// Handles a response, or sends the request where it is due. Returns the session's ids once the
@@ -226,7 +259,7 @@ impl Connect {
                 .advance(aeron, (&self.context, &self.endpoints))?;
         }
         if self.contacts.needs_request()
-            && let Some(response_channel) = egress.try_resolve_channel_endpoint_port()
+            && let Some(response_channel) = self.response_channel(egress)
         {
             let request = self.request(aeron, &response_channel);
             self.contacts.queue_request(request);
@@ -329,7 +362,7 @@ impl Connect {
             return ClusterError::Refused { detail };
         }
         let waiting_for = match self.step {
-            Step::Egress(_) => "adding the egress subscription",
+            Step::Egress(_) | Step::Destinations(..) => "adding the egress subscription",
             _ if self.contacts.has_contacted() => "waiting for the session event",
             _ if self.contacts.has_refusal() => {
                 "waiting for a member to listen; the media driver refused the publication to \

@@ -309,6 +309,12 @@ impl ModuleCounters {
         self.set(CounterIndex::Role, role.code().into());
     }
 
+    /// Returns the values of the counters of the role and of the leadership term id.
+    pub(crate) fn role_and_term(&self) -> (i64, i64) {
+        let get = |which: CounterIndex| self.counters.get(which as usize).map_or(0, Counter::get);
+        (get(CounterIndex::Role), get(CounterIndex::Term))
+    }
+
     pub(crate) fn set_election(&self, code: Code) {
         self.set(CounterIndex::Election, code as i64);
     }

@@ -6,6 +6,9 @@ use taranis_transport::{
     counters::{LABEL_MAX, type_id},
 };
 
+use super::messenger::Messenger;
+use crate::client::local::ipc_egress;
+
 /// The maximum number of offers per send.
 const ATTEMPTS: usize = 3;
 
@@ -79,13 +82,18 @@ impl Egress {
     /// Returns the reason why the publication cannot be added. Later polls return `Absent`.
     pub(super) fn poll(
         &mut self,
-        aeron: &Aeron,
+        messenger: &Messenger,
         response: &Response,
         id: i64,
     ) -> Result<Progress, ClientError> {
         self.poll_counter(id);
         if let PublicationState::Adding(request) = &mut self.state {
-            let add = || aeron.async_add_publication(&response.channel, response.stream_id);
+            let add = || {
+                let (channel, stream_id) = (&*response.channel, response.stream_id);
+                let ipc = ipc_egress(channel, stream_id, messenger.settings().member_id);
+                let aeron = messenger.aeron();
+                aeron.async_add_publication(ipc.as_deref().unwrap_or(channel), stream_id)
+            };
             match request.send(add).and_then(|()| request.poll_response()) {
                 Ok(Some(publication)) => {
                     self.state = PublicationState::Open(Box::new(publication));

@@ -105,7 +105,7 @@ impl Messenger {
 
     /// Advances a response publication. One that cannot be added is reported, and is then absent.
     pub(super) fn poll(&mut self, egress: &mut Egress, response: &Response, id: i64) -> Progress {
-        let polled = egress.poll(&self.aeron, response, id);
+        let polled = egress.poll(self, response, id);
         polled.unwrap_or_else(|source| {
             self.report(SessionFault::Response { id, source });
             Progress::Absent

@@ -103,7 +103,7 @@ impl Handover {
         self.notices.retain_mut(|notice| {
             let (egress, word) = (&mut notice.egress, &notice.word);
             let id = word.cluster_session_id;
-            let is_done = match egress.poll(messenger.aeron(), &notice.response, id) {
+            let is_done = match egress.poll(messenger, &notice.response, id) {
                 Ok(Progress::Absent) | Err(_) => true,
                 Ok(_) => send_last(egress, notice.pending.as_ref(), word),
             };
@@ -144,10 +144,7 @@ impl Handover {
             let Some(session) = open.get_mut(*id) else {
                 return false;
             };
-            match session
-                .egress
-                .poll(messenger.aeron(), &session.response, *id)
-            {
+            match session.egress.poll(messenger, &session.response, *id) {
                 Ok(Progress::Connected) => ahead.registration_id.is_some_and(|it| {
                     let word = invitation(*id, None, it, messenger.settings().member_id);
                     !session.egress.send(&word)

@@ -528,6 +528,7 @@ impl Starting {
             aeron: self.aeron.clone(),
             context: self.context.clone(),
             own: own.clone(),
+            local_stream_id: None,
             members: MemberList::new(own.id, self.members.clone(), joins_only),
             archive: recovering.archive,
             login: self.archive.clone(),

@@ -1,5 +1,8 @@
 //! The agents that an application adds to its node, and their places among the node's threads.
 
+mod own_member;
+mod status;
+
 use taranis_runtime::{
     agent::{Agent, AgentProfile, Fault, WorkStatus},
     cycle::Cycle,
@@ -9,6 +12,8 @@ use taranis_runtime::{
     scheduler::Probe,
 };
 
+pub use self::status::MemberStatus;
+pub(super) use self::{own_member::OwnMember, status::StatusReader};
 use super::{agents::Agents, error::NodeError, settings::process::AgentGroup};
 
 /// The node's own roles begin with these words.
@@ -51,6 +56,8 @@ pub(super) struct Placements {
     agents: Vec<Placement>,
     /// The roles of the application's services, which the threading mode places.
     services: Vec<&'static str>,
+    /// The settings for the threads' cores that the argument of `run` and `invoke` cannot carry.
+    pub(super) cores: super::settings::cores::CoreSettings,
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -290,7 +290,8 @@ impl<'a> Sink<'a> {
             let egress = session.egress(id, aeron, |error| faults.push(error)).ok()?;
             return (egress.available_window() > Some(0)).then_some(Self::Egress(egress));
         }
-        let response = (&*session.response_channel, session.response_stream_id);
+        let channel = (session.ipc_channel.as_deref()).unwrap_or(&session.response_channel);
+        let response = (channel, session.response_stream_id);
         let polled = session.outlet.poll(aeron, response, now_ns);
         let outlet = polled.unwrap_or_else(|source| {
             faults.push(ContainerError::Response { id, source });

@@ -9,6 +9,7 @@ use taranis_transport::{
 
 use super::queue::{Backlog, Progress, Queue};
 use crate::{
+    client::local::ipc_egress,
     consensus::{
         codecs::{log::SessionOpenEvent, snapshot},
         types::declared_version,
@@ -30,6 +31,8 @@ pub(crate) struct Sessions {
 pub(crate) struct Session {
     pub(in crate::service) response_stream_id: i32,
     pub(in crate::service) response_channel: Box<str>,
+    /// The channel that replaces it, if the client is on this member's driver.
+    pub(in crate::service) ipc_channel: Option<String>,
     pub(in crate::service) encoded_principal: Box<[u8]>,
     /// The version of its types that a typed client has declared.
     pub(in crate::service) types_version: Option<u16>,
@@ -99,6 +102,7 @@ impl Sessions {
         Some(entry.insert(Session {
             response_stream_id: event.response_stream_id,
             response_channel: event.response_channel.into(),
+            ipc_channel: None,
             encoded_principal: event.encoded_principal.into(),
             types_version: declared_version(event.response_channel),
             outlet: Outlet::default(),
@@ -127,13 +131,20 @@ impl Sessions {
 }
 
 impl Session {
+    /// Finds out whether the client is on the driver of this member.
+    pub(in crate::service) fn locate(&mut self, member_id: Option<i32>) {
+        let (channel, stream_id) = (&*self.response_channel, self.response_stream_id);
+        self.ipc_channel = member_id.and_then(|id| ipc_egress(channel, stream_id, id));
+    }
+
     /// Starts to add the egress publication.
     pub(in crate::service) fn connect(
         &mut self,
         id: i64,
         aeron: &Aeron,
     ) -> Result<(), ContainerError> {
-        let pending = aeron.async_add_publication(&self.response_channel, self.response_stream_id);
+        let channel = (self.ipc_channel.as_deref()).unwrap_or(&self.response_channel);
+        let pending = aeron.async_add_publication(channel, self.response_stream_id);
         self.egress = match pending {
             Ok(pending) => Egress::Adding(pending),
             Err(ClientError::Busy { .. }) => Egress::Ask,

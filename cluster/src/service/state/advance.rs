@@ -94,7 +94,12 @@ impl ServiceState {
     /// Takes the member id of a log that the service has joined, and queues the ack. A checkpoint
     /// precedes the ack, so that a leader has checked its replay before it begins its term.
     pub(in crate::service) fn on_joined(&mut self, join: &Join, service: &dyn ClusteredService) {
-        self.standing.member_id = Some(join.member_id);
+        if self.standing.member_id.replace(join.member_id).is_none() {
+            // These sessions are from the snapshot.
+            for (_, session) in self.sessions.iter_mut() {
+                session.locate(Some(join.member_id));
+            }
+        }
         self.answers.is_enabled = join.recording_id.is_some();
         if let Some(mark) = &self.mark {
             mark.set_member_id(join.member_id);

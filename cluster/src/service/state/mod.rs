@@ -538,6 +538,7 @@ impl ServiceState {
         let Some(session) = self.sessions.open(event) else {
             return false;
         };
+        session.locate(self.standing.member_id);
         if responds && let Err(error) = session.connect(event.cluster_session_id, &self.aeron) {
             self.faults.push(error);
         }

@@ -5,7 +5,7 @@ use std::net::{TcpListener, TcpStream};
 use std::{collections::VecDeque, sync::Arc};
 
 use taranis::client::Aeron;
-use taranis::cluster::{ClusterClient, ServiceError, client_of};
+use taranis::cluster::{ClusterClient, ServiceError};
 use taranis::node::{AgentThread, NodeBuilder, NodeSettings};
 use taranis::runtime::agent::{Agent, Fault, WorkStatus};
 use taranis::runtime::{cycle::Cycle, io::Ticket};
@@ -39,7 +39,7 @@ pub fn add(builder: &mut NodeBuilder, settings: &NodeSettings) -> Result<(), Ser
         .ok_or("the member is not listed")?;
     let listener = Arc::new(TcpListener::bind(&own.ingress)?);
     listener.set_nonblocking(true)?;
-    let client = client_of(&members.ingress_endpoints())?.exactly_once();
+    let client = builder.member_client(settings)?.exactly_once();
     let make = |aeron| Gateway {
         aeron,
         client,

@@ -81,7 +81,8 @@ impl<S: Service> Gateway<S> {
         Ok(gateway)
     }
 
-    /// Creates a gateway with your own Aeron client, such as an agent's, and with the options of `client`.
+    /// Creates a gateway with your own Aeron client, such as an agent's, and with the options of `client`. In a
+    /// member's process, get `client` from the builder's `member_client` or `add_invoked_client`.
     pub fn new(aeron: &Aeron, mut client: ClusterClient, window: usize) -> Self {
         declare_version(&mut client, last_version::<S>());
         Self {

@@ -2,12 +2,15 @@
 
 use std::{
     env,
+    io::{BufRead as _, BufReader},
     process::{Child, Command, Stdio},
+    sync::mpsc,
+    thread,
 };
 
 use taranis::runtime::{
     signals,
-    testing::{FreshDir, free_ports, until},
+    testing::{FreshDir, TIMEOUT, free_ports, until},
 };
 
 /// Compiles the examples into this test program, so that they are built whichever tests are
@@ -30,8 +33,8 @@ macro_rules! programs {
 
 // Each example with its greatest length in lines. The crate's first page shows the short ones.
 programs!(
-    publish_subscribe: 40, record_replay: 40, service: 40, client: 40, own_loop: 40,
-    pinned_loop: 70, scheduler: 70, replay_merge: 70
+    publish_subscribe: 40, record_replay: 40, service: 40, client: 40, pinned_loop: 55,
+    own_loop: 70, scheduler: 70, replay_merge: 70
 );
 
 /// The directories and ports of a single-member cluster.
@@ -112,8 +115,6 @@ fn a_replay_is_merged_with_the_live_stream() {
 fn every_node_answers_the_client() {
     for (program, answers) in [
         ("service", "thunder is number 1\nlightning is number 2\n"),
-        ("own_loop", "thunder\nlightning\n"),
-        ("pinned_loop", "thunder\nlightning\n"),
         ("scheduler", "thunder\nlightning\n"),
     ] {
         let place = Fixture::new(program);
@@ -121,5 +122,40 @@ fn every_node_answers_the_client() {
         ends_saying(place.start("client"), answers);
         signals::terminate(&mut node).unwrap();
         ends_saying(node, "ended by SIGTERM");
+    }
+}
+
+/// Returns a function that waits for the program's next line with a given text, and returns what follows it.
+fn reader(program: &mut Child) -> impl Fn(&str) -> String + use<> {
+    let (sender, lines) = mpsc::channel();
+    let stdout = BufReader::new(program.stdout.take().unwrap());
+    let forward = move || stdout.lines().try_for_each(|it| sender.send(it.unwrap()));
+    thread::Builder::new().spawn(forward).unwrap();
+    move |text| loop {
+        let line = lines.recv_timeout(TIMEOUT).expect(text);
+        if let Some((_, rest)) = line.split_once(text) {
+            return rest.to_owned();
+        }
+    }
+}
+
+#[test]
+fn the_loops_submit_requests_to_their_own_member() {
+    for program in ["pinned_loop", "own_loop"] {
+        let place = Fixture::new(program);
+        let mut node = place.start(program);
+        let after = reader(&mut node);
+        let address = (program == "own_loop").then(|| after("send datagrams to "));
+        #[expect(clippy::disallowed_types, reason = "the test is the program's peer")]
+        let socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+        for (amount, total) in [(1, 1), (2, 3), (3, 6)] {
+            if let Some(address) = &address {
+                socket.send_to(&[0; 3][..amount], address).unwrap();
+            }
+            assert_eq!(after("added "), format!("{amount}: Ok({total})"));
+        }
+        signals::terminate(&mut node).unwrap();
+        assert_eq!(after("ended by "), "SIGTERM");
+        assert!(until("the program ends", || node.try_wait().unwrap()).success());
     }
 }

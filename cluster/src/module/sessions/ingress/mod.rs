@@ -12,17 +12,27 @@ use taranis_transport::{
 /// The maximum number of fragments read from one image before moving on to the next.
 const SHARE: usize = 64;
 
-/// The ingress subscription, an optional second subscription, and their images.
+/// The ingress subscription, the optional ones on IPC, and their images.
 ///
 /// Images are polled round-robin for whole messages, starting with a different image each time.
 #[derive(Debug)]
 pub struct Ingress {
     subscription: Subscription,
-    beside: SecondSubscription,
+    /// One for each [`Ipc`].
+    beside: [SecondSubscription; 2],
     images: ImageSet,
 }
 
-/// The state of the optional second ingress subscription.
+/// The purpose of an ingress subscription on IPC.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Ipc {
+    /// Any client on the leader's driver, as `ingress_ipc_allowed` permits.
+    Public,
+    /// The clients that the member's own process has created.
+    Local,
+}
+
+/// The state of an optional ingress subscription.
 #[derive(Debug)]
 enum SecondSubscription {
     None,
@@ -47,7 +57,7 @@ impl Ingress {
         Self {
             images: ImageSet::new(&subscription),
             subscription,
-            beside: SecondSubscription::None,
+            beside: [SecondSubscription::None, SecondSubscription::None],
         }
     }
 
@@ -62,9 +72,15 @@ impl Ingress {
     /// Fails if the driver refuses the subscription, which is then not requested again.
     pub(super) fn add_second_subscription(
         &mut self,
+        which: Ipc,
         add: impl FnOnce() -> Result<Pending<Subscription>, ClientError>,
     ) -> Result<(), ClientError> {
-        self.beside = match std::mem::replace(&mut self.beside, SecondSubscription::Refused) {
+        let [public, local] = &mut self.beside;
+        let slot = match which {
+            Ipc::Public => public,
+            Ipc::Local => local,
+        };
+        *slot = match std::mem::replace(slot, SecondSubscription::Refused) {
             SecondSubscription::None => SecondSubscription::Adding(add()?),
             SecondSubscription::Adding(mut pending) => match pending.poll()? {
                 Some(mut subscription) => {
@@ -79,10 +95,11 @@ impl Ingress {
     }
 
     /// Returns whether the second subscription has been neither added nor refused.
-    pub(super) const fn lacks_second_subscription(&self) -> bool {
+    #[inline]
+    pub(super) fn lacks_second_subscription(&self, which: Ipc) -> bool {
         matches!(
-            self.beside,
-            SecondSubscription::None | SecondSubscription::Adding(_)
+            self.beside.get(which as usize),
+            Some(SecondSubscription::None | SecondSubscription::Adding(_))
         )
     }
 
@@ -94,17 +111,15 @@ impl Ingress {
 
     /// Returns whether an image has come or gone.
     pub(super) fn has_image_changes(&mut self) -> bool {
-        let second = self.beside.get();
-        self.subscription.has_image_changes() || second.is_some_and(|it| it.has_image_changes())
+        let mut others = self.beside.iter_mut().filter_map(SecondSubscription::get);
+        self.subscription.has_image_changes() || others.any(|it| it.has_image_changes())
     }
 
     /// Adopts new images, and passes the correlation id of each unavailable image to `gone` before
     /// any later image is read.
     pub(super) fn track(&mut self, mut gone: impl FnMut(i64)) {
-        for subscription in [Some(&mut self.subscription), self.beside.get()]
-            .into_iter()
-            .flatten()
-        {
+        let others = self.beside.iter_mut().filter_map(SecondSubscription::get);
+        for subscription in std::iter::once(&mut self.subscription).chain(others) {
             while let Some(change) = subscription.next_image_change() {
                 match change {
                     ImageChange::Available(info) => {

@@ -4,7 +4,10 @@
 use taranis_runtime::{clock::Now, retry_backoff::RetryBackoff};
 use taranis_transport::client::{ImageHandlers, Pending, Subscription};
 
-use super::throttle::{Progress, Throttle};
+use super::{
+    Ipc,
+    throttle::{Progress, Throttle},
+};
 use crate::module::{
     channels,
     commands::toggles::Toggle,
@@ -23,7 +26,7 @@ const BACKOFF: RetryBackoff = RetryBackoff::new(100_000_000, 5_000_000_000);
 needs! {
     struct ClientIngressNeeds;
     mut: leader_log, sessions, notices, faults;
-    ref: aeron, context, own, services, log, now, control, counters, election;
+    ref: aeron, context, own, local_stream_id, services, log, now, control, counters, election;
 }
 
 /// The component that receives the clients' messages.
@@ -52,11 +55,19 @@ impl ClientIngressNeeds<'_> {
         self.election.is_closed() && (self.control.is_active() || !self.election.leads())
     }
 
-    /// An elected leader also listens on IPC, if that is enabled.
-    fn wants_ipc(&self, ingress: &Ingress) -> bool {
-        self.context.ingress_ipc_allowed
-            && ingress.lacks_second_subscription()
-            && self.election.leads()
+    /// Returns an IPC subscription that has yet to be added, with its stream id. An elected leader listens
+    /// on IPC if that is enabled, and any member listens to the clients in its own process.
+    #[inline]
+    fn missing_ipc(&self, ingress: &Ingress) -> Option<(Ipc, i32)> {
+        if let Some(stream_id) = *self.local_stream_id
+            && ingress.lacks_second_subscription(Ipc::Local)
+        {
+            return Some((Ipc::Local, stream_id));
+        }
+        let is_missing = self.context.ingress_ipc_allowed
+            && ingress.lacks_second_subscription(Ipc::Public)
+            && self.election.leads();
+        is_missing.then_some((Ipc::Public, self.context.ingress_stream_id))
     }
 }
 
@@ -82,7 +93,7 @@ impl Component for ClientIngress {
         match &self.stream {
             Stream::None => Due::Idle,
             Stream::Adding(_) => Due::Busy,
-            Stream::There(ingress) => Due::busy_if(needs.wants_ipc(ingress)),
+            Stream::There(ingress) => Due::busy_if(needs.missing_ipc(ingress).is_some()),
             Stream::Refused => Due::By(self.backoff.again_ns()),
         }
     }
@@ -100,10 +111,10 @@ impl Component for ClientIngress {
         let Stream::There(ingress) = &mut self.stream else {
             return Ok(work);
         };
-        if needs.wants_ipc(ingress) {
+        if let Some((which, stream_id)) = needs.missing_ipc(ingress) {
             // If the driver refuses it, the error is reported once, with no retry in this term.
-            let (aeron, stream_id) = (needs.aeron, needs.context.ingress_stream_id);
-            let added = ingress.add_second_subscription(|| {
+            let aeron = needs.aeron;
+            let added = ingress.add_second_subscription(which, || {
                 aeron.async_add_subscription(IPC, stream_id, ImageHandlers::default())
             });
             needs.faults.check(added);

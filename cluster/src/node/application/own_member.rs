@@ -1,0 +1,193 @@
+//! What a builder keeps of its member, so that the application can read its status and be its client.
+
+use taranis_runtime::mem::Word64;
+use taranis_transport::{
+    client::ClientConductor,
+    uri::{ChannelUri, Media, keys},
+};
+
+use super::status::StatusReader;
+use crate::{
+    client::{ClusterClient, ClusterContext, ClusterError, local},
+    consensus::members::{Member, Members},
+    module::{Embedding, ModuleContext, channels},
+    node::{agents::Agents, error::NodeError, settings::NodeSettings},
+};
+
+/// The role of the Aeron client of the caller's loop. By this name, it may stop with the services.
+const INVOKED_CLIENT_ROLE: &str = "service-caller";
+/// The term lengths of a client's two directions, as `client_of` has them.
+const INGRESS_TERM_LENGTH: &str = "1m";
+const EGRESS_TERM_LENGTH: &str = "4m";
+
+/// The parts of a member that a builder has been given.
+#[derive(Default)]
+pub(in crate::node) struct OwnMember {
+    /// The consensus module, and the IPC stream on which it can listen.
+    module: Option<(Embedding, i32)>,
+    applied_positions: Vec<Word64>,
+    /// The conductors of the Aeron clients that the caller's loop uses.
+    conductors: Agents,
+}
+
+impl OwnMember {
+    /// Notes a consensus module whose Aeron client has this id.
+    pub(in crate::node) fn add_module(&mut self, client_id: i64) -> Embedding {
+        let embedding = Embedding::default();
+        self.module = Some((embedding.clone(), local::ingress_stream_id(client_id)));
+        embedding
+    }
+
+    /// Notes a service, and returns the word for its applied position.
+    pub(in crate::node) fn add_service(&mut self) -> Word64 {
+        let word = Word64::alone(0);
+        self.applied_positions.push(word.clone());
+        word
+    }
+
+    pub(in crate::node) fn add_invoked(&mut self, conductor: ClientConductor) {
+        (self.conductors).push((INVOKED_CLIENT_ROLE, Box::new(conductor)));
+    }
+
+    pub(in crate::node) fn check_none_invoked(&self) -> Result<(), NodeError> {
+        if self.conductors.is_empty() {
+            return Ok(());
+        }
+        Err(NodeError::contradiction(
+            "`run` cannot start a node after `add_invoked_client`; expected `invoke` or \
+             `invoke_data_path`, or a client from `member_client`"
+                .to_owned(),
+        ))
+    }
+
+    /// Returns the reader of the status, if there is a consensus module, and the agents for the caller.
+    pub(in crate::node) fn into_parts(self) -> (Option<StatusReader>, Agents) {
+        let status = self.module.map(|(module, _)| StatusReader {
+            module,
+            applied_positions: self.applied_positions,
+        });
+        (status, self.conductors)
+    }
+
+    /// Creates a client, and has the consensus module listen for it.
+    pub(in crate::node) fn client(
+        &self,
+        settings: &NodeSettings,
+        random: i32,
+    ) -> Result<ClusterClient, NodeError> {
+        let module = &settings.cluster.context;
+        let members = module.members.as_ref();
+        let own = members.and_then(|it| Some((it, it.get(module.member_id)?)));
+        let (Some((embedding, stream_id)), Some(own)) = (&self.module, own) else {
+            return Err(NodeError::contradiction(format!(
+                "this process has no member {} for a client; expected an earlier `add_member` with \
+                 cluster.module=`own` and these settings",
+                module.member_id
+            )));
+        };
+        // A service in another process may be Aeron's, which would not respond over IPC as the module does.
+        let has_all_services = self.applied_positions.len() >= module.service_count;
+        let client = context(module, own, *stream_id, has_all_services).and_then(|context| {
+            ClusterClient::new(ClusterContext {
+                egress_stream_id: local::egress_stream_id(random),
+                ..context
+            })
+        });
+        let client = client.map_err(|error| {
+            NodeError::contradiction(format!("the member can have no client: {error}"))
+        })?;
+        embedding.listen_on(*stream_id);
+        Ok(client.printing_warnings())
+    }
+}
+
+/// Derives a client's settings from those of its member, which listens on the IPC stream `stream_id`.
+fn context(
+    module: &ModuleContext,
+    (members, own): (&Members, &Member),
+    stream_id: i32,
+    has_ipc_egress: bool,
+) -> Result<ClusterContext, ClusterError> {
+    let mut context = ClusterContext {
+        ingress_stream_id: module.ingress_stream_id,
+        client_name: format!("member-{}", own.id),
+        ..ClusterContext::default()
+    };
+    let of_member = ChannelUri::parse(&module.ingress_channel)?;
+    if of_member.is_ipc() {
+        context.ingress_channel = module.ingress_channel.clone();
+        context.egress_channel = format!("aeron:ipc?term-length={EGRESS_TERM_LENGTH}");
+        return Ok(context);
+    }
+    let [mut ingress, mut egress] = [Media::Udp; 2].map(ChannelUri::new);
+    ingress.put(keys::TERM_LENGTH, INGRESS_TERM_LENGTH)?;
+    let is_multicast = channels::is_multicast(&module.ingress_channel);
+    for (key, value) in of_member.params() {
+        let is_of_group =
+            is_multicast && [keys::ENDPOINT, keys::INTERFACE, keys::TTL].contains(&key);
+        if is_of_group || [keys::TERM_LENGTH, keys::MTU, keys::ATS].contains(&key) {
+            ingress.put(key, value)?;
+        }
+    }
+    ingress.put(keys::ALIAS, &local::ingress_alias(own.id, stream_id))?;
+    if !is_multicast {
+        context.ingress_endpoints = members.ingress_endpoints();
+    }
+    // The other members are certain to reach the host of the consensus endpoint.
+    let host = own.consensus.rsplit_once(':').map_or("", |it| it.0);
+    egress.put(keys::ENDPOINT, &format!("{host}:0"))?;
+    egress.put(keys::TERM_LENGTH, EGRESS_TERM_LENGTH)?;
+    if let Some(ats) = of_member.get(keys::ATS) {
+        egress.put(keys::ATS, ats)?;
+    }
+    if has_ipc_egress {
+        egress.put(keys::ALIAS, &local::egress_alias(own.id))?;
+    }
+    (context.ingress_channel, context.egress_channel) = (ingress.to_string(), egress.to_string());
+    Ok(context)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the ingress channel, the ingress endpoints and the egress channel of member 1's client.
+    fn channels(ingress_channel: &str, has_ipc_egress: bool) -> [String; 3] {
+        let members = "0,a:1,a:2,a:3,a:4,a:5|1,b:1,[::1]:2,b:3,b:4,b:5";
+        let members: Members = members.parse().unwrap();
+        let module = ModuleContext {
+            ingress_channel: ingress_channel.to_owned(),
+            ..ModuleContext::default()
+        };
+        let own = (&members, members.get(1).unwrap());
+        let it = context(&module, own, 7, has_ipc_egress).unwrap();
+        [it.ingress_channel, it.ingress_endpoints, it.egress_channel]
+    }
+
+    #[test]
+    fn a_client_takes_from_the_ingress_channel_only_what_concerns_a_sender() {
+        assert_eq!(
+            channels(
+                "aeron:udp?endpoint=0.0.0.0:1|peers=clients|ats=true|term-length=64k",
+                true
+            ),
+            [
+                "aeron:udp?term-length=64k|ats=true|alias=ipc-with-member-1-7",
+                "0=a:1,1=b:1",
+                "aeron:udp?endpoint=[::1]:0|term-length=4m|ats=true|alias=ipc-with-member-1",
+            ]
+        );
+        assert_eq!(
+            channels("aeron:udp?endpoint=224.0.1.1:1|ttl=2", false),
+            [
+                "aeron:udp?term-length=1m|endpoint=224.0.1.1:1|ttl=2|alias=ipc-with-member-1-7",
+                "",
+                "aeron:udp?endpoint=[::1]:0|term-length=4m",
+            ]
+        );
+        assert_eq!(
+            channels("aeron:ipc", true),
+            ["aeron:ipc", "", "aeron:ipc?term-length=4m"]
+        );
+    }
+}
