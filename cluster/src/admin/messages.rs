@@ -14,6 +14,9 @@ use crate::{
     operator::{ACTIVATE, AdminCommand, integrity::Integrity},
 };
 
+/// The setting in a [`Report`] that says whether a member syncs its commits.
+pub(crate) const SYNC_LEVEL: &str = "archive.file_sync_level";
+
 sbe::messages! {
     schema CLUSTER;
 
@@ -30,7 +33,7 @@ sbe::messages! {
     }
 
     /// A member's state, and what it knows about the other members.
-    Report<'a> = 1041 version 21, block 256 {
+    Report<'a> = 1041 version 22, block 260 {
         token: i64,
         challenge: i64,
         cluster_id: i32,
@@ -75,9 +78,13 @@ sbe::messages! {
         unverified_bytes: i64 = since 20 or 0,
         /// The log position at which the services' state was last compared, or 0.
         compared_position: Option<i64> = since 21 or None,
+        /// Whether the member has synced its commits at an earlier start, and no longer does.
+        has_stopped_syncing: Option<bool> = since 22 or None,
         ;
         members: Group<'a, Peer<'a>>,
         version: &'a str,
+        /// A line `section.key=value` for each setting that affects safety.
+        settings: &'a str = since 22,
     }
 
     /// An admin command. The tool repeats it until it has the result. A member runs it only if its

@@ -5,7 +5,7 @@ use std::path::Path;
 use taranis_transport::{client::Aeron, security::Authenticator};
 
 use super::{agents::Agents, error::NodeError, settings::NodeSettings};
-use crate::admin::{Access, AdminAgent, AdminSettings};
+use crate::admin::{Access, AdminAgent, AdminSettings, Safety};
 
 /// Returns the admin agent of a consensus module, or nothing if it is disabled. `aeron` is the
 /// module's client, and `has_authenticator` says whether the application gave the module one.
@@ -14,6 +14,7 @@ pub(super) fn agent(
     settings: &NodeSettings,
     aeron: &Aeron,
     has_authenticator: bool,
+    safety: Safety,
     mut users: impl FnMut(&str, Option<&Path>) -> Result<Option<Box<dyn Authenticator>>, NodeError>,
 ) -> Result<Agents, NodeError> {
     let (admin, cluster) = (&settings.added.admin, &settings.cluster);
@@ -44,6 +45,12 @@ pub(super) fn agent(
         readers: users("cluster", readers)?,
         is_status_private: has_authenticator || readers.is_some(),
     };
-    let agent = AdminAgent::new(aeron.clone(), &cluster.context, admin.stream_id, access);
+    let agent = AdminAgent::new(
+        aeron.clone(),
+        &cluster.context,
+        admin.stream_id,
+        access,
+        safety,
+    );
     Ok(vec![(AdminAgent::ROLE, Box::new(agent))])
 }

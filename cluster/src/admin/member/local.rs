@@ -22,9 +22,16 @@ const REPORT_WAIT_NS: i64 = 500 * MS;
 /// A member counts as in contact for this many heartbeat intervals after its last message.
 const CONTACT_INTERVALS: i64 = 5;
 
+/// What a member reports about its settings. The fields are those of a [`Report`].
+pub(crate) struct Safety {
+    pub(crate) settings: String,
+    pub(crate) has_stopped_syncing: bool,
+}
+
 pub(super) struct Local {
     aeron: Aeron,
     context: ModuleContext,
+    safety: Safety,
     /// The consensus module's counters, once it has added them.
     member: Option<Member>,
     pub(super) membership: Membership,
@@ -32,10 +39,11 @@ pub(super) struct Local {
 }
 
 impl Local {
-    pub(super) fn new(aeron: Aeron, context: &ModuleContext) -> Self {
+    pub(super) fn new(aeron: Aeron, context: &ModuleContext, safety: Safety) -> Self {
         Self {
             aeron,
             context: context.clone(),
+            safety,
             member: None,
             membership: Membership::new(Control::of(context)),
             snapshot: NewestSnapshot::new(&context.dir),
@@ -151,8 +159,10 @@ impl Local {
             awaited_output_bytes: vitals.output_gap.awaited,
             unverified_bytes: integrity.map_or(0, |it| it.unverified),
             compared_position: Some(vitals.compared_position),
+            has_stopped_syncing: Some(self.safety.has_stopped_syncing),
             members: peers.as_slice().into(),
             version: env!("CARGO_PKG_VERSION"),
+            settings: &self.safety.settings,
         };
         Some(report.to_vec())
     }

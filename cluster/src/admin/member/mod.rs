@@ -20,6 +20,7 @@ use taranis_transport::client::Aeron;
 pub(crate) use access::Access;
 use listener::Listener;
 use local::Local;
+pub(crate) use local::Safety;
 use sessions::Sessions;
 
 use super::MS;
@@ -52,11 +53,12 @@ impl AdminAgent {
         context: &ModuleContext,
         stream_id: i32,
         access: Access,
+        safety: Safety,
     ) -> Self {
         Self {
             listener: Listener::new(aeron.clone(), context, stream_id),
             sessions: Sessions::new(aeron.clone(), stream_id, access),
-            local: Local::new(aeron, context),
+            local: Local::new(aeron, context, safety),
             closing_deadline_ns: None,
         }
     }

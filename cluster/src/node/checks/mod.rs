@@ -2,8 +2,9 @@
 
 pub(super) mod channels;
 pub(crate) mod example;
-pub(super) mod listeners;
+pub(crate) mod listeners;
 pub(super) mod mtu;
+pub(crate) mod safety;
 pub(super) mod session_capacity;
 pub(super) mod shared_driver;
 pub(crate) mod space;

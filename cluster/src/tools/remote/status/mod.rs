@@ -1,7 +1,10 @@
 //! The status of a whole cluster, which is put together from the members' reports.
 
+mod safety;
+
 use taranis_transport::tools::stat::grouped;
 
+use self::safety::Safety;
 use crate::{
     admin::messages::{Peer, Report},
     consensus::{election::Code, output::Gap, versions::Supported},
@@ -28,7 +31,7 @@ const NARROWER_HEADS: [&[&str]; 3] = [
         "id", "endpoint", "role", "term", "commit", "lag", "contact", "health",
     ],
 ];
-const DATA_HEADS: [&str; 25] = [
+const DATA_HEADS: [&str; 27] = [
     "id",
     "endpoint",
     "answers",
@@ -54,6 +57,8 @@ const DATA_HEADS: [&str; 25] = [
     "highest_service_version",
     "missing_output_bytes",
     "compared_position",
+    "synced",
+    "settings_warning",
 ];
 
 /// What a tool has heard from one member.
@@ -74,6 +79,7 @@ pub struct ClusterStatus {
     members: Vec<MemberStatus>,
     leader: Option<i32>,
     is_complete: bool,
+    safety: Safety,
 }
 
 #[derive(Clone, Debug)]
@@ -197,6 +203,7 @@ impl ClusterStatus {
             is_complete: sightings
                 .iter()
                 .all(|it| it.report.is_some() || it.problem.is_some()),
+            safety: Safety::of(&sightings),
         }
     }
 
@@ -254,23 +261,23 @@ impl ClusterStatus {
 
     /// Formats the status as a table for people.
     pub fn to_text(&self) -> String {
-        if self.members.iter().any(|it| it.integrity.is_some()) {
-            self.text_of(&TEXT_HEADS)
-        } else {
-            self.text_of(&HEADS_WITHOUT_SCRUB)
-        }
+        self.to_text_within(usize::MAX)
     }
 
     /// Like [`Self::to_text`], but leaves out the scrubs, the versions and then the snapshots, if
     /// the table would otherwise be wider than `width` characters.
     pub fn to_text_within(&self, width: usize) -> String {
-        let mut text = self.to_text();
+        let mut text = if self.members.iter().any(|it| it.integrity.is_some()) {
+            self.text_of(&TEXT_HEADS)
+        } else {
+            self.text_of(&HEADS_WITHOUT_SCRUB)
+        };
         for heads in NARROWER_HEADS {
             if text.lines().any(|line| line.chars().count() > width) {
                 text = self.text_of(heads);
             }
         }
-        text
+        text + &self.safety.to_text()
     }
 
     fn text_of(&self, heads: &'static [&'static str]) -> String {
@@ -365,6 +372,8 @@ impl ClusterStatus {
                 number(member.versions.map(|[.., highest]| highest)),
                 number(member.output_gap.map(|it| it.missing)),
                 number(member.compared_position),
+                self.safety.syncs(member.id).map_or(Cell::Nothing, Cell::Is),
+                Cell::Text(self.safety.warnings_of(member.id)),
             ]);
         }
         table
@@ -409,7 +418,7 @@ impl MemberStatus {
         let is_new = leader.is_none() && reports.iter().all(|it| it.roster_version == 0);
         let health = match (report, &sighting.problem) {
             (Some(_), _) if roster_role == MemberRole::Outside && is_new => {
-                let detail = "it has no roster; a new cluster needs `taranis cluster init`, and a restored one `force`";
+                let detail = "it has no roster; a new cluster needs all members, and membership.founder or `taranis cluster init`; a restored one needs `force`";
                 Health::new("not a member", detail)
             }
             (Some(_), _) if roster_role == MemberRole::Outside => {

@@ -53,8 +53,10 @@ fn report<'a>(member_id: i32, election: Code, peers: &'a [Peer<'a>]) -> Report<'
         scrub_requests: None,
         scrub_requests_done: None,
         scrub_age_ms: None,
+        has_stopped_syncing: None,
         members: peers.into(),
         version: "1.2.3",
+        settings: "",
     }
 }
 
@@ -85,7 +87,8 @@ fn a_member_that_only_the_leader_hears_differs_from_one_that_nobody_hears() {
          1   h:1       FOLLOWER  3     -       0        80 ms ago  -         -        \
          no answer: but in contact (Java or an older release?)\n\
          2   h:1       -         -     -       3.00 kB  7 s ago    -         -        \
-         unreachable\n"
+         unreachable\n\n\
+         no voter has reported whether commits are synced to disk\n"
     );
     assert!(!status.is_healthy());
 }
@@ -163,7 +166,16 @@ fn a_gap_in_the_output_makes_the_cluster_unhealthy_only_while_a_member_may_fill_
 #[test]
 fn a_report_of_the_previous_release_has_no_problems() {
     let mut current = report(0, Code::Closed, &[]);
-    let mut old = current.to_vec();
+    let newest = Report {
+        has_stopped_syncing: Some(true),
+        settings: "a=b\n",
+        ..current
+    };
+    let mut old = newest.to_vec();
+    old.truncate(old.len() - 4 - newest.settings.len());
+    old.drain(8 + 256..8 + 260);
+    (old[0], old[6]) = (0, 21);
+    assert_eq!(Report::decode(&old), Ok(current));
     old.drain(8 + 224..8 + 256);
     (old[0], old[1], old[6]) = (224, 0, 19);
     assert_eq!(Report::decode(&old), Ok(current));
@@ -178,6 +190,88 @@ fn a_report_of_the_previous_release_has_no_problems() {
     old.drain(8 + 112..8 + 144);
     (old[0], old[6]) = (112, 16);
     assert_eq!(Report::decode(&old), Ok(current));
+}
+
+/// Returns the lines below the table, for members that report these settings.
+fn below_table(settings: [&str; 3]) -> String {
+    let reports = [0, 1, 2].map(|id| Report {
+        settings: settings[id as usize],
+        ..report(id, Code::Closed, &[])
+    });
+    let status = status(reports.map(Some));
+    assert!(status.is_healthy());
+    let text = status.to_text_within(1);
+    text.split_once("\n\n").unwrap().1.to_owned()
+}
+
+#[test]
+fn commits_count_as_synced_only_if_every_voter_reports_that() {
+    let [none, data, all] = [0, 1, 2].map(|it| format!("archive.file_sync_level={it}\n"));
+    for (settings, line) in [
+        ([&*data, &data, &all], "commits are synced to disk"),
+        (
+            [&*none, &none, &none],
+            "commits are not synced to disk (archive.file_sync_level is 0)",
+        ),
+        (
+            [&*data, &data, &none],
+            "commits are not synced to disk on member 2 (archive.file_sync_level is 0)",
+        ),
+        (
+            ["", &none, &none],
+            "commits are not synced to disk on members 1, 2 (archive.file_sync_level is 0)",
+        ),
+        (
+            [&*data, "", &data],
+            "commits are synced to disk on members 0, 2; that is unknown for member 1",
+        ),
+        (
+            ["", "archive.file_sync_level=x", "="],
+            "no voter has reported whether commits are synced to disk",
+        ),
+    ] {
+        assert_eq!(below_table(settings).lines().next(), Some(line));
+    }
+}
+
+#[test]
+fn a_setting_is_compared_among_the_members_that_report_it() {
+    let text = below_table(["a=1\nb=\nnew=1\n", "a=1\nb=\x1b[2J\n", "b=\n"]);
+    let warnings: Vec<_> = text.lines().skip(1).collect();
+    assert_eq!(
+        warnings,
+        ["warning: b differs: empty on members 0, 2 and  [2J on member 1"]
+    );
+}
+
+#[test]
+fn a_learner_that_has_stopped_syncing_is_a_warning_but_commits_stay_synced() {
+    let members = [(0, MemberRole::Voter, "1"), (1, MemberRole::Learner, "0")];
+    let texts = members.map(|(.., level)| format!("archive.file_sync_level={level}"));
+    let sightings = members.map(|(id, roster_role, level)| Sighting {
+        id,
+        endpoint: "h:1",
+        roster_role,
+        report: Some(Report {
+            has_stopped_syncing: Some(level == "0"),
+            settings: &texts[id as usize],
+            ..report(id, Code::Closed, &[])
+        }),
+        is_late: false,
+        problem: None,
+    });
+    let status = ClusterStatus::of(sightings.into());
+    let (stopped, differs) = (
+        "member 1 stopped syncing commits at a restart",
+        "archive.file_sync_level differs: 0 on member 1 and 1 on member 0",
+    );
+    let end = format!("\ncommits are synced to disk\nwarning: {stopped}\nwarning: {differs}\n");
+    assert!(status.to_text().ends_with(&end), "{}", status.to_text());
+    assert_eq!(status.safety.warnings_of(0), differs);
+    assert_eq!(
+        status.safety.warnings_of(1),
+        format!("{stopped}; {differs}")
+    );
 }
 
 #[test]
