@@ -142,12 +142,14 @@ pub mod __private {
     pub use crate::consensus::output::{hash, mix};
     pub use crate::module::monitoring::statistics::IMPAIRED;
     pub use crate::node::metrics::agents::{AgentTable, AgentTimes};
+    pub use crate::node::metrics::stages::{StageId, StageTimes};
     pub use crate::node::{
         checks::{example::check_example_service, space::SpaceNeeds},
         encryption::check_driver_against_variables,
         invoked::invoker_of,
         low_latency::low_latency_buffer_length,
         secret_ids::{SECRET_SESSION_IDS, hide_session_ids},
+        settings::config_dir::{BACKUP_FILE, CONFIG_DIR, NODE_FILE, settings_file},
         settings::toml_text::to_reusable_toml,
     };
     pub use crate::operator::plan::loss_by_seeding;

@@ -44,6 +44,7 @@ pub mod __private {
             publication::{facts::refusals, offer_with_reserved_value},
         },
         driver::encryption::announcement::Announcement,
+        security::users::users_line,
         uri::protection::response_channel,
     };
 }

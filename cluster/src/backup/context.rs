@@ -18,7 +18,8 @@ settings! {
             allowed "endpoints host:port, joined by commas"
             if |list: &String| list.is_empty() || list.split(',').all(|one| is_endpoint(one.trim()));
         /// Endpoint on which this node receives the members' responses. Members must be able to
-        /// reach it. Port 0 picks a free port.
+        /// reach it. Port 0 picks a free port, and the host 0.0.0.0 the address from which this
+        /// machine reaches the members.
         pub endpoint: String = "localhost:0", env "TARANIS_CLUSTER_BACKUP_ENDPOINT",
             allowed "host:port" if |endpoint: &String| is_endpoint(endpoint);
         /// Endpoint on which this node receives the log. If empty, a free port on the host of

@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 
 use crate::node::{
-    Flag, NodeError, NodeSettings, ProcessRole, Properties, settings::toml_text::to_reusable_toml,
+    Flag, NodeError, NodeSettings, ProcessRole, Properties,
+    settings::{config_dir::BACKUP_FILE, toml_text::to_reusable_toml},
     unused_variables, with_current_names,
 };
 use clap::Args;
@@ -20,7 +21,7 @@ pub struct SettingsFlags {
     dir: Option<String>,
     /// A TOML file with the sections `process`, `driver`, `archive`, `cluster`, `backup`, `admin`,
     /// `membership`, `encryption`, `integrity`, `output` and `tuning`. Later files override earlier
-    /// ones.
+    /// ones. A directory stands for its node.toml, or for a backup its backup.toml.
     #[arg(long, value_name = "FILE")]
     config: Vec<PathBuf>,
     /// Set any setting, such as driver.mtu_length=8k or process.threading_mode=SHARED.
@@ -45,21 +46,26 @@ impl SettingsFlags {
         let properties = Properties::load(&self.define, &self.properties)?;
         let lookup = |name: &str| properties.get(name).or_else(|| system_environment(name));
         let placed = |error| properties.place(error);
+        // A member and a backup may share a directory.
+        let file = |path: &PathBuf| match purpose {
+            ProcessRole::Backup if path.is_dir() => path.join(BACKUP_FILE),
+            _ => path.clone(),
+        };
+        let files: Vec<_> = self.config.iter().map(file).collect();
         if self.print_config {
-            let settings = NodeSettings::read(&self.config, lookup, &flags).map_err(placed)?;
+            let settings = NodeSettings::read(&files, lookup, &flags).map_err(placed)?;
             CLI.print(&without_passwords(&to_reusable_toml(&settings)))?;
             return Ok(None);
         }
-        let mut settings = NodeSettings::load(&self.config, lookup, &flags).map_err(placed)?;
+        let mut settings = NodeSettings::load(&files, lookup, &flags).map_err(placed)?;
         if purpose == ProcessRole::Backup {
             settings.fill_for_backup();
         }
         settings.check(purpose)?;
-        super::log::place(&settings.process);
+        super::log::place(&settings);
         if settings.process.print_configuration {
-            CLI.print_info(
-                &(values("process", &settings.process) + &values("driver", &settings.driver)),
-            );
+            let process = crate::node::settings::process_section::ProcessSection::of(&settings);
+            CLI.print_info(&(values("process", &process) + &values("driver", &settings.driver)));
         }
         let mut variables = system_variables();
         variables.extend(properties.variables());

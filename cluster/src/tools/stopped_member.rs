@@ -9,7 +9,7 @@ use std::{
 
 use taranis_archive::secret_rng::system_key;
 use taranis_runtime::{
-    io::OsDisk,
+    io::{Disk as _, OsDisk},
     mem::dir_lock::{DirectoryLock, LOCK_FILE_NAME},
 };
 use taranis_transport::tools::stat::grouped;
@@ -91,7 +91,13 @@ impl<'a> StoppedMember<'a> {
     /// roster, and otherwise as [`Self::hold`].
     pub fn init(settings: &'a NodeSettings) -> Result<String, OperatorError> {
         check_settings(settings)?;
-        own_entry(settings)?;
+        let id = own_entry(settings)?.1.id;
+        if let Some(founder) = settings.added.membership.founder.filter(|it| *it != id) {
+            return Err(refused(format!(
+                "membership.founder=`{founder}` makes that member found the cluster when it starts, \
+                 so member {id} must not. Start the members without this command"
+            )));
+        }
         let directories = directories_of(settings);
         let both = [directories.cluster, directories.archive];
         // A directory with a lock file may be in use, which is the more helpful error.
@@ -102,14 +108,16 @@ impl<'a> StoppedMember<'a> {
             }
         }
         for directory in both {
-            fs::create_dir_all(directory).map_err(of_file(directory))?;
+            OsDisk
+                .create_directory(directory)
+                .map_err(of_file(directory))?;
         }
         let this = Self::lock(settings)?;
         if !has_never_joined(settings) {
             both.iter()
                 .try_for_each(|it| check_empty(it, directories))?;
         }
-        let (id, incarnation) = (this.own.id, draw()?);
+        let incarnation = draw()?;
         let roster = Roster::founded(this.own.clone(), incarnation, this.members.others(id));
         let identity = roster.identity;
         this.write(&[founding(roster, incarnation)])?;

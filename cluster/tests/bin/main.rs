@@ -5,6 +5,7 @@
 mod aeronmd;
 mod archive;
 mod cluster;
+mod cores;
 mod demo;
 mod diagnosis;
 mod documents;
@@ -19,11 +20,14 @@ mod messages;
 mod monitoring;
 mod node;
 mod operating;
+#[cfg(feature = "encryption")]
+mod production;
 mod refusals;
 mod setting_up;
 mod shards;
 mod start_up;
 mod stat;
+mod users;
 mod watching;
 
 use taranis_cluster::auction::application;

@@ -18,7 +18,7 @@ mod authorisation;
 mod credentials;
 mod passwords;
 mod secret;
-mod users;
+pub(crate) mod users;
 
 pub use crate::compat::security::*;
 pub use access_control::AccessControl;

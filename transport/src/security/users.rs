@@ -83,6 +83,14 @@ impl std::fmt::Debug for Users {
     }
 }
 
+/// Returns the line of a users file for a name and a password, or `None` if the system has no random
+/// bytes for the salt.
+pub fn users_line(name: &str, password: &str) -> Option<String> {
+    // This is the default cost of `htpasswd -B`.
+    let hash = bcrypt::hash(password, 5).ok()?;
+    Some(format!("{name}:{hash}\n"))
+}
+
 fn read_line(line: &str) -> Result<(&str, &str), String> {
     let (name, hash) = line.split_once(':').ok_or("there is no `:`")?;
     if name.is_empty() {

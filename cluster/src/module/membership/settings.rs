@@ -58,6 +58,10 @@ settings! {
         /// joins the first cluster that adds it.
         pub identity: Option<Identity> = "", env "TARANIS_MEMBERSHIP_IDENTITY",
             allowed "16 hexadecimal digits, or empty";
+        /// The member that founds the cluster when it starts on empty directories, as if
+        /// `taranis cluster init` had run there. Must be the same on every member.
+        pub founder: Option<i32> = "", env "TARANIS_MEMBERSHIP_FOUNDER",
+            allowed "the id of a member, or empty" if |id: &Option<i32>| id.is_none_or(|id| id >= 0);
         /// Members whose endpoints this node uses in place of those in its roster. Use it when a
         /// majority has moved, until `taranis cluster move` has updated the roster.
         pub reach: Option<Members> = "", env "TARANIS_MEMBERSHIP_REACH",
@@ -78,6 +82,7 @@ impl MembershipSettings {
         let faults = match self.mode {
             Mode::Static => vec![
                 unused(self.identity.is_some(), "identity"),
+                unused(self.founder.is_some(), "founder"),
                 unused(self.reach.is_some(), "reach"),
             ],
             Mode::Roster => vec![

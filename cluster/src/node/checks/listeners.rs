@@ -226,6 +226,22 @@ fn bind(address: SocketAddr) -> io::Result<()> {
     std::net::UdpSocket::bind(address).map(drop)
 }
 
+/// Returns the local address, with port 0, from which this machine reaches a member.
+#[expect(
+    clippy::disallowed_types,
+    reason = "the socket only asks the kernel for a route"
+)]
+pub(crate) fn source_towards(member: SocketAddr) -> Option<SocketAddr> {
+    let any = if member.is_ipv6() {
+        "[::]:0"
+    } else {
+        "0.0.0.0:0"
+    };
+    let socket = std::net::UdpSocket::bind(any).ok()?;
+    socket.connect(member).ok()?;
+    Some(SocketAddr::new(socket.local_addr().ok()?.ip(), 0))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -5,10 +5,13 @@ pub(super) mod aeron_forms;
 pub(super) mod archive;
 pub(super) mod cluster;
 pub(super) mod cluster_section;
+pub(crate) mod config_dir;
+pub(crate) mod cores;
 pub(super) mod flag;
 mod integrity;
 mod origins;
 pub(super) mod process;
+pub(crate) mod process_section;
 pub(super) mod properties;
 pub(super) mod renamed;
 mod setters;
@@ -21,6 +24,7 @@ pub(super) mod variables;
 
 use std::{
     fs, io,
+    net::{SocketAddr, ToSocketAddrs as _},
     path::{Path, PathBuf},
 };
 
@@ -33,7 +37,10 @@ use taranis_runtime::{
 };
 use taranis_transport::{client::Context, driver::DriverSettings};
 
-use super::{checks::listeners::own_member, error::NodeError};
+use super::{
+    checks::listeners::{own_member, source_towards},
+    error::NodeError,
+};
 use crate::{
     backup::BackupContext, client::ClusterContext, consensus::exactly_once::CallerSettings,
     module::ModuleContext,
@@ -43,11 +50,13 @@ use aeron_forms::with_normalised_values;
 use archive::ArchiveSection;
 use cluster::ClusterSettings;
 use cluster_section::ClusterSection;
+use cores::CoreSettings;
 use flag::{Flag, take};
 use origins::Origins;
 use process::Process;
+use process_section::ProcessSection;
 use properties::is_properties_file;
-use renamed::{BothNames, RenamedSection, duplicate_keys, preferring_current_variables};
+use renamed::{BothNames, duplicate_keys, preferring_current_variables};
 use threading_mode::ThreadingMode;
 use variables::unused_variables;
 
@@ -83,6 +92,7 @@ pub struct NodeSettings {
     pub backup: BackupContext,
     pub(crate) added: AddedSections,
     pub(crate) callers: CallerSettings,
+    pub(crate) cores: CoreSettings,
     pub(crate) app_version_validator: crate::consensus::versions::Validator,
     origins: Origins,
     /// Whether `AERON_THREADING_MODE` is `INVOKER`, which runs as `SHARED`.
@@ -98,6 +108,7 @@ impl PartialEq for NodeSettings {
             && self.backup == other.backup
             && self.added == other.added
             && self.callers == other.callers
+            && self.cores == other.cores
             && self.app_version_validator == other.app_version_validator
     }
 }
@@ -151,6 +162,9 @@ impl NodeSettings {
     /// Loads settings. In increasing order of precedence, the sources are the defaults, the files,
     /// the environment and the flags. Later files and flags override earlier ones.
     ///
+    /// A directory among the `files` stands for its `node.toml`. In a file, a path that begins with
+    /// `$CONFIG_DIR/` is relative to that file's directory.
+    ///
     /// Outside tests, pass [`system_environment`] as `lookup`. This blocks on file I/O, so call it
     /// at start-up.
     ///
@@ -182,7 +196,7 @@ impl NodeSettings {
         let mut settings = Self::default();
         let mut faults = Vec::new();
         for path in files {
-            faults.extend(settings.take_file(path));
+            faults.extend(settings.take_file(&config_dir::settings_file(path)));
         }
         faults.extend(settings.take_env(lookup));
         faults.extend(
@@ -232,6 +246,12 @@ impl NodeSettings {
                 let needed = "backup.consensus_endpoints is not set; expected a comma-separated list of the members' endpoints (host:port)";
                 faults.push(ConfigError::Contradiction(needed.to_owned()));
             }
+            ProcessRole::Backup if wildcard(&self.backup.endpoint).is_some() => {
+                faults.push(ConfigError::Contradiction(format!(
+                    "backup.endpoint=`{}` needs a route to a member, and there is none to `{}`; expected an address of this machine",
+                    self.backup.endpoint, self.backup.consensus_endpoints
+                )));
+            }
             ProcessRole::Driver | ProcessRole::Archive | ProcessRole::Backup => {}
             ProcessRole::Node => {
                 faults.extend(self.cluster.contradictions());
@@ -246,8 +266,10 @@ impl NodeSettings {
                 }
             }
         }
-        if faults.is_empty() {
-            return self.process.check_cores();
+        match self.cores.resolve_here(&self.process) {
+            Ok(threading) if faults.is_empty() => return threading.check_cores(),
+            Ok(_) => {}
+            Err(of_cores) => faults.extend(of_cores),
         }
         let placed = faults.iter().map(|fault| self.origins.place(fault));
         Err(NodeError::Settings(placed.collect()))
@@ -283,12 +305,23 @@ impl NodeSettings {
     ///
     /// It clears `cluster.members`, because a backup is not a member, and uses their consensus
     /// endpoints if `backup.consensus_endpoints` is unset. Unset archive channels get the host of
-    /// `backup.endpoint`.
+    /// `backup.endpoint`. If that is `0.0.0.0`, it becomes the address from which this machine
+    /// reaches the members, for which their names are resolved.
     pub fn fill_for_backup(&mut self) {
         let members = self.cluster.context.members.take();
         if let Some(members) = members.filter(|_| self.backup.consensus_endpoints.is_empty()) {
             let endpoints: Vec<&str> = members.iter().map(|one| &*one.consensus).collect();
             self.backup.consensus_endpoints = endpoints.join(",");
+        }
+        if let Some(wildcard) = wildcard(&self.backup.endpoint)
+            && let Some(mut own) = self
+                .backup
+                .consensus_endpoints
+                .split(',')
+                .find_map(route_to)
+        {
+            own.set_port(wildcard.port());
+            self.backup.endpoint = own.to_string();
         }
         let own = format!("aeron:udp?endpoint={}", self.backup.any_port());
         let server = &mut self.archive.server;
@@ -311,7 +344,7 @@ impl NodeSettings {
     /// values.
     pub fn to_toml(&self) -> String {
         let mut text = String::new();
-        toml_text::section(PROCESS, &self.process, &mut text);
+        toml_text::section(PROCESS, &ProcessSection::of(self), &mut text);
         toml_text::section(DRIVER, &self.driver, &mut text);
         toml_text::section(ARCHIVE, &self.archive, &mut text);
         toml_text::section(CLUSTER, &ClusterSection::of(self), &mut text);
@@ -329,6 +362,7 @@ impl NodeSettings {
     /// Returns the threading mode as it appears in the labels of the driver's counters.
     pub(super) fn threading_label(&self) -> &'static str {
         match self.process.threading_mode {
+            _ if self.cores.pins_data_path() => ThreadingMode::Shared.aeron_name(),
             ThreadingMode::Shared if self.is_invoker => "INVOKER",
             mode => mode.aeron_name(),
         }
@@ -347,7 +381,10 @@ impl NodeSettings {
                     "is not valid UTF-8 (it may be UTF-16 or a code page); save it as UTF-8",
                 );
             }
-            Err(error) => return refused(&format!("can't be read: {error}")),
+            Err(error) => {
+                let error = taranis_runtime::__private::explain(path, error);
+                return refused(&format!("can't be read: {error}"));
+            }
         };
         let faults = self.take_toml(path, &name, &text);
         if faults.is_empty() || !is_properties_file(path, &text) {
@@ -358,17 +395,35 @@ impl NodeSettings {
         refused(problem)
     }
 
+    /// Returns every setting that is a path, and is set.
+    fn paths_mut(&mut self) -> impl Iterator<Item = &mut PathBuf> {
+        let paths = [
+            self.process.event_log_filename.as_mut(),
+            self.driver.dir.as_mut(),
+            Some(&mut self.archive.storage.dir),
+            self.archive.server.mark_file_dir.as_mut(),
+            self.archive.access.users.as_mut(),
+            Some(&mut self.cluster.context.dir),
+            self.cluster.parts.users.as_mut(),
+            self.added.admin.users.as_mut(),
+            self.added.encryption.key.as_mut(),
+            self.added.encryption.trusted.as_mut(),
+        ];
+        paths.into_iter().flatten()
+    }
+
     fn take_toml(&mut self, path: &Path, name: &str, text: &str) -> Vec<ConfigError> {
         let mut file = match TomlFile::parse(name, text) {
             Ok(file) => file,
             Err(error) => return vec![error],
         };
-        self.process.by_both_names(|both| file.take(PROCESS, both));
+        ProcessSection::change(self, |both| file.take(PROCESS, both));
         file.take(DRIVER, &mut self.driver);
         file.take(ARCHIVE, &mut self.archive);
         ClusterSection::change(self, |both| file.take(CLUSTER, both));
         file.take(BACKUP, &mut self.backup);
         self.added.take_toml(&mut file);
+        config_dir::expand(self.paths_mut(), path);
         self.origins.take_file(path, &file);
         let duplicates = duplicate_keys(path, file.taken());
         [file.finish(), duplicates].concat()
@@ -382,15 +437,13 @@ impl NodeSettings {
         let mode = lookup("AERON_THREADING_MODE");
         self.is_invoker = mode.is_some_and(|mode| mode.trim().eq_ignore_ascii_case("INVOKER"));
         let origins = &mut self.origins;
-        origins.take_env::<BothNames<Process>>(PROCESS, lookup);
+        origins.take_env::<BothNames<ProcessSection>>(PROCESS, lookup);
         origins.take_env::<DriverSettings>(DRIVER, lookup);
         origins.take_env::<ArchiveSection>(ARCHIVE, lookup);
         origins.take_env::<BothNames<ClusterSection>>(CLUSTER, lookup);
         origins.take_env::<BackupContext>(BACKUP, lookup);
-        let normalised = with_normalised_values::<BothNames<Process>>(lookup);
-        let mut faults = self
-            .process
-            .by_both_names(|both| apply_env(both, normalised));
+        let normalised = with_normalised_values::<BothNames<ProcessSection>>(lookup);
+        let mut faults = ProcessSection::change(self, |both| apply_env(both, normalised));
         faults.extend(apply_env(
             &mut self.driver,
             with_normalised_values::<DriverSettings>(lookup),
@@ -404,7 +457,7 @@ impl NodeSettings {
 
     fn take_flag(&mut self, flag: &Flag) -> Result<(), ConfigError> {
         let (section, key) = match flag.section.as_str() {
-            PROCESS => (PROCESS, self.process.by_both_names(|it| take(it, flag))?),
+            PROCESS => (PROCESS, ProcessSection::change(self, |it| take(it, flag))?),
             DRIVER => (DRIVER, take(&mut self.driver, flag)?),
             ARCHIVE => (ARCHIVE, take(&mut self.archive, flag)?),
             CLUSTER => (CLUSTER, ClusterSection::change(self, |it| take(it, flag))?),
@@ -420,6 +473,19 @@ impl NodeSettings {
         self.origins.take_flag(section, key, flag);
         Ok(())
     }
+}
+
+/// Returns an endpoint's address if that names no machine.
+fn wildcard(endpoint: &str) -> Option<SocketAddr> {
+    let address = endpoint.parse::<SocketAddr>().ok();
+    address.filter(|it| it.ip().is_unspecified())
+}
+
+/// Returns the local address from which this machine reaches an endpoint.
+fn route_to(endpoint: &str) -> Option<SocketAddr> {
+    // The driver prefers IPv4 too.
+    let addresses = endpoint.trim().to_socket_addrs().ok()?;
+    source_towards(addresses.min_by_key(SocketAddr::is_ipv6)?)
 }
 
 /// Logs a warning for each unused variable. Client variables are exempt, because the application

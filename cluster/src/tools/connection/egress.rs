@@ -6,6 +6,8 @@ use std::{
     thread,
 };
 
+use crate::node::checks::listeners::source_towards;
+
 /// Returns a channel on the local address from which a member would be reached.
 pub(crate) fn egress_towards(endpoints: &str) -> Option<String> {
     let local = addresses(endpoints, look_up).find_map(source_towards)?;
@@ -39,21 +41,6 @@ fn addresses(
 fn look_up(endpoint: &str) -> Option<SocketAddr> {
     // The driver prefers IPv4 too.
     (endpoint.to_socket_addrs().ok()?).min_by_key(SocketAddr::is_ipv6)
-}
-
-#[expect(
-    clippy::disallowed_types,
-    reason = "the socket only asks the kernel for a route"
-)]
-fn source_towards(member: SocketAddr) -> Option<SocketAddr> {
-    let any = if member.is_ipv6() {
-        "[::]:0"
-    } else {
-        "0.0.0.0:0"
-    };
-    let socket = std::net::UdpSocket::bind(any).ok()?;
-    socket.connect(member).ok()?;
-    Some(SocketAddr::new(socket.local_addr().ok()?.ip(), 0))
 }
 
 #[cfg(test)]

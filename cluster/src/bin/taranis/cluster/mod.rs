@@ -6,6 +6,7 @@ mod help;
 mod init;
 mod log;
 mod look;
+mod new_directories;
 mod new_nodes;
 mod order;
 mod remote;

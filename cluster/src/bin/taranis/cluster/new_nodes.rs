@@ -7,10 +7,11 @@ use std::{
 };
 
 use clap::Args;
-use taranis_cluster::__private::refused;
+use taranis_cluster::__private::{CONFIG_DIR, refused, settings_file};
 use taranis_cluster::node::{Flag, Member, Members, NodeError, NodeSettings};
 use taranis_transport::security::Secret;
 
+use super::new_directories::Model;
 use crate::{
     CLI, keys,
     member_files::{self, NewFile, ROSTER_MAX, quoted},
@@ -20,7 +21,8 @@ use crate::{
 #[derive(Debug, Args)]
 pub(super) struct NewNodes {
     /// Write node-ID.toml for each new member, with the settings in this file of an existing member.
-    /// If those use encryption, also write a key, node-ID.key. No file is ever overwritten.
+    /// If those use encryption, also write a key, node-ID.key. For a directory of
+    /// `init-config --production`, write the directory node-ID. No file is ever overwritten.
     #[arg(long, value_name = "FILE")]
     like: Option<PathBuf>,
     /// The directory for those files. Default: the working directory.
@@ -45,9 +47,13 @@ impl NewNodes {
             return Ok(());
         };
         let dir = self.into.as_deref().unwrap_or_else(|| Path::new("."));
+        let like = &settings_file(like);
+        if let Some(model) = Model::of(like) {
+            return model.copy_for(new, dir);
+        }
         let (mut files, mut notes) = (Vec::new(), Vec::new());
         for member in new {
-            let node = NewNode::like(like, member, new)?;
+            let node = NewNode::like(like, member, new, None)?;
             let path = dir.join(member_files::name(member.id));
             // A repeated command keeps the files, which may have been edited or copied.
             if !describes(&path, member) {
@@ -72,7 +78,7 @@ fn own_entry(settings: &NodeSettings) -> Option<&Member> {
 }
 
 /// Returns whether a file holds the settings of `member`.
-fn describes(path: &Path, member: &Member) -> bool {
+pub(super) fn describes(path: &Path, member: &Member) -> bool {
     read(path, &[]).is_ok_and(|settings| own_entry(&settings) == Some(member))
 }
 
@@ -91,7 +97,7 @@ fn outline(member: &Member) -> String {
 }
 
 /// The settings of a new node.
-struct NewNode<'a> {
+pub(super) struct NewNode<'a> {
     member: &'a Member,
     /// The member whose settings are copied.
     model: Member,
@@ -101,7 +107,13 @@ struct NewNode<'a> {
 }
 
 impl<'a> NewNode<'a> {
-    fn like(path: &Path, member: &'a Member, new: &[Member]) -> Result<Self, NodeError> {
+    /// Copies the settings in `path`. Paths in `config_dir` will begin in the new node's directory.
+    pub(super) fn like(
+        path: &Path,
+        member: &'a Member,
+        new: &[Member],
+        config_dir: Option<&Path>,
+    ) -> Result<Self, NodeError> {
         let (original, id, shown) = (read(path, &[])?, member.id, path.display());
         let model = own_entry(&original).cloned().ok_or_else(|| {
             refused(format!(
@@ -128,11 +140,17 @@ impl<'a> NewNode<'a> {
             (("cluster", "members"), members.as_str()),
             (("cluster", "bootstrap"), "false"),
             (("membership", "mode"), "roster"),
+            (("membership", "founder"), ""),
             (("membership", "reach"), ""),
         ]
         .map(|(place, value)| Flag::named("--like", place, value));
         let mut lines = changed_lines(&read(path, &flags)?);
-        lines.iter_mut().for_each(|it| it.rename(model.id, id));
+        for line in &mut lines {
+            if let Some(dir) = config_dir {
+                line.make_relative(dir);
+            }
+            line.rename(model.id, id);
+        }
         let metadata = fs::metadata(path).map_err(member_files::system(path))?;
         Ok(Self {
             member,
@@ -142,7 +160,7 @@ impl<'a> NewNode<'a> {
         })
     }
 
-    fn value(&self, section: &str, key: &str) -> Option<&str> {
+    pub(super) fn value(&self, section: &str, key: &str) -> Option<&str> {
         let line = self
             .lines
             .iter()
@@ -156,9 +174,9 @@ impl<'a> NewNode<'a> {
         self.value("encryption", "key")
     }
 
-    fn files(&self) -> Result<Vec<NewFile>, NodeError> {
-        let (id, mut section) = (self.member.id, "");
-        let mut text = member_files::heading(id);
+    /// Returns the settings as TOML.
+    pub(super) fn sections(&self) -> String {
+        let (mut text, mut section) = (String::new(), "");
         for line in &self.lines {
             if line.section != section {
                 section = &line.section;
@@ -166,9 +184,14 @@ impl<'a> NewNode<'a> {
             }
             text += &format!("{} = {}\n", line.key, line.value);
         }
+        text
+    }
+
+    fn files(&self) -> Result<Vec<NewFile>, NodeError> {
+        let id = self.member.id;
         let mut files = vec![NewFile {
             name: member_files::name(id),
-            text: Secret(text),
+            text: Secret(member_files::heading(id) + &self.sections()),
             is_private: self.is_private,
         }];
         if self.key_path().is_some() {
@@ -198,6 +221,17 @@ impl<'a> NewNode<'a> {
         for users in ["admin", "cluster", "archive"].map(|it| self.value(it, "users")) {
             needed.extend(users.filter(|it| !needed.contains(it)));
         }
+        text + &self.doubts()
+            + &format!(
+                "The node needs these files on {host}: {}. Start it on empty directories:\n  \
+             taranis node --config {settings}    # on {host}",
+                needed.join(", ")
+            )
+    }
+
+    /// Returns a line for each setting that may suit only the model.
+    pub(super) fn doubts(&self) -> String {
+        let mut text = String::new();
         let old_host = format!("{}:", host_of(&self.model));
         let is_specific = |line: &&Line| {
             line.key == "resolver_name" || line.key != "members" && line.value.contains(&old_host)
@@ -206,19 +240,15 @@ impl<'a> NewNode<'a> {
             let model = self.model.id;
             text += &format!("Check {section}.{key}, which may suit only member {model}.\n");
         }
-        text + &format!(
-            "The node needs these files on {host}: {}. Start it on empty directories:\n  \
-             taranis node --config {settings}    # on {host}",
-            needed.join(", ")
-        )
+        text
     }
 }
 
-fn key_name(id: i32) -> String {
+pub(super) fn key_name(id: i32) -> String {
     format!("node-{id}.key")
 }
 
-fn host_of(member: &Member) -> &str {
+pub(super) fn host_of(member: &Member) -> &str {
     (member.consensus.rsplit_once(':')).map_or(member.consensus.as_str(), |(host, _)| host)
 }
 
@@ -243,6 +273,18 @@ fn changed_lines(settings: &NodeSettings) -> Vec<Line> {
 }
 
 impl Line {
+    /// Lets a path in `dir` begin with `CONFIG_DIR` again.
+    fn make_relative(&mut self, dir: &Path) {
+        let escaped = dir
+            .display()
+            .to_string()
+            .replace('\\', r"\\")
+            .replace('"', "\\\"");
+        if let Some(rest) = self.value.strip_prefix(&format!("\"{escaped}/")) {
+            self.value = format!("\"{CONFIG_DIR}/{rest}");
+        }
+    }
+
     /// Gives member `new` its own key file, and its own directories where those are named after
     /// member `old` as `init-config` names them.
     fn rename(&mut self, old: i32, new: i32) {
@@ -322,7 +364,7 @@ mod tests {
         assert_eq!(written, expected);
         let mode = fs::metadata(dir.join("node-4.toml")).unwrap().permissions();
         assert_eq!(mode.mode() & 0o077, 0);
-        let node = NewNode::like(&dir.join("model.toml"), &new[0], &new).unwrap();
+        let node = NewNode::like(&dir.join("model.toml"), &new[0], &new, None).unwrap();
         let text = node.instructions(Path::new("."));
         for part in [
             "every member and every client",

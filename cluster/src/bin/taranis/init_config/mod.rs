@@ -1,5 +1,7 @@
 //! The `taranis cluster init-config` command, which writes the settings of a new cluster's members.
 
+pub(crate) mod production;
+
 use std::{path::PathBuf, process::ExitCode};
 
 use clap::Args;
@@ -10,6 +12,7 @@ use taranis_cluster::{
 };
 use taranis_transport::security::Secret;
 
+use self::production::Production;
 use crate::{
     CLI, keys,
     member_files::{self, Host, NewFile, ROSTER_MAX, quoted},
@@ -25,11 +28,15 @@ mode = \"roster\"
 const CLIENT_VARIABLES: &str = "TARANIS_ENCRYPTION=require TARANIS_ENCRYPTION_KEY=client.key \
     TARANIS_ENCRYPTION_TRUSTED=trusted TARANIS_ENCRYPTION_PEERS=members ";
 
-/// Write a settings file for each member of a new cluster.
+/// Write the settings of each member of a new cluster.
 ///
-/// The files are node-0.toml, node-1.toml and so on. No file is ever overwritten.
+/// The files are node-0.toml, node-1.toml and so on. With --production, each member gets a directory
+/// instead. No file is ever overwritten.
 #[derive(Debug, Args)]
-#[command(after_help = "Example: taranis cluster init-config --hosts 10.0.0.1,10.0.0.2,10.0.0.3")]
+#[command(
+    after_help = "Example: taranis cluster init-config --production --hosts 10.0.0.1,10.0.0.2,10.0.0.3"
+)]
+#[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(crate) struct InitConfig {
     /// The hostname or IP address of each member, at which the others and the clients reach it.
     #[arg(long, value_name = "HOST,…", required = true, value_delimiter = ',')]
@@ -50,9 +57,26 @@ pub(crate) struct InitConfig {
     #[arg(long)]
     encrypt: bool,
     /// Accept commands from other machines, from the users in this file on each member. You create
-    /// the file with htpasswd.
+    /// the file with htpasswd. With --production, the file is copied, in place of a generated admin.
     #[arg(long, value_name = "FILE", value_parser = parse_path)]
     admins: Option<String>,
+    /// Write a complete directory for each member, for a backup, for a client and for an admin.
+    /// The cluster has synced commits, checksums, encryption, a roster, snapshots, log retention,
+    /// metrics and remote administration.
+    #[arg(long)]
+    production: bool,
+    /// The absolute path of your service's program on the members' machines. Default: the example
+    /// auction.
+    #[arg(long, value_name = "PATH", requires = "production", value_parser = parse_program)]
+    program: Option<String>,
+    /// The absolute path below which the members and the backup keep their data. Default:
+    /// /var/lib/taranis, or their own directories if several members run on this machine.
+    #[arg(long, value_name = "DIR", requires = "production", value_parser = parse_absolute)]
+    data_dir: Option<String>,
+    /// Run each member's data path on one spinning thread that is pinned to this core. This sets
+    /// process.data_path_core.
+    #[arg(long, value_name = "CORE", value_parser = number::<u16>(0..=8_191))]
+    data_path_core: Option<u16>,
 }
 
 /// Parses a path that needs no escapes in a settings file.
@@ -62,6 +86,21 @@ fn parse_path(text: &str) -> Result<String, &'static str> {
         return Err("expected a path without quotation marks, backslashes or control characters");
     }
     Ok(text.to_owned())
+}
+
+fn parse_absolute(text: &str) -> Result<String, &'static str> {
+    if !text.starts_with('/') {
+        return Err("expected an absolute path, because it is used on other machines");
+    }
+    parse_path(text)
+}
+
+/// Parses a path that means the same to a shell, to systemd and to `env`.
+fn parse_program(text: &str) -> Result<String, &'static str> {
+    if quoted(text.as_ref()) != text || text.ends_with('/') {
+        return Err("expected the path of a file, with only letters, digits and / . _ - +");
+    }
+    parse_absolute(text)
 }
 
 impl InitConfig {
@@ -74,24 +113,23 @@ impl InitConfig {
                 loopback.as_str()
             )));
         }
-        if self.roster && self.hosts.len() > ROSTER_MAX {
-            let count = self.hosts.len();
+        if (self.roster || self.production) && self.hosts.len() > ROSTER_MAX {
+            let (count, flag) = (
+                self.hosts.len(),
+                if self.roster { "roster" } else { "production" },
+            );
             return Err(refused(format!(
-                "--hosts has {count} hosts; expected at most {ROSTER_MAX} with --roster"
+                "--hosts has {count} hosts; expected at most {ROSTER_MAX} with --{flag}"
             )));
         }
         let ports = member_files::ports_from(self.port, &self.hosts)?;
         let members = member_files::members(&self.hosts, &ports)?;
-        let mut files = member_files::settings_files(&members, |id| self.sections(id));
-        if self.encrypt {
-            files.extend(key_files(&members)?);
+        if self.production {
+            let (flags, members) = (&self, &members);
+            Production { flags, members }.write()?;
+        } else {
+            self.write_files(&members)?;
         }
-        let mut paths = member_files::write_all(&files, &self.into)?;
-        if self.encrypt {
-            // The settings name the keys relative to the working directory.
-            paths = files.iter().map(|file| PathBuf::from(&file.name)).collect();
-        }
-        CLI.print(&self.instructions(&members, &paths))?;
         if members.len().is_multiple_of(2) {
             let count = members.len();
             CLI.note(&format!(
@@ -100,6 +138,31 @@ impl InitConfig {
             ));
         }
         Ok(ExitCode::SUCCESS)
+    }
+
+    fn write_files(&self, members: &Members) -> Result<(), NodeError> {
+        let mut files = member_files::settings_files(members, |id| self.sections(id));
+        let process = format!("[process]\n{}", self.data_path_line());
+        for Secret(text) in files.iter_mut().map(|file| &mut file.text) {
+            *text = text.replacen("[process]\n", &process, 1);
+        }
+        if self.encrypt {
+            files.extend(key_files(members)?);
+        }
+        let mut paths = member_files::write_all(&files, &self.into)?;
+        if self.encrypt {
+            // The settings name the keys relative to the working directory.
+            paths = files.iter().map(|file| PathBuf::from(&file.name)).collect();
+        }
+        Ok(CLI.print(&self.instructions(members, &paths))?)
+    }
+
+    /// Returns the line that `--data-path-core` adds to the section `[process]`, if any.
+    fn data_path_line(&self) -> String {
+        let line = self
+            .data_path_core
+            .map(|core| format!("data_path_core = {core}\n"));
+        line.unwrap_or_default()
     }
 
     /// Returns the sections that the flags add to a member's settings.

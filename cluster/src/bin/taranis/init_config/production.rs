@@ -1,0 +1,424 @@
+//! The directories that `init-config --production` writes, and the commands that start them.
+
+use std::{
+    fs,
+    os::unix::fs::{DirBuilderExt as _, PermissionsExt as _},
+    path::Path,
+};
+
+use taranis_cluster::{
+    __private::{BACKUP_FILE, CONFIG_DIR, NODE_FILE, refused},
+    admin::CREDENTIALS_VARIABLE,
+    node::{Members, NodeError},
+};
+use taranis_runtime::io::{OsSecrets, SecretSource as _};
+use taranis_transport::{
+    __private::users_line,
+    security::{Secret, Users},
+};
+
+use super::InitConfig;
+use crate::{
+    CLI, keys,
+    member_files::{self, Host, NewFile, quoted, system},
+};
+
+/// The only directory in which the package's units may write.
+const STATE_DIR: &str = "/var/lib/taranis";
+/// The file from which the package's unit takes the member's program.
+pub(crate) const PROGRAM_FILE: &str = "service.env";
+/// The script that runs a command with a client's key.
+const SCRIPT: &str = "run";
+/// The distance from `--port` to the first member's metrics port. The backup has the one before.
+const METRICS_OFFSET: usize = 402;
+
+/// The settings with which members and backups survive a power failure.
+const DURABLE: &str = "\
+# Data counts as recorded only once it is on the disk, and a checksum reveals a torn write.
+file_sync_level = 1
+catalog_file_sync_level = 1
+record_checksum = \"CRC-32C\"";
+
+/// The directory of one machine or user, which has one private key.
+pub(crate) struct Directory {
+    pub(crate) name: String,
+    /// The name and the text of each file.
+    pub(crate) files: Vec<(String, Secret)>,
+}
+
+impl Directory {
+    fn add(&mut self, name: &str, text: String) {
+        self.files.push((name.to_owned(), Secret(text)));
+    }
+}
+
+/// Writes new directories that only their owner may read. If any of them exists or cannot be
+/// written, it leaves none behind, so that the keys of two runs are never mixed.
+pub(crate) fn write_directories(directories: &[Directory], into: &Path) -> Result<(), NodeError> {
+    fs::create_dir_all(into).map_err(system(into))?;
+    let mut created = Vec::new();
+    let written = directories.iter().try_for_each(|directory| {
+        let path = into.join(&directory.name);
+        if path.symlink_metadata().is_ok() {
+            return Err(refused(format!(
+                "{} exists, so nothing was written; remove it or choose another directory",
+                path.display()
+            )));
+        }
+        let made = fs::DirBuilder::new().mode(0o700).create(&path);
+        made.map_err(system(&path))?;
+        created.push(path.clone());
+        write_files(directory, &path)
+    });
+    written.inspect_err(|_| {
+        for path in created {
+            // The first error is the one to report.
+            let _ = fs::remove_dir_all(path);
+        }
+    })
+}
+
+fn write_files(directory: &Directory, path: &Path) -> Result<(), NodeError> {
+    let file = |(name, text): &(String, Secret)| NewFile {
+        name: name.clone(),
+        text: text.clone(),
+        is_private: true,
+    };
+    let files: Vec<_> = directory.files.iter().map(file).collect();
+    let written = member_files::write_all(&files, path)?;
+    for script in written.iter().filter(|it| it.ends_with(SCRIPT)) {
+        fs::set_permissions(script, fs::Permissions::from_mode(0o700)).map_err(system(script))?;
+    }
+    Ok(())
+}
+
+/// A cluster for production.
+pub(super) struct Production<'a> {
+    pub(super) flags: &'a InitConfig,
+    pub(super) members: &'a Members,
+}
+
+impl Production<'_> {
+    pub(super) fn write(&self) -> Result<(), NodeError> {
+        write_directories(&self.directories()?, &self.flags.into)?;
+        CLI.print(&self.instructions())?;
+        if self.flags.program.is_none() {
+            CLI.note(&format!(
+                "note: without --program, the members run the example auction, and their data will \
+                 not suit another service. To run yours, name it in each {PROGRAM_FILE} before the \
+                 first start"
+            ));
+        }
+        Ok(())
+    }
+
+    /// Returns whether several members run on this machine, which only a trial does.
+    fn is_trial(&self) -> bool {
+        self.flags.hosts.len() > 1 && self.flags.hosts.iter().all(Host::is_loopback)
+    }
+
+    fn directories(&self) -> Result<Vec<Directory>, NodeError> {
+        let (admins, credentials) = self.admins()?;
+        let (mut all, mut trusted) = (Vec::new(), String::new());
+        let mut with_key = |name: &str, group| {
+            let key = keys::generate(name, group)?;
+            trusted += &(key.trust_line() + "\n");
+            Ok::<_, NodeError>(Directory {
+                name: name.to_owned(),
+                files: vec![(format!("{name}.key"), key.file_text())],
+            })
+        };
+        for id in 0..self.members.len() {
+            let mut member = with_key(&format!("node-{id}"), "members")?;
+            member.add(NODE_FILE, self.member_settings(id)?);
+            member.add("admins", admins.clone());
+            member.add(PROGRAM_FILE, self.program_file());
+            all.push(member);
+        }
+        let mut backup = with_key("backup", "members")?;
+        backup.add(BACKUP_FILE, self.backup_settings()?);
+        let mut client = with_key("client", "clients")?;
+        client.add(SCRIPT, self.script("client", false));
+        let mut admin = with_key("admin", "clients")?;
+        admin.add(SCRIPT, self.script("admin", credentials.is_some()));
+        if let Some(credentials) = credentials {
+            admin.add("credentials", credentials);
+        }
+        all.extend([backup, client, admin]);
+        all.iter_mut()
+            .for_each(|it| it.add("trusted", trusted.clone()));
+        Ok(all)
+    }
+
+    /// Returns the file of admins. Unless the user has given one, also returns the credentials of
+    /// its only admin.
+    fn admins(&self) -> Result<(String, Option<String>), NodeError> {
+        if let Some(path) = &self.flags.admins {
+            let invalid = |why: String| {
+                refused(format!(
+                    "--admins {path}: {why}. With --production, the file is copied, so create it \
+                     first with `htpasswd -B -c FILE NAME`, or leave the flag out"
+                ))
+            };
+            let text = fs::read_to_string(path).map_err(|error| invalid(error.to_string()))?;
+            Users::parse(text.as_bytes()).map_err(|error| invalid(error.to_string()))?;
+            return Ok((text, None));
+        }
+        let (mut random, source) = ([0; 16], Path::new("getrandom"));
+        (OsSecrets::new().fill_random(&mut random)).map_err(system(source))?;
+        let password = format!("{:032x}", u128::from_le_bytes(random));
+        let line = users_line("admin", &password);
+        let line = line.ok_or_else(|| system(source)(std::io::Error::other("it gave no salt")))?;
+        Ok((line, Some(format!("admin:{password}\n"))))
+    }
+
+    /// Returns the directory below which a node keeps its data.
+    fn data_dir(&self, name: &str) -> String {
+        match &self.flags.data_dir {
+            Some(dir) => format!("{}/{name}", dir.trim_end_matches('/')),
+            None if self.is_trial() => CONFIG_DIR.to_owned(),
+            None => format!("{STATE_DIR}/{name}"),
+        }
+    }
+
+    /// Returns the ids of the members on the same machine as member `id`, including that one.
+    fn neighbours(&self, id: usize) -> Vec<usize> {
+        let hosts = &self.flags.hosts;
+        let is_near = |other: &usize| self.is_trial() || hosts[*other] == hosts[id];
+        (0..hosts.len()).filter(is_near).collect()
+    }
+
+    fn metrics_port(&self, offset: usize) -> Result<u16, NodeError> {
+        let first = self.flags.port;
+        let port = usize::from(first) + offset;
+        u16::try_from(port).map_err(|_| {
+            refused(format!(
+                "--port {first}: the metrics would need port {port}; expected a lower port"
+            ))
+        })
+    }
+
+    fn member_settings(&self, id: usize) -> Result<String, NodeError> {
+        let (name, neighbours) = (format!("node-{id}"), self.neighbours(id));
+        let earlier = neighbours.iter().filter(|it| **it < id).count();
+        let metrics = self.metrics_port(METRICS_OFFSET + earlier)?;
+        let driver = match neighbours.len() {
+            1 => "taranis".to_owned(),
+            _ => id.to_string(),
+        };
+        let (data, encryption) = (self.data_dir(&name), encryption(&name));
+        let core = self.flags.data_path_line();
+        let entries = self.members.to_string().replace('|', "|\\\n    ");
+        Ok(format!(
+            r#"# Member {id} of a Taranis cluster. `taranis node --print-config` explains every setting.
+# {CONFIG_DIR} is the directory of this file.
+
+[process]
+{core}threading_mode = "AUTO"
+metrics_endpoint = "127.0.0.1:{metrics}"
+
+[driver]
+dir = "/dev/shm/aeron-{driver}"
+
+[archive]
+dir = "{data}/archive"
+{DURABLE}
+
+[output]
+# A service's output stream keeps at most this much of the archive's volume.
+retention_percent = 20
+
+[cluster]
+dir = "{data}/cluster"
+member_id = {id}
+# Followers elect another leader after this much silence. Raise it on a slow or lossy network.
+leader_heartbeat_timeout = "3s"
+max_sessions = 100
+# The responses to a session take three terms of shared memory. One may be an eighth of a term long.
+# With this, a client gets them over IPC only if ingress_ipc_allowed is true.
+egress_channel = "aeron:udp?term-length=1m"
+# A snapshot follows this much log or this much time. The log before the kept ones is deleted.
+snapshot_log_length = "4g"
+snapshot_interval = "1h"
+snapshots_kept = 2
+# Each entry is id,ingress,consensus,log,catchup,archive. Once the cluster has changed, only this
+# member's own entry must be current.
+members = """\
+    {entries}"""
+
+[membership]
+mode = "roster"
+# This member founds the cluster, once all members run and none of them has any data.
+founder = 0
+
+[admin]
+users = "{CONFIG_DIR}/admins"
+
+{encryption}"#
+        ))
+    }
+
+    fn backup_settings(&self) -> Result<String, NodeError> {
+        let metrics = self.metrics_port(METRICS_OFFSET - 1)?;
+        let (data, encryption) = (self.data_dir("backup"), encryption("backup"));
+        let endpoints: Vec<_> = self.members.iter().map(|it| &*it.consensus).collect();
+        let endpoints = endpoints.join(",");
+        Ok(format!(
+            r#"# The backup of a Taranis cluster. `taranis backup --print-config` explains every setting.
+# {CONFIG_DIR} is the directory of this file.
+
+[process]
+threading_mode = "AUTO"
+metrics_endpoint = "127.0.0.1:{metrics}"
+
+[driver]
+dir = "/dev/shm/aeron-taranis-backup"
+
+[archive]
+dir = "{data}/archive"
+{DURABLE}
+
+[output]
+retention_percent = 20
+
+[cluster]
+dir = "{data}/cluster"
+
+[backup]
+consensus_endpoints = "{endpoints}"
+# The members answer to this. 0.0.0.0 stands for the address from which this machine reaches them.
+endpoint = "0.0.0.0:0"
+# The backup looks for a new snapshot this often. The log before the kept ones is deleted.
+interval = "1min"
+snapshots_kept = 6
+
+{encryption}"#
+        ))
+    }
+
+    fn program_file(&self) -> String {
+        let line = match &self.flags.program {
+            Some(program) => format!("PROGRAM={program}"),
+            None => "#PROGRAM=/usr/local/bin/my-service".to_owned(),
+        };
+        format!(
+            "# The program that taranis.service runs, in place of the example auction.\n{line}\n"
+        )
+    }
+
+    /// Returns a script that finds its files wherever its directory is copied to. It sets the
+    /// variables for one command only, because they would override the key of a member.
+    fn script(&self, name: &str, has_credentials: bool) -> String {
+        let endpoints = self.members.ingress_endpoints();
+        let credentials = match has_credentials {
+            true => format!(
+                "read -r {CREDENTIALS_VARIABLE} < \"$dir/credentials\"\n\
+                 export {CREDENTIALS_VARIABLE}\n"
+            ),
+            false => String::new(),
+        };
+        format!(
+            r#"#!/bin/sh
+# Runs a command with the cluster's endpoints and the files in this directory.
+[ $# -gt 0 ] || {{ echo "usage: $0 COMMAND [ARGUMENT...]" >&2; exit 2; }}
+dir=$(readlink -f -- "$0") || exit
+dir=${{dir%/*}}
+export AERON_CLUSTER_INGRESS_ENDPOINTS='{endpoints}'
+export TARANIS_ENCRYPTION=require TARANIS_ENCRYPTION_PEERS=members
+export TARANIS_ENCRYPTION_KEY="$dir/{name}.key" TARANIS_ENCRYPTION_TRUSTED="$dir/trusted"
+{credentials}exec "$@"
+"#
+        )
+    }
+
+    fn path(&self, name: &str) -> String {
+        quoted(&self.flags.into.join(name))
+    }
+
+    /// Returns the next steps. Only the commands are indented.
+    fn instructions(&self) -> String {
+        let count = self.members.len();
+        let in_state_dir = Path::new(&self.data_dir("")).starts_with(STATE_DIR);
+        let suits_unit = in_state_dir && (0..count).all(|id| self.neighbours(id).len() == 1);
+        let mut text = format!(
+            "Wrote a directory for each member, and `backup`, `client` and `admin`. Each has its own \
+             private key.\nKeep a copy of them in a safe place, because a backup node stores no keys.\n\n{}",
+            match suits_unit {
+                true => self.start_with_units(),
+                false => self.start_by_hand(),
+            }
+        );
+        let (admin, client) = (self.path("admin/run"), self.path("client/run"));
+        text +=
+            &format!("Check the cluster:\n  {admin} taranis cluster status --wait --timeout 60\n");
+        text + &match self.flags.program {
+            Some(_) => format!("Start a client of your service as `{client} COMMAND`.\n"),
+            None => format!(
+                "Send the example auction a bid:\n  {client} taranis request --hex {}\n",
+                crate::messages::EXAMPLE_BID
+            ),
+        }
+    }
+
+    fn program(&self) -> &str {
+        self.flags.program.as_deref().unwrap_or("taranis")
+    }
+
+    fn start_with_units(&self) -> String {
+        let install = |name| format!("  sudo install -o taranis -m 600 {name}/* /etc/taranis/");
+        let (mut copies, mut installs) = (String::new(), String::new());
+        for (id, host) in self.flags.hosts.iter().enumerate() {
+            let (name, host) = (format!("node-{id}"), host.as_str());
+            copies += &format!("  scp -r {} {}:\n", self.path(&name), quoted(host.as_ref()));
+            installs += &format!("{}    # on {host}\n", install(name));
+        }
+        let also = self.flags.program.as_ref().map(|it| format!(" and {it}"));
+        format!(
+            "Copy each directory only to its own machine. The backup may run on any machine.\n\
+             {copies}  scp -r {backup} BACKUP_HOST:\n\
+             On each member's machine, install the package{also}. Then start the member:\n\
+             {installs}  sudo systemctl enable --now taranis    # on each\n\
+             On the backup's machine, install the package, and start the backup:\n\
+             {install_backup}\n  sudo systemctl enable --now taranis-backup\n\
+             Without systemd, run `{program} node --config node-N` and `taranis backup --config \
+             backup`.\nThe data is kept in {data}\n",
+            backup = self.path("backup"),
+            also = also.unwrap_or_default(),
+            install_backup = install("backup".to_owned()),
+            program = self.program(),
+            data = self.data_dir(""),
+        )
+    }
+
+    fn start_by_hand(&self) -> String {
+        let is_local = self.flags.hosts.iter().all(Host::is_loopback);
+        let place = |name: &str| {
+            if is_local {
+                self.path(name)
+            } else {
+                name.to_owned()
+            }
+        };
+        let mut text = match is_local {
+            true => "Start all members and the backup:\n".to_owned(),
+            false => "Copy each directory only to its own machine. Start all members, and the \
+                      backup on any machine:\n"
+                .to_owned(),
+        };
+        for (id, host) in self.flags.hosts.iter().enumerate() {
+            let (program, dir) = (self.program(), place(&format!("node-{id}")));
+            text += &format!(
+                "  {program} node --config {dir}    # on {}\n",
+                host.as_str()
+            );
+        }
+        text + &format!("  taranis backup --config {}\n", place("backup"))
+    }
+}
+
+fn encryption(name: &str) -> String {
+    format!(
+        "[encryption]\nmode = \"require\"\nkey = \"{CONFIG_DIR}/{name}.key\"\n\
+         trusted = \"{CONFIG_DIR}/trusted\"\n"
+    )
+}

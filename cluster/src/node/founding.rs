@@ -1,0 +1,102 @@
+//! Founds a cluster at the first start of the member that `membership.founder` names.
+
+use std::{io, path::Path};
+
+use taranis_runtime::io::Disk;
+
+use super::{checks::listeners::own_member, error::NodeError, settings::NodeSettings};
+use crate::{
+    consensus::roster::{Incarnation, Roster, Standing, Stored},
+    module::ModuleError,
+    storage::{identity_files, node_state, recording_log, roster_file},
+};
+
+/// Writes the first roster, if this member is the founder and has no files of any cluster.
+///
+/// That is also the case after it has lost its disk. It then rejoins, because a founder waits until
+/// all other members have answered that they have no cluster (09 §19.4 K).
+pub(super) fn found_if_new(
+    settings: &NodeSettings,
+    disk: &mut dyn Disk,
+    archive_directory: Option<&Path>,
+    random: impl FnOnce(&dyn Disk) -> u64,
+) -> Result<(), NodeError> {
+    let (context, membership) = (&settings.cluster.context, &settings.added.membership);
+    let (Some(members), Some(own)) = (&context.members, own_member(settings)) else {
+        return Ok(());
+    };
+    if membership.founder != Some(own.id) || membership.identity.is_some() {
+        return Ok(());
+    }
+    let names = [
+        roster_file::FILE_NAME,
+        recording_log::layout::FILE_NAME,
+        node_state::FILE_NAME,
+        identity_files::FILE_NAME,
+    ];
+    let of_archive = archive_directory.map(|it| it.join(identity_files::FILE_NAME));
+    let mut traces = (names.iter().map(|it| context.dir.join(it))).chain(of_archive);
+    let is_missing = |error: io::Error| error.kind() == io::ErrorKind::NotFound;
+    if !traces.all(|path| disk.read_at(&path, 0, &mut []).is_err_and(is_missing)) {
+        return Ok(());
+    }
+    let incarnation = Incarnation::drawn(random(disk));
+    let roster = Roster::founded(own.clone(), incarnation, members.others(own.id));
+    let stored = Stored {
+        incarnation,
+        standing: Standing::Known(roster),
+    };
+    (stored.write(disk, &context.dir)).map_err(ModuleError::from)?;
+    tracing::warn!(
+        "{} is empty, so member {} founds a new cluster unless the other members have one",
+        context.dir.display(),
+        own.id
+    );
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use taranis_runtime::io::MemoryDisk;
+
+    use super::*;
+
+    /// Returns whether a member with these further settings and files writes a roster.
+    fn founds(more: &[(&str, &str)], files: &[&str]) -> bool {
+        let members = "0,a:1,a:2,a:3,a:0,a:5|1,b:1,b:2,b:3,b:0,b:5";
+        let mut settings = NodeSettings::default().with_data_dir("/").with_roster();
+        for (name, value) in [("cluster.members", members)].iter().chain(more) {
+            settings.set(name, value).unwrap();
+        }
+        let (mut disk, dir) = (MemoryDisk::default(), &settings.cluster.context.dir);
+        let archive = Path::new("/archive");
+        disk.create_directory(dir).unwrap();
+        disk.create_directory(archive).unwrap();
+        for file in files {
+            disk.create(Path::new(file), b"old", 3).unwrap();
+        }
+        found_if_new(&settings, &mut disk, Some(archive), |_| 7).unwrap();
+        Stored::read(&disk, dir).is_ok_and(|it| it.is_some())
+    }
+
+    #[test]
+    fn only_the_founder_founds_and_only_without_a_trace_of_a_cluster() {
+        let founder = ("membership.founder", "0");
+        assert!(founds(&[founder], &[]));
+        assert!(!founds(&[], &[]));
+        assert!(!founds(&[founder, ("cluster.member_id", "1")], &[]));
+        assert!(!founds(
+            &[founder, ("membership.identity", "00000000000000ff")],
+            &[]
+        ));
+        for file in [
+            "/cluster/roster.dat",
+            "/cluster/recording.log",
+            "/cluster/node-state.dat",
+            "/cluster/cluster-identity.txt",
+            "/archive/cluster-identity.txt",
+        ] {
+            assert!(!founds(&[founder], &[file]), "{file}");
+        }
+    }
+}

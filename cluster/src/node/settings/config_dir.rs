@@ -1,0 +1,93 @@
+//! Settings that come as a directory, together with the files that they name.
+
+use std::path::{self, Path, PathBuf};
+
+/// The first component of a path that begins in the directory of its settings file.
+pub const CONFIG_DIR: &str = "$CONFIG_DIR";
+/// The name of a member's settings file in a directory.
+pub const NODE_FILE: &str = "node.toml";
+/// The name of a backup's settings file in a directory.
+pub const BACKUP_FILE: &str = "backup.toml";
+
+/// Returns the settings file that `path` stands for. A directory stands for a member's file, unless
+/// it has only a backup's.
+pub fn settings_file(path: &Path) -> PathBuf {
+    if !path.is_dir() {
+        return path.to_owned();
+    }
+    let (node, backup) = (path.join(NODE_FILE), path.join(BACKUP_FILE));
+    if backup.exists() && !node.exists() {
+        backup
+    } else {
+        node
+    }
+}
+
+/// Replaces [`CONFIG_DIR`] with the directory of `file`, in each of the `paths`.
+pub(super) fn expand<'a>(paths: impl Iterator<Item = &'a mut PathBuf>, file: &Path) {
+    // Links stay unresolved, so that a driver finds a new key after a link has been changed.
+    let file = path::absolute(file).unwrap_or_else(|_| file.to_owned());
+    let dir = file.parent().unwrap_or(&file);
+    for path in paths {
+        if let Ok(rest) = path.strip_prefix(CONFIG_DIR) {
+            *path = dir.join(rest);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use taranis_runtime::testing::FreshDir;
+
+    use super::*;
+    use crate::node::NodeSettings;
+
+    fn read(paths: &[PathBuf]) -> NodeSettings {
+        NodeSettings::read(paths, |_| None, &[]).unwrap()
+    }
+
+    #[test]
+    fn every_path_may_begin_in_the_directory_of_its_own_file() {
+        // The description of each setting ends with what it allows.
+        let (mut text, mut comment) = (String::new(), String::new());
+        for line in NodeSettings::default().to_toml().lines() {
+            if let Some(words) = line.strip_prefix('#') {
+                comment += words;
+            } else if line.starts_with('[') {
+                text += &format!("{line}\n");
+            } else if let Some((key, _)) = line.split_once(" = ") {
+                if comment.contains("Allowed: a path") || comment.contains("Allowed: a file") {
+                    text += &format!("{key} = \"$CONFIG_DIR/{key}\"\n");
+                }
+                comment.clear();
+            }
+        }
+        let (first, second) = (FreshDir::on_disk("config-a"), FreshDir::on_disk("config-b"));
+        fs::write(first.join(NODE_FILE), &text).unwrap();
+        let more = "[encryption]\nkey = \"$CONFIG_DIR/mine\"\n[admin]\nusers = \"admins\"";
+        fs::write(second.join("more.toml"), more).unwrap();
+        let settings = read(&[first.path().to_owned(), second.join("more.toml")]);
+        assert!(text.matches(CONFIG_DIR).count() >= 10, "{text}");
+        assert!(!settings.to_toml().contains(CONFIG_DIR));
+        assert_eq!(settings.added.encryption.key, Some(second.join("mine")));
+        assert_eq!(
+            settings.added.encryption.trusted,
+            Some(first.join("trusted"))
+        );
+        assert_eq!(settings.added.admin.users, Some("admins".into()));
+    }
+
+    #[test]
+    fn a_directory_stands_for_its_members_file_or_else_for_its_backups() {
+        let dir = FreshDir::on_disk("config-dir");
+        let paths = [dir.path().to_owned()];
+        let error = NodeSettings::read(&paths, |_| None, &[]).unwrap_err();
+        assert!(error.to_string().contains(NODE_FILE), "{error}");
+        for (name, id) in [(BACKUP_FILE, 1), (NODE_FILE, 2)] {
+            fs::write(dir.join(name), format!("cluster.cluster_id = {id}")).unwrap();
+            assert_eq!(read(&paths).cluster.context.cluster_id, id);
+        }
+    }
+}

@@ -1,0 +1,384 @@
+//! Tests of `taranis cluster init-config --production`, and of the clusters that it sets up.
+
+use std::{
+    collections::BTreeSet,
+    fs,
+    os::unix::fs::PermissionsExt as _,
+    path::{Path, PathBuf},
+    process::{self, Command, Stdio},
+};
+
+use taranis_cluster::node::NodeSettings;
+use taranis_runtime::{
+    signals::{end_with_this_thread, terminate},
+    testing::{FreshDir, free_ports},
+};
+
+use crate::{
+    harness::{text, until},
+    messages::Killed,
+};
+
+const INIT: &str = "taranis cluster init-config --production";
+
+/// A working directory, and shared memory for the drivers of the nodes that run there.
+struct Site {
+    disk: FreshDir,
+    shm: FreshDir,
+}
+
+impl Site {
+    fn new(name: &str) -> Self {
+        Self {
+            disk: FreshDir::on_disk(name),
+            shm: FreshDir::in_shm(name),
+        }
+    }
+
+    fn shell(&self, line: &str, driver: &str) -> Command {
+        let programs = Path::new(env!("CARGO_BIN_EXE_taranis")).parent().unwrap();
+        let mut shell = Command::new("/bin/sh");
+        end_with_this_thread(&mut shell);
+        shell.args(["-ec", line]).env_clear().stdin(Stdio::null());
+        shell.env("PATH", format!("{}:/usr/bin:/bin", programs.display()));
+        shell.env("AERON_DIR", self.shm.join(driver));
+        shell.current_dir(self.disk.path());
+        shell
+    }
+
+    /// Returns a line's exit status and all of its output.
+    fn execute(&self, line: &str) -> (Option<i32>, String) {
+        let done = self.shell(line, "none").output().unwrap();
+        (done.status.code(), text(&done.stdout) + &text(&done.stderr))
+    }
+
+    fn run(&self, line: &str) -> String {
+        let (status, output) = self.execute(line);
+        assert_eq!(status, Some(0), "{line}\n{output}");
+        output
+    }
+
+    /// Repeats a line until it succeeds and prints `part`.
+    #[expect(clippy::print_stdout, reason = "a failed test shows the attempts")]
+    fn await_output(&self, line: &str, part: &str) -> String {
+        until(part, || {
+            let (status, output) = self.execute(line);
+            println!("{line}\n{output}");
+            (status == Some(0) && output.contains(part)).then_some(output)
+        })
+    }
+
+    /// Starts a node with small buffers, whose driver and log are named `name`.
+    fn start(&self, name: &str, line: &str) -> Killed {
+        let mut node = self.shell(&format!("exec >{name}.log 2>&1; exec {line}"), name);
+        let metrics = format!("127.0.0.1:{}", free_ports(1)[0]);
+        node.envs([
+            ("AERON_TERM_BUFFER_LENGTH", "1m"),
+            ("AERON_IPC_TERM_BUFFER_LENGTH", "1m"),
+            ("AERON_CLUSTER_LOG_CHANNEL", "aeron:udp?term-length=1m"),
+            ("AERON_ARCHIVE_SEGMENT_FILE_LENGTH", "4m"),
+            ("TARANIS_METRICS_ENDPOINT", &metrics),
+        ]);
+        Killed(node.spawn().unwrap())
+    }
+
+    fn settings(&self, paths: &[&str]) -> NodeSettings {
+        let paths: Vec<_> = paths.iter().map(|it| self.disk.join(it)).collect();
+        NodeSettings::read(&paths, |_| None, &[]).unwrap()
+    }
+
+    /// Returns the path, the mode and the text of every file below a directory.
+    fn files(&self, dir: &str) -> Vec<(PathBuf, u32, String)> {
+        let listed = self.run(&format!("find {dir} -type f | sort"));
+        let file = |line: &str| {
+            let path = self.disk.join(line);
+            let mode = path.metadata().unwrap().permissions().mode() & 0o777;
+            (line.into(), mode, fs::read_to_string(path).unwrap())
+        };
+        listed.lines().map(file).collect()
+    }
+}
+
+/// Returns a loopback address that no other process and no other `number` uses.
+fn address(number: u32) -> String {
+    let pid = process::id();
+    format!("127.{}.{}.{number}", 242 + pid / 256 % 12, pid % 256)
+}
+
+/// Returns the hosts of one test's members.
+fn hosts(test: u32) -> [String; 3] {
+    [1, 2, 3].map(|id| address(test * 10 + id))
+}
+
+fn commands(printed: &str) -> Vec<&str> {
+    printed
+        .lines()
+        .filter_map(|it| it.strip_prefix("  "))
+        .collect()
+}
+
+fn stop(nodes: impl IntoIterator<Item = Killed>) {
+    let mut nodes: Vec<_> = nodes.into_iter().collect();
+    nodes
+        .iter_mut()
+        .for_each(|it| terminate(&mut it.0).unwrap());
+    for node in &mut nodes {
+        assert!(until("a node ends", || node.0.try_wait().unwrap()).success());
+    }
+}
+
+#[test]
+fn each_directory_has_only_its_own_secrets_whatever_the_umask() {
+    let site = Site::new("production-files");
+    site.run(&format!("umask 0; {INIT} --hosts a,b,c --into prod"));
+    let files = site.files("prod");
+    let content = |name: &str| &files.iter().find(|it| it.0.ends_with(name)).unwrap().2;
+    let password = content("credentials")
+        .trim()
+        .strip_prefix("admin:")
+        .unwrap();
+    let mut keys = BTreeSet::new();
+    for (path, mode, text) in &files {
+        let dir = path.parent().unwrap();
+        assert_eq!(*mode, if path.ends_with("run") { 0o700 } else { 0o600 });
+        let dir_mode = site.disk.path().join(dir).metadata().unwrap().permissions();
+        assert_eq!(dir_mode.mode() & 0o777, 0o700);
+        assert_eq!(text.contains(password), path.ends_with("admin/credentials"));
+        if path.extension().is_some_and(|it| it == "key") {
+            assert_eq!(path.file_stem(), dir.file_name());
+            let line = site.run(&format!("taranis keys show {}", path.display()));
+            let is_client = dir.ends_with("client") || dir.ends_with("admin");
+            assert_eq!(line.contains("members"), !is_client, "{line}");
+            assert!(content("trusted").contains(&line) && keys.insert(text));
+        }
+    }
+    assert_eq!((keys.len(), content("trusted").lines().count()), (6, 6));
+}
+
+#[test]
+fn a_refused_or_repeated_command_changes_nothing() {
+    let site = Site::new("production-refused");
+    site.run("mkdir -p prod/admin; echo mine > prod/admin/notes; echo ann:plain > bad");
+    let many = format!("--hosts {}", ["a"; 17].join(","));
+    for (flags, complaint) in [
+        ("--hosts a,b,c", "prod/admin exists, so nothing was written"),
+        ("--hosts a --program kv", "expected an absolute path"),
+        ("--hosts a --program '/bin/k v'", "only letters"),
+        ("--hosts a --data-dir data", "expected an absolute path"),
+        (
+            "--hosts a --port 65200",
+            "the metrics would need port 65602",
+        ),
+        ("--hosts a --admins missing", "create it first"),
+        ("--hosts a --admins bad", "not a bcrypt hash"),
+        (&many, "at most 16 with --production"),
+    ] {
+        let (status, output) = site.execute(&format!("{INIT} --into prod {flags}"));
+        assert!(status == Some(2) && output.contains(complaint), "{output}");
+        assert_eq!(
+            site.run("find prod"),
+            "prod\nprod/admin\nprod/admin/notes\n"
+        );
+    }
+    let (_, output) = site.execute("taranis cluster init-config --hosts a --program /bin/kv");
+    assert!(output.contains("--production"), "{output}");
+
+    let line = format!("{INIT} --hosts 127.0.0.1,127.0.0.1 --into again");
+    site.run(&line);
+    let before = site.files("again");
+    for (line, complaint) in [
+        (&*line, "exists"),
+        (
+            "taranis cluster init --config again/node-1",
+            "membership.founder=`0`",
+        ),
+        ("taranis node --config again/backup", "cluster.members"),
+        ("taranis node --config again", "again/node.toml"),
+        ("taranis backup --config again/node-0", "node-0/backup.toml"),
+        ("again/client/run", "usage: "),
+    ] {
+        let (status, output) = site.execute(line);
+        assert!(status != Some(0) && output.contains(complaint), "{output}");
+    }
+    assert_eq!(site.files("again"), before);
+}
+
+#[test]
+fn the_settings_and_the_printed_commands_are_those_of_the_manual() {
+    let site = Site::new("production-manual");
+    let page = include_str!("../../../docs/deployment.md");
+    let section = page
+        .split_once("## Your service")
+        .unwrap()
+        .1
+        .split("\n##")
+        .next();
+    let blocks = section.unwrap().split("```sh\n").skip(1);
+    let lines = blocks.flat_map(|it| it.split("```").next().unwrap().lines());
+    let lines: Vec<_> = lines.collect();
+    // These two are repeated on several machines.
+    let repeated = ["sudo apt install ", "sudo install -o "];
+    let kind = |line: &&'static str| {
+        repeated
+            .into_iter()
+            .find(|it| line.starts_with(it))
+            .unwrap_or(line)
+    };
+    assert!(lines.iter().map(kind).collect::<BTreeSet<_>>().len() <= 10);
+    let printed = site.run(lines.iter().find(|it| it.starts_with(INIT)).unwrap());
+    let printed: Vec<_> = commands(&printed)
+        .iter()
+        .map(|it| it.split("    #").next().unwrap())
+        .collect();
+    let is_printed = |it: &&&str| {
+        ["/etc/taranis", "systemctl", "/run "]
+            .iter()
+            .any(|part| it.contains(part))
+    };
+    assert_eq!(lines.iter().filter(is_printed).count(), 5);
+    for line in lines.iter().filter(is_printed) {
+        assert!(printed.contains(line), "{line}: {printed:?}");
+    }
+    assert!(
+        site.run("cat prod/node-2/service.env")
+            .ends_with("\nPROGRAM=/usr/local/bin/kv\n")
+    );
+
+    let page = include_str!("../../../docs/configuration.md");
+    let section = page.split_once("## A production configuration").unwrap().1;
+    let block = section.split("```").nth(1).unwrap().strip_prefix("toml");
+    fs::write(site.disk.join("manual.toml"), block.unwrap()).unwrap();
+    let member = site.settings(&["prod/node-1"]);
+    assert_eq!(member, site.settings(&["prod/node-1", "manual.toml"]));
+    assert_eq!(
+        member.cluster.context.dir,
+        Path::new("/var/lib/taranis/node-1/cluster")
+    );
+    assert_eq!(
+        site.settings(&["prod/backup"])
+            .archive
+            .storage
+            .file_sync_level,
+        1
+    );
+}
+
+#[test]
+fn the_data_path_core_is_written_for_members_in_both_forms() {
+    let site = Site::new("production-core");
+    site.run(&format!("{INIT} --hosts a --data-path-core 3"));
+    site.run("taranis cluster init-config --hosts a --data-path-core 3");
+    for (path, expected) in [("node-0", true), ("node-0.toml", true), ("backup", false)] {
+        let text = site.settings(&[path]).to_toml();
+        assert_eq!(text.contains("\ndata_path_core = 3\n"), expected, "{path}");
+    }
+}
+
+#[test]
+fn moved_directories_serve_and_a_dropped_sync_level_is_reported() {
+    let (site, hosts) = (Site::new("production-serves"), hosts(0).join(","));
+    let printed = site.run(&format!("{INIT} --hosts {hosts} --into first"));
+    site.run("mv first \"it's moved\"");
+    let printed = printed.replace("first/", "\"it's moved\"/");
+    let [members @ .., _, status, request] = &commands(&printed)[..] else {
+        panic!("{printed}");
+    };
+    let start = |id: usize, flags: &str| {
+        let line = members[id].replace("    #", &format!(" {flags} #"));
+        site.start(&id.to_string(), &line)
+    };
+    let [first, second, third] = [0, 1, 2].map(|id| start(id, ""));
+    let output = site.await_output(status, "\ncommits are synced to disk\n");
+    assert!(!output.contains("warning"), "{output}");
+    site.await_output(request, "0100000000000000\n");
+    site.await_output("\"it's moved\"/admin/run taranis cluster snapshot", "");
+    let (refused, _) = site.execute("\"it's moved\"/client/run taranis cluster snapshot");
+    assert_eq!(refused, Some(1));
+
+    let unsynced = "--set archive.file_sync_level=0";
+    stop([third]);
+    let third = start(2, unsynced);
+    site.await_output(
+        status,
+        "archive.file_sync_level differs: 0 on member 2 and 1 on members 0, 1",
+    );
+    stop([first, second, third]);
+    let _all = [0, 1, 2].map(|id| start(id, unsynced));
+    site.await_output(status, "warning: members 0, 1, 2 stopped syncing");
+    site.await_output("cat 0.log", "has synced its commits before");
+    let json = site.run(&format!("{status} --json")).replace(' ', "");
+    assert_eq!(json.matches("\"synced\":false").count(), 3, "{json}");
+    site.await_output(request, "0200000000000000\n");
+}
+
+#[test]
+#[ignore = "long"]
+fn a_cluster_survives_the_loss_of_its_founders_disk_and_is_restored_from_its_backup() {
+    let (site, hosts) = (Site::new("production-restore"), hosts(1));
+    site.run(&format!(
+        "{INIT} --hosts {} --data-dir \"$PWD/data\"",
+        hosts.join(",")
+    ));
+    let start =
+        |id: usize| site.start(&id.to_string(), &format!("taranis node --config node-{id}"));
+    let bid = |number: u32| {
+        site.await_output(
+            "admin/run taranis cluster status --wait",
+            "commits are synced to disk\n",
+        );
+        let output = site.run("client/run taranis auction bid");
+        assert!(output.starts_with(&format!("bid {number}: ")), "{output}");
+    };
+    let [founder, second, third] = [0, 1, 2].map(start);
+    bid(1);
+    drop(founder);
+    site.run("rm -r data/node-0");
+    let founder = start(0);
+    bid(2);
+    // The backup's first copy has everything that was committed before.
+    let backup = site.start("backup", "taranis backup --config backup");
+    site.await_output("cat backup.log", "the backup follows the cluster's log");
+    stop([backup]);
+    drop([founder, second, third]);
+
+    site.run("rm -r data/node-?; cp -r data/backup data/node-0");
+    site.run("taranis cluster force --config node-0 --accept-loss");
+    let members = [0, 1, 2].map(start);
+    let add = format!(
+        "admin/run taranis cluster add --voter 1,{} 2,{}",
+        hosts[1], hosts[2]
+    );
+    site.await_output(&add, "");
+    bid(3);
+    stop(members);
+    let _members = [0, 1, 2].map(start);
+    bid(4);
+}
+
+#[test]
+fn a_new_member_gets_a_directory_like_the_others_with_its_own_key() {
+    let (site, [first, second, _]) = (Site::new("production-add"), hosts(2));
+    site.run(&format!(
+        "{INIT} --hosts {first} --data-dir \"$PWD/data\" --into prod"
+    ));
+    let _first = site.start("0", "taranis node --config prod/node-0");
+    let add =
+        format!("prod/admin/run taranis cluster add 1,{second} --like prod/node-0 --into prod");
+    site.await_output(&add, "prod/node-1/node-1.key");
+    let files = site.files("prod/node-1");
+    site.run(&add);
+    assert_eq!(site.files("prod/node-1"), files);
+    assert_eq!(
+        site.run("ls prod/node-1"),
+        "admins\nnode-1.key\nnode.toml\nservice.env\ntrusted\n"
+    );
+    site.run("for dir in node-0 admin; do cp prod/node-1/trusted prod/$dir; done; mv prod/node-1 elsewhere");
+    let _second = site.start("1", "taranis node --config elsewhere");
+    site.await_output("prod/admin/run taranis cluster promote 1", "");
+    let output = site.await_output("prod/admin/run taranis cluster status --wait", "FOLLOWER");
+    assert!(
+        output.contains("commits are synced to disk\n") && !output.contains("warning"),
+        "{output}"
+    );
+    assert!(site.disk.join("data/node-1/cluster").exists());
+}
