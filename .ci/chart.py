@@ -170,8 +170,25 @@ def install(release):
     print(f"{release}: it is installed and restarted.")
 
 
+def production(release):
+    level, keys = "AERON_ARCHIVE_FILE_SYNC_LEVEL", "--set encryption.secretName=keys"
+    notes = run(f"helm upgrade {release} {CHART} {keys}").stdout
+    expect(level not in variables(release) and "do not sync" in notes, f"it warns: {notes}")
+    is_refused(release, "--set production=true", "needs encryption.secretName")
+    notes = run(f"helm upgrade {release} {CHART} {keys} --set production=true").stdout
+    expect(variables(release)[level] == "1" and "do not sync" not in notes, f"it syncs: {notes}")
+    for flags in keys, "--reset-values", "--reuse-values --set production=false":
+        is_refused(release, flags, "would stop syncing")
+    run(f"helm upgrade {release} {CHART} --reuse-values --set image.tag=next")
+    expect(variables(release)[level] == "1", "an upgrade of the image keeps the sync level")
+    run(f"helm upgrade {release} {CHART} {keys} --set env.{level}=0")
+    expect(variables(release)[level] == "0", "an explicit level is accepted")
+    print(f"{release}: it syncs commits with `production`, and stops only if it is told to.")
+
+
 start_control_plane()
 upgrade_released("taranis-old", Path(sys.argv[3], CHART))
 scale("taranis-old")
 upgrade_released("taranis-last", RELEASED)
 install("taranis-new")
+production("taranis-new")

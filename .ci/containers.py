@@ -360,6 +360,22 @@ def exercise(nodes):
     return wrong
 
 
+def exercise_production(nodes):
+    """Also checks that the chart's profile is that of `init-config --production`."""
+
+    def settings(flags, env):
+        command = [BINARY, "node", "--print-config", *flags]
+        text = subprocess.run(command, env=env, capture_output=True, text=True, check=True).stdout
+        return {line for line in text.splitlines() if not line.startswith("#")}
+
+    differing = settings([], nodes[0].spec.env) ^ settings(["--config", WORK / "profile/node-0"], {})
+    keys = {line.split(" = ")[0] for line in differing}
+    # Pods have other paths and addresses, a smaller volume and an init container.
+    expected = set("dir key trusted users members metrics_endpoint snapshot_log_length founder".split())
+    expect(keys == expected, f"the two profiles agree, but {keys ^ expected} do not")
+    return exercise(nodes)
+
+
 def upgrade_and_scale(nodes):
     """Takes the released chart's pods to this chart, then to five members, and back to three."""
     client = client_of(nodes)
@@ -414,7 +430,7 @@ def main():
     for title, specs, test in (
         ("Compose file", compose_specs(), exercise),
         ("Helm chart", chart_specs("chart.yaml"), exercise),
-        ("Helm chart with encryption", chart_specs("encrypted.yaml"), exercise),
+        ("Helm chart for production", chart_specs("production.yaml"), exercise_production),
         ("Released Helm chart", chart_specs("released.yaml"), upgrade_and_scale),
         ("Helm chart with static members", chart_specs("static.yaml"), upgrade_and_scale),
     ):

@@ -3,6 +3,11 @@
 # with Helm: a rollback skips the chart's checks, and can delete the pods of a majority.
 members: 3
 
+# The profile of `taranis cluster init-config --production`: commits that are synced to disk, checksums,
+# 100 sessions, a heartbeat timeout of 3 s, an hourly snapshot, and a log that is purged. It needs
+# encryption.secretName. `env` overrides each of its settings.
+production: false
+
 # Build the image from cluster/deploy/Containerfile, and push it where your cluster can pull it.
 image:
   repository: taranis

@@ -17,6 +17,24 @@ and it leaves the timeout and the egress alone. */}}
 {{- $_ := set $env $name $value }}
 {{- end }}
 {{- end }}
+{{- if .Values.production }}
+{{- if not .Values.encryption.secretName }}
+{{- fail "production needs encryption.secretName, a Secret with the members' keys and the trust file." }}
+{{- end }}
+{{- /* The snapshots' distance is shorter than that of init-config, so that the log fits the default volume. */}}
+{{- $env = merge (dict
+  "AERON_ARCHIVE_FILE_SYNC_LEVEL" "1"
+  "AERON_ARCHIVE_CATALOG_FILE_SYNC_LEVEL" "1"
+  "AERON_ARCHIVE_RECORD_CHECKSUM" "CRC-32C"
+  "AERON_CLUSTER_EGRESS_CHANNEL" "aeron:udp?term-length=1m"
+  "AERON_CLUSTER_LEADER_HEARTBEAT_TIMEOUT" "3s"
+  "AERON_CLUSTER_MAX_CONCURRENT_SESSIONS" "100"
+  "TARANIS_CLUSTER_SNAPSHOTS_KEPT" "2"
+  "TARANIS_CLUSTER_SNAPSHOT_INTERVAL" "1h"
+  "TARANIS_CLUSTER_SNAPSHOT_LOG_LENGTH" "1g"
+  "TARANIS_OUTPUT_RETENTION_PERCENT" "20"
+) $env }}
+{{- end }}
 {{- if .Values.encryption.secretName }}
 {{- $_ := set $env "TARANIS_ENCRYPTION" .Values.encryption.mode }}
 {{- $_ := set $env "TARANIS_ENCRYPTION_KEY" "/etc/taranis/node.key" }}

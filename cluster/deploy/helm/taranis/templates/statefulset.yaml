@@ -2,6 +2,7 @@
 {{- $env := include "taranis.env" . | fromJson }}
 {{- $hasRoster := eq (lower $env.TARANIS_MEMBERSHIP_MODE) "roster" }}
 {{- include "taranis.checkMembers" . }}
+{{- include "taranis.checkSyncLevel" . }}
 {{- $image := printf "%s:%s" .Values.image.repository (include "taranis.text" (.Values.image.tag | default .Chart.AppVersion)) }}
 apiVersion: apps/v1
 kind: StatefulSet
