@@ -229,10 +229,15 @@ pub(crate) fn check_not_running(
         path: link::path_of(&directory.join(FILE_NAME)),
         cause: error.into(),
     })?;
-    let Ok(Ok(mark)) = names
-        .open(&path)
-        .map(|region| MarkFileReader::open(region, Kind::Archive))
-    else {
+    let mark = match names.open(&path) {
+        // The file may show a running archive.
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+            let cause = error.into();
+            return Err(ArchiveMarkError { path, cause });
+        }
+        opened => opened.map(|region| MarkFileReader::open(region, Kind::Archive)),
+    };
+    let Ok(Ok(mark)) = mark else {
         return Ok(());
     };
     let Readiness::Ready { activity_ms, .. } = mark.readiness() else {

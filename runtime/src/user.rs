@@ -1,8 +1,8 @@
-//! The name of the user who runs this process, and that user's default Aeron directory.
+//! The names of users and groups, and the default Aeron directory of this process's user.
 
 use std::{ffi::CStr, mem, path::PathBuf, ptr};
 
-/// The buffer size for a password database entry, as most systems recommend it.
+/// The buffer size for an entry of the user or group database, as most systems recommend it.
 const ENTRY_BYTES: usize = 16_384;
 
 /// Returns the default Aeron directory of the current user (spec 04 §4.2). Outside tests, `lookup`
@@ -18,6 +18,47 @@ pub fn default_aeron_dir(lookup: impl Fn(&str) -> Option<String>) -> PathBuf {
 /// Returns the name of the process's real user from the password database, or `None` if there is no
 /// entry, as in containers that run under a bare user id.
 pub fn user_name() -> Option<String> {
+    // SAFETY: no memory is passed.
+    find_user(unsafe { libc::getuid() })
+}
+
+/// Returns a user's name, or the id if it has none.
+pub(crate) fn name_of_user(uid: u32) -> String {
+    find_user(uid).unwrap_or_else(|| uid.to_string())
+}
+
+/// Returns a group's name, or the id if it has none.
+pub(crate) fn name_of_group(gid: u32) -> String {
+    let mut entry = mem::MaybeUninit::<libc::group>::uninit();
+    let (mut texts, mut found) = (vec![0; ENTRY_BYTES], ptr::null_mut());
+    let (buffer, length) = (texts.as_mut_ptr(), texts.len());
+    // SAFETY: the entry, the buffer and the result pointer outlive the call, and the buffer's
+    // length is passed.
+    let refused =
+        unsafe { libc::getgrgid_r(gid, entry.as_mut_ptr(), buffer, length, &raw mut found) };
+    if refused != 0 || found.is_null() {
+        return gid.to_string();
+    }
+    // SAFETY: the call filled the entry that `found` points to. Its name is a C string in `texts`,
+    // which is still alive.
+    let name = unsafe { CStr::from_ptr((*found).gr_name) };
+    name.to_string_lossy().into_owned()
+}
+
+/// Returns the effective and the supplementary groups of this process.
+pub(crate) fn groups() -> Vec<u32> {
+    // SAFETY: with a size of 0, the call only counts.
+    let count = unsafe { libc::getgroups(0, ptr::null_mut()) }.max(0);
+    let mut groups = vec![0; count as usize];
+    // SAFETY: the buffer has room for `count` ids.
+    let filled = unsafe { libc::getgroups(count, groups.as_mut_ptr()) };
+    groups.truncate(filled.max(0) as usize);
+    // SAFETY: no memory is passed.
+    groups.push(unsafe { libc::getegid() });
+    groups
+}
+
+fn find_user(uid: u32) -> Option<String> {
     let mut entry = mem::MaybeUninit::<libc::passwd>::uninit();
     let mut texts = vec![0; ENTRY_BYTES];
     let mut found = ptr::null_mut();
@@ -25,7 +66,7 @@ pub fn user_name() -> Option<String> {
     // length is passed.
     let refused = unsafe {
         libc::getpwuid_r(
-            libc::getuid(),
+            uid,
             entry.as_mut_ptr(),
             texts.as_mut_ptr(),
             texts.len(),

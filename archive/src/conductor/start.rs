@@ -15,6 +15,7 @@ use taranis_transport::client::{
 use super::{core::ConductorState, recordings::events::Events, setup::ArchiveSetup};
 use crate::{
     catalog::{CatalogFile, layout::FILE_NAME},
+    io_failure::failure_of,
     publication::PendingPublication,
     recorder::RecPos,
 };
@@ -131,7 +132,7 @@ impl Starting {
                     .find(|one| one.ticket == ticket);
                 match outcome.map(|completion| completion.outcome) {
                     Some(Outcome::File(token)) => self.subscribe(connection, token, cycle)?,
-                    Some(other) => return Err(StartFailed::step(FILE_NAME, format!("{other:?}"))),
+                    Some(other) => return Err(StartFailed::step(FILE_NAME, failure_of(&other))),
                     None => Step::Open(connection, ticket),
                 }
             }

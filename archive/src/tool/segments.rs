@@ -43,7 +43,12 @@ impl<'a> SegmentReader<'a> {
     pub(super) fn evidence(&self) -> Evidence {
         let path = self.directory.join(progress::FILE_NAME);
         let cache_id = self.disk.page_cache_id(self.directory).ok();
-        Evidence::read_either(self.names, &path, cache_id, self.disk.boot_id()).unwrap_or_default()
+        Evidence::read_either(self.names, &path, cache_id, self.disk.boot_id()).unwrap_or_else(
+            |error| {
+                tracing::warn!("{} is ignored: {error}", path.display());
+                Evidence::default()
+            },
+        )
     }
 
     pub(super) fn segment_files(&self) -> Result<SegmentFiles, ToolError> {

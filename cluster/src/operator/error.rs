@@ -1,7 +1,11 @@
 //! The error type for admin commands that are refused or that fail.
 
-use std::path::{Path, PathBuf};
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
 
+use taranis_runtime::__private::explain;
 use taranis_transport::{client::ClientError, cnc::AttachError};
 
 use crate::{module::ModuleError, storage::error::StorageError};
@@ -244,14 +248,18 @@ const SILENCE: &str = "\nexpected the ingress endpoint of a running member that 
     this machine, and --key if it requires encryption; Java members and older releases do not \
     answer";
 
-/// Returns a function that wraps an error in `OperatorError::File` for the given path.
+/// Returns a function that wraps an error in `OperatorError::File` for the given path. A refusal by
+/// the system gets its remedy.
 pub(crate) fn of_file<E>(path: &Path) -> impl FnOnce(E) -> OperatorError
 where
     E: Into<Box<dyn std::error::Error + Send + Sync>>,
 {
     move |cause| OperatorError::File {
         path: path.to_owned(),
-        cause: cause.into(),
+        cause: match cause.into().downcast::<io::Error>() {
+            Ok(error) => explain(path, *error).into(),
+            Err(other) => other,
+        },
     }
 }
 

@@ -34,18 +34,23 @@ impl ErrorLogs {
     ///
     /// # Errors
     /// [`OperatorError::File`] if the directory has no `cluster-mark.dat`, or if a mark file cannot
-    /// be opened.
+    /// be opened. [`OperatorError::Attach`] if this user may not read the driver's log.
     pub fn find(cluster_dir: &Path) -> Result<Self, OperatorError> {
         let lacks = "no cluster-mark.dat found; expected the cluster.dir of a node that has run";
         let module = mark_at(cluster_dir, MODULE_MARK)?
             .ok_or(lacks)
             .map_err(of_file(cluster_dir))?;
         let mut logs = vec![("consensus module".to_owned(), module.error_log())];
-        if let Some(dir) = directory(&module, AERON_DIR)
-            && let Ok(CncProbe::Found(cnc)) =
-                probe_cnc(&RegionMapper::of_files_to_read(), &dir.join(CNC_FILE))
-        {
-            logs.push(("driver".to_owned(), Some(cnc.error_log().clone())));
+        if let Some(aeron_dir) = directory(&module, AERON_DIR) {
+            match probe_cnc(&RegionMapper::of_files_to_read(), &aeron_dir.join(CNC_FILE)) {
+                Ok(CncProbe::Found(cnc)) => {
+                    logs.push(("driver".to_owned(), Some(cnc.error_log().clone())));
+                }
+                Err(source) if source.is_denied() => {
+                    return Err(OperatorError::Attach { aeron_dir, source });
+                }
+                Ok(_) | Err(_) => {}
+            }
         }
         let elsewhere = directory(&module, SERVICES_DIR);
         for id in 0..SERVICES_MAX {

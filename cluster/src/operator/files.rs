@@ -62,8 +62,12 @@ pub(crate) fn verified_log(cluster_dir: &Path) -> Result<Vec<u8>, OperatorError>
 /// points to another directory (08 §2.3).
 pub(crate) fn mark_at(dir: &Path, name: &str) -> Result<Option<MarkFileReader>, OperatorError> {
     let mark = dir.join(format!("{name}.dat"));
-    let path = match fs::read_to_string(link::path_of(&mark)) {
+    let link = link::path_of(&mark);
+    let path = match fs::read_to_string(&link) {
         Ok(text) => link::target(&mark, text.as_bytes()),
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => {
+            return Err(of_file(&link)(error));
+        }
         Err(_) => mark,
     };
     match RegionMapper::of_files_to_read().open(&path) {

@@ -8,6 +8,7 @@ use std::{
 };
 
 use taranis_runtime::{
+    __private::explain,
     clock::Now,
     io::OsDisk,
     mem::{
@@ -189,9 +190,15 @@ impl StoppedNode {
         let mut file = OpenOptions::new()
             .write(true)
             .create_new(true)
-            .open(&draft)?;
+            .open(&draft)
+            .map_err(|error| explain(&self.dir, error))?;
         if file.metadata()?.uid() != like.uid() {
-            fchown(&file, Some(like.uid()), Some(like.gid()))?;
+            fchown(&file, Some(like.uid()), Some(like.gid())).map_err(|error| {
+                let _ = fs::remove_file(&draft);
+                let owner = like.uid();
+                let text = format!("the new file cannot be given to user {owner}: {error}; run as that user or as root");
+                io::Error::new(error.kind(), text)
+            })?;
         }
         file.set_permissions(like.permissions())?;
         file.write_all(bytes)?;

@@ -86,8 +86,10 @@ impl CheckpointFile {
     /// cleared. This blocks.
     pub(crate) fn open(disk: &dyn Disk, directory: &Path) -> Self {
         let path = directory.join(FILE_NAME);
+        let consequence = "a part of the log is replayed without a comparison";
         let read = whole_file::read(disk, &path);
-        let mut is_damaged = read.is_err();
+        let read = read.inspect_err(|error| damage::report_unread(&path, error, consequence));
+        let mut is_damaged = false;
         let bytes = read.ok().flatten().unwrap_or_default();
         let mut file = Self {
             by_place: BTreeMap::new(),
@@ -112,7 +114,7 @@ impl CheckpointFile {
             }
         }
         if is_damaged {
-            damage::report(&path, "a part of the log is replayed without a comparison");
+            damage::report(&path, consequence);
         }
         file
     }

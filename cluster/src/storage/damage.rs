@@ -32,6 +32,15 @@ pub(crate) fn report(path: &Path, consequence: &str) {
     tracing::warn!("{} is damaged: {consequence}", path.display());
 }
 
+/// Reports a file that is ignored because its read has failed, which need not mean damage.
+pub(crate) fn report_unread(path: &Path, error: &io::Error, consequence: &str) {
+    if is_unreadable(error) {
+        report(path, consequence);
+    } else {
+        tracing::warn!("{}: {error}; {consequence}", path.display());
+    }
+}
+
 /// Appends a line with the text's checksum.
 pub(crate) fn with_line(text: &str) -> String {
     text.to_owned() + &line_of(text.as_bytes())
@@ -79,11 +88,13 @@ pub(crate) fn read_words(disk: &dyn Disk, path: &Path) -> Vec<u8> {
         let (words, checksum) = file.as_chunks::<8>();
         checksum.is_empty() || checksum == crc32fast::hash(words.as_flattened()).to_le_bytes()
     };
-    let file = whole_file::read(disk, path).map(Option::unwrap_or_default);
-    file.ok().filter(is_intact).unwrap_or_else(|| {
-        report(path, "it is ignored, so unused recordings may remain");
-        Vec::new()
-    })
+    let consequence = "it is ignored, so unused recordings may remain";
+    match whole_file::read(disk, path).map(Option::unwrap_or_default) {
+        Ok(file) if is_intact(&file) => return file,
+        Ok(_) => report(path, consequence),
+        Err(error) => report_unread(path, &error, consequence),
+    }
+    Vec::new()
 }
 
 /// Returns an unused path under which a file can be kept.

@@ -333,6 +333,7 @@ fn end_link(
             }
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => return Err(error.into()),
         // An empty link file has no target to check.
         Err(_) => {}
     }

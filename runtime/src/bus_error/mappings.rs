@@ -34,7 +34,8 @@ impl ReadMapping {
     /// # Errors
     /// Any I/O error from the operating system.
     pub fn open(path: &Path) -> io::Result<Self> {
-        let file = OpenOptions::new().read(true).open(path)?;
+        let file = OpenOptions::new().read(true).open(path);
+        let file = file.map_err(|error| crate::__private::explain(path, error))?;
         // SAFETY: see `bytes`.
         let map = unsafe { Mmap::map(&file)? };
         // SAFETY: the guard is dropped before the mapping, and `bytes` allows for zeros.

@@ -11,7 +11,10 @@ use super::{
     table::Slots,
     ticket::{AgentId, Full, Lane, Ticket, Tickets},
 };
-use crate::{mem::Span, sim::SimFile};
+use crate::{
+    mem::{Span, region::REGION_ALIGNMENT},
+    sim::SimFile,
+};
 
 /// The maximum number of reads, writes and syncs that an agent can queue in one duty cycle.
 pub const FILE_OPS_PER_TURN: usize = 64;
@@ -79,6 +82,8 @@ pub struct FileToken {
     pub(crate) source: FileSource,
     pub(crate) access: FileAccess,
     pub(crate) len: u64,
+    /// See [`Self::alignment`].
+    pub(crate) alignment: u32,
     /// Whether all writes to the file, including buffered ones, go to the fsync worker: the agent
     /// that makes the calls that wait for a disk.
     pub(crate) is_patient: bool,
@@ -116,6 +121,13 @@ impl FileToken {
         self.len
     }
 
+    /// Returns the power of two of which the offset and the length of each transfer must be
+    /// multiples. It exceeds 4,096 only for direct I/O on a device with larger sectors.
+    #[doc(hidden)]
+    pub fn alignment(&self) -> u32 {
+        self.alignment
+    }
+
     /// Returns whether the file was empty when it was opened.
     pub fn is_empty(&self) -> bool {
         self.len == 0
@@ -142,7 +154,21 @@ pub enum FileAccess {
     Buffered,
     /// I/O uses `O_DIRECT`. The span's address, the offset and the length must be multiples of
     /// 4,096, and written blocks should be allocated beforehand.
+    ///
+    /// If the device needs a larger alignment, opening the file fails with `EINVAL`, as it does
+    /// without support for direct I/O. Only `Opening::OrEmpty` succeeds, for a caller that uses the
+    /// device's alignment.
     Direct,
+}
+
+impl FileAccess {
+    /// Returns the alignment of transfers on an ordinary device.
+    pub(crate) const fn alignment(self) -> u32 {
+        match self {
+            Self::Buffered => 1,
+            Self::Direct => REGION_ALIGNMENT as u32,
+        }
+    }
 }
 
 /// How durable a write's data must be before the write completes.

@@ -57,6 +57,7 @@ pub use completions::{Completion, CompletionQueue, Datagram, Outcome, Run};
 pub use files::{Durability, File, FileAccess, FileOps, FileToken};
 pub use flushes::FsyncWorker;
 pub use net::NetOut;
+pub(crate) use probes::data_ranges::ranges_with_data;
 pub use probes::interfaces::InterfaceAddress;
 #[doc(hidden)]
 pub use probes::interfaces::list as list_interfaces;

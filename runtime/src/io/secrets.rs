@@ -7,6 +7,8 @@ use std::{
     path::Path,
 };
 
+use crate::__private::file_refusals::{explaining, explaining_entry};
+
 /// The length of the longest file that [`OsSecrets`] reads.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
@@ -56,7 +58,8 @@ impl OsSecrets {
             .write(true)
             .create_new(true)
             .mode(0o600)
-            .open(path)?;
+            .open(path)
+            .map_err(explaining_entry(path))?;
         let written = file.write_all(bytes).and_then(|()| file.sync_all());
         written.inspect_err(|_| {
             // A failure to remove the file must not hide the original error.
@@ -103,7 +106,7 @@ fn read_file(path: &Path, is_allowed: fn(u32, u32) -> bool) -> io::Result<Vec<u8
         io::Error::new(io::ErrorKind::InvalidInput, text)
     };
     // Opening and closing a named pipe would disturb its writer.
-    if !fs::metadata(path)?.is_file() {
+    if !fs::metadata(path).map_err(explaining(path))?.is_file() {
         return Err(irregular());
     }
     // Without this flag, a pipe that has replaced the file meanwhile would block.
@@ -111,7 +114,8 @@ fn read_file(path: &Path, is_allowed: fn(u32, u32) -> bool) -> io::Result<Vec<u8
     let file = options
         .read(true)
         .custom_flags(libc::O_NONBLOCK)
-        .open(path)?;
+        .open(path)
+        .map_err(explaining(path))?;
     let metadata = file.metadata()?;
     if !metadata.is_file() || metadata.len() > FILE_BYTES_MAX {
         return Err(irregular());

@@ -9,16 +9,26 @@ use std::{
     fs::{self, OpenOptions},
     io,
     ops::Range,
-    os::{fd::AsRawFd, unix::fs::FileExt},
+    os::{
+        fd::AsRawFd,
+        unix::fs::{FileExt, MetadataExt as _},
+    },
     path::{Path, PathBuf},
     time::UNIX_EPOCH,
 };
 
 use super::{
     blocking::{Entry, read_directory, rename, sync_directory_of, unlink},
-    probes::extents::{next_hole, next_unwritten},
+    probes::{
+        data_ranges::{ZERO_BYTES, chunks_with_data, is_zero, read_range},
+        extents::{next_hole, next_unwritten},
+        statx::direct_alignments,
+    },
 };
-use crate::mem::space::{allocate, copies_on_write, keep_in_place};
+use crate::{
+    __private::{file_owner, file_refusals::explaining},
+    mem::space::{allocate, copies_on_write, free_bytes, keep_in_place},
+};
 
 /// Synchronous access to durable files by path, for start-up code. It is implemented by the file
 /// system ([`OsDisk`]), in memory ([`MemoryDisk`]) and by the simulator.
@@ -143,6 +153,12 @@ pub trait Disk {
     fn modified_ns(&self, _path: &Path) -> Option<u128> {
         None
     }
+
+    /// Returns the alignment that direct I/O on a file needs, or 0 if that is unknown.
+    #[doc(hidden)]
+    fn direct_alignment(&self, _path: &Path) -> u32 {
+        0
+    }
 }
 
 /// The `Disk` implementation for the real file system.
@@ -151,11 +167,11 @@ pub struct OsDisk;
 
 impl Disk for OsDisk {
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
-        fs::read(path)
+        fs::read(path).map_err(explaining(path))
     }
 
     fn read_at(&self, path: &Path, at: u64, into: &mut [u8]) -> io::Result<usize> {
-        let file = OpenOptions::new().read(true).open(path)?;
+        let file = open(OpenOptions::new().read(true), path)?;
         let mut done = 0;
         while done < into.len() {
             match file.read_at(&mut into[done..], at + done as u64) {
@@ -173,7 +189,7 @@ impl Disk for OsDisk {
     }
 
     fn create_directory(&mut self, path: &Path) -> io::Result<()> {
-        fs::create_dir_all(path)
+        file_owner::create_directories(path)
     }
 
     fn create(&mut self, path: &Path, bytes: &[u8], len: u64) -> io::Result<()> {
@@ -185,12 +201,12 @@ impl Disk for OsDisk {
     }
 
     fn write_at(&mut self, path: &Path, at: u64, bytes: &[u8]) -> io::Result<()> {
-        let file = OpenOptions::new().write(true).open(path)?;
+        let file = open(OpenOptions::new().write(true), path)?;
         file.write_all_at(bytes, at)
     }
 
     fn zero_from(&mut self, path: &Path, at: u64) -> io::Result<()> {
-        let file = OpenOptions::new().read(true).write(true).open(path)?;
+        let file = open(OpenOptions::new().read(true).write(true), path)?;
         let len = file.metadata()?.len();
         if fill_holes(path, at).is_ok() && zero_range(&file, at, len).is_ok() {
             return Ok(());
@@ -210,17 +226,17 @@ impl Disk for OsDisk {
     }
 
     fn next_unwritten(&self, path: &Path, at: u64) -> io::Result<Option<Range<u64>>> {
-        let file = OpenOptions::new().read(true).open(path)?;
+        let file = open(OpenOptions::new().read(true), path)?;
         next_unwritten(&file, at, file.metadata()?.len())
     }
 
     fn is_sparse(&self, path: &Path) -> io::Result<bool> {
-        let file = OpenOptions::new().read(true).open(path)?;
+        let file = open(OpenOptions::new().read(true), path)?;
         Ok(next_hole(&file, 0, file.metadata()?.len())?.is_some())
     }
 
     fn sync(&mut self, path: &Path) -> io::Result<()> {
-        OpenOptions::new().write(true).open(path)?.sync_all()
+        open(OpenOptions::new().write(true), path)?.sync_all()
     }
 
     fn rename(&mut self, from: &Path, to: &Path) -> io::Result<()> {
@@ -244,10 +260,21 @@ impl Disk for OsDisk {
         let modified = fs::metadata(path).ok()?.modified().ok()?;
         Some(modified.duration_since(UNIX_EPOCH).ok()?.as_nanos())
     }
+
+    fn direct_alignment(&self, path: &Path) -> u32 {
+        let file = OpenOptions::new().read(true).open(path);
+        let (memory, offset) = file.map_or((0, 0), |it| direct_alignments(&it));
+        memory.max(offset)
+    }
+}
+
+#[expect(clippy::disallowed_types, reason = "start-up code opens real files")]
+fn open(options: &OpenOptions, path: &Path) -> io::Result<fs::File> {
+    options.open(path).map_err(explaining(path))
 }
 
 fn create_file(path: &Path, bytes: &[u8], len: u64, is_in_place: bool) -> io::Result<()> {
-    let file = OpenOptions::new().write(true).create_new(true).open(path)?;
+    let file = file_owner::create_new(OpenOptions::new().write(true), path)?;
     if is_in_place && copies_on_write(path).unwrap_or(false) {
         keep_in_place(&file);
     }
@@ -267,7 +294,7 @@ fn create_file(path: &Path, bytes: &[u8], len: u64, is_in_place: bool) -> io::Re
 /// Allocation alone would turn those holes into unwritten extents, which recovery would take for
 /// writes that were lost in a power failure.
 pub(super) fn fill_holes(path: &Path, end: u64) -> io::Result<()> {
-    let file = OpenOptions::new().read(true).write(true).open(path)?;
+    let file = open(OpenOptions::new().read(true).write(true), path)?;
     let len = file.metadata()?.len();
     let mut next = match next_hole(&file, 0, len) {
         Ok(None) => return Ok(()),
@@ -285,6 +312,11 @@ pub(super) fn fill_holes(path: &Path, end: u64) -> io::Result<()> {
     }
     if needs_sync {
         file.sync_data()?;
+    }
+    // An allocation that fails keeps what it has got, and so would leave the disk full.
+    let missing = len.saturating_sub(file.metadata()?.blocks() * 512);
+    if free_bytes(path).is_ok_and(|free| free < missing) {
+        return Err(io::Error::from_raw_os_error(libc::ENOSPC));
     }
     allocate(&file, len)
 }
@@ -304,79 +336,6 @@ fn zero_range(file: &impl AsRawFd, from: u64, to: u64) -> io::Result<()> {
         _ => Err(io::Error::last_os_error()),
     }
 }
-
-/// Returns whether a short look shows that a file holds only zeros from offset `at` on. It reads only
-/// the written ranges, and none if they exceed [`CHUNK_BYTES`], as they do in a file that `cp` has made.
-pub(super) fn is_zero_from(path: &Path, at: u64) -> io::Result<bool> {
-    let file = OpenOptions::new().read(true).open(path)?;
-    let (chunks, mut buffer) = (chunks_with_data(&file, at)?, Vec::new());
-    if chunks.iter().map(|it| it.end - it.start).sum::<u64>() > CHUNK_BYTES as u64 {
-        return Ok(false);
-    }
-    for chunk in chunks {
-        let mut pages = read_range(&file, &chunk, &mut buffer)?.chunks(ZERO_BYTES);
-        if !pages.all(is_zero) {
-            return Ok(false);
-        }
-    }
-    Ok(true)
-}
-
-fn read_range<'b>(
-    file: &impl FileExt,
-    range: &Range<u64>,
-    buffer: &'b mut Vec<u8>,
-) -> io::Result<&'b [u8]> {
-    buffer.resize((range.end - range.start) as usize, 0);
-    file.read_exact_at(buffer, range.start)?;
-    Ok(buffer)
-}
-
-fn is_zero(page: &[u8]) -> bool {
-    *page == [0; ZERO_BYTES][..page.len()]
-}
-
-/// Returns the ranges from offset `from` on that may hold data, in chunks of at most
-/// [`CHUNK_BYTES`]. The rest of the file, which may be large, reads as zeros.
-///
-/// All ranges are found before any is read, and read-ahead is disabled. `SEEK_DATA` reports any
-/// cached page of an allocated block as data, so alternating reads and seeks would end up reading
-/// the whole file.
-fn chunks_with_data(file: &impl AsRawFd, mut from: u64) -> io::Result<Vec<Range<u64>>> {
-    // SAFETY: a system call on an open descriptor, without pointers. A failure does not affect the
-    // result.
-    unsafe { libc::posix_fadvise(file.as_raw_fd(), 0, 0, libc::POSIX_FADV_RANDOM) };
-    // Another program may have read the unused part into the page cache. Dirty pages stay.
-    let start = libc::off_t::try_from(from).unwrap_or(libc::off_t::MAX);
-    // SAFETY: as above.
-    unsafe { libc::posix_fadvise(file.as_raw_fd(), start, 0, libc::POSIX_FADV_DONTNEED) };
-    let mut ranges = Vec::new();
-    while let Some(data) = seek(file, from, libc::SEEK_DATA)?
-        && let Some(hole) = seek(file, data, libc::SEEK_HOLE)?
-    {
-        let starts = (data..hole).step_by(CHUNK_BYTES);
-        ranges.extend(starts.map(|at| at..hole.min(at + CHUNK_BYTES as u64)));
-        from = hole;
-    }
-    Ok(ranges)
-}
-
-/// Returns the offset of the next data or the next hole, or `None` if there is none before the end
-/// of the file.
-fn seek(file: &impl AsRawFd, from: u64, what: libc::c_int) -> io::Result<Option<u64>> {
-    let from = libc::off_t::try_from(from).map_err(|_| io::ErrorKind::FileTooLarge)?;
-    // SAFETY: a system call on an open descriptor, without pointers.
-    let at = unsafe { libc::lseek(file.as_raw_fd(), from, what) };
-    match u64::try_from(at).map_err(|_| io::Error::last_os_error()) {
-        Err(error) if error.raw_os_error() == Some(libc::ENXIO) => Ok(None),
-        found => found.map(Some),
-    }
-}
-
-/// The number of bytes zeroed per write.
-const ZERO_BYTES: usize = 4096;
-/// The number of bytes per read in a search for data.
-const CHUNK_BYTES: usize = 1 << 20;
 
 /// An in-memory `Disk` for tests, which never loses data.
 #[derive(Clone, Debug, Default)]
@@ -487,7 +446,10 @@ fn in_memory(at: u64) -> io::Result<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{dir::FreshDir, refuse::refusing, skip::left_out};
+    use crate::{
+        io::probes::data_ranges::{is_zero_from, seek},
+        testing::{dir::FreshDir, refuse::refusing, skip::left_out},
+    };
 
     /// Runs the conformance scenario that every `Disk` must pass.
     fn check_conformance(disk: &mut dyn Disk, root: &Path) {

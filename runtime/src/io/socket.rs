@@ -192,8 +192,9 @@ impl IoFailure {
 
 impl From<io::Error> for IoFailure {
     fn from(error: io::Error) -> Self {
+        let explained = || Some(crate::__private::file_refusals::Explained::within(&error)?.errno);
         Self {
-            errno: error.raw_os_error().unwrap_or(libc::EIO),
+            errno: error.raw_os_error().or_else(explained).unwrap_or(libc::EIO),
         }
     }
 }

@@ -17,6 +17,7 @@ use std::{
 use memmap2::MmapOptions;
 
 use super::space::{allocate, copies_on_write, huge_page_size, keep_in_place};
+use crate::__private::file_owner::open_or_create;
 
 /// The name of the lock file in its directory. The file remains when the lock is released. Code
 /// that empties the directory must delete it last, while still holding the lock.
@@ -112,14 +113,9 @@ impl DirectoryLock {
             source,
         };
         for _ in 0..MAX_TRIES {
-            let file = OpenOptions::new()
-                .read(true)
-                .write(true)
-                .create(true)
-                .truncate(false)
-                .mode(0o666)
-                .open(&path)
-                .map_err(failed)?;
+            let mut options = OpenOptions::new();
+            options.read(true).write(true).mode(0o666);
+            let file = open_or_create(&options, &path).map_err(failed)?;
             if let Err(source) = lock(file.as_raw_fd()) {
                 let holder = read(&file).map_err(failed)?.iter().next();
                 return Err(refusal(path, source, holder));

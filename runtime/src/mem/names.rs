@@ -20,7 +20,13 @@ use super::{
     region::Region,
     space::{allocate, copies_on_write, free_bytes, huge_page_size, keep_in_place},
 };
-use crate::io::blocking::unlink;
+use crate::{
+    __private::{
+        file_owner,
+        file_refusals::{explaining, explaining_entry},
+    },
+    io::blocking::unlink,
+};
 
 /// A provider of shared-memory files: the real file system, or a simulated one.
 ///
@@ -146,7 +152,11 @@ pub struct FileRegions;
 
 impl RegionSource for FileRegions {
     fn open(&self, path: &Path) -> io::Result<Region> {
-        let file = OpenOptions::new().read(true).write(true).open(path)?;
+        let file = OpenOptions::new()
+            .read(true)
+            .write(true)
+            .open(path)
+            .map_err(explaining(path))?;
         refuse_empty(&file.metadata()?)?;
         Ok(Region::mapped(MmapRaw::map_raw(&file)?))
     }
@@ -156,7 +166,7 @@ impl RegionSource for FileRegions {
     }
 
     fn open_own(&self, path: &Path) -> io::Result<Region> {
-        if !copies_on_write(path)? {
+        if !copies_on_write(path).map_err(explaining(path))? {
             return self.open(path);
         }
         open_copy(path)
@@ -167,14 +177,14 @@ impl RegionSource for FileRegions {
             Some(parent) if parent != Path::new("") => parent,
             _ => Path::new("."),
         };
-        if !copies_on_write(directory)? {
+        if !copies_on_write(directory).map_err(explaining(directory))? {
             return self.create(path, len, Pages::Populated);
         }
         replace(path, |staging| create_copy(staging, len))
     }
 
     fn unlink(&self, path: &Path) -> io::Result<()> {
-        fs::remove_file(path)
+        fs::remove_file(path).map_err(explaining_entry(path))
     }
 
     fn free_bytes(&self, directory: &Path) -> io::Result<u64> {
@@ -192,7 +202,10 @@ struct ReadOnlyFileRegions;
 
 impl RegionSource for ReadOnlyFileRegions {
     fn open(&self, path: &Path) -> io::Result<Region> {
-        let file = OpenOptions::new().read(true).open(path)?;
+        let file = OpenOptions::new()
+            .read(true)
+            .open(path)
+            .map_err(explaining(path))?;
         refuse_empty(&file.metadata()?)?;
         let map = MmapOptions::new().map_raw_read_only(&file)?;
         Ok(Region::mapped(map))
@@ -234,16 +247,15 @@ fn replace(path: &Path, create: impl FnOnce(&Path) -> io::Result<Region>) -> io:
 )]
 fn create_new(path: &Path) -> io::Result<fs::File> {
     unlink(path)?;
-    OpenOptions::new()
-        .read(true)
-        .write(true)
-        .create_new(true)
-        .mode(0o666)
-        .open(path)
+    file_owner::create_new(OpenOptions::new().read(true).write(true).mode(0o666), path)
 }
 
 pub(super) fn open_copy(path: &Path) -> io::Result<Region> {
-    let file = OpenOptions::new().read(true).write(true).open(path)?;
+    let file = OpenOptions::new()
+        .read(true)
+        .write(true)
+        .open(path)
+        .map_err(explaining(path))?;
     let found = file.metadata()?;
     refuse_empty(&found)?;
     let len = usize::try_from(found.len()).map_err(|_| io::ErrorKind::FileTooLarge)?;

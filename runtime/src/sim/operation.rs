@@ -343,6 +343,7 @@ impl WorldState {
             source: FileSource::Simulated(file),
             access,
             len,
+            alignment: access.alignment(),
             is_patient: false,
         }))
     }

@@ -107,6 +107,7 @@ impl HeldQueues {
             source: FileSource::Os(OwnedFd::from(null.expect("/dev/null can be opened"))),
             access,
             len,
+            alignment: access.alignment(),
             is_patient: false,
         }
     }

@@ -17,7 +17,7 @@ use crate::{
 /// The state of a driver, as found by one check of its Aeron directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DriverState {
-    /// The CnC file is missing, too short for its header, or not accessible to this user.
+    /// The CnC file is missing, or too short for its header.
     Absent,
     /// The CnC file is incomplete, because a driver is starting or died while starting. Retry for a
     /// while.
@@ -31,8 +31,8 @@ pub enum DriverState {
 /// Checks whether a driver is using `aeron_dir`.
 ///
 /// # Errors
-/// [`AttachError`] if the CnC file has an incompatible version, or cannot be read for a reason that
-/// `DriverState::Absent` does not cover.
+/// [`AttachError`] if the CnC file has an incompatible version, or cannot be opened, as by a user
+/// without the permission.
 pub fn driver_state(
     names: &RegionMapper,
     aeron_dir: &Path,

@@ -24,7 +24,7 @@ const NS_PER_MS: i64 = 1_000_000;
 const FILE_RETRY_NS: i64 = 16 * NS_PER_MS;
 /// The retry interval while a driver is still initialising the file.
 const READY_RETRY_NS: i64 = NS_PER_MS;
-/// The retry interval while the file belongs to a dead driver.
+/// The retry interval while the file belongs to a dead driver, or may not be opened.
 const STALE_RETRY_NS: i64 = 100 * NS_PER_MS;
 
 /// An error from attaching to a driver's CnC file.
@@ -67,7 +67,7 @@ pub enum AttachError {
         /// The invalid value and the rule that it breaks.
         refused: LengthsRefused,
     },
-    /// The file cannot be opened or mapped.
+    /// The file cannot be opened or mapped, for example because this user lacks the permission.
     #[error("cannot open CnC file: {}: {source}", path.display())]
     Io {
         /// The path of the CnC file.
@@ -75,6 +75,14 @@ pub enum AttachError {
         /// The underlying I/O error.
         source: io::Error,
     },
+}
+
+impl AttachError {
+    /// Returns whether this user lacks the permission to open the file.
+    #[doc(hidden)]
+    pub fn is_denied(&self) -> bool {
+        matches!(self, Self::Io { source, .. } if source.kind() == io::ErrorKind::PermissionDenied)
+    }
 }
 
 /// The condition that an [`Attach`] is waiting for.
@@ -135,7 +143,14 @@ impl Attach {
         if mono_ns < self.next_poll_ns {
             return Ok(None);
         }
-        let (waited_for, retry_ns) = match probe_cnc(names, &self.path)? {
+        let probe = match probe_cnc(names, &self.path) {
+            // A new driver may replace the file, or a script may be about to grant access to it.
+            Err(error) if error.is_denied() && mono_ns < self.deadline_ns => {
+                return Ok(self.retry(mono_ns, STALE_RETRY_NS));
+            }
+            probe => probe?,
+        };
+        let (waited_for, retry_ns) = match probe {
             CncProbe::Missing => (WaitedFor::File, FILE_RETRY_NS),
             CncProbe::Unversioned => (WaitedFor::Version, READY_RETRY_NS),
             CncProbe::Short => (WaitedFor::Sections, READY_RETRY_NS),
@@ -153,8 +168,12 @@ impl Attach {
                 waited_for,
             });
         }
+        Ok(self.retry(mono_ns, retry_ns))
+    }
+
+    fn retry(&mut self, mono_ns: i64, retry_ns: i64) -> Option<Cnc> {
         self.next_poll_ns = mono_ns.saturating_add(retry_ns).min(self.deadline_ns);
-        Ok(None)
+        None
     }
 
     /// Returns the time of the next check, in monotonic nanoseconds.
@@ -173,7 +192,7 @@ pub fn is_stale(heartbeat_ms: i64, epoch_ms: i64, driver_timeout_ns: i64) -> boo
 /// The result of checking the CnC file once.
 #[derive(Debug)]
 pub enum CncProbe {
-    /// The file does not exist, may not be read, or is shorter than its header.
+    /// The file does not exist, or is shorter than its header.
     Missing,
     /// The file's version is not set yet.
     Unversioned,
@@ -193,9 +212,7 @@ pub fn probe_cnc(names: &RegionMapper, path: &Path) -> Result<CncProbe, AttachEr
         Err(error) => {
             return match error.kind() {
                 // `InvalidData` means that the file is empty.
-                io::ErrorKind::NotFound
-                | io::ErrorKind::PermissionDenied
-                | io::ErrorKind::InvalidData => Ok(CncProbe::Missing),
+                io::ErrorKind::NotFound | io::ErrorKind::InvalidData => Ok(CncProbe::Missing),
                 _ => Err(AttachError::Io {
                     path: path.to_owned(),
                     source: error,
@@ -347,7 +364,7 @@ mod tests {
 
     use taranis_runtime::{
         mem::{FileRegions, Pages, RegionSource},
-        testing::FreshDir,
+        testing::{FreshDir, refuse::refusing},
     };
 
     use super::*;
@@ -459,6 +476,26 @@ mod tests {
         assert!(give_up().starts_with("no driver heartbeat detected: "));
         new.close();
         assert!(give_up().starts_with("no driver heartbeat detected: "));
+    }
+
+    #[test]
+    fn a_denial_is_retried_until_the_deadline_and_then_reported_as_such() {
+        const EACCES: i32 = 13;
+        const OPENAT: i64 = if cfg!(target_arch = "x86_64") {
+            257
+        } else {
+            56
+        };
+        let directory = Directory::fresh("denied");
+        directory.create().ready(EPOCH_MS);
+        let [mut granted, mut denied] = [0; 2].map(|_| Attach::new(directory.cnc(), TIMEOUT_NS, 0));
+        let error = refusing(OPENAT, EACCES, || {
+            assert!(granted.poll(&names(), 0, EPOCH_MS).unwrap().is_none());
+            denied.poll(&names(), TIMEOUT_NS, EPOCH_MS).unwrap_err()
+        });
+        assert!(error.to_string().contains("Permission denied"), "{error}");
+        let attached = granted.poll(&names(), granted.next_poll_ns(), EPOCH_MS);
+        assert!(attached.unwrap().is_some());
     }
 
     #[test]

@@ -10,7 +10,7 @@ use std::{
 };
 
 use taranis_runtime::{
-    __private::AGENT_TIMES_FILE,
+    __private::{AGENT_TIMES_FILE, explain},
     clock::Now,
     io::{Disk, OsDisk},
     mem::{
@@ -59,7 +59,7 @@ pub enum DirectoryError {
         /// The heartbeat age beyond which a driver counts as dead.
         timeout_ms: i64,
     },
-    /// The CnC file cannot be interpreted, so its driver may still be running.
+    /// The CnC file cannot be read or interpreted, so its driver may still be running.
     #[error("{0}; it is removed only with dir_delete_on_start")]
     Foreign(#[from] AttachError),
     /// A file operation failed.
@@ -139,7 +139,13 @@ impl Takeover {
         disk: &mut dyn Disk,
         now: Now,
     ) -> Result<Option<Prepared>, DirectoryError> {
-        let saved_errors = match probe_cnc(names, &self.directory.join(CNC_FILE)) {
+        let path = self.directory.join(CNC_FILE);
+        let probe = match probe_cnc(names, &path) {
+            // Reading the file of another user's driver is enough to see whether that is alive.
+            Err(error) if error.is_denied() => probe_cnc(&RegionMapper::of_files_to_read(), &path),
+            probe => probe,
+        };
+        let saved_errors = match probe {
             Ok(CncProbe::Found(cnc)) => self.judge(&cnc, disk, now)?,
             Ok(CncProbe::Unversioned | CncProbe::Short) if now.mono_ns < self.deadline_ns => {
                 return Ok(None);
@@ -206,7 +212,7 @@ fn prepare(directory: &Path, disk: &mut dyn Disk) -> Result<(), DirectoryError> 
 fn at(path: &Path) -> impl FnOnce(io::Error) -> DirectoryError {
     move |cause| DirectoryError::File {
         path: path.to_owned(),
-        cause,
+        cause: explain(path, cause),
     }
 }
 

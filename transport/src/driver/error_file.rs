@@ -12,8 +12,8 @@ use crate::tools::{date, errors::report_of};
 /// Writes all errors in `log` to `<directory>-<time>-error.log`. Returns the path of that file, or
 /// `None` if there are no errors.
 ///
-/// Where files cannot be written, as on hugetlbfs, the errors go to the process's log instead, and
-/// the result is `None`.
+/// Where files cannot be written, as on hugetlbfs or beside a directory that root has provided, the
+/// errors go to the process's log instead, and the result is `None`.
 ///
 /// # Errors
 /// Returns the path and the OS error if writing the file fails for another reason.
@@ -36,7 +36,14 @@ pub fn save(
         .and_then(|()| disk.create(&path, text.as_bytes(), text.len() as u64));
     match saved {
         Ok(()) => Ok(Some(path)),
-        Err(cause) if cause.kind() == io::ErrorKind::InvalidInput => {
+        Err(cause)
+            if matches!(
+                cause.kind(),
+                io::ErrorKind::InvalidInput
+                    | io::ErrorKind::PermissionDenied
+                    | io::ErrorKind::ReadOnlyFilesystem
+            ) =>
+        {
             tracing::warn!(
                 "{}: {cause}; the previous driver recorded these errors:\n{text}",
                 path.display()

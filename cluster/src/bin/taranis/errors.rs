@@ -12,6 +12,7 @@ use taranis_cluster::{
     operator::{Cell, Table, is_warning},
 };
 use taranis_runtime::{
+    __private::explain,
     clock::Now,
     config::{Nanos, Setting},
     mem::{
@@ -91,7 +92,7 @@ pub(crate) fn duration(text: &str) -> Result<Nanos, &'static str> {
 pub(crate) fn of_marks(dirs: &[PathBuf]) -> Result<Vec<DistinctError>, NodeError> {
     let failed = |path: &Path, cause| NodeError::System {
         what: path.display().to_string(),
-        cause,
+        cause: explain(path, cause),
     };
     let mut errors = Vec::new();
     for dir in dirs {

@@ -6,6 +6,7 @@ use std::{fs, path::PathBuf, process::ExitCode};
 use clap::{Args, CommandFactory as _};
 use clap_complete::Shell;
 use taranis_cluster::{command_line::OutputError, node::NodeError};
+use taranis_runtime::__private::explain;
 
 use crate::{CLI, Command};
 
@@ -43,6 +44,7 @@ impl Man {
             let written =
                 fs::create_dir_all(&dir).and_then(|()| clap_mangen::generate_to(command, &dir));
             let what = dir.display().to_string();
+            let written = written.map_err(|cause| explain(&dir, cause));
             written.map_err(|cause| NodeError::System { what, cause })?;
         } else {
             let mut page = Vec::new();

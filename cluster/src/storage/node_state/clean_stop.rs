@@ -85,7 +85,13 @@ impl CleanStop {
         let Some(found) = damage::read(disk, &path)? else {
             return Ok(LastStop::Unknown);
         };
-        let expected = Self::of(cluster, archive).map(|this| this.encode(disk));
+        let expected = match Self::of(cluster, archive).map(|this| this.encode(disk)) {
+            // The record stays for the start that follows the remedy.
+            Some(Err(error)) if error.kind() == io::ErrorKind::PermissionDenied => {
+                return Err(error);
+            }
+            expected => expected,
+        };
         let is_valid = expected.and_then(Result::ok).as_ref() == Some(&found);
         if !is_valid {
             let path = path.display();

@@ -14,7 +14,7 @@ use taranis_transport::client::{Client, Context, Handlers};
 use super::{CLI, ClusterFlags, refused};
 use crate::{
     node::{NodeError, encryption::check_driver_against_variables},
-    tools::connection::driver::{OwnDriver, has_driver},
+    tools::connection::driver::{OwnDriver, has_driver, has_usable_driver},
 };
 
 /// The flag that selects a driver.
@@ -54,10 +54,17 @@ impl Connection {
             what: "signal handlers".to_owned(),
             cause,
         })?;
+        let is_running = if is_shared {
+            has_driver
+        } else {
+            has_usable_driver
+        };
         let mut driver = None;
         if let Some(dir) = &flag.dir {
             context.aeron_dir.clone_from(dir);
-        } else if keys.is_some() || !has_driver(&context)? {
+            // The client would report a missing permission only after its timeout.
+            has_driver(&context)?;
+        } else if keys.is_some() || !is_running(&context)? {
             let is_shared = is_shared && keys.is_none();
             driver = OwnDriver::start(&mut context.aeron_dir, is_shared, |settings| {
                 keys.map_or(Ok(()), |keys| keys.encrypt(settings))

@@ -114,7 +114,10 @@ impl ClusterFlags {
         };
         let password = match &self.password_file {
             Some(path) => fs::read_to_string(path).map_err(|error| {
-                let path = path.display();
+                let (error, path) = (
+                    taranis_runtime::__private::explain(path, error),
+                    path.display(),
+                );
                 format!("--password-file `{path}`: {error}; expected a readable text file")
             }),
             None => ask_for_password(user, variable),

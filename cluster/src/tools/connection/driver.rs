@@ -55,6 +55,17 @@ pub(crate) fn has_driver(context: &Context) -> Result<bool, ClientError> {
     Ok(matches!(state, DriverState::Active | DriverState::Starting))
 }
 
+/// Like [`has_driver`], for a client that can use a private driver if it may not use that one.
+pub(crate) fn has_usable_driver(context: &Context) -> Result<bool, ClientError> {
+    match has_driver(context) {
+        Err(ClientError::Attach(error)) if error.is_denied() => {
+            tracing::warn!("{error}. A private driver is used instead");
+            Ok(false)
+        }
+        found => found,
+    }
+}
+
 impl OwnDriver {
     /// Starts a driver in `dir` if it `is_shared`, and otherwise in a private directory that it stores
     /// there. Returns `None` if another process was quicker to start a driver in `dir`.
@@ -76,8 +87,9 @@ impl OwnDriver {
         settings.driver.dir = Some(dir.clone());
         // A directory that was there before may hold the user's files.
         settings.driver.dir_delete_on_shutdown = !dir.exists();
-        // The variable is meant for a node, which may have the port.
+        // These variables are meant for a node, which may have the port and the core.
         settings.process.metrics_endpoint = None;
+        settings.cores.data_path_core = -1;
         let mut builder = NodeBuilder::without_signals();
         match builder.add_driver(&settings) {
             Err(NodeError::InUse { .. }) => return Ok(None),

@@ -11,7 +11,7 @@ use std::{
 use taranis_runtime::config::system_environment;
 use taranis_transport::client::{Context, Handlers, SharedClient};
 
-use self::driver::{OwnDriver, has_driver};
+use self::driver::{OwnDriver, has_usable_driver};
 use crate::{
     client::{BlockingClient, ClusterClient, ClusterContext, ClusterError},
     node::{NodeError, encryption::check_driver_against_variables},
@@ -71,7 +71,7 @@ impl ClientDriver {
         let context = Context::from_env(system_environment);
         let mut context = context.map_err(|error| ClusterError::Setup(error.into()))?;
         let mut own = None;
-        if has_driver(&context)? {
+        if has_usable_driver(&context)? {
             check_driver_against_variables(&context.aeron_dir).map_err(failed)?;
         } else {
             own = OwnDriver::start(&mut context.aeron_dir, false, |_| Ok(())).map_err(failed)?;

@@ -2,12 +2,17 @@
 
 use std::{
     error::Error,
+    io::ErrorKind,
     ops::Range,
     path::{Path, PathBuf},
     sync::Arc,
 };
 
-use taranis_archive::{__private::first_damage, catalog::Recording, client::RecordingReader};
+use taranis_archive::{
+    __private::first_damage,
+    catalog::Recording,
+    client::{ReadError, RecordingReader},
+};
 use taranis_runtime::{
     io::{Durability, OsDisk},
     mem::mark_file::layout::cluster::COMPONENT_TYPE,
@@ -169,12 +174,18 @@ impl Files {
         range: Range<i64>,
         cause: impl Into<Cause>,
     ) -> ReplayError {
+        let cause = cause.into();
+        // A file that may not be opened is not damaged.
+        if matches!(cause.downcast_ref(), Some(ReadError::Open { cause, .. }) if cause.kind() == ErrorKind::PermissionDenied)
+        {
+            return of_file(&self.archive_dir)(cause).into();
+        }
         ReplayError::Damaged {
             archive_dir: self.archive_dir.clone(),
             recording_id: recording.id,
             from: range.start,
             to: range.end,
-            cause: cause.into(),
+            cause,
         }
     }
 }

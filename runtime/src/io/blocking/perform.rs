@@ -13,12 +13,16 @@ use std::{
 
 use super::{BlockingOp, Entry, Opening};
 use crate::{
+    __private::{
+        file_owner,
+        file_refusals::{Explained, directory_of, explaining, explaining_entry},
+    },
     io::{
         completions::Outcome,
         files::{Durability, FileAccess, FileSource, FileToken},
         plain::bind::bind,
-        probes::interfaces,
-        setup::{Disk, OsDisk, fill_holes, is_zero_from},
+        probes::{data_ranges::is_zero_from, interfaces, statx::direct_alignments},
+        setup::{Disk, OsDisk, fill_holes},
         socket::IoFailure,
     },
     mem::{FileRegions, RegionSource, space::allocate},
@@ -38,7 +42,9 @@ pub(crate) fn perform(blocking_op: BlockingOp) -> Outcome {
         } => open_file(&path, access, opening).map(Outcome::File),
         BlockingOp::Rename { from, to } => rename(&from, &to).map(|()| Outcome::Done),
         BlockingOp::Unlink { path } => unlink(&path).map(|()| Outcome::Done),
-        BlockingOp::CreateDirectory { path } => fs::create_dir_all(path).map(|()| Outcome::Done),
+        BlockingOp::CreateDirectory { path } => {
+            file_owner::create_directories(&path).map(|()| Outcome::Done)
+        }
         BlockingOp::ZeroFrom {
             path,
             at,
@@ -57,7 +63,13 @@ pub(crate) fn perform(blocking_op: BlockingOp) -> Outcome {
         BlockingOp::Resolve { host } => resolve(&host).map(Outcome::Addresses),
         BlockingOp::ListInterfaces => interfaces::list().map(Outcome::Interfaces),
     };
-    outcome.unwrap_or_else(|error| Outcome::Failed(IoFailure::from(error)))
+    outcome.unwrap_or_else(|error| {
+        // The agent gets only the error's number.
+        if let Some(explained) = Explained::within(&error) {
+            tracing::warn!("{}: {error}", explained.path.display());
+        }
+        Outcome::Failed(IoFailure::from(error))
+    })
 }
 
 fn open_file(path: &Path, access: FileAccess, opening: Opening) -> io::Result<FileToken> {
@@ -67,10 +79,13 @@ fn open_file(path: &Path, access: FileAccess, opening: Opening) -> io::Result<Fi
         options.custom_flags(libc::O_DIRECT);
     }
     let is_new = matches!(opening, Opening::New { .. } | Opening::NewUnsynced { .. });
-    options
-        .create_new(is_new)
-        .create(opening == Opening::OrEmpty);
-    let file = options.open(path).inspect_err(|error| {
+    let opened = match opening {
+        Opening::New { .. } | Opening::NewUnsynced { .. } => file_owner::create_new(&options, path),
+        Opening::OrEmpty => file_owner::open_or_create(&options, path),
+        Opening::Existing => options.open(path).map_err(explaining(path)),
+    };
+    let aligned = opened.and_then(|file| Ok((alignment_of(&file, access, opening)?, file)));
+    let (alignment, file) = aligned.inspect_err(|error| {
         // A file system without direct I/O reports that only after it has created the file.
         if is_new && error.raw_os_error() == Some(libc::EINVAL) {
             let _ = fs::remove_file(path);
@@ -97,8 +112,24 @@ fn open_file(path: &Path, access: FileAccess, opening: Opening) -> io::Result<Fi
         source: FileSource::Os(OwnedFd::from(file)),
         access,
         len,
+        alignment,
         is_patient: false,
     })
+}
+
+/// Returns the alignment of a file's transfers, or `EINVAL` if its caller would not keep to it (see
+/// [`FileAccess::Direct`]).
+fn alignment_of(file: &impl AsRawFd, access: FileAccess, opening: Opening) -> io::Result<u32> {
+    let usual = access.alignment();
+    if access == FileAccess::Buffered {
+        return Ok(usual);
+    }
+    let (memory, offset) = direct_alignments(file);
+    let is_usable = offset <= usual || opening == Opening::OrEmpty && offset.is_power_of_two();
+    if memory > usual || !is_usable {
+        return Err(io::Error::from_raw_os_error(libc::EINVAL));
+    }
+    Ok(offset.max(usual))
 }
 
 /// Prepares a file for direct writes by allocating its holes and evicting its cached pages. A hole
@@ -117,7 +148,7 @@ fn prepare_direct_writes(file: &fs::File, len: u64) -> io::Result<()> {
 }
 
 pub(crate) fn rename(from: &Path, to: &Path) -> io::Result<()> {
-    fs::rename(from, to)?;
+    fs::rename(from, to).map_err(explaining_entry(to))?;
     sync_directory_of(to)
 }
 
@@ -140,7 +171,7 @@ fn zero_from(path: &Path, at: u64, durability: Durability) -> io::Result<()> {
 pub(crate) fn unlink(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        done => done,
+        done => done.map_err(explaining_entry(path)),
     }
 }
 
@@ -149,20 +180,18 @@ pub(crate) fn unlink(path: &Path) -> io::Result<()> {
     reason = "blocking operations are what accesses real files"
 )]
 pub(crate) fn sync_directory_of(path: &Path) -> io::Result<()> {
-    let parent = path
-        .parent()
-        .filter(|parent| !parent.as_os_str().is_empty());
-    fs::File::open(parent.unwrap_or_else(|| Path::new(".")))?.sync_all()
+    let directory = fs::File::open(directory_of(path));
+    directory.map_err(explaining_entry(path))?.sync_all()
 }
 
 pub(crate) fn read_directory(path: &Path) -> io::Result<Vec<Entry>> {
     let mut entries = Vec::new();
-    for entry in fs::read_dir(path)? {
+    for entry in fs::read_dir(path).map_err(explaining(path))? {
         let entry = entry?;
         let len = match entry.metadata() {
             // Another process has removed the file since it was listed.
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-            found => found?.len(),
+            found => found.map_err(explaining(path))?.len(),
         };
         if let Ok(name) = entry.file_name().into_string() {
             entries.push(Entry { name, len });

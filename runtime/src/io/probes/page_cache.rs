@@ -14,13 +14,15 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use super::statx::unique_mount_id;
+use crate::__private::file_owner::open_or_create;
+
 /// The file in which write-back errors are kept, because the kernel reports each only once.
 const ERROR_LOG: &str = "write-back-errors.log";
 /// File systems that have a directory in `/sys/fs`, named after the device, while they are mounted.
 const IN_SYSFS: [&str; 3] = ["ext4", "xfs", "f2fs"];
 /// The counters in which ext4 remembers failed writes after it has evicted the file's inode.
 const ERROR_COUNTERS: [&str; 2] = ["errors_count", "warning_count"];
-const STATX_MNT_ID_UNIQUE: u32 = 0x4000;
 /// The 128-bit prime of the FNV hash. Page cache ids are stored in files, so the hash must never
 /// change.
 const PRIME: u128 = 0x0100_0000_0000_0000_0000_013b;
@@ -97,38 +99,6 @@ fn superblock(device: u64) -> Option<Instance> {
     })
 }
 
-/// Calls `statx` directly, because the `libc` crate does not declare it for musl.
-fn unique_mount_id(directory: &impl AsRawFd) -> Option<u64> {
-    /// The parts of the kernel's `struct statx` that are needed here.
-    #[repr(C)]
-    struct Status {
-        mask: u32,
-        before: [u32; 35],
-        mount_id: u64,
-        after: [u64; 13],
-    }
-    const { assert!(size_of::<Status>() == 256) };
-    let mut status = Status {
-        mask: 0,
-        before: [0; 35],
-        mount_id: 0,
-        after: [0; 13],
-    };
-    // SAFETY: the descriptor is open, the path ends with a zero byte, and the buffer has the size
-    // and alignment of `struct statx`.
-    let result = unsafe {
-        libc::syscall(
-            libc::SYS_statx,
-            directory.as_raw_fd(),
-            c"".as_ptr(),
-            libc::AT_EMPTY_PATH,
-            STATX_MNT_ID_UNIQUE,
-            &raw mut status,
-        )
-    };
-    (result == 0 && status.mask & STATX_MNT_ID_UNIQUE != 0).then_some(status.mount_id)
-}
-
 /// Appends the write-back errors of the directory's files to its error log, and returns the length
 /// of that log.
 fn record_write_back_errors(directory: &Path) -> io::Result<u64> {
@@ -136,7 +106,7 @@ fn record_write_back_errors(directory: &Path) -> io::Result<u64> {
     for (path, error) in write_back_errors(directory)? {
         let line = format!("{}: write-back has failed: {error}", path.display());
         tracing::warn!("{line}");
-        let mut file = OpenOptions::new().append(true).create(true).open(&log)?;
+        let mut file = open_or_create(OpenOptions::new().append(true), &log)?;
         writeln!(file, "{line}")?;
         file.sync_all()?;
     }

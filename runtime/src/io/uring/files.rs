@@ -490,6 +490,7 @@ mod tests {
                 source: crate::io::files::FileSource::Os(fd.into()),
                 access: FileAccess::Buffered,
                 len: 200,
+                alignment: 1,
                 is_patient: false,
             };
             let (mut files, mut held) = (Files::new(1, flushes), AgentFiles::default());

@@ -81,7 +81,7 @@ impl DebugBundle {
         let written = pack(&folder, &files, now_ms).and_then(|bytes| create(&path, &bytes));
         written.map_err(|cause| NodeError::System {
             what: path.display().to_string(),
-            cause,
+            cause: taranis_runtime::__private::explain(&path, cause),
         })?;
         crate::CLI.print_error(&missing);
         crate::CLI.print(&format!("{}\n", path.display()))?;

@@ -1,0 +1,56 @@
+//! What only `statx` tells about an open file. It is called directly, because the `libc` crate does
+//! not declare it for musl.
+
+use std::os::fd::AsRawFd;
+
+const STATX_DIOALIGN: u32 = 0x2000;
+const STATX_MNT_ID_UNIQUE: u32 = 0x4000;
+
+/// The parts of the kernel's `struct statx` that are needed here.
+#[repr(C)]
+struct Status {
+    mask: u32,
+    before: [u32; 35],
+    mount_id: u64,
+    direct_memory_alignment: u32,
+    direct_offset_alignment: u32,
+    after: [u64; 12],
+}
+
+/// Returns the id of a file's mount that is never reused (Linux 6.8 and later).
+pub(super) fn unique_mount_id(file: &impl AsRawFd) -> Option<u64> {
+    status(file, STATX_MNT_ID_UNIQUE).map(|it| it.mount_id)
+}
+
+/// Returns the alignments that direct I/O on a file needs for memory, and for offsets and lengths.
+/// They are 0 if the kernel (before Linux 6.1) or the file system does not tell.
+pub(crate) fn direct_alignments(file: &impl AsRawFd) -> (u32, u32) {
+    status(file, STATX_DIOALIGN).map_or((0, 0), |it| {
+        (it.direct_memory_alignment, it.direct_offset_alignment)
+    })
+}
+
+fn status(file: &impl AsRawFd, field: u32) -> Option<Status> {
+    const { assert!(size_of::<Status>() == 256) };
+    let mut status = Status {
+        mask: 0,
+        before: [0; 35],
+        mount_id: 0,
+        direct_memory_alignment: 0,
+        direct_offset_alignment: 0,
+        after: [0; 12],
+    };
+    // SAFETY: the descriptor is open, the path ends with a zero byte, and the buffer has the size
+    // and alignment of `struct statx`.
+    let result = unsafe {
+        libc::syscall(
+            libc::SYS_statx,
+            file.as_raw_fd(),
+            c"".as_ptr(),
+            libc::AT_EMPTY_PATH,
+            field,
+            &raw mut status,
+        )
+    };
+    (result == 0 && status.mask & field != 0).then_some(status)
+}
