@@ -50,10 +50,11 @@ pub(crate) fn is_full(kind: ErrorKind) -> bool {
     matches!(kind, ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
 }
 
-/// Returns whether a read failed because of what the disk holds: with `EIO`, or with `EBADMSG` or
+/// Returns whether a read failed because of what the disk holds: with `EIO`, with `ENODATA` or
+/// `EILSEQ`, by which direct I/O reports a bad medium or a device's checksum, or with `EBADMSG` or
 /// `EUCLEAN`, by which file systems report their own checksums.
 pub(crate) fn is_damage(error: &io::Error) -> bool {
-    matches!(error.raw_os_error(), Some(5 | 74 | 117))
+    matches!(error.raw_os_error(), Some(5 | 61 | 74 | 84 | 117))
 }
 
 /// Reads a whole file of at most `limit` bytes. Damage to an inode can give a file any length.

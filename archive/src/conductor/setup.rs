@@ -38,7 +38,7 @@ use crate::{
         repair::{Recovered, RepairError, Rules, repair_at},
         setup::at,
     },
-    context::{Context, TornTail},
+    context::{Context, TornTail, WriteMode},
     mark::{self, ArchiveMark, ArchiveMarkError},
     recorder::{Evidence, Mapping, Progress, RecordingSession, progress},
     replayer::ReplaySession,
@@ -171,6 +171,18 @@ pub enum SetupError {
     /// Mapped recording conflicts with another setting.
     #[error(transparent)]
     MappedRecording(ConfigError),
+    /// `write_mode` is direct, but the sectors of the directory's device are too large for it.
+    #[error(
+        "write_mode=direct is invalid for {}, where direct I/O must be aligned to {alignment} bytes and not to 4096; expected buffered",
+        directory.display()
+    )]
+    #[non_exhaustive]
+    DirectAlignment {
+        /// The archive's directory.
+        directory: PathBuf,
+        /// The alignment that the kernel reports.
+        alignment: u32,
+    },
     /// The progress file, in which recorders save positions for recovery, could not be used.
     #[error("{}: {cause}", path.display())]
     Progress {
@@ -325,6 +337,16 @@ fn recover(
 ) -> Result<(Catalog, Progress, Recovered), SetupError> {
     let (directory, checksum) = (&context.dir, context.record_checksum);
     let mut catalog = catalog::open(disk, directory, context.catalog_capacity.0, checksum)?;
+    if context.write_mode == WriteMode::Direct {
+        let alignment = disk.direct_alignment(&directory.join(catalog::layout::FILE_NAME));
+        if i64::from(alignment) > crate::sums::PAGE {
+            let directory = directory.clone();
+            return Err(SetupError::DirectAlignment {
+                directory,
+                alignment,
+            });
+        }
+    }
     if context.catalog_durability() == Durability::OnDisk {
         catalog::setup::write_again(disk, directory)?;
     }

@@ -103,6 +103,12 @@ impl SegmentOpener {
         (self.access, self.may_buffer) = (FileAccess::Direct, true);
     }
 
+    /// Returns whether files are written through the page cache, by choice or as the fallback.
+    #[inline]
+    pub(super) fn is_buffered(&self) -> bool {
+        self.access == FileAccess::Buffered
+    }
+
     /// Returns the segment that is currently open.
     #[inline]
     pub(super) fn open(&self) -> Option<OpenSegment> {

@@ -25,6 +25,7 @@ pub(crate) struct LazyFile {
     access: FileAccess,
     opening: Opening,
     file: Option<File>,
+    alignment: u32,
     ticket: Option<Ticket>,
     outcome: Option<Outcome>,
     /// The number of bytes of the current write that are done.
@@ -38,6 +39,7 @@ impl LazyFile {
             access: FileAccess::Buffered,
             opening,
             file: None,
+            alignment: 1,
             ticket: None,
             outcome: None,
             written: 0,
@@ -51,6 +53,21 @@ impl LazyFile {
             // `Opening::Existing` would prepare the file for writes, and allocate its holes.
             (self.access, self.opening) = (FileAccess::Direct, Opening::OrEmpty);
         }
+    }
+
+    /// Goes back to the page cache after a direct read was rejected, and returns whether it did.
+    pub(crate) fn use_cache(&mut self, files: &mut FileOps) -> bool {
+        let was_direct = self.access == FileAccess::Direct;
+        if was_direct {
+            self.close(files);
+            self.access = FileAccess::Buffered;
+        }
+        was_direct
+    }
+
+    /// Returns what the offsets and lengths of transfers must be multiples of, once the file is open.
+    pub(crate) fn alignment(&self) -> i64 {
+        self.alignment.into()
     }
 
     pub(crate) const fn is_open(&self) -> bool {
@@ -96,6 +113,7 @@ impl LazyFile {
             };
             match ready!(self.poll(|it| cycle.chores.ask(open(it)).ok())) {
                 Outcome::File(token) => {
+                    self.alignment = token.alignment();
                     self.file = Some(cycle.files.adopt(token).map_err(|_| TOO_MANY_FILES)?);
                 }
                 Outcome::Failed(failure)

@@ -16,7 +16,7 @@ use taranis_runtime::{
 use super::{
     CHUNK, ENTRY, Entry, LazyFile, PAGE, SECTOR, Verdict, offset_of, path_of, sectors, widen,
 };
-use crate::segment::SegmentName;
+use crate::{io_failure::is_damage, segment::SegmentName};
 
 /// A reader of one segment and its checksums. It reads the entries before the data, because the
 /// recorder writes them after it.
@@ -115,7 +115,8 @@ impl SectorReader {
         }
     }
 
-    /// Advances the read. A missing file or a failed read is no error, but shows in the verdicts.
+    /// Advances the read. A missing file or a page that the disk cannot read is no error, but shows in
+    /// the verdicts.
     pub(crate) fn poll(&mut self, cycle: &mut Cycle<'_>) -> Poll<Result<(), IoFailure>> {
         ready!(self.poll_entries(cycle))?;
         self.data.poll(self.is_direct, cycle)
@@ -235,8 +236,9 @@ impl Part {
                     opened => drop(opened?),
                 }
             }
-            if is_direct {
+            if is_direct && !self.is_missing {
                 self.file.bypass_cache(cycle.files);
+                ready!(self.file.open(cycle))?;
             }
             let limit = if self.has_failed {
                 (self.next & -PAGE) + PAGE
@@ -244,33 +246,133 @@ impl Part {
                 i64::MAX
             };
             let end = self.range.end.min(limit);
-            let (at, length) = (
-                (self.next - self.range.start) as usize,
-                (end - self.next) as usize,
-            );
-            let span = self
-                .buffer
-                .span(at, length)
-                .expect("the range fits the capacity");
-            let read = if self.is_missing {
-                Ok(0)
-            } else {
-                ready!(
-                    self.file
-                        .read(span.clone(), self.next.cast_unsigned(), cycle)
-                )
+            let count = match ready!(self.read(self.next..end, cycle)) {
+                Ok(count) => count,
+                // Not every file system tells which alignment it needs.
+                Err(failure)
+                    if failure.kind() == ErrorKind::InvalidInput
+                        && self.file.use_cache(cycle.files) =>
+                {
+                    continue;
+                }
+                Err(failure) if !is_damage(&failure.into()) => return Poll::Ready(Err(failure)),
+                Err(_) if !std::mem::replace(&mut self.has_failed, true) => continue,
+                Err(_) => 0,
             };
-            if read.is_err() && !std::mem::replace(&mut self.has_failed, true) {
-                continue;
-            }
-            let (filled, rest) = self.bytes[at..at + length].split_at_mut(read.unwrap_or(0));
-            span.read(filled);
+            let rest = self.next + count..end;
             if !rest.is_empty() {
-                rest.fill(0);
-                self.unreadable.push(end - rest.len() as i64..end);
+                let first = self.range.start;
+                self.bytes[(rest.start - first) as usize..(end - first) as usize].fill(0);
+                self.unreadable.push(rest);
             }
             self.next = end;
         }
         Poll::Ready(Ok(()))
+    }
+
+    /// Reads a part of the range into `bytes`, and returns how much of it the file has.
+    fn read(&mut self, part: Range<i64>, cycle: &mut Cycle<'_>) -> Poll<Result<i64, IoFailure>> {
+        if self.is_missing {
+            return Poll::Ready(Ok(0));
+        }
+        let whole = widen(&part, self.file.alignment());
+        let length = (whole.end - whole.start) as usize;
+        if self.buffer.len() < length {
+            self.buffer = Region::heap(length);
+        }
+        let span = self
+            .buffer
+            .span(0, length)
+            .expect("the buffer is long enough");
+        let read = ready!(self.file.read(span, whole.start.cast_unsigned(), cycle))?;
+        let count = (whole.start + read as i64).clamp(part.start, part.end) - part.start;
+        let into = &mut self.bytes[(part.start - self.range.start) as usize..][..count as usize];
+        let copied = self.buffer.read((part.start - whole.start) as usize, into);
+        copied.expect("the part lies in what was read");
+        Poll::Ready(Ok(count))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{fs, sync::mpsc};
+
+    use taranis_runtime::{
+        agent::{Agent, Fault, Turn},
+        cycle::Rng,
+        halt::Halt,
+        invoker::Invoker,
+        io::plain::PlainBackend,
+        mem::RegionMapper,
+        testing::{FreshDir, refuse::refusing, until},
+    };
+
+    use super::*;
+
+    const PREAD64: i64 = if cfg!(target_arch = "x86_64") { 17 } else { 67 };
+    const PREADV2: i64 = if cfg!(target_arch = "x86_64") {
+        327
+    } else {
+        286
+    };
+
+    /// The first damage, or the number of the error.
+    type Finding = Result<Option<Range<i64>>, i32>;
+
+    struct Reading(SectorReader, mpsc::Sender<Finding>);
+
+    impl Agent for Reading {
+        fn name(&self) -> &'static str {
+            "reading"
+        }
+
+        fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+            for completion in cycle.mail.take_completions() {
+                self.0.ended(completion);
+            }
+            if let Poll::Ready(read) = self.0.poll(cycle) {
+                let found = read.map(|()| self.0.first_damage());
+                self.1.send(found.map_err(|it| it.errno)).unwrap();
+            }
+            Ok(Turn::Worked(1))
+        }
+    }
+
+    /// Reads a segment as a scrub does, while the system call for reads fails with `errno`.
+    fn scrub_while_reads_fail(errno: i32) -> Finding {
+        let (directory, (sender, findings)) = (FreshDir::on_disk("reader"), mpsc::channel());
+        let segment = SegmentName {
+            recording_id: 0,
+            base: 0,
+        };
+        fs::write(segment.path_in(directory.path()), [7; 2 * PAGE as usize]).unwrap();
+        let run = move || {
+            let mut reader = SectorReader::new(directory.path(), segment, CHUNK).direct();
+            reader.begin(0..2 * PAGE);
+            let mut invoker = Invoker::new(
+                vec![Box::new(Reading(reader, sender))],
+                Box::new(|| Box::new(PlainBackend::new(RegionMapper::of_files(), None))),
+                Rng::with_seed(1),
+                Halt::new(),
+                Box::new(|_, fault| panic!("{fault}")),
+            );
+            until("the read ends", || {
+                invoker.cycle().unwrap();
+                findings.try_recv().ok()
+            })
+        };
+        refusing(PREADV2, errno, || refusing(PREAD64, errno, run))
+    }
+
+    #[test]
+    fn only_an_error_of_the_medium_is_damage() {
+        // EIO, ENODATA and EBADMSG.
+        for errno in [5, 61, 74] {
+            assert_eq!(scrub_while_reads_fail(errno), Ok(Some(0..2 * PAGE)));
+        }
+        // EINVAL, ENOMEM, EACCES and ESTALE.
+        for errno in [22, 12, 13, 116] {
+            assert_eq!(scrub_while_reads_fail(errno), Err(errno));
+        }
     }
 }

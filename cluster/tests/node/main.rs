@@ -31,6 +31,7 @@ mod identity;
 mod kept;
 mod kept_service;
 mod kills;
+mod large_sectors;
 mod logins;
 mod multicast_ingress;
 mod output;

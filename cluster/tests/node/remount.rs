@@ -10,7 +10,7 @@ use crate::harness::{Nodes, SETTINGS, until};
 const IMAGE_BYTES: u64 = 256 << 20;
 const DISTRUST: &str = "does not trust its unsynced data";
 
-fn run(command: &mut Command) -> Result<(), String> {
+pub(crate) fn run(command: &mut Command) -> Result<(), String> {
     let output = command.output().map_err(|error| error.to_string())?;
     let refusal = || String::from_utf8_lossy(&output.stderr).trim().to_owned();
     output.status.success().then_some(()).ok_or_else(refusal)
@@ -95,15 +95,20 @@ fn child_whose_archive_is_mounted_again() {
 
 #[test]
 fn a_member_distrusts_its_unsynced_data_after_a_remount_but_not_after_a_bind_mount() {
+    with_image_in_mount_namespace("remount::child_whose_archive_is_mounted_again", IMAGE_BYTES);
+}
+
+/// Runs the test `child`, which finds the path of an empty disk image in its settings.
+pub(crate) fn with_image_in_mount_namespace(child: &str, image_bytes: u64) {
     let fresh = FreshDir::in_shm("node-remount-image");
     let image = fresh.join("disk");
     let file = fs::File::create(&image).unwrap();
-    file.set_len(IMAGE_BYTES).unwrap();
+    file.set_len(image_bytes).unwrap();
     let mut command = Command::new("unshare");
     command
         .args(["--mount", "--propagation", "private", "--"])
         .arg(env::current_exe().unwrap())
-        .args(["--exact", "remount::child_whose_archive_is_mounted_again"])
+        .args(["--exact", child])
         .args(["--ignored", "--nocapture"])
         .env(SETTINGS, &image);
     let output = match command.output() {

@@ -241,7 +241,7 @@ impl Writer {
     /// Takes the steps of the write-back that are due, and returns the work count.
     #[inline]
     pub(super) fn write_back(&mut self, now_ns: i64, files: &mut FileOps) -> usize {
-        let is_buffered = self.settings.mode == WriteMode::Buffered;
+        let is_buffered = self.segment.is_buffered();
         let newest = self.full.newest_unsynced().filter(|_| is_buffered);
         let length = self.geometry.segment_length() as u64;
         self.write_back.work(newest, length, now_ns, files)

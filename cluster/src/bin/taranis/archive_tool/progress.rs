@@ -146,4 +146,8 @@ impl Disk for WatchedDisk<'_> {
     fn modified_ns(&self, path: &Path) -> Option<u128> {
         OsDisk.modified_ns(path)
     }
+
+    fn direct_alignment(&self, path: &Path) -> u32 {
+        OsDisk.direct_alignment(path)
+    }
 }
