@@ -10,6 +10,7 @@
 use std::{
     fs::{self, OpenOptions},
     io,
+    os::unix::fs::{MetadataExt as _, lchown},
     path::{Path, PathBuf},
 };
 
@@ -17,17 +18,24 @@ use taranis_archive::{
     __private::SCRUB_FILE,
     client::{Archive, ArchiveError},
 };
-use taranis_runtime::{io::OsDisk, mem::dir_lock::LOCK_FILE_NAME};
-use taranis_transport::tools::stat::grouped;
+use taranis_runtime::{
+    __private::{copy_sparse, explain},
+    io::{Disk as _, OsDisk},
+    mem::dir_lock::LOCK_FILE_NAME,
+};
+use taranis_transport::tools::{date, stat::grouped};
 
 use super::{
     private_driver::PrivateDriver,
-    recorded::{Event, EventKind, RecordedLog, ReplayError},
+    recorded::{Event, EventKind, RecordedLog, ReplayError, snapshot::time_unit_of},
     stopped_member::draw,
 };
 use crate::{
     archive_ops::deletion::{Deletion, Reason},
-    consensus::identity::{Claim, Identity},
+    consensus::{
+        codecs::ClusterTimeUnit,
+        identity::{Claim, Identity},
+    },
     node::{NodeError, NodeSettings, archive_client},
     operator::{
         Cell, Table,
@@ -73,6 +81,8 @@ pub struct Restore<'a> {
     settings: &'a NodeSettings,
     into: &'a Path,
     cut: Cut,
+    /// The unit of the cluster time, unless the record that names it is damaged.
+    unit: Option<ClusterTimeUnit>,
     /// The entries of `recording.log` that remain, and the recordings that only the others name.
     entries: Vec<Entry>,
     dropped_recordings: Vec<i64>,
@@ -82,6 +92,8 @@ pub struct Restore<'a> {
 #[derive(Debug, Default)]
 struct Cut {
     end: i64,
+    /// The cluster time of the last entry that is kept.
+    end_time: i64,
     first_dropped: Option<Event>,
     entries: i64,
     messages: i64,
@@ -125,16 +137,18 @@ impl<'a> Restore<'a> {
                 && log.snapshots().contains(&it.log_position)
                 && log.ensure_kept(it.log_position).is_ok()
         });
-        let log = match usable.map(|it| it.log_position).max() {
-            Some(snapshot) => log.with_snapshot(snapshot),
+        let snapshot = usable.map(|it| (it.log_position, it.timestamp)).max();
+        let log = match snapshot {
+            Some((position, _)) => log.with_snapshot(position),
             None => log.ensure_kept(0).map(|()| log).map_err(unreadable)?,
         };
-        let cut = Cut::find(&log, point)?;
+        let cut = Cut::find(&log, snapshot.unwrap_or_default(), point)?;
         let dropped_recordings = offline_edits::end_at(&mut entries, cut.end);
         let this = Self {
             settings,
             into,
             cut,
+            unit: time_unit_of(&log).ok(),
             entries,
             dropped_recordings,
         };
@@ -166,8 +180,14 @@ impl<'a> Restore<'a> {
                     format!("{} {it}", it.position)
                 )
             });
+        let time = self.cut.end_time;
+        let date = (self.unit).map_or_else(String::new, |it| {
+            format!(", which is {}", date::text(it.to_millis(time)))
+        });
         format!(
-            "The restored log ends at position {end}. The restore drops:\n\
+            "The restored log ends at position {end}.\n\
+             Its last entry has the cluster time {time}{date}.\n\
+             The restore drops:\n\
              \x20 log entries        {entries}, of which {messages} are messages{rest}\n\
              {first}\
              \x20 snapshots          {snapshots}\n\
@@ -190,9 +210,10 @@ impl<'a> Restore<'a> {
             "dropped_entries",
             "dropped_messages",
             "dropped_snapshots",
+            "end_time",
         ]);
         table.add(
-            [end, entries, messages, snapshots]
+            [end, entries, messages, snapshots, self.cut.end_time]
                 .map(Cell::Number)
                 .to_vec(),
         );
@@ -208,6 +229,8 @@ impl<'a> Restore<'a> {
         let into = self.into;
         let draft = into.join("incomplete");
         let written = self.write_draft(&draft).and_then(|identity| {
+            give_to_owner_of(&self.settings.archive.storage.dir, &draft.join("archive"))?;
+            give_to_owner_of(&self.settings.cluster.context.dir, &draft.join("cluster"))?;
             // A node refuses an archive without its cluster directory, so that comes last.
             for name in ["archive", "cluster"] {
                 fs::rename(draft.join(name), into.join(name)).map_err(of_file(into))?;
@@ -247,7 +270,7 @@ impl<'a> Restore<'a> {
     fn write_draft(&self, draft: &Path) -> Result<Identity, NodeError> {
         let (cluster_dir, archive_dir) = (draft.join("cluster"), draft.join("archive"));
         for dir in [&cluster_dir, &archive_dir] {
-            fs::create_dir_all(dir).map_err(of_file(dir))?;
+            OsDisk.create_directory(dir).map_err(of_file(dir))?;
         }
         copy_archive(&self.settings.archive.storage.dir, &archive_dir)?;
         self.remove_later(&archive_dir)?;
@@ -324,17 +347,23 @@ impl<'a> Restore<'a> {
 }
 
 impl Cut {
-    fn find(log: &RecordedLog, point: RestorePoint) -> Result<Self, NodeError> {
+    /// Reads the log from the position and time of its chosen snapshot, or from zeros without one.
+    fn find(
+        log: &RecordedLog,
+        (end, end_time): (i64, i64),
+        point: RestorePoint,
+    ) -> Result<Self, NodeError> {
         let whole = log.clone().with_uncommitted();
         let mut events = whole.events().map_err(unreadable)?;
         let mut cut = Self {
-            end: log.snapshot().unwrap_or(0),
+            end,
+            end_time,
             ..Self::default()
         };
         cut.is_damaged = loop {
             match events.read() {
                 Ok(Some(it)) if cut.entries == 0 && point.keeps(it.position, it.time) => {
-                    cut.end = it.position;
+                    (cut.end, cut.end_time) = (it.position, it.time);
                 }
                 Ok(Some(it)) => {
                     cut.first_dropped.get_or_insert_with(|| it.clone());
@@ -342,6 +371,7 @@ impl Cut {
                     cut.messages += i64::from(it.kind == EventKind::Message);
                 }
                 Ok(None) => break false,
+                Err(ReplayError::Files(error)) => return Err(error.into()),
                 Err(_) if cut.entries > 0 || !point.keeps(cut.end + 1, i64::MIN) => break true,
                 Err(error) => return Err(unreadable(error)),
             }
@@ -385,7 +415,18 @@ fn is_history(path: &Path) -> bool {
 fn copy_archive(from: &Path, to: &Path) -> Result<(), OperatorError> {
     let copy = |path: &Path| {
         let target = to.join(path.file_name().unwrap_or_default());
-        match fs::copy(path, &target).and_then(|_| sync(&target)) {
+        // Segments and their checksums are mostly unused. Other files rely on their allocated space.
+        let copied = if path
+            .extension()
+            .is_some_and(|it| it == "rec" || it == "sum")
+        {
+            copy_sparse(path, &target)
+        } else {
+            fs::copy(path, &target)
+                .map(drop)
+                .map_err(|error| explain(path, error))
+        };
+        match copied.and_then(|()| sync(&target)) {
             // A running node may have purged the file. The result is verified later.
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             copied => copied.map_err(|error| {
@@ -404,6 +445,31 @@ fn copy_archive(from: &Path, to: &Path) -> Result<(), OperatorError> {
         }
     }
     Ok(())
+}
+
+/// Gives a directory that root has written, and its files, to the owner of its source, so that the
+/// same service can start on it.
+fn give_to_owner_of(source: &Path, directory: &Path) -> Result<(), OperatorError> {
+    let owner = fs::metadata(source).map_err(of_file(source))?;
+    let give = |path: &Path| -> io::Result<()> {
+        if owner.uid() != 0 && fs::symlink_metadata(path)?.uid() == 0 {
+            lchown(path, Some(owner.uid()), Some(owner.gid()))?;
+        }
+        Ok(())
+    };
+    let given = fs::read_dir(directory).and_then(|mut files| {
+        files.try_for_each(|file| give(&file?.path()))?;
+        give(directory)
+    });
+    match given {
+        // Root may lack this capability in a container.
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+            let source = source.display();
+            tracing::warn!("the copy of {source} cannot be given to its owner: {error}");
+            Ok(())
+        }
+        given => given.map_err(of_file(directory)),
+    }
 }
 
 fn sync(path: &Path) -> io::Result<()> {

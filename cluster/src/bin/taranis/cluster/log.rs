@@ -124,7 +124,8 @@ impl Restore {
         crate::CLI.note(&restore.write()?);
         crate::CLI.note(
             "Stop all members, and move their directories aside. Then give each a copy of these \
-             two, and start them all. With a roster, run `taranis cluster force` on one copy \
+             two that keeps their holes and owners, as `cp -a` and `rsync -aS` do, and start them \
+             all. With a roster, run `taranis cluster force` on one copy \
              instead, and add the others on empty directories. Backup nodes need empty ones too. \
              The new identity does not keep out Java members, or \
              directories that had no identity.",
@@ -372,7 +373,10 @@ impl ShowSnapshot {
             extract(&log, path).map_err(|failure| match failure {
                 Failure::Log(error) => NodeError::from(error),
                 Failure::Output(cause) => {
-                    let (path, cause) = (path.clone(), cause.into());
+                    let (path, cause) = (
+                        path.clone(),
+                        taranis_runtime::__private::explain(path, cause).into(),
+                    );
                     OperatorError::File { path, cause }.into()
                 }
             })?;

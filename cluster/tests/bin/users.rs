@@ -1,0 +1,262 @@
+//! Tests in which the service, its clients and the operator are different users.
+
+use std::{
+    fs,
+    os::unix::fs::{MetadataExt as _, chown},
+    path::{Path, PathBuf},
+    process::{Child, Command, Stdio},
+};
+
+use taranis_cluster::replay::RecordedLog;
+use taranis_runtime::{
+    signals::end_with_this_thread,
+    testing::{FreshDir, skip::left_out},
+};
+use taranis_transport::tools::date;
+
+use crate::{
+    harness::{taranis, text, until},
+    node::MEMBERS,
+};
+
+/// A user id and a group id, which need no entry in the user database.
+#[derive(Clone, Copy)]
+struct User(u32, u32);
+
+const ROOT: User = User(0, 0);
+const SERVICE: User = User(54_321, 54_321);
+const IN_GROUP: User = User(54_322, SERVICE.1);
+const OUTSIDER: User = User(54_323, 54_323);
+const SEGMENT_LENGTH: u64 = 8 << 20;
+
+/// A directory with a member's settings, and with a subdirectory `state` that belongs to the service.
+struct Host(FreshDir);
+
+/// A process that is killed on drop.
+struct Process(Child);
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        // The process may have exited already.
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+impl Host {
+    fn new(test: &str) -> Option<Self> {
+        let host = Self(FreshDir::in_shm(test));
+        fs::create_dir(host.0.join("state")).unwrap();
+        let settings = format!(
+            "[process]\nthreading_mode = \"SHARED\"\n[driver]\ndir = \"{root}/state/driver\"\n\
+             [archive]\ndir = \"{root}/state/archive\"\nsegment_file_length = \"{SEGMENT_LENGTH}\"\n\
+             [cluster]\ndir = \"{root}/state/cluster\"\nmembers = \"{MEMBERS}\"\n\
+             log_channel = \"aeron:udp?term-length=1m\"\n",
+            root = host.0.path().display()
+        );
+        fs::write(host.0.join("node.toml"), settings).unwrap();
+        let given = chown(host.0.join("state"), Some(SERVICE.0), Some(SERVICE.1));
+        if given.is_err() || !host.run(SERVICE, "--version").0 {
+            left_out("this process cannot run a command as another user");
+            return None;
+        }
+        Some(host)
+    }
+
+    /// Returns a command with the umask of the systemd unit. Root opens the program, because the
+    /// build directory may be closed to others.
+    fn command(&self, User(uid, gid): User, line: &str) -> Command {
+        let script = format!(
+            "umask 007; exec 9<\"$0\"; exec setpriv --reuid={uid} --regid={gid} --clear-groups \
+             --pdeathsig=keep /proc/self/fd/9 \"$@\""
+        );
+        let (usual, mut command) = (taranis(&[]), Command::new("/bin/sh"));
+        end_with_this_thread(&mut command);
+        command
+            .env_clear()
+            .envs((usual.get_envs()).filter_map(|(name, value)| Some((name, value?))))
+            .args(["-c", &script])
+            .arg(usual.get_program())
+            .args(line.split(' '))
+            .current_dir(self.0.path())
+            .stdin(Stdio::null());
+        command
+    }
+
+    /// Returns whether a command has succeeded, and all of its output.
+    fn run(&self, user: User, line: &str) -> (bool, String) {
+        let output = self.command(user, line).output().unwrap();
+        let printed = text(&output.stdout) + &text(&output.stderr);
+        (output.status.success(), printed)
+    }
+
+    fn succeeds(&self, user: User, line: &str) -> String {
+        let (has_succeeded, printed) = self.run(user, line);
+        assert!(has_succeeded, "{line}: {printed}");
+        printed
+    }
+
+    fn is_denied(&self, user: User, line: &str, remedy: &str) {
+        let (has_succeeded, printed) = self.run(user, line);
+        let is_explained = printed.contains("Permission denied") && printed.contains(remedy);
+        assert!(!has_succeeded && is_explained, "{line}: {printed}");
+        assert!(!printed.contains("damaged"), "{line}: {printed}");
+    }
+
+    /// Starts the member, and waits until it leads.
+    fn start(&self, user: User) -> Process {
+        let mut command = self.command(user, "node --config node.toml");
+        let mut node = Process(command.stdout(Stdio::null()).spawn().unwrap());
+        until("the member leads", || {
+            assert!(node.0.try_wait().unwrap().is_none(), "it has ended");
+            let health = "health --aeron-dir state/driver --expect leader";
+            self.run(ROOT, health).0.then_some(())
+        });
+        node
+    }
+
+    fn shut_down(&self, user: User, mut node: Process) {
+        self.succeeds(user, "cluster shutdown --aeron-dir state/driver");
+        assert!(until("the member ends", || node.0.try_wait().unwrap()).success());
+    }
+}
+
+/// Returns a path and all paths below it.
+fn tree(path: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(path).into_iter().flatten();
+    let below = entries.flat_map(|it| tree(&it.unwrap().path()));
+    below.chain([path.to_owned()]).collect()
+}
+
+fn assert_belongs_to_service(directory: &Path) {
+    for path in tree(directory) {
+        let found = fs::symlink_metadata(&path).unwrap();
+        assert_eq!(
+            (found.uid(), found.gid()),
+            (SERVICE.0, SERVICE.1),
+            "{path:?}"
+        );
+    }
+}
+
+#[test]
+fn the_group_may_use_a_node_and_others_are_told_to_join_it() {
+    let Some(host) = Host::new("bin-users") else {
+        return;
+    };
+    let node = host.start(SERVICE);
+    let on_driver = [
+        "stat",
+        "health",
+        "streams",
+        "errors",
+        "loss",
+        "cluster describe",
+        "cluster members",
+        "cluster snapshot",
+    ];
+    let on_driver = on_driver.map(|it| format!("{it} --aeron-dir state/driver"));
+    let on_files = [
+        "errors --marks state/cluster",
+        "cluster errors --cluster-dir state/cluster",
+        "cluster recording-log --cluster-dir state/cluster",
+        "cluster log --config node.toml",
+        "archive list state/archive",
+        "archive verify --dry-run state/archive",
+    ];
+    let join = "add user 54323 to the group 54321";
+    for line in on_driver.iter().map(String::as_str).chain(on_files) {
+        host.is_denied(OUTSIDER, line, join);
+        host.succeeds(IN_GROUP, line);
+    }
+    for line in [
+        "pub aeron:ipc hello --aeron-dir state/driver",
+        "sub aeron:ipc --aeron-dir state/driver",
+        "cluster scrub --aeron-dir state/driver",
+        "cluster restore --config node.toml --to 96 --into restored",
+        "archive compact --yes state/archive",
+        "driver --aeron-dir state/driver",
+    ] {
+        host.is_denied(OUTSIDER, line, join);
+    }
+    host.shut_down(IN_GROUP, node);
+
+    // An earlier release has left root's files like this.
+    for name in [
+        "archive/0-0.rec",
+        "cluster/recording.log",
+        "cluster/taranis.lock",
+    ] {
+        let path = host.0.join("state").join(name);
+        chown(&path, Some(0), Some(0)).unwrap();
+        let line = match name {
+            "archive/0-0.rec" => "cluster log --config node.toml",
+            _ => "node --config node.toml",
+        };
+        host.is_denied(SERVICE, line, "give it to user 54321 with chown");
+        chown(&path, Some(SERVICE.0), Some(SERVICE.1)).unwrap();
+    }
+    assert!(host.0.join("state/cluster/clean-stop.dat").exists());
+}
+
+#[test]
+fn a_running_driver_that_may_only_be_read_is_not_taken_over() {
+    let Some(host) = Host::new("bin-users-takeover") else {
+        return;
+    };
+    let _node = host.start(SERVICE);
+    // Aeron's drivers hold no lock, so only the heartbeat protects them.
+    let driver = host.0.join("state/driver");
+    fs::remove_file(driver.join("taranis.lock")).unwrap();
+    for (mode, complaint) in [(0o640, "active media driver"), (0o600, "Permission denied")] {
+        let mode = std::os::unix::fs::PermissionsExt::from_mode(mode);
+        fs::set_permissions(driver.join("cnc.dat"), mode).unwrap();
+        let mut command = host.command(IN_GROUP, "driver --aeron-dir state/driver");
+        let mut second = Process(command.stderr(Stdio::piped()).spawn().unwrap());
+        until("the second driver ends", || second.0.try_wait().unwrap());
+        let printed = std::io::read_to_string(second.0.stderr.take().unwrap()).unwrap();
+        assert!(printed.contains(complaint), "{printed}");
+    }
+    host.succeeds(SERVICE, "health --aeron-dir state/driver --expect leader");
+}
+
+#[test]
+fn the_service_starts_on_what_root_has_run_and_restored_in_little_space() {
+    let Some(host) = Host::new("bin-users-root") else {
+        return;
+    };
+    let (state, restored) = (host.0.join("state"), host.0.join("restored"));
+    let node = host.start(ROOT);
+    host.succeeds(ROOT, "cluster snapshot --aeron-dir state/driver");
+    host.shut_down(ROOT, node);
+    host.succeeds(ROOT, "archive compact --yes state/archive");
+    assert_belongs_to_service(&state);
+
+    let log = RecordedLog::open(state.join("cluster"), state.join("archive")).unwrap();
+    let mut events = log.events().unwrap();
+    let entries = std::iter::from_fn(|| events.read().unwrap().map(|it| (it.position, it.time)));
+    let entries: Vec<_> = entries.collect();
+    let restore = |to| format!("cluster restore --config node.toml --to {to} --into restored");
+    // The first entry is read from the log. The snapshot's entry is known only from `recording.log`.
+    let snapshot = entries
+        .iter()
+        .find(|it| it.0 == log.snapshots()[0])
+        .unwrap();
+    for (position, time) in [&entries[0], snapshot] {
+        let preview = host.run(ROOT, &restore(*position)).1;
+        let shown = format!("cluster time {time}, which is {}.", date::text(*time));
+        assert!(preview.contains(&shown), "{shown}: {preview}");
+    }
+    host.succeeds(ROOT, &(restore(snapshot.0) + " --accept-loss"));
+    let blocks = tree(&restored)
+        .into_iter()
+        .map(|it| it.metadata().unwrap().blocks());
+    assert!(blocks.sum::<u64>() * 512 < SEGMENT_LENGTH);
+    for name in ["archive", "cluster"] {
+        assert_belongs_to_service(&restored.join(name));
+        fs::remove_dir_all(state.join(name)).unwrap();
+        fs::rename(restored.join(name), state.join(name)).unwrap();
+    }
+    let node = host.start(SERVICE);
+    host.shut_down(SERVICE, node);
+}
