@@ -26,6 +26,11 @@ use crate::{
     },
 };
 
+/// The name of the stages' histograms.
+pub(super) const STAGE_METRIC: &str = "taranis_cluster_stage_seconds";
+/// The limit of a bucket's count. Any client can write a counter, and their sum must not overflow.
+pub(super) const COUNT_MAX: i64 = 1 << 58;
+
 /// A metric's name after `taranis_cluster_`, its help text, the type of the counter that it shows,
 /// and the conversion of that counter's value.
 type Row = (&'static str, &'static str, i32, fn(i64) -> Value);
@@ -163,7 +168,7 @@ impl MemberMetrics<'_> {
             {
                 let mut labels = self.labels(member_id);
                 labels.push(("stage", name.to_owned()));
-                metrics.add("taranis_cluster_stage_seconds", help, labels, histogram);
+                metrics.add(STAGE_METRIC, help, labels, histogram);
             }
         }
     }
@@ -308,8 +313,7 @@ fn histogram(
             i64::MAX => f64::INFINITY,
             ns => ns as f64 / 1e9,
         };
-        // Any client can write a counter, so limit it to a value whose sum cannot overflow.
-        Some((bound, count(at)?.clamp(0, 1 << 58).unsigned_abs()))
+        Some((bound, count(at)?.clamp(0, COUNT_MAX).unsigned_abs()))
     };
     Some(Value::Histogram {
         sum: sum_ns? as f64 / 1e9,

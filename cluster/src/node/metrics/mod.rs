@@ -8,6 +8,7 @@ mod archive;
 mod cluster;
 mod http;
 mod probes;
+pub(crate) mod stages;
 
 use std::{
     num::NonZeroU16,

@@ -39,8 +39,10 @@ const POLL_INTERVAL_NS: i64 = 100_000_000;
 
 /// Monitor a driver or a node: stream rates, slow consumers, recordings, agents and errors.
 ///
-/// Keys: 1 to 6 or Tab select a pane, s sorts by the next column, r reverses the order, / filters,
+/// Keys: 1 to 7 or Tab select a pane, s sorts by the next column, r reverses the order, / filters,
 /// the arrows scroll, and q quits. Without a terminal, the command prints a single report.
+///
+/// With tuning.stage_histograms, the pane `stages` shows where a commit's time goes on the leader.
 #[derive(Debug, Args)]
 #[command(after_help = "Example: taranis top --dir /dev/shm/aeron-0 --marks node-0/cluster")]
 pub(crate) struct Top {

@@ -5,7 +5,7 @@ use std::{cmp::Reverse, collections::BTreeMap};
 
 use ratatui::{style::Style, text::Line};
 use taranis_cluster::{
-    __private::AgentTimes,
+    __private::{AgentTimes, StageId, StageTimes},
     command_line::{bytes, time},
     node::NodeError,
     operator::Condition,
@@ -22,7 +22,7 @@ use taranis_transport::{
 
 use super::pane::{self, Field, Pane};
 
-pub(super) const PANES: usize = 6;
+pub(super) const PANES: usize = 7;
 /// The style of a line in the heading that needs attention.
 const ALARM: Style = Style::new().red().bold();
 
@@ -54,6 +54,7 @@ impl Picture {
                 errors(seen),
                 change.counters(),
                 change.agents(agents),
+                change.stages(),
             ],
         }
     }
@@ -204,6 +205,40 @@ impl Change<'_> {
             name: "agents",
             heads: &["BUSY", "TOTAL", "LONGEST", "OVER 10MS", "ROLE", "THREAD"],
             rows: now.iter().enumerate().map(row).collect(),
+        }
+    }
+
+    /// Builds a row for each stage in the last interval, and then one since the member's start.
+    fn stages(&self) -> Pane {
+        let [before, now] = [self.before, self.now].map(StageTimes::of_counters);
+        let row = |id: &StageId, period, times: StageTimes| {
+            let bound = |quantile| Field::number(times.bound_ns(quantile), StageTimes::bound_text);
+            let mean_ns = times.mean_ns().map(u64::cast_signed);
+            vec![
+                Field::text(id.name()),
+                Field::text(period),
+                Field::count(times.samples().cast_signed()),
+                Field::number(mean_ns, |ns| time(ns.unsigned_abs())),
+                bound(0.5),
+                bound(0.99),
+                bound(0.999),
+                bound(1.0),
+                Field::id(id.cluster_id),
+                Field::id(id.member_id),
+            ]
+        };
+        let recent = now.iter().map(|(id, times)| {
+            let added = before.get(id).map_or(*times, |it| times.since(it));
+            row(id, "interval", added)
+        });
+        let totals = now.iter().map(|(id, times)| row(id, "total", *times));
+        Pane {
+            name: "stages",
+            heads: &[
+                "STAGE", "PERIOD", "SAMPLES", "MEAN", "P50", "P99", "P99.9", "MAX", "CLUSTER",
+                "MEMBER",
+            ],
+            rows: recent.chain(totals).collect(),
         }
     }
 

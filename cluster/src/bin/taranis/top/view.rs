@@ -58,7 +58,7 @@ impl View {
             Key::Backspace | Key::Ctrl('h') if self.is_typing => _ = self.filter.pop(),
             Key::Char('q') | Key::Ctrl('c' | 'd') => return ControlFlow::Break(()),
             Key::Char('/') => (self.filter, self.is_typing) = (String::new(), true),
-            Key::Char(digit @ '1'..='6') => self.choose(digit as usize - '1' as usize),
+            Key::Char(digit @ '1'..='7') => self.choose(digit as usize - '1' as usize),
             Key::Char('s') => {
                 let next = order.column.map_or(0, |column| column + 1);
                 order.column = (next < picture.panes[self.pane].heads.len()).then_some(next);
@@ -174,7 +174,7 @@ mod tests {
         };
         Picture {
             heading: vec![line("driver"); 3],
-            panes: ["a", "b", "c", "d", "e", "f"].map(pane),
+            panes: ["a", "b", "c", "d", "e", "f", "g"].map(pane),
         }
     }
 
