@@ -11,10 +11,11 @@
 //! to a baseline from the same run, measured within minutes on the same cores and with the same
 //! idle strategy. Read [`Settings`] first, then [`run`]. [`Comparison`] compares Taranis with other
 //! implementations of the driver and the cluster, each in its own processes ([`part`]). The module
-//! `load` measures a user's own cluster.
+//! [`load`] measures a user's own service.
 #![forbid(unsafe_code)]
 
 mod aeron_wire;
+mod affinity;
 mod chart;
 mod compare;
 mod compat;
@@ -22,7 +23,7 @@ mod error;
 mod floor;
 mod hgrm;
 mod json;
-mod load;
+pub mod load;
 mod measured;
 mod pair;
 pub mod part;
@@ -40,7 +41,7 @@ mod wire;
 /// Items for the `taranis-bench` command. They may change in any release.
 #[doc(hidden)]
 pub mod __private {
-    pub use crate::load::Load;
+    pub use crate::load::{command::Load, plot::Plot};
 }
 
 pub use compare::{

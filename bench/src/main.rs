@@ -14,8 +14,9 @@ use std::{
 
 use clap::{Args, Parser, Subcommand};
 use taranis_bench::{
-    __private::Load, BenchError, Channel, CompareOptions, Comparison, ExtraCompareOptions,
-    IDLE_NAMES, MESSAGE_MAX, MESSAGE_MIN, Program, Settings, part, row_names,
+    __private::{Load, Plot},
+    BenchError, Channel, CompareOptions, Comparison, ExtraCompareOptions, IDLE_NAMES, MESSAGE_MAX,
+    MESSAGE_MIN, Program, Settings, part, row_names,
 };
 use taranis_cluster::command_line::{CliOutput, ResultFile, number};
 use taranis_runtime::{pin::Core, signals::Signals, testing::CountingAllocator};
@@ -69,6 +70,7 @@ enum Sub {
     #[command(after_help = "Example: taranis-bench compare udp-1344 ipc-32 --rounds 7")]
     Compare(Compare),
     Load(Box<Load>),
+    Plot(Plot),
     /// Run a child process of a comparison.
     #[command(hide = true)]
     Part {
@@ -222,6 +224,7 @@ fn main() -> ExitCode {
         Sub::Throughput { flags } => measure((Program::Throughput, None, None), None, flags),
         Sub::Compare(flags) => compare(flags),
         Sub::Load(load) => load.run(CLI).map(|()| ExitCode::SUCCESS),
+        Sub::Plot(plot) => plot.run().map(|()| ExitCode::SUCCESS),
         Sub::Part { part, arguments } => part::take(&part, &arguments).map(|()| ExitCode::SUCCESS),
     };
     CLI.report_result(done, BenchError::is_config_error)

@@ -9,7 +9,7 @@ use taranis_cluster::command_line::time;
 /// The number of logarithmic buckets between the lowest and highest latency in a text chart.
 const STEPS: usize = 60;
 /// The minimum number of samples for which a distribution is drawn.
-const LEAST: u64 = 50;
+pub(crate) const LEAST: u64 = 50;
 const BLOCKS: [char; 9] = [' ', '▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 const LABEL: usize = 26;
 

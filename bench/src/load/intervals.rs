@@ -14,6 +14,7 @@ use std::{
 use hdrhistogram::serialization::{V2DeflateSerializer, interval_log::IntervalLogWriterBuilder};
 use taranis_runtime::clock::Now;
 
+use super::interval_log::VERDICT;
 use crate::{error::BenchError, measured::Trips};
 
 /// The length of an interval. It is shorter than a failover, so that one shows as a gap.
@@ -21,7 +22,10 @@ pub(super) const INTERVAL_NS: u64 = 100_000_000;
 /// HdrHistogram's tools expect values in nanoseconds, and each line's maximum in milliseconds.
 const NS_PER_MS: f64 = 1e6;
 
+type Log = BufWriter<Box<dyn Write + Send>>;
+
 /// The latencies of one measurement.
+#[derive(Debug)]
 pub(super) struct Summary {
     pub(super) all: Trips,
     /// For each interval, its p50, p99 and maximum, unless no response arrived during it.
@@ -35,7 +39,8 @@ pub(super) struct Intervals {
     end_ns: u64,
     full: Sender<Trips>,
     emptied: Receiver<Trips>,
-    writer: JoinHandle<io::Result<Summary>>,
+    writer: JoinHandle<io::Result<(Summary, Log)>>,
+    has_latencies: bool,
     name: String,
 }
 
@@ -58,19 +63,25 @@ impl Intervals {
         let epoch_ns = Now::read().epoch_ns.unsigned_abs() + warmup_ns;
         let writer = thread::Builder::new()
             .name("intervals".to_owned())
-            .spawn(move || write(file, epoch_ns, &arriving, &returning));
+            .spawn(move || write(BufWriter::new(file), epoch_ns, &arriving, &returning));
         Ok(Self {
             current: Trips::new(),
             end_ns: warmup_ns + INTERVAL_NS,
             full,
             emptied,
             writer: writer.map_err(BenchError::system("thread"))?,
+            has_latencies: false,
             name,
         })
     }
 
     pub(super) fn record(&mut self, latency_ns: u64) {
         self.current.record(latency_ns);
+        self.has_latencies = true;
+    }
+
+    pub(super) const fn has_latencies(&self) -> bool {
+        self.has_latencies
     }
 
     /// Ends the intervals before `now_ns`.
@@ -83,27 +94,32 @@ impl Intervals {
         }
     }
 
-    pub(super) fn finish(self) -> Result<Summary, BenchError> {
+    /// Ends the log with a comment that has the verdict.
+    pub(super) fn finish(self, verdict: &str) -> Result<Summary, BenchError> {
         if !self.current.histogram().is_empty() {
             let _ = self.full.send(self.current);
         }
         drop(self.full);
         let written = self.writer.join().map_err(|_| BenchError::GivenUp)?;
-        written.map_err(BenchError::system(self.name))
+        let ended = written.and_then(|(summary, mut file)| {
+            writeln!(file, "{VERDICT}{verdict}")?;
+            file.flush().map(|()| summary)
+        });
+        ended.map_err(BenchError::system(self.name))
     }
 }
 
 /// Writes and adds up the intervals, of which the first begins at `epoch_ns`.
 fn write(
-    file: impl Write,
+    mut file: Log,
     epoch_ns: u64,
     arriving: &Receiver<Trips>,
     returning: &Sender<Trips>,
-) -> io::Result<Summary> {
-    let (mut file, mut serializer) = (BufWriter::new(file), V2DeflateSerializer::new());
+) -> io::Result<(Summary, Log)> {
+    let mut serializer = V2DeflateSerializer::new();
     let start = UNIX_EPOCH + Duration::from_nanos(epoch_ns);
     let mut log = IntervalLogWriterBuilder::new()
-        .add_comment("Latencies in nanoseconds, from each message's scheduled time to its echo")
+        .add_comment("Latencies in nanoseconds, from each message's scheduled time to its reply")
         .with_start_time(start)
         .with_base_time(start)
         .with_max_value_divisor(NS_PER_MS)
@@ -119,8 +135,7 @@ fn write(
         all.take_from(&mut trips);
         let _ = returning.send(trips);
     }
-    file.flush()?;
-    Ok(Summary { all, intervals })
+    Ok((Summary { all, intervals }, file))
 }
 
 #[cfg(test)]
@@ -134,7 +149,7 @@ mod tests {
             intervals.advance(at * INTERVAL_NS);
             intervals.record(latency_ns);
         }
-        let summary = intervals.finish().unwrap();
+        let summary = intervals.finish("sustained").unwrap();
         assert_eq!(
             summary.intervals,
             [Some([10, 30, 30]), None, None, Some([2_000; 3])]

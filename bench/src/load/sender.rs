@@ -1,35 +1,33 @@
-//! Sends the messages that are due over a cluster session, and times their echoes.
+//! Sends the requests that are due over a cluster session, and times their replies.
+
+use std::{mem, time::Duration};
 
 use taranis_cluster::{
-    __private::Connection,
-    client::{ClusterSession, Egress},
-    command_line::{CliOutput, grouped},
+    __private::{Connection, Reply, poll_replies},
+    client::ClusterSession,
+    command_line::CliOutput,
 };
 use taranis_runtime::{clock::Now, config::Nanos, idle::IdleStrategy};
 
-use super::{intervals::Intervals, step::Step};
-use crate::{
-    error::BenchError,
-    stopwatch::Stopwatch,
-    wire::{self, Message},
-};
+use super::{Recorder, workload::Workload};
+use crate::error::BenchError;
 
 /// The time without a message after which the session sends a keep-alive.
 const KEEP_ALIVE_NS: i64 = 1_000_000_000;
 /// The most messages that are sent between two polls for responses.
 const OFFERS_PER_POLL: u64 = 32;
-const NO_ECHO: &str =
-    "The cluster's service must return each message, as that of `taranis node --echo` does";
+/// The number of requests that `probe` sends before the first one that a recorder counts.
+const PROBES: u64 = 1;
 
-/// A session that sends numbered messages of one size.
+/// A session that sends numbered requests.
 pub(super) struct Sender<'a> {
     session: &'a mut ClusterSession,
     connection: &'a mut Connection,
-    message: Message,
-    size: usize,
-    /// The number of the next message.
+    workload: Workload,
+    /// The number of the next request.
     next: u64,
     is_answered: bool,
+    has_rejections: bool,
     last_send_ns: i64,
     idle: IdleStrategy,
     timeout: Nanos,
@@ -37,11 +35,11 @@ pub(super) struct Sender<'a> {
 }
 
 impl<'a> Sender<'a> {
-    /// `timeout` is the longest wait for a response.
+    /// `timeout` is the longest wait for a reply.
     pub(super) fn new(
         session: &'a mut ClusterSession,
         connection: &'a mut Connection,
-        size: usize,
+        workload: Workload,
         idle: IdleStrategy,
         timeout: Nanos,
         cli: CliOutput,
@@ -49,10 +47,10 @@ impl<'a> Sender<'a> {
         Self {
             session,
             connection,
-            message: Message::of(size),
-            size,
+            workload,
             next: 0,
             is_answered: false,
+            has_rejections: false,
             last_send_ns: Now::read().mono_ns,
             idle,
             timeout,
@@ -60,117 +58,122 @@ impl<'a> Sender<'a> {
         }
     }
 
-    /// Sends one message and waits for its echo, so that another service does not get the load.
+    pub(super) fn leader_member_id(&self) -> i32 {
+        self.session.leader_member_id()
+    }
+
+    /// Sends one request and waits for its reply, so that an unsuitable service does not get the load.
     pub(super) fn probe(&mut self) -> Result<(), BenchError> {
-        let max = self.session.max_message_length();
-        if (1..self.size).contains(&max) {
-            return Err(BenchError::Settings(format!(
-                "--size {}: expected at most {max}, which is the limit of the ingress channel's term length",
-                self.size
-            )));
-        }
-        let (deadline_ns, mut is_echoed) = (Now::read().mono_ns + self.timeout.0, false);
-        while !is_echoed {
+        self.workload
+            .check_length(self.session.max_message_length())?;
+        let (deadline_ns, mut has_reply) = (Now::read().mono_ns + self.timeout.0, false);
+        while !has_reply {
             let now = Now::read();
             if now.mono_ns > deadline_ns {
-                let timeout = self.timeout;
-                return Err(BenchError::Failed(format!(
-                    "the first message had no response within {timeout}. {NO_ECHO}"
-                )));
+                let symptom = format!("the first message had no response within {}", self.timeout);
+                return Err(self.workload.unsuitable(&symptom));
             }
-            if self.next == 0 {
+            if self.next < PROBES {
                 self.offer(now)?;
             }
-            self.poll(now, |_| is_echoed = true)?;
+            self.poll(now, |_, _| has_reply = true)?;
             self.connection.wait()?;
         }
         Ok(())
     }
 
-    /// Runs a step to its end. It adds the time of each new leader's first response to `leader_changes`.
-    pub(super) fn run(
-        &mut self,
-        step: &mut Step,
-        intervals: &mut Intervals,
-        leader_changes: &mut Vec<u64>,
-    ) -> Result<(), BenchError> {
-        let (schedule, mut term) = (step.schedule(), self.session.leadership_term_id());
-        self.cli.note(&format!(
-            "sending {} messages per second to member {}",
-            grouped(schedule.rate),
-            self.session.leader_member_id()
-        ));
-        let (first, clock) = (self.next, Stopwatch::new());
-        loop {
+    /// Runs a rate to its end.
+    pub(super) fn run(&mut self, recorder: &mut Recorder) -> Result<(), BenchError> {
+        let timeout = Duration::from_nanos(self.timeout.0.unsigned_abs());
+        let mut term = self.session.leadership_term_id();
+        while !recorder.try_end(timeout) {
             let (now, before) = (Now::read(), self.next);
-            let mut now_ns = clock.ns();
-            if step.try_end(now_ns, self.timeout.0.unsigned_abs()) {
-                step.record_unanswered(now_ns, |latency_ns| intervals.record(latency_ns));
-                return Ok(());
+            while self.next < before + OFFERS_PER_POLL
+                && recorder.due().is_some()
+                && self.offer(now)?
+            {
+                recorder.on_sent();
             }
-            while step.is_due(now_ns) && self.next < before + OFFERS_PER_POLL && self.offer(now)? {
-                step.on_sent(now_ns);
-            }
-            intervals.advance(now_ns);
-            let (mut responses, term_before) = (0, self.session.leadership_term_id());
-            let mut take = |number: u64| {
-                (now_ns, responses) = (clock.ns(), responses + 1);
-                if let Some(index) = number.checked_sub(first) {
-                    step.on_response(index, now_ns, |latency_ns| intervals.record(latency_ns));
+            let (mut replies, term_before) = (0, self.session.leadership_term_id());
+            let mut take = |number: u64, reply: Reply<'_>| {
+                replies += 1;
+                if let Some(number) = number.checked_sub(PROBES) {
+                    recorder.on_lost_before(number);
+                    match reply {
+                        Reply::Response(_) => recorder.on_response(number),
+                        _ => recorder.on_rejection(number),
+                    }
                 }
             };
             while self.poll(now, &mut take)? > 0 {}
-            if responses > 0 && !std::mem::replace(&mut self.is_answered, true) {
+            if replies > 0 && !mem::replace(&mut self.is_answered, true) {
                 self.cli.note("the service responds");
             }
-            if responses > 0 && std::mem::replace(&mut term, term_before) != term_before {
-                leader_changes.extend(now_ns.checked_sub(schedule.warmup_ns));
+            if replies > 0 && mem::replace(&mut term, term_before) != term_before {
+                recorder.on_new_leader();
                 let leader = self.session.leader_member_id();
                 self.cli
                     .note(&format!("member {leader} responds as the new leader"));
             }
             self.connection.check_signals()?;
-            self.idle.pause(responses + (self.next - before) as usize);
+            self.idle.pause(replies + (self.next - before) as usize);
         }
+        self.workload
+            .check_complete(self.session.leadership_term_id())
     }
 
-    /// Offers the next message, and returns whether it was accepted.
+    /// Keeps the session alive until `is_done`.
+    pub(super) fn wait_until(&mut self, is_done: impl Fn() -> bool) -> Result<(), BenchError> {
+        while !is_done() {
+            self.poll(Now::read(), |_, _| {})?;
+            self.connection.wait()?;
+        }
+        Ok(())
+    }
+
+    /// Offers the next request, and returns whether it was accepted.
     fn offer(&mut self, now: Now) -> Result<bool, BenchError> {
-        match self.session.offer(self.message.write(self.next, 0), now) {
-            Ok(_) => (self.next, self.last_send_ns) = (self.next + 1, now.mono_ns),
+        match self.session.offer(self.workload.request(self.next), now) {
+            Ok(_) => {}
             Err(refused) if refused.is_temporary() => return Ok(false),
             Err(refused) => {
                 // The poll knows why a session has ended.
-                self.poll(now, |_| {})?;
+                self.poll(now, |_, _| {})?;
                 return Err(refused.into());
             }
         }
+        let term_id = self.session.leadership_term_id();
+        self.workload.on_sent(self.next, term_id);
+        (self.next, self.last_send_ns) = (self.next + 1, now.mono_ns);
         Ok(true)
     }
 
-    /// Passes the number of each echoed message to `take`, keeps the session alive, and returns the
-    /// work count.
-    fn poll(&mut self, now: Now, mut take: impl FnMut(u64)) -> Result<usize, BenchError> {
+    /// Passes each reply to `take` with the number of its request, keeps the session alive, and
+    /// returns the work count.
+    fn poll(
+        &mut self,
+        now: Now,
+        mut take: impl FnMut(u64, Reply<'_>),
+    ) -> Result<usize, BenchError> {
         if now.mono_ns - self.last_send_ns > KEEP_ALIVE_NS && self.session.keep_alive(now).is_ok() {
             self.last_send_ns = now.mono_ns;
         }
-        let (mut other_length, sent, message) = (None, 0..self.next, &mut self.message);
-        let work = self.session.poll(now, |egress| {
-            if let Egress::Message { payload, .. } = egress {
-                match wire::read(payload) {
-                    Some((number, _))
-                        if sent.contains(&number) && payload == message.write(number, 0) =>
-                    {
-                        take(number)
-                    }
-                    _ => other_length = Some(payload.len()),
+        let mut fault = None;
+        let work = poll_replies(self.session, now, |term_id, reply| {
+            match self.workload.pair(reply, term_id, self.next) {
+                Ok(Some(number)) => take(number, reply),
+                Ok(None) => return,
+                Err(error) => {
+                    fault.get_or_insert(error);
+                    return;
                 }
             }
+            if let Reply::Rejection(why) = reply
+                && !mem::replace(&mut self.has_rejections, true)
+            {
+                self.cli.note(&format!("the first rejection: {why}"));
+            }
         })?;
-        other_length.map_or(Ok(work), |length| {
-            Err(BenchError::Failed(format!(
-                "a response of {length} bytes differs from every message. {NO_ECHO}"
-            )))
-        })
+        fault.map_or(Ok(work), Err)
     }
 }

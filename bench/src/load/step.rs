@@ -1,50 +1,18 @@
 //! Which messages of one rate are due, and what has become of them. All times count from the start
 //! of the rate's warm-up.
 
-use std::{fmt, ops::Range};
+use std::{collections::VecDeque, fmt, mem, ops::Range};
 
 use taranis_cluster::command_line::{grouped, time};
 
-const SECOND_NS: u128 = 1_000_000_000;
-/// The time after the measurement's end by which its last response must arrive. It is this part of
-/// the duration, but no less than `LEAST_GRACE_NS`.
-const GRACE_DIVISOR: u64 = 50;
-const LEAST_GRACE_NS: u64 = 100_000_000;
+use super::schedule::{SECOND_NS, Schedule};
 
-/// The times at which the messages of one rate are due.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Schedule {
-    pub(super) rate: u64,
-    pub(super) burst: u64,
-    pub(super) warmup_ns: u64,
-    pub(super) duration_ns: u64,
-}
+pub(super) const SUSTAINED: &str = "sustained";
+/// How far a reply may overtake others without an allocation.
+const OVERTAKING: usize = 1 << 16;
 
-impl Schedule {
-    fn due_ns(self, index: u64) -> u64 {
-        (u128::from(index / self.burst * self.burst) * SECOND_NS / u128::from(self.rate)) as u64
-    }
-
-    /// Returns the indexes of the messages that are due during the measurement.
-    pub(super) fn measured(self) -> Range<u64> {
-        let due_before = |ns: u64| {
-            let all = u128::from(ns) * u128::from(self.rate);
-            all.div_ceil(SECOND_NS * u128::from(self.burst)) as u64 * self.burst
-        };
-        due_before(self.warmup_ns)..due_before(self.end_ns())
-    }
-
-    const fn end_ns(self) -> u64 {
-        self.warmup_ns + self.duration_ns
-    }
-
-    fn deadline_ns(self) -> u64 {
-        self.end_ns() + (self.duration_ns / GRACE_DIVISOR).max(LEAST_GRACE_NS)
-    }
-}
-
-/// The progress of one rate. A cluster answers in order, so a message is lost once a later one has
-/// been answered.
+/// The progress of one rate. Each method with a `record` passes it the latency of every measured
+/// message that it settles.
 #[derive(Debug)]
 pub(super) struct Step {
     schedule: Schedule,
@@ -52,14 +20,25 @@ pub(super) struct Step {
     sent: u64,
     /// The time at which the next message is due.
     next_due_ns: u64,
-    /// The index after the last message that was answered.
-    resolved: u64,
-    answered: u64,
-    /// The number of responses that have arrived during the measurement.
+    /// The index of the first message that has no outcome.
+    oldest: u64,
+    /// Whether each message from `oldest` on has an outcome, up to the last one that has.
+    settled: VecDeque<bool>,
+    /// The number of measured messages with each outcome.
+    counts: [u64; 3],
+    /// The number of replies that have arrived during the measurement.
     responses: u64,
     last_response_ns: u64,
     last_send_ns: u64,
     has_ended: bool,
+}
+
+/// What has become of a message that was sent.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Outcome {
+    Answered,
+    Rejected,
+    Lost,
 }
 
 /// Whether the cluster has kept up with a rate.
@@ -82,8 +61,9 @@ impl Step {
             measured: schedule.measured(),
             sent: 0,
             next_due_ns: 0,
-            resolved: 0,
-            answered: 0,
+            oldest: 0,
+            settled: VecDeque::with_capacity(OVERTAKING),
+            counts: [0; 3],
             responses: 0,
             last_response_ns: 0,
             last_send_ns: 0,
@@ -104,37 +84,74 @@ impl Step {
         self.sent < self.measured.end && now_ns <= self.schedule.deadline_ns()
     }
 
+    pub(super) const fn sent(&self) -> u64 {
+        self.sent
+    }
+
     pub(super) fn on_sent(&mut self, now_ns: u64) {
-        self.sent += 1;
-        (self.next_due_ns, self.last_send_ns) = (self.schedule.due_ns(self.sent), now_ns);
+        if self.is_due(now_ns) {
+            self.sent += 1;
+            (self.next_due_ns, self.last_send_ns) = (self.schedule.due_ns(self.sent), now_ns);
+        }
     }
 
-    /// Takes the response to a message, and passes the latency of each measured message that it
-    /// resolves to `record`. That includes the lost ones before it, or a failover would not show.
-    pub(super) fn on_response(&mut self, index: u64, now_ns: u64, mut record: impl FnMut(u64)) {
-        if !(self.resolved..self.sent).contains(&index) {
-            return;
+    /// Takes the reply to a message, unless that is unknown or has an outcome already.
+    pub(super) fn on_reply(
+        &mut self,
+        index: u64,
+        outcome: Outcome,
+        now_ns: u64,
+        mut record: impl FnMut(u64),
+    ) {
+        if self.settle(index, outcome, now_ns, &mut record) {
+            let measurement = self.schedule.warmup_ns..self.schedule.end_ns();
+            self.responses += u64::from(measurement.contains(&now_ns));
+            self.last_response_ns = now_ns;
         }
-        for resolved in self.resolved.max(self.measured.start)..=index {
-            record(now_ns - self.schedule.due_ns(resolved));
-        }
-        (self.resolved, self.last_response_ns) = (index + 1, now_ns);
-        self.answered += u64::from(index >= self.measured.start);
-        self.responses +=
-            u64::from((self.schedule.warmup_ns..self.schedule.end_ns()).contains(&now_ns));
     }
 
-    /// Passes to `record` how long each measured message without a response has been due, whether or
-    /// not it was sent. Otherwise a cluster that has died would show only its good latencies.
-    pub(super) fn record_unanswered(&self, now_ns: u64, mut record: impl FnMut(u64)) {
-        for index in self.resolved.max(self.measured.start)..self.measured.end {
+    /// Returns whether a message before `index` awaits its reply.
+    pub(super) fn awaits_before(&self, index: u64) -> bool {
+        self.oldest < index.min(self.sent)
+    }
+
+    /// Gives up the messages before `index`. They have a latency too, or a failover would not show.
+    pub(super) fn on_lost_before(&mut self, index: u64, now_ns: u64, mut record: impl FnMut(u64)) {
+        while self.awaits_before(index) {
+            self.settle(self.oldest, Outcome::Lost, now_ns, &mut record);
+        }
+    }
+
+    /// Gives a message its outcome, and returns whether it was awaiting one.
+    fn settle(
+        &mut self,
+        index: u64,
+        outcome: Outcome,
+        now_ns: u64,
+        record: &mut impl FnMut(u64),
+    ) -> bool {
+        if !(self.oldest..self.sent).contains(&index) {
+            return false;
+        }
+        let at = (index - self.oldest) as usize;
+        self.settled.resize(self.settled.len().max(at + 1), false);
+        if mem::replace(&mut self.settled[at], true) {
+            return false;
+        }
+        while self.settled.front() == Some(&true) {
+            self.settled.pop_front();
+            self.oldest += 1;
+        }
+        if index >= self.measured.start {
+            self.counts[outcome as usize] += 1;
             record(now_ns.saturating_sub(self.schedule.due_ns(index)));
         }
+        true
     }
 
-    /// Returns the number of measured messages that were answered.
-    pub(super) const fn answered(&self) -> u64 {
-        self.answered
+    /// Returns the number of measured messages with an outcome.
+    pub(super) const fn count(&self, outcome: Outcome) -> u64 {
+        self.counts[outcome as usize]
     }
 
     /// Returns the responses per second during the measurement, also to messages of the warm-up.
@@ -150,20 +167,36 @@ impl Step {
         (u128::from(self.responses) * SECOND_NS / u128::from(elapsed_ns)) as u64
     }
 
-    /// Ends the step if nothing is left to send, and all responses have arrived or none has for
+    /// Ends the step if nothing is left to send, and all replies have arrived or none has for
     /// `timeout_ns`. Returns whether it has ended.
-    pub(super) fn try_end(&mut self, now_ns: u64, timeout_ns: u64) -> bool {
-        let is_silent = now_ns >= self.last_response_ns.max(self.last_send_ns) + timeout_ns;
-        self.has_ended = !self.is_sending(now_ns) && (self.resolved == self.sent || is_silent);
+    ///
+    /// Each message without a reply then counts for as long as it has been due, whether or not it was
+    /// sent. Otherwise a cluster that has died would show only its good latencies.
+    pub(super) fn try_end(
+        &mut self,
+        now_ns: u64,
+        timeout_ns: u64,
+        mut record: impl FnMut(u64),
+    ) -> bool {
+        let silent_ns = now_ns.saturating_sub(self.last_response_ns.max(self.last_send_ns));
+        let is_waiting = self.oldest < self.sent && silent_ns < timeout_ns;
+        if !self.has_ended && !self.is_sending(now_ns) && !is_waiting {
+            self.has_ended = true;
+            self.on_lost_before(self.sent, now_ns, &mut record);
+            for index in self.unsent() {
+                record(now_ns.saturating_sub(self.schedule.due_ns(index)));
+            }
+        }
         self.has_ended
     }
 
+    fn unsent(&self) -> Range<u64> {
+        self.sent.max(self.measured.start)..self.measured.end
+    }
+
     pub(super) fn verdict(&self) -> Verdict {
-        let sent = self.sent.saturating_sub(self.measured.start);
-        let (unsent, lost) = (
-            self.measured.end - self.measured.start - sent,
-            sent - self.answered,
-        );
+        let unsent = self.measured.end - self.unsent().start;
+        let lost = self.count(Outcome::Lost);
         let is_late = self.last_response_ns > self.schedule.deadline_ns();
         if !self.has_ended {
             Verdict::Incomplete
@@ -187,7 +220,7 @@ impl Step {
 impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
-            Self::Sustained => f.write_str("sustained"),
+            Self::Sustained => f.write_str(SUSTAINED),
             Self::Incomplete => f.write_str("incomplete"),
             Self::Missed {
                 unsent,
@@ -208,8 +241,6 @@ impl fmt::Display for Verdict {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::VecDeque;
-
     use super::*;
 
     const MS: u64 = 1_000_000;
@@ -236,11 +267,12 @@ mod tests {
             }
             while let Some(&(_, index)) = in_flight.front().filter(|(at, _)| *at <= ms) {
                 in_flight.pop_front();
-                step.on_response(index, ms * MS, |ns| latencies.push(ns / MS));
+                let mut record = |ns| latencies.push(ns / MS);
+                step.on_lost_before(index, ms * MS, &mut record);
+                step.on_reply(index, Outcome::Answered, ms * MS, record);
             }
             assert_eq!(step.verdict(), Verdict::Incomplete);
-            if step.try_end(ms * MS, 5_000 * MS) {
-                step.record_unanswered(ms * MS, |ns| latencies.push(ns / MS));
+            if step.try_end(ms * MS, 5_000 * MS, |ns| latencies.push(ns / MS)) {
                 break;
             }
         }
@@ -304,9 +336,37 @@ mod tests {
         step.on_sent(0);
         let mut latencies = Vec::new();
         for index in [1, 0, 0] {
-            step.on_response(index, 7, |ns| latencies.push(ns));
+            step.on_reply(index, Outcome::Answered, 7, |ns| latencies.push(ns));
         }
-        assert_eq!((latencies, step.answered()), (vec![7], 1));
+        assert_eq!((latencies, step.count(Outcome::Answered)), (vec![7], 1));
+    }
+
+    #[test]
+    fn replies_in_any_order_count_once_and_rejections_are_not_lost() {
+        use Outcome::{Answered, Lost, Rejected};
+        let mut step = Step::new(Schedule {
+            warmup_ns: 0,
+            duration_ns: 50 * MS,
+            ..SCHEDULE
+        });
+        // Only five are scheduled.
+        (0..7).for_each(|_| step.on_sent(40 * MS));
+        let mut latencies = Vec::new();
+        let mut record = |ns| latencies.push(ns / MS);
+        for (index, outcome) in [(3, Answered), (3, Rejected), (0, Rejected), (2, Answered)] {
+            step.on_reply(index, outcome, 50 * MS, &mut record);
+        }
+        step.on_lost_before(4, 60 * MS, &mut record);
+        step.on_reply(1, Answered, 61 * MS, &mut record);
+        assert!(!step.try_end(62 * MS, u64::MAX, &mut record));
+        step.on_reply(4, Rejected, 70 * MS, &mut record);
+        assert!((0..2).all(|_| step.try_end(70 * MS, u64::MAX, &mut record)));
+        assert_eq!(latencies, [20, 50, 30, 50, 30]);
+        assert_eq!(
+            [Answered, Rejected, Lost].map(|it| step.count(it)),
+            [2, 2, 1]
+        );
+        assert_eq!(step.verdict().to_string(), "not sustained: 1 lost");
     }
 
     #[test]
@@ -322,12 +382,12 @@ mod tests {
         let mut step = Step::new(SCHEDULE);
         for index in 0..60 {
             step.on_sent(index * 20 * MS);
-            step.on_response(index, index * 20 * MS, |_| {});
+            step.on_reply(index, Outcome::Answered, index * 20 * MS, |_| {});
             if index == 55 {
                 assert_eq!(step.achieved_rate(), 50, "before the end");
             }
         }
-        assert!(step.try_end(2_000 * MS, MS));
+        assert!(step.try_end(2_000 * MS, MS, |_| {}));
         assert_eq!(step.achieved_rate(), 50);
     }
 }

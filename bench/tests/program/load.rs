@@ -10,10 +10,15 @@ use std::{
     process::{Command, Output},
 };
 
+use nix::{
+    sched::{CpuSet, sched_getaffinity},
+    unistd::Pid,
+};
 use taranis_cluster::__private::IMPAIRED;
 use taranis_runtime::{
     clock::Now,
     mem::RegionMapper,
+    pin::{Core, present_cores},
     testing::{
         FreshDir, TIMEOUT, free_ports,
         peer::{Java, Peer},
@@ -29,6 +34,11 @@ use crate::{bench, program, text};
 const HDR_HISTOGRAM: &str =
     ".m2/repository/org/hdrhistogram/HdrHistogram/2.2.2/HdrHistogram-2.2.2.jar";
 const ELECTION_CLOSED: i64 = 17;
+/// The kinds of requests for `requests`. The second is too short for the typed service that gets it.
+const ANSWERED: &str = "00";
+const REJECTED: &str = "f8";
+const IGNORED: &str = "f0";
+const ANSWERED_TWICE: &str = "f5";
 
 /// Returns the arguments with which a Taranis or Java program runs a member.
 fn member(fresh: &FreshDir, id: usize, members: &str) -> [String; 5] {
@@ -75,20 +85,32 @@ fn taranis(part: &str) -> Command {
 
 /// Runs a short load. `--aeron-dir` is absent, so `AERON_DIR` keeps it from using another driver.
 fn load(fresh: &FreshDir, endpoint: &str, more: &[&str]) -> Output {
+    let has_no_timeout = !more.iter().any(|it| it.starts_with("--timeout"));
     let mut command = Command::new(program());
     command
-        .args([
-            "load",
-            "--idle=backoff",
-            "--warmup=0",
-            "--duration=500ms",
-            "--timeout=80",
-        ])
+        .args(["load", "--idle=backoff", "--warmup=0", "--duration=500ms"])
+        .args(has_no_timeout.then_some("--timeout=80"))
         .args(["--endpoints", endpoint, "--out"])
         .arg(fresh.join("results"))
         .args(more)
         .env("AERON_DIR", fresh.join("client"));
     command.output().unwrap()
+}
+
+/// Writes a file of requests, and returns the flag for it. The service of `part node` treats each
+/// as its byte 16 says.
+fn requests(fresh: &FreshDir, kinds: &[&str]) -> String {
+    let line = |kind: &&str| format!("{} {kind}\r\n", "00".repeat(16));
+    let path = fresh.join("requests.txt");
+    fs::write(&path, kinds.iter().map(line).collect::<String>()).unwrap();
+    format!("--requests={}", path.display())
+}
+
+/// Returns the numbers of answered, rejected and lost requests in a row of the table.
+fn counts(row: &str) -> [u64; 3] {
+    let words: Vec<_> = row.split_whitespace().collect();
+    // Each of the five latencies has two words.
+    [1, 13, 14].map(|at| words[at].replace(',', "").parse().unwrap())
 }
 
 /// Returns the number of answered messages in the table's row for a rate, which is at least 1.
@@ -157,9 +179,78 @@ fn a_sweep_writes_charts_and_files_that_hdrhistogram_reads() {
             "{svg}"
         );
     }
+    let svg = fs::read_to_string(fresh.join("results/latency-over-time.svg")).unwrap();
+    assert!(
+        svg.contains("\n100/s\n") && svg.contains("\n800/s\n"),
+        "{svg}"
+    );
     let output = load(&fresh, &endpoint, &["--size=16000000"]);
     assert_eq!(output.status.code(), Some(2));
     assert!(text(&output.stderr).contains("--size 16000000: expected at most"));
+}
+
+#[test]
+fn requests_from_a_file_are_paired_by_order_and_rejections_are_counted_apart() {
+    let fresh = FreshDir::on_disk("load-requests");
+    let (_node, endpoint) = only_member(&fresh, taranis("node"));
+    let file = requests(&fresh, &[ANSWERED, ANSWERED, ANSWERED, REJECTED]);
+    let output = load(&fresh, &endpoint, &[&file, "--hex", "--rate=200"]);
+    let (table, notes) = (text(&output.stdout), text(&output.stderr));
+    let row = table.lines().find(|it| it.contains("sustained"));
+    assert!(output.status.success(), "{notes}{table}");
+    let [answered, rejected, lost] = counts(row.unwrap());
+    // A slow machine may not send all. The probe has taken the file's first request.
+    let sent = answered + rejected;
+    assert_eq!((rejected, lost), ((sent + 1) / 4, 0), "{table}");
+    assert!(rejected > 0 && sent <= 100, "{table}");
+    assert_eq!(notes.matches("the first rejection: ").count(), 1, "{notes}");
+
+    for (kind, timeout, expected) in [
+        (ANSWERED_TWICE, "--timeout=80", "no request awaited one"),
+        (IGNORED, "--timeout=5", "of the requests without a reply"),
+    ] {
+        let file = requests(&fresh, &[ANSWERED, kind]);
+        let output = load(
+            &fresh,
+            &endpoint,
+            &[&file, "--hex", "--rate=20,21", timeout],
+        );
+        let complaint = text(&output.stderr);
+        assert_eq!(output.status.code(), Some(1), "{complaint}");
+        assert!(complaint.contains(expected), "{complaint}");
+    }
+    let long = requests(&fresh, &[ANSWERED, &"00".repeat(200_000)]);
+    let output = load(&fresh, &endpoint, &[&long, "--hex"]);
+    assert_eq!(output.status.code(), Some(2));
+    assert!(text(&output.stderr).contains("line 2 has 200016 bytes; expected at most"));
+}
+
+#[test]
+fn the_stages_of_a_commit_are_shown_for_each_rate() {
+    let start = |has_stages: bool| {
+        let fresh = FreshDir::on_disk("load-stages");
+        let (metrics, mut node) = (format!("127.0.0.1:{}", free_ports(1)[0]), taranis("node"));
+        node.arg(format!("set=process.metrics_endpoint={metrics}"));
+        node.arg(format!("set=tuning.stage_histograms={has_stages}"));
+        let (_node, endpoint) = only_member(&fresh, node);
+        load(&fresh, &endpoint, &["--rate=200,20", "--metrics", &metrics])
+    };
+    let output = start(true);
+    let table = text(&output.stdout);
+    assert!(output.status.success(), "{}", text(&output.stderr));
+    for stage in ["ingress", "record", "quorum", "apply"] {
+        let rows = table.lines().map(|it| it.split_whitespace().collect());
+        let rows = rows.filter(|row: &Vec<_>| row.get(1) == Some(&stage));
+        let samples: Vec<u64> = rows.map(|row| row[2].parse().unwrap()).collect();
+        // The second rate has ten messages. One more sample may be late from the first.
+        assert!(
+            samples.len() == 2 && samples[0] > 0 && samples[1] <= 11,
+            "{table}"
+        );
+    }
+    let output = start(false);
+    assert_eq!(output.status.code(), Some(1));
+    assert!(text(&output.stderr).contains("expected a member with tuning.stage_histograms"));
 }
 
 #[test]
@@ -199,12 +290,41 @@ fn an_unwritable_folder_is_reported_before_the_cluster_is_asked() {
     assert!(text(&output.stderr).starts_with("taranis-bench: /dev/null/results"));
 }
 
+/// Checks that only the main thread of a process may run on `core`, unless there is no other core.
+fn check_pinning(pid: &str, core: Core) {
+    for task in fs::read_dir(format!("/proc/{pid}/task")).unwrap() {
+        let id = task.unwrap().file_name().into_string().unwrap();
+        let Ok(mask) = sched_getaffinity(Pid::from_raw(id.parse().unwrap())) else {
+            continue;
+        };
+        let cores = (0..CpuSet::count()).filter(|it| mask.is_set(*it).unwrap());
+        let cores: Vec<_> = cores.map(Core).collect();
+        if id == pid || present_cores() == [core] {
+            assert_eq!(cores, [core]);
+        } else {
+            assert!(!cores.contains(&core), "thread {id}: {cores:?}");
+        }
+    }
+}
+
 #[test]
 fn a_failover_shows_in_an_interrupted_run_from_another_host() {
-    let Some(hosts) = Hosts::make("load", 4) else {
-        return;
-    };
-    let fresh = FreshDir::on_disk("load-hosts");
+    fail_over("load", &[]);
+}
+
+#[test]
+fn requests_from_a_file_are_still_paired_after_a_failover() {
+    let fresh = FreshDir::on_disk("load-file");
+    let file = requests(&fresh, &[ANSWERED, REJECTED]);
+    if let Some([answered, rejected, lost]) = fail_over("file", &[&file, "--hex"]) {
+        assert!(answered > 0 && answered.abs_diff(rejected) <= 1 + u64::from(lost > 0));
+    }
+}
+
+/// Kills the leader during a pinned run from another host, and returns the counts of its row.
+fn fail_over(name: &str, flags: &[&str]) -> Option<[u64; 3]> {
+    let hosts = Hosts::make(name, 4)?;
+    let (fresh, core) = (FreshDir::on_disk("load-hosts"), present_cores()[0]);
     let of_all =
         |entry: fn(usize, String) -> String| [0, 1, 2].map(|id| entry(id, hosts.address(id)));
     let members = of_all(|id, at| format!("{id},{at}:9002,{at}:9003,{at}:9004,{at}:0,{at}:9005"));
@@ -241,6 +361,8 @@ fn a_failover_shows_in_an_interrupted_run_from_another_host() {
             "--endpoints",
         ])
         .arg(of_all(|id, at| format!("{id}={at}:9002")).join(","))
+        .args(flags)
+        .arg(format!("--core={}", core.0))
         .arg("--out")
         .arg(fresh.join("results"))
         .env("AERON_DIR", fresh.join("client"));
@@ -256,6 +378,7 @@ fn a_failover_shows_in_an_interrupted_run_from_another_host() {
     let leader: usize = leader.rsplit(' ').next().unwrap().parse().unwrap();
     // A leader accepts a session before that is committed, so its successor may not know it yet.
     line_with("the service responds");
+    check_pinning(&pid, core);
     // Two members can respond, but a third that has never caught up elects no successor.
     wait_for("all members are whole", || {
         (0..3).all(|id| is_whole(&fresh, id))
@@ -266,8 +389,9 @@ fn a_failover_shows_in_an_interrupted_run_from_another_host() {
         .args(["-c", "kill -INT $0", &pid])
         .status();
     assert!(interrupted.unwrap().success());
-    line_with("incomplete; leader changes: 1");
+    let row = line_with("incomplete; leader changes: 1");
     assert_eq!(load.finish(TIMEOUT).unwrap().code(), Some(1));
     let svg = fs::read_to_string(fresh.join("results/latency-over-time.svg")).unwrap();
     assert!(svg.contains("new leader"), "{svg}");
+    Some(counts(&row))
 }

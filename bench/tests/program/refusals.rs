@@ -3,7 +3,7 @@
 
 use crate::{bench, text};
 
-fn refused(arguments: &[&str], expected: &str) {
+pub(crate) fn refused(arguments: &[&str], expected: &str) {
     let output = bench(arguments);
     let complaint = text(&output.stderr);
     assert_eq!(output.status.code(), Some(2), "{arguments:?}: {complaint}");
@@ -52,6 +52,15 @@ fn a_load_that_could_measure_nothing_is_refused() {
     );
     refused(&["load", "--rate", "5,6,5"], "--rate 5: it is given twice");
     refused(&["load", "--endpoints", "nowhere"], "HOST:PORT");
+    refused(&["load", "--metrics", "nowhere"], "HOST:PORT");
+    refused(&["load", "--core", "9999"], "one of this process's cores");
+    refused(&["load", "--hex"], "--requests");
+    refused(
+        &["load", "--requests=x", "--size=32"],
+        "cannot be used with",
+    );
+    refused(&["load", "--requests=/dev/null"], "it has no request");
+    refused(&["load", "--requests=/"], "expected a readable file");
 }
 
 #[test]

@@ -328,7 +328,7 @@ impl ClusterSession {
     }
 
     /// Like [`Self::poll`], but also passes the leadership term id of each message to `handler`.
-    pub(super) fn poll_with_terms(
+    pub(crate) fn poll_with_terms(
         &mut self,
         now: Now,
         mut handler: impl FnMut(i64, Egress<'_>),

@@ -3,11 +3,13 @@
 
 mod connection;
 mod flags;
+mod replies;
 mod session;
 
 pub use self::{
     connection::{Connection, DriverFlag},
     flags::{ClusterFlags, ENDPOINTS_VARIABLE, Endpoint},
+    replies::{Reply, poll_replies},
     session::{SessionFlags, SessionPlan},
 };
 use crate::{command_line::CliOutput, node::NodeError};
