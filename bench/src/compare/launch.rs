@@ -6,10 +6,6 @@
 
 use std::{fs, path::Path, process::Command, time::Duration};
 
-use nix::{
-    sched::{CpuSet, sched_getaffinity, sched_setaffinity},
-    unistd::Pid,
-};
 use taranis_cluster::admin::{Remote, RemoteContext, parse_endpoint};
 use taranis_runtime::{io::OsSecrets, pin, signals::Signals, testing::peer::Peer};
 use taranis_transport::driver::encryption::{EncryptionSettings, PrivateKey};
@@ -21,6 +17,7 @@ use super::{
     system::System,
 };
 use crate::{
+    affinity::on_cores,
     error::BenchError,
     part::{
         cycles_file,
@@ -232,22 +229,19 @@ impl<'a> Launch<'a> {
         let (name, level) = (membership.member.to_string(), membership.sync_level);
         let (aeron, dir) = (self.place.join(&name), self.disk.join(&name));
         let settings = [&site::node(&aeron, &dir, membership), more].concat();
-        let baseline = self.programs.baseline("node", &settings);
         let (aeron, dir, level) = (text(&aeron), text(&dir), level.to_string());
         let arguments = [aeron.as_str(), &dir, &name, membership.members, &level];
         match self.system {
             System::Taranis => {
-                // `taranis node` has no echo service, so beside it this build runs its service too.
-                let part = baseline
-                    .filter(|_| !self.setup.needs_own_service)
-                    .map_or("node", |_| "auction-node");
+                let is_auction = self.programs.needs_auction() && !self.setup.needs_own_service;
+                let part = if is_auction { "auction-node" } else { "node" };
                 // The auction queues its responses, and a flood has no window that would bound them.
                 let queue = ["output.session_queue_length=256m".to_owned()];
-                let queue = if part == "node" { &[][..] } else { &queue };
+                let queue = if is_auction { &queue[..] } else { &[] };
                 let settings = [more, queue, &self.settings].concat();
                 Ok(Some(self.programs.own(part, &arguments, &settings)))
             }
-            System::Baseline => Ok(baseline),
+            System::Baseline => Ok(self.programs.baseline_node(&settings)),
             _ => java(&self.place, "node", &arguments),
         }
     }
@@ -288,10 +282,11 @@ impl<'a> Launch<'a> {
             members: &endpoints.members,
             sync_level: 0,
         };
-        let cores: Vec<_> = pin::present_cores().iter().take(2).map(|it| it.0).collect();
+        let cores: Vec<_> = pin::present_cores().into_iter().take(2).collect();
+        let first = cores.first().map_or(0, |core| core.0);
         let more = [
             "process.shared_idle_strategy=yield".to_owned(),
-            format!("process.conductor_core={}", cores.first().unwrap_or(&0)),
+            format!("process.conductor_core={first}"),
         ];
         let Some(mut node) = self.node(membership, &more)? else {
             return Ok(None);
@@ -299,8 +294,7 @@ impl<'a> Launch<'a> {
         node.env("LD_PRELOAD", programs::cycle_timer(&self.disk)?)
             .env("CYCLES_FILE", cycles_file(&self.place.join("client")));
         // With only two cores, `AUTO` puts the node on one thread on any machine.
-        let started = on_cores(&cores, || self.serve("the node", Some(node)));
-        started.map_err(|errno| BenchError::system("CPU affinity")(errno.into()))??;
+        on_cores(&cores, || self.serve("the node", Some(node)))??;
         Ok(Some(self.bidder(&endpoints)))
     }
 
@@ -331,14 +325,4 @@ fn write_keys(place: &ScratchDir) -> Result<EncryptionSettings, BenchError> {
         .and_then(|()| fs::write(&files.trusted, key.trust_line()))
         .map_err(BenchError::system("key files"))?;
     Ok(files)
-}
-
-/// Runs `start` with this thread restricted to `cores`. Processes that it starts inherit that.
-fn on_cores<T>(cores: &[usize], start: impl FnOnce() -> T) -> nix::Result<T> {
-    let (this_thread, mut restricted) = (Pid::from_raw(0), CpuSet::new());
-    cores.iter().try_for_each(|core| restricted.set(*core))?;
-    let before = sched_getaffinity(this_thread)?;
-    sched_setaffinity(this_thread, &restricted)?;
-    let started = start();
-    sched_setaffinity(this_thread, &before).map(|()| started)
 }

@@ -20,6 +20,8 @@ const JAVA: &str = include_str!("MeasuringPeer.java");
 const CYCLE_TIMER: &str = include_str!("../../cycle-timer/timer.rs");
 /// The folder into which `bench/README.md` installs Aeron's C driver.
 const C_DRIVER: &str = "target/c-driver/bin";
+/// The flag with which `taranis node` runs the echo service.
+const ECHO: &str = "--echo";
 
 /// The locations of the executables that a comparison starts.
 pub(super) struct Programs {
@@ -27,6 +29,8 @@ pub(super) struct Programs {
     own: PathBuf,
     /// The path of an older `taranis` executable.
     baseline: Option<PathBuf>,
+    /// Whether that executable is from before `node --echo`.
+    needs_auction: bool,
     /// The folder with Aeron's C driver and client.
     c: Option<PathBuf>,
 }
@@ -44,6 +48,7 @@ impl Programs {
         Ok(Self {
             own: options.program.clone(),
             baseline: extra.baseline.clone(),
+            needs_auction: extra.baseline.as_deref().is_some_and(|it| !has_echo(it)),
             c: options.c.clone().or_else(named).or_else(installed),
         })
     }
@@ -71,6 +76,21 @@ impl Programs {
         Some(command)
     }
 
+    /// Returns whether both builds run the auction, because the baseline has no other service.
+    pub(super) const fn needs_auction(&self) -> bool {
+        self.needs_auction
+    }
+
+    /// Returns the command for a node of the older `taranis`, with the echo service if it has one.
+    ///
+    /// The releases with that service have an auction that queues its responses. A flood has no
+    /// window, so it would overflow the queue, and the cluster would close its session.
+    pub(super) fn baseline_node(&self, settings: &[String]) -> Option<Command> {
+        let mut command = self.baseline("node", settings)?;
+        command.args((!self.needs_auction).then_some(ECHO));
+        Some(command)
+    }
+
     /// Returns the commands for Aeron's C driver and client, if they are installed.
     pub(super) fn c(&self, dir: &str) -> Option<(Command, Command)> {
         let folder = self.c.as_ref()?;
@@ -95,6 +115,13 @@ fn check_baseline(path: &Path) -> Result<(), BenchError> {
         "--baseline {}: {problem}; expected a `taranis` binary",
         path.display()
     )))
+}
+
+fn has_echo(taranis: &Path) -> bool {
+    let mut command = Command::new(taranis);
+    let help = command.args(["node", "--help"]).stdin(Stdio::null());
+    help.output()
+        .is_ok_and(|it| String::from_utf8_lossy(&it.stdout).contains(ECHO))
 }
 
 /// Starts a process that cannot outlive the comparison.

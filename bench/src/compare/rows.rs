@@ -407,14 +407,14 @@ pub(super) static ROWS: [Row; 79] = [
     .with_floor("bare-one-member spin=true size=32"),
     latency::MEMBER_IPC,
     latency::STALLS,
+    // It has no target, because it adds up work that separate hosts do side by side.
     Row::new(
         "members-one-thread",
         "three members on one thread",
         Embedded,
         "three-members spin=true size=32",
     )
-    .with_floor("bare-three-members spin=true size=32")
-    .with_targets(SPINNING, &[Target(P50, AtMost(2.2), The(Machine))]),
+    .with_floor("bare-three-members spin=true size=32"),
     // The pause lets the second follower finish, so that it does not delay the next message.
     Row::new(
         "leader-own-core",

@@ -167,9 +167,9 @@ impl<'a> Session<'a> {
         if column.is_peer() && self.is_only_for_targets(row) && !is_needed(column) {
             return Ok(());
         }
-        // Without a baseline, all rows have the benchmark's own service.
+        // Unless the baseline needs the auction, all rows have the benchmark's own service.
         let mut setup = row.setup;
-        setup.needs_own_service &= self.extra.baseline.is_some();
+        setup.needs_own_service &= self.programs.needs_auction();
         let has_own_setup = setup != Setup::COMMON;
         for entrant in system.entrants(row) {
             for pass in self.passes(row, entrant, round) {
