@@ -4,4 +4,6 @@
 #[path = "../../tests/user/typed/decode_target.rs"]
 mod target;
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| _ = target::check(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
+    target::check(bytes);
+});
