@@ -88,6 +88,7 @@ impl Dev {
         } else {
             &program
         });
+        self.refuse_shared_core()?;
         let set = self.set.iter().flat_map(|it| ["--set", it]);
         let flags: Vec<_> = set.chain(dev.node_flags.iter().copied()).collect();
         let temporary = fresh_in(&env::temp_dir())?;
@@ -108,6 +109,18 @@ impl Dev {
         watched.and(stopped)?;
         CLI.print_info("All nodes have stopped.\n");
         Ok(ExitCode::SUCCESS)
+    }
+
+    /// Fails if `--set` would make all nodes spin on one core. The nodes report any other mistake.
+    fn refuse_shared_core(&self) -> Result<(), NodeError> {
+        let flags: Vec<_> = self.set.iter().filter_map(|it| it.parse().ok()).collect();
+        if NodeSettings::read(&[], |_| None, &flags).is_ok_and(|it| it.cores.pins_data_path()) {
+            return Err(NodeError::contradiction(format!(
+                "--set process.data_path_core would make {NODES} nodes spin on one core; use --dir, and \
+                 give each node a core of its own in its file there"
+            )));
+        }
+        Ok(())
     }
 
     /// Returns the members of the cluster in `root`, and writes their settings if there is none.
@@ -220,6 +233,9 @@ fn watch(
         if !is_ready && leading.is_some() && have_joined {
             is_ready = true;
             CLI.print(&instructions(nodes))?;
+            for warning in process::common_warnings(nodes) {
+                CLI.note(&format!("warning: {warning}"));
+            }
         }
         if let Some(at) = leading.filter(|at| is_ready && leader != Some(*at)) {
             leader = Some(at);

@@ -43,6 +43,8 @@ pub(super) struct NodeProcess {
     pub(super) driver: PathBuf,
     command: Command,
     process: LocalNode,
+    /// The number of lines that earlier runs have left in the log.
+    old_lines: usize,
     /// When the node restarts, if it has been killed.
     restart_ns: Option<i64>,
 }
@@ -63,6 +65,7 @@ impl NodeProcess {
             .args(flags)
             .current_dir(root);
         let mut process = LocalNode::new(root.join(format!("node-{id}.log")));
+        let old_lines = process.log().lines().count();
         process
             .start_isolated(&mut command)
             .map_err(system(program))?;
@@ -71,6 +74,7 @@ impl NodeProcess {
             driver,
             command,
             process,
+            old_lines,
             restart_ns: None,
         })
     }
@@ -101,6 +105,14 @@ impl NodeProcess {
             let mut causes = problems.filter_map(|it| Problem::of(it.value)?.cause());
             causes.any(|it| it == Cause::HistoryDiffers)
         })
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        let log = self.process.log();
+        let lines = log.lines().skip(self.old_lines);
+        lines
+            .filter_map(|line| Some(line.split_once(' ')?.1.strip_prefix(" WARN ")?.to_owned()))
+            .collect()
     }
 
     /// Returns the advice for a directory that another build has written.
@@ -166,6 +178,17 @@ impl NodeProcess {
             why: format!("it has ended ({status}). Its log ends with:\n{last}{advice}"),
         }
     }
+}
+
+/// Returns the warnings that every running node has logged. They are about the build, the settings or the host,
+/// whereas those of a single node come from the order in which the nodes have started.
+pub(super) fn common_warnings(nodes: &[NodeProcess]) -> Vec<String> {
+    let running = nodes.iter().filter(|node| !node.has_stopped());
+    let common = running.map(NodeProcess::warnings).reduce(|mut all, own| {
+        all.retain(|warning| own.contains(warning));
+        all
+    });
+    common.unwrap_or_default()
 }
 
 /// Asks all nodes to stop, and waits for them.

@@ -2,6 +2,7 @@
 
 use std::{error::Error, process::ExitCode, time::Duration};
 
+use rust_decimal::Decimal;
 use serde::{Deserialize, Serialize};
 use taranis::{
     Now, Program,
@@ -223,7 +224,13 @@ fn run(arguments: &[String]) -> Result<ExitCode, Box<dyn Error>> {
             return Ok(match system_environment("BUILD").as_deref() {
                 Some("plain") => Program::new(Typed::<Ledger<0>>::default).run(arguments),
                 Some("fee") => Program::new(Typed::<Ledger<1>>::default).run(arguments),
+                Some("strings") => {
+                    Program::new(Typed::<Ledger<0, Vec<String>>>::default).run(arguments)
+                }
                 Some("signed") => Program::new(Typed::<Ledger<0, i64>>::default).run(arguments),
+                Some("decimal") => {
+                    Program::new(Typed::<Ledger<0, Vec<Decimal>>>::default).run(arguments)
+                }
                 _ => Program::new(|| Typed::<First>::default().then::<Second>(next)).run(arguments),
             });
         }
@@ -287,6 +294,19 @@ fn each_consumer_reads_only_the_events_of_its_own_types_and_a_replay_names_them(
         "sends 2 to session",
     ] {
         assert!(replay.contains(line), "{line}: {replay}");
+    }
+}
+
+#[test]
+fn dev_shows_a_warning_about_the_types_once_and_not_after_they_are_corrected() {
+    let mut project = Project::new("typed::members");
+    for (build, expected) in [("decimal", 1), ("strings", 0)] {
+        project.variables = vec![("BUILD", build)];
+        project.start_dev("dev --dir data");
+        assert!(project.stop_dev());
+        let text = project.read("dev.txt");
+        let count = text.matches("`State.spare[]` cannot be read").count();
+        assert_eq!(count, expected, "{text}");
     }
 }
 
