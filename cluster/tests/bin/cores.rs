@@ -1,14 +1,18 @@
 //! Tests of `process.data_path_core` and `process.cpuset_offsets` in real processes.
 
-use std::fs;
+use std::{
+    fs,
+    process::{Command, Stdio},
+};
 
 use taranis_runtime::{
     pin::{self, Core},
+    signals,
     testing::{FreshDir, skip, wait_for},
 };
 
 use crate::{
-    harness::{DriverProcess, output, text},
+    harness::{DriverProcess, output, taranis, text},
     node::config,
     watching::look,
 };
@@ -70,6 +74,44 @@ fn a_member_serves_from_one_thread_that_has_its_core_to_itself() {
     assert!(status.success() && !err.contains("no effect"), "{err}");
     let placement = format!(": data path on core {}, ", core.0);
     assert!(out.contains(&placement), "{out}");
+}
+
+/// Returns the calls that change a thread's cores or priority, which a node with these flags makes in its life.
+fn scheduling_calls(flags: &[&str]) -> String {
+    let (disk, shm) = (
+        FreshDir::on_disk("bin-unpinned"),
+        FreshDir::in_shm("bin-unpinned"),
+    );
+    let (log, dir) = (disk.join("calls"), shm.join("driver"));
+    let dir = dir.to_str().unwrap();
+    let node = taranis(&["node", "--dir", dir, "--config", &config(&disk)]);
+    let calls = "trace=sched_setaffinity,sched_setscheduler,sched_setattr,setpriority,mlockall";
+    // With `-D`, the node remains this process's child.
+    let mut traced = Command::new("strace");
+    traced.args(["-D", "-f", "-qq", "-e", "signal=none", "-e", calls, "-o"]);
+    traced.arg(&log).arg(node.get_program());
+    traced.args(node.get_args()).args(flags);
+    traced.arg("--set=cluster.log_channel=aeron:udp?term-length=64k");
+    traced.envs(node.get_envs().filter_map(|(name, it)| Some((name, it?))));
+    signals::end_with_this_thread(&mut traced);
+    traced.stdout(Stdio::null()).stderr(Stdio::null());
+    let mut child = traced.spawn().unwrap();
+    wait_for("the member leads", || look(dir, "health").0 == 0);
+    signals::terminate(&mut child).unwrap();
+    assert!(child.wait().unwrap().success());
+    fs::read_to_string(log).unwrap()
+}
+
+#[test]
+fn a_node_that_pins_nothing_changes_no_affinity_and_no_priority() {
+    let Some(core) = spare_core() else { return };
+    let tried = Command::new("strace").arg("true").output();
+    if !tried.is_ok_and(|it| it.status.success()) {
+        return skip::left_out("strace does not work");
+    }
+    assert_eq!(scheduling_calls(&[]), "");
+    let pinned = scheduling_calls(&[&format!("--set=process.sender_core={}", core.0)]);
+    assert!(pinned.contains("sched_setaffinity"), "{pinned}");
 }
 
 #[test]

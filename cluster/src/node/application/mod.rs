@@ -96,7 +96,10 @@ impl Placements {
                 "`{role}` cannot run beside `{other}`; expected one of the roles so far: {roles:?}"
             )));
         }
-        let threads = own_thread(role, thread).into_iter().collect();
+        let Some(pinned) = own_thread(role, thread).filter(|it| it.core.is_some()) else {
+            return Ok(());
+        };
+        let threads = vec![pinned];
         let misfits = Layout { threads }.check_cores(pin::allowed_cores());
         if !misfits.is_empty() {
             return Err(NodeError::Layout(misfits));

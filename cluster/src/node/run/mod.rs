@@ -158,7 +158,7 @@ impl Running {
         if builder.is_low_latency {
             low_latency::lock();
         }
-        let place = |agents| threading.place(agents, pin::allowed_cores());
+        let place = |agents| threading.place(agents, &threading.cores());
         let mut groups = builder.placements.place(builder.agents, place)?;
         threading.check_groups(&groups)?;
         if directory.is_some() {

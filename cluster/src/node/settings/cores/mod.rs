@@ -82,7 +82,8 @@ impl CoreSettings {
 
     /// Calls [`Self::resolve`] for the threads that the calling thread starts.
     pub(crate) fn resolve_here(&self, process: &Process) -> Result<Threading, Vec<ConfigError>> {
-        self.resolve(process, pin::allowed_cores(), &inherited_cores())
+        let cpuset = cores_for(process, self.pins_data_path());
+        self.resolve(process, &cpuset, &inherited_cores())
     }
 
     /// Translates offsets into cores, and checks the data path's core. `cpuset` is sorted, and
@@ -198,6 +199,17 @@ impl CoreSettings {
     }
 }
 
+/// Returns the cores among which a process's threads are placed. The cpuset matters only if one of them is pinned.
+/// Finding it takes `sched_setaffinity`, which a hardened unit may forbid.
+fn cores_for(process: &Process, pins_data_path: bool) -> Vec<Core> {
+    let mut process = process.clone();
+    if pins_data_path || process.cores_mut().iter().any(|(_, core)| **core >= 0) {
+        pin::allowed_cores().to_vec()
+    } else {
+        inherited_cores()
+    }
+}
+
 fn numbers(cores: &[Core]) -> Vec<usize> {
     cores.iter().map(|core| core.0).collect()
 }
@@ -230,6 +242,11 @@ impl Threading {
         Ok(Layout { threads })
     }
 
+    /// Returns the cores that this process's threads may be placed on.
+    pub(crate) fn cores(&self) -> Vec<Core> {
+        cores_for(&self.process, self.data_path.is_some())
+    }
+
     /// Assigns agents to threads. A pinned thread must use one of `cores`.
     pub(crate) fn place(
         &self,
@@ -250,7 +267,7 @@ impl Threading {
     /// Checks that the process may use the cores that its threads are pinned to. This runs before
     /// any directory is touched.
     pub(super) fn check_cores(&self) -> Result<(), NodeError> {
-        let cores = pin::allowed_cores();
+        let cores = &self.cores();
         let layout = self.layout(cores)?;
         for key in self.process.unused_cores(&layout) {
             tracing::warn!(
