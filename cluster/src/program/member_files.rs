@@ -11,7 +11,7 @@ use crate::{
     command_line::number,
     node::{Member, Members, NodeError},
 };
-use taranis_runtime::io::OsSecrets;
+use taranis_runtime::{__private::explain, io::OsSecrets};
 use taranis_transport::security::Secret;
 
 /// The number of consecutive ports that a member has.
@@ -238,8 +238,11 @@ pub fn write_all(files: &[NewFile], dir: &Path) -> Result<Vec<PathBuf>, NodeErro
 
 /// Returns a closure for `map_err` that names the path in an I/O error.
 pub fn system(path: &Path) -> impl FnOnce(io::Error) -> NodeError {
-    let what = path.display().to_string();
-    |cause| NodeError::System { what, cause }
+    let path = path.to_owned();
+    move |cause| NodeError::System {
+        what: path.display().to_string(),
+        cause: explain(&path, cause),
+    }
 }
 
 /// Returns a path as one word of a shell command.
