@@ -121,7 +121,11 @@ fn a_deployed_node_gets_healthy_and_says_that_it_leads() {
     let words = |begin| serde_json::from_str::<Vec<String>>(&line("Containerfile", begin)).unwrap();
     let (start, check) = (words("\nCMD "), words(" CMD ")[1..].join(" "));
     assert_eq!(
-        line("taranis.service", "ExecStart=/usr/local/bin/taranis "),
+        line("taranis.service", "\nEnvironment=PROGRAM="),
+        "/usr/local/bin/taranis"
+    );
+    assert_eq!(
+        line("taranis.service", "ExecStart=/usr/bin/env ${PROGRAM} "),
         start.join(" ")
     );
     let (disk, shm) = (
