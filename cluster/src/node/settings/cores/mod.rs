@@ -257,6 +257,7 @@ impl Threading {
     }
 
     /// Returns the cores that the settings name for the threads on a message's path.
+    #[cfg(feature = "main")]
     pub(crate) fn pinned_cores(&self) -> Vec<Core> {
         let mut cores = self.process.pinned_cores();
         let recorder = usize::try_from(self.process.recorder_core).ok().map(Core);
