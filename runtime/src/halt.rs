@@ -96,6 +96,8 @@ pub mod __private {
         ClientRequest,
         /// A failure that only follows from another agent's, which is the one to report.
         Consequence,
+        /// The simulator has killed the process, because its callback waited in vain.
+        Abandoned,
     }
 
     /// Like [`Halt::request`], with a cause.

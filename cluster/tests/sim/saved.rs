@@ -74,6 +74,7 @@ plans! {
     queries_follow_a_name,
     redirects_are_paced,
     roster_then_restart,
+    service_starts_beside_a_dead_node,
     session_id_repeats_after_a_total_loss,
     short_segment_cuts_a_frame,
     sick_leader_does_not_hear_a_voter,
@@ -144,6 +145,20 @@ fn assert_passes(name: &str) {
             text.contains(comment) || text.contains(&all),
             "{name} skips `{kind}`. Adjust it, or add: {comment}"
         );
+    }
+}
+
+/// The service would otherwise wait for its driver timeout of 10 s, and the fault would last as long.
+#[test]
+fn a_callback_that_waits_for_a_killed_or_paused_node_does_not_hold_up_the_run() {
+    for kind in ["kill", "pause"] {
+        let plan = format!(
+            "voters 1\nbids 20\nfeatures service-processes\n\
+             at 100ms power-cut node0 for 50ms\nat 101ms slow-disk node0 for 200ms\n\
+             at 250ms hung-service node0 for 300ms\nat 450ms {kind} node0 for 300ms"
+        );
+        let (_, took_ms) = report_of(kind, &plan);
+        assert!(took_ms < 5_000, "{kind}: {took_ms} ms");
     }
 }
 

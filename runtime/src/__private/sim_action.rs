@@ -22,6 +22,10 @@ pub enum SimAction<'a> {
     /// Writes the heartbeats of a host's threads that have registered with this agent. The agent does not
     /// see a simulated stall itself, because that begins between two duty cycles.
     KeepHeartbeats(HostId, &'a mut HeartbeatAgent),
+    /// Has the first process killed if one of its callbacks keeps idling while the second is dead, or
+    /// while the second or its disk is stalled indefinitely. Only the simulation's owner could end those
+    /// states, and it does not run until the callback returns. Both may be the same process.
+    Depend(ProcessId, ProcessId),
     /// Makes the writes to a file fail with `EIO`, if it exists.
     FailWrites(HostId, &'a Path),
     /// Lets the writes to all files of a host succeed again.

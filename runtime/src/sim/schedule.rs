@@ -19,6 +19,8 @@ pub(super) struct Schedule {
     /// The number of threads currently in a duty cycle. It exceeds 1 when a callback idles (waits
     /// in a loop inside its agent's duty cycle) and other threads run nested inside it.
     running: usize,
+    /// The process of the latest duty cycle that was not nested, and the virtual time at which it began.
+    outermost: Option<(ProcessId, u64)>,
     /// The virtual time at which an idling callback is considered stuck.
     limit_ns: Option<u64>,
     /// Whether threads have only full cycles, as a real one has that parks whenever it is idle.
@@ -43,6 +45,8 @@ struct Thread {
 
 /// The limit on `idle_cycles`. A real thread that behaved like this would spin on a core.
 const IDLE_CYCLES_MAX: u32 = 1_000;
+/// A callback that has idled for this long is waiting for a timeout, or for a fault to end.
+const LONG_WAIT_NS: u64 = 100_000_000;
 
 impl Thread {
     /// Returns whether the thread is parked but has been woken.
@@ -98,14 +102,24 @@ impl Schedule {
         })
     }
 
+    /// Returns the process whose callback has been idling for [`LONG_WAIT_NS`].
+    fn long_waiter(&self, now_ns: u64) -> Option<ProcessId> {
+        let (process, since_ns) = self.outermost.filter(|_| self.running > 0)?;
+        (now_ns - since_ns >= LONG_WAIT_NS).then_some(process)
+    }
+
     /// Returns the earliest wake-up time of the threads that are not running.
+    ///
+    /// During a long wait, a time that has passed does not count. It is that of an agent which cannot run
+    /// until the callback returns, and would make the wait take millions of rounds per second.
     fn next_wake_ns(&self, world: &WorldState) -> Option<u64> {
         let waiting = self.threads.iter().filter(|it| it.invoker.is_some());
         let wakes = waiting.filter_map(|thread| {
             let stalled = world.process(thread.process).resumes_ns(thread.number);
             Some(thread.wake_ns?.max(stalled))
         });
-        wakes.min()
+        let is_waiting = self.long_waiter(world.now_ns).is_some();
+        wakes.filter(|ns| !is_waiting || *ns > world.now_ns).min()
     }
 
     /// Returns whether time may skip ahead after a round without work. It does not while a thread
@@ -143,6 +157,9 @@ pub(super) fn step(world: &World, schedule: &Arc<OneThread<Schedule>>, until_ns:
                 "a callback has idled until {now_ns} ns of virtual time, {} ns beyond the run",
                 world.settings.patience_ns
             );
+            if let Some(process) = schedule.long_waiter(now_ns) {
+                world.kill_if_abandoned(process);
+            }
             if skips {
                 world.jump(until_ns, schedule.next_wake_ns(world));
             }
@@ -232,12 +249,15 @@ fn take(
 ) -> Option<(ProcessId, Box<Invoker>, bool)> {
     schedule.with(|schedule| {
         let at = schedule.index_of(key)?;
-        let thread = &mut schedule.threads[at];
-        if thread.is_parked(world.with(|world| world.now_ns)) || thread.is_stalled(world) {
+        let (thread, now_ns) = (&mut schedule.threads[at], world.with(|world| world.now_ns));
+        if thread.is_parked(now_ns) || thread.is_stalled(world) {
             return None;
         }
         let invoker = thread.invoker.take()?;
         let is_nested = schedule.running > 0;
+        if !is_nested {
+            schedule.outermost = Some((thread.process, now_ns));
+        }
         schedule.running += 1;
         Some((thread.process, invoker, is_nested))
     })

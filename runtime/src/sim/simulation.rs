@@ -268,6 +268,7 @@ impl Simulation {
                 world.process_mut(process).stalled_thread = (thread, until_ns);
             }
             SimAction::KeepHeartbeats(host, agent) => agent.beat_all(world.now_of(host)),
+            SimAction::Depend(process, on) => world.process_mut(process).depends_on = Some(on),
             SimAction::FailWrites(host, path) => {
                 if let Ok(file) = world
                     .host_mut(host)

@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     clock::Now,
-    halt::Halt,
+    halt::{__private::Cause, Halt},
     io::{IoFailure, Outcome, Ticket, blocking::LOOK_AGAIN_NS},
     mem::Region,
     wakers::Wakers,
@@ -109,6 +109,8 @@ pub(super) struct Process {
     pub(super) stalled_until_ns: u64,
     /// The index of one thread, and the virtual time until which that does not run.
     pub(super) stalled_thread: (u32, u64),
+    /// The process that an idling callback of this one may be waiting for.
+    pub(super) depends_on: Option<ProcessId>,
     /// The number of threads that the process has started, used to number them in the trace.
     pub(super) threads: u32,
 }
@@ -194,6 +196,7 @@ impl WorldState {
             steps_left: None,
             stalled_until_ns: 0,
             stalled_thread: (0, 0),
+            depends_on: None,
             threads: 0,
         });
         self.note(id, "start", u64::from(host.0));
@@ -303,6 +306,20 @@ impl WorldState {
         }
         self.network.close_all_of(id);
         self.threads.remove_if(|thread| thread.process == id);
+    }
+
+    /// Kills a process whose callback may be waiting for something that only the simulation's owner can do.
+    pub(super) fn kill_if_abandoned(&mut self, id: ProcessId) {
+        let Some(needed) = self.process(id).depends_on.map(|it| self.process(it)) else {
+            return;
+        };
+        let disk = &self.host(needed.host).device;
+        let resumes_ns = needed.stalled_until_ns.max(disk.stalled_until_ns);
+        if !needed.is_alive || resumes_ns.saturating_sub(self.now_ns) > self.settings.patience_ns {
+            let why = format!("a callback waits while {} cannot answer", needed.name);
+            (self.process(id).halt).request_for(Cause::Abandoned, "simulator", &why);
+            self.kill(id);
+        }
     }
 
     /// Applies a power failure to a host whose processes have already been killed.

@@ -3,11 +3,12 @@
 
 use crossbeam_channel::{Sender, unbounded};
 use taranis_runtime::{
+    __private::SimAction,
     agent::{Agent, WorkStatus},
     cycle::Stopping,
     io::{Interest, Outcome},
     mem::Word32,
-    sim::{Act, ProcessId, Settings, Simulation},
+    sim::{Act, Delay, ProcessId, Settings, Simulation},
 };
 
 use crate::script::{SECOND_NS, Script, at, bind, ip, start, thread};
@@ -145,6 +146,65 @@ fn a_kill_and_a_stop_end_the_callback() {
 fn a_callback_that_never_comes_back_is_named() {
     let mut world = world(4, usize::MAX);
     world.simulation.run_for(1_000_000);
+}
+
+#[test]
+fn an_agent_that_cannot_run_during_a_long_wait_does_not_slow_time_down() {
+    let mut settings = Settings::seeded(1);
+    settings.longest_idle_ns = 50_000_000;
+    // Without skips, each 100 ms then take thousands of rounds.
+    settings.turn = Delay::between(1_000, 2_000);
+    let mut simulation = Simulation::new(settings);
+    let host = simulation.add_host("host", &[]);
+    let poller = Script::idler(|cycle| {
+        cycle.wake.at(cycle.now.mono_ns + 1_000_000);
+        Ok(WorkStatus::Worked(0))
+    });
+    start(&mut simulation, "poller", host, vec![poller]);
+    simulation.run_for(1_000_000);
+    let (tx, counts) = unbounded();
+    let waiter = Script::idler(move |cycle| {
+        for _ in 0..2 {
+            let (end_ns, mut rounds) = (cycle.now.mono_ns + 500_000_000, 0);
+            while cycle.now.mono_ns < end_ns {
+                cycle.run_peers().unwrap();
+                rounds += 1;
+            }
+            tx.send(rounds).unwrap();
+        }
+        Ok(WorkStatus::Finished)
+    });
+    start(&mut simulation, "waiter", host, vec![waiter]);
+    simulation.run_for(1_000_000);
+    let counts: Vec<u32> = counts.try_iter().collect();
+    assert!(counts[1] < 1_000, "{counts:?}");
+}
+
+#[test]
+fn a_callback_that_waits_for_what_only_the_owner_can_do_is_killed() {
+    const FOR_GOOD_NS: u64 = 1 << 50;
+    for fault in ["kill", "stall", "hung disk", "short stall"] {
+        let mut simulation = Simulation::new(Settings::seeded(1));
+        let host = simulation.add_host("host", &[]);
+        let idle = Script::agent(|_| Ok(WorkStatus::Worked(0)));
+        let needed = start(&mut simulation, "needed", host, vec![idle]);
+        let waiter = Script::idler(|cycle| {
+            let end_ns = cycle.now.mono_ns + 200_000_000;
+            while cycle.now.mono_ns < end_ns && cycle.run_peers().is_ok() {}
+            Ok(WorkStatus::Worked(1))
+        });
+        let waiting = start(&mut simulation, "waiting", host, vec![waiter]);
+        SimAction::Depend(waiting, needed).apply(&mut simulation);
+        match fault {
+            "kill" => simulation.act(Act::Kill(needed)),
+            "stall" => simulation.act(Act::Stall(needed, FOR_GOOD_NS)),
+            "hung disk" => simulation.stall_disk(host, FOR_GOOD_NS),
+            _ => simulation.act(Act::Stall(needed, SECOND_NS)),
+        }
+        simulation.run_for(1_000_000);
+        let ends_by_itself = fault == "short stall";
+        assert_eq!(simulation.is_alive(waiting), ends_by_itself, "{fault}");
+    }
 }
 
 #[test]

@@ -7,8 +7,9 @@ use std::{
     ops::RangeInclusive,
     path::PathBuf,
     process::ExitCode,
-    sync::mpsc::channel,
+    sync::mpsc::{RecvTimeoutError, channel},
     thread,
+    time::Duration,
 };
 
 use clap::Args;
@@ -22,12 +23,20 @@ use taranis_runtime::{
     clock::Now,
     config::{ConfigError, Nanos},
     cycle::Rng,
+    mem::Word64,
     sim::Sink,
 };
 
 use crate::{CLI, application::auction, auction::Auction};
 
 type Run = (Result<Outcome, SimError>, Coverage);
+
+/// A run fails if its virtual time has not changed in this many checks. They are counted instead of timed,
+/// so that the process may be suspended.
+const STILL_CHECKS: u32 = 60;
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Takes the place of a run's virtual time while it prints, because the reader may keep it waiting.
+const PRINTING: i64 = -1;
 
 /// Simulate a cluster and its clients deterministically, in virtual time.
 ///
@@ -112,10 +121,10 @@ impl Sim {
         if let Some(count) = self.fresh {
             let first = Rng::with_seed(Now::read().epoch_ns.cast_unsigned()).u64(1 << 20..1 << 40);
             CLI.print(&format!("seeds {first}..{}\n", first + count - 1))?;
-            return self.run_many(first..=first + count - 1, |plan| run(plan, None));
+            return self.run_many(first..=first + count - 1, |plan| run(plan, Trace::Off));
         }
         if let Some((first, last)) = self.seeds {
-            return self.run_many(first..=last, |plan| run(plan, None));
+            return self.run_many(first..=last, |plan| run(plan, Trace::Off));
         }
         let plan = self
             .single_plan()
@@ -127,7 +136,8 @@ impl Sim {
         if self.shrink {
             return shrink(plan);
         }
-        let (outcome, coverage) = run(&plan, (!self.quiet).then(sink));
+        let trace = if self.quiet { Trace::Off } else { Trace::On };
+        let (outcome, coverage) = run(&plan, trace);
         let has_passed = self.print_outcome(self.seed, outcome)?;
         self.conclude(&coverage, has_passed)
     }
@@ -256,13 +266,57 @@ impl Sim {
     }
 }
 
-fn run(plan: &Plan, trace: Option<Sink>) -> Run {
-    run_plan(plan, auction(), || Box::new(Auction::new()), trace)
+/// Whether a run prints its events.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Trace {
+    Off,
+    On,
+}
+
+fn run(plan: &Plan, trace: Trace) -> Run {
+    let plan = plan.clone();
+    watched(CHECK_INTERVAL, move |virtual_ns| {
+        let sink = sink(virtual_ns, trace);
+        run_plan(&plan, auction(), || Box::new(Auction::new()), Some(sink))
+    })
+}
+
+/// Calls `run` on a new thread, and fails if the virtual time that it publishes stands still. Such a
+/// thread is left behind, because nothing can interrupt a duty cycle that does not return.
+fn watched(interval: Duration, run: impl FnOnce(Word64) -> Run + Send + 'static) -> Run {
+    let failed = |error| (Err(error), Coverage::default());
+    let (virtual_ns, (result, finished)) = (Word64::alone(0), channel());
+    let published = virtual_ns.clone();
+    let thread = thread::Builder::new().name("simulation".to_owned());
+    // The send fails only if the run has been given up.
+    if let Err(cause) = thread.spawn(move || drop(result.send(run(published)))) {
+        let (process, what) = ("the simulation".to_owned(), "a new thread".to_owned());
+        let cause = NodeError::System { what, cause };
+        return failed(SimError::Start { process, cause });
+    }
+    let (mut seen_ns, mut checks) = (0, 0);
+    while checks < STILL_CHECKS {
+        match finished.recv_timeout(interval) {
+            Ok(run) => return run,
+            Err(RecvTimeoutError::Timeout) => {}
+            Err(RecvTimeoutError::Disconnected) => {
+                return failed(SimError::Panicked("outside the simulation".to_owned()));
+            }
+        }
+        let now_ns = virtual_ns.load_relaxed();
+        let is_still = now_ns == seen_ns && now_ns != PRINTING;
+        (seen_ns, checks) = (now_ns, if is_still { checks + 1 } else { 0 });
+    }
+    failed(SimError::Broken(vec![format!(
+        "the run makes no progress: it has had no event for {:?} of real time, since {seen_ns} ns of \
+         virtual time",
+        interval * STILL_CHECKS
+    )]))
 }
 
 /// Prints the smallest plan that fails as this one does, with the failure as a comment.
 fn shrink(plan: Plan) -> Result<ExitCode, NodeError> {
-    let Err(mut error) = run(&plan, None).0 else {
+    let Err(mut error) = run(&plan, Trace::Off).0 else {
         CLI.note("the plan passes, so there is nothing to shrink");
         return Ok(ExitCode::SUCCESS);
     };
@@ -270,7 +324,10 @@ fn shrink(plan: Plan) -> Result<ExitCode, NodeError> {
     let shrunk = shrink_plan(plan, |smaller| {
         runs += 1;
         progress.update(|| format!("{runs} runs"));
-        let same = run(smaller, None).0.err().filter(|it| gist(it) == expected);
+        let same = run(smaller, Trace::Off)
+            .0
+            .err()
+            .filter(|it| gist(it) == expected);
         same.map(|same| error = same).is_some()
     });
     drop(progress);
@@ -293,12 +350,17 @@ fn gist(error: &SimError) -> Vec<String> {
     words.take(8).map(str::to_owned).collect()
 }
 
-/// Returns a trace sink that writes to standard output. It is flushed when the simulation ends.
-fn sink() -> Sink {
+/// Returns a sink that publishes the time of each event, and writes the trace to standard output. That is
+/// flushed when the simulation ends.
+fn sink(virtual_ns: Word64, trace: Trace) -> Sink {
     let mut output = BufWriter::new(io::stdout());
     Box::new(move |line| {
-        // The simulation continues even if the output is closed.
-        let _ = writeln!(output, "{line}");
+        if trace == Trace::On {
+            virtual_ns.store_relaxed(PRINTING);
+            // The simulation continues even if the output is closed.
+            let _ = writeln!(output, "{line}");
+        }
+        virtual_ns.store_relaxed(line.at_ns.cast_signed());
     })
 }
 
@@ -378,6 +440,18 @@ mod tests {
             assert_eq!(plans.len(), 7);
             assert!((3..=9).all(|seed| plans.contains(&command.draw(seed))));
         }
+    }
+
+    #[test]
+    fn a_run_whose_virtual_time_stands_still_fails() {
+        let (_release, released) = channel::<()>();
+        let (outcome, _) = watched(Duration::from_millis(5), move |virtual_ns| {
+            virtual_ns.store_relaxed(7);
+            released.recv().unwrap_err();
+            (Err(SimError::Broken(Vec::new())), Coverage::default())
+        });
+        let error = outcome.unwrap_err().to_string();
+        assert!(error.starts_with("the run makes no progress"), "{error}");
     }
 
     #[test]

@@ -6,7 +6,10 @@ use std::{convert::identity, path::Path};
 use taranis_runtime::{
     __private::SimAction,
     agent::Agent,
-    halt::Halt,
+    halt::{
+        __private::{Cause, has_cause},
+        Halt,
+    },
     heartbeat::{HeartbeatAgent, Heartbeats},
     invoker::Invoker,
     mem::dir_lock::{Owner, Predecessors},
@@ -148,6 +151,11 @@ impl Machine {
     pub(crate) fn needs_restart(&self) -> bool {
         let reason = self.halt.as_ref().and_then(Halt::reason);
         reason.is_some_and(needs_restart)
+    }
+
+    /// Returns whether the simulator has killed the process, because its callback waited in vain.
+    pub(super) fn was_abandoned(&self) -> bool {
+        (self.halt.as_ref()).is_some_and(|it| has_cause(it, Cause::Abandoned))
     }
 
     /// Describes why the process has ended by itself.

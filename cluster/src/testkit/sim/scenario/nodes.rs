@@ -81,6 +81,16 @@ pub(super) struct Node {
     service: Option<Machine>,
 }
 
+impl Node {
+    /// Explains the exit of a process that the simulator has killed, so that the node is restarted.
+    fn excuse_abandonment(&mut self, machine: &Machine, now_ns: u64) {
+        let with_service = self.service.as_ref().unwrap_or(machine);
+        if matches!(self.life, Life::Up | Life::Orphaned(_)) && with_service.was_abandoned() {
+            self.may_exit_until_ns = self.may_exit_until_ns.max(now_ns);
+        }
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Life {
     /// The process starts at this time, unless a fault keeps it down.
@@ -231,6 +241,7 @@ impl<'p> Nodes<'p> {
     ) -> Result<(), SimError> {
         let now_ns = self.cluster.now_ns();
         for node in self.plan.nodes() {
+            self.all[node].excuse_abandonment(&self.cluster.machines[node], now_ns);
             let (machine, simulation) = (&self.cluster.machines[node], &self.cluster.simulation);
             let has = |kind| {
                 active
@@ -364,6 +375,11 @@ impl<'p> Nodes<'p> {
             process.start(simulation, &settings, |it| {
                 (it.add_service(&settings, service)).map(|()| delay_service(it, spent, &blocking))
             })?;
+        }
+        // While a callback idles, no fault ends and no node is restarted.
+        let with_service = self.all[node].service.as_ref().unwrap_or(machine);
+        if let Some((service, node)) = with_service.process.zip(machine.process) {
+            SimAction::Depend(service, node).apply(simulation);
         }
         // The invariants apply only to members of this cluster.
         if disk == Disk::Own {
