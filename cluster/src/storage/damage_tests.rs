@@ -72,6 +72,7 @@ pub(crate) fn damaged(file: &[u8]) -> impl Iterator<Item = Vec<u8>> {
 pub(super) struct FailingDisk {
     pub(super) disk: MemoryDisk,
     unreadable: Option<(PathBuf, u64)>,
+    errno: i32,
     changes_left: usize,
 }
 
@@ -87,13 +88,21 @@ impl FailingDisk {
         Self {
             disk,
             unreadable: None,
+            errno: 5,
             changes_left,
         }
     }
 
+    /// Makes the unreadable file fail with this error instead of `EIO`.
+    pub(super) fn with_errno(self, errno: i32) -> Self {
+        Self { errno, ..self }
+    }
+
     fn readable(&self, path: &Path, end: u64) -> io::Result<&MemoryDisk> {
         match &self.unreadable {
-            Some((bad, at)) if bad == path && *at < end => Err(io::Error::from_raw_os_error(5)),
+            Some((bad, at)) if bad == path && *at < end => {
+                Err(io::Error::from_raw_os_error(self.errno))
+            }
             _ => Ok(&self.disk),
         }
     }

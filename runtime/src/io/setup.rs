@@ -154,6 +154,15 @@ pub trait Disk {
         None
     }
 
+    /// Like `modified_ns`, but tells a failure from a time that is unknown.
+    ///
+    /// # Errors
+    /// Fails if the file's metadata cannot be read.
+    #[doc(hidden)]
+    fn try_modified_ns(&self, path: &Path) -> io::Result<Option<u128>> {
+        Ok(self.modified_ns(path))
+    }
+
     /// Returns the alignment that direct I/O on a file needs, or 0 if that is unknown.
     #[doc(hidden)]
     fn direct_alignment(&self, _path: &Path) -> u32 {
@@ -257,8 +266,13 @@ impl Disk for OsDisk {
     }
 
     fn modified_ns(&self, path: &Path) -> Option<u128> {
-        let modified = fs::metadata(path).ok()?.modified().ok()?;
-        Some(modified.duration_since(UNIX_EPOCH).ok()?.as_nanos())
+        self.try_modified_ns(path).ok()?
+    }
+
+    fn try_modified_ns(&self, path: &Path) -> io::Result<Option<u128>> {
+        let modified = fs::metadata(path).map_err(explaining(path))?.modified()?;
+        let since_epoch = modified.duration_since(UNIX_EPOCH).ok();
+        Ok(since_epoch.map(|it| it.as_nanos()))
     }
 
     fn direct_alignment(&self, path: &Path) -> u32 {

@@ -35,6 +35,8 @@ use crate::{
 
 const FILE_NAME: &str = "clean-stop.dat";
 const VERSION: u32 = 1;
+/// The error for a file that can only be mapped, such as a simulated mark file.
+const ENODEV: i32 = 19;
 
 /// How a member's previous process has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,7 +77,9 @@ impl CleanStop {
         })
     }
 
-    /// Reads the record at startup and destroys it durably, whether it is valid or not.
+    /// Reads the record at startup and destroys it durably, whether it is valid or not. After an error
+    /// that says nothing about the files, such as a missing permission or `EMFILE`, it stays for the
+    /// next start.
     pub(crate) fn take(
         disk: &mut dyn Disk,
         cluster: &Path,
@@ -86,10 +90,7 @@ impl CleanStop {
             return Ok(LastStop::Unknown);
         };
         let expected = match Self::of(cluster, archive).map(|this| this.encode(disk)) {
-            // The record stays for the start that follows the remedy.
-            Some(Err(error)) if error.kind() == io::ErrorKind::PermissionDenied => {
-                return Err(error);
-            }
+            Some(Err(error)) if !damage::is_unreadable(&error) => return Err(error),
             expected => expected,
         };
         let is_valid = expected.and_then(Result::ok).as_ref() == Some(&found);
@@ -179,23 +180,34 @@ impl CleanStop {
 
     /// Returns the record that is valid for the files as they are now.
     fn encode(&self, disk: &dyn Disk) -> io::Result<Vec<u8>> {
-        let modified_ns = disk.modified_ns(&self.cluster.join(layout::FILE_NAME));
+        let modified_ns = disk.try_modified_ns(&self.cluster.join(layout::FILE_NAME));
+        let modified_ns = default_if_lost(modified_ns)?;
         let mut record = VERSION.to_le_bytes().to_vec();
         record.extend(modified_ns.unwrap_or_default().to_le_bytes());
         for path in self.files() {
             let bytes = read(disk, &path)?.unwrap_or_default();
             record.extend(crc32fast::hash(&bytes).to_le_bytes());
         }
-        let mark = disk.read(&self.mark()).unwrap_or_default();
+        let mark = default_if_lost(disk.read(&self.mark()))?;
         record.extend(crc32fast::hash(&mark).to_le_bytes());
         Ok(record)
     }
 }
 
+/// Replaces the error for a file that is missing or unreadable with the default value.
+fn default_if_lost<T: Default>(result: io::Result<T>) -> io::Result<T> {
+    result.or_else(|error| {
+        let is_lost = error.kind() == io::ErrorKind::NotFound
+            || error.raw_os_error() == Some(ENODEV)
+            || damage::is_unreadable(&error);
+        is_lost.then(T::default).ok_or(error)
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::damage_tests::{damaged, directory, disk_with};
+    use crate::storage::damage_tests::{FailingDisk, damaged, directory, disk_with};
 
     #[test]
     fn a_damaged_record_does_not_count() {
@@ -205,5 +217,35 @@ mod tests {
         let record = clean_stop.encode(&disk_with(FILE_NAME, &[])).unwrap();
         assert_eq!(take(&record).unwrap(), LastStop::Clean);
         assert!(damaged(&record).all(|it| take(&it).unwrap() == LastStop::Unknown));
+    }
+
+    #[test]
+    fn the_record_survives_an_error_that_says_nothing_about_a_file() {
+        let [eio, enomem, eacces, emfile, estale] = [5, 12, 13, 24, 116];
+        let (cluster, archive) = (directory(), Some(directory()));
+        let clean_stop = CleanStop::of(cluster, archive).unwrap();
+        let files = [&clean_stop.files()[..], &[clean_stop.mark()]].concat();
+        let own = cluster.join(FILE_NAME);
+        for path in files.iter().chain([&own]) {
+            for errno in [eio, enomem, eacces, emfile, estale] {
+                let mut disk = disk_with("other", &[]);
+                for file in &files {
+                    disk.create(file, b"data", 0).unwrap();
+                }
+                let record = clean_stop.encode(&disk).unwrap();
+                disk.create(&own, &record, 0).unwrap();
+                let name = path.file_name().unwrap().to_str().unwrap();
+                let mut failing = FailingDisk::unreadable(disk, name, 0).with_errno(errno);
+                let first = CleanStop::take(&mut failing, cluster, archive);
+                let second = CleanStop::take(&mut failing.disk, cluster, archive).unwrap();
+                let expected = if errno == eio {
+                    (Ok(LastStop::Unknown), LastStop::Unknown)
+                } else {
+                    (Err(Some(errno)), LastStop::Clean)
+                };
+                let first = first.map_err(|error| error.raw_os_error());
+                assert_eq!((first, second), expected, "{name}");
+            }
+        }
     }
 }

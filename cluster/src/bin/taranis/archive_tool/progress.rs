@@ -147,6 +147,10 @@ impl Disk for WatchedDisk<'_> {
         OsDisk.modified_ns(path)
     }
 
+    fn try_modified_ns(&self, path: &Path) -> io::Result<Option<u128>> {
+        OsDisk.try_modified_ns(path)
+    }
+
     fn direct_alignment(&self, path: &Path) -> u32 {
         OsDisk.direct_alignment(path)
     }
