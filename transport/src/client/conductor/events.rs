@@ -202,7 +202,7 @@ impl ConductorState {
 
     fn on_publication_ready(&mut self, ready: &PublicationReady<'_>) {
         let id = ready.correlation_id;
-        let made = match self.awaited.take(id) {
+        let made = match self.take_accepted(id) {
             Some(CommandState::Request(request)) => match request.ask {
                 Operation::AddPublication { stream, reply } => {
                     let made =
@@ -286,7 +286,7 @@ impl ConductorState {
     }
 
     fn on_subscription_ready(&mut self, registration_id: i64, channel_status_id: i32) {
-        match self.awaited.take(registration_id) {
+        match self.take_accepted(registration_id) {
             Some(CommandState::Request(request)) => match request.ask {
                 Operation::AddSubscription {
                     stream,
@@ -427,7 +427,7 @@ impl ConductorState {
     }
 
     fn on_counter_ready(&mut self, correlation_id: i64, counter_id: i32) {
-        let (reply, registration_id, is_static) = match self.awaited.take(correlation_id) {
+        let (reply, registration_id, is_static) = match self.take_accepted(correlation_id) {
             Some(CommandState::Request(request)) => match request.ask {
                 Operation::AddCounter { reply, .. } => (reply, correlation_id, false),
                 Operation::AddStaticCounter {
@@ -492,10 +492,19 @@ impl ConductorState {
     }
 
     fn take_request(&mut self, correlation_id: i64) -> Option<Operation> {
-        match self.awaited.take(correlation_id)? {
+        match self.take_accepted(correlation_id)? {
             CommandState::Request(request) => Some(request.ask),
             CommandState::Late(_) => None,
         }
+    }
+
+    /// Removes and returns the entry of a command that has succeeded.
+    fn take_accepted(&mut self, correlation_id: i64) -> Option<CommandState> {
+        let command = self.awaited.take(correlation_id);
+        if let Some(CommandState::Request(request)) = &command {
+            self.refusals.accept(&request.ask);
+        }
+        command
     }
 
     /// Fails a request to which the driver sent the wrong type of response.

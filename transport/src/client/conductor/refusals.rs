@@ -4,21 +4,33 @@
 //! second for as long as the condition lasts. The conductor therefore delays delivery of the error,
 //! and the delay grows as errors repeat. This limits the retry rate of every caller, including an
 //! application that has no backoff of its own.
+//!
+//! The delay starts over when the rejected request succeeds. Other successes do not count, because a
+//! caller may add and remove other resources in each of its attempts.
 
-use std::collections::VecDeque;
+use std::{
+    collections::VecDeque,
+    mem::{Discriminant, discriminant},
+};
 
 use taranis_runtime::retry_backoff::RetryBackoff;
 
-use crate::client::{error::ClientError, link::Request};
+use crate::client::{
+    error::ClientError,
+    link::{DestinationChange, Operation, Request},
+};
 
 const FIRST_PAUSE_NS: i64 = 2_000_000;
 const LONGEST_PAUSE_NS: i64 = 500_000_000;
+const NO_FAILURES: RetryBackoff = RetryBackoff::new(FIRST_PAUSE_NS, LONGEST_PAUSE_NS);
 
 /// Temporary errors whose delivery to the requester is being delayed.
 #[derive(Debug)]
 pub(super) struct ErrorBackoff {
     backoff: RetryBackoff,
     delayed: VecDeque<DelayedError>,
+    /// The kind and the channel of the request that was rejected last.
+    rejected: Option<(Discriminant<Operation>, String)>,
 }
 
 #[derive(Debug)]
@@ -31,8 +43,9 @@ struct DelayedError {
 impl ErrorBackoff {
     pub(super) const fn new() -> Self {
         Self {
-            backoff: RetryBackoff::new(FIRST_PAUSE_NS, LONGEST_PAUSE_NS),
+            backoff: NO_FAILURES,
             delayed: VecDeque::new(),
+            rejected: None,
         }
     }
 
@@ -46,11 +59,23 @@ impl ErrorBackoff {
         if self.backoff.is_due(now_ns) {
             self.backoff.failed(now_ns);
         }
+        let ask = &request.ask;
+        self.rejected = Some((discriminant(ask), channel_of(ask).to_owned()));
         self.delayed.push_back(DelayedError {
             until_ns: self.backoff.again_ns(),
             request,
             error,
         });
+    }
+
+    /// Handles the driver's acceptance of a request.
+    pub(super) fn accept(&mut self, ask: &Operation) {
+        let is_same = |(kind, channel): &mut (_, String)| {
+            *kind == discriminant(ask) && channel == channel_of(ask)
+        };
+        if self.delayed.is_empty() && self.rejected.take_if(is_same).is_some() {
+            self.backoff = NO_FAILURES;
+        }
     }
 
     /// Returns whether the delay of an error has elapsed.
@@ -80,13 +105,29 @@ impl ErrorBackoff {
     }
 }
 
+/// Returns the channel that a request adds, or an empty string.
+fn channel_of(ask: &Operation) -> &str {
+    match ask {
+        Operation::AddPublication { stream, .. }
+        | Operation::AddExclusivePublication { stream, .. }
+        | Operation::AddSubscription { stream, .. } => &stream.channel,
+        Operation::ChangeDestination {
+            change:
+                DestinationChange::AddToPublication(channel)
+                | DestinationChange::AddToSubscription(channel),
+            ..
+        } => channel,
+        _ => "",
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::{
         client::{
             lifeline::{OutstandingGuard, Signals},
-            link::Operation,
+            link::Stream,
             pending::Pending,
         },
         command::ErrorCode,
@@ -132,6 +173,42 @@ mod tests {
     fn immediate_retries_after_a_temporary_driver_error_are_rate_limited() {
         let paced = asks(ErrorCode::ResourceTemporarilyUnavailable);
         assert!((20..40).contains(&paced), "{paced}");
+    }
+
+    fn add_publication(channel: &str) -> Operation {
+        let stream = Stream {
+            channel: channel.into(),
+            stream_id: 1,
+        };
+        let (reply, _) = Pending::new(7, None);
+        Operation::AddPublication { stream, reply }
+    }
+
+    /// Returns the delay after ten rejections of a publication on channel `a`, if `success` follows each.
+    fn last_delay_ns(success: &Operation) -> i64 {
+        let (mut refusals, mut now_ns, mut delay_ns) = (ErrorBackoff::new(), 0, 0);
+        for _ in 0..10 {
+            let ask = add_publication("a");
+            let code = ErrorCode::ResourceTemporarilyUnavailable;
+            let error = ClientError::registration(7, code, b"closing");
+            refusals.refuse(Request { ask, ..request().0 }, error, now_ns);
+            delay_ns = 0;
+            while refusals.deliver_due(now_ns + delay_ns) == 0 {
+                delay_ns += MS;
+            }
+            now_ns += delay_ns;
+            refusals.accept(success);
+        }
+        delay_ns
+    }
+
+    #[test]
+    fn the_delay_starts_over_only_when_the_rejected_request_succeeds() {
+        assert_eq!(last_delay_ns(&add_publication("a")), FIRST_PAUSE_NS);
+        let removal = Operation::RemoveSubscription { registration_id: 1 };
+        for other in [add_publication("b"), removal] {
+            assert_eq!(last_delay_ns(&other), LONGEST_PAUSE_NS, "{other:?}");
+        }
     }
 
     /// A permanent error is delivered without delay. A real caller would not retry it, so it needs
