@@ -1,6 +1,6 @@
 //! CPU affinity: lists the available cores and pins a thread to one.
 
-use std::{cell::Cell, io, mem, sync::OnceLock, thread};
+use std::{cell::Cell, fs, io, mem, sync::OnceLock, thread};
 
 /// A CPU core, identified by the operating system's number for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -24,6 +24,22 @@ pub fn allowed_cores() -> &'static [Core] {
     CORES.get_or_init(ask_kernel)
 }
 
+/// Returns whether the process's cpuset has several cores. Unlike [`allowed_cores`], this needs no
+/// `sched_setaffinity`. If the cpuset cannot be read, the machine's cores count.
+pub(crate) fn has_several_cores() -> bool {
+    let cpuset = fs::read_to_string("/proc/self/cpuset").unwrap_or_default();
+    let cpuset = cpuset.trim_end();
+    let lists = [
+        &format!("/sys/fs/cgroup{cpuset}/cpuset.cpus.effective"),
+        &format!("/sys/fs/cgroup/cpuset{cpuset}/cpuset.effective_cpus"),
+        // With version 1 of cgroups, a container has its own cpuset mounted here.
+        "/sys/fs/cgroup/cpuset/cpuset.effective_cpus",
+        "/sys/devices/system/cpu/online",
+    ];
+    let list = lists.iter().find_map(|it| fs::read_to_string(it).ok());
+    list.is_some_and(|it| it.contains([',', '-']))
+}
+
 /// Returns the cores in the calling thread's current affinity mask.
 pub fn present_cores() -> Vec<Core> {
     whole_mask().map_or_else(|_| Vec::new(), |mask| cores_of(&mask))
@@ -43,13 +59,17 @@ pub fn usable_core_count(pinned: &[Core]) -> usize {
     let mut cores = inherited_cores();
     cores.extend(pinned.iter().filter(|core| core.0 < MASK_CORES));
     // `available_parallelism` applies the cgroup quota to the calling thread's affinity mask, so
-    // call it on a temporary thread whose mask is `cores`.
-    let count = || {
+    // call it on a temporary thread if `cores` differs from that.
+    let count = || thread::available_parallelism().map_or(1, usize::from);
+    if cores == present_cores() {
+        return count();
+    }
+    let count_with_mask = || {
         // If the kernel refuses this mask, the cores of the inherited mask are counted instead.
         let _ = set_mask(&mask_of(cores));
-        thread::available_parallelism().map_or(1, usize::from)
+        count()
     };
-    thread::scope(|scope| scope.spawn(count).join()).unwrap_or(1)
+    thread::scope(|scope| scope.spawn(count_with_mask).join()).unwrap_or(1)
 }
 
 thread_local! {
@@ -259,6 +279,12 @@ mod tests {
             assert_eq!(keep_off_during(&all, present_cores), all);
         });
         waiter.unwrap().join().unwrap();
+    }
+
+    #[test]
+    #[cfg_attr(miri, ignore = "asks the kernel")]
+    fn the_files_of_the_cpuset_agree_with_the_kernels_answer() {
+        assert_eq!(has_several_cores(), ask_kernel().len() > 1);
     }
 
     #[test]

@@ -223,7 +223,7 @@ fn place(plan: &ThreadPlan, unpinned: Option<pin::Mask>) {
             tracing::warn!("thread {}: {refusal}; the thread runs unpinned", plan.name);
         }
     } else if let [only] = pin::present_cores()[..]
-        && pin::allowed_cores().len() > 1
+        && pin::has_several_cores()
     {
         static WARNED: Once = Once::new();
         WARNED.call_once(|| {

@@ -76,8 +76,22 @@ fn a_member_serves_from_one_thread_that_has_its_core_to_itself() {
     assert!(out.contains(&placement), "{out}");
 }
 
-/// Returns the calls that change a thread's cores or priority, which a node with these flags makes in its life.
-fn scheduling_calls(flags: &[&str]) -> String {
+/// The system calls that only pinning, priorities, locked memory or a named waker need.
+const OPTIONAL_CALLS: &str =
+    "sched_setaffinity,sched_setscheduler,sched_setattr,setpriority,mlockall,mknodat";
+
+/// Returns an `strace` that refuses the optional calls. With a `mask`, the first eight cores of each affinity
+/// mask appear to be these hexadecimal bits.
+fn strace(mask: Option<&str>) -> Command {
+    let mut strace = Command::new("strace");
+    strace.arg(format!("--trace=sched_getaffinity,{OPTIONAL_CALLS}"));
+    strace.arg(format!("--inject={OPTIONAL_CALLS}:error=EPERM"));
+    strace.args(mask.map(|it| format!("--inject=sched_getaffinity:poke_exit=@arg3={it}")));
+    strace
+}
+
+/// Returns the optional calls that a node with these flags makes in its life. It must lead although all fail.
+fn optional_calls(mask: Option<&str>, flags: &[&str]) -> String {
     let (disk, shm) = (
         FreshDir::on_disk("bin-unpinned"),
         FreshDir::in_shm("bin-unpinned"),
@@ -85,10 +99,9 @@ fn scheduling_calls(flags: &[&str]) -> String {
     let (log, dir) = (disk.join("calls"), shm.join("driver"));
     let dir = dir.to_str().unwrap();
     let node = taranis(&["node", "--dir", dir, "--config", &config(&disk)]);
-    let calls = "trace=sched_setaffinity,sched_setscheduler,sched_setattr,setpriority,mlockall";
     // With `-D`, the node remains this process's child.
-    let mut traced = Command::new("strace");
-    traced.args(["-D", "-f", "-qq", "-e", "signal=none", "-e", calls, "-o"]);
+    let mut traced = strace(mask);
+    traced.args(["-D", "-f", "-qq", "-e", "signal=none", "-o"]);
     traced.arg(&log).arg(node.get_program());
     traced.args(node.get_args()).args(flags);
     traced.arg("--set=cluster.log_channel=aeron:udp?term-length=64k");
@@ -99,19 +112,27 @@ fn scheduling_calls(flags: &[&str]) -> String {
     wait_for("the member leads", || look(dir, "health").0 == 0);
     signals::terminate(&mut child).unwrap();
     assert!(child.wait().unwrap().success());
-    fs::read_to_string(log).unwrap()
+    let log = fs::read_to_string(log).unwrap();
+    let is_optional = |line: &&str| OPTIONAL_CALLS.split(',').any(|it| line.contains(it));
+    log.lines().filter(is_optional).collect()
 }
 
 #[test]
-fn a_node_that_pins_nothing_changes_no_affinity_and_no_priority() {
+fn a_node_makes_no_call_that_only_an_unused_feature_needs_and_survives_its_refusal() {
     let Some(core) = spare_core() else { return };
-    let tried = Command::new("strace").arg("true").output();
+    let tried = strace(Some("01")).arg("true").output();
     if !tried.is_ok_and(|it| it.status.success()) {
         return skip::left_out("strace does not work");
     }
-    assert_eq!(scheduling_calls(&[]), "");
-    let pinned = scheduling_calls(&[&format!("--set=process.sender_core={}", core.0)]);
-    assert!(pinned.contains("sched_setaffinity"), "{pinned}");
+    for mask in ["01", "ff"] {
+        let calls = optional_calls(Some(mask), &["--set=process.threading_mode=AUTO"]);
+        assert_eq!(calls, "", "{mask}");
+    }
+    assert_eq!(optional_calls(None, &[]), "");
+    let pinned = format!("--set=process.sender_core={}", core.0);
+    let calls = optional_calls(None, &[&pinned, "--set=process.named_waker=true"]);
+    let has_both = calls.contains("sched_setaffinity") && calls.contains("mknodat");
+    assert!(has_both, "{calls}");
 }
 
 #[test]

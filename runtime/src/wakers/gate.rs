@@ -85,13 +85,19 @@ impl Gate {
         let huge_page = FileRegions.huge_page_size(directory);
         let len = huge_page.map_or(PAGE, |size| size as usize);
         let page = FileRegions.create(&directory.join(WAITING), len, Pages::Populated)?;
-        let pipe = Pipe::make(&directory.join(PIPE))?;
+        let name = directory.join(PIPE);
+        match std::fs::remove_file(&name) {
+            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
+            _ => {}
+        }
+        let pipe = if is_named {
+            Pipe::named(&name)?
+        } else {
+            Pipe::anonymous()?
+        };
         let word = |at| page.word64(at).map_err(io::Error::other);
         for (at, value) in PIPE_AT.into_iter().zip(pipe.address()) {
             word(at)?.fetch_set(value.cast_signed());
-        }
-        if !is_named {
-            std::fs::remove_file(directory.join(PIPE))?;
         }
         word(LISTENERS_AT)?.fetch_set(NO_LISTENERS);
         let client_slots = (0..CLIENT_SLOTS_MAX).map(|at| word(CLIENT_SLOTS_AT + 8 * at));
@@ -306,11 +312,14 @@ struct Pipe {
 }
 
 impl Pipe {
-    fn make(path: &Path) -> io::Result<Self> {
-        match std::fs::remove_file(path) {
-            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
+    /// Creates a pipe without `mknodat`, which a hardened unit may forbid. Opening it as the clients do
+    /// gives one descriptor for both ends.
+    fn anonymous() -> io::Result<Self> {
+        let (reader, _writer) = io::pipe()?;
+        Self::open(Path::new(&format!("/proc/self/fd/{}", reader.as_raw_fd())))
+    }
+
+    fn named(path: &Path) -> io::Result<Self> {
         let name = std::ffi::CString::new(path.as_os_str().as_bytes())?;
         // SAFETY: the name is NUL-terminated and outlives the call.
         if unsafe { libc::mkfifo(name.as_ptr(), 0o666) } != 0 {
@@ -478,8 +487,7 @@ mod tests {
 
     #[test]
     fn a_full_pipe_is_drained_before_it_is_signalled() {
-        let directory = FreshDir::in_shm("gate-full");
-        let pipe = Pipe::make(&directory.join(PIPE)).unwrap();
+        let pipe = Pipe::anonymous().unwrap();
         let mut file = &pipe.file;
         while file.write(&[0; 4_096]).is_ok() {}
         pipe.signal();
@@ -514,7 +522,7 @@ mod tests {
         for is_named in [false, true] {
             let directory = FreshDir::in_shm("gate-elsewhere");
             let gate = Gate::make(directory.path(), is_named).unwrap();
-            let other = Pipe::make(&directory.join("other")).unwrap();
+            let other = Pipe::anonymous().unwrap();
             let page = FileRegions.open(&directory.join(WAITING)).unwrap();
             let descriptor = page.word64(PIPE_AT[1]).unwrap();
             descriptor.fetch_set(other.file.as_raw_fd().into());

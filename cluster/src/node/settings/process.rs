@@ -14,6 +14,7 @@ use taranis_runtime::{
 
 use super::{
     aeron_forms::{IdleArgs, tuned},
+    cores::cores_for,
     threading_mode::{DEDICATED_THREADS, HELPERS, ThreadingMode, has_role},
 };
 use crate::node::{
@@ -233,7 +234,7 @@ impl Process {
     /// # Errors
     /// Fails if there is no layout with the threading mode's name.
     pub fn layout(&self) -> Result<Layout, ConfigError> {
-        self.layout_on(pin::allowed_cores())
+        self.layout_on(&cores_for(self, false))
     }
 
     /// Returns the thread layout for a process that may use the given cores.

@@ -201,7 +201,7 @@ impl CoreSettings {
 
 /// Returns the cores among which a process's threads are placed. The cpuset matters only if one of them is pinned.
 /// Finding it takes `sched_setaffinity`, which a hardened unit may forbid.
-fn cores_for(process: &Process, pins_data_path: bool) -> Vec<Core> {
+pub(super) fn cores_for(process: &Process, pins_data_path: bool) -> Vec<Core> {
     let mut process = process.clone();
     if pins_data_path || process.cores_mut().iter().any(|(_, core)| **core >= 0) {
         pin::allowed_cores().to_vec()
