@@ -14,7 +14,10 @@ use super::{endpoints::Endpoints, error::ClusterError};
 
 /// The default ingress channel. Its 1 MiB terms allow messages of 128 KiB. The terms are small
 /// because the client has a log buffer for each member while it looks for the leader.
-const INGRESS: &str = "aeron:udp?term-length=1m";
+pub(crate) const INGRESS: &str = "aeron:udp?term-length=1m";
+/// The term length of the egress channels that Taranis chooses. With the members' default, the log buffer
+/// would not fit into the 64 MiB of shared memory that a container has by default.
+pub(crate) const EGRESS_TERM_LENGTH: &str = "4m";
 
 settings! {
     /// The settings of a cluster client. Names and defaults follow Aeron's.

@@ -54,6 +54,7 @@ pub use connect::Connect;
 pub(crate) use connect::PROTOCOL_VERSION;
 pub use consumer::Consumer;
 pub use context::ClusterContext;
+pub(crate) use context::{EGRESS_TERM_LENGTH, INGRESS};
 pub use egress::Egress;
 pub use endpoints::Endpoints;
 pub(crate) use endpoints::following_name;

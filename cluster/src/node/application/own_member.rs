@@ -8,17 +8,14 @@ use taranis_transport::{
 
 use super::status::StatusReader;
 use crate::{
-    client::{ClusterClient, ClusterContext, ClusterError, local},
+    client::{ClusterClient, ClusterContext, ClusterError, EGRESS_TERM_LENGTH, INGRESS, local},
     consensus::members::{Member, Members},
     module::{Embedding, ModuleContext, channels},
-    node::{agents::Agents, error::NodeError, settings::NodeSettings},
+    node::{agents::Agents, checks::listeners::host_of, error::NodeError, settings::NodeSettings},
 };
 
 /// The role of the Aeron client of the caller's loop. By this name, it may stop with the services.
 const INVOKED_CLIENT_ROLE: &str = "service-caller";
-/// The term lengths of a client's two directions, as `client_of` has them.
-const INGRESS_TERM_LENGTH: &str = "1m";
-const EGRESS_TERM_LENGTH: &str = "4m";
 
 /// The parts of a member that a builder has been given.
 #[derive(Default)]
@@ -119,8 +116,7 @@ fn context(
         context.egress_channel = format!("aeron:ipc?term-length={EGRESS_TERM_LENGTH}");
         return Ok(context);
     }
-    let [mut ingress, mut egress] = [Media::Udp; 2].map(ChannelUri::new);
-    ingress.put(keys::TERM_LENGTH, INGRESS_TERM_LENGTH)?;
+    let (mut ingress, mut egress) = (ChannelUri::parse(INGRESS)?, ChannelUri::new(Media::Udp));
     let is_multicast = channels::is_multicast(&module.ingress_channel);
     for (key, value) in of_member.params() {
         let is_of_group =
@@ -133,9 +129,7 @@ fn context(
     if !is_multicast {
         context.ingress_endpoints = members.ingress_endpoints();
     }
-    // The other members are certain to reach the host of the consensus endpoint.
-    let host = own.consensus.rsplit_once(':').map_or("", |it| it.0);
-    egress.put(keys::ENDPOINT, &format!("{host}:0"))?;
+    egress.put(keys::ENDPOINT, &format!("{}:0", host_of(own)))?;
     egress.put(keys::TERM_LENGTH, EGRESS_TERM_LENGTH)?;
     if let Some(ats) = of_member.get(keys::ATS) {
         egress.put(keys::ATS, ats)?;

@@ -126,6 +126,11 @@ pub(crate) fn own_member(settings: &NodeSettings) -> Option<&Member> {
     context.members.as_ref()?.get(context.member_id)
 }
 
+/// Returns the host of a member's consensus endpoint, which the other members are certain to reach.
+pub fn host_of(member: &Member) -> &str {
+    (member.consensus.rsplit_once(':')).map_or(member.consensus.as_str(), |(host, _)| host)
+}
+
 fn in_members(member: &Member, name: &str, endpoint: &str) -> Listener {
     let id = member.id;
     Listener {
@@ -224,6 +229,11 @@ fn is_listed(port: u16, mut read: impl FnMut(&'static str) -> io::Result<String>
 )]
 fn bind(address: SocketAddr) -> io::Result<()> {
     std::net::UdpSocket::bind(address).map(drop)
+}
+
+/// Resolves an endpoint. Like the driver, it prefers IPv4.
+pub(crate) fn look_up(endpoint: &str) -> Option<SocketAddr> {
+    (endpoint.trim().to_socket_addrs().ok()?).min_by_key(SocketAddr::is_ipv6)
 }
 
 /// Returns the local address, with port 0, from which this machine reaches a member.

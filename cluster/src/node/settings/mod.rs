@@ -24,7 +24,7 @@ pub(super) mod variables;
 
 use std::{
     fs, io,
-    net::{SocketAddr, ToSocketAddrs as _},
+    net::SocketAddr,
     path::{Path, PathBuf},
 };
 
@@ -38,7 +38,7 @@ use taranis_runtime::{
 use taranis_transport::{client::Context, driver::DriverSettings};
 
 use super::{
-    checks::listeners::{own_member, source_towards},
+    checks::listeners::{look_up, own_member, source_towards},
     error::NodeError,
 };
 use crate::{
@@ -318,7 +318,8 @@ impl NodeSettings {
                 .backup
                 .consensus_endpoints
                 .split(',')
-                .find_map(route_to)
+                .filter_map(look_up)
+                .find_map(source_towards)
         {
             own.set_port(wildcard.port());
             self.backup.endpoint = own.to_string();
@@ -479,13 +480,6 @@ impl NodeSettings {
 fn wildcard(endpoint: &str) -> Option<SocketAddr> {
     let address = endpoint.parse::<SocketAddr>().ok();
     address.filter(|it| it.ip().is_unspecified())
-}
-
-/// Returns the local address from which this machine reaches an endpoint.
-fn route_to(endpoint: &str) -> Option<SocketAddr> {
-    // The driver prefers IPv4 too.
-    let addresses = endpoint.trim().to_socket_addrs().ok()?;
-    source_towards(addresses.min_by_key(SocketAddr::is_ipv6)?)
 }
 
 /// Logs a warning for each unused variable. Client variables are exempt, because the application

@@ -1,19 +1,18 @@
 //! The default egress channel of a client that is given only the members' endpoints.
 
-use std::{
-    net::{SocketAddr, ToSocketAddrs as _},
-    sync::mpsc,
-    thread,
-};
+use std::{net::SocketAddr, sync::mpsc, thread};
 
-use crate::node::checks::listeners::source_towards;
+use crate::{
+    client::EGRESS_TERM_LENGTH,
+    node::checks::listeners::{look_up, source_towards},
+};
 
 /// Returns a channel on the local address from which a member would be reached.
 pub(crate) fn egress_towards(endpoints: &str) -> Option<String> {
     let local = addresses(endpoints, look_up).find_map(source_towards)?;
-    // With the members' default term length, the log buffer would not fit into the 64 MiB of
-    // shared memory that a container has by default.
-    Some(format!("aeron:udp?endpoint={local}|term-length=4m"))
+    Some(format!(
+        "aeron:udp?endpoint={local}|term-length={EGRESS_TERM_LENGTH}"
+    ))
 }
 
 /// Returns the members' addresses as they become known. Each hostname is resolved on a thread of its
@@ -36,11 +35,6 @@ fn addresses(
         }
     }
     literals.into_iter().chain(resolved.into_iter().flatten())
-}
-
-fn look_up(endpoint: &str) -> Option<SocketAddr> {
-    // The driver prefers IPv4 too.
-    (endpoint.to_socket_addrs().ok()?).min_by_key(SocketAddr::is_ipv6)
 }
 
 #[cfg(test)]
