@@ -144,12 +144,14 @@ pub mod __private {
     pub use crate::node::metrics::agents::{AgentTable, AgentTimes};
     pub use crate::node::metrics::stages::{StageId, StageTimes};
     pub use crate::node::{
-        checks::{example::check_example_service, space::SpaceNeeds},
+        checks::{example::check_example_service, listeners::host_of, space::SpaceNeeds},
         encryption::check_driver_against_variables,
         invoked::invoker_of,
         low_latency::low_latency_buffer_length,
         secret_ids::{SECRET_SESSION_IDS, hide_session_ids},
-        settings::config_dir::{BACKUP_FILE, CONFIG_DIR, NODE_FILE, settings_file},
+        settings::config_dir::{
+            BACKUP_FILE, CONFIG_DIR, NODE_FILE, has_key_in_config_dir, settings_file,
+        },
         settings::toml_text::to_reusable_toml,
     };
     pub use crate::operator::plan::loss_by_seeding;

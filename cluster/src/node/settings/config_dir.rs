@@ -1,6 +1,13 @@
 //! Settings that come as a directory, together with the files that they name.
 
-use std::path::{self, Path, PathBuf};
+use std::{
+    fs,
+    path::{self, Path, PathBuf},
+};
+
+use taranis_runtime::config::TomlFile;
+
+use super::added_sections::AddedSections;
 
 /// The first component of a path that begins in the directory of its settings file.
 pub const CONFIG_DIR: &str = "$CONFIG_DIR";
@@ -23,6 +30,15 @@ pub fn settings_file(path: &Path) -> PathBuf {
     }
 }
 
+/// Returns whether a settings file can be read, and its `encryption.key` begins with [`CONFIG_DIR`].
+pub fn has_key_in_config_dir(file: &Path) -> bool {
+    let (text, mut added) = (fs::read_to_string(file), AddedSections::default());
+    if let Ok(mut file) = TomlFile::parse("", &text.unwrap_or_default()) {
+        added.take_toml(&mut file);
+    }
+    (added.encryption.key).is_some_and(|key| key.starts_with(CONFIG_DIR))
+}
+
 /// Replaces [`CONFIG_DIR`] with the directory of `file`, in each of the `paths`.
 pub(super) fn expand<'a>(paths: impl Iterator<Item = &'a mut PathBuf>, file: &Path) {
     // Links stay unresolved, so that a driver finds a new key after a link has been changed.
@@ -37,8 +53,6 @@ pub(super) fn expand<'a>(paths: impl Iterator<Item = &'a mut PathBuf>, file: &Pa
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
-
     use taranis_runtime::testing::FreshDir;
 
     use super::*;
@@ -77,6 +91,25 @@ mod tests {
             Some(first.join("trusted"))
         );
         assert_eq!(settings.added.admin.users, Some("admins".into()));
+    }
+
+    #[test]
+    fn a_key_in_the_directory_is_recognised_in_every_form_of_toml() {
+        let dir = FreshDir::on_disk("config-key");
+        let (file, absolute) = (dir.join(NODE_FILE), dir.join("a.key"));
+        let absolute = format!("[encryption]\nkey = {absolute:?}");
+        for (text, expected) in [
+            ("[encryption]\nkey = \"$CONFIG_DIR/a.key\"", true),
+            ("\u{feff}encryption.key = '$CONFIG_DIR/a.key'\r\n", true),
+            ("encryption = { key = \"$CONFIG_DIR/a.key\" }", true),
+            ("[encryption]\n\"key\" = \"$CONFIG_DIR/a.key\"", true),
+            ("[encryption]\nkey = \"a.key\" # not in $CONFIG_DIR", false),
+            (&absolute, false),
+            ("key = $CONFIG_DIR", false),
+        ] {
+            fs::write(&file, text).unwrap();
+            assert_eq!(has_key_in_config_dir(&file), expected, "{text}");
+        }
     }
 
     #[test]

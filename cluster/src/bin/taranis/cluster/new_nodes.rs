@@ -7,7 +7,7 @@ use std::{
 };
 
 use clap::Args;
-use taranis_cluster::__private::{CONFIG_DIR, refused, settings_file};
+use taranis_cluster::__private::{CONFIG_DIR, host_of, refused, settings_file};
 use taranis_cluster::node::{Flag, Member, Members, NodeError, NodeSettings};
 use taranis_transport::security::Secret;
 
@@ -246,10 +246,6 @@ impl<'a> NewNode<'a> {
 
 pub(super) fn key_name(id: i32) -> String {
     format!("node-{id}.key")
-}
-
-pub(super) fn host_of(member: &Member) -> &str {
-    (member.consensus.rsplit_once(':')).map_or(member.consensus.as_str(), |(host, _)| host)
 }
 
 /// Returns the settings that differ from their defaults, section by section.
