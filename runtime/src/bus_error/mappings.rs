@@ -4,6 +4,7 @@
 use std::{
     fs::OpenOptions,
     io,
+    ops::Range,
     path::Path,
     ptr,
     sync::atomic::{Ordering, fence},
@@ -16,7 +17,7 @@ use crate::mem::{Region, Span};
 
 /// The number of leading bytes that [`WriteMapping::store`] stores last.
 const COMMIT_LENGTH: usize = size_of::<u32>();
-/// The number of bytes that [`WriteMapping::store`] copies at once.
+/// The number of bytes that [`WriteMapping::store`] copies at once, if they are not whole words.
 const CHUNK_LENGTH: usize = 512;
 
 /// A read-only mapping of a whole file. Pages that cannot be read appear as zeros, and
@@ -129,26 +130,37 @@ impl WriteMapping {
     pub fn store(&mut self, at: usize, bytes: &Span) -> bool {
         let room = self.region.len().saturating_sub(at);
         assert!((COMMIT_LENGTH..=room).contains(&bytes.len()) && at.is_multiple_of(COMMIT_LENGTH));
-        let mut buffer = [0; CHUNK_LENGTH];
-        for offset in (COMMIT_LENGTH..bytes.len()).step_by(CHUNK_LENGTH) {
-            let length = CHUNK_LENGTH.min(bytes.len() - offset);
-            self.copy(at, bytes, offset, &mut buffer[..length]);
-        }
+        self.copy(at, bytes, COMMIT_LENGTH..bytes.len());
         if self.guard.has_faulted() {
             return false;
         }
         fence(Ordering::Release);
-        self.copy(at, bytes, 0, &mut buffer[..COMMIT_LENGTH]);
+        self.copy(at, bytes, 0..COMMIT_LENGTH);
         !self.guard.has_faulted()
     }
 
-    /// Copies the part of `bytes` that starts at `offset` through `buffer` to `at + offset`.
+    /// Copies a part of `bytes`, whose beginning belongs at `at`.
     #[inline]
-    fn copy(&self, at: usize, bytes: &Span, offset: usize, buffer: &mut [u8]) {
-        let read = bytes.region().read(bytes.offset() + offset, buffer);
-        read.expect("a span lies inside its region");
-        let written = self.region.write(at + offset, buffer);
-        written.expect("the caller has checked that the bytes fit");
+    fn copy(&self, at: usize, bytes: &Span, part: Range<usize>) {
+        let (from, to) = (bytes.offset() + part.start, at + part.start);
+        if !(from | part.len()).is_multiple_of(size_of::<u32>()) {
+            return self.copy_unaligned(at, bytes, part);
+        }
+        let count = part.len() / size_of::<u32>();
+        self.region.copy_words(to, bytes.region(), from, count);
+    }
+
+    /// Like `copy`, for bytes that are not whole words. Frames always are.
+    #[cold]
+    fn copy_unaligned(&self, at: usize, bytes: &Span, part: Range<usize>) {
+        let mut chunk = [0; CHUNK_LENGTH];
+        for offset in part.clone().step_by(CHUNK_LENGTH) {
+            let buffer = &mut chunk[..CHUNK_LENGTH.min(part.end - offset)];
+            let read = bytes.region().read(bytes.offset() + offset, buffer);
+            read.expect("a span lies inside its region");
+            let written = self.region.write(at + offset, buffer);
+            written.expect("the caller has checked that the bytes fit");
+        }
     }
 }
 
@@ -219,15 +231,17 @@ mod tests {
     fn a_store_of_several_chunks_copies_exactly_its_bytes() {
         let directory = FreshDir::on_disk("chunked-mapping");
         let path = directory.join("file");
-        let mut expected = vec![0; PART];
-        fs::write(&path, &expected).unwrap();
-        let mut mapping = WriteMapping::new(FileRegions.open(&path).unwrap()).unwrap();
-        let content: Vec<u8> = (1..=251).cycle().take(2 * CHUNK_LENGTH + 32).collect();
-        let bytes = Region::heap(PART).span(64, content.len()).unwrap();
-        bytes.write(&content);
-        assert!(mapping.store(32, &bytes));
-        expected[32..][..content.len()].copy_from_slice(&content);
-        assert!(fs::read(&path).unwrap() == expected);
+        for (from, more) in [(64, 32), (68, 32), (65, 32), (64, 33)] {
+            let mut expected = vec![0; PART];
+            fs::write(&path, &expected).unwrap();
+            let mut mapping = WriteMapping::new(FileRegions.open(&path).unwrap()).unwrap();
+            let content: Vec<u8> = (1..=251).cycle().take(2 * CHUNK_LENGTH + more).collect();
+            let bytes = Region::heap(PART).span(from, content.len()).unwrap();
+            bytes.write(&content);
+            assert!(mapping.store(32, &bytes));
+            expected[32..][..content.len()].copy_from_slice(&content);
+            assert!(fs::read(&path).unwrap() == expected, "{from} {more}");
+        }
     }
 
     #[test]

@@ -76,6 +76,15 @@ impl Region {
         Ok(())
     }
 
+    /// Copies `count` 32-bit words at offset `from` of another region to offset `to`, with relaxed ordering.
+    ///
+    /// # Panics
+    /// Panics unless both offsets are multiples of four, and the words lie inside both regions.
+    #[inline]
+    pub(crate) fn copy_words(&self, to: usize, source: &Self, from: usize, count: usize) {
+        bulk::copy(source.slots32(from, count), self.slots32(to, count));
+    }
+
     #[inline]
     pub(super) fn load_acquire32(&self, offset: usize) -> i32 {
         self.slot32(offset).load(Ordering::Acquire)

@@ -117,6 +117,26 @@ fn cut(words: &[AtomicI32]) -> [&[AtomicI32]; 3] {
     [first, wide, last]
 }
 
+/// Copies words to as many other words, which must not overlap them.
+#[inline]
+pub(super) fn copy(from: &[AtomicI32], to: &[AtomicI32]) {
+    assert_eq!(from.len(), to.len(), "as many words on both sides");
+    let (sources, targets) = (cut(from), cut(to));
+    if sources[0].len() != targets[0].len() {
+        return copy_each(from, to);
+    }
+    copy_each(sources[0], targets[0]);
+    wide::copy_words(sources[1], targets[1]);
+    copy_each(sources[2], targets[2]);
+}
+
+#[inline]
+fn copy_each(from: &[AtomicI32], to: &[AtomicI32]) {
+    for (source, target) in from.iter().zip(to) {
+        target.store(source.load(Ordering::Relaxed), Ordering::Relaxed);
+    }
+}
+
 #[inline]
 fn load_each(words: &[AtomicI32], into: &mut [u8]) {
     for (word, bytes) in words.iter().zip(into.chunks_exact_mut(WORD)) {
@@ -144,7 +164,9 @@ fn clear_each(words: &[AtomicI32]) {
 #[cfg(not(all(target_arch = "x86_64", not(miri), not(loom))))]
 mod wide {
     use super::AtomicI32;
-    pub(super) use super::{clear_each as clear_for_later, load_each as load};
+    pub(super) use super::{
+        clear_each as clear_for_later, copy_each as copy_words, load_each as load,
+    };
 
     /// The size of one access, in bytes.
     pub(super) const UNIT: usize = super::WORD;
@@ -192,6 +214,15 @@ mod wide {
         // SAFETY: both pointers are valid for `into.len()` bytes, which is a whole number of units.
         // They do not overlap, because `into` is borrowed exclusively.
         unsafe { copy::<0>(words.as_ptr().cast(), into.as_mut_ptr(), into.len()) }
+    }
+
+    #[inline]
+    pub(super) fn copy_words(from: &[AtomicI32], to: &[AtomicI32]) {
+        assert_eq!(from.len(), to.len());
+        let target = to.as_ptr().cast_mut().cast();
+        // SAFETY: both are valid for this length, which is a whole number of units. They lie in different
+        // regions, and atomics may be written through a shared reference.
+        unsafe { copy::<0>(from.as_ptr().cast(), target, size_of_val(from)) }
     }
 
     #[inline]
@@ -343,6 +374,20 @@ mod tests {
     fn bytes(words: &[AtomicI32]) -> Vec<u8> {
         let words = words.iter().map(|word| word.load(Ordering::Relaxed));
         words.flat_map(i32::to_ne_bytes).collect()
+    }
+
+    #[test]
+    fn words_are_copied_exactly_at_every_pair_of_alignments() {
+        let source: Vec<_> = (0..50).map(AtomicI32::new).collect();
+        for (from, to) in (0..5).flat_map(|from| (0..5).map(move |to| (from, to))) {
+            for count in (0..45).step_by(if cfg!(miri) { 22 } else { 1 }) {
+                let (all, from) = (words(50), &source[from..from + count]);
+                copy(from, &all[to..to + count]);
+                let mut expected = vec![0xFF; 50 * WORD];
+                expected[to * WORD..][..count * WORD].copy_from_slice(&bytes(from));
+                assert_eq!(bytes(&all), expected);
+            }
+        }
     }
 
     /// Compares with a plain copy, for every alignment and for lengths around each loop boundary.

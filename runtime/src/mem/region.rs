@@ -353,6 +353,7 @@ impl Region {
 
     /// Returns `count` 32-bit words at `offset`. The caller ensures that they start in bounds. The
     /// last word may extend past the end of a region whose length is not a multiple of 4.
+    #[inline]
     pub(super) fn slots32(&self, offset: usize, count: usize) -> &[AtomicI32] {
         let words = self.len.div_ceil(WORD);
         assert!(
