@@ -1,9 +1,17 @@
 //! A write fault that can fail. The signal handler recognises the faulting instruction, and makes its
 //! function return `false`. Unlike a guard, this leaves the mapping as it is.
 
-use std::{arch::naked_asm, mem, ptr};
+use std::{arch::naked_asm, mem, ptr, thread};
 
-use crate::mem::{Region, region::REGION_ALIGNMENT};
+use crate::{
+    clock::Now,
+    mem::{Region, region::REGION_ALIGNMENT},
+};
+
+/// The number of bytes after which a data path that shares the core may run. Nobody waits for these pages yet.
+const YIELD_LENGTH: usize = 32 << 10;
+/// The time after which one call stops yielding, because other blocking operations wait for it.
+const YIELDS_NS: i64 = 2_000_000;
 
 /// Faults in a region's pages up to the first for which the file system has no room. Returns `false`, and does
 /// nothing, if the region has a guard or the process lacks our signal handler.
@@ -20,8 +28,16 @@ pub(crate) fn touch_if_handled(region: &Region) -> bool {
         return false;
     }
     let mut offsets = (0..region.len() & !3).step_by(REGION_ALIGNMENT);
-    // SAFETY: each word is aligned and lies in the region, whose users must expect atomic accesses.
-    offsets.all(|offset| unsafe { touch(region.as_ptr().add(offset)) });
+    let until_ns = Now::read().mono_ns + YIELDS_NS;
+    offsets.all(|offset| {
+        if offset % YIELD_LENGTH == YIELD_LENGTH - REGION_ALIGNMENT
+            && Now::read().mono_ns < until_ns
+        {
+            thread::yield_now();
+        }
+        // SAFETY: each word is aligned and lies in the region, whose users must expect atomic accesses.
+        unsafe { touch(region.as_ptr().add(offset)) }
+    });
     true
 }
 
