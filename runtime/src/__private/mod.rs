@@ -28,7 +28,7 @@ pub use memory::{cache_lines, free_in_background, lock_memory, locked_memory_lim
 pub use process_watch::ProcessWatch;
 pub use readiness::{
     Due, Readiness, Schedule, allow_brief_cycles, await_earlier_agents, omit_brief_cycles,
-    wake_others, wake_when_idle,
+    wake_others, wake_when_idle, wake_when_idle_from,
 };
 pub use refusals::{forge_refusal, refused_sockets, report_refusals};
 pub use running_clock::RunningClock;

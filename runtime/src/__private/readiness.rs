@@ -163,8 +163,15 @@ pub const fn wake_others(wake: &mut Wake) {
 /// aligned, so that one wake-up serves all such agents, and half the default threshold of a stall.
 #[inline]
 pub fn wake_when_idle(wake: &mut Wake, now: Now) {
+    wake_when_idle_from(wake, now.mono_ns.saturating_add(1));
+}
+
+/// Requests a duty cycle at the first of those times from `due_ns` on. It is for periodic work, which
+/// then causes no wake-ups of its own.
+#[inline]
+pub fn wake_when_idle_from(wake: &mut Wake, due_ns: i64) {
     const IDLE_NS: i64 = 2 * TICK_NS;
-    wake.at((now.mono_ns.div_euclid(IDLE_NS) + 1).saturating_mul(IDLE_NS));
+    wake.at((due_ns.saturating_sub(1).div_euclid(IDLE_NS) + 1).saturating_mul(IDLE_NS));
 }
 
 /// Ends a brief duty cycle whose message goes on through an earlier agent of the thread, and then comes

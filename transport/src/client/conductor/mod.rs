@@ -32,6 +32,7 @@ mod stand_in;
 use std::{cell::Cell, collections::VecDeque, sync::Arc, thread};
 
 use taranis_runtime::{
+    __private::wake_when_idle_from,
     agent::{Agent, AgentProfile, Fault, WorkStatus},
     clock::Now,
     cycle::Cycle,
@@ -317,9 +318,9 @@ impl Agent for ClientConductor {
         let next_ns = self.core.liveness.next_poll_ns();
         match self.core.link.alarm.get() {
             // On a dedicated thread, wake exactly at the next liveness check. On a shared thread,
-            // the first periodic tick after that time is enough.
+            // the first wake-up of an idle thread after that time is enough.
             Some(_) => cycle.wake.at(next_ns),
-            None => cycle.wake.tick_from(next_ns),
+            None => wake_when_idle_from(cycle.wake, next_ns),
         }
         Ok(turn)
     }

@@ -37,7 +37,7 @@ mod source;
 use std::collections::{BTreeMap, BTreeSet};
 
 use taranis_runtime::{
-    __private::wake_when_idle,
+    __private::{wake_when_idle, wake_when_idle_from},
     agent::{Agent, Fault, WorkStatus},
     cycle::Cycle,
     idmap::IdMap,
@@ -260,8 +260,8 @@ impl Receiver {
         probe.depth == Depth::Brief && self.links.is_none()
     }
 
-    /// Requests a duty cycle for the earliest deadline. Deadlines are rounded up to the shared
-    /// ticks, so that one wake-up serves many streams and other agents too.
+    /// Requests a duty cycle for the earliest deadline. Deadlines are rounded up to the times that
+    /// idle agents share, so that one wake-up serves many streams and other agents too.
     fn request_wake_up(&self, cycle: &mut Cycle<'_>) {
         let now_ns = cycle.now.mono_ns;
         wake_when_idle(cycle.wake, cycle.now);
@@ -272,7 +272,7 @@ impl Receiver {
             }
             due_ns = due_ns.min(agenda.next_deadline_ns().unwrap_or(i64::MAX));
         }
-        cycle.wake.tick_from(due_ns);
+        wake_when_idle_from(cycle.wake, due_ns);
     }
 }
 

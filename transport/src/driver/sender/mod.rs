@@ -26,7 +26,7 @@ mod stream_tests;
 use std::{collections::BTreeMap, io::ErrorKind, ops::RangeInclusive};
 
 use taranis_runtime::{
-    __private::{refused_sockets, wake_when_idle},
+    __private::{refused_sockets, wake_when_idle, wake_when_idle_from},
     agent::{Agent, AgentProfile, Fault, WorkStatus},
     cycle::Cycle,
     idmap::IdMap,
@@ -443,15 +443,15 @@ impl Sender {
         probe.depth == Depth::Brief && self.links.is_none()
     }
 
-    /// Requests a duty cycle for the next heartbeat, at one of the ticks that all agents share.
-    /// Handshakes are repeated at those ticks too.
+    /// Requests a duty cycle for the next heartbeat, at one of the times that all idle agents share.
+    /// Handshakes are repeated at each tick.
     fn request_wake(&self, cycle: &mut Cycle<'_>) {
         if self.agenda.is_busy() || self.has_removals || self.links.is_some() {
             return cycle.wake.tick(cycle.now);
         }
         wake_when_idle(cycle.wake, cycle.now);
         if let Some(due_ns) = self.agenda.next_deadline_ns() {
-            cycle.wake.tick_from(due_ns);
+            wake_when_idle_from(cycle.wake, due_ns);
         }
     }
 
