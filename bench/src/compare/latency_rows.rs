@@ -79,6 +79,15 @@ pub(super) const AT_100K: Row = at_rate(
     "cluster-100k",
     "cluster, 288 B, 100,000/s",
     "rtt rate=100000 size=288 warmup_ms=500 steady_ms=2000",
+)
+.with_targets(
+    "three nodes that sleep",
+    &[
+        Target(P50, AtMost(4.0), The(Machine)),
+        Target(P50, Below(1.0), The(Java)),
+        Target(P99, Below(1.0), The(Java)),
+        Target(P999, Below(1.0), The(Java)),
+    ],
 );
 pub(super) const AT_300K: Row = at_rate(
     "cluster-300k",

@@ -355,7 +355,8 @@ pub(super) static ROWS: [Row; 79] = [
         Archives,
         "throughput size=1344",
     )
-    .with_floor("bare-writes size=1344"),
+    .with_floor("bare-writes size=1344")
+    .with_targets("", &[Target(Rate, AtLeast(1.2), The(Column::Java))]),
     Row::new(
         "archive-replay",
         "archive: replay, 1,344 B",
@@ -404,7 +405,8 @@ pub(super) static ROWS: [Row; 79] = [
         Embedded,
         "one-member spin=true size=32",
     )
-    .with_floor("bare-one-member spin=true size=32"),
+    .with_floor("bare-one-member spin=true size=32")
+    .with_targets(SPINNING, &[Target(P50, AtMost(1.5), The(Machine))]),
     latency::MEMBER_IPC,
     latency::STALLS,
     // It has no target, because it adds up work that separate hosts do side by side.
@@ -423,7 +425,7 @@ pub(super) static ROWS: [Row; 79] = [
         "leader-apart spin=true size=32 pause_us=30",
     )
     .with_floor("bare-leader-apart spin=true size=32 pause_us=30")
-    .with_targets(SPINNING, &[Target(P50, AtMost(1.75), The(Machine))]),
+    .with_targets(SPINNING, &[Target(P50, AtMost(1.6), The(Machine))]),
     Row::new(
         "sessions-1000",
         "three members on one thread, 1,000 open sessions",
@@ -475,7 +477,8 @@ pub(super) static ROWS: [Row; 79] = [
         Cluster(0),
         requests::WRITE_FLOOD,
     )
-    .with_floor(requests::WRITE_FLOOD),
+    .with_floor(requests::WRITE_FLOOD)
+    .with_targets("three nodes that sleep", &[Target(Rate, AtLeast(0.75), The(Machine))]),
     requests::READS_1000,
     requests::READS_FLOOD,
     requests::EXACTLY_ONCE_1000,
