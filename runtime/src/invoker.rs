@@ -402,6 +402,7 @@ impl Invoker {
 }
 
 /// Returns the agent group, or an error if the caller is not on the group's thread.
+#[inline]
 fn here(bound: &mut ThreadBound<Box<AgentGroup>>) -> Result<&mut AgentGroup, WrongThread> {
     if !bound.is_here() {
         let (owner, caller) = (name_of(bound.owner()), name_of(&thread::current()));

@@ -118,8 +118,15 @@ impl ConductorState {
         self.recordings.recorders().has_data(probe.now.mono_ns) || self.has_control_work(probe)
     }
 
+    #[inline]
     fn has_control_work(&mut self, probe: Probe) -> bool {
-        self.schedule.is_busy || probe.depth != Depth::Brief && self.has_input(probe)
+        self.schedule.is_busy || probe.depth != Depth::Brief && self.has_requests(probe)
+    }
+
+    /// This is a call of its own, so that a brief cycle does not pay for its stack frame.
+    #[inline(never)]
+    fn has_requests(&mut self, probe: Probe) -> bool {
+        self.has_input(probe)
     }
 
     /// Takes the recorder's completions, and returns their number. Any others remain in the queue.

@@ -80,6 +80,7 @@ impl ServiceCounters {
     }
 
     /// Records the time since the start of the previous duty cycle. Call it when a cycle begins.
+    #[inline]
     pub(super) fn on_duty_cycle(&mut self, now_ns: i64) {
         let cycled = self.cycle_time.turn(now_ns);
         if let Some(longest_ns) = cycled.longest_ns {

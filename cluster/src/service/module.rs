@@ -310,6 +310,7 @@ pub(crate) struct Join {
 pub(crate) struct ControlAdapter(Subscription);
 
 impl ControlAdapter {
+    #[inline]
     pub(super) fn has_work(&mut self) -> bool {
         self.0.has_work()
     }

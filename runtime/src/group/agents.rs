@@ -24,6 +24,8 @@ pub struct Agents<'a> {
     pub(super) on_fault: &'a mut FaultHandler,
     pub(super) turns: Turns,
     pub(super) depth: Depth,
+    /// Whether this brief cycle leaves out the agents that only manage streams.
+    pub(super) skips_housekeeping: bool,
     /// The work count of this cycle so far.
     pub(super) work: usize,
 }
@@ -60,7 +62,11 @@ impl Agents<'_> {
     }
 
     /// Returns whether an agent has I/O completions, a deadline that is due, or other work.
-    #[inline]
+    #[expect(
+        clippy::inline_always,
+        reason = "the calls took a tenth of an empty cycle"
+    )]
+    #[inline(always)]
     pub fn is_ready(&mut self, index: usize) -> bool {
         let at = self.slot(index);
         if !self.may_run(at) {
@@ -132,13 +138,17 @@ impl Agents<'_> {
         work
     }
 
-    /// Runs an agent if it [is ready](Self::is_ready), and then returns its work count.
+    /// Runs an agent if it [is ready](Self::is_ready), and then returns its work count. In brief cycles, this
+    /// checks an agent that [only manages streams](AgentProfile::KEEPS_HOUSE) every 10 µs.
     #[inline]
     pub fn run_if_ready(&mut self, index: usize) -> Option<usize> {
+        let at = self.slot(index);
+        if self.skips_housekeeping && self.group.slots[at].profile.has(AgentProfile::KEEPS_HOUSE) {
+            return None;
+        }
         if self.is_ready(index) {
             return Some(self.run(index));
         }
-        let at = self.slot(index);
         self.group.slots[at].progress.is_served = true;
         if self.group.audits {
             self.audit(at);
@@ -191,10 +201,12 @@ impl Agents<'_> {
         self.halt.request(name, &fault.to_string());
     }
 
+    #[inline]
     fn slot(&self, index: usize) -> usize {
         usize::from(self.group.order[index])
     }
 
+    #[inline]
     fn may_run(&self, at: usize) -> bool {
         self.turns == Turns::All || !self.group.slots[at].profile.has(AgentProfile::MAY_IDLE)
     }

@@ -346,6 +346,8 @@ impl AgentGroup {
     ) -> usize {
         let mut scheduler = self.scheduler.take();
         let mut agents = Agents {
+            skips_housekeeping: depth == Depth::Brief
+                && self.full_cycles.skips_housekeeping(self.now.mono_ns),
             group: self,
             halt,
             on_fault,

@@ -53,9 +53,15 @@ impl Notifications {
         Notifier(Some((self.clone(), bit_of(id))))
     }
 
+    /// Returns whether a notification waits, with one load.
+    #[inline]
+    pub(crate) fn has_any(&self) -> bool {
+        self.0.summary.load_relaxed() != 0
+    }
+
     /// Clears the bits that are set, and calls `on_bit` for each.
     pub(crate) fn take(&self, mut on_bit: impl FnMut(usize)) {
-        if self.0.summary.load_relaxed() == 0 {
+        if !self.has_any() {
             return;
         }
         // SYNC notification: pairs with `notify`, so the changed state is visible afterwards.

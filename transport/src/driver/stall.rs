@@ -61,6 +61,7 @@ impl StallTracker {
     }
 
     /// Records the start of a duty cycle, and measures the previous one.
+    #[inline]
     pub(crate) fn measure(&mut self, now_ns: i64) {
         let status = self.time.turn(now_ns);
         self.max_ns.propose_max_release(status.cycle_ns);

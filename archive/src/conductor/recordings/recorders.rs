@@ -314,6 +314,7 @@ impl Recorders {
     }
 
     /// Returns whether the recorder has work in the conductor's duty cycle.
+    #[inline]
     pub(crate) fn has_data(&self, now_ns: i64) -> bool {
         self.link.has_inline_work(now_ns)
     }

@@ -259,11 +259,13 @@ impl JoinedLog {
     }
 
     /// Returns whether a poll would advance, or the log has ended.
+    #[inline]
     pub(super) fn has_work(&self, committed: Committed) -> bool {
         self.image.position() < committed.position() && self.image.has_data() || self.is_done()
     }
 
     /// Returns whether the log has ended. Call it after a poll that found nothing.
+    #[inline]
     pub(super) fn is_done(&self) -> bool {
         self.image.is_closed()
             || self.image.position() >= self.max_position

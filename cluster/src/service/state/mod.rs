@@ -266,6 +266,7 @@ impl ServiceState {
     }
 
     /// Returns whether an error, an ack or a message to a client can be sent, or the Aeron client has closed.
+    #[inline]
     pub(super) fn has_work(&self) -> bool {
         self.has_faults()
             || self.module.has_unsent()

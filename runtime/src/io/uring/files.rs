@@ -173,7 +173,14 @@ impl Files {
     }
 
     /// Completes the transfers that the ring has finished, and starts waiting ones in their place.
+    #[inline]
     pub(super) fn settle(&mut self, ring: &mut Ring, work: &mut IoWork, post: &mut Post<'_>) {
+        if self.free.len() < self.under_way.len() || !self.flushes.is_idle() {
+            self.settle_outstanding(ring, work, post);
+        }
+    }
+
+    fn settle_outstanding(&mut self, ring: &mut Ring, work: &mut IoWork, post: &mut Post<'_>) {
         while let Some((index, result)) = ring.take_transfer() {
             let ended = self.under_way[index as usize].take();
             let transfer = ended.expect("the ring completes each transfer exactly once");

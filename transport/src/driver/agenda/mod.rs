@@ -246,6 +246,7 @@ impl Agenda {
     }
 
     /// Returns a time that is no later than the earliest deadline of a resting stream.
+    #[inline]
     pub(crate) fn next_deadline_ns(&self) -> Option<i64> {
         self.deadlines.peek().map(|Reverse((due_ns, _))| *due_ns)
     }
@@ -257,6 +258,7 @@ impl Agenda {
 
     /// Returns whether any stream still waits for a housekeeping visit. The thread must not park
     /// until those visits are done.
+    #[inline]
     pub(crate) fn has_backlog(&self) -> bool {
         !self.backlog.is_empty()
     }
@@ -321,7 +323,15 @@ impl Agenda {
         }
     }
 
+    #[inline]
     fn poll_notifications(&mut self) {
+        if self.notifications.has_any() {
+            self.take_notifications();
+        }
+    }
+
+    #[inline(never)]
+    fn take_notifications(&mut self) {
         self.notifications.take(|bit| {
             for (_, id) in self.by_bit.range((bit, i64::MIN)..=(bit, i64::MAX)) {
                 if let Some(index) = self.indexes.get(*id) {
@@ -331,7 +341,18 @@ impl Agenda {
         });
     }
 
+    #[inline]
     fn poll_deadlines(&mut self, now_ns: i64) {
+        if self
+            .next_deadline_ns()
+            .is_some_and(|due_ns| due_ns <= now_ns)
+        {
+            self.expire_deadlines(now_ns);
+        }
+    }
+
+    #[cold]
+    fn expire_deadlines(&mut self, now_ns: i64) {
         while let Some(&Reverse((due_ns, id))) = self.deadlines.peek()
             && due_ns <= now_ns
         {

@@ -60,15 +60,18 @@ impl Watches {
         self.within_stride = (1 << stride.ilog2()) - 1;
     }
 
+    #[inline]
     pub(super) fn have_changed(&self) -> bool {
         self.differ_in(!0)
     }
 
     /// Returns whether a word has changed in a way that needs a visit at once.
+    #[inline]
     pub(super) fn are_urgent(&self) -> bool {
         self.differ_in(!self.within_stride)
     }
 
+    #[inline]
     fn differ_in(&self, bits: i64) -> bool {
         let mut words = self.words.iter();
         words.any(|(word, seen)| (word.load_relaxed() ^ seen) & bits != 0)
