@@ -29,9 +29,12 @@ pub(super) fn by_rate(results: &[RateResult]) -> Option<String> {
         ("p99.9", 0.999),
         ("p99.99", 0.9999),
     ];
-    let missed = results
-        .iter()
-        .filter(|it| matches!(it.step.verdict(), Verdict::Missed { .. }));
+    let missed = results.iter().filter(|it| {
+        matches!(
+            it.step.verdict(),
+            Verdict::Missed { .. } | Verdict::AllRejected
+        )
+    });
     Chart::by_rate(
         quantiles.map(curve).into(),
         missed.map(|it| rate(it)).collect(),

@@ -23,6 +23,7 @@ use super::{
     schedule::{BURSTS, LONGEST_NS, RATES},
     sender::Sender,
     stages::{self, StageWatch, Stages},
+    step::Verdict,
     workload::Workload,
 };
 use crate::{
@@ -216,7 +217,12 @@ impl Load {
             let stages = stages.finish(|why| cli.note(why));
             results.stages.push((rate, stages));
             results.pauses.push((rate, pauses));
-            results.sweep.finish(recorder)?;
+            if results.sweep.finish(recorder)?.step.verdict() == Verdict::AllRejected {
+                cli.note(match self.hex {
+                    true => "every request was rejected. Check that each line is a request in the service's encoding",
+                    false => "every request was rejected. Each line is sent as text; if the file has hexadecimal digits, add --hex",
+                });
+            }
         }
         sent
     }

@@ -87,11 +87,18 @@ impl Recorder {
         }
     }
 
-    /// Notes a change of leader, for the table and the chart over time.
+    /// Notes a change of leader, for the table and the chart over time. The chart shows one during the
+    /// warm-up at the start of the rate.
     pub fn on_new_leader(&mut self) {
         let warmup_ns = self.step.schedule().warmup_ns;
-        let since_ns = self.read_clock().checked_sub(warmup_ns);
-        self.leader_changes.extend(since_ns);
+        let since_ns = self.read_clock().saturating_sub(warmup_ns);
+        self.leader_changes.push(since_ns);
+    }
+
+    /// Notes that a new leader will answer none of the requests so far.
+    pub(super) fn on_failover(&mut self) {
+        let now_ns = self.read_clock();
+        self.step.on_failover(now_ns);
     }
 
     /// Ends the rate if nothing is left to send, and all replies have arrived or none has for
@@ -129,7 +136,7 @@ impl fmt::Debug for Recorder {
 pub struct RateResult {
     pub(super) step: Step,
     pub(super) summary: Summary,
-    /// The times of the first responses of new leaders, from the start of the measurement.
+    /// The times of the leader changes, from the start of the measurement.
     pub(super) leader_changes: Vec<u64>,
 }
 
@@ -161,7 +168,7 @@ impl RateResult {
     }
 
     /// Returns whether every request was sent and had a reply, and the last reply came no later than
-    /// 2% of the duration, or 100 ms, after the end.
+    /// 2% of the duration, or 100 ms, after the end. It is false if all replies were rejections.
     pub fn is_sustained(&self) -> bool {
         self.step.verdict() == Verdict::Sustained
     }

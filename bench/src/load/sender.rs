@@ -26,6 +26,9 @@ pub(super) struct Sender<'a> {
     workload: Workload,
     /// The number of the next request.
     next: u64,
+    /// The latest leadership terms that a recorder has been told of, and in which a reply has arrived.
+    recorded_term: i64,
+    answered_term: i64,
     is_answered: bool,
     has_rejections: bool,
     last_send_ns: i64,
@@ -44,11 +47,14 @@ impl<'a> Sender<'a> {
         timeout: Nanos,
         cli: CliOutput,
     ) -> Self {
+        let term = session.leadership_term_id();
         Self {
             session,
             connection,
             workload,
             next: 0,
+            recorded_term: term,
+            answered_term: term,
             is_answered: false,
             has_rejections: false,
             last_send_ns: Now::read().mono_ns,
@@ -85,7 +91,8 @@ impl<'a> Sender<'a> {
     /// Runs a rate to its end.
     pub(super) fn run(&mut self, recorder: &mut Recorder) -> Result<(), BenchError> {
         let timeout = Duration::from_nanos(self.timeout.0.unsigned_abs());
-        let mut term = self.session.leadership_term_id();
+        // The leader may have changed between two rates.
+        self.record_new_leader(recorder);
         while !recorder.try_end(timeout) {
             let (now, before) = (Now::read(), self.next);
             while self.next < before + OFFERS_PER_POLL
@@ -94,23 +101,9 @@ impl<'a> Sender<'a> {
             {
                 recorder.on_sent();
             }
-            let (mut replies, term_before) = (0, self.session.leadership_term_id());
-            let mut take = |number: u64, reply: Reply<'_>| {
-                replies += 1;
-                if let Some(number) = number.checked_sub(PROBES) {
-                    recorder.on_lost_before(number);
-                    match reply {
-                        Reply::Response(_) => recorder.on_response(number),
-                        _ => recorder.on_rejection(number),
-                    }
-                }
-            };
-            while self.poll(now, &mut take)? > 0 {}
-            if replies > 0 && !mem::replace(&mut self.is_answered, true) {
-                self.cli.note("the service responds");
-            }
-            if replies > 0 && mem::replace(&mut term, term_before) != term_before {
-                recorder.on_new_leader();
+            let term = self.recorded_term;
+            let replies = self.record_replies(now, recorder)?;
+            if replies > 0 && mem::replace(&mut self.answered_term, term) != term {
                 let leader = self.session.leader_member_id();
                 self.cli
                     .note(&format!("member {leader} responds as the new leader"));
@@ -120,6 +113,42 @@ impl<'a> Sender<'a> {
         }
         self.workload
             .check_complete(self.session.leadership_term_id())
+    }
+
+    /// Records all replies and leader changes that have arrived, and returns the number of replies.
+    fn record_replies(&mut self, now: Now, recorder: &mut Recorder) -> Result<usize, BenchError> {
+        let (mut replies, mut has_response, mut has_work) = (0, false, true);
+        while has_work {
+            let take = |number: u64, reply: Reply<'_>| {
+                replies += 1;
+                if let Some(number) = number.checked_sub(PROBES) {
+                    recorder.on_lost_before(number);
+                    if let Reply::Response(_) = reply {
+                        has_response = true;
+                        recorder.on_response(number);
+                    } else {
+                        recorder.on_rejection(number);
+                    }
+                }
+            };
+            has_work = self.poll(now, take)? > 0;
+            self.record_new_leader(recorder);
+        }
+        if has_response && !mem::replace(&mut self.is_answered, true) {
+            self.cli.note("the service responds");
+        }
+        Ok(replies)
+    }
+
+    /// Records a change of leader as soon as the session knows of it. The new one may get no request.
+    fn record_new_leader(&mut self, recorder: &mut Recorder) {
+        let term = self.session.leadership_term_id();
+        if mem::replace(&mut self.recorded_term, term) != term {
+            recorder.on_new_leader();
+            if self.session.may_have_lost() {
+                recorder.on_failover();
+            }
+        }
     }
 
     /// Keeps the session alive until `is_done`.

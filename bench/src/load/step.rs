@@ -10,6 +10,9 @@ use super::schedule::{SECOND_NS, Schedule};
 pub(super) const SUSTAINED: &str = "sustained";
 /// How far a reply may overtake others without an allocation.
 const OVERTAKING: usize = 1 << 16;
+/// How long a former leader may be silent before its replies are given up. After a leadership transfer,
+/// they can arrive later than the news of its successor.
+const FORMER_LEADER_NS: u64 = 250_000_000;
 
 /// The progress of one rate. Each method with a `record` passes it the latency of every measured
 /// message that it settles.
@@ -30,6 +33,8 @@ pub(super) struct Step {
     responses: u64,
     last_response_ns: u64,
     last_send_ns: u64,
+    /// For each failover, the number of messages that were sent before it, and its time.
+    failovers: Vec<(u64, u64)>,
     has_ended: bool,
 }
 
@@ -47,6 +52,8 @@ pub(super) enum Verdict {
     Sustained,
     /// The measurement was interrupted.
     Incomplete,
+    /// The service has rejected every message, so the rate says nothing about its work.
+    AllRejected,
     Missed {
         unsent: u64,
         lost: u64,
@@ -67,6 +74,7 @@ impl Step {
             responses: 0,
             last_response_ns: 0,
             last_send_ns: 0,
+            failovers: Vec::new(),
             has_ended: false,
         }
     }
@@ -115,10 +123,23 @@ impl Step {
         self.oldest < index.min(self.sent)
     }
 
-    /// Gives up the messages before `index`. They have a latency too, or a failover would not show.
+    /// Notes a new leader that will answer none of the messages so far.
+    pub(super) fn on_failover(&mut self, now_ns: u64) {
+        self.failovers.push((self.sent, now_ns));
+    }
+
+    /// Returns the time of the first failover after a message was sent.
+    fn failover_after(&self, index: u64) -> Option<u64> {
+        let failover = self.failovers.iter().find(|(sent, _)| index < *sent);
+        failover.map(|(_, at_ns)| *at_ns)
+    }
+
+    /// Gives up the messages before `index`. They have a latency too, or a failover would not show. It
+    /// ends with the failover that has lost them, or else now.
     pub(super) fn on_lost_before(&mut self, index: u64, now_ns: u64, mut record: impl FnMut(u64)) {
         while self.awaits_before(index) {
-            self.settle(self.oldest, Outcome::Lost, now_ns, &mut record);
+            let lost_ns = self.failover_after(self.oldest).unwrap_or(now_ns);
+            self.settle(self.oldest, Outcome::Lost, lost_ns, &mut record);
         }
     }
 
@@ -168,7 +189,8 @@ impl Step {
     }
 
     /// Ends the step if nothing is left to send, and all replies have arrived or none has for
-    /// `timeout_ns`. Returns whether it has ended.
+    /// `timeout_ns`. The wait is shorter if only a former leader can still reply. Returns whether it has
+    /// ended.
     ///
     /// Each message without a reply then counts for as long as it has been due, whether or not it was
     /// sent. Otherwise a cluster that has died would show only its good latencies.
@@ -178,16 +200,27 @@ impl Step {
         timeout_ns: u64,
         mut record: impl FnMut(u64),
     ) -> bool {
-        let silent_ns = now_ns.saturating_sub(self.last_response_ns.max(self.last_send_ns));
-        let is_waiting = self.oldest < self.sent && silent_ns < timeout_ns;
-        if !self.has_ended && !self.is_sending(now_ns) && !is_waiting {
-            self.has_ended = true;
-            self.on_lost_before(self.sent, now_ns, &mut record);
-            for index in self.unsent() {
-                record(now_ns.saturating_sub(self.schedule.due_ns(index)));
-            }
+        if self.has_ended || self.is_sending(now_ns) {
+            return self.has_ended;
         }
-        self.has_ended
+        let mut end_ns = now_ns;
+        if self.oldest < self.sent {
+            let failover_ns = self.failover_after(self.sent - 1);
+            let (since_ns, patience_ns) = match failover_ns {
+                Some(at_ns) => (at_ns, timeout_ns.min(FORMER_LEADER_NS)),
+                None => (self.last_send_ns, timeout_ns),
+            };
+            if now_ns.saturating_sub(since_ns.max(self.last_response_ns)) < patience_ns {
+                return false;
+            }
+            end_ns = failover_ns.map_or(now_ns, |it| it.max(self.schedule.deadline_ns()));
+        }
+        self.has_ended = true;
+        self.on_lost_before(self.sent, now_ns, &mut record);
+        for index in self.unsent() {
+            record(end_ns.saturating_sub(self.schedule.due_ns(index)));
+        }
+        true
     }
 
     fn unsent(&self) -> Range<u64> {
@@ -200,6 +233,11 @@ impl Step {
         let is_late = self.last_response_ns > self.schedule.deadline_ns();
         if !self.has_ended {
             Verdict::Incomplete
+        } else if self.count(Outcome::Answered) == 0
+            && self.count(Outcome::Rejected) > 0
+            && lost == 0
+        {
+            Verdict::AllRejected
         } else if unsent > 0 || lost > 0 || is_late {
             let late_ns = if is_late {
                 self.last_response_ns - self.schedule.end_ns()
@@ -222,6 +260,7 @@ impl fmt::Display for Verdict {
         match *self {
             Self::Sustained => f.write_str(SUSTAINED),
             Self::Incomplete => f.write_str("incomplete"),
+            Self::AllRejected => f.write_str("not sustained: all were rejected"),
             Self::Missed {
                 unsent,
                 lost,
@@ -375,6 +414,66 @@ mod tests {
         let (verdict, latencies) = run(SCHEDULE, |_| true, delay_ms);
         assert_eq!(verdict, "not sustained: 3 lost");
         assert_eq!(latencies[39..44], [1, 31, 21, 11, 1]);
+    }
+
+    /// Returns a step whose leader has answered 100 messages, and has died with five more.
+    fn before_a_late_failover() -> Step {
+        let mut step = Step::new(SCHEDULE);
+        for index in 0..105 {
+            step.on_sent(index * 10 * MS);
+            if index < 100 {
+                step.on_reply(index, Outcome::Answered, index * 10 * MS, |_| {});
+            }
+        }
+        step
+    }
+
+    #[test]
+    fn after_a_failover_at_the_end_no_latency_includes_the_timeout() {
+        let (mut step, mut latencies) = (before_a_late_failover(), Vec::new());
+        let mut record = |ns| latencies.push(ns / MS);
+        assert!(!step.try_end(1_299 * MS, 8_000 * MS, &mut record));
+        step.on_failover(1_300 * MS);
+        assert!(!step.try_end(1_310 * MS, 8_000 * MS, &mut record));
+        // The former leader's reply still counts.
+        step.on_reply(100, Outcome::Answered, 1_320 * MS, &mut record);
+        assert!(step.try_end(1_320 * MS + FORMER_LEADER_NS, 8_000 * MS, &mut record));
+        assert_eq!(
+            latencies,
+            [320, 290, 280, 270, 260, 250, 240, 230, 220, 210]
+        );
+        let verdict = step.verdict().to_string();
+        assert!(
+            verdict.starts_with("not sustained: 5 not sent, 4 lost"),
+            "{verdict}"
+        );
+    }
+
+    #[test]
+    fn a_lost_message_counts_until_its_own_failover_and_a_later_one_has_the_whole_timeout() {
+        let (mut step, mut latencies) = (before_a_late_failover(), Vec::new());
+        let mut record = |ns| latencies.push(ns / MS);
+        for at_ms in [1_100, 1_150] {
+            step.on_failover(at_ms * MS);
+            step.on_sent(at_ms * MS);
+        }
+        assert!(!step.try_end(5_000 * MS, 8_000 * MS, &mut record));
+        step.on_lost_before(106, 5_000 * MS, &mut record);
+        assert_eq!(latencies, [100, 90, 80, 70, 60, 100]);
+    }
+
+    #[test]
+    fn a_rate_of_nothing_but_rejections_is_not_sustained() {
+        let mut step = Step::new(SCHEDULE);
+        for index in 0..110 {
+            step.on_sent(index * 10 * MS);
+            step.on_reply(index, Outcome::Rejected, index * 10 * MS, |_| {});
+        }
+        assert!(step.try_end(1_100 * MS, MS, |_| {}));
+        assert_eq!(
+            step.verdict().to_string(),
+            "not sustained: all were rejected"
+        );
     }
 
     #[test]

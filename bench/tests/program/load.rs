@@ -205,6 +205,18 @@ fn requests_from_a_file_are_paired_by_order_and_rejections_are_counted_apart() {
     assert!(rejected > 0 && sent <= 100, "{table}");
     assert_eq!(notes.matches("the first rejection: ").count(), 1, "{notes}");
 
+    let file = requests(&fresh, &[REJECTED]);
+    let output = load(&fresh, &endpoint, &[&file, "--hex", "--rate=20"]);
+    let (table, notes) = (text(&output.stdout), text(&output.stderr));
+    assert!(
+        table.contains("not sustained: all were rejected"),
+        "{table}"
+    );
+    assert!(
+        notes.contains("every request was rejected") && !notes.contains("responds"),
+        "{notes}"
+    );
+
     for (kind, timeout, expected) in [
         (ANSWERED_TWICE, "--timeout=80", "no request awaited one"),
         (IGNORED, "--timeout=5", "of the requests without a reply"),
