@@ -6,7 +6,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use clap::Args;
+use clap::{
+    Args,
+    builder::{PathBufValueParser, TypedValueParser as _},
+};
 use taranis_cluster::command_line::{grouped, number};
 
 use super::{
@@ -38,14 +41,15 @@ const PERCENTILES: [(&str, f64, Stroke); 3] = [
     after_help = "Example: taranis-bench plot Taranis=results/taranis Aeron=results/java --out both.svg"
 )]
 pub struct Plot {
-    /// The folders that `load --out` has written. The default label is the folder's name.
+    /// The folders that `load --out` has written. The default label is the folder's name, or as much of its
+    /// path as tells it from the others.
     #[arg(value_name = "[LABEL=]DIR", required = true)]
     runs: Vec<String>,
     /// Draw latency against the percentile, at this rate.
     #[arg(long, value_name = "R", value_parser = number::<u64>(RATES))]
     rate: Option<u64>,
     /// The SVG file to write.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", value_parser = PathBufValueParser::new().try_map(svg_path))]
     out: PathBuf,
 }
 
@@ -81,14 +85,21 @@ impl Plot {
             ));
         }
         let mut runs = Vec::<Run>::new();
-        for argument in &self.runs {
-            let (label, folder) = label_and_folder(argument);
-            let rates = read_folder(folder)?;
-            let is_repeated = runs.iter().any(|it| it.label == label);
-            if is_repeated || !(1..=LABEL_MAX).contains(&label.chars().count()) {
+        let given: Vec<_> = self.runs.iter().map(|it| label_and_folder(it)).collect();
+        for (at, argument) in self.runs.iter().enumerate() {
+            // XML allows no control characters, even if they are escaped.
+            let label = label_of(&given, at).replace(char::is_control, " ");
+            let rates = read_folder(given[at].1)?;
+            if runs.iter().any(|it| it.label == label) {
                 return Err(format!(
-                    "{argument}: its label is `{label}`; expected LABEL=DIR, with a label of its own \
-                     of 1 to {LABEL_MAX} characters"
+                    "{argument}: an earlier run has the label `{label}` too; expected LABEL=DIR, with \
+                     a different label for each"
+                ));
+            }
+            if !(1..=LABEL_MAX).contains(&label.chars().count()) {
+                return Err(format!(
+                    "{argument}: its label is `{label}`; expected LABEL=DIR, with a label of 1 to \
+                     {LABEL_MAX} characters"
                 ));
             }
             runs.push(Run { label, rates });
@@ -97,17 +108,36 @@ impl Plot {
     }
 }
 
-fn label_and_folder(argument: &str) -> (String, &Path) {
-    let whole = Path::new(argument);
-    let (label, folder) = match argument.split_once('=').filter(|_| !whole.is_dir()) {
-        Some((label, folder)) => (label, Path::new(folder)),
-        None => {
-            let name = whole.file_name().and_then(|it| it.to_str());
-            (name.unwrap_or(argument), whole)
+fn svg_path(path: PathBuf) -> Result<PathBuf, &'static str> {
+    match path.extension() {
+        Some(other) if !other.eq_ignore_ascii_case("svg") => {
+            Err("expected a name that ends in .svg, because the chart is in that format")
         }
+        _ => Ok(path),
+    }
+}
+
+fn label_and_folder(argument: &str) -> (Option<&str>, &Path) {
+    let whole = Path::new(argument);
+    match argument.split_once('=').filter(|_| !whole.is_dir()) {
+        Some((label, folder)) => (Some(label), Path::new(folder)),
+        None => (None, whole),
+    }
+}
+
+/// Returns the given label of a run, or else the shortest end of its path that no other run has.
+fn label_of(given: &[(Option<&str>, &Path)], at: usize) -> String {
+    let label = |index: usize, depth: usize| {
+        let (label, folder) = given[index];
+        let skipped = folder.iter().count().saturating_sub(depth);
+        let end = || PathBuf::from_iter(folder.iter().skip(skipped));
+        label.map_or_else(|| end().display().to_string(), str::to_owned)
     };
-    // XML allows no control characters, even if they are escaped.
-    (label.replace(char::is_control, " "), folder)
+    let is_distinct = |depth: &usize| {
+        (0..given.len()).all(|other| other == at || label(other, *depth) != label(at, *depth))
+    };
+    let depth = (1..=given[at].1.iter().count() + 1).find(is_distinct);
+    label(at, depth.unwrap_or(1))
 }
 
 fn read_folder(folder: &Path) -> Result<BTreeMap<u64, LoggedRate>, String> {

@@ -81,6 +81,12 @@ fn several_runs_are_drawn_by_rate_or_by_percentile() {
         &[title, "a=b (not sustained)"],
     );
     draw(&[&after], &[title, "percentile"]);
+    let [one, other] =
+        ["one/x/after", "other/x/after"].map(|it| measure(&fresh, it, &[5_000], u64::MAX));
+    draw(
+        &[&one, &other, &before],
+        &["one/x/after p50", "other/x/after p50", "a=b p50"],
+    );
 }
 
 #[test]
@@ -97,11 +103,17 @@ fn runs_that_cannot_be_drawn_are_refused_by_name() {
         "`run` lacks it; expected one of 500, 1000",
     );
     refused(&[&run, "--rate=500"], "has 10 latencies at the rate 500");
-    refused(&[&run, &run], "its label is `run`; expected LABEL=DIR");
+    refused(&[&run, &run], "an earlier run has the label `run` too");
+    refused(&[&format!("={run}")], "with a label of 1 to 32 characters");
     refused(&[run.as_str(); 7], "expected at most 6");
     refused(&[&format!("{run}/none")], "expected a folder that `load");
     refused(&[fresh.path().to_str().unwrap()], "it has no rate-N.hlog");
     fs::write(fresh.join("run/rate-9.hlog"), "#\n0,1,2,HISTFAAA\n").unwrap();
     refused(&[&run], "rate-9.hlog: line 2 is damaged");
     assert!(!out.exists());
+    let png = out.with_extension("png");
+    crate::refusals::refused(
+        &["plot", &run, "--out", png.to_str().unwrap()],
+        "expected a name that ends in .svg",
+    );
 }
