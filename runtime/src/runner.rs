@@ -94,7 +94,7 @@ impl Runners {
         let (clock, may_be_left) = (invoker.clock().clone(), invoker.may_be_left());
         let (unpinned, reserved) = (pin::unpinned_mask(), self.reserved.clone());
         let thread = thread::Builder::new().name(name).spawn(move || {
-            place(&plan, unpinned);
+            place(&plan, unpinned, &reserved);
             if plan.core.is_none() {
                 pin::keep_off(&reserved);
             }
@@ -212,7 +212,7 @@ pub fn end_waits_on_time() {
 
 /// Sets the calling thread's affinity according to `plan`, and reduces its timer slack. `unpinned`
 /// is the mask that the parent thread had before it was pinned.
-fn place(plan: &ThreadPlan, unpinned: Option<pin::Mask>) {
+fn place(plan: &ThreadPlan, unpinned: Option<pin::Mask>, reserved: &[Core]) {
     end_waits_on_time();
     if let Some(mask) = unpinned {
         // If this fails, the thread stays on its parent's core, which is logged below.
@@ -223,6 +223,8 @@ fn place(plan: &ThreadPlan, unpinned: Option<pin::Mask>) {
             tracing::warn!("thread {}: {refusal}; the thread runs unpinned", plan.name);
         }
     } else if let [only] = pin::present_cores()[..]
+        // One core for all the others is intended if the pinned threads have theirs elsewhere.
+        && (reserved.is_empty() || reserved.contains(&only))
         && pin::has_several_cores()
     {
         static WARNED: Once = Once::new();

@@ -83,5 +83,7 @@ pub use crate::archive_ops::login::Credentials;
 #[doc(hidden)]
 pub mod __private {
     pub use super::settings::cores::{describe_threads, thread_layout};
-    pub use super::{checks::mtu::MtuCheck, settings::threading_mode::HELPERS};
+    pub use super::{
+        checks::mtu::MtuCheck, run::off_pinned_cores, settings::threading_mode::HELPERS,
+    };
 }

@@ -6,9 +6,10 @@ use std::{
 };
 
 use taranis_runtime::{
+    __private::keep_off_cores_during,
     pin::{self, Core},
     signals,
-    testing::{FreshDir, skip, wait_for},
+    testing::{FreshDir, free_ports, skip, wait_for},
 };
 
 use crate::{
@@ -74,6 +75,65 @@ fn a_member_serves_from_one_thread_that_has_its_core_to_itself() {
     assert!(status.success() && !err.contains("no effect"), "{err}");
     let placement = format!(": data path on core {}, ", core.0);
     assert!(out.contains(&placement), "{out}");
+}
+
+#[test]
+fn other_threads_avoid_the_data_path_without_a_warning_if_no_core_is_free() {
+    let Some(core) = spare_core() else { return };
+    let all = pin::present_cores();
+    let (on_core, helper) = (
+        |key| format!("--set=process.{key}_core={}", core.0),
+        format!("--set=process.helper_core={}", all[0].0),
+    );
+    let (both, only_first) = (&all[1..all.len() - 1], &all[1..]);
+    for (left_out, key, thread) in [
+        (both, "data_path", "data-path"),
+        (only_first, "data_path", "data-path"),
+        (both, "sender", "sender"),
+    ] {
+        let disk = FreshDir::on_disk("bin-all-pinned");
+        let log = "--set=cluster.log_channel=aeron:udp?term-length=64k";
+        let mode = "--set=process.threading_mode=DEDICATED";
+        let arguments = [
+            "--config",
+            &config(&disk),
+            log,
+            mode,
+            &helper,
+            &on_core(key),
+        ];
+        let start = || DriverProcess::start_command("bin-all-pinned", "node", &arguments);
+        let mut node = keep_off_cores_during(left_out, start);
+        wait_for("the member leads", || look(node.dir(), "health").0 == 0);
+        wait_for("one thread has the core", || {
+            threads_on(&node, core) == [thread]
+        });
+        node.signal("TERM");
+        let (status, _, err) = node.ended();
+        assert!(
+            status.success() && !err.contains("all run on core"),
+            "{err}"
+        );
+    }
+}
+
+#[test]
+fn a_backup_shows_its_progress_from_another_core() {
+    let Some(core) = spare_core() else { return };
+    let disk = FreshDir::on_disk("bin-backup-core");
+    let ports = free_ports(2);
+    let flags = [
+        format!("--set=process.data_path_core={}", core.0),
+        format!("--set=archive.dir={}", disk.join("archive").display()),
+        format!("--set=cluster.dir={}", disk.join("cluster").display()),
+        format!("--set=backup.consensus_endpoints=127.0.0.1:{}", ports[0]),
+        format!("--set=backup.endpoint=127.0.0.1:{}", ports[1]),
+    ];
+    let flags = flags.each_ref().map(String::as_str);
+    let backup = DriverProcess::start_command("bin-backup-core", "backup", &flags);
+    wait_for("only the data path has the core", || {
+        threads_on(&backup, core) == ["data-path"]
+    });
 }
 
 /// The system calls that only pinning, priorities, locked memory or a named waker need.

@@ -34,16 +34,17 @@ pub fn pinned_core() -> Option<Core> {
     pin::unpinned_mask().and_then(|_| pin::present_cores().pop())
 }
 
-/// Starts a thread for long computations. It avoids all pinned cores if it has others, and does not inherit
-/// a real-time priority.
+/// Starts a thread for long computations. It avoids all pinned cores if it has others, or else at least
+/// the caller's, and does not inherit a real-time priority.
 ///
 /// # Errors
 /// Fails if the thread cannot be spawned.
 pub fn spawn_batch_thread(name: &str, run: impl FnOnce() + Send + 'static) -> io::Result<()> {
-    let unpinned = pin::unpinned_mask();
+    let (unpinned, callers) = (pin::unpinned_mask(), pinned_core());
     let thread = thread::Builder::new().name(name.to_owned()).spawn(move || {
         // If a call fails, the thread keeps what it has inherited.
         let _ = unpinned.map(|mask| pin::set_mask(&mask));
+        pin::keep_off(callers.as_slice());
         pin::keep_off(&pin::pinned_cores());
         let _ = set_policy(libc::SCHED_BATCH, 0);
         run();
@@ -90,17 +91,18 @@ mod tests {
 
     #[test]
     #[cfg_attr(miri, ignore = "asks the kernel")]
-    fn a_batch_thread_does_not_inherit_the_core_of_a_pinned_thread() {
+    fn a_batch_thread_avoids_the_core_of_its_parent_even_if_all_cores_are_pinned() {
         let (sender, cores) = mpsc::channel();
         let all = pin::present_cores();
-        let core = all[0];
+        let (core, count) = (all[0], all.len());
         let parent = thread::Builder::new().spawn(move || {
-            pin::pin_current_thread(core).unwrap();
+            for each in all.into_iter().rev() {
+                pin::pin_current_thread(each).unwrap();
+            }
             spawn_batch_thread("batch", move || sender.send(pin::present_cores()).unwrap())
         });
         parent.unwrap().join().unwrap().unwrap();
-        // Other tests may have pinned threads to all other cores.
         let cores = cores.recv().unwrap();
-        assert!(!cores.contains(&core) || cores == all, "{cores:?}");
+        assert_eq!(cores.contains(&core), count == 1, "{cores:?}");
     }
 }

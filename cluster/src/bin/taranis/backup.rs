@@ -6,7 +6,9 @@ use clap::Args;
 use taranis_cluster::__private::SettingsFlags;
 use taranis_cluster::{
     command_line::Progress,
-    node::{NodeError, NodeSettings, ProcessRole, Running, Supervisor},
+    node::{
+        __private::off_pinned_cores, NodeError, NodeSettings, ProcessRole, Running, Supervisor,
+    },
     operator,
 };
 
@@ -45,7 +47,7 @@ impl Backup {
                 taranis_cluster::node::__private::describe_threads(&settings),
                 running.backend()
             ));
-            show_progress(&running, &settings);
+            off_pinned_cores(&running, || show_progress(&running, &settings));
             running.wait()
         })?;
         crate::CLI.print_info(&format!("backup ended: {} {}\n", reason.by, reason.why));

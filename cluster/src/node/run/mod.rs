@@ -12,7 +12,8 @@ use std::{
 
 use taranis_runtime::{
     __private::{
-        allow_brief_cycles, keep_off_cores_during, pinned_core, reserve_cores, share_turn_times,
+        allow_brief_cycles, inherited_cores, keep_off_cores_during, pinned_core, reserve_cores,
+        share_turn_times,
     },
     agent::{Agent, Fault, FaultClass},
     clock::Now,
@@ -89,8 +90,8 @@ pub struct Running {
     reserves_heap: bool,
     /// The core of `process.data_path_core`.
     data_path: Option<Core>,
-    /// The cores of the pinned threads, which all other threads avoid.
-    pinned: Vec<Core>,
+    /// The cores that unpinned threads avoid.
+    reserved: Vec<Core>,
     make_scheduler: Option<SchedulerFactory>,
     wakers: Wakers,
     blocking_ops: BlockingOpCounter,
@@ -164,18 +165,16 @@ impl Running {
         if directory.is_some() {
             resolvers::add_spares(&mut groups, &builder.blocking_ops, process.spare_resolvers);
         }
-        let pinned = groups.iter().filter_map(|it| it.thread.core);
-        let callers = [pinned_core(), threading.data_path].into_iter().flatten();
-        let pinned: Vec<_> = pinned.chain(callers).collect();
+        let reserved = reserved_cores(&groups, threading.data_path);
         let early = builder.wakers.and_then(|it| it.into_wakers(process));
         let wakers = early.unwrap_or_else(|| wakers::create(process, directory.as_deref()));
         let metrics = match &directory {
-            Some(it) => metrics::serve(process, it, &builder.components, &times, &pinned)?,
+            Some(it) => metrics::serve(process, it, &builder.components, &times, &reserved)?,
             None => None,
         };
         let mut running = Self {
             layers: (0..=ABOVE_DRIVER.len())
-                .map(|_| Layer::new(&wakers, &heartbeats, &pinned))
+                .map(|_| Layer::new(&wakers, &heartbeats, &reserved))
                 .collect(),
             shutdown_request: builder.halt,
             supervisor: builder.supervisor,
@@ -192,7 +191,7 @@ impl Running {
                 .busy_polling(builder.busy_poll),
             reserves_heap: builder.is_low_latency,
             data_path: threading.data_path,
-            pinned,
+            reserved,
             make_scheduler: builder.make_scheduler,
             wakers,
             blocking_ops: builder.blocking_ops,
@@ -221,11 +220,31 @@ impl Running {
     }
 }
 
+/// Returns the cores of all pinned threads. If that leaves none for the other threads, it returns only
+/// those of the data path.
+fn reserved_cores(groups: &[AgentGroup], data_path: Option<Core>) -> Vec<Core> {
+    let cores_with = |is_wanted: fn(&str) -> bool| {
+        let has_role = |it: &&AgentGroup| it.agents.iter().any(|(role, _)| is_wanted(role));
+        let cores = groups.iter().filter(has_role).map(|it| it.thread.core);
+        Vec::from_iter(cores.chain([pinned_core(), data_path]).flatten())
+    };
+    let all = cores_with(|_| true);
+    if inherited_cores().iter().any(|core| !all.contains(core)) {
+        return all;
+    }
+    data_path.map_or_else(|| cores_with(follows_data_path_core), |core| vec![core])
+}
+
+/// Calls `watch` off the cores of the node's pinned threads, where [`Running::wait`] waits too.
+pub fn off_pinned_cores(running: &Running, watch: impl FnOnce()) {
+    keep_off_cores_during(&running.reserved, watch);
+}
+
 impl Layer {
-    fn new(wakers: &Wakers, heartbeats: &Heartbeats, pinned: &[Core]) -> Self {
+    fn new(wakers: &Wakers, heartbeats: &Heartbeats, reserved: &[Core]) -> Self {
         let halt = Halt::with_wakers(wakers).with_heartbeats(heartbeats);
         let mut runners = Runners::new(halt.clone());
-        reserve_cores(&mut runners, pinned);
+        reserve_cores(&mut runners, reserved);
         Self { halt, runners }
     }
 
@@ -286,8 +305,8 @@ impl Running {
     /// [`NodeError::Fault`] if an error stopped the node or prevented an orderly shutdown.
     /// [`NodeError::Directory`] if the driver's directory cannot be removed.
     pub fn wait(mut self) -> Result<HaltReason, NodeError> {
-        let pinned = self.pinned.clone();
-        let reason = keep_off_cores_during(&pinned, || self.stop_on_request());
+        let reserved = self.reserved.clone();
+        let reason = keep_off_cores_during(&reserved, || self.stop_on_request());
         let kind = self.ending.as_ref().map_or(Ending::Failure, |it| it.kind);
         let is_requested = kind != Ending::Failure;
         if let (Some(stop), true, None) = (&self.clean_stop, is_requested, self.unclean.get()) {
