@@ -50,8 +50,23 @@ impl Host {
 
     /// Returns whether no other machine can reach this host.
     pub fn is_loopback(&self) -> bool {
-        let address = self.0.trim_matches(['[', ']']).parse::<IpAddr>();
-        self.0 == "localhost" || address.is_ok_and(|address| address.is_loopback())
+        let address = self.canonical().parse::<IpAddr>();
+        address.is_ok_and(|address| address.is_loopback())
+    }
+
+    /// Returns whether two hosts are known to be one machine. It resolves no name.
+    pub fn is_same_machine(&self, other: &Self) -> bool {
+        self.is_loopback() && other.is_loopback() || self.canonical() == other.canonical()
+    }
+
+    /// Returns one spelling for all those that may have the same address, and so cannot share a port.
+    fn canonical(&self) -> String {
+        let bare = self.0.trim_matches(['[', ']']).trim_end_matches('.');
+        if bare == "::1" || bare.rsplit('.').next() == Some("localhost") {
+            return Self::loopback().0;
+        }
+        let address = bare.parse::<IpAddr>();
+        address.map_or_else(|_| bare.to_owned(), |it| it.to_canonical().to_string())
     }
 
     pub fn as_str(&self) -> &str {
@@ -75,7 +90,8 @@ fn is_hostname(text: &str) -> bool {
 pub fn ports_from(first: u16, hosts: &[Host]) -> Result<Vec<u16>, NodeError> {
     let mut ports = Vec::new();
     for (at, host) in hosts.iter().enumerate() {
-        let earlier = hosts[..at].iter().filter(|other| *other == host).count();
+        let is_same = |other: &&Host| other.canonical() == host.canonical();
+        let earlier = hosts[..at].iter().filter(is_same).count();
         let own = usize::from(first) + earlier * usize::from(PORT_STEP);
         for port in own..own + usize::from(PORTS_PER_MEMBER) {
             ports.push(u16::try_from(port).map_err(|_| {
@@ -261,6 +277,23 @@ pub fn quoted(path: &Path) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn members_at_one_address_get_different_ports_however_it_is_spelled() {
+        for (hosts, expected) in [
+            ("127.0.0.1,localhost,127.0.0.2", [0, 100, 0]),
+            ("::1,LocalHost.,a.localhost", [0, 100, 200]),
+            ("10.0.0.1,::ffff:10.0.0.1,10.0.0.2", [0, 100, 0]),
+            ("a.b,b,A.b.", [0, 0, 100]),
+        ] {
+            let parsed: Vec<_> = hosts
+                .split(',')
+                .map(|it| Host::parse(it).unwrap())
+                .collect();
+            let ports = ports_from(0, &parsed).unwrap();
+            assert_eq!([ports[0], ports[4], ports[8]], expected, "{hosts}");
+        }
+    }
 
     #[test]
     fn a_member_is_an_entry_or_a_host_with_an_optional_first_port() {

@@ -138,6 +138,14 @@ fn init_config_overwrites_nothing_and_refuses_hosts_that_cannot_work() {
         ("--hosts 10.0.0.256", "expected a hostname"),
         ("--hosts 0.0.0.0", "expected the address of one machine"),
         ("--hosts a,localhost", "cannot reach `localhost`"),
+        (
+            "--hosts a,b,a --data-path-core 1",
+            "members 0 and 2 share a machine",
+        ),
+        (
+            "--hosts localhost,127.0.0.2 --production --data-path-core 1",
+            "would spin on the same core",
+        ),
         ("--hosts a,a --port 65500", "member 1 would need port 65600"),
     ] {
         let refused = output(&[&init[..], &flags.split(' ').collect::<Vec<_>>()].concat());

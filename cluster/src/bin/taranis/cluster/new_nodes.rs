@@ -14,7 +14,7 @@ use taranis_transport::security::Secret;
 use super::new_directories::Model;
 use crate::{
     CLI, keys,
-    member_files::{self, NewFile, ROSTER_MAX, quoted},
+    member_files::{self, Host, NewFile, ROSTER_MAX, quoted},
 };
 
 /// The flags that ask for the files of new nodes.
@@ -233,8 +233,14 @@ impl<'a> NewNode<'a> {
     pub(super) fn doubts(&self) -> String {
         let mut text = String::new();
         let old_host = format!("{}:", host_of(&self.model));
+        let [old, new] = [&self.model, self.member].map(|it| Host::parse(host_of(it)).ok());
+        let shares_cores = old
+            .zip(new)
+            .is_some_and(|(old, new)| old.is_same_machine(&new));
         let is_specific = |line: &&Line| {
-            line.key == "resolver_name" || line.key != "members" && line.value.contains(&old_host)
+            line.key == "resolver_name"
+                || line.key != "members" && line.value.contains(&old_host)
+                || shares_cores && line.key.ends_with("_core")
         };
         for Line { section, key, .. } in self.lines.iter().filter(is_specific) {
             let model = self.model.id;
@@ -375,6 +381,23 @@ mod tests {
         let elsewhere = flags.prepare(&[parse_member("4,d").unwrap()]);
         assert!(elsewhere.unwrap_err().to_string().contains("exists"));
         assert_eq!(fs::read(dir.join("node-4.key")).unwrap(), key);
+    }
+
+    #[test]
+    fn the_cores_of_a_model_are_in_doubt_only_on_its_own_machine() {
+        let dir = FreshDir::on_disk("new-cores");
+        let plain = MODEL.split_once("[encryption]").unwrap().0;
+        let like = flags(
+            &dir,
+            &plain.replace("[driver]", "data_path_core = 1\n[driver]"),
+        )
+        .like
+        .unwrap();
+        for (member, expected) in [("4,a:9102", true), ("4,d", false)] {
+            let new = [parse_member(member).unwrap()];
+            let doubts = NewNode::like(&like, &new[0], &new, None).unwrap().doubts();
+            assert_eq!(doubts.contains("data_path_core"), expected, "{doubts}");
+        }
     }
 
     #[test]

@@ -6,6 +6,7 @@ mod disturbances;
 mod host;
 mod network;
 mod numa;
+mod other_threads;
 mod storage;
 #[cfg(test)]
 mod tests;
@@ -26,17 +27,18 @@ use taranis_transport::{
 
 use activity::Activity;
 use host::Host;
+use other_threads::OwnNode;
 
 /// How long the command watches the pinned cores and their siblings.
 const WATCH_TIME: Duration = Duration::from_millis(250);
 
 /// Check this host for low-latency use, and say what to change.
 ///
-/// It checks isolated cores and what disturbs them (SMT siblings, the timer tick, interrupts, a distant
-/// network card, a CPU quota), the CPU governor, the clock source, socket buffer limits, the MTU of
-/// the routes to the members, io_uring, shared memory, mount options, the fsync time and disk space.
-/// Give it the node's settings to check the cores, sizes and directories that they name. It changes
-/// nothing, and exits with status 1 if a check fails.
+/// It checks isolated cores and what disturbs them (other pinned threads, SMT siblings, the timer tick,
+/// interrupts, a distant network card, a CPU quota), the CPU governor, the clock source, socket buffer
+/// limits, the MTU of the routes to the members, io_uring, shared memory, mount options, the fsync time
+/// and disk space. Give it the node's settings to check the cores, sizes and directories that they name.
+/// It changes nothing, and exits with status 1 if a check fails.
 #[derive(Debug, Args)]
 #[command(after_help = "Example: taranis doctor --config node.toml")]
 pub(crate) struct Doctor {
@@ -130,7 +132,7 @@ impl Report {
         let threads = cpu::Threads::of(settings, pin::allowed_cores());
         let interfaces = || numa::interfaces_of(settings);
         let pause = || thread::park_timeout(WATCH_TIME);
-        let mut findings = of_cores(&host, &threads, interfaces, pause);
+        let mut findings = of_cores(&host, &threads, OwnNode::of(settings), interfaces, pause);
         findings.extend([
             ("clock-source", cpu::clock_source(&host)),
             ("socket-buffers", network::socket_buffers(&host, settings)),
@@ -188,14 +190,16 @@ impl Report {
 fn of_cores(
     host: &Host,
     threads: &cpu::Threads,
+    own: OwnNode,
     interfaces: impl FnOnce() -> BTreeSet<String>,
     pause: impl FnOnce(),
 ) -> Vec<(&'static str, Finding)> {
-    let [siblings, tick, interrupts, numa] = if threads.cores().is_empty() {
-        [(); 4].map(|()| Finding::ok("not checked, because no thread is pinned"))
+    let [others, siblings, tick, interrupts, numa] = if threads.cores().is_empty() {
+        [(); 5].map(|()| Finding::ok("not checked, because no thread is pinned"))
     } else {
         let activity = Activity::during(host, pause);
         [
+            other_threads::check(host, threads, own),
             disturbances::siblings(host, threads, &activity),
             disturbances::timer_tick(host, threads),
             disturbances::interrupts(host, threads, &activity),
@@ -204,6 +208,7 @@ fn of_cores(
     };
     vec![
         ("isolated-cores", cpu::isolation(host, threads)),
+        ("other-threads", others),
         ("smt-siblings", siblings),
         ("timer-tick", tick),
         ("interrupts", interrupts),

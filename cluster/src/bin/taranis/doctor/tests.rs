@@ -89,8 +89,8 @@ impl TunedHost {
         let settings = NodeSettings::load(&[], |_| None, &flags).unwrap();
         let threads = Threads::of(&settings, &(0..16).map(Core).collect::<Vec<_>>());
         let interfaces = interfaces.iter().map(ToString::to_string).collect();
-        let mut findings = of_cores(&self.0, &threads, || interfaces, pause);
-        assert_eq!(findings.len(), 7);
+        let mut findings = of_cores(&self.0, &threads, OwnNode::Stopped, || interfaces, pause);
+        assert_eq!(findings.len(), 8);
         findings.retain(|(_, it)| it.status != Status::Ok);
         let text = Report(findings).to_text();
         let lines = text.lines().take_while(|line| !line.is_empty());
@@ -133,6 +133,44 @@ fn a_host_that_tuned_has_partitioned_is_accepted() {
     let contradiction = host.complaints("data_path_core=2 sender_core=3");
     let failure = "fail isolated-cores process.sender_core=`3` pins an agent";
     assert_only(&contradiction, failure, "does not start");
+}
+
+#[test]
+fn a_thread_of_another_process_on_a_pinned_core_is_named() {
+    let host = TunedHost::new();
+    let add = |pid: u32, name: &str, memory: &str, cores: &str| {
+        let status = format!("Name:\t{name}\n{memory}Cpus_allowed_list:\t{cores}");
+        host.write(&format!("proc/{pid}/task/1/status"), &status);
+    };
+    // No real process has these ids.
+    let (memory, [kernel, free, elsewhere, first, second]) =
+        ("VmSize:\t9 kB\n", [1, 2, 3, 4, 5].map(|it| 9_000_000 + it));
+    add(kernel, "ksoftirqd/2", "", "2");
+    add(free, "sshd", memory, "2-3");
+    add(elsewhere, "data-path", memory, "3");
+    add(std::process::id(), "taranis", memory, "2");
+    assert_eq!(host.complaints(PINNED), "");
+
+    add(first, "data-path", memory, "2");
+    let named = |pid| {
+        format!("other threads are pinned to these cores: data-path of process {pid} on core 2")
+    };
+    let start = format!("warn other-threads {}", named(first));
+    assert_only(&host.complaints(PINNED), &start, "its own cores");
+    let flag = Flag::parse(&format!("process.{PINNED}")).unwrap();
+    let settings = NodeSettings::load(&[], |_| None, &[flag]).unwrap();
+    let threads = Threads::of(&settings, &[0, 2].map(Core));
+    let check = |own| other_threads::check(&host.0, &threads, own);
+    for own in [
+        OwnNode::Running(first.into()),
+        OwnNode::Running(1),
+        OwnNode::Unknown,
+    ] {
+        assert_eq!(check(own).status, Status::Ok, "{own:?}");
+    }
+    add(second, "data-path", memory, "2");
+    assert_eq!(check(OwnNode::Running(second.into())).found, named(first));
+    assert_eq!(check(OwnNode::Unknown).found, named(second));
 }
 
 #[test]

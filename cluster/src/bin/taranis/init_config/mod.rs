@@ -74,7 +74,7 @@ pub(crate) struct InitConfig {
     #[arg(long, value_name = "DIR", requires = "production", value_parser = parse_absolute)]
     data_dir: Option<String>,
     /// Run each member's data path on one spinning thread that is pinned to this core. This sets
-    /// process.data_path_core.
+    /// process.data_path_core. Each member needs a machine of its own.
     #[arg(long, value_name = "CORE", value_parser = number::<u16>(0..=8_191))]
     data_path_core: Option<u16>,
 }
@@ -122,6 +122,7 @@ impl InitConfig {
                 "--hosts has {count} hosts; expected at most {ROSTER_MAX} with --{flag}"
             )));
         }
+        self.check_data_path_core()?;
         let ports = member_files::ports_from(self.port, &self.hosts)?;
         let members = member_files::members(&self.hosts, &ports)?;
         if self.production {
@@ -138,6 +139,22 @@ impl InitConfig {
             ));
         }
         Ok(ExitCode::SUCCESS)
+    }
+
+    /// Refuses to make two members spin on one core. Only the user knows which other cores are free.
+    fn check_data_path_core(&self) -> Result<(), NodeError> {
+        let pair = self.hosts.iter().enumerate().find_map(|(id, host)| {
+            let mut earlier = self.hosts[..id].iter();
+            Some((earlier.position(|it| it.is_same_machine(host))?, id))
+        });
+        let Some((core, (first, second))) = self.data_path_core.zip(pair) else {
+            return Ok(());
+        };
+        Err(refused(format!(
+            "--data-path-core {core}: members {first} and {second} share a machine, and would spin on \
+             the same core; expected a machine for each member. Leave the flag out, and give each \
+             member its own process.data_path_core"
+        )))
     }
 
     fn write_files(&self, members: &Members) -> Result<(), NodeError> {

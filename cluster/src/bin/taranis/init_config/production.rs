@@ -184,7 +184,7 @@ impl Production<'_> {
     /// Returns the ids of the members on the same machine as member `id`, including that one.
     fn neighbours(&self, id: usize) -> Vec<usize> {
         let hosts = &self.flags.hosts;
-        let is_near = |other: &usize| self.is_trial() || hosts[*other] == hosts[id];
+        let is_near = |other: &usize| hosts[*other].is_same_machine(&hosts[id]);
         (0..hosts.len()).filter(is_near).collect()
     }
 
