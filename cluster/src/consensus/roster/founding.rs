@@ -82,7 +82,7 @@ impl Founding {
         }
         if now_ns - self.reported_ns >= options.timeout_ns / 2 {
             self.reported_ns = now_ns;
-            out.extend(self.describe().map(Action::Notice));
+            out.extend(self.describe(options).map(Action::Notice));
         }
         None
     }
@@ -94,14 +94,21 @@ impl Founding {
         others.filter(|id| self.blank.iter().all(|(blank, _)| blank != id))
     }
 
-    fn describe(&self) -> Option<String> {
+    fn describe(&self, options: &Options) -> Option<String> {
         Some(match (&self.proposal, self.existing) {
             (None, Some(_)) => return None,
-            (None, None) => "no member of a cluster has answered. If the cluster is new, run \
-                `taranis cluster init` for one of its nodes, while that node is stopped. \
-                After a restore, run `taranis cluster force` instead. Otherwise, start its members, check that no other node has this node's \
-                cluster.member_id, and `add` this node if they do not list it"
-                .to_owned(),
+            (None, None) => {
+                let if_new = match options.founder.filter(|id| *id != options.own.id) {
+                    Some(id) => format!("member {id} founds it as soon as all members run"),
+                    None => "run `taranis cluster init` for one of its nodes, while that node is stopped".to_owned(),
+                };
+                format!(
+                    "no member of a cluster has answered. If the cluster is new, {if_new}. After a \
+                     restore, run `taranis cluster force` instead. Otherwise, start its members, check \
+                     that no other node has this node's cluster.member_id, and `add` this node if they \
+                     do not list it"
+                )
+            }
             (Some(_), Some((identity, _))) => format!(
                 "this node founds no cluster, because cluster {identity} exists already. It asks \
                  to join that cluster instead"

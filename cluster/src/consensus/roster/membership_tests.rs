@@ -138,3 +138,20 @@ fn voters_that_lack_committed_data_name_its_holder_and_both_choices_09_19_4_k13(
         assert!(text.contains(expected), "{text}");
     }
 }
+
+#[test]
+fn a_blank_node_asks_for_an_init_only_if_no_other_member_is_the_founder() {
+    let init = "run `taranis cluster init`";
+    for (founder, expected) in [
+        (None, init),
+        (Some(1), init),
+        (Some(0), "member 0 founds it"),
+    ] {
+        let mut membership = started(incarnation(1), Standing::Blank);
+        membership.options.founder = founder;
+        membership.poll(&view_at(membership.options.timeout_ns));
+        let notices = format!("{:?}", actions(&mut membership));
+        assert!(notices.contains(expected), "{notices}");
+        assert_eq!(notices.contains(init), expected == init, "{notices}");
+    }
+}

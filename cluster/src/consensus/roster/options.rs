@@ -14,6 +14,8 @@ pub(crate) struct Options {
     pub(super) configured: Members,
     /// The endpoints that take the place of the roster's.
     pub(crate) reach: Option<Members>,
+    /// The member that founds a new cluster without `taranis cluster init`.
+    pub(crate) founder: Option<i32>,
     /// Whether the log can reach other members.
     pub(crate) can_grow: bool,
     pub(super) status_interval_ns: i64,
@@ -31,6 +33,7 @@ impl Options {
             own,
             configured,
             reach: None,
+            founder: None,
             can_grow: true,
             status_interval_ns: settings.election_status_interval_ns,
             election_timeout_ns: settings.election_timeout_ns,

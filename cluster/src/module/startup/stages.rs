@@ -495,7 +495,7 @@ impl Starting {
         let log = self.log_at(recovering.restored.as_ref());
         if let Some(LoadedSnapshot { set, pieces }) = recovering.restored {
             snapshot::load(&pieces, set.at, &mut sessions, &mut recovering.requests)?;
-
+            recovering.counters.set_term(set.at.leadership_term_id);
             let member = self.context.member_id;
             tracing::info!(
                 member,
@@ -512,6 +512,7 @@ impl Starting {
         let membership = start.map(|(stored, wanted)| {
             let mut options = Options::new(own.clone(), self.members.clone(), &settings);
             (options.reach, options.can_grow) = (wanted.reach, can_grow);
+            options.founder = wanted.founder.filter(|_| joins_only.is_none());
             Box::new(Membership::new(options, stored, now.mono_ns))
         });
         let options = StartOptions {

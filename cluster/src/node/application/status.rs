@@ -13,7 +13,8 @@ use crate::{module::Embedding, service::Role};
 pub struct MemberStatus {
     /// The member's role. A new leader has its role shortly before it serves.
     pub role: Role,
-    /// The latest leadership term that the member has joined or replayed, or -1 before the first.
+    /// The latest leadership term that the member has joined, replayed or loaded a snapshot of, or -1
+    /// before the first.
     pub leadership_term_id: i64,
     /// The log position up to which the member knows that the log is committed.
     pub commit_position: i64,

@@ -348,6 +348,34 @@ fn each_start_under_a_supervisor_has_its_own_status_and_client() {
     assert!(lives[1].commit_position > lives[0].commit_position);
 }
 
+#[test]
+fn a_member_that_starts_from_a_snapshot_shows_no_earlier_term() {
+    let places = [Fixture::new("invoked-term")];
+    let (settings, mut terms, mut seen) = (settings(&places, 0), Vec::new(), Vec::new());
+    for life in 0..3 {
+        let builder = member(NodeBuilder::without_signals(), &settings);
+        let mut it = Loop::new(builder, &settings, &[]);
+        seen.clear();
+        it.until("the member serves", |it| {
+            let status = it.statuses()[0];
+            seen.push(status.leadership_term_id);
+            status.is_serving
+        });
+        terms.push(it.settle().1.leadership_term_id);
+        if life == 1 {
+            it.order(&places[0], false, |member| {
+                _ = member.order(AdminCommand::Snapshot, TIMEOUT).unwrap()
+            });
+        }
+        let node = it.nodes.remove(0);
+        node.stop("enough");
+        node.wait().unwrap();
+    }
+    seen.dedup();
+    assert!(terms[1] > 0, "{terms:?}");
+    assert_eq!(seen, [-1, terms[1], terms[2]]);
+}
+
 /// Has 100 requests answered, and then reports the positions of its driver's UDP streams.
 struct Requesting(Gateway<Count>, Aeron, mpsc::Sender<Vec<(i32, i64)>>);
 
