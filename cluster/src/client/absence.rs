@@ -1,4 +1,5 @@
-//! Says why a non-blocking client waits, because its polls return no error while it has no session.
+//! Says why a client waits for a session. A poll returns no error for that, and a blocking call only
+//! after its timeout.
 
 use std::io::{self, Write as _};
 

@@ -12,7 +12,7 @@ use super::{
     CallerId,
     backlog::Backlog,
     context::ClusterContext,
-    error::ClusterError,
+    error::{AWAITING_LEADER, ClusterError},
     event::{ClientEvent, Reconnection},
     machine::Matcher,
     non_blocking::ClusterClient,
@@ -52,7 +52,7 @@ pub struct BlockingClient {
 
 impl BlockingClient {
     /// Connects to the media driver that `driver` names, and opens a session. It tries for up to
-    /// the context's `request_timeout`.
+    /// the context's `request_timeout`, and logs a warning after 5 s.
     ///
     /// # Errors
     /// Fails if a context is invalid, there is no media driver, the cluster refuses the session, or
@@ -326,7 +326,7 @@ impl BlockingClient {
             let waiting_for = if self.client.aeron().is_closed() {
                 "waiting for the media driver"
             } else {
-                "waiting for a leader that takes messages"
+                AWAITING_LEADER
             };
             return Err(self.inner.timeout(waiting_for));
         }

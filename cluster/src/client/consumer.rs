@@ -147,7 +147,7 @@ impl Consumer {
         now: Now,
         mut handler: impl FnMut(&[u8], Cursor),
     ) -> Result<usize, ClusterError> {
-        let work = self.client.work_patiently(aeron, now, &mut None, |_| {})?;
+        let work = self.client.work(aeron, now, &mut None, |_| {})?;
         let (Some(session), subscription) = (self.client.session(), &mut self.subscription) else {
             return Ok(work);
         };

@@ -10,6 +10,22 @@ use taranis_transport::{
 
 use crate::consensus::output::Cursor;
 
+/// The steps of a [`ClusterError::Timeout`] in which the client waits for the cluster, and not for its driver.
+pub(super) const AWAITING_MEMBER: &str = "waiting for a member to listen";
+pub(super) const AWAITING_SESSION: &str = "waiting for the session event";
+pub(super) const AWAITING_LEADER: &str = "waiting for a leader that takes messages";
+
+/// Returns the likely causes of a timeout in a step. A member gives no answer to a client with a wrong key.
+fn likely_causes(waiting_for: &str) -> &'static str {
+    match waiting_for {
+        AWAITING_MEMBER | AWAITING_SESSION | AWAITING_LEADER => {
+            ". Check the ingress endpoints, and that a majority of the members runs and can reach this \
+             machine. If they encrypt, they must trust this client's key, and it must trust theirs"
+        }
+        _ => "",
+    }
+}
+
 /// What precedes a service's own reason in the error event for a rejected message.
 pub(crate) const REJECTED: &str = "the service rejected it: ";
 
@@ -49,7 +65,10 @@ pub enum ClusterError {
     #[error("the cluster sent a challenge, but this client has no credentials supplier")]
     Challenged,
     /// The session did not open within the message timeout.
-    #[error("not connected to the cluster within {timeout_ms} ms while {waiting_for}")]
+    #[error(
+        "not connected to the cluster within {timeout_ms} ms while {waiting_for}{}",
+        likely_causes(waiting_for)
+    )]
     Timeout {
         /// The step that was in progress.
         waiting_for: &'static str,

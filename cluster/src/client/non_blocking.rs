@@ -187,7 +187,7 @@ impl ClusterClient {
         now: Now,
         handler: impl FnMut(ClientEvent<'_>),
     ) -> Result<Option<&[u8]>, ClusterError> {
-        self.work_patiently(aeron, now, &mut None, handler)?;
+        self.work(aeron, now, &mut None, handler)?;
         Ok(self.machine.conclude(now)?.then(|| self.machine.answer()))
     }
 
@@ -203,7 +203,7 @@ impl ClusterClient {
         mut is_answer: impl FnMut(&[u8]) -> bool,
         handler: impl FnMut(ClientEvent<'_>),
     ) -> Result<Option<&[u8]>, ClusterError> {
-        self.work_patiently(aeron, now, &mut Some(&mut is_answer), handler)?;
+        self.work(aeron, now, &mut Some(&mut is_answer), handler)?;
         Ok(self.machine.conclude(now)?.then(|| self.machine.answer()))
     }
 
@@ -240,19 +240,6 @@ impl ClusterClient {
         self
     }
 
-    /// Like [`Self::work`], for a caller that has no timeout, and so needs a warning.
-    pub(super) fn work_patiently(
-        &mut self,
-        aeron: &Aeron,
-        now: Now,
-        matcher: &mut Matcher<'_>,
-        handler: impl FnMut(ClientEvent<'_>),
-    ) -> Result<usize, ClusterError> {
-        let has_session = self.machine.session().is_some();
-        (self.absence).on_poll(has_session, self.machine.context(), now);
-        self.work(aeron, now, matcher, handler)
-    }
-
     /// Connects or polls the session, and returns the work count.
     pub(super) fn work(
         &mut self,
@@ -261,6 +248,8 @@ impl ClusterClient {
         matcher: &mut Matcher<'_>,
         mut handler: impl FnMut(ClientEvent<'_>),
     ) -> Result<usize, ClusterError> {
+        let has_session = self.machine.session().is_some();
+        (self.absence).on_poll(has_session, self.machine.context(), now);
         let mut relay = EventRelay::to(&mut handler);
         let worked = (self.machine).work(Some(aeron), now, matcher, |it| relay.on_egress(it));
         relay.finish(

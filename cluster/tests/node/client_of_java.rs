@@ -249,6 +249,8 @@ fn a_cluster_that_is_not_there_times_out_and_says_at_which_step() {
     });
     assert_eq!(
         error,
-        "not connected to the cluster within 300 ms while waiting for a member to listen"
+        "not connected to the cluster within 300 ms while waiting for a member to listen. Check the \
+         ingress endpoints, and that a majority of the members runs and can reach this machine. If they \
+         encrypt, they must trust this client's key, and it must trust theirs"
     );
 }

@@ -21,7 +21,7 @@ use taranis_transport::{
 use super::{
     context::ClusterContext,
     endpoints::Endpoints,
-    error::ClusterError,
+    error::{AWAITING_MEMBER, AWAITING_SESSION, ClusterError},
     local,
     session::{ClusterSession, SessionInfo},
 };
@@ -363,12 +363,12 @@ impl Connect {
         }
         let waiting_for = match self.step {
             Step::Egress(_) | Step::Destinations(..) => "adding the egress subscription",
-            _ if self.contacts.has_contacted() => "waiting for the session event",
+            _ if self.contacts.has_contacted() => AWAITING_SESSION,
             _ if self.contacts.has_refusal() => {
                 "waiting for a member to listen; the media driver refused the publication to \
                  another, and this client's log says why"
             }
-            _ => "waiting for a member to listen",
+            _ => AWAITING_MEMBER,
         };
         ClusterError::Timeout {
             waiting_for,

@@ -160,11 +160,10 @@ impl SessionPlan<'_> {
                 Err(ClusterError::Timeout { waiting_for, .. }) => {
                     let timeout_ms = (now.mono_ns - began.mono_ns) / 1_000_000;
                     if timeout_ms >= self.flags.timeout * 1_000 {
-                        let error = ClusterError::Timeout {
-                            waiting_for,
-                            timeout_ms,
-                        };
-                        return Err(self.fault(format!("{error}. {UNREACHABLE}")));
+                        return Err(self.fault(format!(
+                            "not connected to the cluster within {timeout_ms} ms while \
+                             {waiting_for}. {UNREACHABLE}"
+                        )));
                     }
                     failed += 1;
                     let next = ClusterContext {

@@ -1,12 +1,19 @@
 //! Tests of a client that reconnects by itself to a cluster in another process.
 
-use std::{process::Child, time::Duration};
+use std::{
+    env,
+    io::{BufRead as _, BufReader},
+    process::{Child, Command, Stdio},
+    time::Duration,
+};
 
 use taranis::{
     client::Context,
     cluster::{
-        BlockingClient, ClientEvent, ClusterClient, ClusterContext, ClusterError, Reconnection,
+        BlockingClient, ClientEvent, ClusterClient, ClusterConnection, ClusterContext,
+        ClusterError, Reconnection,
     },
+    config::system_environment,
     node::{Flag, NodeBuilder, NodeSettings, Running},
     runtime::testing::{TIMEOUT, until, wait_for},
 };
@@ -76,6 +83,45 @@ fn poll(cluster: &mut BlockingClient) -> Option<Reconnection> {
     });
     polled.unwrap();
     reported
+}
+
+#[test]
+#[ignore = "run by the test below, in a process of its own"]
+fn unanswered_client() {
+    let endpoints = system_environment("AERON_CLUSTER_INGRESS_ENDPOINTS").unwrap();
+    ClusterConnection::open(&endpoints).unwrap_err();
+}
+
+#[test]
+fn a_blocking_client_without_an_answer_names_the_likely_causes_while_it_waits_and_at_the_end() {
+    let place = Fixture::new("reconnect-unanswered");
+    let (_driver, dir) = (start_driver(&place), place.shm.join("client"));
+    let mut command = Command::new(env::current_exe().unwrap());
+    command
+        .args(["--exact", "reconnecting::unanswered_client", "--ignored"])
+        .env_clear()
+        .env("AERON_DIR", &dir)
+        .env("AERON_CLUSTER_INGRESS_ENDPOINTS", &place.ingress)
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped());
+    let mut child = Node(command.spawn().unwrap());
+
+    let context = ClusterContext {
+        request_timeout: Duration::from_millis(100).into(),
+        ..ClusterContext::new(&place.ingress)
+    };
+    let error = BlockingClient::connect(Context::new(dir), context)
+        .unwrap_err()
+        .to_string();
+    assert!(
+        error.contains("ingress endpoints") && error.contains("client's key"),
+        "{error}"
+    );
+
+    let mut lines = BufReader::new(child.0.stderr.take().unwrap()).lines();
+    let warning = lines.next().expect("the client warns").unwrap();
+    let start = format!("taranis: the cluster at {} has not opened", place.ingress);
+    assert!(warning.starts_with(&start), "{warning}");
 }
 
 #[test]
