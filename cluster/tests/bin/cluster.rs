@@ -1,6 +1,6 @@
 //! Tests of `taranis cluster`: admin commands and reports (08 §7.1, §7.2).
 
-use std::process::Stdio;
+use std::{fs, process::Stdio};
 
 use taranis_runtime::testing::FreshDir;
 
@@ -77,4 +77,40 @@ fn the_error_for_a_missing_node_names_the_directory() {
             "taranis: /dev/shm/taranis-nobody: no driver is running; expected the driver directory of a running node\n"
         );
     }
+}
+
+#[test]
+fn a_command_that_finds_no_driver_in_the_default_directory_suggests_those_beside_it() {
+    let shm = FreshDir::in_shm("bin-other-drivers");
+    for file in [
+        "aeron-taranis/cnc.dat",
+        "aeron-empty/other",
+        "other/cnc.dat",
+    ] {
+        fs::create_dir_all(shm.join(file).parent().unwrap()).unwrap();
+        fs::write(shm.join(file), "").unwrap();
+    }
+    let hints = |line: &str| {
+        let mut command = taranis(&line.split(' ').collect::<Vec<_>>());
+        let shown = command
+            .env("AERON_DIR", shm.join("aeron-root"))
+            .output()
+            .unwrap();
+        assert_eq!(shown.status.code(), Some(1), "{line}");
+        Vec::from_iter(text(&shown.stderr).lines().skip(1).map(str::to_owned))
+    };
+    let expected = format!("try: --aeron-dir {}", shm.join("aeron-taranis").display());
+    for line in [
+        "top",
+        "stat",
+        "health",
+        "errors",
+        "loss",
+        "cluster describe",
+        "cluster snapshot",
+    ] {
+        assert_eq!(hints(line), [&*expected], "{line}");
+    }
+    let given = format!("stat --aeron-dir {}", shm.join("aeron-typo").display());
+    assert!(hints(&given).is_empty());
 }

@@ -165,5 +165,10 @@ fn main() -> ExitCode {
     };
     // Flush the log before printing the final message.
     drop(log);
-    CLI.report_result(done, NodeError::is_config_error)
+    let hints = done.as_ref().err().map(stat::other_drivers);
+    let status = CLI.report_result(done, NodeError::is_config_error);
+    for hint in hints.iter().flatten() {
+        CLI.note(hint);
+    }
+    status
 }

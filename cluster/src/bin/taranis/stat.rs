@@ -1,19 +1,30 @@
 //! The `taranis stat` command, which prints a driver's counters, and the flags that other
 //! inspection commands share with it.
 
-use std::{io, path::PathBuf, process::ExitCode, time::Duration};
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+    process::ExitCode,
+    time::Duration,
+};
 
 use clap::Args;
 use taranis_cluster::{
     node::{Flag, NodeError, NodeSettings, StatView, metrics_of},
-    operator::{Cell, Table},
+    operator::{Cell, OperatorError, Table},
 };
 use taranis_runtime::{clock::Now, config::system_environment, mem::RegionMapper};
-use taranis_transport::tools::{
-    prometheus::Names,
-    sample::{Life, Reading, Sample},
-    stat,
+use taranis_transport::{
+    cnc::CNC_FILE,
+    loss_report::LOSS_REPORT_FILE,
+    tools::{
+        prometheus::Names,
+        sample::{Life, Reading, Sample},
+        stat::{self, StatError},
+    },
 };
+
+use crate::member_files::quoted;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -203,4 +214,32 @@ pub(crate) fn driver_dir(given: Option<PathBuf>) -> Result<PathBuf, NodeError> {
         Some(dir) => Ok(dir),
         None => Ok(NodeSettings::load(&[], system_environment, &[] as &[Flag])?.aeron_dir()),
     }
+}
+
+/// Returns a hint for each driver's directory beside the default one, if `error` says that the default one
+/// has no driver. A member that runs as a service has its own directory.
+pub(crate) fn other_drivers(error: &NodeError) -> Vec<String> {
+    let missing = match error {
+        NodeError::Stat(StatError::NoDriver { path, .. }) => path.parent(),
+        NodeError::Operator(OperatorError::NoDriver { aeron_dir }) => Some(&**aeron_dir),
+        NodeError::System { what, .. } if what.ends_with(LOSS_REPORT_FILE) => {
+            Path::new(what).parent()
+        }
+        _ => None,
+    };
+    let missing = missing.filter(|it| driver_dir(None).is_ok_and(|default| default == *it));
+    let entries = missing.and_then(|it| fs::read_dir(it.parent()?).ok());
+    let has_driver = |dir: &PathBuf| {
+        let name = dir.file_name().and_then(|it| it.to_str());
+        // Another user's directory may be closed to this one.
+        name.is_some_and(|it| it.starts_with("aeron-"))
+            && Some(&**dir) != missing
+            && dir.is_dir()
+            && dir.join(CNC_FILE).try_exists().unwrap_or(true)
+    };
+    let dirs = entries.into_iter().flatten().flatten().map(|it| it.path());
+    let hint = |dir: PathBuf| format!("try: --aeron-dir {}", quoted(&dir));
+    let mut hints: Vec<_> = dirs.filter(has_driver).map(hint).collect();
+    hints.sort();
+    hints
 }

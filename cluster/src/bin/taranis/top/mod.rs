@@ -28,7 +28,7 @@ use taranis_transport::tools::{
 
 use crate::{
     errors::{duration, of_marks},
-    stat::{DriverDirFlag, confirmed_sample, driver_dir, status_of},
+    stat::{DriverDirFlag, confirmed_sample, driver_dir, other_drivers, status_of},
 };
 use picture::{Observation, Picture};
 use terminal::Terminal;
@@ -62,7 +62,11 @@ pub(crate) struct Top {
 impl Top {
     pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
         let stat = match self.place.open() {
-            Err(error) if self.place.dir.is_none() && !error.is_config_error() => {
+            Err(error)
+                if self.place.dir.is_none()
+                    && !error.is_config_error()
+                    && other_drivers(&error).is_empty() =>
+            {
                 crate::CLI.print_error(&error.to_string());
                 crate::CLI.note("try: taranis top --aeron-dir DIR, with a directory that `node` or `dev` has printed");
                 return Ok(ExitCode::FAILURE);

@@ -7,6 +7,7 @@ use taranis_transport::tools::stat::grouped;
 use self::safety::Safety;
 use crate::{
     admin::messages::{Peer, Report},
+    command_line::bytes,
     consensus::{election::Code, output::Gap, versions::Supported},
     module::{
         MemberRole,
@@ -472,7 +473,7 @@ fn health_of(report: &Report<'_>, leader: Option<i32>, target: Option<i64>) -> H
     let election = operator::election_of(report.election);
     let so_far = report
         .snapshot_bytes
-        .map(|it| format!("{} so far", size(it)));
+        .map(|it| format!("{} so far", bytes(it.max(0).unsigned_abs())));
     let state = operator::state_name(report.state);
     let stall = Problem::of(report.commit_problem).map(|it| it.to_string());
     let history = Problem::of(report.history_problem).filter(|it| it.withholds_readiness());
@@ -529,7 +530,7 @@ fn progress(position: i64, target: Option<i64>) -> String {
         Some(target) => {
             let position = position.clamp(0, target);
             let percent = i128::from(position) * 100 / i128::from(target);
-            format!("{percent}%, {} to go", size(target - position))
+            format!("{percent}%, {} to go", bytes(target.abs_diff(position)))
         }
         None => format!("at position {}", grouped(position)),
     }

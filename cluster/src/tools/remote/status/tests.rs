@@ -303,6 +303,17 @@ fn a_member_shows_how_far_it_has_copied_the_snapshot_and_the_log() {
 }
 
 #[test]
+fn a_progress_of_zero_has_its_unit() {
+    let taking = Report {
+        snapshot_bytes: Some(0),
+        ..report(0, Code::Closed, &[])
+    };
+    let text = status([Some(taking), None, None]).to_text();
+    assert!(text.contains("taking snapshot: 0 bytes so far"), "{text}");
+    assert_eq!(progress(64, Some(64)), "100%, 0 bytes to go");
+}
+
+#[test]
 fn followers_name_a_silent_leader_only_while_they_hear_it() {
     for (silent_ms, leader) in [(100, Some(0)), (5_000, None)] {
         let peers = [heard(0, 4_000, silent_ms)];
