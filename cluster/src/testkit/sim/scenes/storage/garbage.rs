@@ -94,12 +94,18 @@ fn interrupt_first_recording(has_earlier_term: bool) -> (Stage, usize) {
     }
     let member = (stage.settle() + 1) % 3;
     stage.replace_disk(member);
-    let host = stage.host(member);
+    let (host, copy) = (stage.host(member), data("cluster/recording.log.copy"));
+    let empty_copy = stage.read_file(member, &copy);
     SimAction::FailWrites(host, &recording_log()).apply(&mut stage.cluster.simulation);
     stage.step_until("it stops", |it| !it.is_alive(member));
     kill_now(&mut stage, member);
     stage.take_faults();
     SimAction::MendWrites(host).apply(&mut stage.cluster.simulation);
+    // If the copy's write has won the race with the stop, the member would take the recording for its log.
+    match empty_copy {
+        Ok(bytes) => stage.write_file(member, &copy, &bytes),
+        Err(_) => stage.remove_file(member, &copy),
+    }
     assert_eq!(stage.leaks(member), ["recording 0 of stream 100"]);
     (stage, member)
 }
