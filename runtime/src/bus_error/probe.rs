@@ -8,7 +8,7 @@ use crate::{
     mem::{Region, region::REGION_ALIGNMENT},
 };
 
-/// The number of bytes after which a data path that shares the core may run. Nobody waits for these pages yet.
+/// The number of bytes after which pre-faulting yields its core, so that a data path on the same core can run.
 const YIELD_LENGTH: usize = 32 << 10;
 /// The time after which one call stops yielding, because other blocking operations wait for it.
 const YIELDS_NS: i64 = 2_000_000;
