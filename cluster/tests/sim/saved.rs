@@ -51,6 +51,7 @@ plans! {
     install_drops_output,
     install_finds_a_late_orphan,
     install_finds_an_active_orphan,
+    install_on_a_full_disk,
     invalid_header_hides_the_third_copy,
     kill_then_power_cut_keeps_the_log,
     late_follower_has_longest_log,

@@ -1,7 +1,7 @@
 //! The file `garbage.dat`, which lists the recordings that a node must delete after a restart
 //! unless its recording log names them.
 //!
-//! The file is always replaced as a whole. It is absent or empty when there are none, and no log is announced.
+//! The file is always replaced as a whole. When there are none, it is absent, empty, or only a header.
 //!
 //! ```text
 //!   Every field is a little-endian i64.
@@ -35,10 +35,18 @@ pub(crate) struct LogIdentity {
 }
 
 pub(super) fn encode(identity: LogIdentity, recordings: &[(i64, Fingerprint)]) -> Vec<u8> {
-    let LogIdentity { current, successor } = identity;
-    if recordings.is_empty() && successor != Some(ANNOUNCED_LOG) {
+    if recordings.is_empty() && identity.successor != Some(ANNOUNCED_LOG) {
         return Vec::new();
     }
+    encode_with_header(identity, recordings)
+}
+
+/// Like [`encode`], but the file needs disk space even if it lists nothing.
+pub(super) fn encode_with_header(
+    identity: LogIdentity,
+    recordings: &[(i64, Fingerprint)],
+) -> Vec<u8> {
+    let LogIdentity { current, successor } = identity;
     let mut words = vec![VERSION, current.unwrap_or(NONE), successor.unwrap_or(NONE)];
     for &(id, [started, term_id]) in recordings {
         words.extend([id, started, term_id]);

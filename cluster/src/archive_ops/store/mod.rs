@@ -11,11 +11,14 @@
 //!
 //! The list is stored in `garbage.dat`. A recording is deleted only if this node has listed it, the
 //! archive still has the very same recording, and the recording log on disk does not name it.
+//! A restart would not find a copy that the file lacks, so a snapshot's copy begins only after
+//! [`Store::rewrite`] has shown that the file can be written.
 
 mod file;
 mod orphans;
 
 use std::{
+    mem,
     path::{Path, PathBuf},
     sync::{Arc, Weak},
     task::Poll,
@@ -47,6 +50,8 @@ use crate::storage::{
 
 /// The interval at which the list is compared with the recording log.
 const SWEEP_INTERVAL_NS: i64 = 10_000_000;
+/// The interval at which a failed write of the file is repeated.
+const RETRY_INTERVAL_NS: i64 = 5_000_000_000;
 
 /// The list of recordings that may have to be deleted. `Store::default()` has no file, so its list
 /// is lost when the process ends.
@@ -63,11 +68,14 @@ pub(crate) struct Store {
     sweep_ns: i64,
     writer: Option<FileWriter<()>>,
     directory: PathBuf,
-    /// Why the file is outdated, and no longer written.
+    /// Why the file is outdated.
     failure: Option<WriteFailed>,
+    retry_ns: i64,
     /// The contents of the file once the writer is idle.
     image: Vec<u8>,
     has_changed: bool,
+    /// Whether the file must be written even if it would stay the same.
+    must_write: bool,
 }
 
 /// What is known about log recordings that the recording log does not name.
@@ -132,6 +140,39 @@ impl Store {
         }
     }
 
+    /// Writes the file again, even after a failure. Call this before a copy, and await [`Self::may_copy`].
+    pub(crate) fn rewrite(&mut self) {
+        self.take_failure();
+        (self.must_write, self.has_changed) = (true, true);
+    }
+
+    /// Returns whether the write has ended, so that the copy of a member's recording may begin.
+    ///
+    /// # Errors
+    /// The write has failed, and its cause is logged.
+    pub(crate) fn may_copy(
+        &self,
+        member_id: i32,
+        recording_id: i64,
+    ) -> Result<bool, ArchiveOpError> {
+        match self.failure {
+            None => Ok(self.is_stored()),
+            Some(_) => Err(ArchiveOpError::NotCopied {
+                leader: member_id,
+                recording_id,
+                what: "has not begun, because garbage.dat cannot be written; check the disk of cluster.dir",
+            }),
+        }
+    }
+
+    /// Returns why the last write has failed, and allows further writes.
+    fn take_failure(&mut self) -> Option<WriteFailed> {
+        let failed = self.failure.take()?;
+        self.writer = Some(FileWriter::new(self.directory.clone(), FILE_NAME));
+        self.image.clear();
+        Some(failed)
+    }
+
     /// Lists a recording that is being made. Call this before [`Self::poll`] in the duty cycle in
     /// which the archive has reported it.
     pub(crate) fn lease(&mut self, recording_id: i64) -> Lease {
@@ -184,9 +225,7 @@ impl Store {
             FirstLog::Absent => (self.first_log, self.has_changed) = (FirstLog::Announced, true),
             FirstLog::Announced => {}
         }
-        if let Some(failed) = self.failure.take() {
-            self.writer = Some(FileWriter::new(self.directory.clone(), FILE_NAME));
-            self.image.clear();
+        if let Some(failed) = self.take_failure() {
             self.first_log = FirstLog::Absent;
             return Err(failed);
         }
@@ -285,6 +324,10 @@ impl Store {
         self.advance(archive, now_ns)?;
         if self.first_log == FirstLog::Announced && log.recording_id().is_some() {
             (self.first_log, self.has_changed) = (FirstLog::Unknown, true);
+        }
+        if self.failure.is_some() && !self.entries.is_empty() && now_ns >= self.retry_ns {
+            self.retry_ns = now_ns.saturating_add(RETRY_INTERVAL_NS);
+            self.rewrite();
         }
         let has_work = self.has_changed || !self.entries.is_empty();
         // Wait while the recording log is being written: its file may still name a recording that
@@ -425,9 +468,13 @@ impl Store {
         };
         let listed = |it: &Entry| Some((it.recording_id, it.fingerprint?));
         let recordings: Vec<_> = self.entries.iter().filter_map(listed).collect();
-        let image = file::encode(identity, &recordings);
+        let must_write = mem::take(&mut self.must_write);
+        let image = match must_write {
+            true => file::encode_with_header(identity, &recordings),
+            false => file::encode(identity, &recordings),
+        };
         if let Some(writer) = &mut self.writer
-            && image != self.image
+            && (must_write || image != self.image)
         {
             self.image.clone_from(&image);
             writer.stage([file_writer::Step::Replace { image }], None);

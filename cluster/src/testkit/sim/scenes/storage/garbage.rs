@@ -241,6 +241,78 @@ fn a_kill_after_each_change_of_the_list_loses_and_leaks_nothing() {
     }
 }
 
+fn set_disk_full(stage: &mut Stage, at: usize, is_full: bool) {
+    let host = stage.host(at);
+    stage.cluster.simulation.set_disk_full(host, is_full);
+}
+
+/// Starts a backup whose disk is full by the time at which it reaches the members.
+fn start_backup_on_a_full_disk(stage: &mut Stage) {
+    stage.set_links(BACKUP, Act::Cut);
+    stage.start_backup();
+    stage.run_for(SECOND_NS / 10);
+    stage.set_links(BACKUP, Act::Heal);
+    let state = |it: &Stage| it.counter(BACKUP, type_id::BACKUP_STATE);
+    stage.step_until("it has an answer", |it| matches!(state(it), Some(1 | 2)));
+    // The backup stores the cluster's identity first, and would stop if that failed.
+    stage.set_links(BACKUP, Act::Cut);
+    stage.run_for(SECOND_NS / 20);
+    kill_now(stage, BACKUP);
+    stage.start_backup();
+    stage.run_for(SECOND_NS / 10);
+    set_disk_full(stage, BACKUP, true);
+    stage.set_links(BACKUP, Act::Heal);
+    stage.run_for(3 * SECOND_NS);
+}
+
+/// Kills a backup that wants to copy a snapshot or else the log, while its disk is full.
+fn leaks_nothing_on_a_full_disk(has_snapshot: bool) {
+    let (mut stage, _) = Stage::new(1).started();
+    stage.call(5);
+    if has_snapshot {
+        stage.purge(&ALL);
+    }
+    start_backup_on_a_full_disk(&mut stage);
+    assert!(stage.counter(BACKUP, type_id::BACKUP_ERRORS) > Some(0));
+    kill_now(&mut stage, BACKUP);
+    assert_eq!(stage.leaks(BACKUP), [""; 0]);
+    assert_eq!(stage.entries(BACKUP), []);
+    set_disk_full(&mut stage, BACKUP, false);
+    stage.back_up();
+    stage.await_no_leaks(BACKUP);
+}
+
+#[test]
+fn a_backup_on_a_full_disk_begins_no_copy_of_a_snapshot() {
+    leaks_nothing_on_a_full_disk(true);
+}
+
+/// Here, the archive refuses the recording.
+#[test]
+fn a_backup_on_a_full_disk_begins_no_copy_of_the_log() {
+    leaks_nothing_on_a_full_disk(false);
+}
+
+#[test]
+fn a_copy_is_listed_once_a_full_disk_has_room_again() {
+    let mut stage = Stage::new(1);
+    stage.pieces = 1_000;
+    stage.start_all();
+    stage.purge(&ALL);
+    stage.start_backup();
+    stage.step_until("the copy exists", |it| !it.leaks(BACKUP).is_empty());
+    set_disk_full(&mut stage, BACKUP, true);
+    stage.set_links(BACKUP, Act::Cut);
+    stage.run_for(SECOND_NS / 10);
+    assert_eq!(listed(&stage, BACKUP), 0);
+    set_disk_full(&mut stage, BACKUP, false);
+    stage.step_until("the copy is listed", |it| listed(it, BACKUP) == 1);
+    kill_now(&mut stage, BACKUP);
+    stage.set_links(BACKUP, Act::Heal);
+    stage.back_up();
+    stage.await_no_leaks(BACKUP);
+}
+
 #[test]
 fn a_backup_whose_new_log_breaks_off_before_the_snapshot_deletes_it() {
     let (mut stage, _) = Stage::new(1).started();
