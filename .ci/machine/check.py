@@ -12,7 +12,7 @@ from bidders import Bidder, Ledger, Loss, new_bid
 from guest import HOSTNAME, TIMEOUT, Guest, expect, run, set_up_network, until
 from member import DRIVER, Member
 
-PARTS = ["package", "units", "ext4", "xfs", "segments", "unsynced"]
+PARTS = ["package", "mistakes", "units", "ext4", "xfs", "segments", "unsynced"]
 BIDDERS = 3
 # Each client has at least this many answers from every boot.
 ANSWERS_PER_BOOT = 30
@@ -61,9 +61,8 @@ class Check:
             self.guest.boot()
         self.is_disk_empty = False
         self.guest.run(
-            """install -o taranis -m 600 /root/node-0/* /etc/taranis/
-            cat >> /etc/taranis/service.env
-            systemctl enable --now taranis
+            """cat > /root/node-0/service.env
+            taranis cluster install /root/node-0 --replace
             sync --file-system /etc""",
             variables.encode(),
         )
@@ -98,16 +97,49 @@ class Check:
         self.member.stop("taranis")
         self.guest.run(
             """rm -r /run/systemd/system/taranis.service.d /var/lib/taranis/{archive,cluster}
+            rm /etc/taranis/service.env
             systemctl daemon-reload"""
         )
         say("The unit runs the package's settings with a user's program, for local clients of its group.")
+
+    def mistakes(self):
+        """Installs a member with a user's program, as an operator who makes mistakes."""
+
+        def install(flags, expected_status, expected_text, user="root"):
+            command = f"umask 077; cd /srv; runuser -u {user} -- taranis cluster install node-0 {flags}"
+            status, output = self.guest.attempt(command)
+            expect(status == expected_status and expected_text in output, f"`{command}` says `{expected_text}`: {output}")
+            return int(self.guest.run("systemctl show --value --property MainPID taranis"))
+
+        self.guest.run(
+            """cd /srv; cp -r /root/node-0 .
+            echo PROGRAM=/opt/mine/echo > node-0/service.env
+            printf '#!/bin/sh\\necho It is broken.; sleep 1; exit 2\\n' > broken
+            cat > first; { cat first; echo; } > second
+            chown -R trader node-0""",
+            b'#!/bin/sh\nexec taranis "$@" --echo\n',
+        )
+        install("", 2, "pass your program")
+        install("--program first", 2, "with sudo", user="trader")
+        expect(install("--program broken --no-start", 0, "Installed member 0") == 0, "--no-start starts nothing")
+        install("", 1, "It is broken.")
+        runs = "runs member 0 with /opt/mine/echo"
+        pid = install("--program first --replace", 0, runs)
+        expect(install("--program first", 0, runs) == pid, "a repetition leaves the member alone")
+        expect(install("--program second", 2, "add --replace") == pid, "a refusal leaves the member alone")
+        expect(install("--program second --replace", 0, runs) != pid, "--replace restarts the member")
+        self.await_status()
+        expect(self.member.request(HOSTNAME, b"hello") == b"hello", "the user's program answers")
+        self.member.stop("taranis")
+        self.guest.run("rm -r /var/lib/taranis/node-0")
+        say("`cluster install` refuses mistakes, reports an exit, and restarts a member only on request.")
 
     def units(self):
         """Runs both units on their production directories, and compares their scores with the manual."""
         self.start_afresh("ext4")
         self.bid_locally(Ledger())
         self.take_snapshot()
-        self.guest.run("install -o taranis -m 600 /root/backup/* /etc/taranis/; systemctl enable --now taranis-backup")
+        self.guest.run("taranis cluster install /root/backup")
         self.member.await_health("taranis-backup", "backup")
         copied = "taranis cluster recording-log --config /etc/taranis/backup.toml"
         until("the backup has the snapshot", lambda: "SNAPSHOT" in self.guest.attempt(copied)[1])

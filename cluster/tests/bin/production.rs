@@ -216,26 +216,14 @@ fn the_settings_and_the_printed_commands_are_those_of_the_manual() {
     let blocks = section.unwrap().split("```sh\n").skip(1);
     let lines = blocks.flat_map(|it| it.split("```").next().unwrap().lines());
     let lines: Vec<_> = lines.collect();
-    // These two are repeated on several machines.
-    let repeated = ["sudo apt install ", "sudo install -o "];
-    let kind = |line: &&'static str| {
-        repeated
-            .into_iter()
-            .find(|it| line.starts_with(it))
-            .unwrap_or(line)
-    };
-    assert!(lines.iter().map(kind).collect::<BTreeSet<_>>().len() <= 10);
+    assert!(lines.len() <= 10, "{lines:?}");
     let printed = site.run(lines.iter().find(|it| it.starts_with(INIT)).unwrap());
     let printed: Vec<_> = commands(&printed)
         .iter()
         .map(|it| it.split("    #").next().unwrap())
         .collect();
-    let is_printed = |it: &&&str| {
-        ["/etc/taranis", "systemctl", "/run "]
-            .iter()
-            .any(|part| it.contains(part))
-    };
-    assert_eq!(lines.iter().filter(is_printed).count(), 5);
+    let is_printed = |it: &&&str| it.contains(" taranis cluster ");
+    assert_eq!(lines.iter().filter(is_printed).count(), 2);
     for line in lines.iter().filter(is_printed) {
         assert!(printed.contains(line), "{line}: {printed:?}");
     }

@@ -4,6 +4,7 @@ mod change;
 mod files;
 mod help;
 mod init;
+mod install;
 mod log;
 mod look;
 mod new_directories;
@@ -38,6 +39,7 @@ pub(crate) struct Cluster {
 #[derive(Debug, Subcommand)]
 enum Sub {
     InitConfig(crate::init_config::InitConfig),
+    Install(install::Install),
     /// Found a cluster with a roster, in the empty directories of one of its nodes.
     Init(init::Init),
     /// Show the role, position and health of every member, from any machine.
@@ -150,6 +152,7 @@ impl Cluster {
         match self.sub {
             Sub::Status(status) => status.run(),
             Sub::InitConfig(init) => init.run(),
+            Sub::Install(install) => install.run(),
             Sub::Init(init) => init.run(),
             Sub::Add(add) => add.run(),
             Sub::Promote(ids) => ids.run(MemberChanges::promote),

@@ -365,26 +365,30 @@ export TARANIS_ENCRYPTION_KEY="$dir/{name}.key" TARANIS_ENCRYPTION_TRUSTED="$dir
     }
 
     fn start_with_units(&self) -> String {
-        let install = |name| format!("  sudo install -o taranis -m 600 {name}/* /etc/taranis/");
+        let file = self
+            .flags
+            .program
+            .as_ref()
+            .and_then(|it| it.rsplit('/').next());
+        let flag = file
+            .map(|it| format!(" --program {it}"))
+            .unwrap_or_default();
         let (mut copies, mut installs) = (String::new(), String::new());
         for (id, host) in self.flags.hosts.iter().enumerate() {
             let (name, host) = (format!("node-{id}"), host.as_str());
             copies += &format!("  scp -r {} {}:\n", self.path(&name), quoted(host.as_ref()));
-            installs += &format!("{}    # on {host}\n", install(name));
+            installs += &format!("  sudo taranis cluster install {name}{flag}    # on {host}\n");
         }
-        let also = self.flags.program.as_ref().map(|it| format!(" and {it}"));
+        let also = file.map(|it| format!(", and copy your program {it} to the members"));
         format!(
             "Copy each directory only to its own machine. The backup may run on any machine.\n\
              {copies}  scp -r {backup} BACKUP_HOST:\n\
-             On each member's machine, install the package{also}. Then start the member:\n\
-             {installs}  sudo systemctl enable --now taranis    # on each\n\
-             On the backup's machine, install the package, and start the backup:\n\
-             {install_backup}\n  sudo systemctl enable --now taranis-backup\n\
+             Install the Taranis package on each machine{also}. Then start the nodes:\n\
+             {installs}  sudo taranis cluster install backup    # on BACKUP_HOST\n\
              Without systemd, run `{program} node --config node-N` and `taranis backup --config \
              backup`.\nThe data is kept in {data}\n",
             backup = self.path("backup"),
             also = also.unwrap_or_default(),
-            install_backup = install("backup".to_owned()),
             program = self.program(),
             data = self.data_dir(""),
         )

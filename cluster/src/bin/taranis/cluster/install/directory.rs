@@ -1,0 +1,190 @@
+//! Checks that a node's directory suits this machine, and lists what must be installed for it.
+
+use std::{
+    fs,
+    io::ErrorKind,
+    net::ToSocketAddrs as _,
+    os::unix::fs::PermissionsExt as _,
+    path::{Path, PathBuf},
+};
+
+use taranis_cluster::{
+    __private::{BACKUP_FILE, NODE_FILE, host_of, refused, settings_file},
+    node::{Member, NodeError, NodeSettings},
+};
+
+use super::{file::InstalledFile, unit::Unit};
+use crate::{
+    init_config::production::PROGRAM_FILE,
+    member_files::{quoted, system},
+};
+
+/// The directory of a member or a backup.
+pub(super) struct NodeDirectory {
+    dir: PathBuf,
+    node: Node,
+}
+
+enum Node {
+    /// A member without a program runs the example auction.
+    Member {
+        id: i32,
+        program: Option<PathBuf>,
+    },
+    Backup,
+}
+
+impl NodeDirectory {
+    pub(super) fn read(dir: &Path) -> Result<Self, NodeError> {
+        fs::read_dir(dir).map_err(system(dir))?;
+        let file = settings_file(dir);
+        if !file.exists() {
+            return Err(refused(format!(
+                "{} has neither {NODE_FILE} nor {BACKUP_FILE}; expected a directory such as node-0 \
+                 or backup from `taranis cluster init-config --production`",
+                quoted(dir)
+            )));
+        }
+        let is_backup = file.ends_with(BACKUP_FILE);
+        let settings = NodeSettings::read(&[file], |_| None, &[])?;
+        let node = if is_backup {
+            Node::Backup
+        } else {
+            check_host(dir, &settings)?;
+            Node::Member {
+                id: settings.cluster.context.member_id,
+                program: read_program(&dir.join(PROGRAM_FILE))?,
+            }
+        };
+        let dir = dir.to_owned();
+        Ok(Self { dir, node })
+    }
+
+    pub(super) const fn unit(&self) -> Unit {
+        match self.node {
+            Node::Member { .. } => Unit::MEMBER,
+            Node::Backup => Unit::BACKUP,
+        }
+    }
+
+    pub(super) fn describe(&self) -> String {
+        match &self.node {
+            Node::Member {
+                id,
+                program: Some(path),
+            } => format!("member {id} with {}", quoted(path)),
+            Node::Member { id, program: None } => format!("member {id} with the example auction"),
+            Node::Backup => "the backup".to_owned(),
+        }
+    }
+
+    /// Returns the files to install. The settings come last, so that an interrupted installation cannot
+    /// run the example auction in the directories of the user's service.
+    pub(super) fn files(
+        &self,
+        into: &Path,
+        program: Option<&Path>,
+    ) -> Result<Vec<InstalledFile>, NodeError> {
+        let mut names = Vec::new();
+        for entry in fs::read_dir(&self.dir).map_err(system(&self.dir))? {
+            names.push(entry.map_err(system(&self.dir))?.file_name());
+        }
+        names.sort_by_key(|name| (name == NODE_FILE || name == BACKUP_FILE, name.clone()));
+        let mut files = Vec::from_iter(self.program_file(program)?);
+        for name in names {
+            files.push(InstalledFile::private(
+                &self.dir.join(&name),
+                into.join(&name),
+            )?);
+        }
+        Ok(files)
+    }
+
+    fn program_file(&self, source: Option<&Path>) -> Result<Option<InstalledFile>, NodeError> {
+        let Node::Member { program, .. } = &self.node else {
+            return Ok(None);
+        };
+        let named_in = quoted(&self.dir.join(PROGRAM_FILE));
+        match (program, source) {
+            (Some(path), Some(source)) => InstalledFile::program(source, path.clone()).map(Some),
+            (Some(path), None) if !is_executable(path) => Err(refused(format!(
+                "{named_in} names {}, which is not an executable file on this machine; pass your \
+                 program as --program FILE",
+                quoted(path)
+            ))),
+            (None, Some(source)) => Err(refused(format!(
+                "--program {}: {named_in} names no program, so the member would run the example \
+                 auction; expected a line such as PROGRAM=/usr/local/bin/my-service there, on every \
+                 member",
+                quoted(source)
+            ))),
+            (_, None) => Ok(None),
+        }
+    }
+}
+
+fn is_executable(path: &Path) -> bool {
+    fs::metadata(path).is_ok_and(|it| it.is_file() && it.permissions().mode() & 0o111 != 0)
+}
+
+/// Refuses a member that the others could not reach here. A name that does not resolve is left to the node,
+/// which may have a resolver of its own.
+#[expect(
+    clippy::disallowed_types,
+    reason = "the socket only asks the kernel for its addresses"
+)]
+fn check_host(dir: &Path, settings: &NodeSettings) -> Result<(), NodeError> {
+    let context = &settings.cluster.context;
+    let members = context.members.as_ref();
+    let Some((members, own)) = members.and_then(|it| Some((it, it.get(context.member_id)?))) else {
+        return Ok(());
+    };
+    let is_remote = |member: &Member| {
+        let addresses = member.consensus.to_socket_addrs();
+        addresses.is_ok_and(|mut all| all.any(|it| !it.ip().is_loopback()))
+    };
+    let bound = std::net::UdpSocket::bind(format!("{}:0", host_of(own)));
+    let problem = match bound.and_then(|it| it.local_addr()) {
+        Err(error) if error.kind() == ErrorKind::AddrNotAvailable => {
+            "is not an address of this machine; expected this machine's own directory".to_owned()
+        }
+        // Debian's installer gives a machine's own name the address 127.0.1.1.
+        Ok(local) if local.ip().is_loopback() && members.iter().any(is_remote) => format!(
+            "resolves to {} here; expected an address that the other members reach, so correct /etc/hosts",
+            local.ip()
+        ),
+        _ => return Ok(()),
+    };
+    Err(refused(format!(
+        "{} is for member {} on {}, which {problem}",
+        quoted(dir),
+        own.id,
+        host_of(own)
+    )))
+}
+
+/// Returns the program that systemd takes from an environment file, in which the last assignment counts.
+fn read_program(file: &Path) -> Result<Option<PathBuf>, NodeError> {
+    let text = fs::read_to_string(file).map_err(system(file))?;
+    let lines = text.split(['\n', '\r']).map(str::trim);
+    let mut program = None;
+    for line in lines.filter(|it| !it.trim_start_matches('\u{feff}').starts_with(['#', ';'])) {
+        let (name, value) = line.split_once('=').unwrap_or((line, ""));
+        let (name, value) = (name.trim_end(), value.trim_start());
+        // systemd ignores a line with `export` or a byte order mark, and would run the example.
+        if name.rsplit([' ', '\t', '\u{feff}']).next() != Some("PROGRAM") {
+            continue;
+        }
+        let unquoted = |quote| value.strip_prefix(quote)?.strip_suffix(quote);
+        let path = ['"', '\''].into_iter().find_map(unquoted).unwrap_or(value);
+        if name != "PROGRAM" || !path.starts_with('/') || quoted(path.as_ref()) != path {
+            return Err(refused(format!(
+                "{}: {line:?} is invalid; expected PROGRAM= and an absolute path with only letters, \
+                 digits and / . _ - +",
+                quoted(file)
+            )));
+        }
+        program = Some(path.into());
+    }
+    Ok(program)
+}

@@ -1,0 +1,143 @@
+//! Installs one file atomically, so that it survives a power failure and a running program can be replaced.
+
+use std::{
+    fs::{self, Permissions},
+    io::{self, ErrorKind, Write as _},
+    os::unix::fs::{PermissionsExt as _, fchown},
+    path::{Path, PathBuf},
+};
+
+use taranis_cluster::{__private::refused, node::NodeError};
+use tempfile::NamedTempFile;
+use zeroize::Zeroizing;
+
+use crate::member_files::{quoted, system};
+
+/// The settings that the package installs. They count as absent until somebody edits them.
+pub(super) const PACKAGED_SETTINGS: &str = include_str!("../../../../../deploy/node.toml");
+
+/// The id of the user who runs the units.
+pub(super) type Owner = u32;
+
+/// What an installation does to the content at a path.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Change {
+    None,
+    Add,
+    Replace,
+}
+
+/// A path, and the content that it is to have.
+pub(super) struct InstalledFile {
+    path: PathBuf,
+    content: Zeroizing<Vec<u8>>,
+    is_program: bool,
+}
+
+/// A file that is complete under a temporary name. Dropping it deletes it.
+pub(super) struct StagedFile<'a> {
+    file: NamedTempFile,
+    path: &'a Path,
+    change: Change,
+}
+
+impl InstalledFile {
+    /// Reads a file that only the units' user may read.
+    pub(super) fn private(source: &Path, path: PathBuf) -> Result<Self, NodeError> {
+        if !fs::metadata(source).map_err(system(source))?.is_file() {
+            return Err(refused(format!(
+                "{} cannot be installed; expected a regular file",
+                quoted(source)
+            )));
+        }
+        Ok(Self {
+            path,
+            content: fs::read(source).map_err(system(source))?.into(),
+            is_program: false,
+        })
+    }
+
+    /// Reads a program, which everybody may run and only root may change.
+    pub(super) fn program(source: &Path, path: PathBuf) -> Result<Self, NodeError> {
+        let file = Self::private(source, path)?;
+        if !file.content.starts_with(b"\x7fELF") && !file.content.starts_with(b"#!") {
+            return Err(refused(format!(
+                "--program {} is not a program for Linux; expected an ELF file or a script",
+                quoted(source)
+            )));
+        }
+        Ok(Self {
+            is_program: true,
+            ..file
+        })
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    pub(super) fn change(&self) -> Result<Change, NodeError> {
+        match fs::read(&self.path).map(Zeroizing::new) {
+            Ok(present) if present == self.content => Ok(Change::None),
+            Ok(present) if *present == PACKAGED_SETTINGS.as_bytes() => Ok(Change::Add),
+            Ok(_) => Ok(Change::Replace),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Change::Add),
+            Err(error) => Err(system(&self.path)(error)),
+        }
+    }
+
+    /// Writes the file beside its path. Unchanged content is written too, which corrects its owner and mode.
+    pub(super) fn stage(&self, owner: Owner, change: Change) -> Result<StagedFile<'_>, NodeError> {
+        let (path, dir) = (self.path(), parent(&self.path));
+        let (mode, owner) = match self.is_program {
+            true => (0o755, None),
+            false => (0o600, Some(owner)),
+        };
+        let write = || {
+            create_directories(dir)?;
+            let mut file = NamedTempFile::new_in(dir)?;
+            file.as_file_mut().write_all(&self.content)?;
+            fchown(&file, owner, None)?;
+            file.as_file()
+                .set_permissions(Permissions::from_mode(mode))?;
+            file.as_file().sync_all()?;
+            Ok(StagedFile { file, path, change })
+        };
+        write().map_err(system(path))
+    }
+}
+
+impl StagedFile<'_> {
+    /// Gives the file its name, and keeps a different predecessor as `NAME.old`.
+    pub(super) fn commit(self) -> Result<(), NodeError> {
+        if self.change == Change::Replace {
+            let mut old = self.path.to_owned();
+            old.as_mut_os_string().push(".old");
+            // If an earlier one cannot be removed, the link reports that.
+            let _ = fs::remove_file(&old);
+            fs::hard_link(self.path, &old).map_err(system(&old))?;
+        }
+        let renamed = self.file.persist(self.path).map_err(io::Error::from);
+        let synced = renamed.and_then(|_| sync_directory(parent(self.path)));
+        synced.map_err(system(self.path))
+    }
+}
+
+fn parent(path: &Path) -> &Path {
+    path.parent().unwrap_or(path)
+}
+
+/// Creates the missing directories of an absolute path. The units' user may enter them, whatever root's umask is.
+fn create_directories(dir: &Path) -> io::Result<()> {
+    if dir.exists() {
+        return Ok(());
+    }
+    create_directories(parent(dir))?;
+    fs::create_dir(dir)?;
+    fs::set_permissions(dir, Permissions::from_mode(0o755))?;
+    sync_directory(parent(dir))
+}
+
+fn sync_directory(dir: &Path) -> io::Result<()> {
+    fs::OpenOptions::new().read(true).open(dir)?.sync_all()
+}

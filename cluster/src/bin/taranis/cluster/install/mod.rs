@@ -1,0 +1,125 @@
+//! The `taranis cluster install` command, which runs a production directory under the package's unit.
+
+mod directory;
+mod file;
+#[cfg(test)]
+mod tests;
+mod unit;
+
+use std::{
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
+
+use clap::Args;
+use taranis_cluster::{__private::refused, node::NodeError};
+use taranis_runtime::user::user_name;
+
+use self::{
+    directory::NodeDirectory,
+    file::{Change, InstalledFile, Owner},
+};
+use crate::{CLI, member_files::quoted};
+
+/// The directory from which the units take their settings.
+const SETTINGS_DIR: &str = "/etc/taranis";
+
+/// Install the directory of a member or a backup on this machine, and start its systemd unit.
+///
+/// The directory comes from `init-config --production` or from `add`. Its files are copied to
+/// /etc/taranis, and the unit is enabled. The command needs root, and is safe to repeat.
+#[derive(Debug, Args)]
+#[command(after_help = "Example: sudo taranis cluster install node-0 --program kv")]
+pub(super) struct Install {
+    /// The directory, such as node-0 or backup.
+    #[arg(value_name = "DIR")]
+    dir: PathBuf,
+    /// Your service's program, which is copied to the path in the directory's service.env. A backup
+    /// ignores it.
+    #[arg(long, value_name = "FILE")]
+    program: Option<PathBuf>,
+    /// Replace installed files that differ, keep them as NAME.old, and restart the unit. Do this on
+    /// one member at a time.
+    #[arg(long)]
+    replace: bool,
+    /// Only install the files, for example before a restore.
+    #[arg(long)]
+    no_start: bool,
+}
+
+impl Install {
+    pub(super) fn run(&self) -> Result<ExitCode, NodeError> {
+        let directory = NodeDirectory::read(&self.dir)?;
+        let files = directory.files(SETTINGS_DIR.as_ref(), self.program.as_deref())?;
+        if user_name().as_deref() != Some("root") {
+            return Err(refused(format!(
+                "only root may install into {SETTINGS_DIR}; run the command with sudo"
+            )));
+        }
+        let (unit, node) = (directory.unit(), directory.describe());
+        let is_running = unit.is_running()?;
+        let has_changed = self.copy(&files, unit::user()?, is_running)?;
+        if self.no_start {
+            let step = match is_running {
+                true => format!("Restart it with `sudo systemctl restart {unit}`"),
+                false => "To start it, repeat the command without --no-start".to_owned(),
+            };
+            CLI.print(&format!("Installed {node} in {SETTINGS_DIR}. {step}.\n"))?;
+            return Ok(ExitCode::SUCCESS);
+        }
+        unit.enable()?;
+        if has_changed || !is_running {
+            unit.restart()?;
+        }
+        let state = match unit.await_node()? {
+            true => "runs",
+            false => "is still starting",
+        };
+        CLI.print(&format!(
+            "The unit {unit} {state} {node}, and is enabled. `journalctl -u {unit}` shows its log.\n"
+        ))?;
+        Ok(ExitCode::SUCCESS)
+    }
+
+    /// Installs the files, unless any would need `--replace`. Returns whether any content has changed.
+    fn copy(
+        &self,
+        files: &[InstalledFile],
+        owner: Owner,
+        is_running: bool,
+    ) -> Result<bool, NodeError> {
+        let changes = files.iter().map(|file| Ok((file, file.change()?)));
+        let changes = changes.collect::<Result<Vec<_>, NodeError>>()?;
+        let conflicts = changes.iter().filter(|(_, change)| match change {
+            Change::None => false,
+            Change::Add => is_running,
+            Change::Replace => true,
+        });
+        let conflicts: Vec<_> = conflicts.map(|(file, _)| file.path()).collect();
+        if !conflicts.is_empty() && !self.replace {
+            return Err(self.refusal(&conflicts, is_running));
+        }
+        // A full disk must not leave a mix of old and new files.
+        let staged = changes
+            .iter()
+            .map(|(file, change)| file.stage(owner, *change));
+        for file in staged.collect::<Result<Vec<_>, _>>()? {
+            file.commit()?;
+        }
+        Ok(changes.iter().any(|(_, change)| *change != Change::None))
+    }
+
+    fn refusal(&self, conflicts: &[&Path], is_running: bool) -> NodeError {
+        let paths: Vec<_> = conflicts.iter().copied().map(quoted).collect();
+        let restart = match is_running && !self.no_start {
+            true => ", which also restarts the running node",
+            false => "",
+        };
+        refused(format!(
+            "nothing was installed, because {} would change. If {} is the right and current \
+             directory for this machine, add --replace{restart}",
+            paths.join(", "),
+            quoted(&self.dir)
+        ))
+    }
+}

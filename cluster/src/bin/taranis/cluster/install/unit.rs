@@ -1,0 +1,146 @@
+//! Controls the package's systemd units.
+
+use std::{fmt, io, process::Command, thread, time::Duration};
+
+use taranis_cluster::{__private::refused, node::NodeError, operator::Condition};
+use taranis_runtime::clock::Now;
+use taranis_transport::tools::sample::Life;
+
+use super::file::Owner;
+use crate::{
+    CLI,
+    stat::{DriverDirFlag, confirmed_sample},
+};
+
+/// How long a start is watched. The recovery of a large archive can take longer.
+const START_TIMEOUT_NS: i64 = 60_000_000_000;
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// One of the package's units.
+#[derive(Clone, Copy)]
+pub(super) struct Unit {
+    name: &'static str,
+    /// The component that the unit runs, as `taranis health` names it.
+    part: &'static str,
+}
+
+impl Unit {
+    pub(super) const MEMBER: Self = Self {
+        name: "taranis",
+        part: "member",
+    };
+    pub(super) const BACKUP: Self = Self {
+        name: "taranis-backup",
+        part: "backup",
+    };
+
+    pub(super) fn is_running(self) -> Result<bool, NodeError> {
+        let state = run(
+            "systemctl",
+            &["show", "--property=LoadState,ActiveState", self.name],
+        );
+        let state = state.map_err(|error| {
+            refused(format!(
+                "{error}\nthis command needs systemd; without it, start the node with --config DIR"
+            ))
+        })?;
+        if state.contains("LoadState=not-found") {
+            return Err(refused(format!(
+                "systemd has no unit {self}; install the Taranis package first"
+            )));
+        }
+        Ok(state.lines().any(|line| line == "ActiveState=active"))
+    }
+
+    pub(super) fn enable(self) -> Result<(), NodeError> {
+        run("systemctl", &["enable", self.name]).map(drop)
+    }
+
+    /// Starts the unit, and first stops it if it runs.
+    pub(super) fn restart(self) -> Result<(), NodeError> {
+        // systemd would refuse a start after several quick failures. This fails for a unit that has never run.
+        let _ = run("systemctl", &["reset-failed", self.name]);
+        run("systemctl", &["restart", self.name]).map(drop)
+    }
+
+    /// Waits until the node has started, which needs no other node, and returns `false` after a timeout.
+    /// If the node ends instead, this prints the end of its log and fails.
+    pub(super) fn await_node(self) -> Result<bool, NodeError> {
+        let deadline_ns = Now::read().mono_ns + START_TIMEOUT_NS;
+        loop {
+            let has_started = self.has_started();
+            thread::park_timeout(POLL_INTERVAL);
+            if !self.is_running()? {
+                return Err(self.report_exit());
+            }
+            if has_started || Now::read().mono_ns >= deadline_ns {
+                return Ok(has_started);
+            }
+        }
+    }
+
+    fn has_started(self) -> bool {
+        let dir = Some(format!("/dev/shm/aeron-{self}").into());
+        DriverDirFlag { dir }.open().is_ok_and(|stat| {
+            let sample = confirmed_sample(&stat);
+            sample.life == Life::Alive
+                && Condition::all_of(&sample)
+                    .iter()
+                    .any(|it| it.part == self.part)
+        })
+    }
+
+    fn report_exit(self) -> NodeError {
+        // The error says where the log is, so it does not matter if these fail.
+        let _ = run("journalctl", &["--sync"]);
+        let log = run(
+            "journalctl",
+            &["--output=cat", "--lines=12", "--unit", self.name],
+        );
+        log.unwrap_or_default()
+            .lines()
+            .for_each(|line| CLI.note(&format!("  {line}")));
+        NodeError::Fault {
+            by: format!("{self}.service"),
+            why: format!(
+                "the files are installed, but the node has exited. Correct the cause that `journalctl -u {self}` \
+                 shows, and repeat the command"
+            ),
+        }
+    }
+}
+
+impl fmt::Display for Unit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name)
+    }
+}
+
+/// Returns the user who runs the units. Unlike a static binary, `id` can ask every user database.
+pub(super) fn user() -> Result<Owner, NodeError> {
+    let printed = run("id", &["-u", "taranis"]).map_err(|error| error.to_string());
+    let id = printed.and_then(|it| {
+        it.trim()
+            .parse()
+            .map_err(|_| format!("`id` printed {it:?}"))
+    });
+    id.map_err(|why| {
+        refused(format!(
+            "{why}; expected the user taranis, which the package creates"
+        ))
+    })
+}
+
+/// Runs a program, and returns its output. A failure keeps the program's own message.
+fn run(program: &str, arguments: &[&str]) -> Result<String, NodeError> {
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim_end().to_owned();
+    let done = Command::new(program).args(arguments).output();
+    let output = done.and_then(|done| match done.status.success() {
+        true => Ok(text(&done.stdout)),
+        false => Err(io::Error::other(text(&done.stderr))),
+    });
+    output.map_err(|cause| NodeError::System {
+        what: format!("`{program} {}`", arguments.join(" ")),
+        cause,
+    })
+}
