@@ -150,7 +150,8 @@ pub mod __private {
         low_latency::low_latency_buffer_length,
         secret_ids::{SECRET_SESSION_IDS, hide_session_ids},
         settings::config_dir::{
-            BACKUP_FILE, CONFIG_DIR, NODE_FILE, has_key_in_config_dir, settings_file,
+            BACKUP_FILE, CONFIG_DIR, NODE_FILE, PACKAGED_SETTINGS, has_key_in_config_dir,
+            settings_file,
         },
         settings::toml_text::to_reusable_toml,
     };

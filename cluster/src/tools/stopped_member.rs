@@ -169,7 +169,12 @@ impl<'a> StoppedMember<'a> {
                 .map_or_else(|| "unknown".to_owned(), |it| it.to_string()),
             plan.last_term,
             grouped(end),
-            grouped(commit),
+            // A backup stores none.
+            if commit > 0 {
+                grouped(commit)
+            } else {
+                "none stored".to_owned()
+            },
             if dropped.is_empty() {
                 "none".to_owned()
             } else {

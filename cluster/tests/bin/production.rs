@@ -8,7 +8,7 @@ use std::{
     process::{self, Command, Stdio},
 };
 
-use taranis_cluster::node::NodeSettings;
+use taranis_cluster::{__private::PACKAGED_SETTINGS, node::NodeSettings};
 use taranis_runtime::{
     signals::{end_with_this_thread, terminate},
     testing::{FreshDir, free_ports},
@@ -222,8 +222,8 @@ fn the_settings_and_the_printed_commands_are_those_of_the_manual() {
         .iter()
         .map(|it| it.split("    #").next().unwrap())
         .collect();
-    let is_printed = |it: &&&str| it.contains(" taranis cluster ");
-    assert_eq!(lines.iter().filter(is_printed).count(), 2);
+    let is_printed = |it: &&&str| it.contains(" taranis ");
+    assert_eq!(lines.iter().filter(is_printed).count(), 3);
     for line in lines.iter().filter(is_printed) {
         assert!(printed.contains(line), "{line}: {printed:?}");
     }
@@ -249,6 +249,15 @@ fn the_settings_and_the_printed_commands_are_those_of_the_manual() {
             .file_sync_level,
         1
     );
+}
+
+#[test]
+fn the_doctor_checks_the_backup_beside_the_packaged_settings() {
+    let site = Site::new("production-doctor");
+    site.run(&format!("{INIT} --hosts 127.0.0.1 --data-dir \"$PWD\""));
+    fs::write(site.disk.join("backup/node.toml"), PACKAGED_SETTINGS).unwrap();
+    let (_, output) = site.execute("taranis doctor --config backup");
+    assert!(output.contains("the log of 6 snapshots"), "{output}");
 }
 
 #[test]
@@ -330,7 +339,8 @@ fn a_cluster_survives_the_loss_of_its_founders_disk_and_is_restored_from_its_bac
     drop([founder, second, third]);
 
     site.run("rm -r data/node-?; cp -r data/backup data/node-0");
-    site.run("taranis cluster force --config node-0 --accept-loss");
+    let forced = site.run("taranis cluster force --config node-0 --accept-loss");
+    assert!(forced.contains("position  none stored\n"), "{forced}");
     let members = [0, 1, 2].map(start);
     let add = format!(
         "admin/run taranis cluster add --voter 1,{} 2,{}",
@@ -362,6 +372,9 @@ fn a_new_member_gets_a_directory_like_the_others_with_its_own_key() {
     );
     site.run("for dir in node-0 admin; do cp prod/node-1/trusted prod/$dir; done; mv prod/node-1 elsewhere");
     let _second = site.start("1", "taranis node --config elsewhere");
+    // The script has only the first member's endpoint, so the learner answers last.
+    let learner = "prod/admin/run taranis cluster status --wait | grep LEARNER";
+    site.await_output(learner, " ok\n");
     site.await_output("prod/admin/run taranis cluster promote 1", "");
     let output = site.await_output("prod/admin/run taranis cluster status --wait", "FOLLOWER");
     assert!(

@@ -15,6 +15,8 @@ pub const CONFIG_DIR: &str = "$CONFIG_DIR";
 pub const NODE_FILE: &str = "node.toml";
 /// The name of a backup's settings file in a directory.
 pub const BACKUP_FILE: &str = "backup.toml";
+/// The member's file that the package installs on every machine. It counts as absent until somebody edits it.
+pub const PACKAGED_SETTINGS: &str = include_str!("../../../deploy/node.toml");
 
 /// Returns the settings file that `path` stands for. A directory stands for a member's file, unless
 /// it has only a backup's.
@@ -23,7 +25,8 @@ pub fn settings_file(path: &Path) -> PathBuf {
         return path.to_owned();
     }
     let (node, backup) = (path.join(NODE_FILE), path.join(BACKUP_FILE));
-    if backup.exists() && !node.exists() {
+    let is_packaged = || fs::read_to_string(&node).is_ok_and(|it| it == PACKAGED_SETTINGS);
+    if backup.exists() && (!node.exists() || is_packaged()) {
         backup
     } else {
         node
@@ -122,5 +125,7 @@ mod tests {
             fs::write(dir.join(name), format!("cluster.cluster_id = {id}")).unwrap();
             assert_eq!(read(&paths).cluster.context.cluster_id, id);
         }
+        fs::write(dir.join(NODE_FILE), PACKAGED_SETTINGS).unwrap();
+        assert_eq!(read(&paths).cluster.context.cluster_id, 1);
     }
 }

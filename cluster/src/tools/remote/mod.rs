@@ -202,9 +202,16 @@ impl Remote {
     pub fn await_health(&mut self, timeout: Duration) -> Result<ClusterStatus, NodeError> {
         let (wait, mut progress) = (Wait::of(timeout), Progress::start());
         self.await_members(wait)?;
+        let mut others = None;
         loop {
             let status = self.links.status();
-            if status.is_healthy() || wait.is_over() {
+            // A learner does not count for the health, but would be shown as silent before it has answered.
+            let mut has_waited = || {
+                others
+                    .get_or_insert_with(|| Wait::of_ns(OTHERS_NS))
+                    .is_over()
+            };
+            if status.is_healthy() && (status.is_complete() || has_waited()) || wait.is_over() {
                 return Ok(status);
             }
             progress.update(|| status.summary());

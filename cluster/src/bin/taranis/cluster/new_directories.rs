@@ -136,7 +136,7 @@ fn member_ids(dir: &Path) -> BTreeSet<i32> {
 }
 
 /// Returns the name and the public key in a line of a trust file.
-fn entry(line: &str) -> Option<(&str, &str)> {
+pub(super) fn entry(line: &str) -> Option<(&str, &str)> {
     let mut words = line.split('#').next()?.split_whitespace();
     words.next().zip(words.next())
 }

@@ -87,6 +87,16 @@ pub(super) fn disk_space(settings: &NodeSettings) -> Finding {
         .flatten();
     let used = files.filter_map(|it| Some(it.ok()?.metadata().ok()?.blocks() * 512));
     match space::free_bytes(&directory) {
+        Ok(free)
+            if settings.cluster.context.members.is_none() && settings.backup.snapshots_kept > 0 =>
+        {
+            Finding::ok(format!(
+                "{} has room for {}; a backup keeps the log of {} snapshots, whose size the members' settings decide",
+                directory.display(),
+                bytes(free.saturating_add(used.sum())),
+                settings.backup.snapshots_kept
+            ))
+        }
         Ok(free) => judge_disk(
             &directory,
             free.saturating_add(used.sum()),

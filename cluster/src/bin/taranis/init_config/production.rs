@@ -351,6 +351,10 @@ export TARANIS_ENCRYPTION_KEY="$dir/{name}.key" TARANIS_ENCRYPTION_TRUSTED="$dir
         let (admin, client) = (self.path("admin/run"), self.path("client/run"));
         text +=
             &format!("Check the cluster:\n  {admin} taranis cluster status --wait --timeout 60\n");
+        if suits_unit {
+            text += "Check the backup:\n  sudo taranis health --aeron-dir /dev/shm/aeron-taranis-backup \
+                     --expect backup    # on BACKUP_HOST\n";
+        }
         text + &match self.flags.program {
             Some(_) => format!("Start a client of your service as `{client} COMMAND`.\n"),
             None => format!(

@@ -7,14 +7,17 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use taranis_cluster::{__private::refused, node::NodeError};
+use taranis_cluster::{
+    __private::{PACKAGED_SETTINGS, refused},
+    node::NodeError,
+};
 use tempfile::NamedTempFile;
 use zeroize::Zeroizing;
 
-use crate::member_files::{quoted, system};
-
-/// The settings that the package installs. They count as absent until somebody edits them.
-pub(super) const PACKAGED_SETTINGS: &str = include_str!("../../../../../deploy/node.toml");
+use crate::{
+    cluster::new_directories::entry,
+    member_files::{quoted, system},
+};
 
 /// The id of the user who runs the units.
 pub(super) type Owner = u32;
@@ -72,10 +75,6 @@ impl InstalledFile {
         })
     }
 
-    pub(super) fn path(&self) -> &Path {
-        &self.path
-    }
-
     pub(super) fn change(&self) -> Result<Change, NodeError> {
         match fs::read(&self.path).map(Zeroizing::new) {
             Ok(present) if present == self.content => Ok(Change::None),
@@ -86,9 +85,32 @@ impl InstalledFile {
         }
     }
 
+    /// Returns the path. For a trust file, it adds the keys that change, because an outdated copy would lock a
+    /// new member out or admit a revoked key.
+    pub(super) fn describe_change(&self) -> String {
+        let is_trust_file = self.path.ends_with("trusted");
+        let Some(Ok(old)) = is_trust_file.then(|| fs::read_to_string(&self.path)) else {
+            return quoted(&self.path);
+        };
+        let new = String::from_utf8_lossy(&self.content);
+        let mut text = quoted(&self.path);
+        for (what, one, other) in [("removed", &*old, &*new), ("added", &new, &old)] {
+            let others: Vec<_> = other.lines().filter_map(entry).collect();
+            let only = one
+                .lines()
+                .filter_map(entry)
+                .filter(|it| !others.contains(it));
+            let names: Vec<_> = only.map(|(name, _)| name).collect();
+            if !names.is_empty() {
+                text += &format!(" (keys {what}: {})", names.join(", "));
+            }
+        }
+        text
+    }
+
     /// Writes the file beside its path. Unchanged content is written too, which corrects its owner and mode.
     pub(super) fn stage(&self, owner: Owner, change: Change) -> Result<StagedFile<'_>, NodeError> {
-        let (path, dir) = (self.path(), parent(&self.path));
+        let (path, dir) = (&*self.path, parent(&self.path));
         let (mode, owner) = match self.is_program {
             true => (0o755, None),
             false => (0o600, Some(owner)),

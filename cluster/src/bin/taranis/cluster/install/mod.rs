@@ -6,10 +6,7 @@ mod file;
 mod tests;
 mod unit;
 
-use std::{
-    path::{Path, PathBuf},
-    process::ExitCode,
-};
+use std::{path::PathBuf, process::ExitCode};
 
 use clap::Args;
 use taranis_cluster::{__private::refused, node::NodeError};
@@ -61,6 +58,7 @@ impl Install {
         let has_changed = self.copy(&files, unit::user()?, is_running)?;
         if self.no_start {
             let step = match is_running {
+                true if !has_changed => "It runs, and nothing has changed".to_owned(),
                 true => format!("Restart it with `sudo systemctl restart {unit}`"),
                 false => "To start it, repeat the command without --no-start".to_owned(),
             };
@@ -68,15 +66,17 @@ impl Install {
             return Ok(ExitCode::SUCCESS);
         }
         unit.enable()?;
-        if has_changed || !is_running {
-            unit.restart()?;
-        }
-        let state = match unit.await_node()? {
-            true => "runs",
-            false => "is still starting",
+        let outcome = if is_running && !has_changed {
+            "Nothing has changed. The unit already runs"
+        } else {
+            match (unit.restart()?, is_running) {
+                (true, true) => "The unit has restarted, and runs",
+                (true, false) => "The unit has started, and runs",
+                (false, _) => "The unit is still starting",
+            }
         };
         CLI.print(&format!(
-            "The unit {unit} {state} {node}, and is enabled. `journalctl -u {unit}` shows its log.\n"
+            "{outcome} {node}. `sudo journalctl -u {unit}` shows its log.\n"
         ))?;
         Ok(ExitCode::SUCCESS)
     }
@@ -95,7 +95,7 @@ impl Install {
             Change::Add => is_running,
             Change::Replace => true,
         });
-        let conflicts: Vec<_> = conflicts.map(|(file, _)| file.path()).collect();
+        let conflicts: Vec<_> = conflicts.map(|(file, _)| file.describe_change()).collect();
         if !conflicts.is_empty() && !self.replace {
             return Err(self.refusal(&conflicts, is_running));
         }
@@ -106,11 +106,13 @@ impl Install {
         for file in staged.collect::<Result<Vec<_>, _>>()? {
             file.commit()?;
         }
+        for file in conflicts {
+            CLI.note(&format!("Changed {file}."));
+        }
         Ok(changes.iter().any(|(_, change)| *change != Change::None))
     }
 
-    fn refusal(&self, conflicts: &[&Path], is_running: bool) -> NodeError {
-        let paths: Vec<_> = conflicts.iter().copied().map(quoted).collect();
+    fn refusal(&self, conflicts: &[String], is_running: bool) -> NodeError {
         let restart = match is_running && !self.no_start {
             true => ", which also restarts the running node",
             false => "",
@@ -118,7 +120,7 @@ impl Install {
         refused(format!(
             "nothing was installed, because {} would change. If {} is the right and current \
              directory for this machine, add --replace{restart}",
-            paths.join(", "),
+            conflicts.join(", "),
             quoted(&self.dir)
         ))
     }

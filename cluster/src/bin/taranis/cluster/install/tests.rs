@@ -2,9 +2,10 @@
 
 use std::{collections::BTreeMap, fs, os::unix::fs::MetadataExt as _};
 
+use taranis_cluster::__private::PACKAGED_SETTINGS;
 use taranis_runtime::testing::FreshDir;
 
-use super::{file::PACKAGED_SETTINGS, *};
+use super::*;
 
 const SETTINGS: &str = "cluster.members = '0,HOST:1,HOST:2,HOST:3,HOST:0,HOST:4'\n";
 
@@ -50,7 +51,7 @@ impl Machine {
     fn install(&self) -> Result<bool, NodeError> {
         let directory = NodeDirectory::read(&self.flags.dir)?;
         let files = directory.files(&self.root.join("etc"), self.flags.program.as_deref())?;
-        assert_eq!(files.last().unwrap().path().extension().unwrap(), "toml");
+        assert!(files.last().unwrap().describe_change().contains(".toml"));
         let owner = self.root.path().metadata().unwrap().uid();
         self.flags.copy(&files, owner, self.is_running)
     }
@@ -109,7 +110,7 @@ fn a_different_file_is_replaced_only_on_request_and_is_kept() {
     machine.install().unwrap();
     let wanted = machine.installed();
     for path in ["etc/trusted", "etc/node.toml", "opt/bin/kv"] {
-        for text in ["edited", "edited again"] {
+        for text in ["edited", "changed"] {
             machine.write(path, text);
             machine.flags.replace = false;
             machine.assert_refused(&format!("{path} would change"));
@@ -120,6 +121,17 @@ fn a_different_file_is_replaced_only_on_request_and_is_kept() {
             assert_eq!(installed[&format!("{name}.old")].1, text);
         }
     }
+}
+
+#[test]
+fn the_keys_that_an_outdated_trust_file_would_change_are_named() {
+    let machine = Machine::new();
+    machine.write("etc/trusted", "node-0 A members\nnode-3 B members\n# ann C");
+    machine.write(
+        "node-0/trusted",
+        "node-0  A members # same\r\nann C clients",
+    );
+    machine.assert_refused("trusted (keys removed: node-3) (keys added: ann) would change");
 }
 
 #[test]
@@ -135,7 +147,7 @@ fn a_backup_shares_a_machine_only_with_a_member_that_trusts_the_same_keys() {
     machine.install().unwrap();
     machine.flags.dir = machine.root.join("backup");
     machine.write("backup/backup.toml", "");
-    machine.write("backup/trusted", "other keys");
+    machine.write("backup/trusted", "others");
     machine.assert_refused("trusted would change");
     machine.write("backup/trusted", "keys");
     assert!(machine.install().unwrap());

@@ -56,22 +56,20 @@ impl Unit {
         run("systemctl", &["enable", self.name]).map(drop)
     }
 
-    /// Starts the unit, and first stops it if it runs.
-    pub(super) fn restart(self) -> Result<(), NodeError> {
+    /// Stops the unit if it runs, starts it, and waits until the node has started, which needs no other node.
+    /// Returns `false` after a timeout. If the node exits instead, this prints its log and fails.
+    pub(super) fn restart(self) -> Result<bool, NodeError> {
+        run("systemctl", &["stop", self.name])?;
         // systemd would refuse a start after several quick failures. This fails for a unit that has never run.
         let _ = run("systemctl", &["reset-failed", self.name]);
-        run("systemctl", &["restart", self.name]).map(drop)
-    }
-
-    /// Waits until the node has started, which needs no other node, and returns `false` after a timeout.
-    /// If the node ends instead, this prints the end of its log and fails.
-    pub(super) fn await_node(self) -> Result<bool, NodeError> {
-        let deadline_ns = Now::read().mono_ns + START_TIMEOUT_NS;
+        let start = Now::read();
+        run("systemctl", &["start", self.name])?;
+        let deadline_ns = start.mono_ns + START_TIMEOUT_NS;
         loop {
             let has_started = self.has_started();
             thread::park_timeout(POLL_INTERVAL);
             if !self.is_running()? {
-                return Err(self.report_exit());
+                return Err(self.report_exit(start));
             }
             if has_started || Now::read().mono_ns >= deadline_ns {
                 return Ok(has_started);
@@ -90,21 +88,20 @@ impl Unit {
         })
     }
 
-    fn report_exit(self) -> NodeError {
+    fn report_exit(self, start: Now) -> NodeError {
         // The error says where the log is, so it does not matter if these fail.
         let _ = run("journalctl", &["--sync"]);
-        let log = run(
-            "journalctl",
-            &["--output=cat", "--lines=12", "--unit", self.name],
-        );
+        let since = format!("--since=@{}ms", start.epoch_ms());
+        let log = run("journalctl", &["--output=cat", &since, "--unit", self.name]);
         log.unwrap_or_default()
             .lines()
             .for_each(|line| CLI.note(&format!("  {line}")));
         NodeError::Fault {
             by: format!("{self}.service"),
             why: format!(
-                "the files are installed, but the node has exited. Correct the cause that `journalctl -u {self}` \
-                 shows, and repeat the command"
+                "the files are installed, but the node has exited. Correct the cause that `sudo journalctl -u \
+                 {self}` shows, and repeat the command. If it shows none, check that the program's `main` runs a \
+                 Taranis `Program`. Each replaced file is kept as NAME.old"
             ),
         }
     }
