@@ -15,7 +15,7 @@ pub const CONFIG_DIR: &str = "$CONFIG_DIR";
 pub const NODE_FILE: &str = "node.toml";
 /// The name of a backup's settings file in a directory.
 pub const BACKUP_FILE: &str = "backup.toml";
-/// The member's file that the package installs on every machine. It counts as absent until somebody edits it.
+/// The default `node.toml` that the package installs. An unmodified copy is treated as absent.
 pub const PACKAGED_SETTINGS: &str = include_str!("../../../deploy/node.toml");
 
 /// Returns the settings file that `path` stands for. A directory stands for a member's file, unless

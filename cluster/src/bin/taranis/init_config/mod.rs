@@ -96,7 +96,7 @@ fn parse_absolute(text: &str) -> Result<String, &'static str> {
 }
 
 /// Parses a path that means the same to a shell, to systemd and to `env`.
-fn parse_program(text: &str) -> Result<String, &'static str> {
+pub(crate) fn parse_program(text: &str) -> Result<String, &'static str> {
     if quoted(text.as_ref()) != text || text.ends_with('/') {
         return Err("expected the path of a file, with only letters, digits and / . _ - +");
     }

@@ -15,7 +15,7 @@ use taranis_cluster::{
 
 use super::{file::InstalledFile, unit::Unit};
 use crate::{
-    init_config::production::PROGRAM_FILE,
+    init_config::{parse_program, production::PROGRAM_FILE},
     member_files::{quoted, system},
 };
 
@@ -177,7 +177,7 @@ fn read_program(file: &Path) -> Result<Option<PathBuf>, NodeError> {
         }
         let unquoted = |quote| value.strip_prefix(quote)?.strip_suffix(quote);
         let path = ['"', '\''].into_iter().find_map(unquoted).unwrap_or(value);
-        if name != "PROGRAM" || !path.starts_with('/') || quoted(path.as_ref()) != path {
+        if name != "PROGRAM" || parse_program(path).is_err() {
             return Err(refused(format!(
                 "{}: {line:?} is invalid; expected PROGRAM= and an absolute path with only letters, \
                  digits and / . _ - +",

@@ -133,16 +133,29 @@ impl StagedFile<'_> {
     /// Gives the file its name, and keeps a different predecessor as `NAME.old`.
     pub(super) fn commit(self) -> Result<(), NodeError> {
         if self.change == Change::Replace {
-            let mut old = self.path.to_owned();
-            old.as_mut_os_string().push(".old");
-            // If an earlier one cannot be removed, the link reports that.
-            let _ = fs::remove_file(&old);
-            fs::hard_link(self.path, &old).map_err(system(&old))?;
+            keep_old(self.path).map_err(system(self.path))?;
         }
         let renamed = self.file.persist(self.path).map_err(io::Error::from);
         let synced = renamed.and_then(|_| sync_directory(parent(self.path)));
         synced.map_err(system(self.path))
     }
+}
+
+/// Links a file as `NAME.old`. An earlier file of that name gets a number, because it may be the last good copy.
+fn keep_old(path: &Path) -> io::Result<()> {
+    let with_suffix = |suffix: &str| {
+        let mut name = path.to_owned();
+        name.as_mut_os_string().push(suffix);
+        name
+    };
+    let old = with_suffix(".old");
+    let mut numbered = (1..).map(|number| with_suffix(&format!(".old.{number}")));
+    if old.symlink_metadata().is_ok()
+        && let Some(free) = numbered.find(|it| it.symlink_metadata().is_err())
+    {
+        fs::rename(&old, free)?;
+    }
+    fs::hard_link(path, old)
 }
 
 fn parent(path: &Path) -> &Path {

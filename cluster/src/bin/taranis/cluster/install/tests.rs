@@ -124,6 +124,24 @@ fn a_different_file_is_replaced_only_on_request_and_is_kept() {
 }
 
 #[test]
+fn repeated_replacements_keep_every_earlier_file() {
+    let mut machine = Machine::new();
+    machine.flags.replace = true;
+    for key in ["good", "second", "third", "fourth"] {
+        machine.write("node-0/key", key);
+        machine.install().unwrap();
+    }
+    let installed = machine.installed();
+    for (name, key) in [
+        ("key.old.1", "good"),
+        ("key.old.2", "second"),
+        ("key.old", "third"),
+    ] {
+        assert_eq!(installed.get(name), Some(&(0o600, key.to_owned())));
+    }
+}
+
+#[test]
 fn the_keys_that_an_outdated_trust_file_would_change_are_named() {
     let machine = Machine::new();
     machine.write("etc/trusted", "node-0 A members\nnode-3 B members\n# ann C");
