@@ -61,8 +61,9 @@ class Check:
             self.guest.boot()
         self.is_disk_empty = False
         self.guest.run(
-            """cat > /root/node-0/service.env
-            taranis cluster install /root/node-0 --replace
+            """cp -rT /root/node-0 /root/next
+            cat >> /root/next/service.env
+            taranis cluster install /root/next --replace
             sync --file-system /etc""",
             variables.encode(),
         )
