@@ -60,7 +60,7 @@ export_encryption() {
 
 # Prints the folder with the sources of commit $1 or of the latest release, and unpacks them if needed.
 released_sources() {
-    local commit=${1:-${TARANIS_RELEASED:-41ccdf84}}
+    local commit=${1:-${TARANIS_RELEASED:-ea0d1aaf}}
     local folder=$PWD/target/released/$commit
     if [[ ! -d $folder ]]; then
         git cat-file -e "$commit^{commit}" ||

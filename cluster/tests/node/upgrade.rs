@@ -21,8 +21,10 @@ use crate::{
 
 /// The environment variable that holds the path of the latest released `taranis` binary.
 const RELEASED_BINARY: &str = "TARANIS_RELEASED_BINARY";
-/// The same for `957d1fb2`.
+/// The same for `41ccdf84`.
 const PREVIOUS_BINARY: &str = "TARANIS_PREVIOUS_BINARY";
+/// The same for `957d1fb2`.
+const EARLIER_BINARY: &str = "TARANIS_EARLIER_BINARY";
 /// The same for `7131d61c`, which has no service versions.
 const FORMER_BINARY: &str = "TARANIS_FORMER_BINARY";
 /// The same for `bb080b1`, which has no roster and no exactly-once requests.
@@ -140,8 +142,14 @@ fn a_rolling_upgrade_that_skips_a_release_loses_no_bid() {
 }
 
 #[test]
-#[ignore = "needs TARANIS_FORMER_BINARY; `.ci/run full` builds that binary and runs this test"]
+#[ignore = "needs TARANIS_EARLIER_BINARY; `.ci/run full` builds that binary and runs this test"]
 fn a_rolling_upgrade_that_skips_two_releases_loses_no_bid() {
+    upgrade_under_load("node-upgrade-earlier", binary_in(EARLIER_BINARY));
+}
+
+#[test]
+#[ignore = "needs TARANIS_FORMER_BINARY; `.ci/run full` builds that binary and runs this test"]
+fn a_rolling_upgrade_that_skips_three_releases_loses_no_bid() {
     upgrade_under_load("node-upgrade-former", former_binary());
 }
 
