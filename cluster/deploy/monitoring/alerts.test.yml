@@ -144,6 +144,27 @@ tests:
               summary: "d has not been ready for 5 minutes."
               action: Get /readyz, which says why.
 
+  - name: a learner whose service does not catch up
+    interval: 1m
+    input_series:
+      - series: 'taranis_ready{job="taranis", instance="d"}'
+        values: 0x20
+      - series: 'taranis_cluster_learner{job="taranis", instance="d", cluster_id="0", member_id="3"}'
+        values: 1x20
+      - series: 'taranis_cluster_in_election{job="taranis", instance="d", cluster_id="0", member_id="3"}'
+        values: 0x20
+      - series: 'taranis_cluster_phase{job="taranis", instance="d", cluster_id="0", member_id="3", phase="serving"}'
+        values: 1x9 0x10
+    alert_rule_test:
+      - {eval_time: 9m, alertname: TaranisNotReady, exp_alerts: []}
+      - eval_time: 16m
+        alertname: TaranisNotReady
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "taranis", instance: "d"}
+            exp_annotations:
+              summary: "d has not been ready for 5 minutes."
+              action: Get /readyz, which says why.
+
   - name: only the silent member
     interval: 1m
     input_series:

@@ -11,12 +11,13 @@ groups:
           summary: "{{ $labels.instance }} does not answer, or its driver has stopped."
           action: Read the process's log, and start it again.
 
-      # A learner is never ready, so it counts only while it does not follow a leader.
+      # A learner is never ready, so it counts only while it does not serve. Releases before 0.1.6 have no phase.
       - alert: TaranisNotReady
         expr: >-
           taranis_ready == 0
           unless on (namespace, job, instance)
-          (taranis_cluster_learner == 1 and taranis_cluster_in_election == 0)
+          (taranis_cluster_learner == 1 and taranis_cluster_in_election == 0
+          unless on (namespace, job, instance) taranis_cluster_phase{phase="serving"} == 0)
         for: 5m
         labels: {severity: warning}
         annotations:

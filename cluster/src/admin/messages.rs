@@ -4,13 +4,14 @@
 //! in either direction carries. The member chooses a random `challenge`, which a command must
 //! repeat, so a command is valid in only one session.
 
-use taranis_runtime::sbe::{self, Group};
+use taranis_runtime::sbe::{self, Decode as _, Group};
 
 use crate::{
     consensus::{
-        codecs::{CLUSTER, roster::ChangeVerdict},
+        codecs::{CLUSTER, known_nodes::KnownNodes, roster::ChangeVerdict},
         output::Gap,
     },
+    module::monitoring::phase::{Phase, Signs},
     operator::{ACTIVATE, AdminCommand, integrity::Integrity},
 };
 
@@ -33,7 +34,7 @@ sbe::messages! {
     }
 
     /// A member's state, and what it knows about the other members.
-    Report<'a> = 1041 version 22, block 260 {
+    Report<'a> = 1041 version 23, block 276 {
         token: i64,
         challenge: i64,
         cluster_id: i32,
@@ -80,11 +81,17 @@ sbe::messages! {
         compared_position: Option<i64> = since 21 or None,
         /// Whether the member has synced its commits at an earlier start, and no longer does.
         has_stopped_syncing: Option<bool> = since 22 or None,
+        /// The value of the services' lag counter, which is 0 once they have caught up.
+        service_lag: i64 = since 23 or 0,
+        /// The free space, if the member's disk is full.
+        free_bytes: Option<i64> = since 23 or None,
         ;
         members: Group<'a, Peer<'a>>,
         version: &'a str,
         /// A line `section.key=value` for each setting that affects safety.
         settings: &'a str = since 22,
+        /// An encoded [`KnownNodes`], if the consensus module has answered.
+        known: &'a [u8] = since 23,
     }
 
     /// An admin command. The tool repeats it until it has the result. A member runs it only if its
@@ -178,7 +185,23 @@ sbe::enums! {
     }
 }
 
-impl Report<'_> {
+impl<'a> Report<'a> {
+    pub(crate) fn phase(&self) -> Phase {
+        Phase::of(Signs {
+            state: self.state,
+            election: self.election,
+            follower_lag: self.lag,
+            service_lag: self.service_lag,
+            awaited_output: self.awaited_output_bytes,
+            commit_problem: self.commit_problem,
+            history_problem: self.history_problem,
+        })
+    }
+
+    pub(crate) fn known_nodes(&self) -> Option<KnownNodes<'a>> {
+        KnownNodes::decode(self.known).ok()
+    }
+
     pub(crate) const fn output_gap(&self) -> Gap {
         Gap {
             missing: self.missing_output_bytes,

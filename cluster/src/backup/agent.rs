@@ -23,7 +23,10 @@ use crate::{
     },
     module::ModuleContext,
     service::OutputSettings,
-    storage::{identity_files::IdentityFiles, mark::ClusterMark, recording_log::RecordingLog},
+    storage::{
+        identity_files::IdentityFiles, mark::ClusterMark, recording_log::RecordingLog,
+        space::DiskSpace,
+    },
 };
 
 /// The polling interval while the agent starts or closes.
@@ -74,6 +77,7 @@ impl ClusterBackup {
             module,
             archive: ArchiveLogin::new(archive),
             output: OutputSettings::default(),
+            space: DiskSpace::default(),
             credentials: None,
         };
         Ok(Self {
@@ -107,6 +111,14 @@ impl ClusterBackup {
     pub(crate) fn with_output(mut self, settings: OutputSettings) -> Self {
         if let Stage::Starting(starting) = &mut self.stage {
             starting.contexts.output = settings;
+        }
+        self
+    }
+
+    /// Sets the directories whose disks the node reports to the members when they are full.
+    pub(crate) fn with_disk_space(mut self, space: DiskSpace) -> Self {
+        if let Stage::Starting(starting) = &mut self.stage {
+            starting.contexts.space = space;
         }
         self
     }

@@ -135,6 +135,7 @@ impl Backup {
             return Err(ModuleError::AeronClosed.into());
         }
         self.write(cycle)?;
+        self.contexts.space.refresh(cycle);
         self.archive.forget_signals();
         let mut work = self
             .archive
@@ -293,6 +294,7 @@ impl Backup {
             aeron: &self.aeron,
             contexts: &self.contexts,
             identity: &mut self.identity,
+            recorded: self.watch.recorded(),
             now_ns: self.now.mono_ns,
         };
         poll(&mut self.sources, &mut ctx)

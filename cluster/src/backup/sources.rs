@@ -21,10 +21,11 @@ use crate::{
     consensus::{
         codecs::{
             ConsensusMessage, EgressMessage, EventCode, backup::BackupQuery, egress::Challenge,
-            ingress::ChallengeResponse,
+            ingress::ChallengeResponse, known_nodes::BackupProgress,
         },
         identity::Trailer,
         members::Members,
+        output::hash,
     },
 };
 
@@ -46,6 +47,8 @@ pub(super) struct QueryContext<'a> {
     pub(super) aeron: &'a Aeron,
     pub(super) contexts: &'a Contexts,
     pub(super) identity: &'a mut BackupIdentity,
+    /// The end of the copy of the log, if that is known.
+    pub(super) recorded: Option<i64>,
     pub(super) now_ns: i64,
 }
 
@@ -242,6 +245,12 @@ impl Sources {
             response_channel: &self.response_channel,
             encoded_credentials: supplied.as_deref().unwrap_or(set),
         };
+        let progress = BackupProgress {
+            backup_id: hash(0, contexts.module.dir.as_os_str().as_encoded_bytes()).cast_signed()
+                & i64::MAX,
+            log_position: ctx.recorded,
+            free_bytes: contexts.space.shortage(),
+        };
         Ok(PendingQuery {
             endpoint,
             since_ns: ctx.now_ns,
@@ -249,7 +258,7 @@ impl Sources {
                 aeron.async_add_exclusive_publication(&channel, stream_id)?,
             ),
             correlation_id: query.correlation_id,
-            unsent: Some(query.to_vec()),
+            unsent: Some([query.to_vec(), progress.to_vec()].concat()),
             supplier,
         })
     }

@@ -31,6 +31,7 @@ use crate::{
     },
     service::OutputSettings,
     storage::recording_log::RecordingLog,
+    storage::space::DiskSpace,
 };
 
 /// The backup node's settings, the cluster's settings and the archive login.
@@ -40,6 +41,7 @@ pub(super) struct Contexts {
     pub(super) module: ModuleContext,
     pub(super) archive: ArchiveLogin,
     pub(super) output: OutputSettings,
+    pub(super) space: DiskSpace,
     /// Credentials for members, which override those in the settings.
     pub(super) credentials: Option<Credentials>,
 }

@@ -48,4 +48,39 @@ sbe::messages! {
         log_position: i64,
         member_id: i32,
     }
+
+    /// A member's phase and wall clock, which it sends to all others when its phase changes, and at intervals.
+    MemberState = 1085, block 16 {
+        epoch_ns: i64,
+        member_id: i32,
+        phase: i32,
+    }
+}
+
+/// Why a member that responds should not become the leader. The values are published in a counter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Obstacle {
+    /// It does not serve yet.
+    Behind = 1,
+    /// Its clock is ahead of the others'.
+    ClockAhead = 2,
+}
+
+impl Obstacle {
+    pub(crate) fn from_code(code: i64) -> Option<Self> {
+        let mut all = [Self::Behind, Self::ClockAhead].into_iter();
+        all.find(|it| *it as i64 == code)
+    }
+
+    /// Explains the refusal of a transfer to the member `to`, or to any.
+    pub(crate) const fn explain(self, to: Option<i32>) -> &'static str {
+        match (self, to) {
+            (Self::Behind, Some(_)) => "that member has not caught up, or its service has not",
+            (Self::Behind, None) => "no other voter has caught up, including its service",
+            (Self::ClockAhead, Some(_)) => "that member's clock is ahead of the others'",
+            (Self::ClockAhead, None) => {
+                "the clock of the possible successor is ahead of the others'"
+            }
+        }
+    }
 }

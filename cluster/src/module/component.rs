@@ -19,11 +19,12 @@ use super::{
     log::{Log, leader::LeaderLog},
     member_list::MemberList,
     monitoring::{counters::ModuleCounters, notices::Notices},
-    peers::Peers,
+    peers::{Peers, states::MemberStates},
     repair::RepairStart,
     services::{Services, history::ReplayComparison, replays::Replays, requests::ServiceRequests},
     sessions::Sessions,
     snapshot::install::NoteFile,
+    timers::cluster_clock::ClusterClock,
 };
 use crate::{
     archive_ops::{link::ArchiveLink, login::ArchiveLogin, recording::LogRecording, store::Store},
@@ -87,7 +88,9 @@ resources! {
     /// the system's clock and must not be compared with another agent's time. Its epoch part is
     /// the [cluster clock](super::timers::cluster_clock), which may differ from the system's too.
     now: Now,
+    cluster_clock: ClusterClock,
     peers: Peers,
+    member_states: MemberStates,
     sessions: Sessions,
     counters: ModuleCounters,
     control: Control,

@@ -178,6 +178,8 @@ components! {
     connections: super::peers::connections::Connections,
     lag: super::log::lag::LagWatch,
     commit_watch: super::monitoring::commit_watch::CommitWatch,
+    // It sends the phase, which follows from what the components above have published.
+    states: super::peers::states::StateExchange,
     introductions: super::peers::introductions::Introductions,
     digests: super::services::digests::DigestExchange,
     tools: super::commands::member_queries::ToolQueries,

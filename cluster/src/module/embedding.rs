@@ -2,7 +2,11 @@
 
 use taranis_runtime::mem::Word64;
 
-use super::{component::Resources, control::Activity, monitoring::counters::ModuleState};
+use super::{
+    component::Resources,
+    control::Activity,
+    monitoring::{counters::ModuleState, phase::Phase},
+};
 use crate::service::Role;
 
 /// The parts of the state word. They share one word, so that no reader sees a role with another's term.
@@ -53,7 +57,8 @@ impl Embedding {
                 all.control.state(),
                 ModuleState::Active | ModuleState::Snapshot
             )
-            && !all.control.has(Activity::Leaving);
+            && !all.control.has(Activity::Leaving)
+            && all.counters.phase() == Phase::Serving;
         let (role, term) = all.counters.role_and_term();
         // The counter shows 0 before the first term too.
         let has_term = term > 0 || all.election.is_closed() || all.counters.commit() > 0;

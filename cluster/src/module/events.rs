@@ -25,7 +25,9 @@ use crate::{
         },
         election::{Effect, ExecutorInput},
         evidence::Rank,
-        lateness::{CopyFailure, Lateness, LeaderRefusal, Probe, Resignation, SentPosition},
+        lateness::{
+            CopyFailure, Lateness, LeaderRefusal, MemberState, Probe, Resignation, SentPosition,
+        },
         output::OutputSourceQuery,
         read_index::ReadMessage,
     },
@@ -71,6 +73,8 @@ pub(crate) enum Event {
     GetReady(GetReady),
     /// Another member says whether it is behind with its work.
     Lateness(Lateness),
+    /// Another member has sent its phase and its clock.
+    MemberState(MemberState),
     /// A leader has stepped down, because it made no progress.
     Resignation(Resignation),
     /// The leader's machine has refused a datagram of another follower.

@@ -18,9 +18,8 @@ use super::{
     events::Event,
     files::ModuleFiles,
     log::{self, positions::LogPositions},
-    monitoring::{alarm::Alarm, problem::Area, statistics::Statistics},
+    monitoring::statistics::Statistics,
     peers::messages::FromMember,
-    timers::cluster_clock::ClusterClock,
     votes::UnsentVotes,
     wake::{Pacing, Urgency},
 };
@@ -39,10 +38,8 @@ pub(crate) struct RunningMember {
     pub(super) fatal: Option<ModuleError>,
     /// It observes the whole duty cycle, and so is not one of the components.
     statistics: Statistics,
-    /// The sources of the monotonic part and of the epoch part of `all.now`.
+    /// The source of the monotonic part of `all.now`.
     clock: RunningClock,
-    cluster_clock: ClusterClock,
-    clock_alarm: Alarm,
     /// A reusable buffer for the effects of the current election step while they are performed.
     effects: Vec<Effect>,
     faults: VecDeque<String>,
@@ -68,8 +65,6 @@ impl RunningMember {
             components: Components::new(&mut all),
             statistics: Statistics::new(&all),
             pacing: Pacing::new(&all.context),
-            cluster_clock: ClusterClock::new(all.now),
-            clock_alarm: Alarm::new(Area::Timers, all.own.id),
             clock: RunningClock::new(all.now.mono_ns, interval_ns),
             all,
             votes: UnsentVotes::default(),
@@ -119,7 +114,7 @@ impl RunningMember {
     #[inline]
     fn peek_clock(&self, system: Now) -> Now {
         Now {
-            epoch_ns: self.cluster_clock.peek(system),
+            epoch_ns: self.all.cluster_clock.peek(system),
             ..self.clock.peek(system)
         }
     }
@@ -274,8 +269,6 @@ impl RunningMember {
             };
             self.statistics
                 .publish(now, all.election.common(), &all.files.log, stored);
-            self.clock_alarm
-                .show(self.cluster_clock.problem(), &all.counters, all.now.mono_ns);
         }
         if self.is_removed() {
             self.statistics.show_removal();
@@ -291,9 +284,9 @@ impl RunningMember {
             .log
             .latest_time()
             .saturating_mul(all.context.time_unit.nanos());
-        let epoch_ns =
-            self.cluster_clock
-                .read(system, log_ns, all.leader_log.publisher().is_some());
+        let epoch_ns = all
+            .cluster_clock
+            .read(system, log_ns, all.leader_log.publisher().is_some());
         all.now = Now { epoch_ns, ..now };
         if paused_ns > 0 {
             self.step(ExecutorInput::Resumed { paused_ns });

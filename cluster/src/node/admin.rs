@@ -5,7 +5,20 @@ use std::path::Path;
 use taranis_transport::{client::Aeron, security::Authenticator};
 
 use super::{agents::Agents, error::NodeError, settings::NodeSettings};
-use crate::admin::{Access, AdminAgent, AdminSettings, Safety};
+use crate::{
+    admin::{Access, AdminAgent, AdminSettings, Safety},
+    storage::space::DiskSpace,
+};
+
+/// Returns the watch on a member's or a backup's disks, whose result the status shows.
+pub(super) fn disk_space(settings: &NodeSettings) -> DiskSpace {
+    let archive = &settings.archive;
+    DiskSpace::new(
+        settings.cluster.context.dir.clone(),
+        archive.storage.dir.clone(),
+        archive.server.low_storage_space_threshold.0,
+    )
+}
 
 /// Returns the admin agent of a consensus module, or nothing if it is disabled. `aeron` is the
 /// module's client, and `has_authenticator` says whether the application gave the module one.
@@ -51,6 +64,7 @@ pub(super) fn agent(
         admin.stream_id,
         access,
         safety,
+        disk_space(settings),
     );
     Ok(vec![(AdminAgent::ROLE, Box::new(agent))])
 }

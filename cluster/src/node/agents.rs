@@ -319,6 +319,7 @@ pub(super) fn backup(
         .with_identity(identity)
         .with_store(store)
         .with_known_members(known)
+        .with_disk_space(super::admin::disk_space(settings))
         .with_output(
             settings
                 .added

@@ -10,7 +10,6 @@ use taranis_transport::{
 };
 
 use super::{
-    ACTIVE, SUSPENDED,
     counters::{LEARNER, cluster_of, own_role, role_name},
     election_of,
     integrity::Integrity,
@@ -22,15 +21,26 @@ use crate::{
     module::{
         MemberRole,
         monitoring::{
-            counters::FOLLOWER_LAG,
+            counters::{FOLLOWER_LAG, SERVICE_LAG},
+            phase::{Phase, Signs},
             problem::{Area, Problem},
             statistics::MEMBER_ROLE,
         },
     },
 };
 
-/// The state code of a consensus module that is taking a snapshot (08 §6.1).
-const SNAPSHOT: i64 = 3;
+/// Returns the phase of a member whose counters have these values, by their type ids.
+pub(crate) fn phase_of(value: &dyn Fn(i32) -> i64) -> Phase {
+    Phase::of(Signs {
+        state: value(type_id::CONSENSUS_MODULE_STATE),
+        election: value(type_id::ELECTION_STATE),
+        follower_lag: value(FOLLOWER_LAG),
+        service_lag: value(SERVICE_LAG),
+        awaited_output: Gap::read(value).awaited,
+        commit_problem: value(Area::Commits.type_id()),
+        history_problem: value(Area::History.type_id()),
+    })
+}
 
 /// The health of a Taranis or Aeron archive, member or backup. If the driver is dead, this is the
 /// last recorded state.
@@ -45,6 +55,8 @@ pub struct Condition {
     pub leads: bool,
     /// A one-line summary of the component's state.
     pub state: String,
+    /// A member's phase: `starting`, `loading`, `replaying`, `serving` or `stalled`. It is healthy while it serves.
+    pub phase: Option<&'static str>,
 }
 
 impl Condition {
@@ -83,6 +95,7 @@ impl Condition {
         Self {
             part: "archive",
             is_healthy: true,
+            phase: None,
             leads: false,
             state: format!(
                 "recordings {}, replays {}, sessions {sessions}, errors {}{}{}",
@@ -103,8 +116,13 @@ impl Condition {
             _ => role_name(value(type_id::CLUSTER_NODE_ROLE)),
         };
         let (name, lag) = (state_name(state), value(FOLLOWER_LAG));
-        let does = if is_elected && lag > 0 {
+        let (phase, service_lag) = (phase_of(value), value(SERVICE_LAG));
+        let does = if phase == Phase::Loading {
+            "loading a snapshot".to_owned()
+        } else if is_elected && lag > 0 {
             format!("{role} {name}, {} bytes behind", grouped(lag))
+        } else if is_elected && service_lag > 0 {
+            format!("{role} {name}, {} bytes to replay", grouped(service_lag))
         } else if is_elected {
             format!("{role} {name}")
         } else if in_roster == Some(MemberRole::Outside) {
@@ -119,15 +137,10 @@ impl Condition {
         let gap = Gap::read(value);
         let problems = problems.map(|it| it.to_string()).chain(gap.problem());
         let problems: Vec<_> = problems.map(|it| format!("; {it}")).collect();
-        let commits = is_elected && problem(Area::Commits).is_none();
-        let is_fit = !problem(Area::History).is_some_and(Problem::withholds_readiness);
         Self {
             part: "member",
-            is_healthy: commits
-                && is_fit
-                && lag == 0
-                && gap.awaited == 0
-                && matches!(state, ACTIVE | SUSPENDED | SNAPSHOT),
+            is_healthy: phase == Phase::Serving,
+            phase: Some(phase.name()),
             leads: is_elected && role == "LEADER",
             state: format!(
                 "{does}, term {}, commit {}, elections {}, errors {errors}, snapshots {}{}",
@@ -146,6 +159,7 @@ impl Condition {
         Self {
             part: "backup",
             is_healthy: name == "BACKING_UP" && lag == 0,
+            phase: None,
             leads: false,
             state: format!(
                 "{name}{}, log position {}, errors {}",
@@ -160,10 +174,12 @@ impl Condition {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::operator::ACTIVE;
 
     fn follower(lag: i64) -> Condition {
         Condition::of_member(ACTIVE, None, &|counter| match counter {
             type_id::ELECTION_STATE => Code::Closed as i64,
+            type_id::CONSENSUS_MODULE_STATE => ACTIVE,
             FOLLOWER_LAG => lag,
             _ => 0,
         })

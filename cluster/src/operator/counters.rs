@@ -28,7 +28,8 @@ use crate::module::{
     MemberRole, ORDER_OUTCOME, OrderOutcome,
     monitoring::{
         counters::{
-            COMPARED_POSITION, FOLLOWER_LAG, HIGHEST_VERSION, LOWEST_VERSION, SERVICE_VERSION,
+            COMPARED_POSITION, FOLLOWER_LAG, HIGHEST_VERSION, LOWEST_VERSION, SERVICE_LAG,
+            SERVICE_VERSION,
         },
         problem::Area,
         statistics::{Key, MEMBER_ROLE, ROSTER_VERSION},
@@ -129,6 +130,7 @@ impl View {
             term: self.term(),
             commit_position: self.commit_position(),
             lag: self.value(FOLLOWER_LAG),
+            service_lag: self.value(SERVICE_LAG),
             problems: Area::ALL.map(|area| self.value(area.type_id())),
             versions: [SERVICE_VERSION, LOWEST_VERSION, HIGHEST_VERSION].map(|it| self.value(it)),
             roster_version: self.value(ROSTER_VERSION),

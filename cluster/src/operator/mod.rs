@@ -41,6 +41,7 @@ pub use backup::Backup;
 pub use changes::MemberChanges;
 pub(crate) use changes::PendingChange;
 pub use condition::Condition;
+pub(crate) use condition::phase_of;
 pub(crate) use counters::{ELECTED, LEADER, LEARNER, View, cluster_of, own_role, role_name};
 pub use error::OperatorError;
 pub use error_logs::{ErrorLogs, is_warning};

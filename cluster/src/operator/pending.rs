@@ -7,7 +7,10 @@ use super::{
     ACTIVE, AdminCommand, Member, Members, NEUTRAL, SUSPEND_TOGGLE, error::OperatorError,
     outcome::CounterReading,
 };
-use crate::module::transfer_toggle;
+use crate::{
+    consensus::lateness::Obstacle,
+    module::{monitoring::counters::TRANSFER_OBSTACLE, transfer_toggle},
+};
 
 pub(super) const TRANSFER: &str = "TRANSFER";
 
@@ -112,7 +115,10 @@ impl PendingTransfer {
             return Ok(None);
         };
         let why = match members.leader {
-            _ if has_given_up => members.describe_progress(to),
+            _ if has_given_up => match Obstacle::from_code(leader.view.value(TRANSFER_OBSTACLE)) {
+                Some(obstacle) => obstacle.explain(to).to_owned(),
+                None => members.describe_progress(to),
+            },
             Some(id) if id == members.member_id => format!("member {id} was elected again"),
             Some(id) if to.is_some_and(|to| to != id) => format!("member {id} was elected"),
             Some(id) => return Ok(Some(id)),

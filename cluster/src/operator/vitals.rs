@@ -16,6 +16,7 @@ pub(crate) struct Vitals {
     pub(crate) term: i64,
     pub(crate) commit_position: i64,
     pub(crate) lag: i64,
+    pub(crate) service_lag: i64,
     /// The problem counters, in the order of `Area::ALL`.
     pub(crate) problems: [i64; 5],
     /// The service version that is in force, and the lowest and the highest that are supported.

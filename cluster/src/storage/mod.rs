@@ -10,6 +10,7 @@ pub(crate) mod node_state;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod recording_log;
 pub(crate) mod roster_file;
+pub(crate) mod space;
 mod whole_file;
 
 #[cfg(test)]

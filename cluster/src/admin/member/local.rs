@@ -15,6 +15,7 @@ use crate::{
     consensus::codecs::service::{ClusterMembersExtendedResponse, MemberEntry},
     module::{MemberRole, ModuleContext},
     operator::{Control, Member, Members, Streams},
+    storage::space::DiskSpace,
 };
 
 /// How long a report waits for the consensus module and the disk, before it is sent without them.
@@ -36,10 +37,16 @@ pub(super) struct Local {
     member: Option<Member>,
     pub(super) membership: Membership,
     snapshot: NewestSnapshot,
+    space: DiskSpace,
 }
 
 impl Local {
-    pub(super) fn new(aeron: Aeron, context: &ModuleContext, safety: Safety) -> Self {
+    pub(super) fn new(
+        aeron: Aeron,
+        context: &ModuleContext,
+        safety: Safety,
+        space: DiskSpace,
+    ) -> Self {
         Self {
             aeron,
             context: context.clone(),
@@ -47,6 +54,7 @@ impl Local {
             member: None,
             membership: Membership::new(Control::of(context)),
             snapshot: NewestSnapshot::new(&context.dir),
+            space,
         }
     }
 
@@ -76,6 +84,7 @@ impl Local {
             }
             let count = self.member.as_ref().map_or(0, Member::snapshots);
             self.snapshot.refresh(cycle, count);
+            self.space.refresh(cycle);
         }
         self.membership.poll(&self.aeron, demand, cycle.now.mono_ns);
     }
@@ -160,9 +169,12 @@ impl Local {
             unverified_bytes: integrity.map_or(0, |it| it.unverified),
             compared_position: Some(vitals.compared_position),
             has_stopped_syncing: Some(self.safety.has_stopped_syncing),
+            service_lag: vitals.service_lag,
+            free_bytes: self.space.shortage(),
             members: peers.as_slice().into(),
             version: env!("CARGO_PKG_VERSION"),
             settings: &self.safety.settings,
+            known: self.membership.trailer_since(since_ns).unwrap_or_default(),
         };
         Some(report.to_vec())
     }

@@ -76,6 +76,12 @@ impl Membership {
         ClusterMembersExtendedResponse::decode(answer).ok()
     }
 
+    /// Returns what follows that answer, which is an encoded `KnownNodes`.
+    pub(super) fn trailer_since(&self, since_ns: i64) -> Option<&[u8]> {
+        let (bytes, _) = self.answer.as_ref()?;
+        bytes.get(self.answer_since(since_ns)?.encoded_len()..)
+    }
+
     /// Offers a request once, if its answer can be received.
     pub(super) fn offer_change(&mut self, request: &ChangeRequest<'_>) {
         if let Some((Adding::Added(requests), Adding::Added(answers))) = &mut self.streams

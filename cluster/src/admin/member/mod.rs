@@ -24,7 +24,7 @@ pub(crate) use local::Safety;
 use sessions::Sessions;
 
 use super::MS;
-use crate::module::ModuleContext;
+use crate::{module::ModuleContext, storage::space::DiskSpace};
 
 /// The interval between duty cycles while the agent waits for the driver, a password or a command.
 const BUSY_NS: i64 = 5 * MS;
@@ -54,11 +54,12 @@ impl AdminAgent {
         stream_id: i32,
         access: Access,
         safety: Safety,
+        space: DiskSpace,
     ) -> Self {
         Self {
             listener: Listener::new(aeron.clone(), context, stream_id),
             sessions: Sessions::new(aeron.clone(), stream_id, access),
-            local: Local::new(aeron, context, safety),
+            local: Local::new(aeron, context, safety, space),
             closing_deadline_ns: None,
         }
     }

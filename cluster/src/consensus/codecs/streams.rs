@@ -33,7 +33,9 @@ use super::{
 };
 use crate::consensus::{
     checkpoint::{CheckpointAnswer, CheckpointQuery},
-    lateness::{CopyFailure, Lateness, LeaderRefusal, Probe, Resignation, SentPosition},
+    lateness::{
+        CopyFailure, Lateness, LeaderRefusal, MemberState, Probe, Resignation, SentPosition,
+    },
     versions::{VersionsAnswer, VersionsQuery},
 };
 
@@ -87,6 +89,7 @@ sbe::dispatch! {
         SentPosition,
         Probe,
         CopyFailure,
+        MemberState,
     }
 }
 

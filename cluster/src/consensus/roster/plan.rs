@@ -5,6 +5,7 @@ use super::{
     membership::Options,
     view::{Trailers, View},
 };
+use crate::consensus::lateness::Obstacle;
 
 /// The log publication of an only voter sends no data until it has had a status message from a
 /// receiver. With the default settings, a driver sends that within this time: one heartbeat interval
@@ -79,7 +80,8 @@ impl Facts<'_> {
         let staying = staying.filter(|it| it.is_voter && it.wanted == Wanted::Voter);
         let reports = staying.filter_map(|entry| self.view.report(entry.id()));
         let is_whole = |id| self.trailers.sender(id).is_some_and(|it| !it.is_impaired);
-        let best = (reports.filter(|it| is_whole(it.id))).max_by_key(|report| report.position)?;
+        let is_fit = |id| is_whole(id) && self.view.obstacles.iter().all(|it| it.0 != id);
+        let best = (reports.filter(|it| is_fit(it.id))).max_by_key(|report| report.position)?;
         Some(Step::HandOver(best.id))
     }
 
@@ -125,6 +127,8 @@ impl Facts<'_> {
             Some(Lack::Bytes(behind))
         } else if sender.is_impaired {
             Some(Lack::Report)
+        } else if self.view.obstacles.contains(&(id, Obstacle::Behind)) {
+            Some(Lack::Replay)
         } else {
             (needs_live_log && !self.receives_live_log(id)).then_some(Lack::LiveLog)
         }
@@ -154,6 +158,8 @@ pub(crate) enum Lack {
     Report,
     #[error("is {0} bytes behind the commit position")]
     Bytes(i64),
+    #[error("has the log, but it or its service has not caught up")]
+    Replay,
     #[error("has not joined the live log yet")]
     LiveLog,
 }

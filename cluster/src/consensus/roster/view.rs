@@ -4,6 +4,7 @@ use super::{Entry, Roster, RosterVersion, Sender};
 use crate::consensus::{
     election::{Closed, Common, Settings, State},
     evidence::Rank,
+    lateness::Obstacle,
     recorded::Recorded,
 };
 
@@ -46,6 +47,8 @@ pub(crate) struct View {
     /// The position up to which the log may have been acknowledged to clients.
     pub(crate) commit: i64,
     pub(crate) reports: Vec<Report>,
+    /// The members that should not become the leader, with the reason.
+    pub(crate) obstacles: Vec<(i32, Obstacle)>,
     /// The end of the data in this node's log that it knows to be committed, while it has no leader.
     pub(super) committed: Option<Rank>,
     /// The best log of any voter, while this node has no leader and has heard all of them.

@@ -1,11 +1,14 @@
 //! Answers the cluster membership queries that Aeron's tools send to a consensus module (09 §9.5),
 //! and passes on the queries of services that lack output.
 
-use taranis_runtime::sbe::Decode as _;
+use taranis_runtime::sbe::{Decode as _, Message as _};
 
 use crate::{
     consensus::{
-        codecs::service::{ClusterMembersExtendedResponse, ClusterMembersResponse, MemberEntry},
+        codecs::{
+            known_nodes::{KnownNodes, KnownPhase},
+            service::{ClusterMembersExtendedResponse, ClusterMembersResponse, MemberEntry},
+        },
         members,
         output::OutputSource,
         recorded::Recorded,
@@ -24,7 +27,7 @@ const NEVER: i64 = -1;
 needs! {
     struct ToolQueriesNeeds;
     mut: services, recording, faults, outbox;
-    ref: own, members, now, election;
+    ref: own, members, member_states, sessions, now, election;
 }
 
 /// The component that answers membership queries with the members and their positions.
@@ -58,7 +61,8 @@ impl Component for ToolQueries {
                     active_members: voters.as_slice().into(),
                     passive_members: learners.as_slice().into(),
                 };
-                needs.services.send_message(&answer)
+                let known = needs.known_nodes();
+                needs.services.send_with_trailer(&answer, &known)
             } else {
                 let answer = ClusterMembersResponse {
                     correlation_id: query.correlation_id,
@@ -96,6 +100,24 @@ impl Component for ToolQueries {
 }
 
 impl ToolQueriesNeeds<'_> {
+    fn known_nodes(&self) -> Vec<u8> {
+        let phases = self
+            .member_states
+            .phases()
+            .map(|(member_id, phase)| KnownPhase {
+                member_id,
+                phase: phase as i32,
+            });
+        let phases: Vec<_> = phases.collect();
+        let backups = self.sessions.known_backups().list(self.now.mono_ns);
+        let known = KnownNodes {
+            member_id: self.own.id,
+            phases: phases.as_slice().into(),
+            backups: backups.as_slice().into(),
+        };
+        known.to_vec()
+    }
+
     fn entry<'a>(&self, member: &'a members::Member, recorded: Recorded) -> MemberEntry<'a> {
         let now = *self.now;
         let (leadership_term_id, log_position, heard_ns) = if member.id == self.own.id {

@@ -16,6 +16,7 @@ use crate::{
     consensus::{
         codecs::transfer::GetReady,
         election::{ExecutorInput, To},
+        lateness::Obstacle,
         rules::PROTOCOL_JAVA,
     },
     module::{
@@ -56,7 +57,7 @@ fn wanted(toggle: i64) -> Option<Option<i32>> {
 needs! {
     struct TransfersNeeds;
     mut: peers, sessions, control, faults, outbox;
-    ref: own, services, leader_log, log, now, counters, election;
+    ref: own, services, leader_log, log, now, counters, election, member_states;
 }
 
 /// The component that transfers this member's leadership.
@@ -121,7 +122,10 @@ impl Component for Transfers {
         let requested =
             wanted(needs.counters.toggle()).filter(|_| needs.election.leads() && !was_under_way);
         if let Some(to) = requested {
-            match needs.transfer_refusal(to) {
+            let refusal = needs.transfer_refusal(to);
+            let obstacle = needs.obstacle(to).filter(|_| refusal.is_none());
+            needs.counters.set_transfer_obstacle(obstacle);
+            match refusal.or_else(|| obstacle.map(|it| it.explain(to))) {
                 None => self.begin_planned(to, needs),
                 Some(why) => self.refuse(to, why.to_owned(), needs),
             }
@@ -263,6 +267,7 @@ impl Transfers {
         }
         if waited_ns < timeout_ns {
             let to = to.or_else(|| favourite.filter(|_| waited_ns < NOTICE_NS));
+            let to = to.or_else(|| needs.fit_successor());
             return needs
                 .outbox
                 .submit(ExecutorInput::HandOver { to, log_position });
@@ -294,10 +299,33 @@ impl TransfersNeeds<'_> {
         transfer_refusal(to, self.election, self.control, self.now.mono_ns)
     }
 
-    /// Returns the eligible Taranis member with the highest log position. One that is late comes last.
-    fn favourite(&self) -> Option<i32> {
+    fn eligible(&self) -> impl Iterator<Item = i32> {
         let members = self.election.other_voters();
-        let heard = members.filter(|id| self.transfer_refusal(Some(*id)).is_none());
+        members.filter(|id| self.transfer_refusal(Some(*id)).is_none())
+    }
+
+    fn is_fit(&self, id: i32) -> bool {
+        self.member_states.obstacle_of(id).is_none()
+    }
+
+    /// Returns why member `to` should not lead, or why none of the eligible members should.
+    fn obstacle(&self, to: Option<i32>) -> Option<Obstacle> {
+        let any = || self.eligible().max_by_key(|id| self.is_fit(*id));
+        self.member_states.obstacle_of(to.or_else(any)?)
+    }
+
+    /// Returns the fit member with the highest log position, if the election could otherwise choose an unfit one.
+    fn fit_successor(&self) -> Option<i32> {
+        self.eligible().find(|id| !self.is_fit(*id))?;
+        let position = |id: &i32| Some(self.election.common().evidence_of(*id)?.position);
+        self.eligible()
+            .filter(|id| self.is_fit(*id))
+            .max_by_key(position)
+    }
+
+    /// Returns the fit Taranis member with the highest log position. One that is late comes last.
+    fn favourite(&self) -> Option<i32> {
+        let heard = self.eligible().filter(|id| self.is_fit(*id));
         let known = heard.filter_map(|id| Some((id, self.election.common().evidence_of(id)?)));
         let ours = known.filter(|(_, evidence)| evidence.protocol_version != PROTOCOL_JAVA);
         let (common, now_ns) = (self.election.common(), self.now.mono_ns);

@@ -44,7 +44,7 @@ impl Request {
 needs! {
     struct ChangeRequestsNeeds;
     mut: membership, services, peers, faults;
-    ref: own, now, control, election;
+    ref: own, now, control, election, member_states;
 }
 
 /// The component that answers requests from the control stream, and from followers.
@@ -128,6 +128,7 @@ impl ChangeRequests {
                     &mut self.view,
                     needs.election,
                     needs.control,
+                    needs.member_states,
                     needs.now.mono_ns,
                 );
                 let leads = needs.election.state().leading().is_some();

@@ -20,7 +20,7 @@ use crate::{
         error::ModuleError,
         events::Event,
         member_list::MemberList,
-        peers::Peers,
+        peers::{Peers, states::MemberStates},
     },
 };
 
@@ -38,7 +38,7 @@ pub(crate) enum RosterEvent {
 needs! {
     struct RosterKeeperNeeds;
     mut: membership, members, leader_log, peers, roster_file, control, faults, outbox;
-    ref: context, own, now, election;
+    ref: context, own, now, election, member_states;
 }
 
 /// The component that carries out the membership's actions.
@@ -58,8 +58,16 @@ fn identity_of(peers: &Peers, members: &MemberList) -> Option<Identity> {
         .or_else(|| members.joins_only())
 }
 
-/// Updates `view` from the election.
-pub(crate) fn observe(view: &mut View, election: &Election, control: &Control, now_ns: i64) {
+/// Updates `view` from the election, and from what the other members have said about themselves.
+pub(crate) fn observe(
+    view: &mut View,
+    election: &Election,
+    control: &Control,
+    others: &MemberStates,
+    now_ns: i64,
+) {
+    view.obstacles.clear();
+    view.obstacles.extend(others.obstacles());
     let stops = [Activity::Transfer, Activity::Leaving, Activity::Termination];
     view.is_leaving = stops.into_iter().any(|activity| control.has(activity));
     let (common, state) = (election.common(), election.state());
@@ -111,7 +119,13 @@ impl Component for RosterKeeper {
             // The election learns of the new roster before the next poll.
             Some(stored) => membership.on_stored(stored, now_ns),
             None => {
-                observe(&mut self.view, needs.election, needs.control, now_ns);
+                observe(
+                    &mut self.view,
+                    needs.election,
+                    needs.control,
+                    needs.member_states,
+                    now_ns,
+                );
                 membership.poll(&self.view);
             }
         }
@@ -134,7 +148,13 @@ impl Component for RosterKeeper {
         match event {
             RosterEvent::Hello(member, sender, identity, committed) => {
                 identity.inspect(|it| membership.on_cluster(*it, now_ns));
-                observe(&mut self.view, needs.election, needs.control, now_ns);
+                observe(
+                    &mut self.view,
+                    needs.election,
+                    needs.control,
+                    needs.member_states,
+                    now_ns,
+                );
                 membership.on_hello(member, *sender, *committed, &self.view);
             }
             RosterEvent::Roster { roster, is_settled } => {

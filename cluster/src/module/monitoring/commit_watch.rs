@@ -1,7 +1,7 @@
 //! Detects that a member's log is not committed or not applied, and finds the likely cause. The same
 //! measurements make a leader give way.
 //!
-//! An entry must be waiting while the commit position stands still, a service must be seconds behind,
+//! An entry must be waiting while the commit position stands still, a service must have stopped,
 //! the members that a commit needs must be silent, or an election must find no leader. An idle,
 //! suspended or busy cluster meets none of these conditions.
 
@@ -11,6 +11,7 @@ use taranis_transport::{counters::type_id, frame::limits::DATA_HEADER_LENGTH};
 use super::{
     alarm::{Alarm, STALL_NS},
     problem::{Area, Cause, Problem},
+    service_sampler::ServiceSampler,
     waits::Waits,
 };
 use crate::{
@@ -34,7 +35,7 @@ const STALL_INTERVALS: i64 = 5;
 needs! {
     struct CommitWatchNeeds;
     mut: recording, faults, outbox;
-    ref: aeron, own, services, leader_log, log, now, control, counters, election;
+    ref: aeron, context, own, services, checkpoints, leader_log, log, now, control, counters, election;
 }
 
 /// The component that reports a log that makes no progress.
@@ -42,6 +43,7 @@ needs! {
 pub(crate) struct CommitWatch {
     alarm: Alarm,
     waits: Waits,
+    services: ServiceSampler,
     giving_way: GivingWay,
     /// The id of a follower's log image, and the counter of the highest position that its driver
     /// has heard of. The sender's heartbeats advance it even if no data arrives.
@@ -57,6 +59,7 @@ impl Create for CommitWatch {
         Self {
             alarm: Alarm::new(Area::Commits, needs.own.id),
             waits: Waits::new(needs.election.settings()),
+            services: ServiceSampler::new(needs),
             giving_way: GivingWay::default(),
             high_water_mark: None,
             leaderless_ns: None,
@@ -79,6 +82,7 @@ impl Component for CommitWatch {
             .following()
             .and_then(|_| self.high_water_mark(needs));
         self.waits.measure(heard_of.unwrap_or(0), needs);
+        self.services.measure(&self.waits, needs);
         self.giving_way.poll(&self.waits, needs);
         self.announce_sent_position(needs);
         let interval_ns = election.settings().leader_heartbeat_interval_ns;
@@ -97,14 +101,14 @@ impl Component for CommitWatch {
             None if election.leads() => self.of_leader(since_ns, needs),
             None => None,
         };
-        let problem =
-            problem.or_else(|| self.of_services(since_ns).filter(|_| election.is_closed()));
+        let problem = problem.or_else(|| self.of_services(since_ns, needs));
         self.alarm.show(problem, needs.counters, needs.now.mono_ns);
         Ok(0)
     }
 
-    fn on_election(&mut self, _: i64, _: &mut CommitWatchNeeds<'_>) {
+    fn on_election(&mut self, _: i64, needs: &mut CommitWatchNeeds<'_>) {
         self.high_water_mark = None;
+        self.services.on_election(needs);
         self.waits.on_election();
         self.giving_way.on_election();
     }
@@ -155,10 +159,12 @@ impl CommitWatch {
             .then(|| needs.outbox.send(To::All, &word))
     }
 
-    /// Returns the problem of a service whose work has been waiting since `since_ns`.
-    fn of_services(&self, since_ns: i64) -> Option<Problem> {
+    /// Returns the problem of a service that has work, and has done none since `since_ns`.
+    fn of_services(&self, since_ns: i64, needs: &CommitWatchNeeds<'_>) -> Option<Problem> {
         let waits = &self.waits;
-        let is_stalled = waits.applying.has_waited_since(since_ns) && !waits.is_snapshot_the_cause;
+        let is_stalled = waits.applying.has_waited_since(since_ns)
+            && !waits.is_snapshot_the_cause
+            && self.services.is_stalled(since_ns, waits, needs);
         is_stalled.then(|| Cause::ServiceNotReading.with(waits.slowest.0))
     }
 
@@ -208,7 +214,10 @@ impl CommitWatch {
         } else if !is_pending {
             // The log also fills up behind a service that takes a snapshot.
             match self.waits.slowest {
-                (service_id, at) if at < commit => Cause::ServiceNotReading.with(service_id),
+                (service_id, at) if at < commit => {
+                    let is_stalled = self.services.is_stalled(since_ns, &self.waits, needs);
+                    is_stalled.then(|| Cause::ServiceNotReading.with(service_id))?
+                }
                 _ => Cause::LogFull.into(),
             }
         } else if needs.recording.recorded().position() <= commit {

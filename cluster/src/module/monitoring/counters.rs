@@ -6,10 +6,14 @@ use taranis_transport::{
     counters::type_id,
 };
 
-use super::problem::{Area, Problem};
+use super::{
+    phase::{Phase, Signs},
+    problem::{Area, Problem},
+};
 use crate::{
     consensus::{
         election::{Code, Role},
+        lateness::Obstacle,
         quorum::Committed,
         versions::Supported,
     },
@@ -51,6 +55,11 @@ pub(crate) const HIGHEST_VERSION: i32 = 2_120;
 /// The type id of the counter with the log position at which the state of all services was last
 /// compared with another member's, or 0. Aeron has no such counter.
 pub(crate) const COMPARED_POSITION: i32 = 2_122;
+/// The type id of the counter of committed bytes that the services have yet to apply. It is 0 once they have
+/// caught up, and [`LOADING`](super::phase::LOADING) while they load a snapshot. Aeron has no such counter.
+pub(crate) const SERVICE_LAG: i32 = 2_124;
+/// The type id of the counter with the [`Obstacle`] to the last refused transfer, or 0. Aeron has no such counter.
+pub(crate) const TRANSFER_OBSTACLE: i32 = 2_125;
 
 /// The module's counters, in the order of [`LABELS`].
 #[derive(Debug)]
@@ -95,6 +104,8 @@ enum CounterIndex {
     LowestVersion,
     HighestVersion,
     Compared,
+    ServiceLag,
+    TransferObstacle,
     StandbySnapshots,
 }
 
@@ -104,7 +115,7 @@ pub(crate) type Row = (i32, &'static str, i64);
 /// The end of the label of an error counter.
 pub(crate) const VERSION: &str = concat!(" version=", env!("CARGO_PKG_VERSION"), " commit=taranis");
 
-const LABELS: [Row; 28] = [
+const LABELS: [Row; 30] = [
     (
         type_id::CONSENSUS_MODULE_STATE,
         "Consensus Module state",
@@ -177,6 +188,8 @@ const LABELS: [Row; 28] = [
         0,
     ),
     (COMPARED_POSITION, "Cluster state compared at position", 0),
+    (SERVICE_LAG, "Cluster service lag in bytes", 0),
+    (TRANSFER_OBSTACLE, "Cluster transfer obstacle", 0),
 ];
 
 /// The counter that is added after those of `LABELS` if standby snapshots are accepted.
@@ -311,8 +324,20 @@ impl ModuleCounters {
 
     /// Returns the values of the counters of the role and of the leadership term id.
     pub(crate) fn role_and_term(&self) -> (i64, i64) {
-        let get = |which: CounterIndex| self.counters.get(which as usize).map_or(0, Counter::get);
-        (get(CounterIndex::Role), get(CounterIndex::Term))
+        (self.get(CounterIndex::Role), self.get(CounterIndex::Term))
+    }
+
+    /// Returns the phase on which this member and the others act. A follower's lag of one heartbeat interval
+    /// and a gap in the output are left out, because neither keeps a member from leading.
+    pub(crate) fn phase(&self) -> Phase {
+        Phase::of(Signs {
+            state: self.get(CounterIndex::State),
+            election: self.get(CounterIndex::Election),
+            service_lag: self.get(CounterIndex::ServiceLag),
+            commit_problem: self.get(CounterIndex::CommitProblem),
+            history_problem: self.get(CounterIndex::HistoryProblem),
+            ..Signs::default()
+        })
     }
 
     pub(crate) fn set_election(&self, code: Code) {
@@ -348,6 +373,17 @@ impl ModuleCounters {
 
     pub(crate) fn set_lag(&self, bytes: i64) {
         self.set(CounterIndex::Lag, bytes);
+    }
+
+    pub(crate) fn set_service_lag(&self, bytes: i64) {
+        self.set(CounterIndex::ServiceLag, bytes);
+    }
+
+    pub(crate) fn set_transfer_obstacle(&self, obstacle: Option<Obstacle>) {
+        self.set(
+            CounterIndex::TransferObstacle,
+            obstacle.map_or(0, |it| it as i64),
+        );
     }
 
     pub(super) fn set_problem(&self, area: Area, problem: Option<Problem>) {
@@ -419,6 +455,10 @@ impl ModuleCounters {
         self.set_state(ModuleState::Closed);
         self.set(CounterIndex::Toggle, TOGGLE_INACTIVE);
         self.set(CounterIndex::NodeToggle, TOGGLE_INACTIVE);
+    }
+
+    fn get(&self, which: CounterIndex) -> i64 {
+        self.counters.get(which as usize).map_or(0, Counter::get)
     }
 
     fn set(&self, which: CounterIndex, value: i64) {

@@ -68,6 +68,10 @@ pub(crate) enum Cause {
     ClockStepped = 40,
     /// The difference in seconds.
     ClusterTimeAhead = 41,
+    /// The difference from the other members' clocks in seconds.
+    ClockAhead = 42,
+    /// The same.
+    ClockBehind = 43,
     /// The member's id.
     DuplicateMember = 60,
     /// The log position by which the replay has differed. The member may not lead or serve.
@@ -78,7 +82,7 @@ pub(crate) enum Cause {
 }
 
 /// Each cause, with its area and its label in the metrics.
-pub(crate) const CAUSES: [(Cause, Area, &str); 20] = {
+pub(crate) const CAUSES: [(Cause, Area, &str); 22] = {
     use {Area::*, Cause::*};
     [
         (MajoritySilent, Commits, "majority_silent"),
@@ -97,6 +101,8 @@ pub(crate) const CAUSES: [(Cause, Area, &str); 20] = {
         (SnapshotFailed, Purges, "snapshot_failed"),
         (ClockStepped, Timers, "clock_stepped"),
         (ClusterTimeAhead, Timers, "cluster_time_ahead"),
+        (ClockAhead, Timers, "clock_ahead"),
+        (ClockBehind, Timers, "clock_behind"),
         (DuplicateMember, Members, "duplicate_member"),
         (HistoryDiffers, History, "history_differs"),
         (ReplayDiffers, History, "replay_differs"),
@@ -216,6 +222,16 @@ impl fmt::Display for Problem {
                 f,
                 "cluster time is {detail} s ahead of this member's clock, so timers run at half \
                  speed while it leads; a member's clock is or was wrong"
+            ),
+            Cause::ClockAhead | Cause::ClockBehind => write!(
+                f,
+                "this member's clock is {detail} s {} other members' clocks; check the time \
+                 synchronisation of all members",
+                if cause == Cause::ClockAhead {
+                    "ahead of"
+                } else {
+                    "behind"
+                }
             ),
             Cause::DuplicateMember => write!(
                 f,

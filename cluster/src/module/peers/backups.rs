@@ -111,12 +111,18 @@ impl Component for BackupQueries {
         match event {
             Event::NodeRequest(request) => {
                 match (member_at(needs.members, request), &request.request_kind) {
-                    (Some(member), RequestKind::Backup { up_to }) => {
+                    (Some(member), RequestKind::Backup { up_to, .. }) => {
                         answer_member(member, request.correlation_id, *up_to, needs)?;
                     }
-                    _ => needs
-                        .sessions
-                        .on_node_request(request.clone(), needs.log.time(*needs.now)),
+                    _ => {
+                        let mut request = request.clone();
+                        if let RequestKind::Backup { state, .. } = &mut request.request_kind {
+                            state.commit_position = needs.election.common().commit();
+                        }
+                        needs
+                            .sessions
+                            .on_node_request(request, needs.log.time(*needs.now));
+                    }
                 }
             }
             Event::Proof(proof) => {

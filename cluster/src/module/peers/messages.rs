@@ -19,6 +19,7 @@ use crate::{
         membership::{change_requests::Request, roster::RosterEvent},
         repair::{OutputMessage, Supplied, TailMessage},
         services::history::HistoryMessage,
+        sessions::NodeRequest,
     },
 };
 
@@ -125,12 +126,16 @@ pub(super) fn roster_event(
 }
 
 /// Converts a message for the components.
-pub(super) fn event_of(message: PeerMessage<'_>, sender: Option<i32>) -> Option<Event> {
+pub(super) fn event_of(
+    message: PeerMessage<'_>,
+    encoded: &[u8],
+    sender: Option<i32>,
+) -> Option<Event> {
     use {PeerMessage as M, TerminationMessage as T};
     Some(match message {
         M::TerminationPosition(wanted) => Event::Termination(T::Wanted(wanted)),
         M::TerminationAck(ack) => Event::Termination(T::Reached(ack)),
-        M::BackupQuery(query) => Event::NodeRequest(query.into()),
+        M::BackupQuery(query) => Event::NodeRequest(NodeRequest::of_backup(&query, encoded)),
         M::HeartbeatRequest(request) => Event::NodeRequest(request.into()),
         M::StandbySnapshot(taken) => Event::NodeRequest(taken.into()),
         M::ChallengeResponse(response) => Event::Proof(Proof::of(&response)),
@@ -161,6 +166,7 @@ pub(super) fn event_of(message: PeerMessage<'_>, sender: Option<i32>) -> Option<
             log_position: it.log_position,
         },
         M::Lateness(word) => Event::Lateness(word),
+        M::MemberState(state) => Event::MemberState(state),
         M::Resignation(word) => Event::Resignation(word),
         M::LeaderRefusal(word) => Event::LeaderRefusal(word),
         M::SentPosition(word) => Event::SentPosition(word),

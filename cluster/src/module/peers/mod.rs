@@ -8,6 +8,7 @@ pub(super) mod introductions;
 pub(super) mod messages;
 pub(super) mod origins;
 pub(super) mod retry;
+pub(super) mod states;
 mod tail_probe;
 
 use std::collections::VecDeque;
@@ -333,9 +334,11 @@ impl Peers {
             match decoded {
                 Ok(message) => match from_member(&message, stamp) {
                     Some(for_election) => self.received.push_back(for_election),
-                    None => self
-                        .events
-                        .extend(event_of(message, trailer.map(|it| it.member_id))),
+                    None => self.events.extend(event_of(
+                        message,
+                        fragment.payload,
+                        trailer.map(|it| it.member_id),
+                    )),
                 },
                 Err(malformed) => faults.report(ModuleError::Malformed {
                     stream: "consensus stream",

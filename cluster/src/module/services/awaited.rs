@@ -64,7 +64,7 @@ pub(super) fn patience_ns(context: &ModuleContext) -> i64 {
 }
 
 /// Returns a number that changes while the services load or write a snapshot in this step.
-pub(super) fn progress_of(step: Step, counters: &CountersReader, context: &ModuleContext) -> i64 {
+pub(crate) fn progress_of(step: Step, counters: &CountersReader, context: &ModuleContext) -> i64 {
     // A service in another process may not have the configured stream id.
     let streams = match step {
         Step::Start => [Some(REPLAY_STREAM), Some(context.replay_stream_id)],

@@ -2,7 +2,7 @@
 
 pub(super) mod acks;
 pub(super) mod appends;
-mod awaited;
+pub(super) mod awaited;
 pub(super) mod closings;
 pub(super) mod digests;
 pub(super) mod history;
@@ -613,7 +613,7 @@ impl Services {
     }
 
     /// Sends a message followed by the trailer `behind`, which only Taranis services read.
-    fn send_with_trailer(
+    pub(super) fn send_with_trailer(
         &mut self,
         message: &impl Message,
         behind: &[u8],

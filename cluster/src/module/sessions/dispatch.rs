@@ -5,6 +5,7 @@ use taranis_runtime::cycle::Rng;
 
 use super::{
     admin::SnapshotRequest,
+    backups::known::KnownBackups,
     backups::node_request::NodeRequest,
     callers::Callers,
     log_publisher::LogPublisher,
@@ -130,6 +131,10 @@ impl Sessions {
     ) -> usize {
         self.nodes
             .poll(&mut self.authentication, &mut self.messenger, time, answer)
+    }
+
+    pub(in crate::module) const fn known_backups(&self) -> &KnownBackups {
+        self.nodes.known()
     }
 
     /// Enables snapshot notifications from standby nodes.

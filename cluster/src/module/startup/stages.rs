@@ -57,13 +57,15 @@ use crate::{
         monitoring::{
             counters::{self, ModuleCounters},
             notices::Notices,
+            phase::LOADING,
         },
-        peers::{self, Peers},
+        peers::{self, Peers, states::MemberStates},
         services::{
             self, Services, history::ReplayComparison, replays::Replays, requests::ServiceRequests,
         },
         sessions::{SessionSettings, Sessions},
         snapshot::{self, LoadedSnapshot, SnapshotLoader},
+        timers::cluster_clock::ClusterClock,
     },
     storage::recording_log::layout,
 };
@@ -311,6 +313,14 @@ impl Starting {
             self.faults.push_back(fault.to_string());
         }
         found?;
+        // A service that loads may block this thread, so the counter must be set before.
+        let has_snapshot = self
+            .files
+            .as_ref()
+            .is_some_and(|it| it.log.snapshot().is_some());
+        if has_snapshot && matches!(recovering.step, Step::Restore(_)) {
+            recovering.counters.set_service_lag(LOADING);
+        }
         Ok(matches!(recovering.step, Step::Services) && self.await_services(recovering)?)
     }
 
@@ -543,7 +553,9 @@ impl Starting {
             comparison: ReplayComparison::new(self.context.stop_diverged),
             faults: Faults::default(),
             now,
+            cluster_clock: ClusterClock::new(now),
             peers: recovering.peers,
+            member_states: MemberStates::default(),
             sessions,
             files,
             counters: recovering.counters,

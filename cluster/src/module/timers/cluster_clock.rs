@@ -1,9 +1,10 @@
 //! The clock from which a leader takes the log's timestamps, and by which it fires timers.
 //!
 //! Timestamps never decrease, so one from the future cannot be taken back. This clock normally
-//! equals the wall clock, with two exceptions:
+//! equals the wall clock, with three exceptions:
 //!
 //! - It follows a large step forward only after the step has lasted for `HOLD_NS`.
+//! - It does not follow a wall clock that is ahead of the clocks of a majority of the members.
 //! - While a leader's wall clock is behind the log, it runs at half speed. Timers still fire, and
 //!   the wall clock catches up.
 
@@ -13,7 +14,7 @@ use crate::module::monitoring::problem::{Cause, Problem};
 
 const SECOND_NS: i64 = 1_000_000_000;
 /// The largest step that is followed at once, and the largest difference that is not reported.
-const TOLERANCE_NS: i64 = 5 * SECOND_NS;
+pub(crate) const TOLERANCE_NS: i64 = 5 * SECOND_NS;
 /// How long a larger step forward is ignored.
 const HOLD_NS: i64 = 30 * SECOND_NS;
 
@@ -24,6 +25,8 @@ pub(crate) struct ClusterClock {
     offset_ns: i64,
     /// The difference after a step that is being ignored, and the monotonic time of that step.
     step: Option<(i64, i64)>,
+    /// The difference that a majority of the members' clocks does not exceed, or `i64::MAX` if that is unknown.
+    ceiling_ns: i64,
     /// The system's clocks at the last reading, and that reading's arguments and result.
     system: Now,
     log_ns: i64,
@@ -36,6 +39,7 @@ impl ClusterClock {
         Self {
             offset_ns: system.epoch_ns - system.mono_ns,
             step: None,
+            ceiling_ns: i64::MAX,
             system,
             log_ns: 0,
             leads: false,
@@ -53,7 +57,7 @@ impl ClusterClock {
         if !(is_leap && self.holds(offset_ns, system.mono_ns)) {
             (self.offset_ns, self.step) = (offset_ns, None);
         }
-        let mut time_ns = system.mono_ns + self.offset_ns;
+        let mut time_ns = system.mono_ns + self.offset_in_use_ns();
         if leads {
             let half_ns = system.mono_ns / 2 - self.system.mono_ns / 2;
             let slowed_ns = self.time_ns.saturating_add(half_ns);
@@ -61,6 +65,27 @@ impl ClusterClock {
         }
         (self.system, self.log_ns, self.leads, self.time_ns) = (system, log_ns, leads, time_ns);
         time_ns
+    }
+
+    #[inline]
+    const fn offset_in_use_ns(&self) -> i64 {
+        if self.offset_ns > self.ceiling_ns.saturating_add(TOLERANCE_NS) {
+            self.ceiling_ns
+        } else {
+            self.offset_ns
+        }
+    }
+
+    /// Sets the difference between the majority's wall clocks and the monotonic clock. That keeps a leader's
+    /// time from jumping ahead, but never sets it back, because the majority may be wrong too.
+    pub(crate) fn set_ceiling(&mut self, offset_ns: Option<i64>) {
+        let least_ns = self.leads.then(|| self.offset_in_use_ns());
+        self.ceiling_ns = offset_ns.map_or(i64::MAX, |it| it.max(least_ns.unwrap_or(it)));
+    }
+
+    /// Returns the system's clocks at the last reading.
+    pub(crate) const fn system(&self) -> Now {
+        self.system
     }
 
     /// Returns whether the step to `offset_ns` is still to be ignored. A further step restarts that.
@@ -81,14 +106,16 @@ impl ClusterClock {
         { *self }.read(system, self.log_ns, self.leads)
     }
 
-    /// Returns how the last reading disagreed with the wall clock, if it did.
-    pub(crate) fn problem(&self) -> Option<Problem> {
+    /// Returns how the last reading disagreed with the wall clock, if it did. `differs` is how that
+    /// clock disagrees with the other members'.
+    pub(crate) fn problem(&self, differs: Option<Problem>) -> Option<Problem> {
         if let Some((offset_ns, _)) = self.step {
             let step_ns = offset_ns - self.offset_ns;
             return Some(Cause::ClockStepped.with(step_ns / SECOND_NS));
         }
         let ahead_ns = (self.time_ns.max(self.log_ns)).saturating_sub(self.system.epoch_ns);
-        (ahead_ns > TOLERANCE_NS).then(|| Cause::ClusterTimeAhead.with(ahead_ns / SECOND_NS))
+        let ahead = Cause::ClusterTimeAhead.with(ahead_ns / SECOND_NS);
+        differs.or_else(|| (ahead_ns > TOLERANCE_NS).then_some(ahead))
     }
 }
 
@@ -109,7 +136,7 @@ mod tests {
         at.map(|at| {
             log_ns = clock.read(system(at), log_ns, true);
             assert_eq!(clock.peek(system(at)), log_ns);
-            (log_ns / SECOND_NS - EPOCH_S, clock.problem())
+            (log_ns / SECOND_NS - EPOCH_S, clock.problem(None))
         })
     }
 

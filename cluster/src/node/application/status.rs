@@ -21,8 +21,8 @@ pub struct MemberStatus {
     /// The log position up to which all services in this process have applied the log, or `None` if they
     /// run in other processes. It is never beyond the commit position.
     pub applied_position: Option<i64>,
-    /// Whether the member leads, or follows a leader's live log. It does neither while it starts, catches
-    /// up, takes part in an election, is suspended or stops.
+    /// Whether the member leads or follows a leader's live log, and its services have caught up. That is not
+    /// so while it starts, replays, takes part in an election, is stalled or suspended, or stops.
     pub is_serving: bool,
 }
 

@@ -15,6 +15,7 @@ use crate::{
         MemberRole,
         monitoring::{
             counters::{DIFFERENCES, SERVICE_VERSION},
+            phase::Phase,
             problem::{CAUSES, Problem},
             stages::{STAGE_BOUNDS_NS, STAGES, VALUES_PER_STAGE},
             statistics::{
@@ -24,6 +25,7 @@ use crate::{
             },
         },
     },
+    operator::phase_of,
 };
 
 /// The name of the stages' histograms.
@@ -154,6 +156,7 @@ impl MemberMetrics<'_> {
                 add(name, help, member_id, value);
             }
         }
+        self.add_phases(metrics, member_id);
         self.add_problems(metrics, member_id);
         self.add_stages(metrics, member_id);
     }
@@ -170,6 +173,18 @@ impl MemberMetrics<'_> {
                 labels.push(("stage", name.to_owned()));
                 metrics.add(STAGE_METRIC, help, labels, histogram);
             }
+        }
+    }
+
+    fn add_phases(&self, metrics: &mut Metrics, member_id: Option<i64>) {
+        let help = "Whether this member, with its services, is in this phase.";
+        let values = |type_id| self.counters(type_id).map(|(_, value)| value);
+        let own = phase_of(&|type_id| values(type_id).fold(0, i64::saturating_add));
+        for phase in Phase::ALL {
+            let mut labels = self.labels(member_id);
+            labels.push(("phase", phase.name().to_owned()));
+            let value = Value::Gauge((phase == own).into());
+            metrics.add("taranis_cluster_phase", help, labels, value);
         }
     }
 

@@ -20,6 +20,8 @@ use taranis_runtime::{
 
 use super::{ANN, Users, await_line, await_status, has, run, start_with, tool};
 use crate::{
+    backup_node::BackupNode,
+    backups::members,
     harness::{LONG_TIMEOUTS, Nodes},
     hosts::Hosts,
     snapshots::{run_admin_command, take_snapshot},
@@ -178,4 +180,40 @@ fn the_status_needs_a_password_if_clients_need_one() {
     let (_, error) = run(&nodes, tool(&nodes, 0, "node:members", "snapshot"), 1);
     has(&error, "need the password of a user in admin.users");
     assert!(!nodes.log(0).contains("guess"));
+}
+
+#[test]
+fn the_status_shows_each_backup_and_names_a_full_disk() {
+    // Every disk has less free space than this.
+    const FULL: (&str, &str) = ("archive", "low_storage_space_threshold = \"1000000g\"");
+    let mut nodes = Nodes::start("remote-backups", 1, &[]);
+    nodes.await_first_leader();
+    let mut sound = BackupNode::start("remote-sound", &members(&nodes), &[]);
+    let _full = BackupNode::start("remote-full", &members(&nodes), &[FULL]);
+    let backup = |rows: &[Value], is_full: bool| {
+        let mut all = rows[0]["backups"].as_array().unwrap().iter();
+        all.find(|it| it["disk_full"] == is_full).cloned()
+    };
+    let rows = await_status(&nodes, 0, "both backups are shown", |rows| {
+        backup(rows, true).is_some() && backup(rows, false).is_some_and(|it| it["lag_bytes"] == 0)
+    });
+    assert_eq!(rows[0]["disk_full"], false);
+    let (text, _) = run(&nodes, tool(&nodes, 0, "", "status"), 0);
+    has(&text, "\nbackup on 127.0.0.1: lag 0, contact ");
+    has(&text, " ago; its disk is full (");
+
+    sound.kill();
+    await_status(&nodes, 0, "the silence shows", |rows| {
+        backup(rows, false).is_some_and(|it| it["last_contact_ms"].as_i64() > Some(1_000))
+    });
+
+    nodes.terminate(0);
+    let config = fs::read_to_string(nodes.config(0)).unwrap();
+    let config = config.replace("[archive]\n", &format!("[archive]\n{}\n", FULL.1));
+    fs::write(nodes.config(0), config).unwrap();
+    nodes.start_node(0);
+    let rows = await_status(&nodes, 0, "the member's disk is full", |rows| {
+        rows[0]["disk_full"] == true
+    });
+    has(rows[0]["detail"].as_str().unwrap(), "its disk is full");
 }

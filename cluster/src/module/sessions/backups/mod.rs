@@ -1,6 +1,7 @@
 //! Sessions of backup and standby nodes. Any member serves them, and each session ends once its
 //! single request has been served (09 §6.6).
 
+pub(super) mod known;
 pub(super) mod node_request;
 
 use super::{
@@ -19,6 +20,7 @@ use crate::{
     consensus::codecs::{EventCode, backup::HeartbeatResponse},
     storage::recording_log::layout::Entry,
 };
+use known::KnownBackups;
 use node_request::{NodeRequest, RequestKind};
 
 /// The maximum number of concurrent backup and standby requests. Further ones are dropped, and
@@ -34,6 +36,7 @@ struct BackupSession {
     request_kind: RequestKind,
     /// The rejection to send, if it was decided before the response publication connected.
     refusal: Option<(EventCode, String)>,
+    is_served: bool,
 }
 
 /// A snapshot that a standby node has announced.
@@ -53,6 +56,7 @@ pub(crate) struct NodeRequests {
     last_backup_id: i64,
     /// The snapshots announced by standby nodes, or `None` if they are not accepted.
     notifications: Option<Vec<Notification>>,
+    known: KnownBackups,
 }
 
 impl NodeRequests {
@@ -61,7 +65,12 @@ impl NodeRequests {
             backups: Vec::new(),
             last_backup_id: -1,
             notifications: None,
+            known: KnownBackups::new(),
         }
+    }
+
+    pub(super) const fn known(&self) -> &KnownBackups {
+        &self.known
     }
 
     /// Returns whether a request is being served.
@@ -155,6 +164,7 @@ impl NodeRequests {
             },
             request_kind: question.request_kind,
             refusal,
+            is_served: false,
         });
     }
 
@@ -172,6 +182,12 @@ impl NodeRequests {
             let stays = backup.poll(notifications, authentication, messenger, time, &answer);
             if !stays {
                 authentication.settle(backup.request.id);
+            }
+            if let (true, RequestKind::Backup { state, .. }) =
+                (backup.is_served, &backup.request_kind)
+            {
+                let channel = &backup.request.response.channel;
+                self.known.on_query(channel, *state, time.mono_ns);
             }
             stays
         });
@@ -224,6 +240,7 @@ impl BackupSession {
                 Err(refusal.unwrap_or_else(|| rejected("session failed authentication".to_owned())))
             }
         };
+        self.is_served = served == Ok(true);
         let ids = (request.id, request.correlation_id);
         !served.unwrap_or_else(|(code, why)| messenger.send_event(&request.egress, ids, code, &why))
     }
@@ -238,7 +255,7 @@ fn serve(
 ) -> Result<bool, String> {
     let (egress, correlation_id) = (&request.egress, request.correlation_id);
     match request_kind {
-        RequestKind::Backup { up_to } => Ok(egress.send_bytes(&answer(correlation_id, *up_to))),
+        RequestKind::Backup { up_to, .. } => Ok(egress.send_bytes(&answer(correlation_id, *up_to))),
         RequestKind::Heartbeat => Ok(egress.send(&HeartbeatResponse { correlation_id })),
         RequestKind::StandbySnapshot(parts) => {
             let waiting = notifications.as_mut();

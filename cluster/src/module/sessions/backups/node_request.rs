@@ -1,14 +1,16 @@
 //! The requests (`NodeRequest`) that backup and standby nodes send to a member on its consensus
 //! stream (08 §1.8, 09 §6.6).
 
-use taranis_runtime::sbe::Message as _;
+use taranis_runtime::sbe::{Decode as _, Message as _};
 use taranis_transport::uri::{HostPort, keys};
 
+use super::known::BackupState;
 use crate::{
     client::PROTOCOL_VERSION,
     consensus::codecs::backup::{
         BackupQuery, HeartbeatRequest, StandbySnapshot, StandbySnapshotEntry,
     },
+    consensus::codecs::known_nodes::BackupProgress,
     module::SERVICES_MAX,
     storage::recording_log::layout::{ENDPOINT_LENGTH_MAX, Entry, Kind, NO_SERVICE},
 };
@@ -31,7 +33,7 @@ pub(crate) struct NodeRequest {
 #[derive(Clone, Debug)]
 pub(crate) enum RequestKind {
     /// A query for the log and snapshot to copy, ignoring snapshots after position `up_to`.
-    Backup { up_to: i64 },
+    Backup { up_to: i64, state: BackupState },
     /// A heartbeat request.
     Heartbeat,
     /// A standby snapshot notification: the entries for the recording log, or why they are invalid.
@@ -49,13 +51,19 @@ impl RequestKind {
     }
 }
 
-impl From<BackupQuery<'_>> for NodeRequest {
-    fn from(query: BackupQuery<'_>) -> Self {
+impl NodeRequest {
+    /// Converts a backup's query. Its progress may follow it in `encoded`.
+    pub(crate) fn of_backup(query: &BackupQuery<'_>, encoded: &[u8]) -> Self {
+        let trailer = encoded.get(query.encoded_len()..).unwrap_or_default();
         Self {
             correlation_id: query.correlation_id,
             version: query.version,
             request_kind: RequestKind::Backup {
                 up_to: query.log_position.unwrap_or(i64::MAX),
+                state: BackupState {
+                    progress: BackupProgress::decode(trailer).ok(),
+                    commit_position: 0,
+                },
             },
             response_channel: query.response_channel.to_owned(),
             response_stream_id: query.response_stream_id,

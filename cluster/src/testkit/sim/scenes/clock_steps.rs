@@ -122,3 +122,126 @@ fn members_and_backups_purge_while_the_log_is_ahead() {
     stage.back_up();
     assert_purges(&mut stage, &[0, 1, 2, BACKUP]);
 }
+
+/// Restarts a follower with a wrong clock, and returns it.
+fn restart_with_wrong_clock(stage: &mut Stage, leader: usize, error_ns: i64) -> usize {
+    let wrong = (leader + 1) % 3;
+    stage.kill(wrong);
+    step(stage, &[wrong], error_ns);
+    stage.rejoin(wrong);
+    wrong
+}
+
+#[test]
+fn a_follower_whose_clock_differs_in_either_direction_says_so_until_it_is_corrected() {
+    for (error_ns, cause) in [
+        (DAY_NS, Some("clock_ahead")),
+        (7_000_000_000, Some("clock_ahead")),
+        (3_000_000_000, None),
+        (-3_000_000_000, None),
+        (-7_000_000_000, Some("clock_behind")),
+        (-DAY_NS, Some("clock_behind")),
+    ] {
+        let (mut stage, leader) = stage().started();
+        // The log's last timestamp is then too old to show a clock that is some seconds behind.
+        stage.run_for(8 * SECOND_NS);
+        let wrong = restart_with_wrong_clock(&mut stage, leader, error_ns);
+        stage.run_for(REPORT_NS);
+        for member in ALL {
+            let expected = Vec::from_iter(cause.filter(|_| member == wrong));
+            assert_eq!(causes(&stage, member), expected, "{error_ns}");
+            assert!(condition(&stage, member).is_healthy);
+        }
+        step(&mut stage, &[wrong], -error_ns);
+        stage.until("it is fine", |it| {
+            !causes(it, wrong).iter().any(|it| Some(&**it) == cause)
+        });
+    }
+}
+
+#[test]
+fn a_pause_does_not_make_any_clock_look_wrong() {
+    let (mut stage, leader) = stage().started();
+    let messages = Messages::capture();
+    stage.stall((leader + 1) % 3, 8 * SECOND_NS);
+    stage.run_for(8 * SECOND_NS + REPORT_NS);
+    messages.assert_not_logged("clock");
+}
+
+#[test]
+fn a_transfer_to_a_member_whose_clock_is_ahead_is_refused() {
+    let (mut stage, leader) = stage().started();
+    let wrong = restart_with_wrong_clock(&mut stage, leader, DAY_NS);
+    let (messages, elections) = (Messages::capture(), stage.elections());
+    stage.order_transfer(Some(wrong as i32)).unwrap();
+    stage.run_for(SECOND_NS);
+    assert_eq!(stage.elections(), elections);
+    messages.assert_logged(None, "clock is ahead");
+
+    stage.terminate(leader);
+    assert_ne!(stage.await_leader(), wrong);
+}
+
+#[test]
+fn one_clock_that_is_ahead_never_moves_the_cluster_time() {
+    type Scene = fn(&mut Stage, usize) -> usize;
+    let wins_an_election: Scene = |stage, leader| {
+        let wrong = restart_with_wrong_clock(stage, leader, DAY_NS);
+        let other = (leader + 2) % 3;
+        stage.kill(other);
+        stage.call(1);
+        stage.kill(leader);
+        stage.start(other);
+        stage.await_lead_of(wrong);
+        stage.rejoin(leader)
+    };
+    let wins_after_a_restart_of_all: Scene = |stage, leader| {
+        let wrong = (leader + 1) % 3;
+        stage.kill_each(ALL);
+        step(stage, &[wrong], DAY_NS);
+        stage.set = [
+            |it: &mut NodeSettings| it.cluster.context.appointed_leader_id = Some(0),
+            |it: &mut NodeSettings| it.cluster.context.appointed_leader_id = Some(1),
+            |it: &mut NodeSettings| it.cluster.context.appointed_leader_id = Some(2),
+        ][wrong];
+        stage.start_all()
+    };
+    let steps_while_it_leads: Scene = |stage, leader| {
+        step(stage, &[leader], DAY_NS);
+        stage.run_for(32 * SECOND_NS);
+        leader
+    };
+    for scene in [
+        wins_an_election,
+        wins_after_a_restart_of_all,
+        steps_while_it_leads,
+    ] {
+        let (mut stage, leader) = stage().started();
+        let wrong = scene(&mut stage, leader);
+        stage.snapshot(&ALL);
+        stage.run_for(REPORT_NS);
+        let expected = ALL.map(|it| Vec::from_iter((it == wrong).then_some("clock_ahead")));
+        assert_eq!(ALL.map(|it| causes(&stage, it)), expected);
+    }
+}
+
+#[test]
+fn a_leader_keeps_its_time_if_the_clocks_of_both_followers_go_back() {
+    let (mut stage, leader) = stage().started();
+    step(&mut stage, &[(leader + 1) % 3, (leader + 2) % 3], -DAY_NS);
+    stage.run_for(REPORT_NS);
+    assert!(time_timer(&mut stage) < SECOND_NS / 4);
+}
+
+#[test]
+fn a_step_of_all_clocks_is_followed() {
+    let (mut stage, _) = stage().started();
+    stage.call(1);
+    step(&mut stage, &ALL, DAY_NS);
+    stage.run_for(31 * SECOND_NS);
+    stage.snapshot(&ALL);
+    let taken_ms = stage.entries(0).last().unwrap().timestamp;
+    let now_ms = stage.cluster.simulation.now_of(stage.host(0)).epoch_ms();
+    assert!((0..1_000).contains(&(now_ms - taken_ms)));
+    assert!(ALL.into_iter().all(|it| causes(&stage, it).is_empty()));
+}

@@ -50,7 +50,7 @@ impl Spent {
         }
     }
 
-    pub(super) fn on_message(&self) {
+    pub(crate) fn on_message(&self) {
         self.ns.fetch_add(self.cost.get());
     }
 

@@ -1,17 +1,24 @@
 //! The status of a whole cluster, which is put together from the members' reports.
 
+mod backups;
 mod safety;
 
 use taranis_transport::tools::stat::grouped;
 
-use self::safety::Safety;
+use self::{
+    backups::{Backups, full_disk},
+    safety::Safety,
+};
 use crate::{
     admin::messages::{Peer, Report},
     command_line::bytes,
     consensus::{election::Code, output::Gap, versions::Supported},
     module::{
         MemberRole,
-        monitoring::problem::{Cause, Problem},
+        monitoring::{
+            phase::Phase,
+            problem::{Cause, Problem},
+        },
     },
     operator::{self, Cell, OperatorError, Table, ago, integrity::Integrity, size},
 };
@@ -32,7 +39,7 @@ const NARROWER_HEADS: [&[&str]; 3] = [
         "id", "endpoint", "role", "term", "commit", "lag", "contact", "health",
     ],
 ];
-const DATA_HEADS: [&str; 27] = [
+const DATA_HEADS: [&str; 30] = [
     "id",
     "endpoint",
     "answers",
@@ -60,6 +67,9 @@ const DATA_HEADS: [&str; 27] = [
     "compared_position",
     "synced",
     "settings_warning",
+    "phase",
+    "disk_full",
+    "backups",
 ];
 
 /// What a tool has heard from one member.
@@ -81,6 +91,7 @@ pub struct ClusterStatus {
     leader: Option<i32>,
     is_complete: bool,
     safety: Safety,
+    backups: Backups,
 }
 
 #[derive(Clone, Debug)]
@@ -103,6 +114,8 @@ struct MemberStatus {
     integrity: Option<Integrity>,
     output_gap: Option<Gap>,
     compared_position: Option<i64>,
+    phase: Option<Phase>,
+    is_disk_full: Option<bool>,
     health: Health,
 }
 
@@ -133,7 +146,8 @@ impl Health {
         let problems = values.into_iter().filter_map(Problem::of).chain(history);
         let damage = report.integrity().and_then(Integrity::problem);
         let others = damage.into_iter().chain(report.output_gap().problem());
-        for problem in problems.map(|it| it.to_string()).chain(others) {
+        let disk = report.free_bytes.map(full_disk).into_iter();
+        for problem in disk.chain(problems.map(|it| it.to_string())).chain(others) {
             let separator = if self.detail.is_empty() { "" } else { "; " };
             self.detail = format!("{}{separator}{problem}", self.detail);
             if self.word == "ok" {
@@ -205,6 +219,7 @@ impl ClusterStatus {
                 .iter()
                 .all(|it| it.report.is_some() || it.problem.is_some()),
             safety: Safety::of(&sightings),
+            backups: Backups::of(&reports),
         }
     }
 
@@ -278,7 +293,7 @@ impl ClusterStatus {
                 text = self.text_of(heads);
             }
         }
-        text + &self.safety.to_text()
+        text + &self.safety.to_text() + &self.backups.to_text()
     }
 
     fn text_of(&self, heads: &'static [&'static str]) -> String {
@@ -375,6 +390,9 @@ impl ClusterStatus {
                 number(member.compared_position),
                 self.safety.syncs(member.id).map_or(Cell::Nothing, Cell::Is),
                 Cell::Text(self.safety.warnings_of(member.id)),
+                text(member.phase.map(Phase::name)),
+                member.is_disk_full.map_or(Cell::Nothing, Cell::Is),
+                Cell::Rows(self.backups.to_table()),
             ]);
         }
         table
@@ -432,9 +450,7 @@ impl MemberStatus {
                 health => health,
             },
             (None, Some(problem)) => Health::new("no answer", problem),
-            (None, None) if in_contact.is_some() => {
-                Health::new("no answer", "but in contact (Java or an older release?)")
-            }
+            (None, None) if in_contact.is_some() => Health::new("no answer", &silence(id, reports)),
             (None, None) => Health::new("unreachable", ""),
         };
         Self {
@@ -456,8 +472,24 @@ impl MemberStatus {
             integrity: report.and_then(Report::integrity),
             output_gap: report.map(Report::output_gap),
             compared_position: report.and_then(|it| it.compared_position),
+            phase: report.map(Report::phase),
+            is_disk_full: report.map(|it| it.free_bytes.is_some()),
             health,
         }
+    }
+}
+
+/// Says why a member that the others hear may not answer.
+fn silence(id: i32, reports: &[Report<'_>]) -> String {
+    let known = reports.iter().filter_map(Report::known_nodes);
+    let mut phases = known
+        .flat_map(|it| it.phases)
+        .filter(|it| it.member_id == id);
+    match phases.find_map(|it| Phase::from_code(it.phase)) {
+        Some(phase) => format!("but in contact, and {}", phase.name()),
+        // Neither Java nor a release without the status can have a roster.
+        None if reports.iter().any(|it| it.roster_version > 0) => "but in contact".to_owned(),
+        None => "but in contact (Java or an older release?)".to_owned(),
     }
 }
 
@@ -475,6 +507,7 @@ fn health_of(report: &Report<'_>, leader: Option<i32>, target: Option<i64>) -> H
         .snapshot_bytes
         .map(|it| format!("{} so far", bytes(it.max(0).unsigned_abs())));
     let state = operator::state_name(report.state);
+    let phase = report.phase();
     let stall = Problem::of(report.commit_problem).map(|it| it.to_string());
     let history = Problem::of(report.history_problem).filter(|it| it.withholds_readiness());
     match election {
@@ -484,20 +517,17 @@ fn health_of(report: &Report<'_>, leader: Option<i32>, target: Option<i64>) -> H
                 &history.map(|it| it.to_string()).unwrap_or_default(),
             );
         }
+        _ if phase == Phase::Loading => return Health::new("loading snapshot", ""),
         Some(Code::Closed) => {}
         Some(Code::Init) if state == "INIT" => return Health::new("starting", ""),
         Some(Code::FollowerLogReplication) if so_far.is_some() => {
             return Health::new("installing snapshot", &so_far.unwrap_or_default());
         }
-        Some(
-            Code::FollowerLogReplication
-            | Code::FollowerReplay
-            | Code::FollowerCatchupInit
-            | Code::FollowerCatchupAwait
-            | Code::FollowerCatchup,
-        ) => return Health::new("catching up", &progress(position_reached(report), target)),
-        Some(Code::LeaderReplay) => {
+        Some(Code::LeaderReplay) if phase == Phase::Replaying => {
             return Health::new("catching up", &progress(report.commit_position, None));
+        }
+        _ if phase == Phase::Replaying => {
+            return Health::new("catching up", &progress(position_reached(report), target));
         }
         _ => {
             let cause = stall.map(|it| format!("; {it}")).unwrap_or_default();
@@ -508,20 +538,28 @@ fn health_of(report: &Report<'_>, leader: Option<i32>, target: Option<i64>) -> H
     let mut peers = report.members.into_iter();
     let has_lost_leader = peers.any(|it| it.leads && it.silent_ms.is_some() && !it.is_in_contact);
     let is_deposed = report.role == operator::LEADER && leader != Some(report.member_id);
-    match state {
-        "QUITTING" | "TERMINATING" | "CLOSED" => Health::new("stopping", ""),
+    match phase {
+        _ if matches!(state, "QUITTING" | "TERMINATING" | "CLOSED") => Health::new("stopping", ""),
         _ if is_deposed => Health::new("electing", "another member leads a later term"),
         _ if has_lost_leader || leader.is_none() => Health::new("no leader", ""),
-        _ if stall.is_some() => Health::new("stalled", &stall.unwrap_or_default()),
-        _ if report.lag > 0 => Health::new("lagging", &format!("{} behind", size(report.lag))),
-        _ if history.is_some() => Health::new("catching up", "the replay is being checked"),
-        _ if report.output_gap().awaited > 0 => Health::new("catching up", ""),
-        "SUSPENDED" => Health::new("suspended", ""),
-        _ if state == "SNAPSHOT" || so_far.is_some() => {
+        Phase::Stalled => Health::new("stalled", &stall.unwrap_or_default()),
+        Phase::Replaying if report.lag > 0 => {
+            Health::new("lagging", &format!("{} behind", size(report.lag)))
+        }
+        Phase::Replaying if report.service_lag > 0 => {
+            let detail = format!("its service has {} to apply", size(report.service_lag));
+            Health::new("catching up", &detail)
+        }
+        Phase::Replaying if history.is_some() => {
+            Health::new("catching up", "the replay is being checked")
+        }
+        Phase::Replaying => Health::new("catching up", ""),
+        Phase::Serving if state == "SUSPENDED" => Health::new("suspended", ""),
+        Phase::Serving if state == "SNAPSHOT" || so_far.is_some() => {
             Health::new("taking snapshot", &so_far.unwrap_or_default())
         }
-        "ACTIVE" => Health::new("ok", ""),
-        _ => Health::new("starting", ""),
+        Phase::Serving => Health::new("ok", ""),
+        Phase::Starting | Phase::Loading => Health::new("starting", ""),
     }
 }
 

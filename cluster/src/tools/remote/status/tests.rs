@@ -3,7 +3,10 @@
 use taranis_runtime::sbe::{Decode as _, Message as _};
 
 use super::*;
-use crate::module::monitoring::problem::Cause;
+use crate::{
+    consensus::codecs::known_nodes::{KnownBackup, KnownNodes, KnownPhase},
+    module::monitoring::{phase::LOADING, problem::Cause},
+};
 
 const fn heard(member_id: i32, log_position: i64, silent_ms: i64) -> Peer<'static> {
     Peer {
@@ -54,9 +57,12 @@ fn report<'a>(member_id: i32, election: Code, peers: &'a [Peer<'a>]) -> Report<'
         scrub_requests_done: None,
         scrub_age_ms: None,
         has_stopped_syncing: None,
+        service_lag: 0,
+        free_bytes: None,
         members: peers.into(),
         version: "1.2.3",
         settings: "",
+        known: &[],
     }
 }
 
@@ -171,7 +177,17 @@ fn a_report_of_the_previous_release_has_no_problems() {
         settings: "a=b\n",
         ..current
     };
-    let mut old = newest.to_vec();
+    let mut old = Report {
+        service_lag: 96,
+        free_bytes: Some(0),
+        known: b"known",
+        ..newest
+    }
+    .to_vec();
+    old.truncate(old.len() - 4 - b"known".len());
+    old.drain(8 + 260..8 + 276);
+    (old[0], old[6]) = (4, 22);
+    assert_eq!(Report::decode(&old), Ok(newest));
     old.truncate(old.len() - 4 - newest.settings.len());
     old.drain(8 + 256..8 + 260);
     (old[0], old[6]) = (0, 21);
@@ -399,4 +415,91 @@ fn a_node_without_a_roster_is_told_to_found_a_cluster_only_if_no_member_has_one(
         let status = status([None, Some(report(1, Code::Canvass, &own)), Some(other)]);
         assert_eq!(status.to_text().contains("cluster init"), is_advised);
     }
+}
+
+fn known(phases: &[KnownPhase], backups: &[KnownBackup<'_>]) -> Vec<u8> {
+    let (phases, backups) = (phases.into(), backups.into());
+    let known = KnownNodes {
+        member_id: 0,
+        phases,
+        backups,
+    };
+    known.to_vec()
+}
+
+#[test]
+fn a_member_is_healthy_only_once_its_service_has_caught_up() {
+    let mut reports = [Code::Closed, Code::Init, Code::Closed].map(|it| report(0, it, &[]));
+    for (id, service_lag) in [(1, LOADING), (2, 2_500_000)] {
+        reports[id] = Report {
+            service_lag,
+            member_id: id as i32,
+            role: 0,
+            ..reports[id]
+        };
+    }
+    assert_eq!(
+        status(reports.map(Some)).summary(),
+        "member 1 (loading snapshot), member 2 (catching up: its service has 2.50 MB to apply)"
+    );
+}
+
+#[test]
+fn a_member_that_is_too_busy_to_answer_is_not_taken_for_java() {
+    let peers = [heard(1, 4_000, 80), heard(2, 4_000, 80)];
+    let phase = Phase::Replaying as i32;
+    let known = known(
+        &[KnownPhase {
+            member_id: 1,
+            phase,
+        }],
+        &[],
+    );
+    let leader = Report {
+        known: &known,
+        roster_version: 1,
+        ..report(0, Code::Closed, &peers)
+    };
+    assert_eq!(
+        status([Some(leader), None, None]).summary(),
+        "member 1 (no answer: but in contact, and replaying), member 2 (no answer: but in contact)"
+    );
+}
+
+#[test]
+fn each_backup_has_one_line_from_its_latest_query() {
+    let backup = |host, backup_id: Option<i64>, age_ms, free_bytes| KnownBackup {
+        age_ms,
+        backup_id,
+        lag: backup_id.map(|_| age_ms),
+        free_bytes,
+        host,
+    };
+    let lists = [
+        vec![
+            backup("a", Some(1), 9_000, None),
+            backup("java\x1b", None, 600_000, None),
+        ],
+        vec![
+            backup("a", Some(1), 4_000, Some(0)),
+            backup("a", Some(2), 0, None),
+        ],
+        vec![backup("a", None, 14_000, None)],
+    ];
+    let lists = lists.map(|it| known(&[], &it));
+    let status = status([0, 1, 2].map(|id| {
+        Some(Report {
+            known: &lists[id as usize],
+            ..report(id, Code::Closed, &[])
+        })
+    }));
+    let text = status.to_text();
+    let end = "\nbackup on a: lag 4.00 kB, contact 4 s ago; its disk is full (0 free)\n\
+               backup on a: lag 0, contact 0 ms ago\n\
+               backup on java : lag unknown, contact 10 min ago\n";
+    assert!(
+        text.ends_with(end) && text.matches("backup on").count() == 3,
+        "{text}"
+    );
+    assert!(status.is_healthy());
 }

@@ -2,6 +2,7 @@
 
 mod directory;
 mod file;
+mod start;
 #[cfg(test)]
 mod tests;
 mod unit;
@@ -10,11 +11,12 @@ use std::{path::PathBuf, process::ExitCode};
 
 use clap::Args;
 use taranis_cluster::{__private::refused, node::NodeError};
-use taranis_runtime::user::user_name;
+use taranis_runtime::{clock::Now, user::user_name};
 
 use self::{
     directory::NodeDirectory,
     file::{Change, InstalledFile, Owner},
+    start::StartWatch,
 };
 use crate::{CLI, member_files::quoted};
 
@@ -35,8 +37,8 @@ pub(super) struct Install {
     /// ignores it.
     #[arg(long, value_name = "FILE")]
     program: Option<PathBuf>,
-    /// Replace installed files that differ, keep them as NAME.old, and restart the unit. Do this on
-    /// one member at a time.
+    /// Replace installed files that differ, keep them as NAME.old, and restart the unit. The command
+    /// succeeds once the member serves again. Do this on one member at a time.
     #[arg(long)]
     replace: bool,
     /// Only install the files, for example before a restore.
@@ -66,17 +68,23 @@ impl Install {
             return Ok(ExitCode::SUCCESS);
         }
         unit.enable()?;
-        let outcome = if is_running && !has_changed {
-            "Nothing has changed. The unit already runs"
-        } else {
-            match (unit.restart()?, is_running) {
-                (true, true) => "The unit has restarted, and runs",
-                (true, false) => "The unit has started, and runs",
-                (false, _) => "The unit is still starting",
-            }
+        let (watch, start) = (
+            StartWatch::new(self.replace, unit.look().as_ref()),
+            Now::read(),
+        );
+        let outcome = match is_running {
+            true if !has_changed => "Nothing has changed. The unit already runs",
+            true => unit
+                .restart()
+                .map(|()| "The unit has restarted, and runs")?,
+            false => unit.restart().map(|()| "The unit has started, and runs")?,
+        };
+        let wait = match unit.await_start(watch, start)? {
+            true => "",
+            false => ", which waits for the other members",
         };
         CLI.print(&format!(
-            "{outcome} {node}. `sudo journalctl -u {unit}` shows its log.\n"
+            "{outcome} {node}{wait}. `sudo journalctl -u {unit}` shows its log.\n"
         ))?;
         Ok(ExitCode::SUCCESS)
     }

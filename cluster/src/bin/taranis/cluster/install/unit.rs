@@ -2,18 +2,24 @@
 
 use std::{fmt, io, process::Command, thread, time::Duration};
 
-use taranis_cluster::{__private::refused, node::NodeError, operator::Condition};
+use taranis_cluster::{
+    __private::{IMPAIRED, refused},
+    command_line::Progress,
+    node::NodeError,
+    operator::Condition,
+};
 use taranis_runtime::clock::Now;
 use taranis_transport::tools::sample::Life;
 
-use super::file::Owner;
+use super::{
+    file::Owner,
+    start::{Outcome, Sighting, StartWatch},
+};
 use crate::{
     CLI,
     stat::{DriverDirFlag, confirmed_sample},
 };
 
-/// How long a start is watched. The recovery of a large archive can take longer.
-const START_TIMEOUT_NS: i64 = 60_000_000_000;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// One of the package's units.
@@ -56,36 +62,56 @@ impl Unit {
         run("systemctl", &["enable", self.name]).map(drop)
     }
 
-    /// Stops the unit if it runs, starts it, and waits until the node has started, which needs no other node.
-    /// Returns `false` after a timeout. If the node exits instead, this prints its log and fails.
-    pub(super) fn restart(self) -> Result<bool, NodeError> {
+    /// Stops the unit if it runs, and starts it.
+    pub(super) fn restart(self) -> Result<(), NodeError> {
         run("systemctl", &["stop", self.name])?;
         // systemd would refuse a start after several quick failures. This fails for a unit that has never run.
         let _ = run("systemctl", &["reset-failed", self.name]);
-        let start = Now::read();
-        run("systemctl", &["start", self.name])?;
-        let deadline_ns = start.mono_ns + START_TIMEOUT_NS;
+        run("systemctl", &["start", self.name]).map(drop)
+    }
+
+    /// Waits until the node serves, or can go no further without the others. Returns whether it serves. If it
+    /// exits instead, this prints its log since `start` and fails.
+    pub(super) fn await_start(self, mut watch: StartWatch, start: Now) -> Result<bool, NodeError> {
+        let mut progress = Progress::start();
         loop {
-            let has_started = self.has_started();
+            let seen = self.look();
             thread::park_timeout(POLL_INTERVAL);
             if !self.is_running()? {
+                drop(progress);
                 return Err(self.report_exit(start));
             }
-            if has_started || Now::read().mono_ns >= deadline_ns {
-                return Ok(has_started);
+            let state = seen.as_ref().map_or("it is starting", |it| &it.state);
+            match watch.judge(seen.as_ref(), Now::read().mono_ns) {
+                None => progress.update(|| state.to_owned()),
+                Some(Outcome::Fails) => return Err(self.report_stall(state)),
+                Some(outcome) => return Ok(outcome == Outcome::Serves),
             }
         }
     }
 
-    fn has_started(self) -> bool {
+    /// Returns what the unit's node shows, if it runs.
+    pub(super) fn look(self) -> Option<Sighting> {
         let dir = Some(format!("/dev/shm/aeron-{self}").into());
-        DriverDirFlag { dir }.open().is_ok_and(|stat| {
-            let sample = confirmed_sample(&stat);
-            sample.life == Life::Alive
-                && Condition::all_of(&sample)
-                    .iter()
-                    .any(|it| it.part == self.part)
+        let sample = confirmed_sample(&DriverDirFlag { dir }.open().ok()?);
+        let mut all = Condition::all_of(&sample).into_iter();
+        let own = all.find(|it| it.part == self.part && sample.life == Life::Alive)?;
+        Some(Sighting {
+            phase: own.phase,
+            state: own.state,
+            is_impaired: sample.of_type(IMPAIRED).any(|it| it.value != 0),
         })
+    }
+
+    fn report_stall(self, state: &str) -> NodeError {
+        NodeError::Fault {
+            by: format!("{self}.service"),
+            why: format!(
+                "the files are installed and the unit runs, but the node does not serve: {state}. Stop no other \
+                 member until it does. `sudo journalctl -u {self}` shows its log, and each replaced file is kept \
+                 as NAME.old"
+            ),
+        }
     }
 
     fn report_exit(self, start: Now) -> NodeError {

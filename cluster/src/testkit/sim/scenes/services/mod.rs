@@ -2,6 +2,7 @@
 
 mod asking_services;
 mod callbacks;
+mod catching_up;
 mod floods;
 mod history;
 mod odd_service;

@@ -1,0 +1,47 @@
+//! What members know about other nodes, for the status. Each message follows the end of one of Aeron's, where
+//! Java and earlier releases ignore it (08 §1.1).
+
+use taranis_runtime::sbe::{self, Group};
+
+use super::CLUSTER;
+
+sbe::messages! {
+    schema CLUSTER;
+
+    /// A backup's progress, which follows its `BackupQuery`.
+    BackupProgress = 1086, block 24 {
+        /// A hash of the path of its cluster directory, which tells apart the backups of one machine.
+        backup_id: i64,
+        /// The end of its copy of the log, once it follows a member.
+        log_position: Option<i64>,
+        /// The free space, if its disk is full.
+        free_bytes: Option<i64>,
+    }
+
+    /// What a consensus module has heard from other nodes. It follows its `ClusterMembersExtendedResponse`.
+    KnownNodes<'a> = 1087, block 4 {
+        member_id: i32,
+        ;
+        phases: Group<'a, KnownPhase>,
+        backups: Group<'a, KnownBackup<'a>>,
+    }
+}
+
+sbe::entries! {
+    /// The phase that another member has announced.
+    KnownPhase, block 8 {
+        member_id: i32,
+        phase: i32,
+    }
+
+    /// A backup at its last query. Java's backups and earlier releases report none of the optional values.
+    KnownBackup<'a>, block 32 {
+        age_ms: i64,
+        backup_id: Option<i64>,
+        /// The committed bytes that it lacked.
+        lag: Option<i64>,
+        free_bytes: Option<i64>,
+        ;
+        host: &'a str,
+    }
+}

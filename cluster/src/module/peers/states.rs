@@ -1,0 +1,259 @@
+//! Tells the other members this one's phase and wall clock, and compares the clocks (09 §19.4 L 8, L 9).
+
+use taranis_runtime::sbe::Message as _;
+
+use crate::{
+    consensus::{
+        election::{Code, To},
+        lateness::{MemberState, Obstacle},
+    },
+    module::{
+        component::{Component, Create, Due, needs},
+        error::ModuleError,
+        events::Event,
+        monitoring::{
+            alarm::{Alarm, STALL_NS},
+            phase::Phase,
+            problem::{Area, Cause, Problem},
+        },
+        timers::cluster_clock::{ClusterClock, TOLERANCE_NS},
+    },
+};
+
+const SECOND_NS: i64 = 1_000_000_000;
+/// The interval between the messages of a member that serves. Any other sends with each heartbeat.
+const INTERVAL_NS: i64 = 2 * SECOND_NS;
+/// How long a member's clock counts after its last message. It thus outlasts the repair of a failed machine.
+const CLOCK_VALID_NS: i64 = 3_600 * SECOND_NS;
+
+/// What another member has said last.
+#[derive(Clone, Copy, Debug)]
+struct Heard {
+    id: i32,
+    at_ns: i64,
+    /// `None` once it is outdated, or if this release does not know it.
+    phase: Option<Phase>,
+    /// Its wall clock, less this system's monotonic clock. A delay of the message makes that too low.
+    offset_ns: i64,
+}
+
+/// What this member knows about the phases and the clocks of the others. Java members and earlier releases
+/// send neither, and count as fit.
+#[derive(Debug, Default)]
+pub(crate) struct MemberStates {
+    heard: Vec<Heard>,
+    /// The offsets of all known clocks, including this member's, in ascending order.
+    offsets_ns: Vec<i64>,
+}
+
+impl MemberStates {
+    pub(crate) fn phases(&self) -> impl Iterator<Item = (i32, Phase)> {
+        self.heard.iter().filter_map(|it| Some((it.id, it.phase?)))
+    }
+
+    /// Returns the members that should not become the leader, with the reason.
+    pub(crate) fn obstacles(&self) -> impl Iterator<Item = (i32, Obstacle)> {
+        self.heard.iter().filter_map(|it| {
+            let obstacle = match it.phase? {
+                Phase::Serving => self.lead_ns(it.offset_ns).map(|_| Obstacle::ClockAhead),
+                _ => Some(Obstacle::Behind),
+            };
+            Some((it.id, obstacle?))
+        })
+    }
+
+    pub(crate) fn obstacle_of(&self, member_id: i32) -> Option<Obstacle> {
+        (self.obstacles()).find_map(|(id, obstacle)| (id == member_id).then_some(obstacle))
+    }
+
+    fn compare(&mut self, own_ns: i64) {
+        self.offsets_ns.clear();
+        let others = self.heard.iter().map(|it| it.offset_ns);
+        self.offsets_ns.extend(others.chain([own_ns]));
+        self.offsets_ns.sort_unstable();
+    }
+
+    /// Returns how far a clock is ahead of at least half of the clocks, if that is too far.
+    fn lead_ns(&self, offset_ns: i64) -> Option<i64> {
+        let lower = self
+            .offsets_ns
+            .get(self.offsets_ns.len().checked_sub(1)? / 2)?;
+        Some(offset_ns.saturating_sub(*lower)).filter(|it| *it > TOLERANCE_NS)
+    }
+
+    /// Returns the lowest offset that more than half of the clocks do not exceed.
+    fn upper_median_ns(&self) -> Option<i64> {
+        self.offsets_ns.get(self.offsets_ns.len() / 2).copied()
+    }
+
+    fn problem_of(&self, offset_ns: i64) -> Option<Problem> {
+        let behind_ns = self.upper_median_ns()?.saturating_sub(offset_ns);
+        let behind = (behind_ns > TOLERANCE_NS).then_some((Cause::ClockBehind, behind_ns));
+        let ahead = self.lead_ns(offset_ns).map(|it| (Cause::ClockAhead, it));
+        let (cause, by_ns) = ahead.or(behind)?;
+        Some(cause.with(by_ns.saturating_add(SECOND_NS / 2) / SECOND_NS))
+    }
+}
+
+needs! {
+    struct StateExchangeNeeds;
+    mut: peers, member_states, cluster_clock, faults;
+    ref: own, members, now, counters, election;
+}
+
+/// The component that sends this member's state, keeps the others', and reports a wrong clock.
+#[derive(Debug)]
+pub(crate) struct StateExchange {
+    /// The phase and the election state at the last message, and its time.
+    sent: Option<((Phase, Code), i64)>,
+    /// The time since which this member's clock has differed from the others'.
+    differs_ns: Option<i64>,
+    alarm: Alarm,
+}
+
+impl Create for StateExchange {
+    fn new(needs: &mut StateExchangeNeeds<'_>) -> Self {
+        Self {
+            sent: None,
+            differs_ns: None,
+            alarm: Alarm::new(Area::Timers, needs.own.id),
+        }
+    }
+}
+
+impl Component for StateExchange {
+    type Needs<'a> = StateExchangeNeeds<'a>;
+
+    #[inline]
+    fn due(&self, _: &StateExchangeNeeds<'_>) -> Due {
+        Due::Periodic
+    }
+
+    fn poll(&mut self, needs: &mut StateExchangeNeeds<'_>) -> Result<usize, ModuleError> {
+        let (settings, now_ns) = (needs.election.settings(), needs.now.mono_ns);
+        if settings.rules.ours() {
+            self.send(needs);
+        }
+        let heard = &mut needs.member_states.heard;
+        heard.retain(|it| now_ns - it.at_ns < CLOCK_VALID_NS && needs.members.get(it.id).is_some());
+        let valid_ns = settings
+            .leader_heartbeat_timeout_ns
+            .saturating_add(INTERVAL_NS);
+        for outdated in heard.iter_mut().filter(|it| now_ns - it.at_ns >= valid_ns) {
+            outdated.phase = None;
+        }
+        let own_ns = compare_clocks_of(needs.member_states, needs.cluster_clock);
+        let differs = needs.member_states.problem_of(own_ns);
+        // Messages that have waited for this member make the others seem behind, until the next ones arrive.
+        self.differs_ns = differs.map(|_| self.differs_ns.unwrap_or(now_ns));
+        let differs = differs.filter(|_| self.differs_ns <= Some(now_ns - STALL_NS));
+        let problem = needs.cluster_clock.problem(differs);
+        self.alarm.show(problem, needs.counters, now_ns);
+        Ok(0)
+    }
+
+    /// Neither phases nor clocks depend on a term.
+    fn on_election(&mut self, _: i64, _: &mut StateExchangeNeeds<'_>) {}
+
+    fn on_event(
+        &mut self,
+        event: &Event,
+        needs: &mut StateExchangeNeeds<'_>,
+    ) -> Result<(), ModuleError> {
+        if let Event::MemberState(state) = event
+            && needs.members.others().any(|it| it.id == state.member_id)
+        {
+            // A member that has just started needs the others' clocks before it can win an election.
+            if state.phase != Phase::Serving as i32 {
+                self.sent.take_if(|((own, _), _)| *own == Phase::Serving);
+            }
+            let heard = &mut needs.member_states.heard;
+            heard.retain(|it| it.id != state.member_id);
+            heard.push(Heard {
+                id: state.member_id,
+                at_ns: needs.now.mono_ns,
+                phase: Phase::from_code(state.phase),
+                offset_ns: (state.epoch_ns.max(0))
+                    .saturating_sub(needs.cluster_clock.system().mono_ns),
+            });
+            compare_clocks_of(needs.member_states, needs.cluster_clock);
+        }
+        Ok(())
+    }
+}
+
+/// Compares the clocks, and keeps the cluster time from following this one beyond the majority's. Returns this
+/// clock's offset.
+fn compare_clocks_of(states: &mut MemberStates, clock: &mut ClusterClock) -> i64 {
+    let system = clock.system();
+    let own_ns = system.epoch_ns - system.mono_ns;
+    states.compare(own_ns);
+    clock.set_ceiling(states.upper_median_ns().filter(|_| states.heard.len() >= 2));
+    own_ns
+}
+
+impl StateExchange {
+    /// Sends the state if it is due. A message is dropped while its stream is not connected, so each step of
+    /// an election repeats it. A leader thus knows the phase of a member by the time that member follows.
+    fn send(&mut self, needs: &mut StateExchangeNeeds<'_>) {
+        let (phase, now_ns) = (needs.counters.phase(), needs.now.mono_ns);
+        let shown = (phase, needs.election.state().code());
+        let interval_ns = match phase {
+            Phase::Serving => INTERVAL_NS,
+            _ => INTERVAL_NS.min(needs.election.settings().leader_heartbeat_interval_ns),
+        };
+        if self
+            .sent
+            .is_some_and(|(sent, at_ns)| sent == shown && now_ns - at_ns < interval_ns)
+        {
+            return;
+        }
+        self.sent = Some((shown, now_ns));
+        let state = MemberState {
+            epoch_ns: needs.cluster_clock.system().epoch_ns,
+            member_id: needs.own.id,
+            phase: phase as i32,
+        };
+        // A member allocates nothing while it serves.
+        let mut buffer = [0; 32];
+        if let Some(bytes) = state
+            .encode(&mut buffer)
+            .ok()
+            .and_then(|it| buffer.get(..it))
+        {
+            needs.faults.check(needs.peers.send_bytes(To::All, bytes));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each of up to seven clocks is right, a day ahead or a day behind.
+    #[test]
+    fn a_clock_is_reported_unless_it_agrees_with_more_than_half_or_lies_between_the_others() {
+        const DAY_NS: i64 = 86_400 * SECOND_NS;
+        for count in 1..=7 {
+            for case in 0..3_i64.pow(count) {
+                let errors = (0..count).map(|at| (case / 3_i64.pow(at) % 3 - 1) * DAY_NS);
+                let mut offsets_ns: Vec<_> = errors.collect();
+                offsets_ns.sort_unstable();
+                let states = MemberStates {
+                    heard: Vec::new(),
+                    offsets_ns: offsets_ns.clone(),
+                };
+                for own in &offsets_ns {
+                    let is_half = |side| {
+                        let others = offsets_ns.iter().filter(|it| own.cmp(it) == side);
+                        2 * others.count() >= offsets_ns.len()
+                    };
+                    let ahead = is_half(std::cmp::Ordering::Greater).then_some(Cause::ClockAhead);
+                    let behind = is_half(std::cmp::Ordering::Less).then_some(Cause::ClockBehind);
+                    let found = states.problem_of(*own).and_then(Problem::cause);
+                    assert_eq!(found, ahead.or(behind), "{own} in {offsets_ns:?}");
+                }
+            }
+        }
+    }
+}
