@@ -31,9 +31,9 @@ impl ServiceProgress {
         (self.has_caught_up, self.round) = (false, None);
     }
 
-    /// Keeps the time up to now from counting against the current round.
+    /// Keeps the time up to now from counting against services that have caught up.
     pub(super) const fn excuse(&mut self, now_ns: i64) {
-        if let Some((_, since_ns)) = &mut self.round {
+        if let (true, Some((_, since_ns))) = (self.has_caught_up, &mut self.round) {
             *since_ns = now_ns;
         }
     }
@@ -100,6 +100,15 @@ mod tests {
             progress.update(ms - 500, ms, ms * MS);
             assert_eq!(progress.has_caught_up(), ms >= 500, "{ms}");
         }
+    }
+
+    #[test]
+    fn an_excuse_does_not_make_a_long_round_short() {
+        let mut progress = ServiceProgress::default();
+        progress.update(0, 96, 0);
+        progress.excuse(9_990 * MS);
+        progress.update(96, 960, 10_000 * MS);
+        assert!(!progress.has_caught_up());
     }
 
     #[test]
