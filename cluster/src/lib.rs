@@ -138,7 +138,9 @@ pub const NOTICE: &str = "taranis_cluster::notice";
 /// Items for the crate `taranis`, and for the commands `taranis` and `taranis-bench`. They may change in any release.
 #[doc(hidden)]
 pub mod __private {
-    pub use crate::client::typed::{client_of_consumer, declare_version, take_replies};
+    pub use crate::client::typed::{
+        client_of_consumer, declare_version, renew_if_forgotten, take_replies,
+    };
     pub use crate::consensus::output::{hash, mix};
     pub use crate::module::monitoring::statistics::IMPAIRED;
     pub use crate::node::metrics::agents::{AgentTable, AgentTimes};

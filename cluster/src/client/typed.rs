@@ -33,6 +33,14 @@ pub fn declare_version(client: &mut ClusterClient, version: u16) {
     }
 }
 
+/// Lets a client that resumes a caller begin as a new one if the cluster has forgotten that. Call it before the
+/// first poll.
+pub fn renew_if_forgotten(client: &mut ClusterClient) {
+    if let Some(window) = (client.machine.numbering_mut()).and_then(|it| it.window.as_mut()) {
+        window.may_renew = true;
+    }
+}
+
 /// Passes the responses and errors that the last poll has received to `handler`, each with the number of its
 /// request. The first call makes a client with a window keep them.
 #[inline]

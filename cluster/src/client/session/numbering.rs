@@ -225,6 +225,9 @@ impl Numbering {
                 window.settle(count, queue);
                 self.on_bound(bound);
             }
+            BindCode::Expired if window.may_renew && window.committed().is_none() => {
+                self.on_bound(bound);
+            }
             BindCode::Expired | BindCode::OtherPrincipal => self.trouble = Some(Trouble::Expired),
             BindCode::Superseded => self.trouble = Some(Trouble::Superseded),
             BindCode::TooManyCallers | BindCode::NotStrict => self.on_bound(bound),

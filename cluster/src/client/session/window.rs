@@ -15,6 +15,8 @@ pub(crate) struct Window {
     answered: [Option<i64>; ResponseTag::SERVICES],
     /// The numbers of the messages whose responses are lost, until the application is told.
     pub(crate) lost: Option<RangeInclusive<i64>>,
+    /// Whether the client asks for a new caller if the one that it resumes has expired.
+    pub(crate) may_renew: bool,
 }
 
 impl Window {

@@ -17,7 +17,7 @@ const INTERVAL_NS: i64 = 200_000;
 pub fn run(id_file: &Path, total: u64) -> Result<(), Box<dyn Error>> {
     let mut gateway = Gateway::<Book>::connect(ENDPOINTS, WINDOW)?.with_id_file(id_file)?;
     let mut due_ns = Now::read().mono_ns;
-    while gateway.committed() < Some(total) {
+    while gateway.committed() < Some(total) || gateway.in_flight() > 0 {
         let now = Now::read();
         match gateway.poll(now, report) {
             // The gateway keeps asking.

@@ -1,19 +1,15 @@
 //! The typed client that has many requests in flight, and never blocks.
 
-use std::{
-    collections::VecDeque,
-    fs,
-    io::{self, Write as _},
-    os::fd::BorrowedFd,
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::{collections::VecDeque, io, os::fd::BorrowedFd, path::PathBuf, time::Duration};
 
-use taranis_cluster::__private::{Exchange, OTHER_TYPES, declare_version, take_replies};
+use taranis_cluster::__private::{
+    Exchange, OTHER_TYPES, declare_version, renew_if_forgotten, take_replies,
+};
 
 use super::{
     agreement::Agreement,
     consumer::wait,
+    id_file::IdFile,
     service::{Service, last_version},
     types::{Root, Types},
 };
@@ -54,8 +50,12 @@ pub struct Gateway<S: Service> {
     /// The request that waits for room on the ingress. Its bytes are in `buffer`.
     unsent: Option<S::Request>,
     buffer: Vec<u8>,
-    /// The file that has yet to get the caller id.
-    id_file: Option<PathBuf>,
+    /// It is given up at a final error.
+    id_file: Option<IdFile>,
+    /// The number of requests under earlier caller ids, which the cluster does not count.
+    earlier: u64,
+    /// Whether another process has taken the id file, which the cluster cannot know.
+    is_superseded: bool,
     aeron: Aeron,
     _own: Option<(SharedClient, ClientDriver)>,
 }
@@ -63,7 +63,7 @@ pub struct Gateway<S: Service> {
 /// The requests that have no outcome yet.
 struct Flight<R> {
     requests: VecDeque<R>,
-    /// The number of the first, once the cluster has said how many it has.
+    /// The cluster's number for the first, once it has said how many it has.
     first: Option<u64>,
 }
 
@@ -97,6 +97,8 @@ impl<S: Service> Gateway<S> {
             unsent: None,
             buffer: Vec::new(),
             id_file: None,
+            earlier: 0,
+            is_superseded: false,
             aeron: aeron.clone(),
             _own: None,
         }
@@ -113,24 +115,25 @@ impl<S: Service> Gateway<S> {
         self
     }
 
-    /// [Resumes](Self::resume) the gateway whose id is in this file. If there is no file, the poll that gets an id
-    /// writes and syncs it, and so blocks once.
+    /// [Resumes](Self::resume) the gateway whose id is in this file, if that exists. The poll in which the cluster
+    /// accepts the gateway writes and syncs the file, and so blocks once.
+    ///
+    /// A gateway that is dropped with no request [in flight](Self::in_flight) adds its count to the file. The next one
+    /// then continues the numbering even if the cluster has forgotten the id. If [`Self::poll`] fails for good, the
+    /// gateway logs or prints the name of the file and the remedy.
     ///
     /// # Errors
     /// Fails if the file cannot be read, or holds no id.
     pub fn with_id_file(mut self, path: impl Into<PathBuf>) -> Result<Self, ClusterError> {
-        let path = path.into();
-        match fs::read_to_string(&path) {
-            Ok(text) => {
-                let id = text.trim_start_matches('\u{feff}').trim().parse();
-                Ok(self.resume(id.map_err(|error| file_error(&path, error))?))
-            }
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                self.id_file = Some(path);
-                Ok(self)
-            }
-            Err(error) => Err(file_error(&path, error)),
+        let file = IdFile::read(path.into())?;
+        if let Some(id) = file.id() {
+            self = self.resume(id);
         }
+        if let Some(client) = self.client.as_mut().filter(|_| file.has_count()) {
+            renew_if_forgotten(client);
+        }
+        self.id_file = Some(file);
+        Ok(self)
     }
 
     /// Returns the number that the next request will have, or `None` while the gateway connects or its window is
@@ -139,7 +142,7 @@ impl<S: Service> Gateway<S> {
     pub fn next_number(&self) -> Option<u64> {
         let length = self.flight.requests.len();
         let has_room = length < self.window && self.unsent.is_none() && self.agreement.is_reached();
-        Some(self.flight.first.filter(|_| has_room)? + length as u64)
+        Some(self.earlier + self.flight.first.filter(|_| has_room)? + length as u64)
     }
 
     /// Returns the number of requests that have no outcome yet.
@@ -150,7 +153,7 @@ impl<S: Service> Gateway<S> {
     /// Returns how many requests are committed, including those of the gateways that this one has resumed. It is
     /// `None` until the cluster has accepted the gateway.
     pub fn committed(&self) -> Option<u64> {
-        self.client.as_ref()?.committed()
+        Some(self.earlier + self.client.as_ref()?.committed()?)
     }
 
     /// Returns the id for [`Self::resume`], once the cluster has accepted the gateway. Store it before the first
@@ -195,6 +198,9 @@ impl<S: Service> Gateway<S> {
         let Some(client) = self.client.as_mut().filter(|_| !self.aeron.is_closed()) else {
             return Err(ClientError::Closed.into());
         };
+        if self.is_superseded {
+            return Err(ClusterError::Superseded);
+        }
         let (flight, mut lost) = (&mut self.flight, 0);
         let before = flight.requests.len();
         let polled = client.poll(&self.aeron, now, |event| {
@@ -221,15 +227,9 @@ impl<S: Service> Gateway<S> {
         });
         flight.end_unanswered(lost, &mut handler);
         let ended = before - flight.requests.len();
-        polled?;
-        if self.agreement.poll(client, &self.types, now)?
-            && flight.first.is_none()
-            && let Some((committed, id)) = client.committed().zip(client.caller_id())
-        {
-            if let Some(path) = &self.id_file {
-                store(path, &id.to_string()).map_err(|error| file_error(path, error))?;
-            }
-            flight.first = Some(committed + 1);
+        if let Err(error) = polled.and_then(|()| self.await_acceptance(now)) {
+            self.id_file = self.id_file.take().and_then(|it| it.after(&error));
+            return Err(error);
         }
         match self.unsent.take().map(|it| self.offer(it, now)) {
             Some(Err((request, error))) => {
@@ -264,6 +264,27 @@ impl<S: Service> Gateway<S> {
         client.map_or(Duration::ZERO, |it| it.prepare_to_wait(&self.aeron, now))
     }
 
+    /// Compares the types with the cluster's, and lets the gateway send once it is accepted and its id is stored.
+    #[inline]
+    fn await_acceptance(&mut self, now: Now) -> Result<(), ClusterError> {
+        let client = self.client.as_mut().ok_or(ClientError::Closed)?;
+        let is_agreed = self.agreement.poll(client, &self.types, now);
+        if self.flight.first.is_some() {
+            return is_agreed.map(drop);
+        }
+        let Some((committed, id)) = client.committed().zip(client.caller_id()) else {
+            return is_agreed.map(drop);
+        };
+        self.earlier = self.id_file.as_ref().map_or(0, |it| it.began_after(id));
+        if is_agreed? {
+            let begun = (self.id_file.as_mut()).map_or(Ok(()), |it| it.begin(id, committed));
+            self.is_superseded = matches!(begun, Err(ClusterError::Superseded));
+            begun?;
+            self.flight.first = Some(committed + 1);
+        }
+        Ok(())
+    }
+
     /// Offers the request whose bytes are in the buffer, or keeps it for the next poll.
     #[inline]
     fn offer(&mut self, request: S::Request, now: Now) -> Result<(), (S::Request, ClusterError)> {
@@ -281,8 +302,12 @@ impl<S: Service> Gateway<S> {
 }
 
 impl<S: Service> Drop for Gateway<S> {
-    /// Closes the session.
+    /// Closes the session. If every request has its outcome, it also stores their count in the id file.
     fn drop(&mut self) {
+        let next = self.flight.first.filter(|_| self.in_flight() == 0);
+        if let Some((file, next)) = self.id_file.take().zip(next) {
+            file.end(self.earlier + next - 1);
+        }
         if let Some(client) = self.client.take() {
             client.close(Now::read());
         }
@@ -313,27 +338,4 @@ impl<R> Flight<R> {
             handler(request, Err(ClusterError::AppliedUnanswered));
         }
     }
-}
-
-fn file_error(path: &Path, error: impl std::fmt::Display) -> ClusterError {
-    ClusterError::Setup(format!("the gateway's id file {}: {error}", path.display()).into())
-}
-
-/// Creates a file in such a way that a crash leaves either none or all of it.
-fn store(path: &Path, text: &str) -> io::Result<()> {
-    let mut staging = path.as_os_str().to_owned();
-    staging.push(".new");
-    let mut options = fs::OpenOptions::new();
-    let mut file = options
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .open(&staging)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(staging, path)?;
-    let directory = fs::OpenOptions::new()
-        .read(true)
-        .open(path.with_file_name("."));
-    directory?.sync_all()
 }

@@ -35,6 +35,7 @@ mod digest;
 mod encoder;
 mod gateway;
 mod hasher;
+mod id_file;
 mod service;
 mod shape;
 mod snapshot;
