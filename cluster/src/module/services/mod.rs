@@ -440,9 +440,10 @@ impl Services {
         known.min_by_key(|(_, position)| *position)
     }
 
-    /// Returns the lowest position of the services that `find_readers` has found reading a log.
-    pub(super) fn least_position(&self) -> Option<i64> {
-        self.readers.positions().filter_map(|(_, at)| at).min()
+    /// See [`Readers::least_position`].
+    pub(super) fn least_position(&self, committed: i64) -> Option<i64> {
+        let has_joined = |id| self.acks.unjoined().all(|it| it != id);
+        self.readers.least_position(committed, has_joined)
     }
 
     /// Whether all services have reached a snapshot's position and either captured their state

@@ -45,8 +45,26 @@ impl Readers {
                 self.streams.contains(stream_id) && Some(counter.owner_id()) == client_id
             });
             let slowest = its.min_by_key(|(_, counter)| counter.value());
-            *known = slowest.and_then(|(_, counter)| all.readable(counter.id()));
+            let found = slowest.and_then(|(_, counter)| all.readable(counter.id()));
+            *known = found.or_else(|| known.take());
         }
+    }
+
+    /// Returns the lowest position, up to `committed`, of the services that have joined the current log. It is
+    /// `None` if none has, or if one does not read that log now. A service that was never found does not count,
+    /// because its driver may not name the owners of counters.
+    pub(super) fn least_position(
+        &self,
+        committed: i64,
+        has_joined: impl Fn(i32) -> bool,
+    ) -> Option<i64> {
+        let services = (0..).zip(&self.counters);
+        let mut joined = services.filter(|(id, _)| has_joined(*id)).peekable();
+        if joined.peek().is_none() && !self.counters.is_empty() {
+            return None;
+        }
+        let mut found = joined.filter_map(|(_, counter)| counter.as_ref());
+        found.try_fold(committed, |least, it| Some(least.min(it.get_if_alive()?)))
     }
 
     /// Returns each service's id, and its position if it reads a log.

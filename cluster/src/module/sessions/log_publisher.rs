@@ -31,6 +31,8 @@ pub struct LogPublisher {
     has_begun: bool,
     /// Which of the clients' messages must wait, because the services are too far behind.
     pub(super) allowance: Allowance,
+    /// The number of clients' messages in this term.
+    pub(super) messages: i64,
     /// The reserved value of the last client message, in which a driver can note its arrival.
     arrived_ns: i64,
 }
@@ -94,6 +96,7 @@ impl LogPublisher {
             leadership_term_id,
             has_begun: false,
             allowance: Allowance::UNLIMITED,
+            messages: 0,
             arrived_ns: 0,
         }
     }

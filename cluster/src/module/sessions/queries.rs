@@ -86,8 +86,9 @@ impl Intake {
             entries: &[],
         };
         let action = self.accept(head, time, |entries| push_query(entries, query));
+        session.heard_ns = time.mono_ns;
         if action == Action::Continue {
-            (session.heard_ns, session.taken) = (time.mono_ns, taken);
+            session.taken = taken;
         }
         action
     }

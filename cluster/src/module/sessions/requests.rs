@@ -88,15 +88,16 @@ impl Sessions {
         match (message, role) {
             (FromClient::SessionMessage(message), SessionRole::Leader(log)) => {
                 log.set_arrival(fragment.header.reserved_value);
-                return self.on_message(&message, (image, taken), (log, time));
+                let action = self.on_message(&message, (image, taken), (log, time));
+                return self.note_hold(action, message.header.cluster_session_id, time);
             }
             (FromClient::SessionConnectRequest(request), _) => {
                 self.on_connect(&request, image, (is_leader, time));
             }
             (FromClient::Query(query), _) => {
-                return self
-                    .queries
-                    .on_query(&mut self.open, &query, image, is_leader, time);
+                let action =
+                    (self.queries).on_query(&mut self.open, &query, image, is_leader, time);
+                return self.note_hold(action, query.cluster_session_id, time);
             }
             (FromClient::SessionKeepAlive(sign), SessionRole::Leader(log))
                 if sign.leadership_term_id == log.leadership_term_id() =>
@@ -166,6 +167,16 @@ impl Sessions {
         Action::Continue
     }
 
+    /// Passes on the `action` for a message of session `id`, and notes if it holds the image back.
+    #[inline]
+    fn note_hold(&mut self, action: Action, id: i64, time: Time) -> Action {
+        if action == Action::Abort {
+            let timeout_ns = self.messenger.settings().session_timeout_ns;
+            (self.upkeep).on_held(id, &mut self.open, time.mono_ns, timeout_ns);
+        }
+        action
+    }
+
     #[inline]
     fn on_message(
         &mut self,
@@ -184,8 +195,10 @@ impl Sessions {
             return self.queries.on_plain(session, message.payload, taken, time);
         }
         let start = log.position();
-        if !log.allowance.admits(start, session.last_message_end) {
-            // The client's keep-alives wait behind this message.
+        if !log
+            .allowance
+            .admits(start, log.messages, session.last_message_end)
+        {
             session.heard_ns = time.mono_ns;
             return Action::Abort;
         }
@@ -212,6 +225,7 @@ impl Sessions {
                 session.taken = taken;
                 session.time_of_last_activity = time.timestamp;
                 session.last_message_end = end;
+                log.messages += 1;
                 Action::Continue
             }
             // The message can never fit, so it is dropped, but only once the client has been
@@ -228,6 +242,7 @@ impl Sessions {
                 Action::Continue
             }
             Err(not_appended) => {
+                session.heard_ns = time.mono_ns;
                 self.messenger.report_lasting(not_appended);
                 Action::Abort
             }

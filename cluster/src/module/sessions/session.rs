@@ -24,6 +24,8 @@ pub struct ClusterSession {
     pub(super) time_of_last_activity: i64,
     /// The monotonic time at which a message was last received from the client.
     pub(super) heard_ns: i64,
+    /// When `heard_ns` was last advanced because the leader held the session's image back.
+    pub(super) held_ns: i64,
     pub(super) state: SessionState,
     pub(super) unsent: UnsentEvents,
     pub(super) egress: Egress,
@@ -105,6 +107,7 @@ impl ClusterSession {
             opened_log_position: position,
             time_of_last_activity: event.timestamp,
             heard_ns: 0,
+            held_ns: i64::MIN,
             state: SessionState::Open,
             unsent: UnsentEvents {
                 open: true,

@@ -312,6 +312,7 @@ impl Sessions {
             session.resume_token = has_token.then(|| self.ids.draw_token()).flatten();
             session.taken = IngressPosition::default();
             session.heard_ns = time.mono_ns;
+            session.last_message_end = 0;
             // As in Aeron, `OK` is sent first unless this member knows that the client has had it.
             session.unsent.new_leader = true;
         });

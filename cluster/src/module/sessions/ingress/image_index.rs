@@ -12,8 +12,9 @@ pub(crate) struct ImageIndex {
 }
 
 impl ImageIndex {
-    /// Makes room to add `count` pairs without allocating.
+    /// Makes room to add `count` pairs, and to look up the present ones, without allocating.
     pub(crate) fn reserve(&mut self, count: usize) {
+        self.sorted();
         self.added.reserve(count);
     }
 

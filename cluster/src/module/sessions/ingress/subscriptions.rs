@@ -6,7 +6,7 @@ use taranis_transport::client::{ImageHandlers, Pending, Subscription};
 
 use super::{
     Ipc,
-    throttle::{Progress, Throttle},
+    throttle::{Progress, Throttle, WAIT_MAX_NS},
 };
 use crate::module::{
     channels,
@@ -74,11 +74,11 @@ impl ClientIngressNeeds<'_> {
 impl Create for ClientIngress {
     fn new(needs: &mut ClientIngressNeeds<'_>) -> Self {
         // Overload alone must not make a member late.
-        let period_ns = late_ns(needs.election.settings()) / 2;
+        let wait_ns = WAIT_MAX_NS.min(late_ns(needs.election.settings()) / 2);
         Self {
             stream: Stream::None,
             backoff: BACKOFF,
-            throttle: Throttle::new(period_ns, needs.context.service_count),
+            throttle: Throttle::new(wait_ns),
         }
     }
 }
@@ -93,7 +93,12 @@ impl Component for ClientIngress {
         match &self.stream {
             Stream::None => Due::Idle,
             Stream::Adding(_) => Due::Busy,
-            Stream::There(ingress) => Due::busy_if(needs.missing_ipc(ingress).is_some()),
+            Stream::There(ingress) if needs.missing_ipc(ingress).is_some() => Due::Busy,
+            // The throttle also watches the services between the clients' messages.
+            Stream::There(_) if needs.election.leads() && !needs.sessions.is_empty() => {
+                Due::Periodic
+            }
+            Stream::There(_) => Due::Idle,
             Stream::Refused => Due::By(self.backoff.again_ns()),
         }
     }
@@ -133,9 +138,8 @@ impl Component for ClientIngress {
                 committed: needs.log.applied(),
                 now_ns: time.mono_ns,
             };
-            log.allowance = self
-                .throttle
-                .allowance(progress, || needs.services.least_position());
+            let slowest = || needs.services.least_position(progress.committed);
+            log.allowance = self.throttle.allowance(progress, log.messages, slowest);
         }
         let polled = sessions.poll_ingress(ingress, role, time);
         // An authorised client requests a snapshot as an operator would.

@@ -25,6 +25,8 @@ use crate::{
 
 /// The maximum number of entries of one list that a duty cycle visits.
 pub(crate) const SLICE: usize = 128;
+/// An image counts as held back for this part of the session timeout after a message has been left in it.
+const HOLD_DIVISOR: i64 = 8;
 
 /// The sessions that need the leader's attention. The lists are empty on a follower, and may name
 /// sessions that are gone.
@@ -41,6 +43,8 @@ pub(crate) struct Upkeep {
     untold_left: usize,
     /// Whether the last check left timeouts or closes that did not fit into its slices.
     is_behind: bool,
+    /// Until when some image counts as held back.
+    held_until_ns: Option<i64>,
     timed_out: i64,
 }
 
@@ -120,6 +124,34 @@ impl Upkeep {
         session.close(reason);
     }
 
+    /// Notes that a message of session `id` stays in its image, and with it the keep-alives of all sessions
+    /// that share the image (09 §19.4 L 5). The hold extends their timeouts. If it restarted them, occasional
+    /// short holds would keep dead sessions open.
+    #[cold]
+    pub(crate) fn on_held(
+        &mut self,
+        id: i64,
+        open: &mut OpenSessions,
+        now_ns: i64,
+        timeout_ns: i64,
+    ) {
+        let hold_ns = timeout_ns / HOLD_DIVISOR;
+        self.held_until_ns = Some(now_ns.saturating_add(hold_ns));
+        let unaccounted_ns = |session: &ClusterSession| now_ns.saturating_sub(session.held_ns);
+        let sender = open.get(id).filter(|it| unaccounted_ns(it) >= hold_ns / 2);
+        let Some(image) = sender.and_then(|it| it.ingress_image) else {
+            return;
+        };
+        open.for_each_of_image(image, |session| {
+            // The sender's own silence counts if it is the cause. Otherwise the caller has heard it.
+            if session.id != id {
+                session.heard_ns =
+                    now_ns.min(session.heard_ns + unaccounted_ns(session).min(hold_ns));
+            }
+            session.held_ns = now_ns;
+        });
+    }
+
     /// Closes the next slice of the sessions that have timed out or are closing. Returns how many.
     pub(crate) fn check(
         &mut self,
@@ -158,6 +190,11 @@ impl Upkeep {
             };
             self.silent_since.pop();
             match open.get_mut(id).filter(|session| session.is_open()) {
+                // After an election, its first message may wait in any image.
+                Some(session) if session.is_claimable() && Some(now_ns) < self.held_until_ns => {
+                    session.heard_ns = now_ns;
+                    self.silent_since.push(Reverse((now_ns, id)));
+                }
                 Some(session) if is_silent(session.heard_ns) => {
                     self.close(session, CloseReason::Timeout);
                 }

@@ -3,6 +3,7 @@
 
 mod admission;
 mod elections;
+mod held;
 mod ingress;
 mod lifetime;
 mod queries;

@@ -135,7 +135,7 @@ fn a_wrong_or_missing_token_gets_no_session_of_a_taranis_client() {
 }
 
 /// Makes the member win an election, and waits until the client has its `NewLeaderEvent`.
-fn elect_again(world: &mut World) {
+pub(super) fn elect_again(world: &mut World) {
     world.commit(world.log.position());
     world.sessions.prepare_for_election(world.log.position());
     world.sessions.lead(TERM, world.time);

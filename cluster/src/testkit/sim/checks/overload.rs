@@ -19,8 +19,6 @@ pub(crate) struct OverloadCheck {
     /// Whether the client has been answered since the last other trouble. Otherwise it may still be
     /// reconnecting.
     is_served: bool,
-    /// Whether the overload has met no other trouble, in which the leader may have admitted any backlog.
-    is_alone: bool,
     /// Since when the client has waited for its next answer during an overload.
     waits_since_ns: Option<u64>,
 }
@@ -36,11 +34,7 @@ impl OverloadCheck {
     ) -> u64 {
         let has_answer = answered > std::mem::replace(&mut self.answered, answered);
         self.is_served = trouble != Trouble::Other && (self.is_served || has_answer);
-        if trouble != Trouble::OnlyOverload {
-            self.is_alone = trouble == Trouble::None;
-        }
-        let counts =
-            trouble == Trouble::OnlyOverload && self.is_alone && self.is_served && is_waiting;
+        let counts = trouble == Trouble::OnlyOverload && self.is_served && is_waiting;
         let before = self.waits_since_ns.filter(|_| !has_answer);
         self.waits_since_ns = counts.then(|| before.unwrap_or(now_ns));
         self.waits_since_ns.map_or(0, |since_ns| now_ns - since_ns)
@@ -52,7 +46,7 @@ mod tests {
     use super::{Trouble::*, *};
 
     #[test]
-    fn a_wait_counts_only_in_an_overload_that_has_met_no_other_trouble() {
+    fn a_wait_counts_in_an_overload_once_the_client_has_been_answered_after_other_trouble() {
         let mut check = OverloadCheck::default();
         let steps = [
             (None, 0, 0),
@@ -63,8 +57,10 @@ mod tests {
             (OnlyOverload, 1, 2),
             (OnlyOverload, 2, 0),
             (Other, 2, 0),
+            (OnlyOverload, 2, 0),
+            (OnlyOverload, 2, 0),
             (OnlyOverload, 3, 0),
-            (OnlyOverload, 3, 0),
+            (OnlyOverload, 3, 1),
             (None, 3, 0),
             (OnlyOverload, 3, 0),
             (OnlyOverload, 3, 1),

@@ -225,8 +225,7 @@ impl Kind {
 
     /// Returns whether the fault acts on the leader or changes its quorum, whatever its target is.
     pub(crate) const fn hits_leader(self) -> bool {
-        let of_clients = matches!(self, DeafClient | Overload);
-        of_clients || matches!(self, Transfer | Demote | Remove | UndoReplace | Restore)
+        matches!(self, Transfer | Demote | Remove | UndoReplace | Restore)
     }
 
     /// Returns whether the fault may cause an election soon after its end, if it hits the leader's quorum.

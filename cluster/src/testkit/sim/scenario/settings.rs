@@ -94,11 +94,6 @@ pub(super) fn member(plan: &Plan, node: usize, is_turned_on: bool) -> NodeSettin
             Nanos(0)
         };
     }
-    // A simulated service shows its progress before it has spent the time for it. After a long duty cycle,
-    // it would seem to be fast.
-    if plan.has_fault(&[Kind::Overload]) {
-        cluster.log_fragment_limit = 4;
-    }
     if plan.has(Feature::ImpatientPurges) {
         cluster.purge_patience = Nanos(50_000_000);
     }

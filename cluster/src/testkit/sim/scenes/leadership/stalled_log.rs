@@ -7,6 +7,8 @@ use super::*;
 const TERM_LENGTH: i64 = 64 << 10;
 /// Enough messages to fill the leader's log buffer when no follower receives it.
 const MESSAGES: i64 = 40;
+/// Enough messages to show the leader that its service could apply a full log buffer in time.
+const EARLIER: i64 = 200;
 
 /// Returns how many errors a member's consensus module has reported. The report that a service is
 /// blocking the log counts as one.
@@ -37,8 +39,8 @@ fn a_leader_that_waits_for_followers_does_not_blame_its_service() {
         |settings| settings.driver.rcv_initial_window_length = Bytes(TERM_LENGTH as u64 / 4);
     let leader = stage.start_all();
     let unsent = stage.start_streamer();
-    unsent.add(1);
-    stage.until("the first message is applied", |stage| stage.count() == 1);
+    unsent.add(EARLIER);
+    stage.until("they are applied", |stage| stage.count() == EARLIER);
     stage.settle();
     let before = stage.state(leader);
 
@@ -65,7 +67,9 @@ fn a_leader_that_waits_for_followers_does_not_blame_its_service() {
 
     stage.mend_wire();
     stage.start(dead);
-    stage.until("all is applied", |stage| stage.count() == 1 + MESSAGES);
+    stage.until("all is applied", |stage| {
+        stage.count() == EARLIER + MESSAGES
+    });
     assert_eq!(stage.settle(), leader);
     assert_eq!(stage.state(leader).term, before.term);
 }

@@ -1,5 +1,5 @@
 //! Tests in which the leader's second service runs in a process of its own, which stops as if by
-//! SIGSTOP. Clients must still be served, and the service must miss nothing.
+//! SIGSTOP. Clients must be served again, and the service must miss nothing.
 
 use super::*;
 
@@ -118,8 +118,7 @@ impl Scene {
     }
 }
 
-/// The stopped service is subscribed to the live log, so the log is back pressured once half a term
-/// of it is unread. The leader must then report the service and hand over its leadership.
+/// The stopped service holds back the clients once a window of the log is unread. The leader must then report the service and hand over its leadership.
 #[test]
 fn a_leader_whose_service_blocks_its_log_hands_over() {
     let mut scene = Scene::start(Stage::new(1), |it| it.cluster.context.service_count = 2);
@@ -140,7 +139,7 @@ fn a_leader_whose_service_blocks_its_log_hands_over() {
 }
 
 #[test]
-fn clients_are_served_while_a_snapshot_waits_for_a_service() {
+fn a_snapshot_waits_for_a_stopped_service_which_holds_back_the_clients() {
     let mut stage = Stage::new(1);
     // This log does not fill up while the service is stopped.
     stage.log_channel = "aeron:udp?term-length=4m";
@@ -158,12 +157,15 @@ fn clients_are_served_while_a_snapshot_waits_for_a_service() {
     let applied = scene.stop_service();
     assert_eq!(scene.stage.order_snapshot(), Some(leader));
     scene.stage.run_for(SECOND_NS);
-    scene.load.await_more(&mut scene.stage, MESSAGES);
+    let answered = scene.load.answered();
+    scene.stage.run_for(SECOND_NS);
+    assert_eq!(scene.load.answered(), answered, "the window has no end");
     let taken = of_all(&scene.stage, type_id::SNAPSHOT_COUNT);
     assert_eq!(taken, ALL.map(|member| Some(i64::from(member != leader))));
     assert_ne!(toggle(&scene.stage), Some(NEUTRAL), "the order ended early");
 
     scene.continue_service(applied);
+    scene.load.await_more(&mut scene.stage, MESSAGES);
     scene.stage.await_counter(leader, TOGGLE, NEUTRAL);
     assert_eq!(of_all(&scene.stage, type_id::SNAPSHOT_COUNT), [Some(1); 3]);
     scene.pause_and_compare();
