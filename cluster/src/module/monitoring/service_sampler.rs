@@ -23,6 +23,8 @@ pub(super) struct ServiceSampler {
     progress: ServiceProgress,
     /// The positions at which services stop in their replay, to hash their whole state.
     digest_positions: Vec<i64>,
+    /// Whether a scan has ever found the services. A driver of Aeron's may not name the owners of counters.
+    has_found: bool,
     next_scan_ns: i64,
 }
 
@@ -52,6 +54,7 @@ impl ServiceSampler {
         let mut sampler = Self {
             progress: ServiceProgress::default(),
             digest_positions: digests.map(|it| it.position).collect(),
+            has_found: false,
             next_scan_ns: i64::MIN,
         };
         sampler.on_election(needs);
@@ -74,6 +77,8 @@ impl ServiceSampler {
             self.next_scan_ns = now_ns + SCAN_INTERVAL_NS;
             scan(needs)
         });
+        self.has_found |= scanned >= Some(0);
+        let scanned = scanned.filter(|_| self.has_found);
         let snapshots = || progress_of(Step::Snapshot, needs.aeron.counters(), needs.context);
         let other_work = scanned.map(|it| it.wrapping_add(snapshots()));
         self.progress.on_work(waits.slowest.1, other_work, now_ns);
