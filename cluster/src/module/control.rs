@@ -10,7 +10,7 @@ pub(crate) enum Activity {
     Task,
     /// `RunningTasks`: the log is being replayed.
     Replay,
-    /// `Snapshots`: a snapshot is being taken.
+    /// `Snapshots`: a snapshot is being taken, which may go on during an election.
     Snapshot,
     /// `Terminator`: the cluster is shutting down.
     Termination,

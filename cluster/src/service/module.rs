@@ -23,7 +23,7 @@ use crate::consensus::{
         ServiceControl, SessionMessageHeader,
         digest::ServiceDigest,
         query::Query,
-        repair::NewestSnapshot,
+        repair::{KeepSnapshot, NewestSnapshot},
         service::{CloseSession, JoinLog, ServiceAck, recording_of},
         snapshot::SnapshotMarker,
     },
@@ -281,6 +281,7 @@ pub(crate) enum ControlCommand {
     Checkpoint(CheckpointQuery),
     OutputSource(Source),
     NewestSnapshot(NewestSnapshot),
+    KeepSnapshot(KeepSnapshot),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -357,14 +358,13 @@ fn to_command(
         ServiceControl::Unknown(_) => {
             let query = CheckpointQuery::decode(message).ok();
             let source = || OutputSource::decode(message).ok().map(Source::from);
+            let newest = || NewestSnapshot::decode(message).ok();
+            let kept = || KeepSnapshot::decode(message).ok();
             query
                 .map(ControlCommand::Checkpoint)
                 .or_else(|| source().map(ControlCommand::OutputSource))
-                .or_else(|| {
-                    NewestSnapshot::decode(message)
-                        .ok()
-                        .map(ControlCommand::NewestSnapshot)
-                })
+                .or_else(|| newest().map(ControlCommand::NewestSnapshot))
+                .or_else(|| kept().map(ControlCommand::KeepSnapshot))
         }
     })
 }

@@ -293,6 +293,7 @@ impl Running {
             ControlCommand::Ack { log_position } => self.requested_ack = Some(log_position),
             ControlCommand::OutputSource(source) => self.publisher.on_source(source),
             ControlCommand::NewestSnapshot(it) => self.snapshots.leave_out_before(it.log_position),
+            ControlCommand::KeepSnapshot(it) => self.snapshots.keep(it.log_position),
             ControlCommand::Checkpoint(query) => {
                 let own = self.state.context().service_id;
                 match query.service_id.wrapping_sub(own) {

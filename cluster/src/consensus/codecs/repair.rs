@@ -83,8 +83,13 @@ sbe::messages! {
     }
 
     /// The answer to a [`NewestSnapshotQuery`]. A module passes it on to its services, which then take
-    /// no earlier snapshot.
+    /// no earlier snapshot, and drop one that is in progress.
     NewestSnapshot = 1056, block 8 {
+        log_position: i64,
+    }
+
+    /// Tells the services to go on with the snapshot at this position when they join another log.
+    KeepSnapshot = 1076, block 8 {
         log_position: i64,
     }
 

@@ -132,6 +132,15 @@ pub enum ModuleError {
         /// The time since the snapshot began, in milliseconds.
         waited_ms: i64,
     },
+    /// The leader has not started a snapshot in place of one that this member has abandoned.
+    #[error(
+        "the snapshot at log position {log_position} was abandoned, and the leader has not started another; it may be suspended, still write its own, or run Java. `taranis cluster snapshot` starts one"
+    )]
+    #[non_exhaustive]
+    SnapshotNotRetaken {
+        /// The log position of the snapshot.
+        log_position: i64,
+    },
     /// A member's service has diverged from the same service on a majority of members.
     #[error(
         "service {service_id} of member {member_id} differs from a majority between log positions {from} and {to}: the digest of its {what} is {digest:016x}, and theirs is \

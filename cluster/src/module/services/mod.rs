@@ -34,6 +34,7 @@ use crate::{
     consensus::codecs::{
         CLUSTER, SessionMessage,
         digest::ServiceDigest,
+        repair::KeepSnapshot,
         roster::ChangeRequest,
         service::{
             CancelTimer, CloseSession, ClusterMembersQuery, JoinLog, ScheduleTimer, ServiceAck,
@@ -473,6 +474,15 @@ impl Services {
         self.kept.take().map(|kept| kept.complete())
     }
 
+    /// Lets the services go on with a snapshot while they join other logs. Returns whether they were told.
+    pub(super) fn keep_snapshot(&mut self, log_position: i64) -> Result<bool, ModuleError> {
+        let is_sent = self.send_message(&KeepSnapshot { log_position })?;
+        if is_sent {
+            self.acks.await_in_background(log_position);
+        }
+        Ok(is_sent)
+    }
+
     /// Takes each service's ack of a snapshot, once all have arrived.
     pub(super) fn take_snapshot_acks(
         &mut self,
@@ -579,7 +589,8 @@ impl Services {
         };
         let services: Vec<i32> = match step {
             Step::Reach => self.acks.unreached(log_position).collect(),
-            Step::Start | Step::Join | Step::Snapshot | Step::End => self.acks.silent().collect(),
+            Step::Snapshot => self.acks.writing().collect(),
+            Step::Start | Step::Join | Step::End => self.acks.silent().collect(),
         };
         if services.is_empty() {
             return Ok(());
@@ -597,7 +608,7 @@ impl Services {
     pub(super) fn missing_from_snapshot(&self, log_position: i64) -> Vec<i32> {
         let unreached: Vec<i32> = self.acks.unreached(log_position).collect();
         if unreached.is_empty() {
-            self.acks.silent().collect()
+            self.acks.writing().collect()
         } else {
             unreached
         }

@@ -12,6 +12,7 @@ mod content;
 pub(super) mod install;
 pub(super) mod requests;
 mod restoring;
+mod retake;
 mod service_recordings;
 mod snapshots;
 pub(super) mod standby;

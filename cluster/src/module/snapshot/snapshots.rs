@@ -1,11 +1,14 @@
 //! The component that takes this member's snapshots, one at a time, and pauses the log for them
-//! (09 §10.2).
+//! (09 §10.2, §19.4 B).
 
-use super::taking::{PendingSnapshot, SnapshotProgress};
+use super::{
+    retake::Retake,
+    taking::{PendingSnapshot, SnapshotProgress},
+};
 use crate::{
     consensus::{
-        codecs::repair::{NewestSnapshot, NewestSnapshotQuery},
-        election::To,
+        codecs::repair::{NewestSnapshot, NewestSnapshotQuery, SnapshotWanted},
+        election::{Effect, To},
     },
     module::{
         commands::outcome::OrderOutcome,
@@ -33,6 +36,7 @@ pub(crate) struct Snapshots {
     /// The position of the newest snapshot that another member has reported. A member that catches
     /// up leaves out the earlier ones.
     superseded_before: i64,
+    retake: Retake,
 }
 
 impl Component for Snapshots {
@@ -40,14 +44,18 @@ impl Component for Snapshots {
 
     #[inline]
     fn due(&self, _: &SnapshotsNeeds<'_>) -> Due {
-        Due::busy_if(self.taking.is_some())
+        match self.taking {
+            Some(_) => Due::Busy,
+            None if self.retake.abandoned().is_some() => Due::Periodic,
+            None => Due::Idle,
+        }
     }
 
     /// The log resumes as soon as the snapshot no longer needs the consensus module's state to stay
-    /// unchanged. During a log replay it stays paused, because the election step after the replay
-    /// would abandon an unfinished snapshot.
+    /// unchanged. A replay waits for the end of a snapshot that no service writes in the background.
     fn poll(&mut self, needs: &mut SnapshotsNeeds<'_>) -> Result<usize, ModuleError> {
         let Some(taking) = &mut self.taking else {
+            self.ask_for_retake(needs);
             return Ok(0);
         };
         let log_position = taking.log_position();
@@ -55,7 +63,8 @@ impl Component for Snapshots {
         let outcome = match taking.poll(needs, is_replay) {
             Ok(SnapshotProgress::InProgress { holds }) => {
                 let is_last = needs.control.has(Activity::Termination);
-                let may_go_on = !holds && !is_last && !is_replay && self.next.is_none();
+                let is_awaited = is_last || is_replay && !taking.is_background();
+                let may_go_on = !holds && !is_awaited && self.next.is_none();
                 let resumes = may_go_on && needs.log.is_held();
                 if resumes {
                     resume_log(needs);
@@ -67,12 +76,23 @@ impl Component for Snapshots {
                 tracing::info!(member, log_position, took_ms, "took a snapshot");
                 needs.counters.on_snapshot(took_ns);
                 needs.outbox.publish(Event::SnapshotStored);
+                self.retake = Retake::default();
                 OrderOutcome::Done
             }
             Err(error) => {
-                self.give_up_acks(needs);
-                let is_left_out = matches!(error, ModuleError::SnapshotFailed { .. })
-                    && log_position < self.superseded_before;
+                let has_failed = matches!(error, ModuleError::SnapshotFailed { .. });
+                let is_left_out = has_failed && log_position < self.superseded_before;
+                // The container of an earlier release fails a snapshot when it joins another log.
+                let is_abandoned = matches!(error, ModuleError::SnapshotGivenUp { .. })
+                    || has_failed && !is_left_out && taking.is_carried_over();
+                if is_abandoned {
+                    let took_ns = taking.waited_ns(needs);
+                    (self.retake).on_abandoned(log_position, took_ns, needs.now.mono_ns);
+                }
+                // The acks of a snapshot that a service has failed are consumed.
+                if taking.awaits_acks() && !has_failed {
+                    give_up(log_position, needs);
+                }
                 if !is_left_out {
                     needs.faults.report(error);
                 }
@@ -91,13 +111,14 @@ impl Component for Snapshots {
         Ok(1)
     }
 
-    /// A snapshot in progress is abandoned. It is retaken if the member reads the snapshot action
-    /// from the log again.
+    /// A snapshot goes on if its acks cannot be confused with those of a join, and no other waits for it.
     fn on_election(&mut self, _: i64, needs: &mut SnapshotsNeeds<'_>) {
-        self.give_up_acks(needs);
-        self.end(needs.control);
-        if let Some(next) = self.next.take() {
-            needs.services.give_up_snapshot(next.log_position);
+        let survives = self
+            .taking
+            .as_mut()
+            .is_some_and(|it| it.survives_election());
+        if !survives || self.next.is_some() {
+            self.abandon(needs);
         }
         resume_log(needs);
     }
@@ -117,6 +138,19 @@ impl Component for Snapshots {
                         .send(To::All, &NewestSnapshotQuery { member_id });
                 }
                 self.begin(at, needs);
+            }
+            // The log that leads up to the snapshot is about to be replaced.
+            Event::Effect(Effect::TakeSnapshot { .. }) | Event::InstallFrom { .. } => {
+                self.abandon(needs);
+            }
+            Event::Effect(Effect::TruncateLog { to, .. })
+                if (self.taking.as_ref()).is_some_and(|it| it.log_position() > to) =>
+            {
+                self.abandon(needs);
+            }
+            Event::SnapshotStored => {
+                let newest = needs.recording_log.snapshot();
+                (self.retake).on_replacement(newest.map_or(-1, |it| it.log_position));
             }
             Event::NewestSnapshotQuery { member_id } => {
                 if let Some(newest) = needs.recording_log.snapshot() {
@@ -148,16 +182,21 @@ impl Snapshots {
         needs.control.enter(ModuleState::Snapshot, needs.counters);
         needs.control.set(Activity::Snapshot, true);
         needs.log.set_held(true);
-        if let Some(taking) = self.taking.take_if(|taking| taking.is_late()) {
-            // The previous snapshot is still waiting for a late service. Abandon it rather than
-            // wait for services at two positions.
-            let given_up = taking.given_up(needs);
-            needs.services.give_up_snapshot(taking.log_position());
-            needs.faults.report(given_up);
+        self.retake.on_replacement(at.log_position);
+        // The log does not wait for the previous snapshot if that still awaits a late service, or has
+        // been carried over from an election.
+        if let Some(taking) = (self.taking).take_if(|it| it.is_late() || it.is_carried_over()) {
+            if taking.is_late() {
+                let given_up = taking.given_up(needs);
+                needs.faults.report(given_up);
+            }
+            give_up(taking.log_position(), needs);
         }
-        match self.taking {
-            Some(_) => self.next = Some(at),
-            None => self.taking = Some(Box::new(PendingSnapshot::new(at, needs.now.mono_ns))),
+        if self.taking.is_some() {
+            self.next = Some(at);
+        } else {
+            let taking = PendingSnapshot::new(at, !needs.election.is_closed(), needs.now.mono_ns);
+            self.taking = Some(Box::new(taking));
         }
     }
 
@@ -166,11 +205,60 @@ impl Snapshots {
         control.set(Activity::Snapshot, false);
     }
 
-    /// Marks the current snapshot's acks as abandoned, since services may still send them.
-    fn give_up_acks(&self, needs: &mut SnapshotsNeeds<'_>) {
-        if let Some(taking) = self.taking.as_ref().filter(|taking| taking.awaits_acks()) {
-            needs.services.give_up_snapshot(taking.log_position());
+    /// Abandons the snapshot in progress and the one that waits. One beyond the applied position needs no
+    /// replacement, because the member reads its action again if that is ever committed.
+    fn abandon(&mut self, needs: &mut SnapshotsNeeds<'_>) {
+        let Some(taking) = self.taking.take() else {
+            return;
+        };
+        self.end(needs.control);
+        let mut last = taking.log_position();
+        if taking.awaits_acks() {
+            give_up(last, needs);
         }
+        if let Some(next) = self.next.take() {
+            last = next.log_position;
+            give_up(last, needs);
+        }
+        if (self.superseded_before..=needs.log.applied()).contains(&last) {
+            (self.retake).on_abandoned(last, taking.waited_ns(needs), needs.now.mono_ns);
+        }
+    }
+
+    /// Asks the leader for a snapshot in place of an abandoned one, once the services could take it.
+    fn ask_for_retake(&mut self, needs: &mut SnapshotsNeeds<'_>) {
+        let Some(abandoned) = self.retake.abandoned() else {
+            return;
+        };
+        let is_ready = needs.election.is_closed()
+            && needs.services.least_position() >= Some(abandoned)
+            && needs.comparison.disqualified_from().is_none();
+        if !is_ready || !self.retake.take_request(needs.now.mono_ns) {
+            return;
+        }
+        // The leader may have completed the abandoned snapshot. This member will read any later one.
+        let log_position = needs.log.applied() + 1;
+        needs.outbox.send(To::All, &SnapshotWanted { log_position });
+        needs.outbox.publish(Event::SnapshotWanted { log_position });
+        if self.retake.has_become_overdue() {
+            let (log_position, outcome) = (abandoned, OrderOutcome::Failed);
+            (needs.faults).report(ModuleError::SnapshotNotRetaken { log_position });
+            needs.outbox.publish(Event::SnapshotEnded {
+                log_position,
+                outcome,
+            });
+        }
+    }
+}
+
+/// Stops waiting for the services' acks of a snapshot. If the member will not read its action again, the
+/// services are told to drop it, so that it does not hold up the next one.
+fn give_up(log_position: i64, needs: &mut SnapshotsNeeds<'_>) {
+    needs.services.give_up_snapshot(log_position);
+    if log_position <= needs.log.applied() {
+        let log_position = log_position + 1;
+        let sent = (needs.services).send_message(&NewestSnapshot { log_position });
+        needs.faults.check(sent);
     }
 }
 

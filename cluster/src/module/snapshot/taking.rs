@@ -33,6 +33,10 @@ pub(crate) struct PendingSnapshot {
     at: At,
     began_ns: i64,
     step: Step,
+    /// Whether all services have reached the snapshot, and one of them writes it in the background.
+    is_background: bool,
+    /// Whether the member has been in an election since the snapshot began.
+    has_met_election: bool,
 }
 
 #[derive(Debug)]
@@ -60,11 +64,13 @@ pub(crate) enum SnapshotProgress {
 }
 
 impl PendingSnapshot {
-    pub(crate) const fn new(at: At, now_ns: i64) -> Self {
+    pub(crate) const fn new(at: At, is_in_election: bool, now_ns: i64) -> Self {
         Self {
             at,
             began_ns: now_ns,
             step: Step::Reach,
+            is_background: false,
+            has_met_election: is_in_election,
         }
     }
 
@@ -80,6 +86,22 @@ impl PendingSnapshot {
     /// Whether the log has continued before all services reached the snapshot's position.
     pub(in crate::module) const fn is_late(&self) -> bool {
         matches!(self.step, Step::Late(_))
+    }
+
+    pub(super) const fn is_background(&self) -> bool {
+        self.is_background
+    }
+
+    /// Notes an election, and returns whether the snapshot can go on.
+    pub(super) const fn survives_election(&mut self) -> bool {
+        self.has_met_election = true;
+        self.is_background || !self.awaits_acks()
+    }
+
+    /// Whether the services may have joined another log while they write the snapshot. It then gives way
+    /// to a later one, because the leader does not know that it is in progress.
+    pub(super) const fn is_carried_over(&self) -> bool {
+        self.is_background && self.has_met_election && self.awaits_acks()
     }
 
     /// Returns the error to report when the snapshot is abandoned.
@@ -114,6 +136,13 @@ impl PendingSnapshot {
             if !needs.services.have_reached(self.at.log_position) {
                 let holds = !self.is_late() && (is_replay || !self.leave_late(needs));
                 return Ok(SnapshotProgress::InProgress { holds });
+            }
+            if needs.services.acks().is_in_background(self.at.log_position) {
+                self.is_background = needs.services.keep_snapshot(self.at.log_position)?;
+                if !self.is_background {
+                    let holds = !self.is_late();
+                    return Ok(SnapshotProgress::InProgress { holds });
+                }
             }
             self.step = Step::Services(self.encode(needs));
         }
@@ -157,7 +186,7 @@ impl PendingSnapshot {
         Ok(SnapshotProgress::InProgress { holds: false })
     }
 
-    const fn waited_ns(&self, needs: &SnapshotsNeeds<'_>) -> i64 {
+    pub(super) const fn waited_ns(&self, needs: &SnapshotsNeeds<'_>) -> i64 {
         needs.now.mono_ns.saturating_sub(self.began_ns)
     }
 

@@ -37,8 +37,10 @@ pub(crate) struct Snapshots {
     taking: Option<Box<ActiveSnapshot>>,
     /// The duration of the last snapshot, until it is written to the counters.
     took_ns: Option<i64>,
-    /// The position of a snapshot that the log has yet to reach, and that makes earlier ones needless.
+    /// The consensus module has no use for a snapshot before this position.
     superseded_before: i64,
+    /// The position of the snapshot that the module awaits even after it has announced another log.
+    kept: Option<i64>,
 }
 
 struct ActiveSnapshot {
@@ -70,6 +72,7 @@ impl Snapshots {
             taking: None,
             took_ns: None,
             superseded_before: 0,
+            kept: None,
         }
     }
 
@@ -77,8 +80,12 @@ impl Snapshots {
         self.request = Some(at);
     }
 
-    pub(in crate::service) const fn leave_out_before(&mut self, log_position: i64) {
-        self.superseded_before = log_position;
+    pub(in crate::service) fn leave_out_before(&mut self, log_position: i64) {
+        self.superseded_before = self.superseded_before.max(log_position);
+    }
+
+    pub(in crate::service) const fn keep(&mut self, log_position: i64) {
+        self.kept = Some(log_position);
     }
 
     pub(in crate::service) const fn take_duration_ns(&mut self) -> Option<i64> {
@@ -125,7 +132,9 @@ impl Snapshots {
         };
         let at = taking.at;
         let _guard = state.panics().guard_snapshot(at.timestamp);
-        let step = if is_overtaken {
+        let step = if at.log_position < self.superseded_before {
+            Err(Stop::Superseded)
+        } else if is_overtaken && self.kept != Some(at.log_position) {
             // The consensus module has abandoned the snapshot and requested a new log join.
             Err(OVERTAKEN.into())
         } else {
@@ -141,6 +150,7 @@ impl Snapshots {
                     .ack(at.log_position, at.timestamp, recording_id);
             }
             Err(Stop::Stopping) => return Err(CallbackFailure::Stopped),
+            Err(Stop::Superseded) => state.module().ack(at.log_position, at.timestamp, -1),
             Err(Stop::Snapshot(source)) => fail(state, at, source),
         }
         // The iterator may own an old copy of the whole state.
@@ -232,6 +242,7 @@ impl Snapshots {
 /// The reason why a snapshot ends early.
 enum Stop {
     Snapshot(ServiceError),
+    Superseded,
     Stopping,
 }
 

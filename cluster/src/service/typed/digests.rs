@@ -176,7 +176,13 @@ impl StateDigests {
         let took_ns = took_ns.map_or(0, |(began, ended)| ended.saturating_sub(began));
         self.clones_ns = Some([self.clones_ns.map_or(took_ns, |it| it[1]), took_ns]);
         self.cloned_ns = self.now_ns;
-        match self.helper.submit(work) {
+        // A replay waits for this digest, which must therefore not queue behind a snapshot.
+        let submitted = if self.holds_log(place.position) && self.helper.is_busy() {
+            Helper::default().submit(work)
+        } else {
+            self.helper.submit(work)
+        };
+        match submitted {
             Ok(job) => self.running = Some((place, job)),
             Err(error) => tracing::warn!(
                 "the state at log position {} is not compared: {error}",
@@ -312,6 +318,19 @@ mod tests {
         assert!(!digests.holds_log(64));
         assert_eq!(digests.finish(at(64), &state), None);
         assert_eq!(digests.finish(at(96), &state), Some((at(96), 1 << 30)));
+    }
+
+    #[test]
+    fn the_requested_digest_does_not_wait_for_a_snapshot() {
+        let (mut digests, state) = (StateDigests::new(0), Sized(1 << 30));
+        let (_unfinished, end) = std::sync::mpsc::channel::<()>();
+        let timeout = std::time::Duration::from_secs(60);
+        let snapshot = Box::new(move |_: &dyn Fn() -> bool| end.recv_timeout(timeout));
+        let snapshot = digests.helper.submit(snapshot).unwrap();
+        digests.request(64);
+        assert_eq!(digests.poll(at(64), Some(&state)), None);
+        assert_eq!(digests.poll(at(64), Some(&state)), Some((at(64), 1 << 30)));
+        assert!(snapshot.unfinished().is_pending());
     }
 
     #[test]

@@ -110,6 +110,15 @@ impl<T> Job<T> {
 }
 
 #[cfg(test)]
+impl crate::service::Cluster<'_> {
+    /// Keeps the snapshot that is being begun unfinished while `work` lives. Virtual time has no helper
+    /// thread that could.
+    pub(crate) fn delay_snapshot(&mut self, work: Weak<()>) {
+        self.state.typed().preparation = Unfinished(work);
+    }
+}
+
+#[cfg(test)]
 mod tests {
     use std::thread;
 

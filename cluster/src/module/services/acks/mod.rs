@@ -43,6 +43,11 @@ struct Service {
     begun: Option<i64>,
     /// The snapshot recordings that the service has acked, if it runs in Aeron's container.
     recordings: Vec<i64>,
+    /// The position of the snapshot that is written in the background, and its ack once that has come.
+    /// It is kept apart from `acks`, because the service may join other logs before or after it.
+    background: Option<(i64, Option<ServiceAck>)>,
+    /// The ids of such acks that `next_ack_id` has yet to pass.
+    ids_apart: Vec<i64>,
 }
 
 impl Acks {
@@ -81,6 +86,7 @@ impl Acks {
             service.recordings.push(ack.relevant_id);
         }
         service.acks.push_back(ack);
+        service.set_snapshot_ack_apart();
         Ok(())
     }
 
@@ -97,20 +103,34 @@ impl Acks {
 
     /// Notes that all services were asked to join a log that starts at `log_position`.
     pub(super) fn on_join(&mut self, log_position: i64, channel: &str) {
-        self.expect((log_position, Some(joined_log(channel))));
+        for service in &mut self.services {
+            service.expect((log_position, Some(joined_log(channel))));
+        }
     }
 
     /// Notes that the snapshot at `log_position` was abandoned, so that its acks will be skipped.
     pub(crate) fn give_up_snapshot(&mut self, log_position: i64) {
-        self.expect((log_position, None));
+        for service in &mut self.services {
+            let background = service.background.take_if(|(at, _)| *at == log_position);
+            if background.is_none_or(|(_, ack)| ack.is_none()) {
+                service.expect((log_position, None));
+            }
+        }
     }
 
-    fn expect(&mut self, join: (i64, Option<i64>)) {
+    /// Returns whether a service writes the snapshot at this position in the background.
+    pub(crate) fn is_in_background(&self, log_position: i64) -> bool {
+        let mut services = self.services.iter();
+        services.any(|service| service.begun == Some(log_position))
+    }
+
+    /// Collects the acks of this snapshot from now on whatever logs the services join. All services must
+    /// have reached it, and no join may be awaited.
+    pub(crate) fn await_in_background(&mut self, log_position: i64) {
         for service in &mut self.services {
-            service.joins.push_back(join);
-            if service.joins.len() > ACKS_MAX {
-                service.joins.pop_front();
-            }
+            service.skip_stale_acks(log_position, None);
+            service.background = Some((log_position, None));
+            service.set_snapshot_ack_apart();
         }
     }
 
@@ -209,6 +229,14 @@ impl Acks {
         self.which(|service| service.acks.is_empty())
     }
 
+    /// Returns the services that have not acked the snapshot in progress.
+    pub(super) fn writing(&self) -> impl Iterator<Item = i32> + '_ {
+        self.which(|service| match service.background {
+            Some((_, ack)) => ack.is_none(),
+            None => service.acks.is_empty(),
+        })
+    }
+
     /// Returns the services that have not joined the log that they were last asked to join.
     pub(crate) fn unjoined(&self) -> impl Iterator<Item = i32> + '_ {
         self.which(|service| !service.has_joined_last())
@@ -246,11 +274,16 @@ impl Acks {
         &mut self,
         log_position: i64,
     ) -> Result<Option<Vec<ServiceAck>>, ModuleError> {
+        if self.services.iter().any(|it| it.background.is_some()) {
+            let is_complete = self.writing().next().is_none();
+            let acks = (self.services.iter_mut()).filter_map(|it| it.background.take()?.1);
+            return Ok(is_complete.then(|| acks.collect()));
+        }
         if !self.have_acked(log_position, None)? {
             return Ok(None);
         }
         let acks = self.services.iter_mut().filter_map(|service| {
-            service.next_ack_id = service.next_ack_id.saturating_add(1);
+            service.pass_ack_id();
             service.acks.pop_front()
         });
         Ok(Some(acks.collect()))
@@ -306,9 +339,42 @@ impl Acks {
 }
 
 impl Service {
+    fn expect(&mut self, join: (i64, Option<i64>)) {
+        self.joins.push_back(join);
+        if self.joins.len() > ACKS_MAX {
+            self.joins.pop_front();
+        }
+    }
+
     fn has_reached(&self, log_position: i64) -> bool {
         let mut acked = self.acks.iter().map(|ack| ack.log_position);
-        self.begun == Some(log_position) || acked.any(|at| at == log_position)
+        self.begun == Some(log_position)
+            || self.background.is_some_and(|(at, _)| at == log_position)
+            || acked.any(|at| at == log_position)
+    }
+
+    /// Takes the ack of the background snapshot out of the queue, if it is there.
+    fn set_snapshot_ack_apart(&mut self) {
+        let Some((at, written @ None)) = &mut self.background else {
+            return;
+        };
+        // A log may begin at the snapshot's position.
+        let is_it = |ack: &ServiceAck| {
+            ack.log_position == *at && !self.joins.contains(&(*at, Some(ack.relevant_id)))
+        };
+        let index = self.acks.iter().position(is_it);
+        *written = index.and_then(|index| self.acks.remove(index));
+        match written.map(|ack| ack.ack_id) {
+            Some(id) if id == self.next_ack_id => self.pass_ack_id(),
+            id => self.ids_apart.extend(id),
+        }
+    }
+
+    fn pass_ack_id(&mut self) {
+        self.next_ack_id = self.next_ack_id.saturating_add(1);
+        while let Some(index) = self.ids_apart.iter().position(|it| *it == self.next_ack_id) {
+            self.next_ack_id = self.ids_apart.swap_remove(index).saturating_add(1);
+        }
     }
 
     fn skip_stale_acks(&mut self, log_position: i64, joined: Option<&str>) {
@@ -349,6 +415,10 @@ impl Service {
             let mut earlier = (0..).map(|index| index <= at);
             self.joins
                 .retain(|(_, log)| earlier.next() == Some(false) || log.is_none());
+        } else if self.is_ours {
+            // A background snapshot may have been abandoned after a log that is still to be joined.
+            self.joins
+                .retain(|(at, log)| log.is_some() || *at > ack.log_position);
         } else if let Some(at) = self.joins.iter().position(|it| it.0 == ack.log_position) {
             self.joins.drain(..=at);
         }
@@ -371,7 +441,7 @@ impl Service {
             return;
         };
         self.settle(&ack);
-        self.next_ack_id = self.next_ack_id.saturating_add(1);
+        self.pass_ack_id();
         if has_joined {
             self.is_aerons = ack.relevant_id == NO_RELEVANT_ID;
             self.is_ours = !self.is_aerons;

@@ -277,3 +277,44 @@ fn a_late_service_may_ack_an_abandoned_snapshot_after_it_has_joined_a_later_log(
         assert_eq!(acks.take_snapshot(256).unwrap().unwrap()[0].relevant_id, 8);
     }
 }
+
+/// The module waits for each join, or for none as with a late service.
+#[test]
+fn the_ack_of_a_background_snapshot_may_come_anywhere_among_those_of_joins() {
+    const LOGS: [(i64, &str); 3] = [(96, "a"), (96, "b"), (192, "c")];
+    for case in 0..16 {
+        let (place, awaits_joins, gives_up) = (case % 4, case & 4 != 0, case & 8 != 0);
+        let mut acks = acks(&[ack(0, 0, 0, 71), ack(0, 1, 0, joined_log("first"))]);
+        assert!(acks.take(0, None).unwrap() && acks.take(0, Some("first")).unwrap());
+        acks.await_in_background(96);
+        let mut sent: Vec<_> = LOGS
+            .iter()
+            .map(|(at, log)| (*at, joined_log(log)))
+            .collect();
+        sent.insert(place, (96, 5));
+        let mut unsent = (2..).zip(sent);
+        let mut send = |acks: &mut Acks, count| {
+            for (id, (at, relevant_id)) in unsent.by_ref().take(count) {
+                acks.queue(ack(0, id, at, relevant_id)).unwrap();
+            }
+        };
+        for (index, (at, log)) in LOGS.into_iter().enumerate() {
+            acks.on_join(at, log);
+            if gives_up && index == 0 {
+                acks.give_up_snapshot(96);
+            }
+            if awaits_joins {
+                send(&mut acks, 1 + usize::from(index == place));
+                assert!(acks.take(at, Some(log)).unwrap(), "case {case}");
+            }
+        }
+        send(&mut acks, usize::MAX);
+        if !gives_up {
+            let taken = acks.take_snapshot(96).unwrap().unwrap();
+            assert_eq!(taken[0].relevant_id, 5, "case {case}");
+        }
+        acks.queue(ack(0, 6, 288, 7)).unwrap();
+        let next = acks.take_snapshot(288).unwrap().unwrap();
+        assert_eq!(next[0].relevant_id, 7, "case {case}");
+    }
+}

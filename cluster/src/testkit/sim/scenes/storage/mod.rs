@@ -14,6 +14,7 @@ mod seeds;
 mod small_files;
 mod terms;
 mod torn_log;
+mod unfinished_snapshots;
 mod unverified_tail;
 
 use super::{fixtures::stage::recording_log, *};
