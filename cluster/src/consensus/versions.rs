@@ -23,7 +23,7 @@ const MAJOR: i32 = 0xFF_00_00;
 const MAJOR_CHANGE: i32 = 0x80_00_00;
 const VERSION: i32 = 0xFF_FF;
 /// The position after the first event of a log.
-const FIRST_EVENT_END: i64 = 96;
+pub(crate) const FIRST_EVENT_END: i64 = 96;
 
 sbe::messages! {
     schema CLUSTER;

@@ -62,7 +62,7 @@ pub struct NodeBuilder {
     /// The stop flag of the node's supervisor, which outlives each start of the node.
     pub(super) supervisor: Halt,
     pub(crate) departure: Departure,
-    pub(super) single_read: SingleRead,
+    pub(crate) single_read: SingleRead,
     pub(super) agents: Agents,
     pub(super) placements: Placements,
     pub(super) own_member: OwnMember,

@@ -147,6 +147,7 @@ impl Supervisor {
                 return Ok(reason.clone());
             }
             builder.supervisor = self.halt.clone();
+            builder.single_read.is_supervised = true;
             builder.single_read.may_restart = !has_load_failed;
             let reason = run_once(builder)?;
             if !needs_restart(&reason) {

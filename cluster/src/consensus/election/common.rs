@@ -8,6 +8,7 @@ use super::{
     facts::Settings,
     impaired::Impaired,
     message::RequestVote,
+    restore::{FirstSource, Install},
     state::{Init, Progress, Stage, State},
     transfer::TransferVote,
     voters::Roles,
@@ -159,6 +160,9 @@ pub struct Common {
     pub(crate) commit: i64,
     /// The term of the seed: a snapshot from which the log was restarted at 0 (09 §19.4 S 5).
     pub(crate) seed_term: Option<i64>,
+    pub(crate) first_source: FirstSource,
+    /// The kind of the last snapshot install that has begun.
+    pub(crate) install: Install,
     /// The highest commit position received from the leader since this election began.
     pub(crate) notified: i64,
     pub(crate) impaired: Option<Impaired>,
@@ -285,6 +289,8 @@ impl Common {
             // still in the log counts as committed.
             commit: recovered.snapshot.min(recovered.append.position()),
             seed_term: options.seed_term,
+            first_source: options.first_source,
+            install: Install::Required,
             notified: 0,
             impaired,
             java_seen: false,

@@ -10,7 +10,7 @@ use super::{
     effect::{Effect, Ticket},
     message::Message,
     reason::Reason,
-    restore,
+    restore::{self, Install},
     state::{CopyStage, FollowerLogReplication, State},
     step::Outcome,
     turn::{StepContext, TermWriteStatus, passed},
@@ -176,6 +176,11 @@ pub(crate) fn done(
         }
         (CopyStage::Promising(own), Outcome::Proposed(_)) if own == ticket => {
             restore::ask(state, turn)
+        }
+        (CopyStage::Restoring(own), Outcome::Done)
+            if own == ticket && turn.common.install == Install::Optional =>
+        {
+            restore::declined(turn)
         }
         (
             CopyStage::Running(own)

@@ -3,7 +3,8 @@
 //! [`Recovered`](super::Recovered) cannot grow.
 
 use super::{
-    commit_pacing::CommitPacing, effect::Ticket, packet::Packet, step::Outcome, voters::RosterInput,
+    commit_pacing::CommitPacing, effect::Ticket, packet::Packet, restore::FirstSource,
+    step::Outcome, voters::RosterInput,
 };
 use crate::consensus::{
     lateness::{Lateness, Resignation},
@@ -20,6 +21,7 @@ pub(crate) struct StartOptions {
     /// [`ExecutorInput::TailUnconfirmed`].
     pub(crate) compares_tail: bool,
     pub(crate) commit_pacing: CommitPacing,
+    pub(crate) first_source: FirstSource,
 }
 
 /// Any input to an election step.

@@ -9,7 +9,7 @@ use super::{
     init,
     message::{CommitPosition, NewLeadershipTerm},
     reason::Reason,
-    restore,
+    restore::{self, Install},
     state::{
         Canvass, Closed, CopyStage, FollowerLogReplication, FollowerReplay, Following, Nominate,
         State,
@@ -293,6 +293,12 @@ fn consider(
             }
             turn.enter(code, init::truncating(cut), Reason::Truncating)
         }
+        Decision::CopyRest { .. } | Decision::CopyNext { .. } | Decision::Adopt
+            if restore::is_tried_first(turn, message) =>
+        {
+            let following = adopt(turn, leader, message);
+            restore::begin(code, turn, following, Install::Optional)
+        }
         Decision::CopyRest { stop } => {
             let following = adopt(turn, leader, message);
             let term = turn.common.term_history.last_term();
@@ -304,7 +310,7 @@ fn consider(
         }
         Decision::TakeSnapshot => {
             let following = adopt(turn, leader, message);
-            restore::begin(code, turn, following)
+            restore::begin(code, turn, following, Install::Required)
         }
         Decision::Adopt => {
             let following = adopt(turn, leader, message);

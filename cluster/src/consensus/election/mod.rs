@@ -78,6 +78,7 @@ pub use message::{
 };
 pub(crate) use packet::Packet;
 pub use reason::Reason;
+pub(crate) use restore::{FirstSource, Install};
 pub(crate) use state::Stage;
 pub use state::{
     CandidateBallot, Canvass, Closed, FollowerCatchup, FollowerLogInit, FollowerLogReplication,

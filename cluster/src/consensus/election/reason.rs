@@ -35,7 +35,7 @@ pub enum Reason {
     AtTerm,
     /// The local log must be truncated to match the leader's.
     Truncating,
-    /// The leader no longer has the log data that this node needs.
+    /// The leader no longer has the log data that this node needs, or this node is empty.
     NeedsSnapshot,
     /// A quorum has adopted the term.
     GateOpen,

@@ -1,5 +1,5 @@
 //! The election's part in a snapshot install, for a follower that needs log data which its leader
-//! has purged (spec 09 §19.4 S).
+//! has purged, or that is empty (spec 09 §19.4 S).
 //!
 //! The member stays in `FOLLOWER_LOG_REPLICATION` until the consensus module has copied the
 //! leader's newest snapshot and the adjoining part of the log. The node then restarts from those
@@ -7,11 +7,54 @@
 
 use super::edges::Code;
 use super::effect::Effect;
+use super::message::NewLeadershipTerm;
 use super::reason::Reason;
 use super::state::{CopyStage, FollowerLogReplication, Following, State};
 use super::turn::StepContext;
+use crate::consensus::versions::FIRST_EVENT_END;
 
-pub(crate) fn begin(code: Code, turn: &mut StepContext<'_>, following: Following) -> State {
+/// Where a member without a log gets its state from, if its leader still has the whole log
+/// (09 §19.4 S 6).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum FirstSource {
+    #[default]
+    Log,
+    /// The snapshot if the member's services lack the log's first version.
+    SnapshotIfNeeded,
+    /// The snapshot if the leader has one.
+    Snapshot,
+}
+
+/// Whether a member could also do without a snapshot install.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Install {
+    Required,
+    /// The leader has the whole log, so the executor may decline the install.
+    Optional,
+}
+
+/// Returns whether the executor is asked to install a snapshot before this member copies any log.
+pub(super) fn is_tried_first(turn: &StepContext<'_>, message: &NewLeadershipTerm) -> bool {
+    let common = &*turn.common;
+    common.first_source != FirstSource::Log
+        && common.recording_id.is_none()
+        && !common.java_seen
+        && message.log_position > FIRST_EVENT_END
+}
+
+/// Goes back to the canvass, after which the member copies the log.
+pub(super) fn declined(turn: &mut StepContext<'_>) -> State {
+    turn.common.first_source = FirstSource::Log;
+    turn.enter_canvass(Code::FollowerLogReplication, Reason::BehindTerm)
+}
+
+pub(crate) fn begin(
+    code: Code,
+    turn: &mut StepContext<'_>,
+    following: Following,
+    install: Install,
+) -> State {
+    turn.common.install = install;
     let deadline_ns = turn.now() + turn.facts.settings.leader_heartbeat_timeout_ns;
     let mut state = FollowerLogReplication {
         following,

@@ -7,9 +7,14 @@ use taranis_transport::{
     counters::type_id,
 };
 
+use super::single_read::SingleRead;
 use crate::{
     archive_ops::{link::RecordingInfo, login::ArchiveLogin},
-    consensus::versions::Validator,
+    consensus::{
+        election::FirstSource,
+        rules::Rules,
+        versions::{FIRST_VERSION, Supported, Validator},
+    },
     module::{
         context::ModuleContext,
         error::ModuleError,
@@ -94,6 +99,25 @@ pub(super) fn check_beginning(
     }
     let term = files.log.term_history().last_term();
     Err(ModuleError::SnapshotNeeded { term, position })
+}
+
+/// Returns where the member gets its state from if it is empty. The snapshot saves a replay, but needs a
+/// restart, and the service of a Java member may have written it in another format.
+pub(super) fn first_source(
+    context: &ModuleContext,
+    files: &ModuleFiles,
+    node: &SingleRead,
+    supported: Supported,
+) -> FirstSource {
+    let is_empty = files.log.recording_id().is_none() && files.log.recordings().next().is_none();
+    let is_worthwhile = context.snapshots_kept > 0 && node.restarts_services(context.service_count);
+    match context.rules {
+        Rules::Strict if is_empty && is_worthwhile => FirstSource::Snapshot,
+        Rules::Strict | Rules::Mixed if is_empty && supported.lowest > FIRST_VERSION => {
+            FirstSource::SnapshotIfNeeded
+        }
+        Rules::Strict | Rules::Mixed | Rules::Aeron => FirstSource::Log,
+    }
 }
 
 /// Adds the counter that tells services where to start (08 §6.2).

@@ -13,6 +13,8 @@ pub(crate) const NEEDS_CHECK: &str =
 /// The state that a consensus module shares with its node.
 #[derive(Clone, Debug)]
 pub(crate) struct SingleRead {
+    /// Whether a supervisor starts the node again after a snapshot install.
+    pub(crate) is_supervised: bool,
     /// Whether a supervisor starts the node again after a failed load.
     pub(crate) may_restart: bool,
     /// The first byte of this part of the module's mark file is 1 from the start of a load until one succeeds.
@@ -26,6 +28,7 @@ pub(crate) struct SingleRead {
 impl Default for SingleRead {
     fn default() -> Self {
         Self {
+            is_supervised: false,
             may_restart: false,
             note: None,
             services: Word64::alone(0),
@@ -39,10 +42,15 @@ impl SingleRead {
         self.services.add_release(1);
     }
 
+    /// Returns whether the node can start all its services again without an operator.
+    pub(super) fn restarts_services(&self, service_count: usize) -> bool {
+        self.is_supervised && usize::try_from(self.services.load_acquire()) == Ok(service_count)
+    }
+
     pub(super) fn is_allowed(&self, service_count: usize) -> bool {
         let mut byte = [1];
         self.may_restart
-            && usize::try_from(self.services.load_acquire()) == Ok(service_count)
+            && self.restarts_services(service_count)
             && self
                 .note
                 .as_ref()

@@ -525,13 +525,7 @@ impl Starting {
             options.founder = wanted.founder.filter(|_| joins_only.is_none());
             Box::new(Membership::new(options, stored, now.mono_ns))
         });
-        let options = StartOptions {
-            seed_term: files.log.seed_term(),
-            compares_tail: self.repair.has_checksums(),
-            // A window has at most half a term, and the join window a quarter.
-            commit_pacing: CommitPacing::within(self.context.commit_position_interval.0)
-                .for_window(2 * settings.live_join_window),
-        };
+        let options = self.start_options(&files, &recovering.services, settings.live_join_window);
         let all = Resources {
             bound: Committed::from_leader(log.applied(), recording.recorded()),
             notices: Notices::new(settings.member_id, &settings.members, now.mono_ns),
@@ -569,6 +563,28 @@ impl Starting {
             all,
             mem::take(&mut self.faults),
         )))
+    }
+
+    fn start_options(
+        &self,
+        files: &ModuleFiles,
+        services: &Services,
+        join_window: i64,
+    ) -> StartOptions {
+        let (context, supported) = (&self.context, services.reports().supported());
+        StartOptions {
+            seed_term: files.log.seed_term(),
+            compares_tail: self.repair.has_checksums(),
+            // A window has at most half a term, and the join window a quarter.
+            commit_pacing: CommitPacing::within(context.commit_position_interval.0)
+                .for_window(2 * join_window),
+            first_source: first_snapshot::first_source(
+                context,
+                files,
+                &self.single_read,
+                supported,
+            ),
+        }
     }
 
     fn log_at(&self, snapshot: Option<&LoadedSnapshot>) -> Log {

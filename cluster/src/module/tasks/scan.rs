@@ -9,7 +9,7 @@ use taranis_transport::{
 use super::local_replay::LocalReplay;
 use crate::{
     archive_ops::link::ArchiveLink,
-    consensus::{codecs::LogEvent, term_history::TermEvent},
+    consensus::{codecs::LogEvent, term_history::TermEvent, versions::service_version},
     module::{context::ModuleContext, error::ModuleError},
 };
 
@@ -25,6 +25,7 @@ pub(crate) struct Scan {
     /// The replay's image, and the subscription that keeps it open.
     reading: Option<Box<(Image, Subscription)>>,
     found: Vec<TermEvent>,
+    version: Option<u16>,
 }
 
 impl Scan {
@@ -34,12 +35,18 @@ impl Scan {
             replay: LocalReplay::new(from, to),
             reading: None,
             found: Vec::new(),
+            version: None,
         }
     }
 
     /// Creates a scan of the single frame at `position`, in a log that ends at `append`.
     pub(crate) fn at(position: i64, append: i64) -> Self {
         Self::between(position, append.min(position.saturating_add(EVENT_LENGTH)))
+    }
+
+    /// Returns the service version that the log's first event carries, if the scan has read one.
+    pub(crate) const fn version(&self) -> Option<u16> {
+        self.version
     }
 
     /// Advances the scan. Returns the events found, in log order, once the whole range is read.
@@ -62,9 +69,14 @@ impl Scan {
             self.reading = opened.map(Box::new);
             return Ok(None);
         };
-        let found = &mut self.found;
+        let (found, version) = (&mut self.found, &mut self.version);
         image.poll_fragments(FRAGMENT_LIMIT, |fragment| {
-            found.extend(first_of_term(&fragment))
+            found.extend(first_of_term(&fragment));
+            if fragment.header.frame_position() == 0
+                && let Ok(LogEvent::NewLeadershipTermEvent(it)) = LogEvent::decode(fragment.payload)
+            {
+                *version = service_version(it.app_version);
+            }
         });
         let position = image.position();
         if position < end && image.is_closed() {

@@ -98,6 +98,7 @@ impl Machine {
             let mut environment = environment(place, me, before);
             (self.adjust)(&mut environment);
             let mut builder = NodeBuilder::within(environment, place.halt());
+            builder.single_read.is_supervised = true;
             self.departure.clone_from(&builder.departure);
             let (heartbeats, pulse) = Heartbeats::new();
             self.pulse = Some(pulse);

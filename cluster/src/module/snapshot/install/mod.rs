@@ -1,5 +1,5 @@
 //! Snapshot install (`SnapshotInstall`): a member that needs log data which its leader has
-//! purged copies the leader's snapshot instead (09 §19.4 S).
+//! purged copies the leader's snapshot instead (09 §19.4 S). So may an empty one ([`empty_start`]).
 //!
 //! ```text
 //!   1. member ── BackupQuery ──► leader
@@ -12,28 +12,34 @@
 //! data that was copied is kept, and the next attempt resumes after it if that attempt is for the
 //! same snapshot from the same leader in the same term.
 
+mod empty_start;
 mod note;
 
 use std::mem;
 
 pub(crate) use note::NoteFile;
 
+use self::empty_start::{Choice, EmptyStart, VersionProbe};
 use crate::{
     archive_ops::{
         offer::{BackupInfo, Offer},
         replication::Origin,
         snapshot_fetch::{Copies, SnapshotFetch, Source},
     },
-    consensus::election::{Effect, ExecutorInput, Outcome, Ticket, To},
+    consensus::{
+        codecs::repair::SnapshotWanted,
+        election::{Effect, ExecutorInput, Install, Outcome, Ticket, To},
+    },
     module::{
         component::{Component, Create, Due, needs},
         control::Activity,
         error::ModuleError,
         events::Event,
+        monitoring::alarm::STALL_NS,
         peers::origins::copy_timeout_ns,
         services::replays::Replays,
     },
-    storage::recording_log::TermMetadata,
+    storage::recording_log::{At, Part, TermMetadata},
 };
 
 /// The interval between queries for the leader's snapshots.
@@ -44,7 +50,7 @@ const PURGING_NS: i64 = 5_000_000_000;
 needs! {
     struct SnapshotInstallerNeeds;
     mut: archive, replays, recording_log, store, install_note, peers, control, faults, outbox;
-    ref: aeron, context, own, members, login, recording, now, election;
+    ref: aeron, context, own, members, login, recording, now, election, services;
 }
 
 /// A member's snapshot install state, which outlives a single attempt.
@@ -55,6 +61,7 @@ pub(crate) struct SnapshotInstaller {
     copies: Copies,
     /// The latest backup response from a leader.
     response: Option<BackupInfo>,
+    empty_start: EmptyStart,
 }
 
 /// One attempt to replace this member's log with the leader's snapshot.
@@ -66,6 +73,9 @@ struct SnapshotInstall {
     leadership_term_id: i64,
     /// The commit position that this member knows. An older snapshot is rejected.
     committed: i64,
+    /// Whether the member is empty, and could also copy the log.
+    is_optional: bool,
+    began_ns: i64,
     step: Step,
 }
 
@@ -73,6 +83,10 @@ struct SnapshotInstall {
 enum Step {
     /// Querying the leader. Holds the time and correlation id of the last query.
     Ask(i64, Option<i64>),
+    /// Reading the service version with which the leader's log begins.
+    ReadVersion(Box<VersionProbe>),
+    /// The member replays the log instead.
+    Declined,
     /// Copying the snapshot's recordings, and then the log.
     Copy(Offer, Box<SnapshotFetch>),
     /// Writing the recording log that lists the copies.
@@ -95,9 +109,13 @@ impl SnapshotInstall {
 
 impl Create for SnapshotInstaller {
     fn new(needs: &mut SnapshotInstallerNeeds<'_>) -> Self {
+        let copies = mem::take(&mut needs.install_note.found);
+        let source = needs.election.common().first_source;
+        let supported = needs.services.reports().supported();
         Self {
             under_way: None,
-            copies: mem::take(&mut needs.install_note.found),
+            empty_start: EmptyStart::new(source, supported, !copies.is_empty()),
+            copies,
             response: None,
         }
     }
@@ -131,17 +149,22 @@ impl Component for SnapshotInstaller {
         let before = mem::discriminant(&step);
         let advanced = self.advance_install(&install, step, needs);
         needs.install_note.update(&self.copies, needs.store);
-        match advanced {
-            Ok(step) => install.step = step,
+        let outcome = match advanced {
+            Ok(Step::Declined) => Some(Outcome::Done),
+            Ok(step) => {
+                install.step = step;
+                None
+            }
             Err(error) => {
                 needs.faults.report(error);
-                if let Some(ticket) = install.ticket {
-                    needs
-                        .outbox
-                        .submit(ExecutorInput::Done(ticket, Outcome::Failed));
-                }
-                return Ok(1);
+                Some(Outcome::Failed)
             }
+        };
+        if let Some(outcome) = outcome {
+            if let Some(ticket) = install.ticket {
+                needs.outbox.submit(ExecutorInput::Done(ticket, outcome));
+            }
+            return Ok(1);
         }
         let has_advanced = mem::discriminant(&install.step) != before;
         needs
@@ -164,11 +187,13 @@ impl Component for SnapshotInstaller {
         event: &Event,
         needs: &mut SnapshotInstallerNeeds<'_>,
     ) -> Result<(), ModuleError> {
-        let install = |ticket, leader, committed| SnapshotInstall {
+        let install = |ticket: Option<_>, leader, committed| SnapshotInstall {
             ticket,
             leader,
             leadership_term_id: needs.election.common().leadership_term_id,
             committed,
+            is_optional: ticket.is_some() && needs.election.common().install == Install::Optional,
+            began_ns: needs.now.mono_ns,
             step: Step::Ask(0, None),
         };
         match *event {
@@ -177,6 +202,9 @@ impl Component for SnapshotInstaller {
                 leader,
                 committed,
             }) => {
+                if !self.copies.take_interruption() {
+                    self.empty_start.on_attempt();
+                }
                 self.under_way = Some(install(Some(ticket), leader, committed));
             }
             Event::InstallFrom { member } if self.under_way.is_none() => {
@@ -202,31 +230,56 @@ impl SnapshotInstaller {
         !(self.copies.is_empty() && needs.install_note.is_empty()) && needs.election.is_closed()
     }
 
-    /// Takes the leader's response to the last query, if it has arrived.
-    fn take_offer(
+    /// Acts on the leader's response. Returns `None` if the leader must be asked again.
+    fn on_response(
         &mut self,
         install: &SnapshotInstall,
-        correlation_id: Option<i64>,
-        needs: &SnapshotInstallerNeeds<'_>,
-    ) -> Result<Option<Offer>, ModuleError> {
-        let response = self.response.take();
-        let Some(response) =
-            response.filter(|response| Some(response.correlation_id) == correlation_id)
-        else {
-            return Ok(None);
-        };
+        response: BackupInfo,
+        needs: &mut SnapshotInstallerNeeds<'_>,
+    ) -> Result<Option<Step>, ModuleError> {
         let (member, leader) = (needs.own.id, install.leader);
+        let choice = match install.is_optional {
+            true => self.empty_start.choose(!response.snapshots.is_empty()),
+            false => Choice::Install,
+        };
+        match choice {
+            Choice::Install => {}
+            Choice::Replay => return Ok(Some(self.decline())),
+            Choice::ReadVersion => {
+                let start = At {
+                    leadership_term_id: -1,
+                    log_position: 0,
+                    timestamp: 0,
+                };
+                let log = response.log_recording_id;
+                let fetch = self.fetch(install, (start, Vec::new()), log, needs)?;
+                return Ok(Some(Step::ReadVersion(Box::new(VersionProbe::new(
+                    fetch, log,
+                )))));
+            }
+            Choice::AwaitSnapshot => {
+                let wanted = SnapshotWanted { log_position: 0 };
+                needs.outbox.send(To::Member(leader), &wanted);
+                return Ok(None);
+            }
+        }
         let offer = response.into_offer(needs.context.service_count, install.committed);
         let offer = offer.inspect_err(|_| self.copies.on_refusal());
         let offer = offer.map_err(|what| ModuleError::SnapshotNotTaken { leader, what })?;
+        let text = match install.is_optional {
+            true => "this node is empty, so it copies the leader's snapshot and starts from that",
+            false => {
+                "the leader's log no longer has the data that this node needs, so its snapshot is copied and replaces this node's log"
+            }
+        };
         let log_position = offer.at.log_position;
-        tracing::info!(
-            member,
-            leader,
-            log_position,
-            "the leader's log no longer has the data that this node needs, so its snapshot is copied and replaces this node's log"
-        );
-        Ok(Some(offer))
+        tracing::info!(member, leader, log_position, "{text}");
+        self.begin_copy(install, offer, needs).map(Some)
+    }
+
+    fn decline(&mut self) -> Step {
+        self.copies = Copies::default();
+        Step::Declined
     }
 
     fn advance_install(
@@ -240,14 +293,29 @@ impl SnapshotInstaller {
             // The copies that the previous process has left may be gone.
             step @ Step::Ask(..) if !needs.store.is_checked() => step,
             Step::Ask(requested_ns, correlation_id) => {
-                match self.take_offer(install, correlation_id, needs)? {
-                    Some(offer) => self.begin_copy(install, offer, needs)?,
-                    None if correlation_id.is_some() && now_ns < requested_ns + AGAIN_NS => {
-                        Step::Ask(requested_ns, correlation_id)
-                    }
+                let response = self.response.take();
+                let response = response.filter(|it| Some(it.correlation_id) == correlation_id);
+                // A Java leader may never answer.
+                let gives_up = install.is_optional
+                    && now_ns >= install.began_ns + STALL_NS
+                    && self.empty_start.choose(false) == Choice::Replay;
+                let is_waiting = correlation_id.is_some() && now_ns < requested_ns + AGAIN_NS;
+                match response {
+                    Some(response) => (self.on_response(install, response, needs)?)
+                        .unwrap_or(Step::Ask(requested_ns, correlation_id)),
+                    None if is_waiting => Step::Ask(requested_ns, correlation_id),
+                    None if gives_up && correlation_id.is_some() => self.decline(),
                     None => Step::Ask(now_ns, Some(self.ask_for_snapshots(install, needs)?)),
                 }
             }
+            Step::ReadVersion(mut probe) => match probe.poll(&mut self.copies, needs)? {
+                Some(version) => {
+                    self.empty_start.on_first_version(version, needs.own.id);
+                    self.copies = Copies::default();
+                    Step::Ask(0, None)
+                }
+                None => Step::ReadVersion(probe),
+            },
             Step::Copy(offer, mut fetch) => {
                 if self.advance_copy(&offer, &mut fetch, needs)? {
                     Step::Write
@@ -265,7 +333,7 @@ impl SnapshotInstaller {
                 Step::Purge(until_ns)
             }
             Step::Purge(_) => Step::Done,
-            step @ (Step::Write | Step::Done | Step::Taken) => step,
+            step @ (Step::Write | Step::Declined | Step::Done | Step::Taken) => step,
         })
     }
 
@@ -296,23 +364,36 @@ impl SnapshotInstaller {
         offer: Offer,
         needs: &mut SnapshotInstallerNeeds<'_>,
     ) -> Result<Step, ModuleError> {
-        let leader = install.leader;
-        let source = Source::new(leader, install.leadership_term_id, offer.at);
+        let source = Source::new(install.leader, install.leadership_term_id, offer.at);
         if (self.copies.resumable(needs.store)).is_some_and(|it| it != source) {
             // The leader has deleted the snapshot that was partly copied.
             self.copies = Copies::default();
             return Ok(Step::Ask(0, None));
         }
+        let snapshot = (offer.at, offer.parts.clone());
+        let fetch = self.fetch(install, snapshot, offer.log_recording_id, needs)?;
+        let log = (!offer.is_seed()).then_some((offer.log_recording_id, offer.at.log_position));
+        Ok(Step::Copy(offer, Box::new(fetch.with_log(log))))
+    }
+
+    /// Begins an attempt to copy recordings from the leader's archive.
+    fn fetch(
+        &mut self,
+        install: &SnapshotInstall,
+        (at, parts): (At, Vec<Part>),
+        log_recording_id: i64,
+        needs: &mut SnapshotInstallerNeeds<'_>,
+    ) -> Result<SnapshotFetch, ModuleError> {
+        let leader = install.leader;
         let member = needs.members.get(leader).ok_or(ModuleError::NotCopied {
             leader,
-            recording_id: offer.log_recording_id,
+            recording_id: log_recording_id,
             what: "has no source: there is no such member",
         })?;
         let origin = Origin::of(member, needs.context, needs.login, needs.archive)?;
-        let (parts, timeout_ns) = (offer.parts.clone(), copy_timeout_ns(needs.context));
-        let fetch = (self.copies).fetch(source, parts, origin, timeout_ns, needs.store);
-        let log = (!offer.is_seed()).then_some((offer.log_recording_id, offer.at.log_position));
-        Ok(Step::Copy(offer, Box::new(fetch.with_log(log))))
+        let source = Source::new(leader, install.leadership_term_id, at);
+        let timeout_ns = copy_timeout_ns(needs.context);
+        Ok((self.copies).fetch(source, parts, origin, timeout_ns, needs.store))
     }
 
     /// Advances the copy. A single write of the recording log makes it valid, and this returns whether

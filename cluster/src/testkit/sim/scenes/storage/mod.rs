@@ -5,6 +5,7 @@ pub(super) mod backups;
 mod breaks;
 mod clean_stops;
 mod damage;
+mod empty_members;
 mod foreign_archives;
 mod garbage;
 mod released;
