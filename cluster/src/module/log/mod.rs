@@ -240,6 +240,10 @@ impl Log {
         self.destinations = vec![destination];
     }
 
+    pub(crate) fn receives_on(&self, destination: &str) -> bool {
+        self.destinations.iter().any(|it| it == destination)
+    }
+
     /// Takes the image of the leader's log from the subscription, once it has arrived.
     pub(crate) fn take_image(&mut self) -> Option<Image> {
         self.subscription

@@ -7,7 +7,7 @@ use taranis_transport::client::Image;
 use super::{Polled, Progress, TaskNeeds, join_services::JoinServices, record::Record};
 use crate::{
     consensus::election::{Outcome, Role},
-    module::{error::ModuleError, log::Reading},
+    module::{channels, error::ModuleError, log::Reading},
 };
 
 /// A task that joins the image of the leader's log. The image is not read until the archive and the
@@ -43,8 +43,10 @@ impl JoinLog {
                 if let Some(image) = needs.log.take_image() {
                     let join = image.info().join_position();
                     if join != self.position {
-                        let expected = self.position;
-                        return Err(ModuleError::JoinedElsewhere { join, expected });
+                        let live =
+                            channels::live_destination(&needs.context.log_channel, needs.own)?;
+                        let is_live = needs.log.receives_on(&live);
+                        return on_other_position(is_live, join, self.position, needs.own.id);
                     }
                     let Some(subscription) = needs.log.subscription() else {
                         return Ok(Progress::Done(Outcome::Failed));
@@ -90,6 +92,36 @@ impl JoinLog {
             }),
             replay: None,
             requested_ns: None,
+        }
+    }
+}
+
+/// Ends an attempt whose image does not begin at the end of the local log. That is normal if the leader
+/// has appended to the live log since it announced its term, and the next attempt then catches up.
+fn on_other_position(is_live: bool, join: i64, expected: i64, member: i32) -> Polled {
+    if !is_live || join < expected {
+        return Err(ModuleError::JoinedElsewhere { join, expected });
+    }
+    tracing::info!(
+        member,
+        "the live log has moved on from position {expected} to {join}, so this member catches up first"
+    );
+    Ok(Progress::Done(Outcome::Failed))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_live_log_that_is_ahead_is_no_fault() {
+        for (is_live, join, is_fault) in [
+            (true, 192, false),
+            (true, 0, true),
+            (false, 192, true),
+            (false, 0, true),
+        ] {
+            assert_eq!(on_other_position(is_live, join, 96, 0).is_err(), is_fault);
         }
     }
 }

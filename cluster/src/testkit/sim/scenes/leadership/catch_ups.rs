@@ -78,3 +78,24 @@ fn the_replay_runs_until_the_follower_has_left_it() {
     stage.until("the replay is stopped", |_| revocations.get() > 0);
     messages.assert_not_logged("log disconnected from leader");
 }
+
+#[test]
+fn a_follower_that_misses_the_start_of_the_live_log_catches_up_without_an_error() {
+    let (mut stage, leader) = Stage::new(1).started();
+    let member = (leader + 1) % 3;
+    stage.call(1);
+    stage.settle();
+    stage.kill(member);
+    stage.pass(200 * MS);
+    stage.lose(move |it| it.to == (address(member), LOG_PORT).into());
+    stage.start(member);
+    stage.until("it awaits the log", |it| {
+        it.is_in(member, Code::FollowerLogAwait)
+    });
+    let messages = Messages::capture();
+    stage.call(1);
+    stage.mend_wire();
+    stage.settle();
+    assert_eq!(errors_of(&stage, member), 0);
+    messages.assert_logged(Some(member), "the live log has moved on");
+}
