@@ -25,7 +25,7 @@ use super::{
     inspector::{
         Integrity,
         link::{RepairLink, Report},
-        place::Place,
+        place::Progress as ScrubProgress,
         scrub::ScrubSettings,
     },
     replays::tokens,
@@ -146,7 +146,7 @@ pub struct ArchiveSetup {
     /// Whether small writes go through mappings of the segment files.
     pub(super) mapping: Mapping,
     pub(super) integrity: Option<Integrity>,
-    scrub_place: Place,
+    scrub_progress: ScrubProgress,
     pub(super) token_key: Option<tokens::Key>,
 }
 
@@ -226,7 +226,7 @@ impl ArchiveSetup {
             &client.aeron_dir,
             activation,
         )?;
-        let scrub_place = Place::load(disk, directory);
+        let scrub_progress = ScrubProgress::load(disk, directory);
         match recover(&context, disk, names.as_ref(), now) {
             Ok((catalog, progress, recovered)) => Ok(Self {
                 context,
@@ -243,7 +243,7 @@ impl ArchiveSetup {
                 replayer: Link::shared(),
                 mapping: Mapping::None,
                 integrity: None,
-                scrub_place,
+                scrub_progress,
                 token_key: tokens::system_key(disk),
             }),
             Err(error) => {
@@ -306,7 +306,7 @@ impl ArchiveSetup {
         link.send(Report::Recovered(self.recovered.ends.clone()));
         self.integrity = Some(Integrity {
             scrub,
-            place: self.scrub_place,
+            progress: self.scrub_progress,
             link,
         });
         theirs

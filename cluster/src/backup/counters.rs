@@ -113,6 +113,12 @@ impl Counters {
         self.set(CounterKind::Deadline, epoch_ms);
     }
 
+    /// Replaces the time of the next backup query, unless an operator has. Returns whether it did.
+    pub(super) fn swap_deadline(&self, before_ms: i64, epoch_ms: i64) -> bool {
+        let counter = self.0.get(CounterKind::Deadline as usize);
+        counter.is_some_and(|it| it.compare_and_set(before_ms, epoch_ms))
+    }
+
     /// Returns the time of the next backup query. An operator may have changed the counter.
     pub(super) fn deadline(&self) -> i64 {
         let counter = self.0.get(CounterKind::Deadline as usize);

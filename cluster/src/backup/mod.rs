@@ -36,6 +36,7 @@ mod output;
 mod response;
 mod retrieval;
 mod running;
+mod schedule;
 mod sources;
 mod start;
 mod watch;

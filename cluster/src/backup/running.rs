@@ -14,6 +14,7 @@ use super::{
     output::OutputHistory,
     response::{Source, read},
     retrieval::Retrieval,
+    schedule::QuerySchedule,
     sources::{QueryContext, Sources},
     start::{Contexts, Starting},
     watch::{Doubt, Watch},
@@ -56,6 +57,7 @@ pub(super) struct Backup {
     step: Step,
     live: Option<Live>,
     watch: Watch,
+    schedule: QuerySchedule,
     /// The recording of the live copy, if that was new.
     live_lease: Option<Lease>,
     /// The recordings of the snapshot that is being copied, or is `copied`.
@@ -112,6 +114,7 @@ impl Backup {
             step: Step::Query,
             live: None,
             watch: Watch::default(),
+            schedule: QuerySchedule::default(),
             live_lease: None,
             copies: Copies::default(),
             copied: None,
@@ -275,14 +278,17 @@ impl Backup {
                 if mem::take(&mut self.sources.seeks_seed) {
                     return Ok(Step::Query);
                 }
-                let interval_ms = self.contexts.backup.interval.0 / NS_PER_MS;
-                let next_ms = self.now.epoch_ms().saturating_add(interval_ms);
-                self.counters.set_deadline(next_ms);
+                let interval_ns = self.contexts.backup.interval.0;
+                self.schedule.begin(interval_ns, &self.counters, self.now);
+                // A restart may have come between a snapshot and its purge.
+                if self.retention.is_idle() {
+                    self.begin_purge();
+                }
                 // The survey has paused since the query.
                 self.watch.on_source_heard(now_ns);
                 Step::Rest
             }
-            Step::Rest if self.now.epoch_ms() > self.counters.deadline() => Step::Query,
+            Step::Rest if self.schedule.poll(&self.counters, self.now) => Step::Query,
             Step::Name(come_to, since_ns) => self.await_snapshot(come_to, since_ns)?,
             Step::Rest => self.watch_source()?,
             Step::Begin => Step::Begin,
@@ -544,10 +550,15 @@ impl Backup {
             self.copies = Copies::default();
             self.counters.on_snapshot();
             tracing::info!(log_position, "added a snapshot to the backup");
-            let kept = (self.contexts.backup.snapshots_kept, 0);
-            let age = self.contexts.module.minimum_age(self.now);
-            self.retention.begin(&self.log, kept, age);
+            self.begin_purge();
         }
+    }
+
+    fn begin_purge(&mut self) {
+        let kept = (self.contexts.backup.snapshots_kept, 0);
+        let log_time = (self.log.snapshots(0).first()).map_or(0, |newest| newest.at.timestamp);
+        let age = self.contexts.module.minimum_age(self.now, log_time);
+        self.retention.begin(&self.log, kept, age);
     }
 
     /// Abandons the live copy. Its recording is deleted unless the recording log refers to it.

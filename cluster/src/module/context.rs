@@ -303,12 +303,13 @@ impl ModuleContext {
         }
     }
 
-    /// Returns how old a snapshot must be `now`, so that a purge may rely on it.
-    pub(crate) fn minimum_age(&self, now: Now) -> MinimumAge {
+    /// Returns how old a snapshot must be `now`, so that a purge may rely on it. The log has reached the
+    /// time `log_time`, which counts if the node's clock is behind it.
+    pub(crate) fn minimum_age(&self, now: Now, log_time: i64) -> MinimumAge {
         MinimumAge {
             now_ns: now.mono_ns,
             delay_ns: self.purge_delay.0,
-            timestamp: self.settled_before(self.time_unit.of_nanos(now.epoch_ns)),
+            timestamp: self.settled_before(self.time_unit.of_nanos(now.epoch_ns).max(log_time)),
         }
     }
 

@@ -37,7 +37,7 @@ use self::{
     files::Extent,
     link::{Damage, End, Report, Request},
     patch::Patch,
-    place::{Place, PlaceFile},
+    place::{PlaceFile, Progress},
     saving::Saving,
     scrub::{Next, Scrub, ScrubSettings},
 };
@@ -53,7 +53,7 @@ const RECHECK_NS: i64 = 2_000_000_000;
 /// How an archive with checksums is set up.
 pub(crate) struct Integrity {
     pub(crate) scrub: ScrubSettings,
-    pub(crate) place: Place,
+    pub(crate) progress: Progress,
     pub(crate) link: End<Report, Request>,
 }
 
@@ -110,8 +110,8 @@ impl Inspector {
     pub(super) fn new(integrity: Integrity, services: &Services) -> Self {
         Self {
             link: integrity.link,
-            scrub: Scrub::new(integrity.scrub, integrity.place, services.now),
-            place_file: PlaceFile::new(&services.context.dir, integrity.place),
+            scrub: Scrub::new(integrity.scrub, integrity.progress, services.now),
+            place_file: PlaceFile::new(&services.context.dir, integrity.progress),
             counters: Counters::add(&services.aeron, services.archive_id),
             damage: DamageSet::default(),
             reported: Vec::new(),
@@ -226,7 +226,7 @@ impl Inspector {
                 self.publish(files, cycle.now.mono_ns);
             }
         }
-        self.place_file.poll(self.scrub.place(), cycle);
+        self.place_file.poll(self.scrub.progress(), cycle);
         self.counters.show();
         work + self.save(health, cycle)
     }
@@ -377,7 +377,7 @@ impl Inspector {
             }
             None => match self
                 .scrub
-                .next(files, self.counters.scrub_requests(), now_ns)
+                .next(files, self.counters.scrub_requests(), cycle.now)
             {
                 Next::Wait => return false,
                 Next::Read(id, range) => (id, range, Purpose::Scrub),

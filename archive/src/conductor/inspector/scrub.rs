@@ -4,11 +4,15 @@ use std::{collections::VecDeque, ops::Range};
 
 use taranis_runtime::clock::Now;
 
-use super::{Files, place::Place};
+use super::{
+    Files,
+    place::{Place, Progress},
+};
 use crate::sums::{CHUNK, SECTOR, SectorReader, Verdict};
 
-/// The time from the archive's start to its first pass.
+/// The longest time from the archive's start to its first pass.
 const FIRST_NS: i64 = 60_000_000_000;
+const NS_PER_MS: i64 = 1_000_000;
 /// Each read holds up the thread's other agents in proportion to its length. Reads are therefore
 /// as short as this many per second allow, which any disk can serve.
 const READS_PER_SECOND: u64 = 256;
@@ -39,6 +43,8 @@ impl ScrubSettings {
 pub(super) struct Scrub {
     settings: ScrubSettings,
     next_pass_ns: i64,
+    /// The epoch time at which the current or the next pass is due. Only the next process acts on it.
+    due_ms: Option<i64>,
     next_read_ns: i64,
     /// What remains of the current pass, which covers the data that existed at its start.
     pass: Option<VecDeque<(i64, Range<i64>)>>,
@@ -61,18 +67,19 @@ pub(super) enum Next {
 }
 
 impl Scrub {
-    pub(super) fn new(settings: ScrubSettings, place: Place, now: Now) -> Self {
-        let is_on = settings.interval_ns > 0;
+    /// A stored due time can only bring the first pass forward, so one from a wrong clock postpones nothing.
+    pub(super) fn new(settings: ScrubSettings, stored: Progress, now: Now) -> Self {
+        let left_ms = (stored.due_ms).map_or(i64::MAX, |ms| ms.saturating_sub(now.epoch_ms()));
+        let left_ns = left_ms.saturating_mul(NS_PER_MS);
+        let wait_ns = (settings.interval_ns > 0)
+            .then(|| left_ns.clamp(0, settings.interval_ns.min(FIRST_NS)));
         Self {
             settings,
-            next_pass_ns: if is_on {
-                now.mono_ns + settings.interval_ns.min(FIRST_NS)
-            } else {
-                i64::MAX
-            },
+            next_pass_ns: wait_ns.map_or(i64::MAX, |ns| now.mono_ns + ns),
+            due_ms: wait_ns.map(|ns| now.epoch_ms() + ns / NS_PER_MS),
             next_read_ns: 0,
             pass: None,
-            place,
+            place: stored.place,
             requests: 0,
             reading: None,
             unverified: 0,
@@ -83,8 +90,11 @@ impl Scrub {
         self.requests
     }
 
-    pub(super) const fn place(&self) -> Place {
-        self.place
+    pub(super) const fn progress(&self) -> Progress {
+        Progress {
+            place: self.place,
+            due_ms: self.due_ms,
+        }
     }
 
     pub(super) const fn is_running(&self) -> bool {
@@ -135,7 +145,8 @@ impl Scrub {
     }
 
     /// Takes the next step. A new request restarts the pass, which then ends at its current place.
-    pub(super) fn next(&mut self, files: &Files<'_>, requests: i64, now_ns: i64) -> Next {
+    pub(super) fn next(&mut self, files: &Files<'_>, requests: i64, now: Now) -> Next {
+        let now_ns = now.mono_ns;
         if requests != self.requests || self.pass.is_none() && now_ns >= self.next_pass_ns {
             let all = files.catalog.from(i64::MIN).filter_map(|it| {
                 Some((it.id, it.start_position..files.recorders.max_position(it)?))
@@ -176,6 +187,8 @@ impl Scrub {
             pass.pop_front();
         }
         (self.pass, self.place) = (None, Place::default());
+        let left_ms = self.next_pass_ns.saturating_sub(now_ns) / NS_PER_MS;
+        self.due_ms = self.due_ms.map(|_| now.epoch_ms() + left_ms);
         Next::Finish(self.requests)
     }
 }

@@ -18,6 +18,7 @@ use crate::{
         events::Event,
         monitoring::counters::ModuleState,
         sessions::NotAppended,
+        snapshot::SnapshotSchedule,
     },
     storage::recording_log::At,
 };
@@ -71,9 +72,8 @@ pub(crate) struct Commands {
     /// For each action that this leader has appended and that may be uncommitted: the log position
     /// after the action, and the module's state before it.
     before: VecDeque<(i64, ModuleState)>,
-    /// The log position and monotonic time of the last snapshot, or of the member's start.
-    last_snapshot: (i64, i64),
-    /// Whether a damaged member needs a new snapshot, and the backoff between such snapshots.
+    schedule: SnapshotSchedule,
+    /// Whether a member needs a new snapshot, and the backoff between such snapshots.
     is_wanted: bool,
     wanted_backoff: RetryBackoff,
 }
@@ -83,7 +83,7 @@ impl Create for Commands {
         Self {
             ordered: None,
             before: VecDeque::new(),
-            last_snapshot: (needs.log.applied(), needs.now.mono_ns),
+            schedule: SnapshotSchedule::new(needs.log.applied(), *needs.now),
             is_wanted: false,
             wanted_backoff: RetryBackoff::forgiving(2_000_000_000, 60_000_000_000),
         }
@@ -136,13 +136,14 @@ impl Component for Commands {
         match *event {
             Event::Elected { leader, .. } => {
                 needs.control.on_elected(needs.counters);
+                (self.schedule).on_elected(needs.log, needs.context, needs.now.mono_ns);
                 if leader == needs.own.id {
                     needs.counters.set_toggle(Toggle::Neutral);
                 }
             }
             Event::Action(action) => on_action(&action, needs),
             Event::TakeSnapshot(at) => {
-                self.last_snapshot = (at.log_position, needs.now.mono_ns);
+                (self.schedule).on_snapshot(at, !needs.election.is_closed(), needs.now.mono_ns);
                 if std::mem::take(&mut self.is_wanted) {
                     self.wanted_backoff.failed(needs.now.mono_ns);
                 }
@@ -190,29 +191,15 @@ impl Commands {
         let is_taking = needs.control.has(Activity::Snapshot);
         let is_possible = match (needs.control.state(), toggle) {
             (ModuleState::Active, Toggle::Neutral) => {
-                !is_taking && (self.is_wanted || self.is_snapshot_due(needs, now_ns))
+                let log_end = || needs.leader_log.position().unwrap_or(0);
+                !is_taking
+                    && (self.is_wanted || self.schedule.is_due(needs.context, log_end, now_ns))
             }
             (ModuleState::Active, Toggle::Snapshot | Toggle::Shutdown) => !is_taking,
             (ModuleState::Active, other) => other != Toggle::Inactive,
             (state, other) => (state, other) == (ModuleState::Suspended, Toggle::Resume),
         };
         is_possible.then_some(toggle)
-    }
-
-    /// Returns whether `snapshot_interval` or `snapshot_log_length` calls for a snapshot now.
-    #[inline]
-    fn is_snapshot_due(&self, needs: &CommandsNeeds<'_>, now_ns: i64) -> bool {
-        let (position, since_ns) = self.last_snapshot;
-        let (interval_ns, length) = (
-            needs.context.snapshot_interval.0,
-            needs.context.snapshot_log_length.0,
-        );
-        let grown = || {
-            let end = needs.leader_log.position().unwrap_or(0);
-            u64::try_from(end.saturating_sub(position)).unwrap_or(0)
-        };
-        let is_time = interval_ns > 0 && now_ns.saturating_sub(since_ns) >= interval_ns;
-        is_time && grown() > 0 || length > 0 && grown() >= length
     }
 
     fn carry_out(

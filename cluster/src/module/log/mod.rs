@@ -53,6 +53,8 @@ pub(crate) struct Log {
     applied: i64,
     /// The greatest timestamp that this member has read from or written to the log.
     latest_time: i64,
+    /// The timestamp of the snapshot from which this member has started, or else of the log's first event.
+    first_time: Option<i64>,
     /// Whether reading is paused while the state at `applied` is captured for a snapshot.
     is_held: bool,
     /// A follower's log subscription.
@@ -132,6 +134,7 @@ impl Log {
             fragment_limit: context.log_fragment_limit,
             applied: snapshot.map_or(0, |at| at.log_position),
             latest_time: snapshot.map_or(0, |at| at.timestamp),
+            first_time: snapshot.map(|at| at.timestamp),
             is_held: false,
             subscription: None,
             session_id: 0,
@@ -191,6 +194,10 @@ impl Log {
     #[inline]
     pub(crate) const fn latest_time(&self) -> i64 {
         self.latest_time
+    }
+
+    pub(crate) const fn first_time(&self) -> Option<i64> {
+        self.first_time
     }
 
     /// Returns the cluster time in its configured unit: the clock's time, but never earlier than
@@ -418,6 +425,9 @@ impl Log {
                 });
         sessions.callers_mut().on_polled(torn);
         read.fragments = fragments;
+        if let Some(Event::Term(TermEvent { base: 0, .. })) = read.event {
+            self.first_time.get_or_insert(self.latest_time);
+        }
         if let Some(error) = failed {
             return Err(error);
         }

@@ -30,7 +30,7 @@ const LOOKUP_INTERVAL_NS: i64 = 1_000_000_000;
 needs! {
     struct LogRetentionNeeds;
     mut: archive, recording_log, faults, outbox;
-    ref: context, own, members, recording, now, peers, counters, election;
+    ref: context, own, members, recording, log, now, peers, counters, election;
 }
 
 /// The component that purges a member's log and old snapshots.
@@ -148,7 +148,7 @@ impl LogRetention {
     fn begin(&mut self, needs: &LogRetentionNeeds<'_>) {
         let context = needs.context;
         let kept = (context.snapshots_kept, context.service_count);
-        let age = context.minimum_age(*needs.now);
+        let age = context.minimum_age(*needs.now, needs.log.latest_time());
         self.retention.begin(needs.recording_log, kept, age);
         self.held_for = None;
     }

@@ -13,6 +13,7 @@ pub(super) mod install;
 pub(super) mod requests;
 mod restoring;
 mod retake;
+mod schedule;
 mod service_recordings;
 mod snapshots;
 pub(super) mod standby;
@@ -20,4 +21,5 @@ mod taking;
 
 pub(crate) use content::load;
 pub(crate) use restoring::{LoadedSnapshot, SnapshotLoader};
+pub(crate) use schedule::SnapshotSchedule;
 pub(crate) use snapshots::Snapshots;

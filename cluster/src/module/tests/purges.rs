@@ -66,7 +66,7 @@ impl Purger {
         let world = &mut self.world;
         world.context.purge_delay.0 = 0;
         self.retention
-            .begin(&self.log, (1, 0), world.context.minimum_age(world.now));
+            .begin(&self.log, (1, 0), world.context.minimum_age(world.now, 0));
     }
 
     /// Runs `TURNS` duty cycles, and returns each new start position of the log that the member

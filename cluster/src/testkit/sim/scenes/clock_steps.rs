@@ -245,3 +245,95 @@ fn a_step_of_all_clocks_is_followed() {
     assert!((0..1_000).contains(&(now_ms - taken_ms)));
     assert!(ALL.into_iter().all(|it| causes(&stage, it).is_empty()));
 }
+
+#[test]
+fn a_backup_goes_on_asking_for_snapshots_after_its_clock_is_set_back() {
+    let mut stage = stage();
+    step(&mut stage, &[BACKUP], DAY_NS);
+    stage.start_all();
+    stage.snapshot(&ALL);
+    stage.back_up();
+    stage.until("it rests", |it| it.backed_up().is_some());
+    step(&mut stage, &[BACKUP], -DAY_NS);
+    stage.snapshot(&[0, BACKUP]);
+}
+
+#[test]
+fn a_backup_that_restarts_does_the_purge_that_is_due() {
+    let (mut stage, _) = Stage::with_settings(|it| it.cluster.context.snapshots_kept = 0).started();
+    for _ in 0..3 {
+        stage.snapshot(&ALL);
+        stage.back_up();
+        stage.kill(BACKUP);
+    }
+    assert_eq!(stage.snapshots(BACKUP).len(), 3);
+    stage.set = |it| it.backup.snapshots_kept = 2;
+    stage.start_backup();
+    stage.until("it purges", |it| it.snapshots(BACKUP).len() == 2);
+}
+
+/// Restarts all members after each second in which they have had a leader.
+fn restart_often(stage: &mut Stage, times: usize) {
+    for _ in 0..times {
+        stage.pass(SECOND_NS);
+        stage.kill_each(ALL);
+        stage.start_all();
+    }
+}
+
+#[test]
+fn members_that_restart_more_often_than_the_snapshot_interval_take_their_snapshots() {
+    // The clocks are stepped by this much after the first snapshot.
+    for step_ns in [0, -DAY_NS] {
+        let mut stage = Stage::with_settings(|it| {
+            it.cluster.context.snapshot_interval = Nanos(3_000_000_000);
+            it.cluster.context.snapshots_kept = 0;
+        });
+        stage.start_all();
+        restart_often(&mut stage, 1);
+        assert_eq!(stage.snapshots(0).len(), 0);
+        restart_often(&mut stage, 3);
+        assert_eq!(stage.snapshots(0).len(), 1);
+        stage.kill_each(ALL);
+        step(&mut stage, &ALL, step_ns);
+        stage.start_all();
+        restart_often(&mut stage, 2);
+        assert!(stage.snapshots(0).len() >= 2, "{step_ns}");
+    }
+}
+
+#[test]
+fn members_that_restart_more_often_than_the_purge_delay_purge_while_the_log_is_ahead() {
+    let mut stage =
+        Stage::with_settings(|it| it.cluster.context.purge_delay = Nanos(1_500_000_000));
+    step(&mut stage, &ALL, DAY_NS);
+    stage.start_all();
+    (0..3).for_each(|_| stage.snapshot(&ALL));
+    step(&mut stage, &ALL, -DAY_NS);
+    // The log's time runs at half speed.
+    for _ in 0..4 {
+        stage.pass(SECOND_NS);
+        stage.call(1);
+        stage.kill_each(ALL);
+        stage.start_all();
+    }
+    stage.pass(SECOND_NS / 10);
+    assert_eq!(ALL.map(|it| stage.snapshots(it).len()), [2; 3]);
+}
+
+#[test]
+fn a_member_that_restarts_before_each_scrub_is_due_scrubs_all_the_same() {
+    for step_ns in [0, -DAY_NS] {
+        let set = |it: &mut NodeSettings| it.added.integrity.scrub_interval = Nanos(2_000_000_000);
+        let (mut stage, _) = Stage::with_settings(set).started();
+        let has_scrubbed = (0..3).any(|life| {
+            stage.pass(1_300 * MS);
+            let last = stage.integrity(0, IntegrityCounter::LastScrub);
+            stage.kill(0);
+            step(&mut stage, &[0], if life == 0 { step_ns } else { 0 });
+            stage.start(0);
+            last > Some(0)
+        });
+        assert!(has_scrubbed, "{step_ns}");
+    }
+}
