@@ -1,9 +1,5 @@
 //! No replay waits for a snapshot that is written in the background, and an abandoned snapshot is taken
 //! again (09 §19.4 B).
-#![expect(
-    clippy::disallowed_types,
-    reason = "a test shares state with its services, all on one thread"
-)]
 
 use std::{
     cell::{Cell, RefCell},
