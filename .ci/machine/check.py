@@ -62,6 +62,7 @@ class Check:
         self.is_disk_empty = False
         self.guest.run(
             """cp -rT /root/node-0 /root/next
+            rm -f /var/lib/taranis-identity/*
             cat >> /root/next/service.env
             taranis cluster install /root/next --replace
             sync --file-system /etc""",
@@ -132,7 +133,8 @@ class Check:
         self.await_status()
         expect(self.member.request(HOSTNAME, b"hello") == b"hello", "the user's program answers")
         self.member.stop("taranis")
-        self.guest.run("rm -r /var/lib/taranis/node-0")
+        # This fails unless the member could record its cluster outside the data disk.
+        self.guest.run("rm -r /var/lib/taranis/node-0 /var/lib/taranis-identity/*.identity")
         say("`cluster install` refuses mistakes, reports an exit, and restarts a member only on request.")
 
     def units(self):

@@ -148,6 +148,7 @@ pub mod __private {
     pub use crate::node::{
         checks::{example::check_example_service, listeners::host_of, space::SpaceNeeds},
         encryption::check_driver_against_variables,
+        founding::identity_record,
         invoked::invoker_of,
         low_latency::low_latency_buffer_length,
         secret_ids::{SECRET_SESSION_IDS, hide_session_ids},
@@ -155,6 +156,7 @@ pub mod __private {
             BACKUP_FILE, CONFIG_DIR, NODE_FILE, PACKAGED_SETTINGS, has_key_in_config_dir,
             settings_file,
         },
+        settings::production::ProductionNode,
         settings::toml_text::to_reusable_toml,
     };
     pub use crate::operator::plan::loss_by_seeding;

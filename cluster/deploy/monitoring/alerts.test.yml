@@ -375,6 +375,8 @@ tests:
         values: 1x19
       - series: 'taranis_cluster_problem{job="taranis", instance="a", area="members", cause="duplicate_member"}'
         values: 1x19
+      - series: 'taranis_cluster_problem{job="taranis", instance="b", area="members", cause="voter_missing"}'
+        values: 1x19
     alert_rule_test:
       - {eval_time: 0m, alertname: TaranisCannotCommit, exp_alerts: []}
       - eval_time: 16m
@@ -408,6 +410,14 @@ tests:
             exp_annotations:
               summary: "a hears two nodes with the same member id."
               action: Read its log, which names both addresses, and stop the wrong node.
+      - {eval_time: 14m, alertname: TaranisVoterMissing, exp_alerts: []}
+      - eval_time: 16m
+        alertname: TaranisVoterMissing
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "taranis", instance: "b", area: "members", cause: "voter_missing"}
+            exp_annotations:
+              summary: "The cluster that b leads has a member that should vote, and does not."
+              action: Run taranis cluster status, which names the member.
 
   - name: damage that lasts, but none that is repaired
     interval: 1m

@@ -61,12 +61,21 @@ groups:
           action: Check the time synchronisation of all members.
 
       - alert: TaranisDuplicateMember
-        expr: taranis_cluster_problem{area="members"} == 1
+        expr: taranis_cluster_problem{cause="duplicate_member"} == 1
         for: 15s
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} hears two nodes with the same member id."
           action: Read its log, which names both addresses, and stop the wrong node.
+
+      # A new member normally needs some time to copy the log.
+      - alert: TaranisVoterMissing
+        expr: taranis_cluster_problem{cause="voter_missing"} == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster that {{ $labels.instance }} leads has a member that should vote, and does not."
+          action: Run taranis cluster status, which names the member.
 
       - alert: TaranisNoRedundancy
         expr: >-

@@ -35,6 +35,8 @@ pub(crate) enum Activity {
     Restored,
     /// `RosterKeeper`: the cluster has removed this member, so the node stops.
     Removed,
+    /// `RosterKeeper`: the cluster has never had a majority of the voters that it was founded with.
+    AwaitingVoters,
 }
 
 /// The module's state, as shown in the counter of type 200, and the activities in progress.
@@ -80,6 +82,12 @@ impl Control {
             Activity::Leaving
         };
         self.state == ModuleState::Active && !self.has(stops)
+    }
+
+    /// Returns whether a leader may open sessions, and take their requests.
+    #[inline]
+    pub(crate) fn admits_clients(&self) -> bool {
+        self.is_active() && !self.has(Activity::AwaitingVoters)
     }
 
     /// Returns whether a follower may continue to read the log.

@@ -47,6 +47,10 @@ impl MemberList {
         self.joins_only
     }
 
+    pub(super) const fn roster(&self) -> Option<&Roster> {
+        self.roster.as_ref()
+    }
+
     pub(super) fn is_voter(&self, id: i32) -> bool {
         match &self.roster {
             Some(roster) => roster.entry(id).is_some_and(|entry| entry.is_voter),

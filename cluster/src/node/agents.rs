@@ -409,12 +409,15 @@ pub(super) fn module_files(
     };
     let disk = &mut *environment.disk;
     super::founding::found_if_new(settings, disk, archive_directory, &mut random)?;
-    let files = ModuleFiles::open_for(
+    let mut files = ModuleFiles::open_for(
         disk,
         (&context.dir, archive_directory),
         settings.archive.storage.file_sync_level,
         (membership, random),
     )?;
+    if let Some(path) = super::founding::identity_record(settings) {
+        files.identity.record_in(disk, path);
+    }
     // Only the archive's own process knows its sync level.
     if archive_directory.is_some() && environment.network != Network::Simulated {
         super::checks::safety::check_sync_level(settings, disk);

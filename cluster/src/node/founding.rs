@@ -1,20 +1,35 @@
 //! Founds a cluster at the first start of the member that `membership.founder` names.
 
-use std::{io, path::Path};
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
 
 use taranis_runtime::io::Disk;
 
 use super::{checks::listeners::own_member, error::NodeError, settings::NodeSettings};
 use crate::{
     consensus::roster::{Incarnation, Roster, Standing, Stored},
-    module::ModuleError,
+    module::{ModuleError, membership::settings::Mode},
     storage::{identity_files, node_state, recording_log, roster_file},
 };
 
+/// Returns the file in which a member with a roster records its cluster's identity, if the settings
+/// give it a place. Several members and clusters may share its directory, so its name has the
+/// member's id and consensus endpoint.
+pub fn identity_record(settings: &NodeSettings) -> Option<PathBuf> {
+    let membership = &settings.added.membership;
+    let own = own_member(settings).filter(|_| membership.mode == Mode::Roster)?;
+    let dir = (membership.identity_dir.as_ref()).or(settings.config_dir.as_ref())?;
+    let is_special = |it: char| !it.is_ascii_alphanumeric() && it != '.';
+    let endpoint = own.consensus.replace(is_special, "-").to_ascii_lowercase();
+    Some(dir.join(format!("member-{}-{endpoint}.identity", own.id)))
+}
+
 /// Writes the first roster, if this member is the founder and has no files of any cluster.
 ///
-/// That is also the case after it has lost its disk. It then rejoins, because a founder waits until
-/// all other members have answered that they have no cluster (09 §19.4 K).
+/// That is also the case after it has lost its disk. It then rejoins, because that roster is only a
+/// proposal (09 §19.4 K 12).
 pub(super) fn found_if_new(
     settings: &NodeSettings,
     disk: &mut dyn Disk,
@@ -48,7 +63,7 @@ pub(super) fn found_if_new(
     };
     (stored.write(disk, &context.dir)).map_err(ModuleError::from)?;
     tracing::warn!(
-        "{} is empty, so member {} founds a new cluster unless the other members have one",
+        "{} is empty, so member {} founds a new cluster unless it finds that it has one",
         context.dir.display(),
         own.id
     );
@@ -77,6 +92,28 @@ mod tests {
         }
         found_if_new(&settings, &mut disk, Some(archive), |_| 7).unwrap();
         Stored::read(&disk, dir).is_ok_and(|it| it.is_some())
+    }
+
+    #[test]
+    fn members_and_clusters_that_share_a_directory_have_a_record_each() {
+        let record = |text: &str| {
+            let (mut settings, file) = (NodeSettings::default(), Path::new("/etc/node.toml"));
+            assert!(settings.take_toml(file, "node.toml", text).is_empty());
+            identity_record(&settings).map(|it| it.display().to_string())
+        };
+        let members = "cluster.members = '0,a:1,A.b:2,a:3,a:0,a:5|1,b:1,[::1]:2,b:3,b:0,b:5'";
+        assert_eq!(record(members), None);
+        for (more, expected) in [
+            ("", "/etc/member-0-a.b-2.identity"),
+            ("cluster.member_id = 1", "/etc/member-1----1--2.identity"),
+            (
+                "membership.identity_dir = '$CONFIG_DIR/ids'",
+                "/etc/ids/member-0-a.b-2.identity",
+            ),
+        ] {
+            let text = format!("{members}\nmembership.mode = 'roster'\n{more}");
+            assert_eq!(record(&text).unwrap(), expected);
+        }
     }
 
     #[test]

@@ -28,7 +28,7 @@ pub(crate) mod encryption;
 pub(crate) mod environment;
 mod error;
 mod event_log;
-mod founding;
+pub(crate) mod founding;
 pub(crate) mod invoked;
 mod launch;
 pub(crate) mod low_latency;

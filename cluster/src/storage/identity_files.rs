@@ -10,7 +10,10 @@
 //! The state is `none`, `proposed` or `confirmed`. The owner is a member id, `backup`, or `any`
 //! while the directories pass to another owner. A file is always replaced whole and synced.
 
-use std::{collections::VecDeque, path::Path};
+use std::{
+    collections::VecDeque,
+    path::{Path, PathBuf},
+};
 
 use taranis_runtime::io::{BlockingOps, Completion, Disk, FileOps};
 
@@ -18,9 +21,13 @@ use super::{
     damage,
     error::StorageError,
     file_writer::{AsyncFile, FileWriter, Step, WriteFailed},
+    identity_record::IdentityRecord,
     whole_file,
 };
-use crate::consensus::identity::{Claim, Identity};
+use crate::consensus::{
+    identity::{Claim, Identity},
+    roster::Past,
+};
 
 pub(crate) const FILE_NAME: &str = "cluster-identity.txt";
 /// The owner id of a backup node.
@@ -64,6 +71,9 @@ pub(crate) struct IdentityFiles {
     claim: Claim,
     /// Writes that have not begun. Each begins when the one before it is on disk.
     queue: VecDeque<(usize, Content)>,
+    /// The copy outside the data directories. It is written once they have a confirmed identity, and
+    /// is `None` from then on.
+    record: Option<IdentityRecord>,
 }
 
 impl IdentityFiles {
@@ -113,7 +123,22 @@ impl IdentityFiles {
             copies,
             claim,
             queue: VecDeque::new(),
+            record: None,
         })
+    }
+
+    /// Also keeps a confirmed identity in the file at `path`. This function blocks.
+    pub(crate) fn record_in(&mut self, disk: &mut dyn Disk, path: PathBuf) {
+        self.record = Some(IdentityRecord::open(disk, path));
+    }
+
+    pub(crate) fn past(&self) -> Past {
+        let record = self.record.as_ref().and_then(IdentityRecord::found);
+        match (self.claim.confirmed(), record) {
+            (Some(_), _) => Past::Kept,
+            (None, Some(path)) => Past::Lost(path.to_owned()),
+            (None, None) => Past::Unknown,
+        }
     }
 
     /// Returns the claim that is on disk: no identity, a proposed one or a confirmed one.
@@ -152,9 +177,13 @@ impl AsyncFile for IdentityFiles {
         blocking_ops: &mut BlockingOps,
     ) -> Option<Completion> {
         let mut copies = self.copies.iter_mut();
-        copies.try_fold(completion, |it, copy| {
+        let completion = copies.try_fold(completion, |it, copy| {
             copy.writer.take(it, files, blocking_ops)
-        })
+        })?;
+        match &mut self.record {
+            Some(record) => record.take(completion, files, blocking_ops),
+            None => Some(completion),
+        }
     }
 
     fn work(
@@ -180,12 +209,19 @@ impl AsyncFile for IdentityFiles {
             writer.stage([Step::Replace { image }], Some(content));
             work += writer.work(files, blocking_ops)?;
         }
+        if let (Claim::Confirmed(_), Some(record)) = (self.claim, &mut self.record) {
+            let (claim, owner) = (self.claim, None);
+            let image = || Content { claim, owner }.encode().into_bytes();
+            work += record.work(image, files, blocking_ops);
+            self.record.take_if(|it| it.is_done());
+        }
         Ok(work)
     }
 
     #[inline]
     fn is_idle(&self) -> bool {
-        self.queue.is_empty() && self.copies.iter().all(|copy| copy.writer.is_idle())
+        let is_recorded = self.record.is_none() || self.claim.confirmed().is_none();
+        is_recorded && self.queue.is_empty() && self.copies.iter().all(|it| it.writer.is_idle())
     }
 }
 

@@ -5,6 +5,7 @@ pub(crate) mod damage;
 pub(crate) mod error;
 pub(crate) mod file_writer;
 pub(crate) mod identity_files;
+mod identity_record;
 pub mod mark;
 pub(crate) mod node_state;
 #[cfg_attr(not(clippy), doc(hidden))]

@@ -22,7 +22,7 @@ use crate::{
         roster::{Incarnation, Roster, Standing, Stored},
     },
     module::membership::settings::Mode,
-    node::NodeSettings,
+    node::{NodeSettings, founding::identity_record},
     operator::{
         error::{OperatorError, of_file},
         plan::Plan,
@@ -85,6 +85,7 @@ impl<'a> StoppedMember<'a> {
     ///
     /// The node founds the cluster once all others in `cluster.members` run on empty directories.
     /// They become voters when they have joined. If they have a cluster, the node joins that.
+    /// A node that lists only itself founds none while it has the record of a former cluster.
     ///
     /// # Errors
     /// [`OperatorError::Refused`] if a directory is not empty or the settings do not allow a new
@@ -121,6 +122,16 @@ impl<'a> StoppedMember<'a> {
         let roster = Roster::founded(this.own.clone(), incarnation, this.members.others(id));
         let identity = roster.identity;
         this.write(&[founding(roster, incarnation)])?;
+        if let Some(record) = identity_record(settings).filter(|it| it.exists()) {
+            // The other members show whether the former cluster is gone. A lone node cannot tell.
+            if this.members.len() == 1 || fs::remove_file(&record).is_err() {
+                return Ok(format!(
+                    "member {id} has been a member of a cluster, and waits for that one. To found \
+                     a new, empty cluster instead, delete {} before you start it",
+                    record.display()
+                ));
+            }
+        }
         Ok(format!("member {id} founds cluster {identity}"))
     }
 

@@ -354,6 +354,43 @@ fn a_cluster_survives_the_loss_of_its_founders_disk_and_is_restored_from_its_bac
 }
 
 #[test]
+fn a_member_that_has_lost_its_disk_founds_no_second_cluster_until_its_record_is_deleted() {
+    let (site, host) = (Site::new("production-record"), address(31));
+    site.run(&format!("{INIT} --hosts {host} --data-dir \"$PWD/data\""));
+    let start = |name: &str| site.start(name, "taranis node --config node-0");
+    let first = start("first");
+    site.await_output("cat node-0/*.identity", "state=confirmed");
+    drop(first);
+    let record = site.run("ls \"$PWD\"/node-0/*.identity");
+    let advice = format!("delete {}", record.trim());
+    for command in ["init --if-needed", "init"] {
+        let output = site.run(&format!(
+            "rm -rf data; taranis cluster {command} --config node-0"
+        ));
+        assert!(output.contains(&advice), "{output}");
+    }
+    let second = start("second");
+    site.await_output("cat second.log", &advice);
+    drop(second);
+    site.run("rm node-0/*.identity");
+    let _third = start("third");
+    site.await_output("client/run taranis auction bid", "bid 1: ");
+}
+
+#[test]
+fn a_member_that_cannot_write_its_record_says_so_and_serves() {
+    let (site, host) = (Site::new("production-no-record"), address(41));
+    site.run(&format!("{INIT} --hosts {host} --data-dir \"$PWD/data\""));
+    let line = "taranis node --config node-0 --set membership.identity_dir=node-0/trusted/below";
+    let _node = site.start("0", line);
+    site.await_output(
+        "cat 0.log",
+        "identity is not recorded in node-0/trusted/below",
+    );
+    site.await_output("client/run taranis auction bid", "bid 1: ");
+}
+
+#[test]
 fn a_new_member_gets_a_directory_like_the_others_with_its_own_key() {
     let (site, [first, second, _]) = (Site::new("production-add"), hosts(2));
     site.run(&format!(

@@ -19,11 +19,13 @@ sbe::messages! {
     }
 
     /// The sender's roster.
-    RosterMessage<'a> = 1011, block 4 {
+    RosterMessage<'a> = 1011 version 17, block 4 {
         /// Whether the sender leads, and a majority of the voters has stored this roster.
         is_settled: bool,
         ;
         roster: &'a str,
+        /// The members of which a majority must vote before any client is admitted, as in `0,1,2`.
+        awaited: &'a str = since 17,
     }
 
     /// An operator's request to change the members. A tool sends it on the control stream until
@@ -69,6 +71,15 @@ mod tests {
     use taranis_runtime::sbe::Decode as _;
 
     use super::*;
+
+    #[test]
+    fn the_roster_of_an_older_release_awaits_nobody() {
+        let header = [4, 1011, CLUSTER.id, 16].map(u16::to_le_bytes);
+        let one = 1_u32.to_le_bytes();
+        let bytes = [header.as_flattened(), &one, &one, b"r", &[7; 40]].concat();
+        let message = RosterMessage::decode(&bytes).unwrap();
+        assert_eq!((message.roster, message.awaited), ("r", ""));
+    }
 
     #[test]
     fn the_hello_of_an_older_release_is_read_without_a_committed_position() {

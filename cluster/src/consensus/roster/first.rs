@@ -47,6 +47,7 @@ impl StaticCluster<'_> {
             identity,
             stamp: RosterVersion { term, version: 1 },
             entries: entries.collect::<Result<_, _>>()?,
+            awaited: Vec::new(),
         };
         let has_majority = roster.has_majority(|id| self.view.is_reachable(id));
         has_majority.then_some(roster).ok_or(Unready::NoMajority)

@@ -2,16 +2,32 @@
 //!
 //! `taranis cluster init` sees only its own directories, which are also empty after the loss of a
 //! disk. So a founder starts as a blank node, and puts its roster into force only once all other
-//! members of that roster have shown that they are blank too. If a cluster exists already, the
-//! founder joins it like any node that has lost its files.
+//! members of that roster have shown that they are blank too. A founder that lists no other member
+//! listens for a while instead. If a cluster exists already, the founder joins it like any node that
+//! has lost its files.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, path::PathBuf};
 
 use super::{
     Entry, Roster, RosterVersion, Sender, Standing, Stored,
     membership::{Action, Options},
 };
 use crate::consensus::identity::Identity;
+
+/// The shortest time for which a lone founder listens. Members send to each other once per heartbeat
+/// interval, and the rest is for the handshakes of their drivers.
+const LISTEN_NS: i64 = 3_000_000_000;
+
+/// What a node's identity files say about its membership of a cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Past {
+    /// No file names a cluster.
+    Unknown,
+    /// The data directories name a cluster.
+    Kept,
+    /// Only this file outside the data directories names a cluster.
+    Lost(PathBuf),
+}
 
 /// What a blank node knows about whether its cluster exists.
 #[derive(Debug)]
@@ -24,24 +40,54 @@ pub(crate) struct Founding {
     existing: Option<(Identity, i64)>,
     /// The time at which the wait began, or was last reported.
     reported_ns: i64,
+    /// The file that keeps this node from founding its cluster.
+    record: Option<PathBuf>,
+    /// The time for which a lone founder has yet to listen, and the time of the last poll.
+    listens_ns: i64,
+    polled_ns: i64,
+    /// Whether a lone founder has heard a cluster, and has yet to remove its proposal from disk.
+    must_withdraw: bool,
 }
 
 impl Founding {
     /// Returns what a node that has `stored` on disk acts on, and its wait if that is blank.
-    pub(super) fn begin(mut stored: Stored, now_ns: i64) -> (Stored, Option<Self>) {
-        let is_proposal =
-            |it: &&Roster| it.stamp == RosterVersion::FOUNDING && it.entries.len() > 1;
-        let proposal = stored.roster().filter(is_proposal).cloned();
-        if proposal.is_some() {
+    pub(super) fn begin(
+        mut stored: Stored,
+        options: &Options,
+        now_ns: i64,
+    ) -> (Stored, Option<Self>) {
+        let (mut proposal, mut record) = (None, None);
+        if let Standing::Known(roster) = &mut stored.standing
+            && roster.stamp == RosterVersion::FOUNDING
+        {
+            roster.await_listed(&options.configured);
+            match &options.past {
+                // This is the roster of `taranis cluster force`.
+                Past::Kept if roster.entries.len() == 1 => return (stored, None),
+                Past::Kept | Past::Unknown => proposal = Some(roster.clone()),
+                Past::Lost(path) => record = Some(path.clone()),
+            }
             stored.standing = Standing::Blank;
         }
-        let founding = (stored.standing == Standing::Blank).then_some(Self {
+        let mut founding = Self {
             proposal,
             blank: Vec::new(),
             existing: None,
             reported_ns: now_ns,
-        });
-        (stored, founding)
+            record,
+            listens_ns: 0,
+            polled_ns: now_ns,
+            must_withdraw: false,
+        };
+        if founding.is_alone() {
+            founding.listens_ns = LISTEN_NS.max(options.heartbeat_interval_ns.saturating_mul(2));
+        }
+        let is_blank = stored.standing == Standing::Blank;
+        (stored, is_blank.then_some(founding))
+    }
+
+    fn is_alone(&self) -> bool {
+        (self.proposal.as_ref()).is_some_and(|it| it.entries.len() == 1)
     }
 
     /// Returns whether this node must send no `Hello`. Two founders would otherwise take each other
@@ -54,6 +100,10 @@ impl Founding {
     pub(super) fn on_cluster(&mut self, identity: Identity, now_ns: i64) {
         self.existing = Some((identity, now_ns));
         self.blank.clear();
+        // No other member can tell a lone founder that this cluster is gone, and silence is no proof.
+        if self.is_alone() {
+            (self.proposal, self.must_withdraw) = (None, true);
+        }
     }
 
     pub(super) fn on_hello(&mut self, id: i32, sender: Sender, now_ns: i64) {
@@ -67,18 +117,24 @@ impl Founding {
         }
     }
 
-    /// Returns the founder's roster once it may come into force, and otherwise reports a long wait.
+    /// Returns what the founder must store once it has decided, and otherwise reports a long wait.
     pub(super) fn poll(
         &mut self,
         options: &Options,
         now_ns: i64,
         out: &mut VecDeque<Action>,
-    ) -> Option<Roster> {
+    ) -> Option<Standing> {
+        if std::mem::take(&mut self.must_withdraw) {
+            return Some(Standing::Blank);
+        }
+        // A process that is paused does not listen.
+        let passed_ns = now_ns - std::mem::replace(&mut self.polled_ns, now_ns);
+        self.listens_ns -= passed_ns.min(options.heartbeat_interval_ns.max(LISTEN_NS / 10));
         let expired_ns = now_ns - options.timeout_ns;
         self.blank.retain(|(_, at_ns)| *at_ns > expired_ns);
         self.existing.take_if(|(_, at_ns)| *at_ns <= expired_ns);
-        if self.is_silent() && self.awaited().next().is_none() {
-            return self.proposal.clone();
+        if self.is_silent() && self.awaited().next().is_none() && self.listens_ns <= 0 {
+            return self.proposal.clone().map(Standing::Known);
         }
         if now_ns - self.reported_ns >= options.timeout_ns / 2 {
             self.reported_ns = now_ns;
@@ -95,7 +151,17 @@ impl Founding {
     }
 
     fn describe(&self, options: &Options) -> Option<String> {
+        if let (Some(record), None) = (&self.record, self.existing) {
+            return Some(format!(
+                "this node has been a member of a cluster, so it founds no other, and waits for \
+                 that one. Check that its disk is mounted, that the other members run, and that \
+                 all trust each other's keys. After a restore, run `taranis cluster force`. To \
+                 found a new, empty cluster instead, delete {} and restart this node",
+                record.display()
+            ));
+        }
         Some(match (&self.proposal, self.existing) {
+            (Some(_), None) if self.is_alone() => return None,
             (None, Some(_)) => return None,
             (None, None) => {
                 let if_new = match options.founder.filter(|id| *id != options.own.id) {

@@ -93,7 +93,7 @@ pub(crate) struct Membership {
 
 impl Membership {
     pub(crate) fn new(options: Options, stored: Stored, now_ns: i64) -> Self {
-        let (stored, founding) = Founding::begin(stored, now_ns);
+        let (stored, founding) = Founding::begin(stored, &options, now_ns);
         let mut membership = Self {
             hellos: Hellos::new(options.timeout_ns),
             wiped: Vec::new(),
@@ -132,6 +132,12 @@ impl Membership {
         self.leader
             .as_ref()
             .is_none_or(|it| !it.excluded().contains(&id))
+    }
+
+    /// Returns whether this node leads, and a majority has yet to store its roster (K 7).
+    pub(crate) fn is_unsettled(&self) -> bool {
+        let both = self.leader.as_ref().zip(self.stored.roster());
+        both.is_some_and(|(leader, roster)| !leader.is_settled(roster))
     }
 
     /// Takes the next action. The node calls this after every step, until there is none.
@@ -227,7 +233,8 @@ impl Membership {
         }
     }
 
-    /// Notes that the sender of a `Hello` or of a roster belongs to a cluster (K 12).
+    /// Notes that the sender of a message belongs to a cluster (K 12).
+    #[inline]
     pub(crate) fn on_cluster(&mut self, identity: Identity, now_ns: i64) {
         self.founding
             .iter_mut()
@@ -516,12 +523,12 @@ impl Membership {
             self.update_contacts(view.now_ns);
         }
         if !self.is_storing
-            && let Some(roster) = self.next_roster(view)
+            && let Some(standing) = self.next_standing(view)
         {
             self.is_storing = true;
             self.actions.push_back(Action::Store(Stored {
                 incarnation: self.stored.incarnation,
-                standing: Standing::Known(roster),
+                standing,
             }));
         }
         self.gossip.expire(view.now_ns, &mut self.actions);
@@ -544,6 +551,12 @@ impl Membership {
         }
     }
 
+    fn next_standing(&mut self, view: &View) -> Option<Standing> {
+        (self.next_roster(view).map(Standing::Known)).or_else(|| {
+            (self.founding.as_mut()?).poll(&self.options, view.now_ns, &mut self.actions)
+        })
+    }
+
     fn next_roster(&mut self, view: &View) -> Option<Roster> {
         // The winner's stamp ends any change that an earlier leader has left unfinished (K 5).
         if let (Role::Elected(term), Some(roster)) = (view.role, self.stored.roster())
@@ -555,9 +568,6 @@ impl Membership {
         }
         if self.offered.is_some() {
             return self.offered.take();
-        }
-        if let Some(founding) = &mut self.founding {
-            return founding.poll(&self.options, view.now_ns, &mut self.actions);
         }
         let term = self.leader.as_ref()?.term;
         let Some(roster) = self.stored.roster() else {

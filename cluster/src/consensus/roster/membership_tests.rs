@@ -22,6 +22,7 @@ fn roster(identity: u64, version: u32) -> Roster {
         entries: (1..4)
             .map(|id| Entry::voter(member(id), incarnation(id)))
             .collect(),
+        awaited: Vec::new(),
     }
 }
 

@@ -17,6 +17,7 @@
 //! |---|---|
 //! | `membership` | The state machine of one node: what it accepts, adopts and stores |
 //! | `founding` | When the roster from `taranis cluster init` comes into force |
+//! | `awaited` | The voters that a new cluster waits for before it admits clients |
 //! | `gossip` | Whom a node sends its roster or a `Hello` to |
 //! | `hellos` | The processes that know no leader, and whether one has taken a member's place |
 //! | `first` | The first roster of static members |
@@ -28,6 +29,7 @@
 //! | `text`, `stored` | The roster's format, and what a node stores |
 //! | `options` | The settings that the state machine needs |
 
+mod awaited;
 mod change;
 mod first;
 mod founding;
@@ -48,6 +50,7 @@ mod view;
 use std::{fmt, num::NonZeroU64};
 
 pub(crate) use change::{Answer, Change};
+pub(crate) use founding::Past;
 pub(crate) use gossip::Contact;
 pub(crate) use history::{History, UNKNOWN_VERSION, first_version_in};
 pub(crate) use membership::{Action, Membership, Options};
@@ -186,6 +189,9 @@ pub(crate) struct Roster {
     pub(crate) identity: Identity,
     pub(crate) stamp: RosterVersion,
     pub(crate) entries: Vec<Entry>,
+    /// The members of which a majority must vote before any client is admitted. It is empty from
+    /// then on. Releases up to 0.1.5 would refuse it in the text form, so it is stored and sent apart.
+    pub(crate) awaited: Vec<i32>,
 }
 
 impl Roster {
@@ -202,6 +208,7 @@ impl Roster {
             identity: Identity::drawn(incarnation.get()),
             stamp: RosterVersion::FOUNDING,
             entries: [founder].into_iter().chain(others).collect(),
+            awaited: Vec::new(),
         }
     }
 

@@ -1,5 +1,6 @@
 //! The part of a node's settings that its membership needs.
 
+use super::Past;
 use crate::consensus::{
     election::Settings,
     members::{Member, Members},
@@ -16,6 +17,7 @@ pub(crate) struct Options {
     pub(crate) reach: Option<Members>,
     /// The member that founds a new cluster without `taranis cluster init`.
     pub(crate) founder: Option<i32>,
+    pub(crate) past: Past,
     /// Whether the log can reach other members.
     pub(crate) can_grow: bool,
     pub(super) status_interval_ns: i64,
@@ -34,6 +36,7 @@ impl Options {
             configured,
             reach: None,
             founder: None,
+            past: Past::Unknown,
             can_grow: true,
             status_interval_ns: settings.election_status_interval_ns,
             election_timeout_ns: settings.election_timeout_ns,

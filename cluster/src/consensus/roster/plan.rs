@@ -49,7 +49,7 @@ impl Facts<'_> {
             .map(|entry| self.with(entry.id(), |_| {}));
         let promoted = entries
             .iter()
-            .filter(|entry| self.is_ready(entry) && self.may_promote())
+            .filter(|entry| self.is_ready(entry) && (self.may_promote() || self.is_overdue(entry)))
             .map(|entry| self.with(entry.id(), |it| it.is_voter = true));
         // Unreachable voters go first, because each of the others is needed for a majority.
         let surplus = |is_reachable| {
@@ -70,6 +70,7 @@ impl Facts<'_> {
         next.entry_mut(id).map(change);
         next.entries
             .retain(|it| it.id() != id || it.is_voter || it.wanted != Wanted::Gone);
+        next.end_wait_if_complete();
         next
     }
 
@@ -104,6 +105,16 @@ impl Facts<'_> {
         let pending = self.roster.promotions();
         let ready = pending.clone().filter(|it| self.is_ready(it)).count();
         ready >= pending.count().min(2) || self.roster.voters().count().is_multiple_of(2)
+    }
+
+    /// A cluster that admits no clients yet waits only for a heartbeat timeout for a second learner.
+    fn is_overdue(&self, entry: &Entry) -> bool {
+        let since_ns = self
+            .trailers
+            .heard(entry.id())
+            .and_then(|it| it.live_since_ns);
+        !self.roster.awaited.is_empty()
+            && since_ns.is_some_and(|it| self.view.now_ns - it >= self.options.timeout_ns)
     }
 
     /// Returns what keeps a learner from being promoted.

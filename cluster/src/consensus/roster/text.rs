@@ -98,6 +98,7 @@ impl FromStr for Roster {
             identity,
             stamp: RosterVersion { term, version },
             entries: Vec::new(),
+            awaited: Vec::new(),
         };
         while lines.peek().is_some() {
             let entry = field(lines, "member", entry_of)?;

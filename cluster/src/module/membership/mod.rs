@@ -2,5 +2,6 @@
 
 pub(super) mod change_requests;
 pub(super) mod member_role;
+pub(super) mod missing_voters;
 pub(super) mod roster;
 pub(crate) mod settings;

@@ -45,8 +45,9 @@ needs! {
 #[derive(Debug)]
 pub(crate) struct RosterKeeper {
     view: View,
-    /// The text form of the roster in force.
+    /// The text forms of the roster in force, and of its awaited voters.
     text: String,
+    awaited: String,
     notices: LogLimiter,
 }
 
@@ -85,6 +86,7 @@ impl Create for RosterKeeper {
         let mut keeper = Self {
             view: View::default(),
             text: String::new(),
+            awaited: String::new(),
             notices: LogLimiter::default(),
         };
         keeper.perform_all(needs);
@@ -127,6 +129,10 @@ impl Component for RosterKeeper {
                     now_ns,
                 );
                 membership.poll(&self.view);
+                // Until a majority has stored the end of the wait, another leader could resume it.
+                if self.awaited.is_empty() && !membership.is_unsettled() {
+                    needs.control.set(Activity::AwaitingVoters, false);
+                }
             }
         }
         Ok(self.perform_all(needs))
@@ -220,8 +226,11 @@ impl RosterKeeper {
             // Encoding allocates, and a leader offers its roster to a silent member for ever.
             Action::SendRoster { to, .. } if !needs.peers.is_connected(to) => {}
             Action::SendRoster { to, is_settled } => {
-                let roster = &self.text;
-                let message = RosterMessage { is_settled, roster };
+                let message = RosterMessage {
+                    is_settled,
+                    roster: &self.text,
+                    awaited: &self.awaited,
+                };
                 needs.peers.send_message(To::Member(to), &message)?;
             }
             Action::HandOver { to } => needs.outbox.publish(Event::Demoted { successor: to }),
@@ -242,7 +251,10 @@ impl RosterKeeper {
         roster: Roster,
         needs: &mut RosterKeeperNeeds<'_>,
     ) -> Result<(), ModuleError> {
-        self.text = roster.to_string();
+        (self.text, self.awaited) = (roster.to_string(), roster.awaited_text());
+        if !roster.awaited.is_empty() {
+            needs.control.set(Activity::AwaitingVoters, true);
+        }
         needs.peers.on_roster(roster.identity);
         if !needs.members.has_entries_of(&roster) {
             let (id, summary) = (needs.own.id, roster.summary());

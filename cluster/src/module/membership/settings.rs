@@ -1,5 +1,7 @@
 //! The `[membership]` section of the settings.
 
+use std::path::PathBuf;
+
 use taranis_runtime::{config::Setting, settings};
 
 use crate::{
@@ -58,8 +60,12 @@ settings! {
         /// joins the first cluster that adds it.
         pub identity: Option<Identity> = "", env "TARANIS_MEMBERSHIP_IDENTITY",
             allowed "16 hexadecimal digits, or empty";
-        /// The member that founds the cluster when it starts on empty directories, as if
-        /// `taranis cluster init` had run there. Must be the same on every member.
+        /// The directory in which a member with a roster records its cluster's identity, so that it
+        /// founds no second cluster after the loss of its data. If empty, it is the directory of the
+        /// first settings file.
+        pub identity_dir: Option<PathBuf> = "", env "TARANIS_MEMBERSHIP_IDENTITY_DIR",
+            allowed "a path, or empty";
+        /// The member that founds the cluster at its first start. Must be the same on every member.
         pub founder: Option<i32> = "", env "TARANIS_MEMBERSHIP_FOUNDER",
             allowed "the id of a member, or empty" if |id: &Option<i32>| id.is_none_or(|id| id >= 0);
         /// Members whose endpoints this node uses in place of those in its roster. Use it when a

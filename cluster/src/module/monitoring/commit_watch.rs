@@ -26,6 +26,7 @@ use crate::{
         events::Event,
         leadership::giving_way::GivingWay,
         log::lag::sender_reach,
+        membership::missing_voters::awaited_problem,
     },
 };
 
@@ -35,7 +36,7 @@ const STALL_INTERVALS: i64 = 5;
 needs! {
     struct CommitWatchNeeds;
     mut: recording, faults, outbox;
-    ref: aeron, context, own, services, checkpoints, leader_log, log, now, control, counters, election;
+    ref: aeron, context, own, members, services, checkpoints, leader_log, log, now, control, counters, election;
 }
 
 /// The component that reports a log that makes no progress.
@@ -102,7 +103,16 @@ impl Component for CommitWatch {
             None => None,
         };
         let problem = problem.or_else(|| self.of_services(since_ns, needs));
-        self.alarm.show(problem, needs.counters, needs.now.mono_ns);
+        let roster = needs.members.roster().filter(|_| election.leads());
+        let awaited = roster
+            .and_then(awaited_problem)
+            .filter(|_| problem.is_none());
+        if awaited.is_some() && election.common().since_ns > since_ns {
+            // Every new cluster waits for a moment, which is not worth a warning.
+            self.alarm.publish(awaited, needs.counters);
+            return Ok(0);
+        }
+        (self.alarm).show(problem.or(awaited), needs.counters, needs.now.mono_ns);
         Ok(0)
     }
 

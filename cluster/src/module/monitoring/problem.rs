@@ -74,6 +74,10 @@ pub(crate) enum Cause {
     ClockBehind = 43,
     /// The member's id.
     DuplicateMember = 60,
+    /// The awaited members that do not vote, as [`id_set`] returns them.
+    VotersAwaited = 61,
+    /// The member's id.
+    VoterMissing = 62,
     /// The log position by which the replay has differed. The member may not lead or serve.
     HistoryDiffers = 80,
     /// The same for a difference that is only reported.
@@ -82,7 +86,7 @@ pub(crate) enum Cause {
 }
 
 /// Each cause, with its area and its label in the metrics.
-pub(crate) const CAUSES: [(Cause, Area, &str); 22] = {
+pub(crate) const CAUSES: [(Cause, Area, &str); 24] = {
     use {Area::*, Cause::*};
     [
         (MajoritySilent, Commits, "majority_silent"),
@@ -104,6 +108,8 @@ pub(crate) const CAUSES: [(Cause, Area, &str); 22] = {
         (ClockAhead, Timers, "clock_ahead"),
         (ClockBehind, Timers, "clock_behind"),
         (DuplicateMember, Members, "duplicate_member"),
+        (VotersAwaited, Commits, "voters_awaited"),
+        (VoterMissing, Members, "voter_missing"),
         (HistoryDiffers, History, "history_differs"),
         (ReplayDiffers, History, "replay_differs"),
         (ReplayUnchecked, History, "replay_unchecked"),
@@ -112,6 +118,26 @@ pub(crate) const CAUSES: [(Cause, Area, &str); 22] = {
 
 /// A counter has the cause in its last two decimal digits, and the detail before them.
 const CAUSE_RANGE: i64 = 100;
+
+/// The member ids that fit into a detail as one bit each.
+const SET_IDS: std::ops::Range<i32> = 0..56;
+
+/// Returns a detail that stands for some members, or 0 if an id is too high for that.
+pub(crate) fn id_set(mut ids: impl Iterator<Item = i32>) -> i64 {
+    let set = ids.try_fold(0, |set, id| SET_IDS.contains(&id).then(|| set | 1 << id));
+    set.unwrap_or(0)
+}
+
+/// Returns the ids in such a detail as the arguments of a command.
+fn ids_in(set: i64) -> String {
+    let ids = SET_IDS.filter(|id| set >> id & 1 == 1);
+    let text = ids.map(|id| id.to_string()).collect::<Vec<_>>().join(" ");
+    if text.is_empty() {
+        "ID...".to_owned()
+    } else {
+        text
+    }
+}
 
 /// A problem, in the form of a counter value other than 0. A later release may add causes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -236,6 +262,18 @@ impl fmt::Display for Problem {
             Cause::DuplicateMember => write!(
                 f,
                 "two nodes run as member {detail}; stop one, and check its cluster.member_id"
+            ),
+            Cause::VotersAwaited => write!(
+                f,
+                "admits no clients until a majority of the listed members votes; check that they \
+                 run and that all UDP ports are open between them, and after `force`, add them \
+                 with --voter. To serve without them, run `taranis cluster remove {}`",
+                ids_in(detail)
+            ),
+            Cause::VoterMissing => write!(
+                f,
+                "member {detail} does not vote yet, so the cluster survives fewer failures; see \
+                 that member's health"
             ),
             Cause::HistoryDiffers => write!(
                 f,

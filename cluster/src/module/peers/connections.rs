@@ -12,6 +12,8 @@ use crate::module::{
     component::{Component, Create, Due, needs},
     error::ModuleError,
     events::Event,
+    membership::missing_voters::MissingVoters,
+    monitoring::alarm::STALL_NS,
     wake,
 };
 
@@ -26,6 +28,7 @@ needs! {
 #[derive(Debug)]
 pub(crate) struct Connections {
     duplicates: DuplicateWatch,
+    missing_voters: MissingVoters,
     /// The last count of the refusals by the leader's machine.
     refusals: Option<i32>,
 }
@@ -42,6 +45,7 @@ impl Create for Connections {
     fn new(needs: &mut ConnectionsNeeds<'_>) -> Self {
         Self {
             duplicates: DuplicateWatch::new(needs.own.id),
+            missing_voters: MissingVoters::default(),
             refusals: None,
         }
     }
@@ -99,7 +103,9 @@ impl Component for Connections {
         needs
             .leader_log
             .reach_followers(now_ns, is_there, needs.faults);
-        self.duplicates.poll(needs);
+        let roster = needs.members.roster().filter(|_| needs.election.leads());
+        let missing = (self.missing_voters).poll(roster, needs.now.mono_ns, STALL_NS);
+        self.duplicates.poll(missing, needs);
         Ok(is_refused.into())
     }
 

@@ -10,7 +10,7 @@ use crate::{
     consensus::members::address_in,
     module::monitoring::{
         alarm::{Alarm, STALL_NS},
-        problem::{Area, Cause},
+        problem::{Area, Cause, Problem},
     },
 };
 
@@ -74,7 +74,8 @@ impl DuplicateWatch {
         Self(Alarm::new(Area::Members, own_id))
     }
 
-    pub(super) fn poll(&mut self, needs: &mut ConnectionsNeeds<'_>) {
+    /// Shows `other`, a problem of the same area, unless there are two such nodes.
+    pub(super) fn poll(&mut self, other: Option<Problem>, needs: &mut ConnectionsNeeds<'_>) {
         let pairs = needs.peers.senders.duplicates(needs.now.mono_ns);
         let found = pairs.into_iter().find_map(|both| {
             let [one, other] = both.map(|it| needs.peers.source_of(it.session_id));
@@ -90,7 +91,9 @@ impl DuplicateWatch {
         let problem = found
             .as_ref()
             .map(|(id, ..)| Cause::DuplicateMember.with(*id));
-        if self.0.show(problem, needs.counters, needs.now.mono_ns)
+        if self
+            .0
+            .show(problem.or(other), needs.counters, needs.now.mono_ns)
             && let Some((id, one, other)) = found
         {
             let member = needs.own.id;

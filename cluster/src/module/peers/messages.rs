@@ -116,9 +116,13 @@ pub(super) fn roster_event(
             let event = |it| RosterEvent::Hello(it, sender, identity, committed);
             Some(roster::member_of(hello.member).map(event))
         }
-        &PeerMessage::RosterMessage(RosterMessage { is_settled, roster }) => Some(
-            roster
-                .parse()
+        &PeerMessage::RosterMessage(RosterMessage {
+            is_settled,
+            roster,
+            awaited,
+        }) => Some(
+            (roster.parse::<roster::Roster>())
+                .and_then(|it| it.with_awaited(awaited))
                 .map(|roster| RosterEvent::Roster { roster, is_settled }),
         ),
         _ => None,

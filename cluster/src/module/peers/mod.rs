@@ -324,9 +324,13 @@ impl Peers {
                 {
                     Some(Ok(event)) => return self.events.push_back(Event::Roster(event)),
                     Some(Err(fault)) => return faults.report(ModuleError::BadRoster { fault }),
-                    None if membership
-                        .admit(trailer.map(|it| (it.member_id, it.sender)), now_ns) => {}
-                    None => return,
+                    None => {}
+                }
+                if let Some(identity) = trailer.and_then(|it| it.identity) {
+                    membership.on_cluster(identity, now_ns);
+                }
+                if !membership.admit(trailer.map(|it| (it.member_id, it.sender)), now_ns) {
+                    return;
                 }
             }
             queries.extend(is_query.then_some((self.events.len(), fragment.header.session_id)));

@@ -24,11 +24,11 @@ pub(crate) struct Clients {
 
 impl ClientsNeeds<'_> {
     fn may_append(&self) -> bool {
-        self.election.leads() && self.control.is_active()
+        self.election.leads() && self.control.admits_clients()
     }
 
     fn is_paused(&self) -> bool {
-        self.election.leads() && !self.control.is_active()
+        self.election.leads() && !self.control.admits_clients()
     }
 }
 

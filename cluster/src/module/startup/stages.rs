@@ -523,6 +523,7 @@ impl Starting {
             let mut options = Options::new(own.clone(), self.members.clone(), &settings);
             (options.reach, options.can_grow) = (wanted.reach, can_grow);
             options.founder = wanted.founder.filter(|_| joins_only.is_none());
+            options.past = files.identity.past();
             Box::new(Membership::new(options, stored, now.mono_ns))
         });
         let options = self.start_options(&files, &recovering.services, settings.live_join_window);

@@ -42,11 +42,16 @@ pub fn has_key_in_config_dir(file: &Path) -> bool {
     (added.encryption.key).is_some_and(|key| key.starts_with(CONFIG_DIR))
 }
 
-/// Replaces [`CONFIG_DIR`] with the directory of `file`, in each of the `paths`.
-pub(super) fn expand<'a>(paths: impl Iterator<Item = &'a mut PathBuf>, file: &Path) {
+/// Returns the directory that [`CONFIG_DIR`] stands for in `file`.
+pub(super) fn directory_of(file: &Path) -> PathBuf {
     // Links stay unresolved, so that a driver finds a new key after a link has been changed.
     let file = path::absolute(file).unwrap_or_else(|_| file.to_owned());
-    let dir = file.parent().unwrap_or(&file);
+    file.parent().unwrap_or(&file).to_owned()
+}
+
+/// Replaces [`CONFIG_DIR`] with the directory of `file`, in each of the `paths`.
+pub(super) fn expand<'a>(paths: impl Iterator<Item = &'a mut PathBuf>, file: &Path) {
+    let dir = directory_of(file);
     for path in paths {
         if let Ok(rest) = path.strip_prefix(CONFIG_DIR) {
             *path = dir.join(rest);

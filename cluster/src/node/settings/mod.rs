@@ -12,6 +12,7 @@ mod integrity;
 mod origins;
 pub(super) mod process;
 pub(crate) mod process_section;
+pub(crate) mod production;
 pub(super) mod properties;
 pub(super) mod renamed;
 mod setters;
@@ -95,6 +96,8 @@ pub struct NodeSettings {
     pub(crate) cores: CoreSettings,
     pub(crate) app_version_validator: crate::consensus::versions::Validator,
     origins: Origins,
+    /// The directory of the first settings file.
+    pub(super) config_dir: Option<PathBuf>,
     /// Whether `AERON_THREADING_MODE` is `INVOKER`, which runs as `SHARED`.
     is_invoker: bool,
 }
@@ -407,13 +410,14 @@ impl NodeSettings {
             Some(&mut self.cluster.context.dir),
             self.cluster.parts.users.as_mut(),
             self.added.admin.users.as_mut(),
+            self.added.membership.identity_dir.as_mut(),
             self.added.encryption.key.as_mut(),
             self.added.encryption.trusted.as_mut(),
         ];
         paths.into_iter().flatten()
     }
 
-    fn take_toml(&mut self, path: &Path, name: &str, text: &str) -> Vec<ConfigError> {
+    pub(crate) fn take_toml(&mut self, path: &Path, name: &str, text: &str) -> Vec<ConfigError> {
         let mut file = match TomlFile::parse(name, text) {
             Ok(file) => file,
             Err(error) => return vec![error],
@@ -425,6 +429,7 @@ impl NodeSettings {
         file.take(BACKUP, &mut self.backup);
         self.added.take_toml(&mut file);
         config_dir::expand(self.paths_mut(), path);
+        (self.config_dir).get_or_insert_with(|| config_dir::directory_of(path));
         self.origins.take_file(path, &file);
         let duplicates = duplicate_keys(path, file.taken());
         [file.finish(), duplicates].concat()

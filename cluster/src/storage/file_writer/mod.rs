@@ -110,8 +110,13 @@ struct Transfer {
 
 impl<D> FileWriter<D> {
     pub(crate) fn new(directory: PathBuf, name: &'static str) -> Self {
+        Self::at(directory.join(name), name)
+    }
+
+    /// Creates the writer of any path. `name` stands for it in errors.
+    pub(crate) const fn at(path: PathBuf, name: &'static str) -> Self {
         Self {
-            path: directory.join(name),
+            path,
             name,
             file: None,
             jobs: VecDeque::new(),
@@ -172,7 +177,7 @@ impl<D> FileWriter<D> {
     }
 
     fn replacement(&self) -> PathBuf {
-        self.path.with_file_name(format!("{}.tmp", self.name))
+        super::whole_file::suffixed(&self.path, ".tmp")
     }
 
     /// Returns the operation that follows a completed one, or `None` if the step is finished.

@@ -153,6 +153,18 @@ fn a_learner_is_forced_and_an_old_voter_that_returns_is_named_and_not_counted() 
     assert_eq!(files(&cluster, 1), before);
     cluster.expect(cluster.offline(1, "force --accept-loss"), 0, &dropped);
     cluster.nodes.start_node(1);
+    // Its settings list member 0 too.
+    cluster.eventually(
+        cluster.remote(&[1], "status"),
+        1,
+        "`taranis cluster remove 0`",
+    );
+    cluster.expect(
+        cluster.remote(&[1], "status"),
+        1,
+        "no client is admitted yet",
+    );
+    cluster.eventually(cluster.local(1, "remove 0"), 0, "voters [1]");
     cluster.await_roles(&[1], &[]);
     cluster.await_bids(1, kept.count);
     assert_eq!(cluster.nodes.auction(1), Some(kept));

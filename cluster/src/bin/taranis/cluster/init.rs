@@ -3,7 +3,10 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use taranis_cluster::node::{NodeError, NodeSettings};
+use taranis_cluster::{
+    __private::identity_record,
+    node::{NodeError, NodeSettings},
+};
 
 use super::roster::Stopped;
 
@@ -35,7 +38,7 @@ impl Init {
     }
 }
 
-fn why_not_needed(settings: &NodeSettings) -> Option<&'static str> {
+fn why_not_needed(settings: &NodeSettings) -> Option<String> {
     let context = &settings.cluster.context;
     let first = context.members.as_ref()?.ids().into_iter().min()?;
     let traces = [
@@ -43,10 +46,16 @@ fn why_not_needed(settings: &NodeSettings) -> Option<&'static str> {
         context.dir.join("recording.log"),
         settings.archive.storage.dir.join("archive.catalog"),
     ];
-    if context.member_id == first {
-        let has_run = traces.iter().any(|path| path.exists());
-        has_run.then_some("its directories are in use already")
-    } else {
-        Some("it is not the first in cluster.members")
+    if context.member_id != first {
+        return Some("it is not the first in cluster.members".to_owned());
     }
+    if traces.iter().any(|path| path.exists()) {
+        return Some("its directories are in use already".to_owned());
+    }
+    let record = identity_record(settings).filter(|it| it.exists())?;
+    Some(format!(
+        "it has been a member of one. To found a new, empty cluster, delete {} and repeat this \
+         command",
+        record.display()
+    ))
 }

@@ -7,7 +7,7 @@ use std::{
 };
 
 use taranis_cluster::{
-    __private::{BACKUP_FILE, CONFIG_DIR, NODE_FILE, refused},
+    __private::{BACKUP_FILE, CONFIG_DIR, NODE_FILE, ProductionNode, refused},
     admin::CREDENTIALS_VARIABLE,
     node::{Members, NodeError},
 };
@@ -31,13 +31,6 @@ pub(crate) const PROGRAM_FILE: &str = "service.env";
 const SCRIPT: &str = "run";
 /// The distance from `--port` to the first member's metrics port. The backup has the one before.
 const METRICS_OFFSET: usize = 402;
-
-/// The settings with which members and backups survive a power failure.
-const DURABLE: &str = "\
-# Data counts as recorded only once it is on the disk, and a checksum reveals a torn write.
-file_sync_level = 1
-catalog_file_sync_level = 1
-record_checksum = \"CRC-32C\"";
 
 /// The directory of one machine or user, which has one private key.
 pub(crate) struct Directory {
@@ -201,99 +194,29 @@ impl Production<'_> {
     fn member_settings(&self, id: usize) -> Result<String, NodeError> {
         let (name, neighbours) = (format!("node-{id}"), self.neighbours(id));
         let earlier = neighbours.iter().filter(|it| **it < id).count();
-        let metrics = self.metrics_port(METRICS_OFFSET + earlier)?;
+        let metrics_port = self.metrics_port(METRICS_OFFSET + earlier)?;
         let driver = match neighbours.len() {
             1 => "taranis".to_owned(),
             _ => id.to_string(),
         };
-        let (data, encryption) = (self.data_dir(&name), encryption(&name));
-        let core = self.flags.data_path_line();
-        let entries = self.members.to_string().replace('|', "|\\\n    ");
-        Ok(format!(
-            r#"# Member {id} of a Taranis cluster. `taranis node --print-config` explains every setting.
-# {CONFIG_DIR} is the directory of this file.
-
-[process]
-{core}threading_mode = "AUTO"
-metrics_endpoint = "127.0.0.1:{metrics}"
-
-[driver]
-dir = "/dev/shm/aeron-{driver}"
-
-[archive]
-dir = "{data}/archive"
-{DURABLE}
-
-[output]
-# A service's output stream keeps at most this much of the archive's volume.
-retention_percent = 20
-
-[cluster]
-dir = "{data}/cluster"
-member_id = {id}
-# Followers elect another leader after this much silence. Raise it on a slow or lossy network.
-leader_heartbeat_timeout = "3s"
-max_sessions = 100
-# The responses to a session take three terms of shared memory. One may be an eighth of a term long.
-# With this, a client gets them over IPC only if ingress_ipc_allowed is true.
-egress_channel = "aeron:udp?term-length=1m"
-# A snapshot follows this much log or this much time. The log before the kept ones is deleted.
-snapshot_log_length = "4g"
-snapshot_interval = "1h"
-snapshots_kept = 2
-# Each entry is id,ingress,consensus,log,catchup,archive. Once the cluster has changed, only this
-# member's own entry must be current.
-members = """\
-    {entries}"""
-
-[membership]
-mode = "roster"
-# This member founds the cluster, once all members run and none of them has any data.
-founder = 0
-
-[admin]
-users = "{CONFIG_DIR}/admins"
-
-{encryption}"#
-        ))
+        let data_dir = &self.data_dir(&name);
+        let node = ProductionNode {
+            members: self.members,
+            data_dir,
+            metrics_port,
+        };
+        Ok(node.member_settings(id, &driver, &self.flags.data_path_line()))
     }
 
     fn backup_settings(&self) -> Result<String, NodeError> {
-        let metrics = self.metrics_port(METRICS_OFFSET - 1)?;
-        let (data, encryption) = (self.data_dir("backup"), encryption("backup"));
-        let endpoints: Vec<_> = self.members.iter().map(|it| &*it.consensus).collect();
-        let endpoints = endpoints.join(",");
-        Ok(format!(
-            r#"# The backup of a Taranis cluster. `taranis backup --print-config` explains every setting.
-# {CONFIG_DIR} is the directory of this file.
-
-[process]
-threading_mode = "AUTO"
-metrics_endpoint = "127.0.0.1:{metrics}"
-
-[driver]
-dir = "/dev/shm/aeron-taranis-backup"
-
-[archive]
-dir = "{data}/archive"
-{DURABLE}
-
-[output]
-retention_percent = 20
-
-[cluster]
-dir = "{data}/cluster"
-
-[backup]
-consensus_endpoints = "{endpoints}"
-# The members answer to this. 0.0.0.0 stands for the address from which this machine reaches them.
-endpoint = "0.0.0.0:0"
-# The backup looks for a new snapshot this often. The log before the kept ones is deleted.
-interval = "1min"
-snapshots_kept = 6
-
-{encryption}"#
-        ))
+        let metrics_port = self.metrics_port(METRICS_OFFSET - 1)?;
+        let data_dir = &self.data_dir("backup");
+        let node = ProductionNode {
+            members: self.members,
+            data_dir,
+            metrics_port,
+        };
+        Ok(node.backup_settings())
     }
 
     fn program_file(&self) -> String {
@@ -422,11 +345,4 @@ export TARANIS_ENCRYPTION_KEY="$dir/{name}.key" TARANIS_ENCRYPTION_TRUSTED="$dir
         }
         text + &format!("  taranis backup --config {}\n", place("backup"))
     }
-}
-
-fn encryption(name: &str) -> String {
-    format!(
-        "[encryption]\nmode = \"require\"\nkey = \"{CONFIG_DIR}/{name}.key\"\n\
-         trusted = \"{CONFIG_DIR}/trusted\"\n"
-    )
 }

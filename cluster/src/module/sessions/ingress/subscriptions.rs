@@ -52,7 +52,7 @@ impl ClientIngressNeeds<'_> {
     /// A follower polls the ingress too, to redirect clients to the leader.
     #[inline]
     fn may_poll(&self) -> bool {
-        self.election.is_closed() && (self.control.is_active() || !self.election.leads())
+        self.election.is_closed() && (self.control.admits_clients() || !self.election.leads())
     }
 
     /// Returns an IPC subscription that has yet to be added, with its stream id. An elected leader listens

@@ -3,7 +3,13 @@
 use std::collections::BTreeMap;
 
 use super::Sighting;
-use crate::{admin::messages::SYNC_LEVEL, module::MemberRole};
+use crate::{
+    admin::messages::SYNC_LEVEL,
+    module::{
+        MemberRole,
+        monitoring::problem::{Cause, Problem},
+    },
+};
 
 /// The settings of all members.
 #[derive(Clone, Debug)]
@@ -16,6 +22,8 @@ struct Member {
     /// The settings that it has reported. Other releases report fewer or more.
     settings: BTreeMap<String, String>,
     has_stopped_syncing: bool,
+    /// The reason why it cannot commit, if it has reported one.
+    obstacle: Option<Cause>,
 }
 
 impl Member {
@@ -24,6 +32,7 @@ impl Member {
         let lines = report.map_or("", |it| it.settings).lines();
         let printable = |text: &str| text.replace(char::is_control, " ");
         let pairs = lines.filter_map(|line| line.split_once('='));
+        let problem = report.and_then(|it| Problem::of(it.commit_problem));
         Self {
             id: sighting.id,
             is_voter: sighting.roster_role != MemberRole::Learner,
@@ -31,6 +40,7 @@ impl Member {
                 .map(|(name, value)| (printable(name), printable(value)))
                 .collect(),
             has_stopped_syncing: report.is_some_and(|it| it.has_stopped_syncing == Some(true)),
+            obstacle: problem.and_then(Problem::cause),
         }
     }
 
@@ -87,6 +97,13 @@ impl Safety {
 
     /// Says whether commits are synced. Any majority can commit, so that takes all voters.
     fn syncing(&self) -> String {
+        if self
+            .0
+            .iter()
+            .any(|it| it.obstacle == Some(Cause::VotersAwaited))
+        {
+            return "no client is admitted yet, because too few members vote".to_owned();
+        }
         let voters = || self.0.iter().filter(|it| it.is_voter);
         let with = |syncs| named(voters().filter(|it| it.syncs() == syncs));
         match (with(Some(true)), with(Some(false)), with(None)) {

@@ -179,13 +179,15 @@ fn a_member_of_another_cluster_at_a_members_address_is_ignored_and_named() {
     let (ours, term) = (stage.roster(0).unwrap(), stage.term());
     stage.kill(2);
     stage.wipe(2);
-    // The other cluster has come to list the first two machines too.
+    stage.set_links_between(&[2], &[0, 1], Act::Cut);
     stage.found(&[2]);
     stage.start(2);
     stage.until("it has led", |stage| {
         stage.roster(2).is_some_and(|it| it.stamp.term >= 0)
     });
     stage.kill(2);
+    stage.set_links_between(&[2], &[0, 1], Act::Heal);
+    // The other cluster has come to list the first two machines too.
     let host = stage.host(2);
     let mut stored = stored_on(&stage.cluster.simulation, host).unwrap();
     if let Standing::Known(roster) = &mut stored.standing {

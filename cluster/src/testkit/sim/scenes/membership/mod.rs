@@ -1,5 +1,6 @@
 //! Scenes in which members are added, removed, moved or replaced.
 
+mod founding;
 mod learners;
 mod lost_members;
 mod member_changes;

@@ -1,0 +1,34 @@
+//! The problems of a leader whose cluster lacks voters.
+
+use crate::{
+    consensus::roster::Roster,
+    module::monitoring::problem::{Cause, Problem, id_set},
+};
+
+/// Returns the problem of a cluster that admits no clients yet (09 §19.4 K 14).
+pub(crate) fn awaited_problem(roster: &Roster) -> Option<Problem> {
+    (!roster.awaited.is_empty()).then(|| Cause::VotersAwaited.with(id_set(roster.absent_voters())))
+}
+
+/// Watches the members that are to vote, and do not, in a cluster that admits clients.
+#[derive(Debug, Default)]
+pub(crate) struct MissingVoters {
+    since_ns: Option<i64>,
+}
+
+impl MissingVoters {
+    /// Returns the problem once a voter has been missing for `limit_ns`. `roster` is `None` unless
+    /// this member leads.
+    pub(crate) fn poll(
+        &mut self,
+        roster: Option<&Roster>,
+        now_ns: i64,
+        limit_ns: i64,
+    ) -> Option<Problem> {
+        let roster = roster.filter(|it| it.awaited.is_empty());
+        let missing = roster.and_then(|it| it.entries.iter().find(|it| it.awaits_promotion()));
+        self.since_ns = missing.map(|_| self.since_ns.unwrap_or(now_ns));
+        let (entry, since_ns) = missing.zip(self.since_ns)?;
+        (now_ns - since_ns >= limit_ns).then(|| Cause::VoterMissing.with(entry.id()))
+    }
+}
