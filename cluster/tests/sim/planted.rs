@@ -172,6 +172,22 @@ fn damage_that_reaches_a_service_is_found() {
 }
 
 #[test]
+fn a_second_cluster_is_found() {
+    let plan = "features roster purges production one-host\nplant lost-records\n\
+                at 100ms wipe node0 for 10ms\nat 100ms cut-off node0 for 5s";
+    found_with_plan(|seed| format!("seed {seed}\n{plan}"), "is founded beside");
+}
+
+#[test]
+fn a_founder_that_answers_alone_is_found() {
+    let plan = "features roster purges production\nplant unlisted-members";
+    found_with_plan(
+        |seed| format!("seed {seed}\n{plan}"),
+        "before 2 members vote",
+    );
+}
+
+#[test]
 fn a_leader_that_hides_a_stall_is_found() {
     // With a third voter, the leader would give way.
     let plan =

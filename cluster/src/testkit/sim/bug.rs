@@ -105,11 +105,16 @@ pub enum Bug {
     HiddenStalls,
     /// The members keep no checksums, while their disks damage their files.
     UnverifiedDisks,
+    /// A production member's record of its cluster is lost with its data disk, so a founder that
+    /// hears nobody founds a second cluster.
+    LostRecords,
+    /// The settings of a production cluster's founder list no other member, so it serves alone.
+    UnlistedMembers,
 }
 
 impl Bug {
     /// The command-line name of each bug, in declaration order.
-    const NAMES: [(Self, &str); 20] = [
+    const NAMES: [(Self, &str); 22] = [
         (Self::LyingDisks, "lying-disks"),
         (Self::FlippedBits, "flipped-bits"),
         (Self::FlippedBids, "flipped-bids"),
@@ -130,6 +135,8 @@ impl Bug {
         (Self::PlainLog, "plain-log"),
         (Self::HiddenStalls, "hidden-stalls"),
         (Self::UnverifiedDisks, "unverified-disks"),
+        (Self::LostRecords, "lost-records"),
+        (Self::UnlistedMembers, "unlisted-members"),
     ];
 
     /// Returns whether the bug changes the stores to counters, which the simulator must then watch.
@@ -166,7 +173,10 @@ impl Bug {
             Self::StaleAnswers => world.set_wire(Some(repeat_first_answer())),
             Self::StaleReads => world.set_wire(Some(weaken_queries())),
             // The scenario injects these bugs each time it starts a member.
-            Self::StrayRecordings | Self::UnverifiedDisks => {}
+            Self::StrayRecordings
+            | Self::UnverifiedDisks
+            | Self::LostRecords
+            | Self::UnlistedMembers => {}
             // The scenario injects this bug when it starts the client.
             Self::BlindResends => {}
             // These bugs are injected when the run's encryption is set up.

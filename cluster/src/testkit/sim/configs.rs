@@ -1,6 +1,6 @@
 //! The settings of the simulated processes. They resemble the demo's, but use small buffers.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use taranis_runtime::{
     config::{Bytes, Nanos},
@@ -10,13 +10,18 @@ use taranis_transport::cnc::Lengths;
 
 use crate::{
     client::ClusterContext,
-    node::{Member, Members, NodeSettings, ThreadingMode},
+    node::{
+        Member, Members, NodeSettings, ThreadingMode, encryption::EncryptionSection,
+        settings::production::ProductionNode,
+    },
 };
 
 /// The media driver's directory on each machine.
 pub(super) const AERON_DIR: &str = "/dev/shm/aeron";
 /// The directory for each machine's persistent data.
 pub(super) const DATA_DIR: &str = "/data";
+/// The directory of a production member's settings, which is on another disk.
+pub(super) const CONFIG_DIR: &str = "/etc/taranis";
 /// The number of the client's machine. The nodes' machines count from 1.
 pub(crate) const CLIENT: u8 = 9;
 /// The port on which members receive ingress from clients.
@@ -124,9 +129,37 @@ pub(crate) fn node(
     settings
 }
 
+/// Returns the settings that `init-config --production` writes for a member. They differ only in the
+/// buffers, and in the threads, keys and passwords, which a simulated machine provides in its own way.
+pub(crate) fn production(members: &Members, member: usize) -> NodeSettings {
+    let node = ProductionNode {
+        members,
+        data_dir: DATA_DIR,
+        metrics_port: 9_404,
+    };
+    let (mut settings, path) = (
+        NodeSettings::default(),
+        Path::new(CONFIG_DIR).join("node.toml"),
+    );
+    let faults = settings.take_toml(&path, "node.toml", &node.member_settings(member, "", ""));
+    assert!(
+        faults.is_empty(),
+        "the generated settings are invalid: {faults:?}"
+    );
+    settings.added.admin.users = None;
+    settings.added.encryption = EncryptionSection::default();
+    settings.archive.storage.segment_file_length = SEGMENT;
+    settings.cluster.context.ingress_channel = "aeron:udp?term-length=64k".to_owned();
+    settings.cluster.context.log_channel = "aeron:udp?term-length=256k".to_owned();
+    with_small_driver(settings)
+}
+
 /// Returns the settings of a driver in a single-threaded process.
 pub(crate) fn driver() -> NodeSettings {
-    let mut settings = NodeSettings::default();
+    with_small_driver(NodeSettings::default())
+}
+
+fn with_small_driver(mut settings: NodeSettings) -> NodeSettings {
     settings.process.threading_mode = ThreadingMode::OneCore;
     settings.driver.dir = Some(AERON_DIR.into());
     settings.driver.counters_buffer_length = Bytes(1 << 20);

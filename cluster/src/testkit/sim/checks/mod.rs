@@ -1,5 +1,6 @@
 //! The invariants that a run must keep.
 
+pub(super) mod founding;
 pub(super) mod leaks;
 pub(super) mod linearizability;
 pub(super) mod overload;

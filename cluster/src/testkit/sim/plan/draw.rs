@@ -13,6 +13,8 @@ use crate::{node::ThreadingMode, testkit::sim::bug::Bug};
 
 /// Mixed into the seed so that the plan's random numbers differ from the simulator's.
 const PLAN: u64 = 0x5EED_0F57;
+/// The same for the choice of the production settings.
+const PRODUCTION: u64 = 0x9D0D_0C71;
 pub(super) const MS: u64 = 1_000_000;
 pub(super) const MODES: [ThreadingMode; 4] = [
     ThreadingMode::OneCore,
@@ -58,16 +60,25 @@ impl Plan {
             flipped: constraints.flipped,
             faults: Vec::new(),
         };
+        plan.draw_production();
         for &feature in Feature::ALL {
-            let is_drawn = rng.u8(..100) < percent_with(feature);
+            let Some(percent) = percent_with(feature) else {
+                continue;
+            };
+            let is_drawn = rng.u8(..100) < percent;
             let is_wanted = plan.bug.and_then(|bug| is_needed(feature, bug));
             if is_wanted.unwrap_or(is_drawn) && plan.obstacle_to(feature).is_none() {
                 plan.features.push(feature);
             }
         }
+        plan.features.sort_unstable();
+        plan.features.dedup();
         let kinds = kinds(&mut rng, &plan);
         let span_ns = plan.heartbeat_timeout_ns() * rng.u64(2..8);
         let count = rng.usize(4..10);
+        if plan.has(Feature::Production) {
+            plan.replace_disk(span_ns, &mut rng);
+        }
         while plan.faults.len() < count {
             let kind = pick(&mut rng, &kinds);
             // The first build is a wrong one only during or after an upgrade.
@@ -88,6 +99,46 @@ impl Plan {
         }
         plan.faults.sort_by_key(|it| it.at_ns);
         plan
+    }
+
+    /// Gives a tenth of the plans with three voters the production settings.
+    fn draw_production(&mut self) {
+        let mut rng = Rng::with_seed(self.seed ^ PRODUCTION);
+        let is_drawn = match self.bug {
+            None => rng.u8(..10) == 0,
+            Some(bug) => matches!(bug, Bug::LostRecords | Bug::UnlistedMembers),
+        };
+        if !is_drawn || self.shape.voters != 3 {
+            return;
+        }
+        self.features = vec![Feature::Roster, Feature::Purges, Feature::Production];
+        let encrypts = self.bug.is_none() && self.obstacle_to(Feature::Encryption).is_none();
+        self.features
+            .extend(encrypts.then_some(Feature::Encryption));
+        let optional = [Feature::OneHost, Feature::TrimmedMembers].into_iter();
+        self.features.extend(optional.filter(|_| rng.bool()));
+        self.take_production_shape();
+    }
+
+    /// Replaces a voter's disk, most often the founder's. The new one may start without a network.
+    fn replace_disk(&mut self, span_ns: u64, rng: &mut Rng) {
+        let timeout_ms = self.heartbeat_timeout_ns() / MS;
+        let wipe = Fault {
+            at_ns: rng.u64(..span_ns / MS / 2) * MS,
+            lasts_ns: rng.u64(1..timeout_ms) * MS,
+            kind: Kind::Wipe,
+            target: Target::Node(pick(rng, &[0, 0, 1, 2])),
+            detail: rng.u16(..),
+            until_served: false,
+        };
+        self.faults.push(wipe);
+        if rng.bool() {
+            self.faults.push(Fault {
+                lasts_ns: wipe.lasts_ns + rng.u64(timeout_ms..2 * timeout_ms) * MS,
+                kind: Kind::CutOff,
+                ..wipe
+            });
+        }
     }
 
     /// Gives some plans a fault that shows its effects only if it is long, or if the leader changes during it.
@@ -244,17 +295,18 @@ fn shape(rng: &mut Rng, constraints: &Constraints) -> Shape {
     }
 }
 
-/// Returns the percentage of the plans that have a feature, if it is possible in them.
-const fn percent_with(feature: Feature) -> u8 {
+/// Returns the percentage of the plans that have a feature, if it is possible in them and is drawn alone.
+const fn percent_with(feature: Feature) -> Option<u8> {
     use Feature::*;
-    match feature {
+    Some(match feature {
         Roster | ExactlyOnce | Gateway | Purges | ImpatientPurges | LimitedIcmp => 50,
         Learner | AutomaticSnapshots => 35,
         Backup | Encryption | ServiceProcesses | Hostnames | SmallMtu => 25,
         LateRoster | ShortWrites => 20,
         LargeSnapshots | LateChecksums | LatePurges | Audit => 12,
         TimerFlood => 4,
-    }
+        Production | OneHost | TrimmedMembers => return None,
+    })
 }
 
 /// Returns whether a run with a planted bug has a feature, unless the seed may decide that. Most bugs

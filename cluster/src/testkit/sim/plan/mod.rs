@@ -13,7 +13,7 @@ use taranis_runtime::config::{Bytes, Nanos};
 
 pub(super) use self::kind::Kind;
 pub use self::{draw::Constraints, shrink::shrink_plan};
-use super::bug::Bug;
+use super::{bug::Bug, configs};
 use crate::node::ThreadingMode;
 
 /// Declares an enum and the list of its variants. A plan names a variant by its name in kebab case.
@@ -122,6 +122,13 @@ listed! {
         LatePurges,
         /// The simulator also runs the agents that report no work, and fails if they find some.
         Audit,
+        /// The members have the settings of `init-config --production`, whose sync level and timeouts
+        /// replace the plan's.
+        Production,
+        /// The cluster is founded on one host, and then grows.
+        OneHost,
+        /// Once the cluster is complete, each member's settings list only itself.
+        TrimmedMembers,
     }
 }
 
@@ -185,6 +192,22 @@ impl Plan {
         self.shape.heartbeat_timeout.0.unsigned_abs()
     }
 
+    /// Returns the number of members that the cluster is founded with.
+    pub(super) fn founders(&self) -> usize {
+        if self.has(Feature::OneHost) {
+            1
+        } else {
+            self.shape.voters
+        }
+    }
+
+    /// Takes from the production settings what the faults and the checks depend on.
+    fn take_production_shape(&mut self) {
+        let settings = configs::production(&configs::members(1), 0);
+        self.shape.sync_level = settings.archive.storage.file_sync_level;
+        self.shape.heartbeat_timeout = settings.cluster.context.leader_heartbeat_timeout;
+    }
+
     /// Returns whether power failures or a restore may lose committed messages.
     pub(crate) fn may_lose_data(&self) -> bool {
         self.shape.sync_level == 0 && self.page_cache_losses() >= self.majority()
@@ -204,6 +227,14 @@ impl Plan {
             Feature::ImpatientPurges => (self.has(Feature::Purges), "the feature purges"),
             Feature::LateRoster => (!self.has(Feature::Roster), "a plan without roster"),
             Feature::LatePurges => (!self.has(Feature::Purges), "a plan without purges"),
+            Feature::LateChecksums => (!self.has(Feature::Production), "a plan without production"),
+            Feature::Production => (
+                self.has(Feature::Roster) && self.has(Feature::Purges),
+                "the features roster and purges",
+            ),
+            Feature::OneHost | Feature::TrimmedMembers => {
+                (self.has(Feature::Production), "the feature production")
+            }
             _ => return None,
         };
         (!is_possible).then_some(needs)

@@ -73,6 +73,9 @@ impl Plan {
                 })?;
         }
         plan.faults.sort_by_key(|it| it.at_ns);
+        if plan.has(Feature::Production) {
+            plan.take_production_shape();
+        }
         match plan.contradiction() {
             Some(text) => Err(ConfigError::Contradiction(format!("{name}: {text}"))),
             None => Ok(plan),
@@ -89,7 +92,7 @@ impl Plan {
             "threading-mode" => shape.threading_mode = threading_mode(value)?,
             "sync-level" => shape.sync_level = number(value, 0..=2)?,
             "heartbeat-timeout" => {
-                let timeout_ns = time(value, SECOND_NS / 10..=2 * SECOND_NS)?;
+                let timeout_ns = time(value, SECOND_NS / 10..=3 * SECOND_NS)?;
                 shape.heartbeat_timeout = Nanos(timeout_ns.cast_signed());
             }
             "term-length" => shape.term_length = length(value)?,

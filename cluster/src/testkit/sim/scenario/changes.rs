@@ -11,7 +11,7 @@ use crate::{
     node::Member,
     testkit::sim::{
         error::SimError,
-        plan::{Feature, Kind, Plan},
+        plan::{Kind, Plan},
         roster::stored_on,
     },
 };
@@ -48,15 +48,16 @@ fn member(plan: &Plan, node: usize) -> Member {
     last.expect("a list of members is never empty")
 }
 
-/// Adds the plan's learner to the roster.
-pub(super) fn add_learner(scenario: &mut Scenario<'_>) -> Result<(), SimError> {
+/// Adds the voters that the cluster was not founded with, and the plan's learner.
+pub(super) fn grow(scenario: &mut Scenario<'_>) -> Result<(), SimError> {
     let plan = scenario.plan;
-    if !plan.has(Feature::Learner) {
-        return Ok(());
-    }
-    let step = Step::Request(Change::AddLearner(member(plan, plan.learner())));
-    let mut procedure = Procedure::of(plan.learner(), plan, vec![step]);
-    scenario.wait("the learner to be added", |it| {
+    let add = |node| match node < plan.shape.voters {
+        true => Step::Request(Change::AddVoter(member(plan, node))),
+        false => Step::Request(Change::AddLearner(member(plan, node))),
+    };
+    let steps = plan.members().skip(plan.founders()).map(add).collect();
+    let mut procedure = Procedure::of(plan.learner(), plan, steps);
+    scenario.wait("the further members to be added", |it| {
         procedure.poll(&mut it.nodes, true)
     })
 }

@@ -164,7 +164,8 @@ impl<'p> Clients<'p> {
         let (total, mut sum) = (bursts.iter().map(|it| it.1).sum::<usize>(), 0);
         for (after_ns, weight) in bursts {
             sum += weight;
-            self.allow(nodes, after_ns, self.plan.shape.bids * 7 / 8 * sum / total);
+            let count = self.plan.shape.bids * 7 / 8 * sum / total;
+            self.allow(nodes, after_ns, count.max(self.allowed));
         }
     }
 

@@ -30,13 +30,14 @@ use self::{
 use super::{
     bug::Bug,
     checks::{
+        founding::FoundingCheck,
         overload::{OVERLOAD_WAIT_NS, OverloadCheck, Trouble},
         serving::{SERVE_TIMEOUTS, STALE_ADDRESS_NS, ServingCheck, Voter},
     },
     coverage::{Branch, Coverage},
     error::SimError,
     options::Options,
-    plan::{Constraints, Fault, Kind, Plan},
+    plan::{Constraints, Fault, Feature, Kind, Plan},
 };
 use crate::{service::ClusteredService, testkit::demo::Application};
 
@@ -104,6 +105,7 @@ struct Scenario<'p> {
     nodes: Nodes<'p>,
     clients: Clients<'p>,
     budget: Budget<'p>,
+    founding: FoundingCheck,
     serving: ServingCheck,
     overload: OverloadCheck,
     coverage: &'p mut Coverage,
@@ -127,6 +129,7 @@ impl<'p> Scenario<'p> {
             clients: Clients::start(plan, &mut nodes, application)?,
             nodes,
             budget: Budget::new(plan),
+            founding: FoundingCheck::new(plan.has(Feature::Roster).then(|| plan.founders())),
             serving: ServingCheck::new(plan.heartbeat_timeout_ns()),
             overload: OverloadCheck::default(),
             coverage,
@@ -138,12 +141,17 @@ impl<'p> Scenario<'p> {
     }
 
     fn run(mut self) -> Result<Outcome, SimError> {
+        if self.plan.has(Feature::Production) {
+            // A client does not wait for the operator.
+            self.clients.allow(&self.nodes, 0, 1);
+        }
         self.wait("a leader", |it| {
             it.nodes.cluster.observer.leader().is_some()
         })?;
         let election_ns = self.now_ns();
-        changes::add_learner(&mut self)?;
+        changes::grow(&mut self)?;
         self.wait_for_all("all members to vote")?;
+        self.nodes.is_complete = true;
         (self.origin_ns, self.pending) = (self.now_ns(), &self.plan.faults);
         self.clients.schedule_load(&self.nodes);
         let ends = self.pending.iter().map(|it| it.at_ns + it.lasts_ns);
@@ -224,6 +232,13 @@ impl<'p> Scenario<'p> {
         let observer = &mut self.nodes.cluster.observer;
         observer.check_stalls(now_ns);
         self.clients.poll(now_ns, observer, self.coverage);
+        let has_answered = self.clients.answered > 0;
+        if let Some(violation) = self
+            .founding
+            .violation(now_ns, has_answered, || self.nodes.rosters())
+        {
+            return Err(SimError::Broken(vec![violation]));
+        }
         self.nodes.check()?;
         self.budget.observe(&mut self.nodes, &self.active);
         faults::advance(self);

@@ -11,6 +11,7 @@ use taranis_transport::cnc::{
 
 use super::{faults::Active, links, settings};
 use crate::{
+    consensus::roster::{Roster, RosterVersion},
     module::monitoring::counters::SERVICE_VERSION,
     node::{ModuleChoice, NodeSettings},
     service::ClusteredService,
@@ -49,6 +50,7 @@ const RESTART_NS: u64 = 500_000_000;
 const STOP_NS: u64 = 5_000_000_000;
 const KILL_NS: u64 = 20_000_000;
 
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(super) struct Nodes<'p> {
     plan: &'p Plan,
     /// Its machines are those of the voters, the learner, the backup and the clients.
@@ -56,6 +58,8 @@ pub(super) struct Nodes<'p> {
     pub(super) all: Vec<Node>,
     pub(super) operators: [Operator; 2],
     pub(super) latest_leader: usize,
+    /// Whether all voters have joined the new cluster.
+    pub(super) is_complete: bool,
     /// Whether a leader has been seen with the service's second version.
     pub(super) is_activated: bool,
     /// Whether a name has been unknown, so that its lookup may have hung.
@@ -151,7 +155,8 @@ impl<'p> Nodes<'p> {
         if let Some(bug) = plan.bug {
             bug.plant(simulation, machines);
         }
-        if plan.has(Feature::Roster) {
+        // The production settings name a founder.
+        if plan.has(Feature::Roster) && !plan.has(Feature::Production) {
             let members = settings::members(plan, plan.shape.voters);
             found(simulation, machines[0].host, &members, plan.seed);
         }
@@ -168,6 +173,7 @@ impl<'p> Nodes<'p> {
             all,
             operators: [Operator::new(), Operator::second()],
             latest_leader: 0,
+            is_complete: false,
             is_activated: false,
             had_unknown_name: false,
             flood_cost: Cost::default(),
@@ -212,6 +218,20 @@ impl<'p> Nodes<'p> {
                         roster.names(id, incarnation) && roster.voters().any(|it| it == id)
                     })
             })
+    }
+
+    /// Returns the rosters on the members' own disks that a leader has written.
+    pub(super) fn rosters(&self) -> Vec<Roster> {
+        let own = self
+            .plan
+            .members()
+            .filter(|it| self.all[*it].disk == Disk::Own);
+        let stored =
+            own.filter_map(|it| stored_on(&self.cluster.simulation, self.cluster.host(it)));
+        let rosters = stored.filter_map(|it| it.roster().cloned());
+        rosters
+            .filter(|it| it.stamp != RosterVersion::FOUNDING)
+            .collect()
     }
 
     /// Fails if an invariant is violated, and notes who leads.
@@ -321,7 +341,9 @@ impl<'p> Nodes<'p> {
         let mut settings = match disk {
             _ if node == plan.backup() => settings::backup(plan),
             Disk::Alone => settings::alone(plan, node),
-            Disk::Own | Disk::Foreign => settings::member(plan, node, self.all[node].is_turned_on),
+            Disk::Own | Disk::Foreign => {
+                settings::member(plan, node, self.all[node].is_turned_on, self.is_complete)
+            }
         };
         self.fit_network(&mut settings);
         self.all[node].life = Life::Up;
@@ -347,7 +369,9 @@ impl<'p> Nodes<'p> {
         let mut service = Some(Box::new(workload) as Box<dyn ClusteredService>);
         let own_process = self.all[node].service.as_mut();
         let own_process = own_process.and_then(|process| Some((process, service.take()?)));
-        let changes = plan.has(Feature::Learner) || plan.has_fault(&[Kind::Demote, Kind::Remove]);
+        let changes = plan.has(Feature::Learner)
+            || plan.has(Feature::OneHost)
+            || plan.has_fault(&[Kind::Demote, Kind::Remove]);
         let operators = match disk {
             Disk::Own if plan.has_fault(&[Kind::UndoReplace]) => 2,
             Disk::Own => changes.into(),

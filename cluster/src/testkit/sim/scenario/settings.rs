@@ -54,6 +54,12 @@ pub(super) fn disk_faults(plan: &Plan, node: usize) -> DiskFaults {
 
 /// Returns the checksum for a node's archive, which a disk that tears blocks needs.
 pub(super) fn checksum(plan: &Plan, node: usize) -> Option<Checksum> {
+    if plan.has(Feature::Production) {
+        return configs::production(&configs::members(1), 0)
+            .archive
+            .storage
+            .record_checksum;
+    }
     (disk_faults(plan, node).torn_ppm > 0).then_some(Checksum::Crc32c)
 }
 
@@ -65,10 +71,19 @@ pub(super) fn members(plan: &Plan, count: usize) -> Members {
     configs::members(count)
 }
 
-/// Returns the settings of a voter or the learner. `is_turned_on` is whether it has the late features.
-pub(super) fn member(plan: &Plan, node: usize, is_turned_on: bool) -> NodeSettings {
+/// Returns the settings of a voter or the learner. `is_turned_on` is whether it has the late features,
+/// and `is_complete` whether all voters have joined the new cluster.
+pub(super) fn member(
+    plan: &Plan,
+    node: usize,
+    is_turned_on: bool,
+    is_complete: bool,
+) -> NodeSettings {
     let members = members(plan, plan.shape.voters.max(node + 1));
-    let mut settings = with_shape(plan, &members, node);
+    let mut settings = match plan.has(Feature::Production) {
+        true => production(plan, &members, node, is_complete),
+        false => with_shape(plan, &members, node),
+    };
     let has = |always, late| plan.has(always) || plan.has(late) && is_turned_on;
     if plan.has(Feature::Hostnames) {
         let channel = format!("aeron:udp?endpoint=node{node}:0");
@@ -86,7 +101,7 @@ pub(super) fn member(plan: &Plan, node: usize, is_turned_on: bool) -> NodeSettin
         settings.added.integrity.checksums = Some(false);
     }
     let cluster = &mut settings.cluster.context;
-    if has(Feature::Purges, Feature::LatePurges) {
+    if has(Feature::Purges, Feature::LatePurges) && !plan.has(Feature::Production) {
         cluster.snapshots_kept = 2;
         cluster.purge_delay = if plan.shape.sync_level == 0 {
             PURGE_DELAY
@@ -101,6 +116,31 @@ pub(super) fn member(plan: &Plan, node: usize, is_turned_on: bool) -> NodeSettin
         cluster.snapshot_log_length = Bytes(64 << 10);
     }
     settings
+}
+
+/// Returns the generated settings of a member. Like those of `taranis cluster add --like`, the settings of
+/// a later member list it beside the first ones, and name no founder.
+fn production(plan: &Plan, all: &Members, node: usize, is_complete: bool) -> NodeSettings {
+    let is_trimmed = plan.has(Feature::TrimmedMembers) && is_complete;
+    let is_alone = is_trimmed || plan.bug == Some(Bug::UnlistedMembers);
+    let is_listed = |(at, _): &(usize, _)| *at == node || *at < plan.founders() && !is_alone;
+    let listed = all.iter().enumerate().filter(is_listed);
+    let listed = Members::new(listed.map(|(_, it)| it.clone()).collect());
+    let mut settings = configs::production(&listed.expect("it lists the node itself"), node);
+    if node >= plan.founders() {
+        settings.added.membership.founder = None;
+    }
+    if plan.bug == Some(Bug::LostRecords) {
+        settings.added.membership.identity_dir = Some(settings.cluster.context.dir.clone());
+    }
+    settings.process.threading_mode = plan.shape.threading_mode;
+    settings.archive.storage.segment_file_length = plan.shape.segment_length;
+    settings.cluster.context.log_channel = log_channel(plan);
+    settings
+}
+
+fn log_channel(plan: &Plan) -> String {
+    format!("aeron:udp?term-length={}", plan.shape.term_length)
 }
 
 pub(super) fn backup(plan: &Plan) -> NodeSettings {
@@ -139,7 +179,7 @@ fn with_shape(plan: &Plan, members: &Members, node: usize) -> NodeSettings {
         (shape.sync_level, shape.sync_level);
     storage.record_checksum = checksum(plan, node);
     let cluster = &mut settings.cluster.context;
-    cluster.log_channel = format!("aeron:udp?term-length={}", shape.term_length);
+    cluster.log_channel = log_channel(plan);
     cluster.leader_heartbeat_timeout = Nanos(timeout);
     cluster.leader_heartbeat_interval = Nanos(timeout / 5);
     cluster.election_timeout = Nanos(timeout / 2);
