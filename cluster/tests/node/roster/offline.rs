@@ -156,12 +156,12 @@ fn a_learner_is_forced_and_an_old_voter_that_returns_is_named_and_not_counted() 
     // Its settings list member 0 too.
     cluster.eventually(
         cluster.remote(&[1], "status"),
-        1,
+        0,
         "`taranis cluster remove 0`",
     );
     cluster.expect(
         cluster.remote(&[1], "status"),
-        1,
+        0,
         "no client is admitted yet",
     );
     cluster.eventually(cluster.local(1, "remove 0"), 0, "voters [1]");
