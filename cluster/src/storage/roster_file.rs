@@ -123,7 +123,7 @@ impl Stored {
 
 fn encode_awaited(roster: &Roster) -> Vec<u8> {
     let (identity, RosterVersion { term, version }) = (roster.identity, roster.stamp);
-    let awaited = roster.awaited_text();
+    let awaited = &roster.awaited;
     let body = format!("identity={identity}\nterm={term}\nversion={version}\nawaited={awaited}\n");
     damage::with_line(&body).into_bytes()
 }
@@ -144,7 +144,11 @@ fn with_awaited(roster: &Roster, file: &[u8]) -> Option<Roster> {
     if identity != roster.identity.get() || stamp < roster.stamp {
         return Some(roster.clone());
     }
-    field(lines, "awaited", |it| roster.clone().with_awaited(it).ok()).ok()
+    let awaited = field(lines, "awaited", |it| it.parse().ok()).ok()?;
+    Some(Roster {
+        awaited,
+        ..roster.clone()
+    })
 }
 
 /// Corrects one flipped bit. After worse damage it moves the file aside, so that the node joins its
@@ -241,7 +245,8 @@ mod tests {
     fn roster(identity: u64, (term, version): (i64, u32)) -> Roster {
         let founder = member_of("0,a:1,a:2,a:3,a:0,a:5").unwrap();
         let mut roster = Roster::founded(founder, Incarnation::drawn(identity), [].iter());
-        (roster.stamp, roster.awaited) = (RosterVersion { term, version }, vec![0, 1, 2]);
+        (roster.stamp, roster.awaited) =
+            (RosterVersion { term, version }, "0,1,2".parse().unwrap());
         roster
     }
 

@@ -142,7 +142,7 @@ pub(super) fn apply(
             }
             // In a request that changes anything else, an unknown id is more likely a mistake.
             (Change::Remove(_), None)
-                if is_accepted || is_repeated || facts.roster.awaited.contains(&id) => {}
+                if is_accepted || is_repeated || facts.roster.awaited.ids().contains(&id) => {}
             (_, None) => {
                 let members = facts.roster.summary();
                 return Err(format!("there is no member {id} in the roster: {members}"));
@@ -154,7 +154,7 @@ pub(super) fn apply(
         }
     }
     keep_unreplaced_voters(&mut next, changes, facts.roster);
-    next.update_awaited(changes);
+    next.awaited.update(changes, facts.roster.voters().count());
     if next != *facts.roster {
         check_layout(&next, changes, facts)?;
         if !is_accepted {

@@ -1,7 +1,7 @@
 //! The first roster of a cluster whose members were static (09 §19.4 K 12).
 
 use super::{
-    Entry, Incarnation, Roster, RosterVersion,
+    Awaited, Entry, Incarnation, Roster, RosterVersion,
     view::{Trailers, View},
 };
 use crate::consensus::{identity::Identity, members::Members};
@@ -47,7 +47,7 @@ impl StaticCluster<'_> {
             identity,
             stamp: RosterVersion { term, version: 1 },
             entries: entries.collect::<Result<_, _>>()?,
-            awaited: Vec::new(),
+            awaited: Awaited::default(),
         };
         let has_majority = roster.has_majority(|id| self.view.is_reachable(id));
         has_majority.then_some(roster).ok_or(Unready::NoMajority)

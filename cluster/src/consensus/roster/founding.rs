@@ -9,7 +9,7 @@
 use std::{collections::VecDeque, path::PathBuf};
 
 use super::{
-    Entry, Roster, RosterVersion, Sender, Standing, Stored,
+    Awaited, Entry, Roster, RosterVersion, Sender, Standing, Stored,
     membership::{Action, Options},
 };
 use crate::consensus::identity::Identity;
@@ -60,9 +60,13 @@ impl Founding {
         if let Standing::Known(roster) = &mut stored.standing
             && roster.stamp == RosterVersion::FOUNDING
         {
-            roster.await_listed(&options.configured);
+            // The roster of `taranis cluster force` lacks the other members.
+            roster.awaited = Awaited::at_founding(match roster.entries.len() {
+                1 => options.configured.ids(),
+                _ => roster.entries.iter().map(Entry::id).collect(),
+            });
             match &options.past {
-                // This is the roster of `taranis cluster force`.
+                // After `force`, the old cluster may still be heard.
                 Past::Kept if roster.entries.len() == 1 => return (stored, None),
                 Past::Kept | Past::Unknown => proposal = Some(roster.clone()),
                 Past::Lost(path) => record = Some(path.clone()),

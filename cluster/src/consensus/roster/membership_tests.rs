@@ -3,7 +3,7 @@
 use super::*;
 use crate::consensus::{
     members::Members,
-    roster::{Entry, member_of},
+    roster::{Awaited, Entry, member_of},
 };
 
 fn member(id: i32) -> Member {
@@ -22,7 +22,7 @@ fn roster(identity: u64, version: u32) -> Roster {
         entries: (1..4)
             .map(|id| Entry::voter(member(id), incarnation(id)))
             .collect(),
-        awaited: Vec::new(),
+        awaited: Awaited::default(),
     }
 }
 

@@ -49,6 +49,7 @@ mod view;
 
 use std::{fmt, num::NonZeroU64};
 
+pub(crate) use awaited::Awaited;
 pub(crate) use change::{Answer, Change};
 pub(crate) use founding::Past;
 pub(crate) use gossip::Contact;
@@ -191,7 +192,7 @@ pub(crate) struct Roster {
     pub(crate) entries: Vec<Entry>,
     /// The members of which a majority must vote before any client is admitted. It is empty from
     /// then on. Releases up to 0.1.5 would refuse it in the text form, so it is stored and sent apart.
-    pub(crate) awaited: Vec<i32>,
+    pub(crate) awaited: Awaited,
 }
 
 impl Roster {
@@ -208,7 +209,7 @@ impl Roster {
             identity: Identity::drawn(incarnation.get()),
             stamp: RosterVersion::FOUNDING,
             entries: [founder].into_iter().chain(others).collect(),
-            awaited: Vec::new(),
+            awaited: Awaited::default(),
         }
     }
 

@@ -70,7 +70,8 @@ impl Facts<'_> {
         next.entry_mut(id).map(change);
         next.entries
             .retain(|it| it.id() != id || it.is_voter || it.wanted != Wanted::Gone);
-        next.end_wait_if_complete();
+        let voters = next.voters().count();
+        next.awaited.end_if_complete(voters);
         next
     }
 

@@ -12,7 +12,7 @@
 
 use std::{fmt, str::FromStr};
 
-use super::{Entry, Incarnation, MEMBERS_MAX, Roster, RosterVersion, Wanted};
+use super::{Awaited, Entry, Incarnation, MEMBERS_MAX, Roster, RosterVersion, Wanted};
 use crate::consensus::{
     identity::Identity,
     members::{Member, Members},
@@ -98,7 +98,7 @@ impl FromStr for Roster {
             identity,
             stamp: RosterVersion { term, version },
             entries: Vec::new(),
-            awaited: Vec::new(),
+            awaited: Awaited::default(),
         };
         while lines.peek().is_some() {
             let entry = field(lines, "member", entry_of)?;

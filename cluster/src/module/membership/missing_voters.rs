@@ -7,7 +7,9 @@ use crate::{
 
 /// Returns the problem of a cluster that admits no clients yet (09 §19.4 K 14).
 pub(crate) fn awaited_problem(roster: &Roster) -> Option<Problem> {
-    (!roster.awaited.is_empty()).then(|| Cause::VotersAwaited.with(id_set(roster.absent_voters())))
+    let ids = roster.awaited.ids().iter().copied();
+    let absent = ids.filter(|id| roster.voters().all(|voter| voter != *id));
+    (!roster.awaited.is_empty()).then(|| Cause::VotersAwaited.with(id_set(absent)))
 }
 
 /// Watches the members that are to vote, and do not, in a cluster that admits clients.

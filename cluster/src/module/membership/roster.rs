@@ -251,7 +251,7 @@ impl RosterKeeper {
         roster: Roster,
         needs: &mut RosterKeeperNeeds<'_>,
     ) -> Result<(), ModuleError> {
-        (self.text, self.awaited) = (roster.to_string(), roster.awaited_text());
+        (self.text, self.awaited) = (roster.to_string(), roster.awaited.to_string());
         if !roster.awaited.is_empty() {
             needs.control.set(Activity::AwaitingVoters, true);
         }

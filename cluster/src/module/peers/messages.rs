@@ -122,7 +122,11 @@ pub(super) fn roster_event(
             awaited,
         }) => Some(
             (roster.parse::<roster::Roster>())
-                .and_then(|it| it.with_awaited(awaited))
+                .and_then(|it| {
+                    awaited
+                        .parse()
+                        .map(|awaited| roster::Roster { awaited, ..it })
+                })
                 .map(|roster| RosterEvent::Roster { roster, is_settled }),
         ),
         _ => None,
