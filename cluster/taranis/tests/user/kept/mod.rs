@@ -1,5 +1,6 @@
-//! Checks that the directories of a typed service in format 5 still open whole.
+//! Checks that the directories of a typed service in the formats 5 and 6 still open whole.
 
+mod production;
 mod service;
 mod transcript;
 
@@ -40,15 +41,20 @@ fn open(data: &Path, member: usize) -> RecordedLog {
 
 #[test]
 fn the_log_and_each_snapshot_of_41ccdf84_replay_to_the_same_digests_and_output() {
-    let data = FreshDir::on_disk("kept-5");
-    kept::unpack(FORMAT_5, data.path()).unwrap();
+    assert_replays("kept-5", FORMAT_5, 3, TRANSCRIPT);
+}
+
+/// Asserts that each member's log, and the log after each of its `count` snapshots, gives `released`.
+fn assert_replays(name: &str, packed: &[u8], count: usize, released: &str) {
+    let data = FreshDir::on_disk(name);
+    kept::unpack(packed, data.path()).unwrap();
     for member in 0..3 {
         let log = open(data.path(), member);
-        assert_eq!(transcript(&log), TRANSCRIPT, "member {member}");
+        assert_eq!(transcript(&log), released, "member {member}");
         let snapshots = log.snapshots();
-        assert_eq!(snapshots.len(), 3, "member {member}");
+        assert_eq!(snapshots.len(), count, "member {member}");
         for position in snapshots {
-            let (_, rest) = TRANSCRIPT.split_once(&format!("\n{position} ")).unwrap();
+            let (_, rest) = released.split_once(&format!("\n{position} ")).unwrap();
             let (_, expected) = rest.split_once('\n').unwrap();
             let log = open(data.path(), member).with_snapshot(position);
             assert_eq!(transcript(&log), expected, "member {member} at {position}");
@@ -88,22 +94,26 @@ fn child() {
     run_child(run);
 }
 
-/// Writes the settings files that `dev` continues with, and returns the ingress endpoints.
-fn write_settings(data: &Path) -> String {
+/// Returns `cluster.members` with free ports, and the ingress endpoints.
+fn free_members() -> (String, String) {
     let ports = free_ports(15);
     let endpoints: Vec<_> = ports.iter().map(|it| format!("127.0.0.1:{it}")).collect();
     let members = [0, 1, 2].map(|id| format!("{id},{}", endpoints[5 * id..][..5].join(",")));
+    let ingress = [0, 1, 2].map(|id| format!("{id}={}", endpoints[5 * id]));
+    (members.join("|"), ingress.join(","))
+}
+
+/// Writes the settings files that `dev` continues with, and returns the ingress endpoints.
+fn write_settings(data: &Path) -> String {
+    let (members, ingress) = free_members();
     for id in 0..3 {
         let text = format!(
             "[archive]\ndir = \"node-{id}/archive\"\n\
-             [cluster]\ndir = \"node-{id}/cluster\"\nmember_id = {id}\nmembers = \"{}\"\n",
-            members.join("|")
+             [cluster]\ndir = \"node-{id}/cluster\"\nmember_id = {id}\nmembers = \"{members}\"\n"
         );
         fs::write(data.join(format!("node-{id}.toml")), text).unwrap();
     }
-    [0, 1, 2]
-        .map(|id| format!("{id}={}", endpoints[5 * id]))
-        .join(",")
+    ingress
 }
 
 /// Runs a command of the client, and returns the rest of each line that begins with `label`.

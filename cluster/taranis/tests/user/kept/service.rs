@@ -1,4 +1,4 @@
-//! The service that has written `kept/0.1.0-41ccdf84.cluster`. Its types and logic must never change.
+//! The service that has written the typed directories in `tests/kept`. Its types and logic must never change.
 
 use std::collections::BTreeMap;
 
