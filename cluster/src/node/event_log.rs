@@ -61,9 +61,8 @@ impl EventWriter {
 }
 
 fn append_to(path: &Path) -> io::Result<Box<dyn Write + Send>> {
-    Ok(Box::new(
-        OpenOptions::new().create(true).append(true).open(path)?,
-    ))
+    let file = taranis_runtime::__private::open_or_create(OpenOptions::new().append(true), path)?;
+    Ok(Box::new(file))
 }
 
 impl Agent for EventWriter {

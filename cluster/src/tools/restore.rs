@@ -451,8 +451,10 @@ fn copy_archive(from: &Path, to: &Path) -> Result<(), OperatorError> {
 /// same service can start on it.
 fn give_to_owner_of(source: &Path, directory: &Path) -> Result<(), OperatorError> {
     let owner = fs::metadata(source).map_err(of_file(source))?;
+    let is_root = fs::metadata("/proc/self").is_ok_and(|it| it.uid() == 0);
     let give = |path: &Path| -> io::Result<()> {
-        if owner.uid() != 0 && fs::symlink_metadata(path)?.uid() == 0 {
+        // Root's files may have been given to the owner of the target directory.
+        if is_root && owner.uid() != 0 {
             lchown(path, Some(owner.uid()), Some(owner.gid()))?;
         }
         Ok(())

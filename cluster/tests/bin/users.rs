@@ -2,7 +2,7 @@
 
 use std::{
     fs,
-    os::unix::fs::{MetadataExt as _, chown},
+    os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown},
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
 };
@@ -209,7 +209,7 @@ fn a_running_driver_that_may_only_be_read_is_not_taken_over() {
     let driver = host.0.join("state/driver");
     fs::remove_file(driver.join("taranis.lock")).unwrap();
     for (mode, complaint) in [(0o640, "active media driver"), (0o600, "Permission denied")] {
-        let mode = std::os::unix::fs::PermissionsExt::from_mode(mode);
+        let mode = fs::Permissions::from_mode(mode);
         fs::set_permissions(driver.join("cnc.dat"), mode).unwrap();
         let mut command = host.command(IN_GROUP, "driver --aeron-dir state/driver");
         let mut second = Process(command.stderr(Stdio::piped()).spawn().unwrap());
@@ -259,4 +259,87 @@ fn the_service_starts_on_what_root_has_run_and_restored_in_little_space() {
     }
     let node = host.start(SERVICE);
     host.shut_down(SERVICE, node);
+}
+
+/// Root runs the node, is killed, and runs every command that changes a stopped node's files.
+#[test]
+fn what_root_writes_belongs_to_the_service_wherever_its_directories_are() {
+    // In the second case, the service has access as in a Kubernetes volume: only through its group.
+    for (mode_of_parent, owner) in [(0o1777, SERVICE.0), (0o755, ROOT.0)] {
+        let Some(host) = Host::new("bin-users-anywhere") else {
+            return;
+        };
+        let set_mode = |path: &Path, mode| {
+            fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
+        };
+        set_mode(host.0.path(), mode_of_parent);
+        let node = host.start(SERVICE);
+        host.succeeds(SERVICE, "cluster snapshot --aeron-dir state/driver");
+        host.shut_down(SERVICE, node);
+        let directories = ["archive", "cluster"].map(|it| host.0.join("state").join(it));
+        let settings = fs::read_to_string(host.0.join("node.toml")).unwrap();
+        let events =
+            "event_log_filename = \"state/cluster/events\"\n[driver]\nevent_log = \"admin\"";
+        fs::write(
+            host.0.join("node.toml"),
+            settings.replace("[driver]", events),
+        )
+        .unwrap();
+        for directory in &directories {
+            chown(directory, Some(owner), None).unwrap();
+        }
+        let check = |what: &str| {
+            for path in directories.iter().flat_map(|it| tree(it)) {
+                let found = fs::symlink_metadata(&path).unwrap().uid();
+                let is_kept = found == SERVICE.0 || directories.contains(&path);
+                assert!(is_kept, "{what} has given {path:?} to {found}");
+            }
+        };
+        let node = host.start(ROOT);
+        host.succeeds(ROOT, "cluster snapshot --aeron-dir state/driver");
+        drop(node);
+        check("the node");
+        for command in [
+            "archive verify",
+            "archive mark-invalid 1",
+            "archive compact --yes",
+            "archive delete-orphaned-segments --yes",
+            "cluster repair",
+            "cluster sort",
+            "cluster accept-history",
+            "cluster seed",
+        ] {
+            host.succeeds(ROOT, &format!("{command} --config node.toml"));
+            check(command);
+        }
+        // Root's umask has closed its driver's files, which it does not give away in a public place.
+        set_mode(&host.0.join("state/driver/cnc.dat"), 0o664);
+        drop(host.start(SERVICE));
+    }
+}
+
+#[test]
+#[cfg(feature = "encryption")]
+fn a_key_of_root_belongs_to_the_service_and_a_wrong_owner_is_told_to_chown() {
+    let Some(host) = Host::new("bin-users-keys") else {
+        return;
+    };
+    let line = host.succeeds(ROOT, "keys new --name a --out state/key");
+    assert_belongs_to_service(&host.0.join("state"));
+    let trusted = host.0.join("trusted");
+    fs::write(&trusted, line).unwrap();
+    let node = "node --config node.toml --set encryption.mode=require --set encryption.key=state/key \
+                --set encryption.trusted=trusted";
+    for (User(uid, gid), mode) in [(ROOT, 0o600), (OUTSIDER, 0o600), (OUTSIDER, 0o640)] {
+        chown(&trusted, Some(uid), Some(gid)).unwrap();
+        fs::set_permissions(&trusted, fs::Permissions::from_mode(mode)).unwrap();
+        host.is_denied(SERVICE, node, &format!("chown 54321 {}", trusted.display()));
+        assert!(!host.run(SERVICE, node).1.contains("chmod"));
+    }
+    // The mode alone would lock the service out.
+    let key = host.0.join("state/key");
+    chown(&key, Some(0), Some(0)).unwrap();
+    fs::set_permissions(&key, fs::Permissions::from_mode(0o644)).unwrap();
+    let printed = host.run(SERVICE, node).1;
+    assert!(printed.contains("chown 54321"), "{printed}");
 }

@@ -1,10 +1,10 @@
 //! Creates files so that what root adds to another user's directory belongs to that user.
 //!
 //! A service could otherwise not start after root has run a tool, or the node itself, on its
-//! directories.
+//! directories. Every file in a node's directories is created here.
 
 use std::{
-    ffi::CString,
+    ffi::{CString, OsStr},
     fs::{self, OpenOptions},
     io, mem,
     os::{
@@ -18,6 +18,7 @@ use std::{
 };
 
 use super::file_refusals::{directory_of, explaining, explaining_entry};
+use crate::mem::dir_lock::LOCK_FILE_NAME;
 
 #[expect(
     clippy::disallowed_types,
@@ -33,8 +34,22 @@ pub(crate) fn create_new(options: &OpenOptions, path: &Path) -> io::Result<File>
     Ok(file)
 }
 
+/// Like [`create_new`], for a file that grants access, such as a key or a driver's shared memory. It stays
+/// root's in a directory that anybody could have made.
+pub(crate) fn create_guarded(options: &OpenOptions, path: &Path) -> io::Result<File> {
+    let file = options.clone().create_new(true).open(path);
+    let file = file.map_err(explaining_entry(path))?;
+    if is_root_in_foreign_directory(path) && is_provided(directory_of(path)) {
+        hand_over(&file, path);
+    }
+    Ok(file)
+}
+
 /// Opens a file, and creates it if it is missing.
-pub(crate) fn open_or_create(options: &OpenOptions, path: &Path) -> io::Result<File> {
+///
+/// # Errors
+/// Returns the underlying I/O error.
+pub fn open_or_create(options: &OpenOptions, path: &Path) -> io::Result<File> {
     // Only a file that is known to be new may be given away, because its name could be a link.
     if is_root_in_foreign_directory(path)
         && let Ok(file) = create_new(options, path)
@@ -77,21 +92,34 @@ fn open_directory(path: &Path, flags: i32) -> io::Result<File> {
 fn is_root_in_foreign_directory(path: &Path) -> bool {
     // SAFETY: no memory is passed.
     let is_root = unsafe { libc::geteuid() } == 0;
-    is_root && fs::metadata(directory_of(path)).is_ok_and(|it| it.uid() != 0)
+    is_root && open_directory(directory_of(path), 0).is_ok_and(|it| user_of(&it).is_some())
 }
 
-/// Gives a new file to the owner of its directory, if root has created it in a directory that was
-/// provided for another user. After a failure the file stays root's, which a later refusal explains.
-fn hand_over(file: &File, path: &Path) {
-    if !is_root_in_foreign_directory(path) || !is_provided(directory_of(path)) {
-        return;
+/// Returns the user and the group that a directory is for, unless that user is root. A volume often belongs
+/// to root, and is open to the service's group. The service's lock file then shows the user.
+fn user_of(directory: &File) -> Option<(u32, u32)> {
+    let found = directory.metadata().ok()?;
+    if found.uid() != 0 {
+        return Some((found.uid(), found.gid()));
     }
+    // A sticky directory, such as /tmp, is for all users.
+    if found.mode() & libc::S_ISVTX != 0 {
+        return None;
+    }
+    let lock = entry(directory, LOCK_FILE_NAME.as_ref())?;
+    (lock.st_uid != 0).then_some((lock.st_uid, lock.st_gid))
+}
+
+/// Gives a file that root has just created to the user of its directory. After a failure the file stays
+/// root's, which a later refusal explains.
+fn hand_over(file: &File, path: &Path) {
     // The path may have led elsewhere when the file was created.
-    if let Ok(directory) = open_directory(directory_of(path), 0)
+    if is_root_in_foreign_directory(path)
+        && let Ok(directory) = open_directory(directory_of(path), 0)
         && holds(&directory, path, file)
-        && let Ok(owner) = directory.metadata()
+        && let Some((user, group)) = user_of(&directory)
     {
-        let _ = fchown(file, Some(owner.uid()), Some(owner.gid()));
+        let _ = fchown(file, Some(user), Some(group));
     }
 }
 
@@ -114,17 +142,21 @@ fn is_provided(directory: &Path) -> bool {
 
 /// Returns whether `directory` has `file` under the last name of `path`.
 fn holds(directory: &File, path: &Path, file: &File) -> bool {
-    let name = CString::new(path.file_name().unwrap_or_default().as_bytes());
-    let (Ok(name), Ok(file)) = (name, file.metadata()) else {
-        return false;
-    };
+    let found = entry(directory, path.file_name().unwrap_or_default());
+    let both = found.zip(file.metadata().ok());
+    both.is_some_and(|(it, file)| (it.st_dev, it.st_ino) == (file.dev(), file.ino()))
+}
+
+/// Returns the status of a directory's entry, without following a link.
+fn entry(directory: &File, name: &OsStr) -> Option<libc::stat> {
+    let name = CString::new(name.as_bytes()).ok()?;
     // SAFETY: `stat` consists of integers, for which zero is valid.
     let mut entry: libc::stat = unsafe { mem::zeroed() };
     let (fd, flags) = (directory.as_raw_fd(), libc::AT_SYMLINK_NOFOLLOW);
     // SAFETY: the descriptor is open, the name ends with a zero byte, and the pointer is valid for
     // one `stat`.
     let result = unsafe { libc::fstatat(fd, name.as_ptr(), &raw mut entry, flags) };
-    result == 0 && (entry.st_dev, entry.st_ino) == (file.dev(), file.ino())
+    (result == 0).then_some(entry)
 }
 
 #[cfg(all(test, not(miri)))]
@@ -135,9 +167,10 @@ mod tests {
     use crate::testing::{FreshDir, skip::left_out};
 
     #[test]
-    fn root_gives_away_only_new_files_in_a_directory_that_it_has_provided() {
+    fn root_gives_away_new_files_and_guards_some_in_public_places() {
         let fresh = FreshDir::in_shm("owners");
-        let [service, public, planted] = ["service", "public", "public/planted"].map(|name| {
+        let names = ["service", "volume", "public", "public/planted"];
+        let [service, volume, public, planted] = names.map(|name| {
             fs::create_dir(fresh.join(name)).unwrap();
             fresh.join(name)
         });
@@ -145,16 +178,29 @@ mod tests {
             return left_out("only root can give files away");
         }
         chown(&planted, Some(4321), Some(4322)).unwrap();
+        for lock in [&volume, &public].map(|it| it.join(LOCK_FILE_NAME)) {
+            fs::write(&lock, "").unwrap();
+            chown(&lock, Some(4321), Some(4322)).unwrap();
+        }
         fs::set_permissions(&public, fs::Permissions::from_mode(0o1777)).unwrap();
         let mut options = OpenOptions::new();
         options.write(true);
         let owner = |path: &Path| fs::metadata(path).map(|it| (it.uid(), it.gid())).unwrap();
-        for (directory, uid) in [(&service, 4321), (&public, 0), (&planted, 0)] {
+        for (directory, uid, of_guarded) in [
+            (&service, 4321, 4321),
+            (&volume, 4321, 4321),
+            (&public, 0, 0),
+            (&planted, 4321, 0),
+        ] {
             let paths = ["a", "a/b", "a/b/new", "lock"].map(|name| directory.join(name));
             create_directories(&paths[1]).unwrap();
             create_new(&options, &paths[2]).unwrap();
             open_or_create(&options, &paths[3]).unwrap();
             assert_eq!(paths.map(|it| owner(&it).0), [uid; 4], "{directory:?}");
+            for guarded in ["cnc.dat", "a/b/log"].map(|name| directory.join(name)) {
+                create_guarded(&options, &guarded).unwrap();
+                assert_eq!(owner(&guarded).0, of_guarded, "{guarded:?}");
+            }
         }
         assert_eq!(owner(&service.join("a/b/new")), (4321, 4322));
 

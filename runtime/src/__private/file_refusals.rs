@@ -8,7 +8,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::user::{groups, name_of_group, name_of_user};
+use crate::{
+    mem::dir_lock::LOCK_FILE_NAME,
+    user::{groups, name_of_group, name_of_user},
+};
 
 const READ: u32 = 4;
 const WRITE: u32 = 2;
@@ -32,11 +35,27 @@ impl Explained {
 /// Adds the cause and a remedy to an error of an operation on `path`, if a permission, a read-only
 /// mount or the limit on open files has caused it. The error keeps its kind.
 pub fn explain(path: &Path, error: io::Error) -> io::Error {
+    explain_as(path, error, Sharing::Group)
+}
+
+/// Like [`explain`], for reading a file that is meant for one user, such as a key or a node's settings.
+pub fn explain_private(path: &Path, error: io::Error) -> io::Error {
+    explain_as(path, error, Sharing::None)
+}
+
+/// With whom the owner of a file is meant to share it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Sharing {
+    None,
+    Group,
+}
+
+fn explain_as(path: &Path, error: io::Error, sharing: Sharing) -> io::Error {
     let Some(errno) = error.raw_os_error() else {
         return error;
     };
     let advice = match errno {
-        libc::EACCES => denial(path, &Process::current()),
+        libc::EACCES => denial(path, &Process::current(), sharing),
         libc::EROFS => "choose a directory on a writable file system. Under systemd, list it in \
                         ReadWritePaths="
             .to_owned(),
@@ -82,6 +101,11 @@ impl Process {
         }
     }
 
+    fn to_own(&self, path: &Path) -> String {
+        let (user, path) = (name_of_user(self.uid), path.display());
+        format!("If the file is meant for user {user}, have root run: chown {user} {path}")
+    }
+
     /// Returns the first permission that a file's mode denies this process, with its verb.
     fn lacks(&self, file: &fs::Metadata, is_target: bool) -> Option<(u32, &'static str)> {
         let granted = if file.uid() == self.uid {
@@ -101,8 +125,18 @@ impl Process {
     }
 }
 
+/// Returns how the current user becomes the owner of a file, unless that user is its owner or root.
+pub(crate) fn change_of_owner(path: &Path, file: &fs::Metadata) -> Option<String> {
+    let process = Process::current();
+    (process.uid != 0 && process.uid != file.uid()).then(|| process.to_own(path))
+}
+
+fn is_of_node(directory: &Path) -> bool {
+    directory.join(LOCK_FILE_NAME).exists()
+}
+
 /// Describes why `process` was denied access to `path`, and what would allow it.
-fn denial(path: &Path, process: &Process) -> String {
+fn denial(path: &Path, process: &Process, sharing: Sharing) -> String {
     let user = name_of_user(process.uid);
     let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     // Nothing can be examined below a directory that may not be entered.
@@ -125,6 +159,13 @@ fn denial(path: &Path, process: &Process) -> String {
         format!("run chmod u+{letters} on it")
     } else if is_in_own_directory {
         format!("have root give it to user {user} with chown -R")
+    } else if sharing == Sharing::None && file.is_file() {
+        format!("run as user {owner}. {}", process.to_own(at))
+    } else if file.uid() == 0 && at.ancestors().take(2).any(is_of_node) {
+        format!(
+            "run as user root. If root has run the node of user {user} here, have root give the \
+             directory back with chown -R"
+        )
     } else if file.gid() == 0 {
         format!("run as user {owner}, or choose a path that user {user} may use")
     } else if file.mode() >> 3 & bit != 0 {
@@ -166,7 +207,7 @@ mod tests {
             chown(at, Some(owner), Some(owner)).unwrap();
             fs::set_permissions(at, fs::Permissions::from_mode(mode)).unwrap();
             let groups = if uid == 4323 { vec![4321] } else { vec![uid] };
-            let text = denial(path, &Process { uid, groups });
+            let text = denial(path, &Process { uid, groups }, Sharing::Group);
             assert!(parts.iter().all(|it| text.contains(it)), "{text}");
         };
         let (new, enter) = (dir.join("a/b"), format!("enter {}, ", dir.display()));
@@ -180,6 +221,8 @@ mod tests {
         check((&file, 0, 0o644), &file, 4321, ["root:root", "chown"]);
         check((&file, 0, 0o600), &file, 4322, ["not read", "choose a"]);
         check((&file, 4321, 0o660), &file, 4323, ["not explain", "links"]);
+        fs::write(dir.join(LOCK_FILE_NAME), "").unwrap();
+        check((&dir, 0, 0o755), &new, 4321, ["root has run", "chown -R"]);
     }
 
     #[test]

@@ -7,7 +7,10 @@ use std::{
     path::Path,
 };
 
-use crate::__private::file_refusals::{explaining, explaining_entry};
+use crate::__private::{
+    file_owner::create_guarded,
+    file_refusals::{change_of_owner, explain_private, explaining},
+};
 
 /// The length of the longest file that [`OsSecrets`] reads.
 const FILE_BYTES_MAX: u64 = 16 << 20;
@@ -54,12 +57,7 @@ impl OsSecrets {
     /// [`io::ErrorKind::AlreadyExists`] if the file exists, or else the underlying I/O error.
     pub fn create_private(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
         let mut options = OpenOptions::new();
-        let mut file = options
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(path)
-            .map_err(explaining_entry(path))?;
+        let mut file = create_guarded(options.write(true).mode(0o600), path)?;
         let written = file.write_all(bytes).and_then(|()| file.sync_all());
         written.inspect_err(|_| {
             // A failure to remove the file must not hide the original error.
@@ -115,14 +113,19 @@ fn read_file(path: &Path, is_allowed: fn(u32, u32) -> bool) -> io::Result<Vec<u8
         .read(true)
         .custom_flags(libc::O_NONBLOCK)
         .open(path)
-        .map_err(explaining(path))?;
+        .map_err(|error| explain_private(path, error))?;
     let metadata = file.metadata()?;
     if !metadata.is_file() || metadata.len() > FILE_BYTES_MAX {
         return Err(irregular());
     }
     let mode = metadata.mode() & 0o777;
     if !is_allowed(mode, metadata.uid()) {
-        let text = format!("its mode {mode:04o} gives other users access; run chmod 600 on it");
+        // The mode alone would lock out a user who does not own the file.
+        let owner = change_of_owner(path, &metadata).map(|it| format!(". {it}"));
+        let text = format!(
+            "its mode {mode:04o} gives other users access; run chmod 600 on it{}",
+            owner.unwrap_or_default()
+        );
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
     }
     if mode & 0o002 != 0 {

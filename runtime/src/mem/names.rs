@@ -162,7 +162,9 @@ impl RegionSource for FileRegions {
     }
 
     fn create(&self, path: &Path, len: usize, pages: Pages) -> io::Result<Region> {
-        replace(path, |staging| create_at(staging, len, pages))
+        replace(path, |staging| {
+            create_at(staging, len, pages, file_owner::create_guarded)
+        })
     }
 
     fn open_own(&self, path: &Path) -> io::Result<Region> {
@@ -178,7 +180,9 @@ impl RegionSource for FileRegions {
             _ => Path::new("."),
         };
         if !copies_on_write(directory).map_err(explaining(directory))? {
-            return self.create(path, len, Pages::Populated);
+            return replace(path, |staging| {
+                create_at(staging, len, Pages::Populated, file_owner::create_new)
+            });
         }
         replace(path, |staging| create_copy(staging, len))
     }
@@ -245,9 +249,13 @@ fn replace(path: &Path, create: impl FnOnce(&Path) -> io::Result<Region>) -> io:
     clippy::disallowed_types,
     reason = "blocking operations and start-up code open real files"
 )]
-fn create_new(path: &Path) -> io::Result<fs::File> {
+type File = fs::File;
+/// A function that creates a file, and decides on its owner.
+type Create = fn(&OpenOptions, &Path) -> io::Result<File>;
+
+fn create_new(path: &Path, create: Create) -> io::Result<File> {
     unlink(path)?;
-    file_owner::create_new(OpenOptions::new().read(true).write(true).mode(0o666), path)
+    create(OpenOptions::new().read(true).write(true).mode(0o666), path)
 }
 
 pub(super) fn open_copy(path: &Path) -> io::Result<Region> {
@@ -263,14 +271,14 @@ pub(super) fn open_copy(path: &Path) -> io::Result<Region> {
 }
 
 pub(super) fn create_copy(path: &Path, len: usize) -> io::Result<Region> {
-    let file = create_new(path)?;
+    let file = create_new(path, file_owner::create_new)?;
     keep_in_place(&file);
     allocate(&file, len as u64)?;
     Region::copy_of(file, len)
 }
 
-fn create_at(path: &Path, len: usize, pages: Pages) -> io::Result<Region> {
-    let file = create_new(path)?;
+fn create_at(path: &Path, len: usize, pages: Pages, create: Create) -> io::Result<Region> {
+    let file = create_new(path, create)?;
     file.set_len(len as u64)?;
     let region = Region::mapped(MmapRaw::map_raw(&file)?);
     if pages == Pages::Populated {

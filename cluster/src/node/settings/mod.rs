@@ -386,7 +386,7 @@ impl NodeSettings {
                 );
             }
             Err(error) => {
-                let error = taranis_runtime::__private::explain(path, error);
+                let error = taranis_runtime::__private::explain_private(path, error);
                 return refused(&format!("can't be read: {error}"));
             }
         };
