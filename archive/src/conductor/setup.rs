@@ -183,6 +183,15 @@ pub enum SetupError {
         /// The alignment that the kernel reports.
         alignment: u32,
     },
+    /// `write_mode` is direct, but the directory's file system refuses direct writes.
+    #[error("write_mode=direct is invalid for {}, where {cause}; expected buffered", directory.display())]
+    #[non_exhaustive]
+    DirectWrites {
+        /// The archive's directory.
+        directory: PathBuf,
+        /// The file system's refusal.
+        cause: io::Error,
+    },
     /// The progress file, in which recorders save positions for recovery, could not be used.
     #[error("{}: {cause}", path.display())]
     Progress {
@@ -345,6 +354,13 @@ fn recover(
                 directory,
                 alignment,
             });
+        }
+        // After any other error, a recording finds out for itself.
+        if let Err(cause) = disk.try_direct_write(directory)
+            && cause.kind() == io::ErrorKind::Unsupported
+        {
+            let directory = directory.clone();
+            return Err(SetupError::DirectWrites { directory, cause });
         }
     }
     if context.catalog_durability() == Durability::OnDisk {

@@ -37,8 +37,8 @@ pub(super) struct SegmentOpener {
     recording_id: i64,
     geometry: Geometry,
     access: FileAccess,
-    /// Whether to fall back to buffered I/O if the file system does not support direct I/O.
-    may_buffer: bool,
+    /// Whether the fallback to buffered I/O needs no warning, because no setting asks for direct I/O.
+    is_direct_optional: bool,
     durability: Durability,
     state: State,
     names: DirectorySync,
@@ -91,7 +91,7 @@ impl SegmentOpener {
             recording_id: first.recording_id,
             geometry,
             access,
-            may_buffer: false,
+            is_direct_optional: false,
             durability,
             state: State::opening(first.base, opening),
             names: DirectorySync::default(),
@@ -100,7 +100,7 @@ impl SegmentOpener {
 
     /// Opens files for direct I/O, with a fallback to buffered I/O if that is not supported.
     pub(super) fn prefer_direct(&mut self) {
-        (self.access, self.may_buffer) = (FileAccess::Direct, true);
+        (self.access, self.is_direct_optional) = (FileAccess::Direct, true);
     }
 
     /// Returns whether files are written through the page cache, by choice or as the fallback.
@@ -206,8 +206,15 @@ impl SegmentOpener {
             }
             other => failure_of(&other),
         };
-        if self.may_buffer && failure.kind() == ErrorKind::InvalidInput {
-            (self.access, self.may_buffer) = (FileAccess::Buffered, false);
+        if self.access == FileAccess::Direct && failure.kind() == ErrorKind::InvalidInput {
+            if !self.is_direct_optional {
+                tracing::warn!(
+                    "the file system refuses direct I/O, so recording {} is written through the page \
+                     cache; set archive.write_mode to buffered",
+                    self.recording_id
+                );
+            }
+            self.access = FileAccess::Buffered;
             self.state = State::opening(base, opening);
             return Ok(None);
         }

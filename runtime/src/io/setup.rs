@@ -168,6 +168,16 @@ pub trait Disk {
     fn direct_alignment(&self, _path: &Path) -> u32 {
         0
     }
+
+    /// Writes a page with direct I/O to a temporary file in a directory.
+    ///
+    /// # Errors
+    /// [`io::ErrorKind::Unsupported`] if the file system refuses that. Any other error, as of a full
+    /// disk, leaves the question open.
+    #[doc(hidden)]
+    fn try_direct_write(&self, _directory: &Path) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// The `Disk` implementation for the real file system.
@@ -279,6 +289,10 @@ impl Disk for OsDisk {
         let file = OpenOptions::new().read(true).open(path);
         let (memory, offset) = file.map_or((0, 0), |it| direct_alignments(&it));
         memory.max(offset)
+    }
+
+    fn try_direct_write(&self, directory: &Path) -> io::Result<()> {
+        super::probes::direct_write::try_in(directory)
     }
 }
 

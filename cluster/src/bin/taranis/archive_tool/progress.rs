@@ -154,4 +154,8 @@ impl Disk for WatchedDisk<'_> {
     fn direct_alignment(&self, path: &Path) -> u32 {
         OsDisk.direct_alignment(path)
     }
+
+    fn try_direct_write(&self, directory: &Path) -> io::Result<()> {
+        OsDisk.try_direct_write(directory)
+    }
 }
