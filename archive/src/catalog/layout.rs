@@ -283,8 +283,8 @@ fn body(message: &impl Encode) -> Vec<u8> {
 fn migration_hint(version: i32) -> &'static str {
     match version >> 16 {
         _ if version == 0 => {
-            "; no release writes that, so the header is damaged: restore the archive from a copy, or give a \
-             cluster member empty directories"
+            "; no release writes that, so the header is damaged: restore the archive from a copy, or check \
+             the other members and give a cluster member empty directories"
         }
         2 => "; `taranis archive migrate DIR --yes` converts it",
         0 | 1 => {

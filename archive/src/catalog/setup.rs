@@ -34,7 +34,7 @@ pub enum CatalogError {
     /// The catalog is missing or blank, but segment files exist. A new catalog would lose those
     /// recordings.
     #[error(
-        "{path}: the catalog is missing or blank, but segment files such as {first} exist. Restore the catalog from a backup, or move the segment files aside to start with an empty archive"
+        "{path}: the catalog is missing or blank, but segment files such as {first} exist. Check archive.dir, and whether a copy is incomplete. Restore the catalog from a backup, or move the segment files aside to start with an empty archive"
     )]
     Gone {
         /// The path of the catalog file.

@@ -38,8 +38,8 @@ pub enum BackupError {
     Write(#[from] WriteFailed),
     /// The recording log names a recording that the archive does not have.
     #[error(
-        "{} names recording {recording_id}, which this node's archive does not have: restore the \
-         archive directory, or move both directories aside to start a new backup",
+        "{} names recording {recording_id}, which this node's archive does not have: check archive.dir and \
+         its mount. If that archive is lost, restore the archive directory, or move both directories aside to start a new backup",
         recording_log.display()
     )]
     LogLost {
@@ -78,7 +78,8 @@ pub enum BackupError {
     /// A member reports an earlier leadership term than this node has already copied.
     #[error(
         "member {member_id} is in leadershipTermId={term}, and this node has copied {copied}: the \
-         member is behind. If the cluster was restarted from older data, move this node's \
+         member is behind. It may still be catching up. Only if the cluster was restarted from \
+         older data, move this node's \
          cluster and archive directories aside. They may hold the only copy of the newer data"
     )]
     Behind {
@@ -104,7 +105,8 @@ pub enum BackupError {
     /// A member belongs to another cluster than the one that was copied.
     #[error(
         "the member at {endpoint} belongs to cluster {theirs:016x}, but this node holds a backup \
-         of cluster {ours:016x}, so nothing is copied. To back up the other cluster, give this \
+         of cluster {ours:016x}, so nothing is copied. Check backup.consensus_endpoints. To \
+         back up the other cluster, give this \
          node two empty directories"
     )]
     #[non_exhaustive]

@@ -139,8 +139,9 @@ impl ModuleFiles {
                 format!("{name} names cluster {ours}, but {other} names cluster {theirs}")
             }),
             None => (stored.standing == Standing::Blank && has_data).then(|| {
-                "the log belongs to no known cluster. Move the directories aside, or set \
-                 membership.identity to the identity of the cluster that wrote it"
+                "the log belongs to no known cluster. Check cluster.dir and archive.dir, or set \
+                 membership.identity to the identity of the cluster that wrote it. If the log is not \
+                 needed, move the directories aside"
                     .to_owned()
             }),
         };

@@ -206,8 +206,9 @@ fn warn(report: Report, seed_term: Option<i64>) {
         Report::Blank { missing } => tracing::warn!(
             missing,
             "this node is new or may have lost data, so it elects nobody until it has heard this \
-             member, which may know more. Start that member, on empty directories if its own \
-             are lost. If nothing that only that member knows is needed, start this node once \
+             member, which may know more. Check that it runs, that it can be reached, and with \
+             encryption that the two trust each other's keys. Start it on empty directories only if its \
+             own are lost. If nothing that only that member knows is needed, start this node once \
              with cluster.bootstrap = true"
         ),
     }

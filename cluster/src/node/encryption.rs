@@ -139,11 +139,11 @@ pub(crate) fn of_driver(node: &NodeSettings) -> Result<Option<EncryptionSettings
         let missing = [
             (
                 &section.key,
-                "key is not set; expected a file from `taranis keys new`",
+                "key is not set; expected a file from `taranis keys new --name NAME --out FILE`",
             ),
             (
                 &section.trusted,
-                "trusted is not set; expected a file of lines from `taranis keys show`",
+                "trusted is not set; expected a file of lines from `taranis keys show FILE`",
             ),
         ];
         let missing = missing.into_iter().filter(|(path, _)| path.is_none());

@@ -242,7 +242,7 @@ pub fn write_all(files: &[NewFile], dir: &Path) -> Result<Vec<PathBuf>, NodeErro
             }
             return Err(match cause.kind() {
                 io::ErrorKind::AlreadyExists => NodeError::contradiction(format!(
-                    "{} exists, so nothing was written; remove it or choose another directory",
+                    "{} exists, so nothing was written; choose another directory, or remove it if no node uses it",
                     path.display()
                 )),
                 _ => system(&path)(cause),

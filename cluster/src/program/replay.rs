@@ -57,7 +57,7 @@ impl ReplayFlags {
             by: "the service".to_owned(),
             why: format!(
                 "it has panicked in the entry at log position {0}. To see that entry, run `taranis \
-                 cluster log --from {0} --to {0}`",
+                 cluster log --from {0} --to {0}` with the same directories",
                 replay.position
             ),
         })??;

@@ -90,8 +90,9 @@ pub(super) fn recall_entry(state: &mut ServiceState, is_new_log: bool, now: Now)
 fn describe_entry(at: i64) -> String {
     format!(
         "the service applied the committed entry at log position {at}. To see that entry and its \
-         session, run `taranis cluster log --from {at} --to {at}` with this node's --config. If \
-         all members fail there, use a fixed build or `taranis cluster restore`"
+         session, run `taranis cluster log --from {at} --to {at}`, with this node's --config unless it \
+         is installed. If all members fail there, use a fixed build. As a last resort, \
+         `taranis cluster restore --before {at} --into restored` drops it and all later entries"
     )
 }
 

@@ -233,8 +233,9 @@ impl<'a> StoppedMember<'a> {
             }
             None | Some((Standing::Blank, _)) => {
                 return Err(refused(format!(
-                    "member {id} has no roster, so it is not known to be a voter. Check the \
-                     other members, and then move its directories aside instead"
+                    "member {id} has no roster, so it is not known to be a voter. Check cluster.dir, \
+                     or choose another survivor. If it is to rejoin, check the other members, and then move \
+                     its directories aside instead"
                 )));
             }
         }
@@ -336,7 +337,8 @@ fn check_empty(directory: &Path, both: Directories<'_>) -> Result<(), OperatorEr
         if !is_harmless && !both.cluster.starts_with(&path) && !both.archive.starts_with(&path) {
             return Err(refused(format!(
                 "{} holds {name:?}; expected an empty directory. A cluster is founded only once, \
-                 and `taranis cluster force` starts one from restored directories",
+                 so a member that has run only needs to be started. After the loss of a majority, \
+                 `taranis cluster force` starts one from restored directories",
                 directory.display()
             )));
         }

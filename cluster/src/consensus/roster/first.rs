@@ -22,8 +22,8 @@ pub(crate) struct StaticCluster<'a> {
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 pub(crate) enum Unready {
     #[error(
-        "member {0} is not responding, or has not caught up. If its files are lost, start it on \
-         empty directories"
+        "member {0} is not responding, or has not caught up. Check that it runs and can be reached. Only \
+         if its files are lost, start it on empty directories"
     )]
     Absent(i32),
     #[error("member {0} runs Java or an older release, or lacks `membership.mode = \"roster\"`")]

@@ -173,10 +173,11 @@ impl Founding {
                     None => "run `taranis cluster init` for one of its nodes, while that node is stopped".to_owned(),
                 };
                 format!(
-                    "no member of a cluster has answered. If the cluster is new, {if_new}. After a \
-                     restore, run `taranis cluster force` instead. Otherwise, start its members, check \
-                     that no other node has this node's cluster.member_id, and `add` this node if they \
-                     do not list it"
+                    "no member of a cluster has answered. Check that the members run and can be reached, \
+                     that they trust this node's key if they use encryption, and that no other node has \
+                     this node's cluster.member_id, and `add` this node if they do not list it. Only if \
+                     the cluster is new, {if_new}. Only after a restore of the whole cluster, run \
+                     `taranis cluster force`"
                 )
             }
             (Some(_), Some((identity, _))) => format!(

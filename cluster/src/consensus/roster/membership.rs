@@ -279,7 +279,7 @@ impl Membership {
             let (theirs, ours) = (member.show(), listed.show());
             return self.actions.push_back(Action::Notice(format!(
                 "a node asks to join as `{theirs}`, but that member is `{ours}`. Correct its \
-                 settings, or run `taranis cluster move`"
+                 settings, or run `taranis cluster move {theirs}` on the leader"
             )));
         }
         // The log of a node without a roster may be that of another cluster.
@@ -298,7 +298,7 @@ impl Membership {
             let why = self.first_roster(leader.term, view).err()?;
             return Some(format!(
                 "member {id} has lost its files, and cannot join before the cluster has a roster: \
-                 {why}. To bring it back now, move its directories aside, and start it once on empty \
+                 {why}. It joins once that is resolved. To bring it back sooner, move its directories aside, and start it once on empty \
                  ones and without `membership.mode`"
             ));
         }
@@ -309,7 +309,8 @@ impl Membership {
         let (theirs, best) = (theirs.position, best.position);
         Some(format!(
             "no leader is elected, because the voters have lost committed data: their best log ends \
-             at {best}, and member {id} has committed data up to {theirs}. To keep that data, stop \
+             at {best}, and member {id} has committed data up to {theirs}. First start any voter \
+             that is down, and check that each has its own directories. Otherwise, to keep that data, stop \
              the voters first, and then run `taranis cluster force` on member {id}. To drop it, \
              move the directories of member {id} aside and start it again"
         ))
@@ -407,7 +408,7 @@ impl Membership {
             let (identity, own) = (roster.identity, own.show());
             return self.actions.push_back(Action::Notice(format!(
                 "the roster of cluster {identity} does not list this node. Run \
-                 `taranis cluster add {own}`, or `move` if the member has new endpoints"
+                 `taranis cluster add {own}` on the leader, or `move` if the member has new endpoints"
             )));
         }
         // After `force`, the old cluster's members may still run, but only the new one has a leader.

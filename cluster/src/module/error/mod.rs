@@ -353,7 +353,8 @@ pub enum ModuleError {
     /// The node continues, and must copy the log from the other members.
     #[error(
         "this node has lost its log: {} names recording {recording_id}, which the archive in {} does not have. It will not vote or follow a leader until it has heard \
-         from all members, and will copy the log from the leader. To keep its data, stop it and restore the archive's directory",
+         from all members, and will copy the log from the leader. To keep its data, stop it, check archive.dir and its \
+         mount, and otherwise restore the archive's directory",
         recording_log.display(), archive.display()
     )]
     ArchiveLost {
@@ -368,7 +369,8 @@ pub enum ModuleError {
     /// continues, and must copy the log from the other members.
     #[error(
         "this node has lost its own files, or never had any: the archive in {} has recording {recording_id} of a log, which {} does not name. That recording is not \
-         used; the node copies the log from the leader. To keep its data, stop it and restore the cluster directory",
+         used; the node copies the log from the leader. To keep its data, stop it, check cluster.dir and its \
+         mount, and otherwise restore the cluster directory",
         archive.display(), recording_log.display()
     )]
     FilesLost {
@@ -381,8 +383,8 @@ pub enum ModuleError {
     },
     /// The two directories of a node belong to different clusters or members.
     #[error(
-        "cluster.dir {cluster_dir}, but archive.dir {archive_dir}. Give this node two directories \
-         that were written together, or check the other members and then move both aside"
+        "cluster.dir {cluster_dir}, but archive.dir {archive_dir}. Check both settings and their mounts: the two \
+         must have been written together. If one is lost, check the other members and then move both aside"
     )]
     #[non_exhaustive]
     ForeignArchive {
@@ -394,8 +396,9 @@ pub enum ModuleError {
     /// Another member runs on directories that belong to a different cluster.
     #[error(
         "member {member_id} belongs to cluster {theirs:016x}, but this member's directory {} \
-         belongs to cluster {ours:016x}, so its messages are dropped. Start the member that has \
-         the wrong directories on the right ones, or on empty ones",
+         belongs to cluster {ours:016x}, so its messages are dropped. Check the addresses in \
+         cluster.members. If they are right, start the member that has the wrong directories on the right \
+         ones, or on empty ones",
         cluster_dir.display()
     )]
     #[non_exhaustive]

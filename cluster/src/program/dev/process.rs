@@ -119,8 +119,8 @@ impl NodeProcess {
     fn afresh(&self) -> String {
         let root = self.command.get_current_dir().map(quoted);
         format!(
-            "To start afresh, delete {}. To keep the data, undo the change, or put it into a new version \
-             of the service.",
+            "To keep the data, undo the change, or put it into a new version of the service. \
+             To start afresh, delete {}.",
             root.unwrap_or_default()
         )
     }

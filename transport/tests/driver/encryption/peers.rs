@@ -87,6 +87,20 @@ fn a_plain_peer_is_reported_once_where_encryption_is_required() {
 }
 
 #[test]
+fn a_peer_that_had_encryption_and_is_silent_is_not_told_to_turn_it_on() {
+    let mut drivers = Plan::of(2).start();
+    let _line = drivers.line((0, 1), UNICAST);
+    // The peer has not opened this port yet, as after a restart.
+    let silent = "aeron:udp?endpoint=10.0.0.2:20001";
+    let _publication = drivers.world.publish(0, silent, STREAM);
+    drivers.world.run_for(5_300 * MS);
+    let log = drivers.log(0);
+    let advises = |(text, _): &(String, _)| text.contains("encryption.mode");
+    assert!(!log.iter().any(advises), "{log:?}");
+    drivers.assert_logged_once(0, &["10.0.0.2:20001 does not answer", "restarting"]);
+}
+
+#[test]
 fn a_trusted_peer_cannot_write_into_the_session_of_another() {
     let mut drivers = Plan::of(3).start();
     let channel = format!("{UNICAST}|session-id=5|init-term-id=0|term-id=0|term-offset=0");

@@ -54,7 +54,7 @@ pub(crate) fn write_directories(directories: &[Directory], into: &Path) -> Resul
         let path = into.join(&directory.name);
         if path.symlink_metadata().is_ok() {
             return Err(refused(format!(
-                "{} exists, so nothing was written; remove it or choose another directory",
+                "{} exists, so nothing was written; choose another directory, or remove it if no node uses it",
                 path.display()
             )));
         }

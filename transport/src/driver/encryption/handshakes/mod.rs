@@ -8,7 +8,11 @@ mod quotas;
 mod responses;
 pub(super) mod worker;
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{
+    collections::BTreeSet,
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+};
 
 use taranis_runtime::{
     config::Setting as _,
@@ -34,6 +38,8 @@ use worker::{Answer, Lane, Session, Step, Task, WorkerQueues};
 
 /// The maximum number of the worker's answers that one duty cycle takes.
 const ANSWERS_PER_CYCLE: usize = 16;
+/// The maximum number of hosts that are remembered to have encryption.
+const KNOWN_HOSTS_MAX: usize = 1_024;
 
 /// The other end of a handshake: the route to it, its index for the link, and its address.
 #[derive(Clone, Copy)]
@@ -77,6 +83,17 @@ impl Shared {
     }
 }
 
+fn unanswered(peer: SocketAddr, had_encryption: bool) -> String {
+    let causes = match had_encryption {
+        true => "its host has answered before, so its driver is probably stopped or restarting",
+        false => {
+            "its driver may be stopped, starting or unreachable. If it runs, check that its \
+             encryption.mode is prefer or require"
+        }
+    };
+    format!("{peer} does not answer the encryption handshake; {causes}")
+}
+
 /// The handshakes of one agent.
 pub(crate) struct Handshakes {
     side: Side,
@@ -88,6 +105,8 @@ pub(crate) struct Handshakes {
     responses: Responses,
     sources: SourceLimits,
     cookies: Cookies,
+    /// The hosts that have completed a handshake.
+    known_hosts: BTreeSet<IpAddr>,
 }
 
 impl Handshakes {
@@ -107,6 +126,7 @@ impl Handshakes {
             responses: Responses::default(),
             sources: SourceLimits::new(u64::from_le_bytes(rng.bytes())),
             cookies: Cookies::new(rng.secret()),
+            known_hosts: BTreeSet::new(),
             rng,
         }
     }
@@ -327,6 +347,9 @@ impl Handshakes {
             let text = format!("{} {} {}", identity.name, socket.local, route.1);
             shared.reporter.send(Report::Linked(text, counts));
         }
+        if self.known_hosts.len() < KNOWN_HOSTS_MAX {
+            self.known_hosts.insert(route.1.ip());
+        }
         self.initiations.on_linked(route, index);
         shared.reporter.counters.handshakes.fetch_add(1);
         shared.linked.push(route);
@@ -355,17 +378,13 @@ impl Handshakes {
             let peer = route.1;
             match due {
                 Due::Send(message) => return post(net, route, message),
-                Due::Unanswered => shared.reporter.report(
-                    Problem::Unanswered,
-                    peer,
-                    shared.now_ns,
-                    || {
-                        format!(
-                            "{peer} does not answer the encryption handshake; if a driver listens \
-                         there, set its encryption.mode to prefer or require"
-                        )
-                    },
-                ),
+                Due::Unanswered => {
+                    shared
+                        .reporter
+                        .report(Problem::Unanswered, peer, shared.now_ns, || {
+                            unanswered(peer, self.known_hosts.contains(&peer.ip()))
+                        })
+                }
                 Due::Unconfirmed(index) => {
                     shared.table.abandon(index);
                     shared
@@ -479,7 +498,7 @@ impl Handshakes {
             reporter.report(Problem::Untrusted, address, now_ns, || {
                 format!(
                     "the driver at {address} is refused, because its key {} is not trusted; to \
-                     trust it, add its line from `taranis keys show` to encryption.trusted",
+                     trust it, add its line from `taranis keys show FILE` to encryption.trusted",
                     encoded(&session.key)
                 )
             });

@@ -102,7 +102,9 @@ impl PrivateKey {
     /// Fails unless the file holds exactly one private key.
     pub fn parse(file: &[u8]) -> Result<Self, KeyError> {
         let invalid = |fault: &str| {
-            KeyError::Invalid(format!("{fault}; expected a file from `taranis keys new`"))
+            KeyError::Invalid(format!(
+                "{fault}; expected a file from `taranis keys new --name NAME --out FILE`"
+            ))
         };
         let text = text_of(file).map_err(invalid)?;
         let mut lines = lines(&text);
@@ -127,7 +129,7 @@ impl PrivateKey {
     pub fn file_text(&self) -> Secret {
         let line = self.line(&self.entry.key);
         Secret(format!(
-            "# Keep this file secret. `taranis keys show` prints the line for trust files.\n\
+            "# Keep this file secret. `taranis keys show FILE` prints the line for trust files.\n\
              {PRIVATE_MARK} {line}\n"
         ))
     }
@@ -163,7 +165,7 @@ pub(super) fn check_strength(name: &str, public: &[u8; KEY]) -> Result<(), Strin
     if is_weak(public) {
         return Err(format!(
             "the key of `{name}` is weak, so that anybody could use it; create one with \
-             `taranis keys new`"
+             `taranis keys new --name NAME --out FILE`"
         ));
     }
     Ok(())

@@ -34,7 +34,7 @@ impl Trust {
     pub(crate) fn successor(&self, file: &[u8]) -> Result<Self, KeyError> {
         let invalid = |fault: &str| {
             KeyError::Invalid(format!(
-                "{fault}; expected lines of NAME KEY GROUP,… as `taranis keys show` prints them"
+                "{fault}; expected lines of NAME KEY GROUP,… as `taranis keys show FILE` prints them"
             ))
         };
         let mut next = Self {
