@@ -11,7 +11,6 @@ use taranis_archive::{
 };
 use taranis_runtime::{
     agent::Agent,
-    config::Settings,
     halt::{
         __private::{Cause, request},
         Halt,
@@ -27,11 +26,7 @@ use taranis_transport::{
 };
 
 use super::{
-    checks::{
-        channels,
-        listeners::{self, Listener},
-        mtu,
-    },
+    checks::{self, Part, mtu},
     environment::{Environment, Network},
     error::NodeError,
     event_log::{self, EventWriter},
@@ -88,25 +83,6 @@ pub(crate) type Connected = (Aeron, ClientConductor);
 pub(crate) struct CredentialOverrides {
     pub(super) to_archives: Option<Credentials>,
     pub(super) to_members: Option<Credentials>,
-}
-
-/// Checks a component's channels, and the endpoints that the driver will bind for it.
-fn check_network<S: Settings>(
-    settings: &NodeSettings,
-    environment: &Environment,
-    section: (&str, &S),
-    listeners: &[Listener],
-) -> Result<(), NodeError> {
-    match environment.network {
-        Network::Simulated => Ok(()),
-        Network::OfAnotherProcess => channels::check(section, settings, false),
-        Network::Own => {
-            channels::check(section, settings, true)?;
-            listeners
-                .iter()
-                .try_for_each(|it| it.check(&settings.driver))
-        }
-    }
 }
 
 /// Builds a media driver's agents. The driver directory must exist and belong to the caller.
@@ -168,12 +144,7 @@ pub(crate) fn archive(
     (before, access_control): (Predecessors, AccessControl),
 ) -> Result<((Agents, MarkRelay), Option<RepairLink>), NodeError> {
     let section = &settings.archive;
-    check_network(
-        settings,
-        environment,
-        ("archive", section),
-        &listeners::of_archive(settings),
-    )?;
+    checks::at_start(Part::Archive, settings, environment)?;
     let both = (section.storage.clone(), section.server.clone());
     let client = client_context(settings, "archive");
     let now = environment.time.now();
@@ -240,14 +211,7 @@ pub(crate) fn module(
     links: ModuleLinks,
 ) -> Result<(Agents, MarkRelay), NodeError> {
     let (settings, environment) = (start.settings, start.environment);
-    check_network(
-        settings,
-        environment,
-        ("cluster", &settings.cluster),
-        &listeners::of_module(settings),
-    )?;
-    mtu::check_at_start(settings, environment);
-    super::checks::space::check_at_start(settings, environment);
+    checks::at_start(Part::Member, settings, environment)?;
     let context = settings.cluster.context.clone();
     let archive = archive_client(settings);
     let spec = context.mark(&settings.aeron_dir(), archive.control_stream_id);
@@ -288,12 +252,7 @@ pub(super) fn backup(
     identity: IdentityFiles,
 ) -> Result<(Agents, MarkRelay), NodeError> {
     let (settings, environment) = (start.settings, start.environment);
-    check_network(
-        settings,
-        environment,
-        ("backup", &settings.backup),
-        &listeners::of_backup(settings),
-    )?;
+    checks::at_start(Part::Backup, settings, environment)?;
     let context = settings.cluster.context.clone();
     let archive = archive_client(settings);
     let spec = MarkSpec {
@@ -420,7 +379,7 @@ pub(super) fn module_files(
     }
     // Only the archive's own process knows its sync level.
     if archive_directory.is_some() && environment.network != Network::Simulated {
-        super::checks::safety::check_sync_level(settings, disk);
+        checks::safety::check_sync_level(settings, disk);
     }
     Ok(files)
 }

@@ -64,16 +64,19 @@ pub(super) fn hold(
     (directory, lock_name): (&Path, &str),
     environment: &mut Environment,
 ) -> Result<LockedDirectory, NodeError> {
-    let refused = |cause: io::Error| {
-        let cause = advised(&cause, "expected a directory that this user can write to");
-        NodeError::system(format!("{key}=`{}`", directory.display()), cause)
-    };
+    let refused = |cause| unusable(key, directory, &cause);
     let made = environment.disk.create_directory(directory);
     made.map_err(refused)?;
     match (environment.lock)(directory, lock_name, environment.me) {
         Err(NodeError::Lock(LockError::Io { source, .. })) => Err(refused(source)),
         locked => locked,
     }
+}
+
+/// Returns the error for a directory in which no file can be created.
+pub(super) fn unusable(key: &str, directory: &Path, cause: &io::Error) -> NodeError {
+    let cause = advised(cause, "expected a directory that this user can write to");
+    NodeError::system(format!("{key}=`{}`", directory.display()), cause)
 }
 
 /// Locks a directory in the real file system. It retries for up to a second, because the lock of a

@@ -82,8 +82,16 @@ pub use crate::archive_ops::login::Credentials;
 /// Items for the `taranis` command. They are not part of the API.
 #[doc(hidden)]
 pub mod __private {
-    pub use super::settings::cores::{describe_threads, thread_layout};
-    pub use super::{
-        checks::mtu::MtuCheck, run::off_pinned_cores, settings::threading_mode::HELPERS,
+    pub use super::checks::{
+        check_limits, check_machine,
+        file_systems::{IN_MEMORY, existing},
+        finding::{Finding, Status},
+        host::{Host, cores_in_mask},
+        limits::cores_of_node,
+        mtu::MtuCheck,
+        own_node::OwnNode,
+        role_of,
     };
+    pub use super::settings::cores::{describe_threads, thread_layout};
+    pub use super::{run::off_pinned_cores, settings::threading_mode::HELPERS};
 }

@@ -92,6 +92,17 @@ impl SettingsFlags {
         settings.map(Some).map_err(|error| properties.place(error))
     }
 
+    /// Returns whether no flag names a setting or a file.
+    pub fn is_empty(&self) -> bool {
+        let files = self.config.len() + self.properties.len();
+        self.dir.is_none() && files + self.set.len() + self.define.len() == 0
+    }
+
+    /// Adds a settings file.
+    pub fn add_config(&mut self, file: PathBuf) {
+        self.config.push(file);
+    }
+
     /// Adds a setting, which overrides all others.
     pub fn set(&mut self, key: &str, value: &str) {
         self.set.push(format!("{key}={value}"));

@@ -32,7 +32,7 @@ fn the_doctor_checks_this_host_against_the_settings_and_leaves_nothing_behind() 
     let log = "--set=cluster.log_channel=aeron:udp?term-length=64k";
     let node = ["--config", &config, "--dir", dir.to_str().unwrap(), log];
     let (status, found) = doctor(&node);
-    assert_eq!((status, found.len()), (0, 17), "{found:?}");
+    assert_eq!((status, found.len()), (0, 26), "{found:?}");
     for row in found.values() {
         assert_eq!(row["status"] == "ok", row["advice"].is_null(), "{row}");
     }

@@ -16,6 +16,7 @@ mod java_modules;
 mod keys;
 mod layouts;
 mod loss;
+mod machines;
 mod messages;
 mod monitoring;
 mod node;

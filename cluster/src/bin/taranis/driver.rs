@@ -51,6 +51,7 @@ impl Driver {
         let Some(settings) = self.settings.load(ProcessRole::Driver)? else {
             return Ok(ExitCode::SUCCESS);
         };
+        taranis_cluster::node::__private::check_limits(&settings);
         let reason = Supervisor::new()?.run(|mut builder| {
             builder.add_driver(&settings)?;
             let running = builder.run(&settings.process)?;

@@ -10,7 +10,10 @@ use taranis_cluster::{
 };
 use taranis_transport::tools::sample::{Life, Sample};
 
-use crate::stat::{DriverDirFlag, confirmed_sample};
+use crate::{
+    installed::{self, Installed},
+    stat::{DriverDirFlag, confirmed_sample},
+};
 
 /// Check the health of a driver and the components that use it. Exits with status 0 if all are
 /// healthy.
@@ -29,7 +32,17 @@ pub(crate) struct Health {
 }
 
 impl Health {
-    pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
+    pub(crate) fn run(mut self) -> Result<ExitCode, NodeError> {
+        // A machine may have both, and the one that runs must not stand in for the expected one.
+        if self.place.dir.is_none() && !self.expect.is_empty() {
+            let is_backup = self.expect.iter().any(|it| it == "backup");
+            let nodes: &[_] = match &self.expect[..] {
+                _ if is_backup => &[Installed::Backup],
+                [only] if only == "archive" => &[Installed::Member, Installed::Backup],
+                _ => &[Installed::Member],
+            };
+            self.place.dir = Some(installed::driver_dir(nodes)?);
+        }
         let sample = confirmed_sample(&self.place.open()?);
         let (table, are_healthy) = report(&sample, &self.expect);
         crate::CLI.print(&if self.json {

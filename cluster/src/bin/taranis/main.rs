@@ -20,6 +20,7 @@ mod driver;
 mod errors;
 mod health;
 mod init_config;
+mod installed;
 mod json;
 mod keys;
 mod log_file;
@@ -32,6 +33,8 @@ mod released;
 mod sim;
 mod stat;
 mod streams;
+#[cfg(test)]
+mod suggestions;
 mod top;
 
 use std::process::ExitCode;

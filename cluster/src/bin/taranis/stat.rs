@@ -10,10 +10,10 @@ use std::{
 
 use clap::Args;
 use taranis_cluster::{
-    node::{Flag, NodeError, NodeSettings, StatView, metrics_of},
+    node::{NodeError, StatView, metrics_of},
     operator::{Cell, OperatorError, Table},
 };
-use taranis_runtime::{clock::Now, config::system_environment, mem::RegionMapper};
+use taranis_runtime::{clock::Now, mem::RegionMapper};
 use taranis_transport::{
     cnc::CNC_FILE,
     loss_report::LOSS_REPORT_FILE,
@@ -24,7 +24,10 @@ use taranis_transport::{
     },
 };
 
-use crate::member_files::quoted;
+use crate::{
+    installed::{self, Installed},
+    member_files::quoted,
+};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -103,7 +106,8 @@ fn table(counters: Vec<Reading>) -> Table {
 /// The flag that selects the driver to inspect.
 #[derive(Debug, Args)]
 pub(crate) struct DriverDirFlag {
-    /// The driver's directory. Default: AERON_DIR, or else /dev/shm/aeron-$USER.
+    /// The driver's directory. Default: AERON_DIR, or else /dev/shm/aeron-$USER, or else that of the
+    /// installed member or backup.
     #[arg(long = "aeron-dir", visible_alias = "dir", value_name = "DIR")]
     pub(crate) dir: Option<PathBuf>,
 }
@@ -208,12 +212,12 @@ pub(crate) fn has(text: &str, part: Option<&str>) -> bool {
     part.is_none_or(|part| text.to_lowercase().contains(&part.to_lowercase()))
 }
 
-/// Returns the given driver directory, or else the one from the environment or the default.
+/// Returns the given driver directory, or else the default one or that of an installed node.
 pub(crate) fn driver_dir(given: Option<PathBuf>) -> Result<PathBuf, NodeError> {
-    match given {
-        Some(dir) => Ok(dir),
-        None => Ok(NodeSettings::load(&[], system_environment, &[] as &[Flag])?.aeron_dir()),
-    }
+    given.map_or_else(
+        || installed::driver_dir(&[Installed::Member, Installed::Backup]),
+        Ok,
+    )
 }
 
 /// Returns a hint for each driver's directory beside the default one, if `error` says that the default one
@@ -227,7 +231,8 @@ pub(crate) fn other_drivers(error: &NodeError) -> Vec<String> {
         }
         _ => None,
     };
-    let missing = missing.filter(|it| driver_dir(None).is_ok_and(|default| default == *it));
+    let missing =
+        missing.filter(|it| installed::default_driver_dir().is_ok_and(|default| default == *it));
     let entries = missing.and_then(|it| fs::read_dir(it.parent()?).ok());
     let has_driver = |dir: &PathBuf| {
         let name = dir.file_name().and_then(|it| it.to_str());

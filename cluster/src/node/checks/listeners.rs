@@ -16,10 +16,7 @@ use taranis_transport::{
 
 use crate::{
     consensus::members::Member,
-    node::{
-        error::{NodeError, advised},
-        settings::NodeSettings,
-    },
+    node::{error::advised, settings::NodeSettings},
 };
 
 /// How long a port may stay in use. The kernel closes a killed process's sockets with a delay.
@@ -31,7 +28,7 @@ const READINGS: usize = 3;
 
 /// An endpoint that the driver binds for a component.
 pub(crate) struct Listener {
-    endpoint: String,
+    pub(super) endpoint: String,
     /// The setting and its value, as an error message names them.
     pub(crate) setting: String,
 }
@@ -157,16 +154,6 @@ impl Listener {
         let mut words = message.split(|c: char| "=|,".contains(c) || c.is_whitespace());
         words.any(|word| word.trim_end_matches(':') == self.endpoint)
     }
-
-    /// Checks that a driver in this process will be able to bind the endpoint. A member whose log
-    /// or ingress port is taken would otherwise start, and fail only after an election.
-    pub(crate) fn check(&self, driver: &DriverSettings) -> Result<(), NodeError> {
-        let checked = address_of(&self.endpoint, driver).and_then(|address| match address {
-            Some(address) if !address.ip().is_multicast() => check_address(address),
-            _ => Ok(()),
-        });
-        checked.map_err(|cause| NodeError::system(&self.setting, cause))
-    }
 }
 
 /// Returns the address that the driver will use for an endpoint, or `None` if only the
@@ -188,11 +175,16 @@ pub(super) fn address_of(
     Ok(found.min_by_key(SocketAddr::is_ipv6))
 }
 
-fn check_address(address: SocketAddr) -> io::Result<()> {
+/// Fails unless this machine has the address.
+pub(super) fn check_local(address: SocketAddr) -> io::Result<()> {
     let mut any_port = address;
     any_port.set_port(0);
     let not_local = format!("{} is not an address of this machine", address.ip());
-    bind(any_port).map_err(|cause| advised(&cause, &not_local))?;
+    bind(any_port).map_err(|cause| advised(&cause, &not_local))
+}
+
+/// Fails if another socket keeps the address's port.
+pub(super) fn check_port(address: SocketAddr) -> io::Result<()> {
     let deadline_ns = Now::read().mono_ns + PORT_RELEASE_TIMEOUT_NS;
     while let Some(cause) = conflict(address) {
         if Now::read().mono_ns >= deadline_ns {

@@ -9,17 +9,11 @@ use taranis_runtime::{
 };
 use taranis_transport::{
     driver::{DriverSettings, encryption::EncryptionMode},
-    uri::{ChannelUri, HostPort, keys},
+    uri::{ChannelUri, keys},
 };
 
 use super::listeners::address_of;
-use crate::{
-    node::{
-        environment::{Environment, Network},
-        settings::NodeSettings,
-    },
-    storage::recording_log::layout,
-};
+use crate::{node::settings::NodeSettings, storage::recording_log::layout};
 
 /// The default MTU with encryption. Its datagrams fit the 1,450 bytes of a VXLAN overlay network,
 /// with IPv4 and with IPv6.
@@ -43,21 +37,6 @@ pub(crate) fn driver_settings(settings: &NodeSettings) -> DriverSettings {
         driver.mtu_length = ENCRYPTED_MTU;
     }
     driver
-}
-
-/// Warns if a starting member's datagrams exceed a route. Most networks carry IP fragments, so the
-/// member starts all the same. The other members' names are not resolved, because that can be slow.
-pub(crate) fn check_at_start(settings: &NodeSettings, environment: &Environment) {
-    if environment.network != Network::Simulated
-        && let Some(check) = MtuCheck::with(settings, literal)
-        && let Some(advice) = check.advice()
-    {
-        tracing::warn!("{check}. {advice}");
-    }
-}
-
-fn literal(endpoint: &str) -> Option<SocketAddr> {
-    HostPort::parse(keys::ENDPOINT, endpoint).ok()?.literal()
 }
 
 /// A member's longest datagram, compared with the narrowest of its interface and its routes to the
@@ -94,7 +73,10 @@ impl MtuCheck {
         Self::with(settings, |it| address_of(it, &settings.driver).ok()?)
     }
 
-    fn with(settings: &NodeSettings, resolve: impl Fn(&str) -> Option<SocketAddr>) -> Option<Self> {
+    pub(super) fn with(
+        settings: &NodeSettings,
+        resolve: impl Fn(&str) -> Option<SocketAddr>,
+    ) -> Option<Self> {
         let context = &settings.cluster.context;
         let members = context.members.as_ref()?;
         let route = |name, address: SocketAddr, mtu: u32| {
@@ -138,8 +120,9 @@ impl MtuCheck {
         let lower = format!("Set {setting} to {room} or less on all members.");
         let seed = |mtu| {
             format!(
-                "The existing log keeps its MTU of {mtu} until a new log is seeded \
-                 (`taranis cluster seed`)."
+                "The existing log keeps its MTU of {mtu}, so allow fragments or raise the \
+                 route's MTU. Otherwise seed a new log (`taranis cluster seed`), which drops all \
+                 entries after the latest snapshot."
             )
         };
         let steps = [

@@ -2,13 +2,7 @@
 
 use taranis_transport::uri::{ChannelUri, keys, quantity::parse_size};
 
-use crate::{
-    node::{
-        NodeSettings,
-        environment::{Environment, Network},
-    },
-    storage::volume_size,
-};
+use crate::node::NodeSettings;
 
 const MIB: u64 = 1 << 20;
 /// The number of term buffers in a log buffer.
@@ -89,40 +83,6 @@ impl SpaceNeeds {
             least: log.saturating_add(snapshot),
             peak: parts.into_iter().fold(0, u64::saturating_add),
         }
-    }
-}
-
-/// Warns if the driver's file system has no room for a member's log and a snapshot, or if the archive's
-/// has none for the log that the member keeps.
-pub(crate) fn check_at_start(settings: &NodeSettings, environment: &Environment) {
-    let (dir, needs) = (settings.aeron_dir(), SpaceNeeds::of(settings));
-    if let Some(free) = environment
-        .names
-        .free_bytes(&dir)
-        .ok()
-        .filter(|it| *it < needs.least)
-    {
-        tracing::warn!(
-            "{} has {} MiB free, so snapshots may fail; this member needs up to {} MiB. Enlarge it, \
-             or shorten driver.ipc_term_buffer_length and the terms of cluster.log_channel",
-            dir.display(),
-            free / MIB,
-            needs.peak / MIB
-        );
-    }
-    let dir = &settings.archive.storage.dir;
-    if environment.network != Network::Simulated
-        && let Some(log) = needs.log
-        && let Some(size) = volume_size(dir)
-        && size < log
-    {
-        tracing::warn!(
-            "the volume of {} has {} MiB, and the log alone may take {} MiB. Enlarge it, or lower \
-             cluster.snapshot_log_length or cluster.snapshots_kept",
-            dir.display(),
-            size / MIB,
-            log / MIB
-        );
     }
 }
 

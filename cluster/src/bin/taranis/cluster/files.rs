@@ -1,11 +1,11 @@
 //! The `taranis cluster` subcommands that inspect a node's files, or edit them while the node is
 //! stopped.
 
-use std::{path::PathBuf, process::ExitCode};
+use std::{io, path::PathBuf, process::ExitCode};
 
 use clap::{Args, value_parser};
 use taranis_cluster::{
-    __private::loss_by_seeding,
+    __private::{loss_by_seeding, refused},
     node::{NodeError, NodeSettings},
     operator::{ErrorLogs, OperatorError, StoppedNode, Table, recording_log, recovery_plan},
 };
@@ -17,7 +17,8 @@ use super::look::show;
 /// The flags of subcommands that work on a node's cluster directory.
 #[derive(Debug, Args)]
 pub(super) struct Files {
-    /// The node's cluster.dir. Default: the one in --config, or else aeron-cluster.
+    /// The node's cluster.dir. Default: the one in --config, or else aeron-cluster, or else that
+    /// of the installed node.
     #[arg(long = "cluster-dir", visible_alias = "dir", value_name = "DIR")]
     dir: Option<PathBuf>,
     /// The node's settings file, which the variables override as they do for the node. Run the
@@ -34,8 +35,8 @@ pub(super) struct Files {
 pub(super) struct WithArchive {
     #[command(flatten)]
     files: Files,
-    /// The node's archive.dir. Default: the one in --config.
-    #[arg(long, value_name = "DIR", required_unless_present = "config")]
+    /// The node's archive.dir. Default: the one in --config, or else that of the installed node.
+    #[arg(long, value_name = "DIR")]
     archive_dir: Option<PathBuf>,
 }
 
@@ -60,8 +61,29 @@ pub(super) struct Errors {
 }
 
 impl Files {
-    /// Returns the settings of `--config` or else the defaults, with the directory of the flag.
+    /// Returns the installed node's settings, if there is one and no flag names another.
+    fn installed(&self) -> Result<Option<NodeSettings>, NodeError> {
+        match self.dir.is_none() && self.config.is_empty() {
+            true => crate::installed::settings(),
+            false => Ok(None),
+        }
+    }
+
     fn settings(&self) -> Result<NodeSettings, NodeError> {
+        let settings = self.installed()?.map_or_else(|| self.given(), Ok)?;
+        let dir = &settings.cluster.context.dir;
+        if self.dir.is_none() && self.config.is_empty() && matches!(dir.try_exists(), Ok(false)) {
+            let text = "no such directory; expected the node's --config or --cluster-dir";
+            return Err(NodeError::System {
+                what: dir.display().to_string(),
+                cause: io::Error::new(io::ErrorKind::NotFound, text),
+            });
+        }
+        Ok(settings)
+    }
+
+    /// Returns the settings of `--config` or else the defaults, with the directory of the flag.
+    fn given(&self) -> Result<NodeSettings, NodeError> {
         let lookup = |name: &str| system_environment(name).filter(|_| !self.config.is_empty());
         let settings = NodeSettings::load(&self.config, lookup, &[])?;
         Ok(self
@@ -102,15 +124,24 @@ impl WithArchive {
     }
 
     pub(super) fn settings(&self) -> Result<NodeSettings, NodeError> {
+        if self.archive_dir.is_none() && self.files.config.is_empty() {
+            let missing =
+                "the node is not named; expected --config FILE, or --cluster-dir and --archive-dir";
+            return (self.files.installed()?).ok_or_else(|| refused(missing.to_owned()));
+        }
         Ok(self
             .archive_dir
             .iter()
-            .fold(self.files.settings()?, NodeSettings::with_archive_dir))
+            .fold(self.files.given()?, NodeSettings::with_archive_dir))
     }
 
     pub(super) fn repair(self) -> Result<ExitCode, NodeError> {
-        let archive_dir = self.settings()?.archive.storage.dir;
-        self.files.change(|node| node.repair(&archive_dir))
+        let settings = self.settings()?;
+        let node = StoppedNode::hold(&settings.cluster.context.dir)?;
+        show(
+            &node.repair(&settings.archive.storage.dir)?,
+            self.files.json,
+        )
     }
 }
 

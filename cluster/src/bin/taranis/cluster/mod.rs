@@ -20,10 +20,9 @@ use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 use clap::{Args, Subcommand};
 use taranis_cluster::{
-    node::{Flag, NodeError, NodeSettings},
+    node::NodeError,
     operator::{AdminCommand, Member, MemberChanges, StoppedNode},
 };
-use taranis_runtime::config::system_environment;
 
 /// Administer a cluster: send commands to its leader, change and inspect its members, and repair
 /// their files.
@@ -123,7 +122,8 @@ enum Sub {
 /// The flags that identify a running node by its driver.
 #[derive(Debug, Args)]
 struct NodeFlags {
-    /// The node's driver directory. Default: AERON_DIR, or else /dev/shm/aeron-$USER.
+    /// The node's driver directory. Default: AERON_DIR, or else /dev/shm/aeron-$USER, or else that of
+    /// the installed member or backup.
     #[arg(long = "aeron-dir", visible_alias = "dir", value_name = "DIR")]
     dir: Option<PathBuf>,
     /// The cluster id, if the driver serves several clusters.
@@ -136,10 +136,7 @@ struct NodeFlags {
 
 impl NodeFlags {
     fn dir(&self) -> Result<PathBuf, NodeError> {
-        match &self.dir {
-            Some(dir) => Ok(dir.clone()),
-            None => Ok(NodeSettings::load(&[], system_environment, &[] as &[Flag])?.aeron_dir()),
-        }
+        crate::stat::driver_dir(self.dir.clone())
     }
 
     fn timeout(&self) -> Duration {

@@ -43,7 +43,9 @@ impl RemoteFlags {
             return Ok(true);
         }
         let is_set = system_environment(ENDPOINTS_VARIABLE).is_some_and(|it| !it.is_empty());
-        Ok(is_set && node.dir.is_none() && Member::find(&node.dir()?, node.cluster_id).is_err())
+        // The variable takes precedence over an installed node.
+        let local = crate::installed::default_driver_dir;
+        Ok(is_set && node.dir.is_none() && Member::find(&local()?, node.cluster_id).is_err())
     }
 
     fn addresses(&self) -> Result<Vec<String>, NodeError> {

@@ -38,7 +38,10 @@ pub(super) struct Force {
 
 impl Stopped {
     pub(super) fn settings(&self) -> SettingsFlags {
-        let mut settings = self.settings.clone();
+        let mut settings = match (&self.cluster_dir, &self.archive_dir) {
+            (None, None) => crate::installed::flags_or(&self.settings),
+            _ => self.settings.clone(),
+        };
         for (key, dir) in [
             ("cluster.dir", &self.cluster_dir),
             ("archive.dir", &self.archive_dir),

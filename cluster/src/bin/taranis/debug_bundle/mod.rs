@@ -52,7 +52,7 @@ type Item = (&'static str, Result<String, String>);
 
 impl DebugBundle {
     pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
-        let Some(settings) = self.settings.load_unchecked()? else {
+        let Some(settings) = crate::installed::readable_or(&self.settings).load_unchecked()? else {
             return Ok(ExitCode::SUCCESS);
         };
         let now_ms = Now::read().epoch_ms();

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::host::Host;
+use super::Host;
 
 /// The kernel's counters at the start and at the end of the interval.
 pub(super) struct Activity {

@@ -3,15 +3,12 @@
 use std::collections::BTreeSet;
 
 use taranis_cluster::node::{
-    __private::{HELPERS, thread_layout},
+    __private::{HELPERS, cores_in_mask, thread_layout},
     NodeSettings,
 };
 use taranis_runtime::{layout::ThreadSpec, pin::Core};
 
-use super::{
-    Finding, Status,
-    host::{Host, cores_in_mask},
-};
+use super::{Finding, Host, Status};
 
 pub(super) const CPU: &str = "sys/devices/system/cpu";
 const CLOCK: &str = "sys/devices/system/clocksource/clocksource0";
@@ -31,7 +28,7 @@ pub(super) struct Threads {
     /// The core of the helper threads, if they are pinned.
     helper: Option<usize>,
     /// The cores that a process may use.
-    pub(super) allowed: BTreeSet<usize>,
+    allowed: BTreeSet<usize>,
     /// Why a node would refuse the settings for its cores.
     refusal: Option<String>,
 }
@@ -113,7 +110,7 @@ pub(super) fn isolation(host: &Host, threads: &Threads) -> Finding {
     let mut all = cores.iter().chain(&threads.helper);
     if let Some(core) = all.find(|core| !threads.allowed.contains(core)) {
         return Status::Fail.because(
-            format!("a thread is pinned to core {core}, which this process may not use"),
+            format!("a thread is pinned to core {core}, which the node may not use"),
             format!("Set process.*_core to one of {}.", list(&threads.allowed)),
         );
     }
@@ -199,6 +196,7 @@ mod tests {
     use taranis_cluster::node::Flag;
 
     use super::*;
+    use crate::doctor::tests::host_with;
 
     fn threads(flags: &[&str]) -> Threads {
         let flag = |it: &&str| Flag::parse(&format!("process.{it}")).unwrap();
@@ -215,7 +213,7 @@ mod tests {
 
     #[test]
     fn pinned_threads_need_isolated_cores_of_their_own() {
-        let (host, _root) = Host::with(&[
+        let (host, _root) = host_with(&[
             (&format!("{CPU}/isolated"), "2-3,6"),
             ("sys/fs/cgroup/cpuset.cpus.isolated", "7"),
         ]);
@@ -248,7 +246,7 @@ mod tests {
         for (flags, status, part) in cases {
             check(&isolation(&host, &threads(flags)), status, part);
         }
-        let (bare, _root) = Host::with(&[]);
+        let (bare, _root) = host_with(&[]);
         check(
             &isolation(&bare, &threads(&[])),
             Status::Warn,
@@ -259,7 +257,7 @@ mod tests {
     #[test]
     fn only_the_governors_of_the_cores_in_use_matter() {
         let file = |core| format!("{CPU}/cpu{core}/cpufreq/scaling_governor");
-        let (host, _root) = Host::with(&[(&file(0), "powersave"), (&file(1), "performance")]);
+        let (host, _root) = host_with(&[(&file(0), "powersave"), (&file(1), "performance")]);
         let of = |flags| governor(&host, &threads(flags));
         check(&of(&[]), Status::Warn, "cpupower --cpu 0 ");
         check(&of(&["sender_core=1"]), Status::Ok, "performance");
@@ -273,7 +271,7 @@ mod tests {
             ("hpet", "hpet tsc", Status::Warn, "echo tsc > /sys/"),
             ("hpet", "hpet tsc-early", Status::Warn, "dmesg"),
         ] {
-            let (host, _root) = Host::with(&[
+            let (host, _root) = host_with(&[
                 (&format!("{CLOCK}/current_clocksource"), current),
                 (&format!("{CLOCK}/available_clocksource"), available),
             ]);

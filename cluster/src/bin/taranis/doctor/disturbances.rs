@@ -1,13 +1,12 @@
-//! The checks of what takes time from a pinned thread: its core's SMT sibling, the timer tick,
-//! interrupts and a CPU quota.
+//! The checks of what takes time from a pinned thread: its core's SMT sibling, the timer tick and
+//! interrupts.
 
-use std::{collections::BTreeSet, path::Path};
+use std::collections::BTreeSet;
 
 use super::{
-    Finding, Status,
+    Finding, Host, Status,
     activity::Activity,
     cpu::{CPU, Threads, isolated_cores, list},
-    host::Host,
 };
 
 /// The share of its time from which a sibling counts as busy.
@@ -121,48 +120,4 @@ pub(super) fn interrupts(host: &Host, threads: &Threads, activity: &Activity) ->
     let open = list(open.intersection(&cores));
     let found = format!("the kernel may send new interrupts to the pinned cores {open}");
     Status::Warn.because(found, format!("Boot {lasting}"))
-}
-
-/// Checks the cgroup of this process. A quota matters also if no thread is pinned.
-pub(super) fn quota(host: &Host, threads: &Threads) -> Finding {
-    let Some(memberships) = host.read("proc/self/cgroup") else {
-        return Finding::unreadable("proc/self/cgroup");
-    };
-    let quotas = memberships.lines().flat_map(|line| quotas_in(host, line));
-    let Some((percent, group)) = quotas.min() else {
-        return Finding::ok("this process has none");
-    };
-    let found = format!("the cgroup {group} has a quota of {percent}% of a core");
-    let count = threads.allowed.len();
-    if percent >= 100 * count as u64 {
-        return Finding::ok(format!("{found}, which its {count} cores cannot exceed"));
-    }
-    Status::Warn.because(
-        format!("{found}, and the kernel stops all its threads whenever that is used up"),
-        "Remove CPUQuota= or the container's CPU limit, or confine it to a cpuset of no more cores than that.",
-    )
-}
-
-/// Returns the quotas, in percent of a core, of the cgroup in a line of `/proc/self/cgroup` and of its
-/// ancestors. A container may see only the last of them, as the root.
-fn quotas_in(host: &Host, line: &str) -> Vec<(u64, String)> {
-    let [_, controllers, path] = line.splitn(3, ':').collect::<Vec<_>>()[..] else {
-        return Vec::new();
-    };
-    let quota_of = |group: &Path| {
-        let group = group.display();
-        let text = if controllers.is_empty() {
-            host.read(&format!("sys/fs/cgroup{group}/cpu.max"))?
-        } else {
-            controllers.split(',').find(|it| *it == "cpu")?;
-            let read =
-                |key| host.read(&format!("sys/fs/cgroup/{controllers}{group}/cpu.cfs_{key}"));
-            format!("{} {}", read("quota_us")?, read("period_us")?)
-        };
-        // Without a quota, the first word is `max` or -1.
-        let (quota, period) = text.split_once(' ')?;
-        let scaled = quota.parse::<u64>().ok()?.saturating_mul(100);
-        Some((scaled.checked_div(period.parse().ok()?)?, group.to_string()))
-    };
-    Path::new(path).ancestors().filter_map(quota_of).collect()
 }

@@ -3,7 +3,6 @@
 mod activity;
 mod cpu;
 mod disturbances;
-mod host;
 mod network;
 mod numa;
 mod other_threads;
@@ -16,29 +15,31 @@ use std::{collections::BTreeSet, fmt::Write as _, process::ExitCode, thread, tim
 use clap::Args;
 use taranis_cluster::__private::SettingsFlags;
 use taranis_cluster::{
-    node::{NodeError, NodeSettings},
+    node::{
+        __private::{Finding, Host, OwnNode, Status, check_machine, cores_of_node, role_of},
+        NodeError, NodeSettings,
+    },
     operator::{Cell, Table},
 };
-use taranis_runtime::{__private::locked_memory_limit, pin};
+use taranis_runtime::pin;
 use taranis_transport::{
     tools::printable,
     uri::{ChannelUri, quantity::parse_size},
 };
 
 use activity::Activity;
-use host::Host;
-use other_threads::OwnNode;
 
 /// How long the command watches the pinned cores and their siblings.
 const WATCH_TIME: Duration = Duration::from_millis(250);
 
-/// Check this host for low-latency use, and say what to change.
+/// Check this host for a node, and say what to change.
 ///
-/// It checks isolated cores and what disturbs them (other pinned threads, SMT siblings, the timer tick,
-/// interrupts, a distant network card, a CPU quota), the CPU governor, the clock source, socket buffer
-/// limits, the MTU of the routes to the members, io_uring, shared memory, mount options, the fsync time
-/// and disk space. Give it the node's settings to check the cores, sizes and directories that they name.
-/// It changes nothing, and exits with status 1 if a check fails.
+/// It runs the checks of a starting node: settings, names, addresses, ports, the MTU, directories, shared
+/// memory, disk space, and the limits of the node's cgroup. For low latency, it also checks isolated cores
+/// and what disturbs them (other pinned threads, SMT siblings, the timer tick, interrupts, a distant network
+/// card), the CPU governor, the clock source, socket buffer limits, io_uring, mount options and the fsync
+/// time. Without settings, it takes those of the installed node, if there is one. It changes nothing, and
+/// exits with status 1 if a check fails.
 #[derive(Debug, Args)]
 #[command(after_help = "Example: taranis doctor --config node.toml")]
 pub(crate) struct Doctor {
@@ -54,7 +55,7 @@ pub(crate) struct Doctor {
 
 impl Doctor {
     pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
-        let Some(settings) = self.settings.load_unchecked()? else {
+        let Some(settings) = crate::installed::readable_or(&self.settings).load_unchecked()? else {
             return Ok(ExitCode::SUCCESS);
         };
         let report = Report::of(&settings);
@@ -68,60 +69,6 @@ impl Doctor {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Status {
-    Ok,
-    /// The host does not reveal what the check needs.
-    Unknown,
-    /// A node runs, but more slowly or less safely than it could.
-    Warn,
-    /// A node with these settings does not work.
-    Fail,
-}
-
-impl Status {
-    const fn name(self) -> &'static str {
-        match self {
-            Self::Ok => "ok",
-            Self::Unknown => "unknown",
-            Self::Warn => "warn",
-            Self::Fail => "fail",
-        }
-    }
-
-    fn because(self, found: impl Into<String>, advice: impl Into<String>) -> Finding {
-        Finding {
-            status: self,
-            found: found.into(),
-            advice: Some(advice.into()),
-        }
-    }
-}
-
-/// The result of one check.
-#[derive(Debug)]
-struct Finding {
-    status: Status,
-    found: String,
-    /// What to change. Only a check that passes has none.
-    advice: Option<String>,
-}
-
-impl Finding {
-    fn ok(found: impl Into<String>) -> Self {
-        Self {
-            status: Status::Ok,
-            found: found.into(),
-            advice: None,
-        }
-    }
-
-    fn unreadable(file: &str) -> Self {
-        let advice = "Run this command where /sys and /proc are mounted.";
-        Status::Unknown.because(format!("/{file} is unreadable"), advice)
-    }
-}
-
 /// The findings of all checks, with the checks' names.
 pub(crate) struct Report(Vec<(&'static str, Finding)>);
 
@@ -129,26 +76,26 @@ impl Report {
     /// Runs all checks on this host.
     pub(crate) fn of(settings: &NodeSettings) -> Self {
         let host = Host::new("/");
-        let threads = cpu::Threads::of(settings, pin::allowed_cores());
+        let node = OwnNode::of(&settings.aeron_dir());
+        let cores = cores_of_node(&host, node).unwrap_or_else(|| pin::allowed_cores().to_vec());
+        let threads = cpu::Threads::of(settings, &cores);
         let interfaces = || numa::interfaces_of(settings);
         let pause = || thread::park_timeout(WATCH_TIME);
-        let mut findings = of_cores(&host, &threads, OwnNode::of(settings), interfaces, pause);
+        let mut findings = check_machine(settings, role_of(settings), node);
+        findings.extend(of_cores(&host, &threads, node, interfaces, pause));
         findings.extend([
             ("clock-source", cpu::clock_source(&host)),
             ("socket-buffers", network::socket_buffers(&host, settings)),
-            ("mtu", network::mtu(settings)),
             ("io-uring", network::io_uring(settings)),
-            ("shared-memory", storage::shared_memory(&host, settings)),
             (
                 "locked-memory",
-                storage::locked_memory(locked_memory_limit(), settings),
+                storage::locked_memory(storage::lockable(&host, node), settings),
             ),
             (
                 "mount-options",
                 storage::mount_options(&host, &settings.archive.storage.dir),
             ),
             ("fsync", storage::fsync(&host, settings)),
-            ("disk-space", storage::disk_space(settings)),
         ]);
         Self(findings)
     }
@@ -213,7 +160,6 @@ fn of_cores(
         ("timer-tick", tick),
         ("interrupts", interrupts),
         ("numa-node", numa),
-        ("cpu-quota", disturbances::quota(host, threads)),
         ("governor", cpu::governor(host, threads)),
     ]
 }

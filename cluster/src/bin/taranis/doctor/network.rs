@@ -1,14 +1,12 @@
-//! The checks of the kernel's network I/O: the limits of socket buffers, the MTU, and `io_uring`.
+//! The checks of the kernel's network I/O: the limits of socket buffers, and `io_uring`.
 
 use taranis_cluster::{
-    __private::low_latency_buffer_length,
-    command_line::bytes,
-    node::{__private::MtuCheck, NodeSettings},
+    __private::low_latency_buffer_length, command_line::bytes, node::NodeSettings,
 };
 use taranis_runtime::io::{BackendChoice, Backends};
 use taranis_transport::uri::keys;
 
-use super::{Finding, Status, channel_size, host::Host};
+use super::{Finding, Host, Status, channel_size};
 
 pub(super) fn socket_buffers(host: &Host, settings: &NodeSettings) -> Finding {
     let driver = &settings.driver;
@@ -40,22 +38,6 @@ pub(super) fn socket_buffers(host: &Host, settings: &NodeSettings) -> Finding {
     Status::Warn.because(found.join(", "), advice)
 }
 
-pub(super) fn mtu(settings: &NodeSettings) -> Finding {
-    if settings.cluster.context.members.is_none() {
-        return Finding::ok("not checked, because cluster.members is not set");
-    }
-    let Some(check) = MtuCheck::of(settings) else {
-        return Status::Unknown.because(
-            "no route to an address in cluster.members was found",
-            "Run this command on a member's machine.",
-        );
-    };
-    match check.advice() {
-        Some(advice) => Status::Warn.because(check.to_string(), advice),
-        None => Finding::ok(check.to_string()),
-    }
-}
-
 /// Creates a ring as a node does.
 pub(super) fn io_uring(settings: &NodeSettings) -> Finding {
     let allow = "Use Linux 6.1 or later with kernel.io_uring_disabled=0, and allow the io_uring \
@@ -79,10 +61,11 @@ mod tests {
     use taranis_cluster::node::Flag;
 
     use super::*;
+    use crate::doctor::tests::host_with;
 
     #[test]
     fn limits_are_compared_with_the_driver_and_the_channels() {
-        let (host, _root) = Host::with(&[
+        let (host, _root) = host_with(&[
             ("proc/sys/net/core/rmem_max", "212992"),
             ("proc/sys/net/core/wmem_max", "212992"),
         ]);

@@ -6,9 +6,8 @@ use taranis_cluster::node::NodeSettings;
 use taranis_runtime::io::list_interfaces;
 
 use super::{
-    Finding, Status,
+    Finding, Host, Status,
     cpu::{Threads, list},
-    host::Host,
 };
 
 const NODES: &str = "sys/devices/system/node";

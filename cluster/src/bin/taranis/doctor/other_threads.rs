@@ -2,40 +2,12 @@
 
 use std::process;
 
-use taranis_cluster::node::NodeSettings;
-use taranis_runtime::{clock::Now, mem::RegionMapper};
-use taranis_transport::tools::{
-    sample::Life,
-    stat::{Stat, StatError},
-};
-
-use super::{Finding, Status, cpu::Threads, host::Host};
+use super::{Finding, Host, OwnNode, Status, cpu::Threads};
 
 /// The number of threads that a finding names.
 const NAMED_THREADS: usize = 4;
 /// The length to which Linux cuts a thread's name.
 const NAME_LENGTH: usize = 15;
-
-/// The node that already runs with the settings. Its threads belong on their cores.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum OwnNode {
-    Stopped,
-    /// The id of its driver's process.
-    Running(i64),
-    /// Its driver's directory cannot be read.
-    Unknown,
-}
-
-impl OwnNode {
-    pub(super) fn of(settings: &NodeSettings) -> Self {
-        let stat = Stat::open(&RegionMapper::of_files_to_read(), &settings.aeron_dir());
-        match stat.map(|it| it.sample(Now::read())) {
-            Ok(sample) if sample.life == Life::Alive => Self::Running(sample.pid),
-            Ok(_) | Err(StatError::NoDriver { .. }) => Self::Stopped,
-            Err(_) => Self::Unknown,
-        }
-    }
-}
 
 /// A thread that may run on only one core.
 struct Pinned {

@@ -1,23 +1,19 @@
-//! The checks of the file systems: the driver's shared memory, and the archive's disk.
+//! The checks of what delays a write: memory that is not locked, and the archive's disk.
 
-use std::{
-    fs, io,
-    os::unix::fs::{FileExt as _, MetadataExt as _},
-    path::{self, Path, PathBuf},
-    process,
-};
+use std::{fs, io, os::unix::fs::FileExt as _, path::Path, process};
 
 use taranis_cluster::{
-    __private::{SpaceNeeds, low_latency_buffer_length},
+    __private::low_latency_buffer_length,
     command_line::{bytes, time},
-    node::NodeSettings,
+    node::{
+        __private::{IN_MEMORY, existing},
+        NodeSettings,
+    },
 };
-use taranis_runtime::{clock::Now, mem::space};
+use taranis_runtime::{__private::locked_memory_limit, clock::Now};
 
-use super::{Finding, Status, host::Host};
+use super::{Finding, Host, OwnNode, Status};
 
-/// The types of the file systems that keep their files only in memory.
-const IN_MEMORY: [&str; 3] = ["tmpfs", "hugetlbfs", "ramfs"];
 /// The types of the file systems that write each change of a file's time to their journal.
 const JOURNALED: [&str; 3] = ["ext3", "ext4", "xfs"];
 const MS: u64 = 1_000_000;
@@ -25,113 +21,21 @@ const MS: u64 = 1_000_000;
 const SYNCS: usize = 21;
 const SYNCS_MAX_NS: i64 = 2_000_000_000;
 
-/// Returns the canonical path of a directory, or of its nearest ancestor if it does not exist yet.
-fn existing(directory: &Path) -> PathBuf {
-    let absolute = path::absolute(directory).unwrap_or_else(|_| directory.to_owned());
-    let found = absolute.ancestors().find_map(|it| it.canonicalize().ok());
-    found.unwrap_or(absolute)
-}
-
-pub(super) fn shared_memory(host: &Host, settings: &NodeSettings) -> Finding {
-    let directory = existing(&settings.aeron_dir());
-    let place = directory.display();
-    let free = match space::free_bytes(&directory) {
-        Ok(free) => free,
-        Err(error) => {
-            let advice = "Run this command as the node's user.";
-            return Status::Unknown.because(format!("{place}: {error}"), advice);
-        }
+/// Returns how much memory a running node may lock, or else this process. `None` stands for any amount.
+pub(super) fn lockable(host: &Host, node: OwnNode) -> Option<u64> {
+    let OwnNode::Running(pid) = node else {
+        return locked_memory_limit();
     };
-    let needs = SpaceNeeds::of(settings);
-    judge_memory(&directory, host.file_system(&directory), free, needs)
-}
-
-/// Judges a driver's file system by what the node's log buffers need.
-fn judge_memory(directory: &Path, kind: Option<String>, free: u64, needs: SpaceNeeds) -> Finding {
-    let place = directory.display();
-    let room = match free {
-        u64::MAX => "no size limit".to_owned(),
-        _ => format!("{} free", bytes(free)),
+    let number = |file: &str, key: &str| {
+        let text = host.read(&format!("proc/{pid}/{file}"))?;
+        let rest = text.lines().find_map(|it| it.strip_prefix(key))?;
+        rest.split_whitespace().next()?.parse::<u64>().ok()
     };
-    let found = format!(
-        "{place} has {room}, and the log buffers take up to {}",
-        bytes(needs.peak)
-    );
-    if free < needs.peak {
-        let status = if free < needs.least {
-            Status::Fail
-        } else {
-            Status::Warn
-        };
-        let advice = format!(
-            "Provide at least {} (mount -o remount,size=SIZE, or a container's --shm-size), or \
-             shorten the terms.",
-            bytes(needs.peak)
-        );
-        return status.because(found, advice);
-    }
-    match kind {
-        Some(kind) if !IN_MEMORY.contains(&kind.as_str()) => Status::Warn.because(
-            format!("{place} is on {kind}, where write-back stalls the log buffers"),
-            "Set driver.dir to a directory in /dev/shm.",
-        ),
-        _ => Finding::ok(found),
-    }
+    // A node that has locked its memory may exceed its limit.
+    number("limits", "Max locked memory").filter(|_| number("status", "VmLck:") == Some(0))
 }
 
-pub(super) fn disk_space(settings: &NodeSettings) -> Finding {
-    let directory = existing(&settings.archive.storage.dir);
-    // What the archive already has is part of its needs.
-    let files = fs::read_dir(&settings.archive.storage.dir)
-        .into_iter()
-        .flatten();
-    let used = files.filter_map(|it| Some(it.ok()?.metadata().ok()?.blocks() * 512));
-    match space::free_bytes(&directory) {
-        Ok(free)
-            if settings.cluster.context.members.is_none() && settings.backup.snapshots_kept > 0 =>
-        {
-            Finding::ok(format!(
-                "{} has room for {}; a backup keeps the log of {} snapshots, whose size the members' settings decide",
-                directory.display(),
-                bytes(free.saturating_add(used.sum())),
-                settings.backup.snapshots_kept
-            ))
-        }
-        Ok(free) => judge_disk(
-            &directory,
-            free.saturating_add(used.sum()),
-            SpaceNeeds::of(settings),
-        ),
-        Err(error) => Status::Unknown.because(
-            format!("{}: {error}", directory.display()),
-            "Run this command as the node's user.",
-        ),
-    }
-}
-
-/// Judges the room for an archive. The settings do not tell how large snapshots are.
-fn judge_disk(directory: &Path, size: u64, needs: SpaceNeeds) -> Finding {
-    let volume = format!("{} has room for {}", directory.display(), bytes(size));
-    let Some(log) = needs.log else {
-        return Finding::ok(format!(
-            "{volume}, and no setting bounds the size of the log"
-        ));
-    };
-    let output = needs.output.map_or_else(|| "any amount".to_owned(), bytes);
-    let found = format!(
-        "{volume}; besides snapshots, the log may take {}, and output streams {output}",
-        bytes(log)
-    );
-    if size >= log.saturating_add(needs.output.unwrap_or(0)) {
-        return Finding::ok(found);
-    }
-    Status::Warn.because(
-        found,
-        "Enlarge the volume, or lower cluster.snapshot_log_length, cluster.snapshots_kept or output.retention_size.",
-    )
-}
-
-/// Checks that the low-latency profile can lock the node's memory. `limit` is that of this process.
+/// Checks that the low-latency profile can lock the node's memory.
 pub(super) fn locked_memory(limit: Option<u64>, settings: &NodeSettings) -> Finding {
     match (limit, low_latency_buffer_length(settings)) {
         (None, _) => Finding::ok("a process may lock all of its memory".to_owned()),
@@ -241,36 +145,7 @@ mod tests {
     use taranis_cluster::node::Flag;
 
     use super::*;
-
-    const NEEDS: SpaceNeeds = SpaceNeeds {
-        least: 192,
-        peak: 384,
-        log: Some(24),
-        output: Some(16),
-    };
-
-    #[test]
-    fn the_volume_should_hold_the_log_and_the_output() {
-        let status =
-            |size, log| judge_disk(Path::new("/a"), size, SpaceNeeds { log, ..NEEDS }).status;
-        assert_eq!(status(39, NEEDS.log), Status::Warn);
-        assert_eq!(status(40, NEEDS.log), Status::Ok);
-        assert_eq!(status(1, None), Status::Ok);
-    }
-
-    #[test]
-    fn shared_memory_must_hold_the_least_need_and_should_hold_the_peak() {
-        for (kind, free, status) in [
-            ("tmpfs", 191, Status::Fail),
-            ("tmpfs", 383, Status::Warn),
-            ("tmpfs", 384, Status::Ok),
-            ("hugetlbfs", u64::MAX, Status::Ok),
-            ("ext4", 384, Status::Warn),
-        ] {
-            let finding = judge_memory(Path::new("/a"), Some(kind.to_owned()), free, NEEDS);
-            assert_eq!(finding.status, status, "{finding:?}");
-        }
-    }
+    use crate::doctor::tests::host_with;
 
     #[test]
     fn only_the_low_latency_profile_needs_to_lock_memory() {
@@ -285,6 +160,24 @@ mod tests {
     }
 
     #[test]
+    fn a_running_node_has_its_own_limit_for_locked_memory() {
+        for (limit, locked, expected) in [
+            ("8192", 0, Some(8_192)),
+            ("8192", 9, None),
+            ("unlimited", 0, None),
+        ] {
+            let (host, _root) = host_with(&[
+                (
+                    "proc/7/limits",
+                    &format!("Max locked memory   {limit}   {limit}   bytes"),
+                ),
+                ("proc/7/status", &format!("VmLck:\t  {locked} kB")),
+            ]);
+            assert_eq!(lockable(&host, OwnNode::Running(7)), expected);
+        }
+    }
+
+    #[test]
     fn a_journaled_file_system_needs_lazytime() {
         for (mounts, status) in [
             ("a / ext4 rw,relatime 0 0", Status::Warn),
@@ -293,7 +186,7 @@ mod tests {
             ("a / zfs rw 0 0", Status::Ok),
             ("", Status::Unknown),
         ] {
-            let (host, _root) = Host::with(&[("proc/self/mounts", mounts)]);
+            let (host, _root) = host_with(&[("proc/self/mounts", mounts)]);
             let finding = mount_options(&host, Path::new("/"));
             assert_eq!(finding.status, status, "{finding:?}");
         }

@@ -12,6 +12,14 @@ use super::{
 
 const PINNED: &str = "data_path_core=2";
 
+/// Creates a host with the given files, in a directory that lasts as long as the second result.
+pub(super) fn host_with(files: &[(&str, &str)]) -> (Host, FreshDir) {
+    let root = FreshDir::on_disk("doctor-host");
+    let host = TunedHost(Host::new(root.path()), root);
+    files.iter().for_each(|(file, text)| host.write(file, text));
+    (host.0, host.1)
+}
+
 /// Returns `/proc/interrupts` with these counts of core 2 for a disk's queue and a card's. Core 1 is
 /// offline there, so that the columns are not the cores' numbers.
 fn interrupts(disk: u32, card: u32) -> String {
@@ -40,7 +48,7 @@ impl TunedHost {
     fn new() -> Self {
         let cmdline = "ro skew_tick=1 nohz=on nohz_full=2,3,6,7,10,11,14,15 \
                        tuned.non_isolcpus=00000000,00003333 intel_pstate=disable nosoftlockup";
-        let (host, root) = Host::with(&[
+        let (host, root) = host_with(&[
             ("proc/cmdline", cmdline),
             ("proc/stat", &stat(0, 0)),
             ("proc/interrupts", &interrupts(17, 5)),
@@ -50,8 +58,6 @@ impl TunedHost {
             ("proc/irq/41/effective_affinity_list", "2"),
             ("proc/irq/60/effective_affinity_list", "0"),
             ("proc/irq/61/effective_affinity_list", "2"),
-            ("proc/self/cgroup", "0::/system.slice/taranis.service"),
-            ("sys/fs/cgroup/system.slice/cpu.max", "max 100000"),
             (&format!("{CPU}/online"), "0-15"),
             (&format!("{CPU}/isolated"), ""),
             (&format!("{CPU}/nohz_full"), "2-3,6-7,10-11,14-15"),
@@ -90,7 +96,7 @@ impl TunedHost {
         let threads = Threads::of(&settings, &(0..16).map(Core).collect::<Vec<_>>());
         let interfaces = interfaces.iter().map(ToString::to_string).collect();
         let mut findings = of_cores(&self.0, &threads, OwnNode::Stopped, || interfaces, pause);
-        assert_eq!(findings.len(), 8);
+        assert_eq!(findings.len(), 7);
         findings.retain(|(_, it)| it.status != Status::Ok);
         let text = Report(findings).to_text();
         let lines = text.lines().take_while(|line| !line.is_empty());
@@ -267,32 +273,10 @@ fn a_members_interface_is_found_by_its_address() {
 }
 
 #[test]
-fn the_lowest_quota_of_a_cgroup_and_its_ancestors_counts() {
-    let host = TunedHost::new();
-    let found = |it| format!("warn cpu-quota the cgroup {it} of a core");
-    let own = "sys/fs/cgroup/system.slice/taranis.service/cpu.max";
-    host.write(own, "1600000 100000");
-    assert_eq!(host.complaints(PINNED), "");
-    host.write("sys/fs/cgroup/system.slice/cpu.max", "75000 50000");
-    let of_parent = found("/system.slice has a quota of 150%");
-    assert_only(&host.complaints(PINNED), &of_parent, "CPUQuota=");
-
-    // With cgroup v1, a container sees its own group as the root.
-    host.write("proc/self/cgroup", "3:cpuset:/c/1\n2:cpu,cpuacct:/c/1");
-    let file = |key| format!("sys/fs/cgroup/cpu,cpuacct/cpu.cfs_{key}_us");
-    host.write(&file("period"), "100000");
-    host.write(&file("quota"), "-1");
-    assert_eq!(host.complaints(PINNED), "");
-    host.write(&file("quota"), "200000");
-    let of_container = found("/ has a quota of 200%");
-    assert_only(&host.complaints(PINNED), &of_container, "CPU limit");
-}
-
-#[test]
 fn what_a_host_does_not_show_is_unknown() {
-    let (host, root) = Host::with(&[("proc/interrupts", ""), ("proc/stat", "cpu2 x")]);
+    let (host, root) = host_with(&[("proc/interrupts", ""), ("proc/stat", "cpu2 x")]);
     let complaints = TunedHost(host, root).complaints_during(PINNED, &[], || ());
-    for check in "smt-siblings timer-tick interrupts numa-node cpu-quota".split(' ') {
+    for check in "smt-siblings timer-tick interrupts numa-node".split(' ') {
         let unknown = format!("unknown {check}");
         assert!(complaints.contains(&unknown), "{complaints}");
     }

@@ -2,20 +2,22 @@
 
 use std::{
     fs,
-    io::ErrorKind,
-    net::ToSocketAddrs as _,
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
 };
 
 use taranis_cluster::{
-    __private::{BACKUP_FILE, NODE_FILE, host_of, refused, settings_file},
-    node::{Member, NodeError, NodeSettings},
+    __private::{BACKUP_FILE, NODE_FILE, refused, settings_file},
+    node::{
+        __private::{OwnNode, Status, check_machine},
+        NodeError, NodeSettings, ProcessRole,
+    },
 };
 
 use super::{file::InstalledFile, unit::Unit};
 use crate::{
     init_config::{parse_program, production::PROGRAM_FILE},
+    installed::Installed,
     member_files::{quoted, system},
 };
 
@@ -23,6 +25,7 @@ use crate::{
 pub(super) struct NodeDirectory {
     dir: PathBuf,
     node: Node,
+    settings: NodeSettings,
 }
 
 enum Node {
@@ -41,7 +44,7 @@ impl NodeDirectory {
         if !file.exists() {
             return Err(refused(format!(
                 "{} has neither {NODE_FILE} nor {BACKUP_FILE}; expected a directory such as node-0 \
-                 or backup from `taranis cluster init-config --production`",
+                 or backup from `taranis cluster init-config --production --hosts HOSTS`",
                 quoted(dir)
             )));
         }
@@ -50,14 +53,62 @@ impl NodeDirectory {
         let node = if is_backup {
             Node::Backup
         } else {
-            check_host(dir, &settings)?;
             Node::Member {
                 id: settings.cluster.context.member_id,
                 program: read_program(&dir.join(PROGRAM_FILE))?,
             }
         };
         let dir = dir.to_owned();
-        Ok(Self { dir, node })
+        Ok(Self {
+            dir,
+            node,
+            settings,
+        })
+    }
+
+    pub(super) const fn installed(&self) -> Installed {
+        match self.node {
+            Node::Member { .. } => Installed::Member,
+            Node::Backup => Installed::Backup,
+        }
+    }
+
+    /// Runs the checks of a starting node, and returns the lines to show. `will_start` is false if a name or a
+    /// port may still change before the node starts.
+    pub(super) fn check(&self, node: OwnNode, will_start: bool) -> Result<Vec<String>, NodeError> {
+        let role = match self.node {
+            Node::Member { .. } => ProcessRole::Node,
+            Node::Backup => ProcessRole::Backup,
+        };
+        let settings = self.installed().place(self.settings.clone());
+        let (mut lines, mut unchecked) = (Vec::new(), Vec::new());
+        for (check, finding) in check_machine(&settings, role, node) {
+            let is_refused = match check {
+                // The unit's variables may complete the settings.
+                "settings" | "channels" => false,
+                "names" | "ports" => will_start && finding.refusal.is_some(),
+                // Unlike its start, this also refuses a member that only some others can reach.
+                "addresses" if role == ProcessRole::Node => finding.status == Status::Fail,
+                _ => finding.refusal.is_some(),
+            };
+            match finding.status {
+                _ if is_refused => {
+                    return Err(refused(format!(
+                        "nothing was installed, because {} cannot run on this machine: {}",
+                        quoted(&self.dir),
+                        finding.found
+                    )));
+                }
+                Status::Ok => {}
+                Status::Unknown => unchecked.push(check),
+                Status::Warn | Status::Fail => lines.push(format!("Warning: {finding}")),
+            }
+        }
+        if !unchecked.is_empty() {
+            let checks = unchecked.join(", ");
+            lines.push(format!("Not checked before the node starts: {checks}."));
+        }
+        Ok(lines)
     }
 
     pub(super) const fn unit(&self) -> Unit {
@@ -125,42 +176,6 @@ impl NodeDirectory {
 
 fn is_executable(path: &Path) -> bool {
     fs::metadata(path).is_ok_and(|it| it.is_file() && it.permissions().mode() & 0o111 != 0)
-}
-
-/// Refuses a member that the others could not reach here. A name that does not resolve is left to the node,
-/// which may have a resolver of its own.
-#[expect(
-    clippy::disallowed_types,
-    reason = "the socket only asks the kernel for its addresses"
-)]
-fn check_host(dir: &Path, settings: &NodeSettings) -> Result<(), NodeError> {
-    let context = &settings.cluster.context;
-    let members = context.members.as_ref();
-    let Some((members, own)) = members.and_then(|it| Some((it, it.get(context.member_id)?))) else {
-        return Ok(());
-    };
-    let is_remote = |member: &Member| {
-        let addresses = member.consensus.to_socket_addrs();
-        addresses.is_ok_and(|mut all| all.any(|it| !it.ip().is_loopback()))
-    };
-    let bound = std::net::UdpSocket::bind(format!("{}:0", host_of(own)));
-    let problem = match bound.and_then(|it| it.local_addr()) {
-        Err(error) if error.kind() == ErrorKind::AddrNotAvailable => {
-            "is not an address of this machine; expected this machine's own directory".to_owned()
-        }
-        // Debian's installer gives a machine's own name the address 127.0.1.1.
-        Ok(local) if local.ip().is_loopback() && members.iter().any(is_remote) => format!(
-            "resolves to {} here; expected an address that the other members reach, so correct /etc/hosts",
-            local.ip()
-        ),
-        _ => return Ok(()),
-    };
-    Err(refused(format!(
-        "{} is for member {} on {}, which {problem}",
-        quoted(dir),
-        own.id,
-        host_of(own)
-    )))
 }
 
 /// Returns the program that systemd takes from an environment file, in which the last assignment counts.

@@ -2,6 +2,7 @@
 
 mod directory;
 mod file;
+mod restart;
 mod start;
 #[cfg(test)]
 mod tests;
@@ -10,18 +11,19 @@ mod unit;
 use std::{path::PathBuf, process::ExitCode};
 
 use clap::Args;
-use taranis_cluster::{__private::refused, node::NodeError};
+use taranis_cluster::{
+    __private::refused,
+    node::{__private::OwnNode, NodeError},
+};
 use taranis_runtime::{clock::Now, user::user_name};
 
 use self::{
     directory::NodeDirectory,
     file::{Change, InstalledFile, Owner},
+    restart::PendingRestart,
     start::StartWatch,
 };
-use crate::{CLI, member_files::quoted};
-
-/// The directory from which the units take their settings.
-const SETTINGS_DIR: &str = "/etc/taranis";
+use crate::{CLI, installed::SETTINGS_DIR, member_files::quoted};
 
 /// Install the directory of a member or a backup on this machine, and start its systemd unit.
 ///
@@ -57,7 +59,26 @@ impl Install {
         }
         let (unit, node) = (directory.unit(), directory.describe());
         let is_running = unit.is_running()?;
-        let has_changed = self.copy(&files, unit::user()?, is_running)?;
+        let process = match OwnNode::of(directory.installed().aeron_dir()) {
+            // The unit may be between two starts, or its driver may not have started yet.
+            OwnNode::Stopped if is_running => OwnNode::Unknown,
+            OwnNode::Stopped => OwnNode::StoppedUnit,
+            found => found,
+        };
+        for line in directory.check(process, !self.no_start)? {
+            CLI.note(&line);
+        }
+        let pending = PendingRestart::of(unit, process);
+        let is_outdated = is_running && pending.is_due();
+        if is_outdated && !self.replace && !self.no_start {
+            return Err(refused(format!(
+                "the running node has not been restarted since its files were replaced. If {} is \
+                 the right and current directory for this machine, add --replace, which restarts it",
+                quoted(&self.dir)
+            )));
+        }
+        let note = || if is_running { pending.note() } else { Ok(()) };
+        let has_changed = self.copy(&files, unit::user()?, is_running, note)? || is_outdated;
         if self.no_start {
             let step = match is_running {
                 true if !has_changed => "It runs, and nothing has changed".to_owned(),
@@ -68,17 +89,17 @@ impl Install {
             return Ok(ExitCode::SUCCESS);
         }
         unit.enable()?;
-        let (watch, start) = (
-            StartWatch::new(self.replace, unit.look().as_ref()),
-            Now::read(),
-        );
+        let watch = StartWatch::new(self.replace, unit.look().as_ref());
+        let start = Now::read();
+        if has_changed || !is_running {
+            unit.restart()?;
+        }
         let outcome = match is_running {
             true if !has_changed => "Nothing has changed. The unit already runs",
-            true => unit
-                .restart()
-                .map(|()| "The unit has restarted, and runs")?,
-            false => unit.restart().map(|()| "The unit has started, and runs")?,
+            true => "The unit has restarted, and runs",
+            false => "The unit has started, and runs",
         };
+        pending.clear()?;
         let wait = match unit.await_start(watch, start)? {
             true => "",
             false => ", which waits for the other members",
@@ -90,11 +111,13 @@ impl Install {
     }
 
     /// Installs the files, unless any would need `--replace`. Returns whether any content has changed.
+    /// `before_change` is called before any does.
     fn copy(
         &self,
         files: &[InstalledFile],
         owner: Owner,
         is_running: bool,
+        before_change: impl FnOnce() -> Result<(), NodeError>,
     ) -> Result<bool, NodeError> {
         let changes = files.iter().map(|file| Ok((file, file.change()?)));
         let changes = changes.collect::<Result<Vec<_>, NodeError>>()?;
@@ -111,13 +134,18 @@ impl Install {
         let staged = changes
             .iter()
             .map(|(file, change)| file.stage(owner, *change));
-        for file in staged.collect::<Result<Vec<_>, _>>()? {
+        let staged = staged.collect::<Result<Vec<_>, _>>()?;
+        let has_changed = changes.iter().any(|(_, change)| *change != Change::None);
+        if has_changed {
+            before_change()?;
+        }
+        for file in staged {
             file.commit()?;
         }
         for file in conflicts {
             CLI.note(&format!("Changed {file}."));
         }
-        Ok(changes.iter().any(|(_, change)| *change != Change::None))
+        Ok(has_changed)
     }
 
     fn refusal(&self, conflicts: &[String], is_running: bool) -> NodeError {

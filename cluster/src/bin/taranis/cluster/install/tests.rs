@@ -50,10 +50,11 @@ impl Machine {
 
     fn install(&self) -> Result<bool, NodeError> {
         let directory = NodeDirectory::read(&self.flags.dir)?;
+        directory.check(OwnNode::Unknown, !self.flags.no_start)?;
         let files = directory.files(&self.root.join("etc"), self.flags.program.as_deref())?;
         assert!(files.last().unwrap().describe_change().contains(".toml"));
         let owner = self.root.path().metadata().unwrap().uid();
-        self.flags.copy(&files, owner, self.is_running)
+        self.flags.copy(&files, owner, self.is_running, || Ok(()))
     }
 
     /// Returns the mode and the text of each installed file.
@@ -182,7 +183,12 @@ fn a_directory_that_cannot_work_here_installs_nothing() {
         (
             "node-0/node.toml",
             &*elsewhere,
-            "203.0.113.77, which is not an address",
+            "203.0.113.77 is not an address",
+        ),
+        (
+            "node-0/node.toml",
+            &SETTINGS.replace("HOST", "no..name"),
+            "expected a name",
         ),
         ("node-0/node.toml", "cluster.membres = ''", "membres"),
         ("node-0/archive/0-0.rec", "", "expected a regular file"),

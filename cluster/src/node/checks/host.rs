@@ -6,24 +6,26 @@ use std::{
     path::{Path, PathBuf},
 };
 
-pub(super) struct Host {
+/// The view of a host.
+#[derive(Debug)]
+pub struct Host {
     root: PathBuf,
 }
 
 impl Host {
     /// Creates the view of a host whose `proc` and `sys` are in `root`.
-    pub(super) fn new(root: impl Into<PathBuf>) -> Self {
+    pub fn new(root: impl Into<PathBuf>) -> Self {
         Self { root: root.into() }
     }
 
     /// Returns the trimmed text of a file, whose path is relative to the root.
-    pub(super) fn read(&self, file: &str) -> Option<String> {
+    pub fn read(&self, file: &str) -> Option<String> {
         let text = fs::read_to_string(self.root.join(file)).ok()?;
         Some(text.trim().to_owned())
     }
 
     /// Returns the cores in a file with a list such as `0-3,6`. A missing file lists none.
-    pub(super) fn cores(&self, file: &str) -> BTreeSet<usize> {
+    pub fn cores(&self, file: &str) -> BTreeSet<usize> {
         let range = |text: &str| {
             let (first, last) = text.split_once('-').unwrap_or((text, text));
             Some(first.parse::<u16>().ok()?..=last.parse().ok()?)
@@ -34,12 +36,12 @@ impl Host {
     }
 
     /// Returns the cores in a file with a mask. A missing file has none.
-    pub(super) fn mask(&self, file: &str) -> BTreeSet<usize> {
+    pub fn mask(&self, file: &str) -> BTreeSet<usize> {
         cores_in_mask(&self.read(file).unwrap_or_default())
     }
 
     /// Returns the names in a directory. A missing directory has none.
-    pub(super) fn entries(&self, directory: &str) -> Vec<String> {
+    pub fn entries(&self, directory: &str) -> Vec<String> {
         let entries = fs::read_dir(self.root.join(directory))
             .into_iter()
             .flatten();
@@ -48,12 +50,12 @@ impl Host {
     }
 
     /// Returns the type of the file system that a canonical path is on.
-    pub(super) fn file_system(&self, path: &Path) -> Option<String> {
+    pub fn file_system(&self, path: &Path) -> Option<String> {
         Some(self.mount(path)?.0)
     }
 
     /// Returns the type and the options of the mount that a canonical path is on.
-    pub(super) fn mount(&self, path: &Path) -> Option<(String, String)> {
+    pub fn mount(&self, path: &Path) -> Option<(String, String)> {
         let mounts = self.read("proc/self/mounts")?;
         let covering = mounts.lines().filter_map(|line| {
             let mut fields = line.split(' ').skip(1);
@@ -69,7 +71,7 @@ impl Host {
     /// Creates a host with the given files, in a directory that lasts as long as the second result.
     #[cfg(test)]
     pub(super) fn with(files: &[(&str, &str)]) -> (Self, taranis_runtime::testing::FreshDir) {
-        let root = taranis_runtime::testing::FreshDir::on_disk("doctor-host");
+        let root = taranis_runtime::testing::FreshDir::on_disk("host");
         for (file, text) in files {
             let path = root.join(file);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -80,7 +82,7 @@ impl Host {
 }
 
 /// Returns the cores in a hexadecimal mask such as `ff,00000003`. Any other text has none.
-pub(super) fn cores_in_mask(mask: &str) -> BTreeSet<usize> {
+pub fn cores_in_mask(mask: &str) -> BTreeSet<usize> {
     let digits = mask.chars().rev().filter(|it| *it != ',');
     let digits: Option<Vec<_>> = digits.map(|it| it.to_digit(16)).collect();
     let digits = digits.unwrap_or_default();
