@@ -228,7 +228,10 @@ fn commands_find_an_installed_member_without_flags() {
     for command in commands {
         shown.assert(command, &["the installed", "status 0"]);
     }
-    shown.assert("doctor", &["/var/lib/taranis/archive", "of process "]);
+    shown.assert(
+        "doctor",
+        &["/var/lib/taranis/archive", "node may hold its ports"],
+    );
     shown.assert("variable", &["aeron-other", "status 1"]);
     shown.assert("stopped", &["the installed", "status 1"]);
     shown.assert("history", &["the installed", "status 0"]);

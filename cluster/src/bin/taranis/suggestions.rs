@@ -10,7 +10,7 @@ use clap::{Parser as _, error::ErrorKind};
 use crate::Command;
 
 /// The values that are tried for a `{placeholder}` or a word in capitals.
-const VALUES: [&str; 3] = ["1", "1,10.0.0.1", ""];
+const VALUES: [&str; 5] = ["1", "aa", "1,10.0.0.1", "0=10.0.0.1:1", ""];
 
 fn sources(path: &Path) -> Vec<PathBuf> {
     let name = path.file_name().unwrap().to_str().unwrap();
@@ -59,26 +59,22 @@ fn commands(text: &str) -> Vec<&str> {
     found.filter(|it| !is_computed(it)).collect()
 }
 
+/// Returns whether the command parses with some value for each of its placeholders.
 fn parses(command: &str) -> bool {
-    VALUES.iter().any(|value| {
-        let mut parts = command.split(['{', '}']).enumerate();
-        let filled = parts.by_ref().map(|(at, it)| [it, value][at % 2]);
-        let filled: String = filled.collect();
-        // Quotes keep a word together, and a placeholder may also stand for further flags.
-        let words = filled
-            .split('\'')
-            .enumerate()
-            .flat_map(|(at, it)| match at % 2 {
-                0 => it.split_whitespace().collect(),
-                _ => vec![it],
-            });
-        let is_placeholder = |word: &str| word.bytes().all(|it| it.is_ascii_uppercase());
-        let words = words.map(|it| if is_placeholder(it) { *value } else { it });
-        let parsed = Command::try_parse_from(["taranis"].into_iter().chain(words));
-        parsed
-            .err()
-            .is_none_or(|it| it.kind() == ErrorKind::DisplayHelp)
-    })
+    let is_capitals =
+        |word: &&str| word.len() > 1 && word.bytes().all(|it| it.is_ascii_uppercase());
+    let in_braces = || Some(&command[command.find('{')?..=command.find('}')?]);
+    if let Some(placeholder) = in_braces().or_else(|| command.split(' ').find(is_capitals)) {
+        return (VALUES.iter()).any(|value| parses(&command.replacen(placeholder, value, 1)));
+    }
+    // Quotes keep a word together.
+    let parts = command.split('\'').enumerate();
+    let words = parts.flat_map(|(at, it)| match at % 2 {
+        0 => it.split_whitespace().collect(),
+        _ => vec![it],
+    });
+    let parsed = Command::try_parse_from(["taranis"].into_iter().chain(words));
+    (parsed.err()).is_none_or(|it| it.kind() == ErrorKind::DisplayHelp)
 }
 
 #[test]
@@ -94,8 +90,9 @@ fn every_suggested_command_is_complete() {
         let text = without_comments(&fs::read_to_string(&file).unwrap());
         for command in commands(&text) {
             count += 1;
-            // A list of examples or a sentence may go on after the command.
-            let command = command.split(", ").next().unwrap();
+            // A sentence, a pipe or a redirection may follow the command.
+            let ends = [", ", " | ", " > "].map(|it| command.find(it).unwrap_or(command.len()));
+            let command = &command[..ends.into_iter().min().unwrap()];
             if !parses(command) {
                 incomplete.push(format!("{}: taranis {command}", file.display()));
             }
