@@ -235,7 +235,7 @@ fn commands_find_an_installed_member_without_flags() {
     shown.assert("variable", &["aeron-other", "status 1"]);
     shown.assert("stopped", &["the installed", "status 1"]);
     shown.assert("history", &["the installed", "status 0"]);
-    shown.assert("static", &["the installed", "roster"]);
+    shown.assert("static", &["the installed", "static already", "status 0"]);
     shown.assert("backup", &["aeron-taranis-backup", "status 0"]);
 }
 
