@@ -23,7 +23,9 @@ cat > bin/systemctl <<'END'
 [ "$1" != "$FAIL" ] || exit 1
 case $1 in
 show) if [ -e /run/pid ]; then echo ActiveState=active; fi;;
-stop) if [ -e /run/pid ]; then kill -9 $(cat /run/pid); rm /run/pid; fi;;
+stop) [ -e /run/pid ] || exit 0
+  pid=$(cat /run/pid); rm /run/pid; kill -9 $pid
+  while [ -e /proc/$pid ]; do sleep 0.02; done;;
 start) cd /var/lib/taranis
   AERON_DIR=/dev/shm/aeron-taranis taranis node --config /etc/taranis/node.toml > /run/log 2>&1 &
   echo $! > /run/pid;;
@@ -80,7 +82,7 @@ impl Shown {
     fn assert(&self, name: &str, parts: &[&str]) {
         let output = self.of(name);
         let has_all = parts.iter().all(|it| output.contains(it));
-        assert!(has_all, "{name} lacks one of {parts:?}:\n{output}");
+        assert!(has_all, "{name} lacks one of {parts:?}:\n{}", self.0);
     }
 }
 
@@ -116,7 +118,9 @@ fn a_recording_is_buffered_if_direct_writes_are_refused_after_the_start() {
     let disk = FreshDir::on_disk("bin-direct");
     let script = format!(
         "taranis node --config node-0 --set archive.write_mode=direct --set 'archive.dir={0}' > log 2>&1 &
-        await taranis health --expect leader
+        # A new member still writes its identity after it has become the leader.
+        await grep -q 'belongs to cluster' log
+        await taranis cluster snapshot
         mount -t ramfs test '{0}'
         show snapshot taranis cluster snapshot --timeout 20
         kill $!; wait; show log cat log",

@@ -231,7 +231,7 @@ impl Snapshots {
             return;
         };
         let is_ready = needs.election.is_closed()
-            && needs.services.least_position() >= Some(abandoned)
+            && needs.services.least_position(needs.log.applied()) >= Some(abandoned)
             && needs.comparison.disqualified_from().is_none();
         if !is_ready || !self.retake.take_request(needs.now.mono_ns) {
             return;
