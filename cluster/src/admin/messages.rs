@@ -8,7 +8,8 @@ use taranis_runtime::sbe::{self, Decode as _, Group};
 
 use crate::{
     consensus::{
-        codecs::{CLUSTER, known_nodes::KnownNodes, roster::ChangeVerdict},
+        codecs::{CLUSTER, roster::ChangeVerdict},
+        known_nodes::KnownNodes,
         output::Gap,
     },
     module::monitoring::phase::{Phase, Signs},

@@ -21,9 +21,10 @@ use crate::{
     consensus::{
         codecs::{
             ConsensusMessage, EgressMessage, EventCode, backup::BackupQuery, egress::Challenge,
-            ingress::ChallengeResponse, known_nodes::BackupProgress,
+            ingress::ChallengeResponse,
         },
         identity::Trailer,
+        known_nodes::BackupProgress,
         members::Members,
         output::hash,
     },

@@ -14,6 +14,7 @@ pub mod election;
 pub mod evidence;
 pub(crate) mod exactly_once;
 pub(crate) mod identity;
+pub(crate) mod known_nodes;
 pub(crate) mod lateness;
 pub mod members;
 pub(crate) mod message_queue;

@@ -41,6 +41,8 @@ pub(crate) enum Event {
     Effect(Effect),
     /// A component has a message for other members, which it repeats if it matters.
     Send(To, Vec<u8>),
+    /// This member's state is to be sent to all others. Unlike `Send`, this allocates nothing.
+    SendState(MemberState),
     /// An election has ended.
     Elected {
         leader: i32,

@@ -45,7 +45,6 @@ pub mod egress;
 pub(crate) mod identity;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod ingress;
-pub(crate) mod known_nodes;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod log;
 #[cfg_attr(not(clippy), doc(hidden))]

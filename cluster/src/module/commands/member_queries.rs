@@ -5,10 +5,8 @@ use taranis_runtime::sbe::{Decode as _, Message as _};
 
 use crate::{
     consensus::{
-        codecs::{
-            known_nodes::{KnownNodes, KnownPhase},
-            service::{ClusterMembersExtendedResponse, ClusterMembersResponse, MemberEntry},
-        },
+        codecs::service::{ClusterMembersExtendedResponse, ClusterMembersResponse, MemberEntry},
+        known_nodes::{KnownNodes, KnownPhase},
         members,
         output::OutputSource,
         recorded::Recorded,

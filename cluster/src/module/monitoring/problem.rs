@@ -179,6 +179,10 @@ impl Problem {
 }
 
 impl fmt::Display for Problem {
+    #[expect(
+        clippy::too_many_lines,
+        reason = "it is a table of one text for each cause"
+    )]
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let detail = self.0 / CAUSE_RANGE;
         let Some(cause) = self.cause() else {

@@ -1,7 +1,7 @@
 //! Keeps up the streams to the other members: the consensus publications, and the destinations of
 //! the log (09 §5.4, §13.1).
 
-use taranis_runtime::clock::Now;
+use taranis_runtime::{clock::Now, sbe::Message as _};
 
 use super::duplicates::DuplicateWatch;
 use crate::consensus::{
@@ -120,6 +120,13 @@ impl Component for Connections {
         match event {
             Event::MembersChanged => needs.notices.set_members(&needs.members.all().ids()),
             Event::Send(to, message) => needs.faults.check(needs.peers.send_bytes(*to, message)),
+            Event::SendState(state) => {
+                let mut buffer = [0; 32];
+                let length = state.encode(&mut buffer).ok();
+                if let Some(bytes) = length.and_then(|it| buffer.get(..it)) {
+                    needs.faults.check(needs.peers.send_bytes(To::All, bytes));
+                }
+            }
             Event::LeaderRefusal(word)
                 if needs.election.following().map(|it| it.term)
                     == Some(word.leadership_term_id) =>

@@ -1,10 +1,8 @@
 //! Tells the other members this one's phase and wall clock, and compares the clocks (09 §19.4 L 8, L 9).
 
-use taranis_runtime::sbe::Message as _;
-
 use crate::{
     consensus::{
-        election::{Code, To},
+        election::Code,
         lateness::{MemberState, Obstacle},
     },
     module::{
@@ -97,7 +95,7 @@ impl MemberStates {
 
 needs! {
     struct StateExchangeNeeds;
-    mut: peers, member_states, cluster_clock, faults;
+    mut: member_states, cluster_clock, outbox;
     ref: own, members, now, counters, election;
 }
 
@@ -214,15 +212,7 @@ impl StateExchange {
             member_id: needs.own.id,
             phase: phase as i32,
         };
-        // A member allocates nothing while it serves.
-        let mut buffer = [0; 32];
-        if let Some(bytes) = state
-            .encode(&mut buffer)
-            .ok()
-            .and_then(|it| buffer.get(..it))
-        {
-            needs.faults.check(needs.peers.send_bytes(To::All, bytes));
-        }
+        needs.outbox.publish(Event::SendState(state));
     }
 }
 

@@ -2,7 +2,7 @@
 
 use taranis_transport::uri::{ChannelUri, keys};
 
-use crate::consensus::codecs::known_nodes::{BackupProgress, KnownBackup};
+use crate::consensus::known_nodes::{BackupProgress, KnownBackup};
 
 /// The number of backups that are remembered. The one that has been silent for longest makes room.
 const BACKUPS_MAX: usize = 8;
@@ -22,7 +22,7 @@ pub(crate) struct BackupState {
 struct Backup {
     host: String,
     state: BackupState,
-    asked_ns: i64,
+    query_ns: i64,
 }
 
 /// The known backups, in the order of their last queries.
@@ -55,12 +55,12 @@ impl KnownBackups {
         self.0.push(Backup {
             host: host.to_owned(),
             state,
-            asked_ns: now_ns,
+            query_ns: now_ns,
         });
     }
 
     pub(crate) fn list(&self, now_ns: i64) -> Vec<KnownBackup<'_>> {
-        let recent = self.0.iter().filter(|it| now_ns - it.asked_ns < KEPT_NS);
+        let recent = self.0.iter().filter(|it| now_ns - it.query_ns < KEPT_NS);
         recent.map(|it| it.describe(now_ns)).collect()
     }
 }
@@ -73,7 +73,7 @@ impl Backup {
         } = self.state;
         let position = progress.and_then(|it| it.log_position);
         KnownBackup {
-            age_ms: (now_ns - self.asked_ns) / 1_000_000,
+            age_ms: (now_ns - self.query_ns) / 1_000_000,
             backup_id: self.state.id(),
             lag: position.map(|it| commit_position.saturating_sub(it).max(0)),
             free_bytes: progress.and_then(|it| it.free_bytes),

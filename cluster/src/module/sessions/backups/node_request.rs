@@ -10,7 +10,7 @@ use crate::{
     consensus::codecs::backup::{
         BackupQuery, HeartbeatRequest, StandbySnapshot, StandbySnapshotEntry,
     },
-    consensus::codecs::known_nodes::BackupProgress,
+    consensus::known_nodes::BackupProgress,
     module::SERVICES_MAX,
     storage::recording_log::layout::{ENDPOINT_LENGTH_MAX, Entry, Kind, NO_SERVICE},
 };

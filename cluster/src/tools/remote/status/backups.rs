@@ -2,7 +2,7 @@
 
 use crate::{
     admin::messages::Report,
-    consensus::codecs::known_nodes::KnownBackup,
+    consensus::known_nodes::KnownBackup,
     operator::{Cell, Table, ago, size},
     tools::remote::link::printable,
 };

@@ -437,7 +437,7 @@ impl MemberStatus {
         let is_new = leader.is_none() && reports.iter().all(|it| it.roster_version == 0);
         let health = match (report, &sighting.problem) {
             (Some(_), _) if roster_role == MemberRole::Outside && is_new => {
-                let detail = "it has no roster; check that the others run and trust its key; a new cluster needs all members, and membership.founder or `taranis cluster init`; a restored one needs `force`";
+                let detail = "it has no roster, and its log says what it waits for; check that the others run and trust its key; a new cluster needs all members, and membership.founder or `taranis cluster init`; a restored one needs `force`";
                 Health::new("not a member", detail)
             }
             (Some(_), _) if roster_role == MemberRole::Outside => {

@@ -4,7 +4,7 @@ use taranis_runtime::sbe::{Decode as _, Message as _};
 
 use super::*;
 use crate::{
-    consensus::codecs::known_nodes::{KnownBackup, KnownNodes, KnownPhase},
+    consensus::known_nodes::{KnownBackup, KnownNodes, KnownPhase},
     module::monitoring::{phase::LOADING, problem::Cause},
 };
 

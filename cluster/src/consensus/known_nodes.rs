@@ -3,7 +3,7 @@
 
 use taranis_runtime::sbe::{self, Group};
 
-use super::CLUSTER;
+use super::codecs::CLUSTER;
 
 sbe::messages! {
     schema CLUSTER;
