@@ -80,7 +80,7 @@ fn bid(driver: &FreshDir, ports: &[u16], answered: &AtomicUsize) {
 }
 
 #[test]
-fn clients_are_served_while_another_service_is_stalled_and_it_catches_up_later() {
+fn a_service_goes_on_for_a_window_while_another_is_stalled_and_both_catch_up_later() {
     let test = "node-still-service";
     let (shm, disk, ports) = (
         FreshDir::in_shm(test),
@@ -114,6 +114,9 @@ fn clients_are_served_while_another_service_is_stalled_and_it_catches_up_later()
         .unwrap();
     let mut node = builder.invoke(&settings.process, &["service-1"]).unwrap();
 
+    let observer = Context::new(shm.join("driver"));
+    let observer = Client::launch(observer, Handlers::default()).unwrap();
+    let shown = |id| TallyCounts::of(observer.aeron().counters(), id).unwrap();
     let answered = AtomicUsize::new(0);
     thread::scope(|scope| {
         let client = scope.spawn(|| bid(&shm, &ports, &answered));
@@ -122,12 +125,16 @@ fn clients_are_served_while_another_service_is_stalled_and_it_catches_up_later()
         while answered.load(Ordering::Relaxed) == 0 && !client.is_finished() {
             run_duty_cycle(&mut node);
         }
+        until("a bid is answered that only one service has", || {
+            (answered.load(Ordering::Relaxed) > shown(1).count as usize + 1).then_some(())
+        });
+        // The other bids are held back until the service goes on.
+        assert!(shown(0).count < BIDS, "{:?}", shown(0));
+        while !client.is_finished() {
+            run_duty_cycle(&mut node);
+        }
         client.join().unwrap();
     });
-    let observer = Context::new(shm.join("driver"));
-    let observer = Client::launch(observer, Handlers::default()).unwrap();
-    let shown = |id| TallyCounts::of(observer.aeron().counters(), id).unwrap();
-    assert!(shown(1).count < BIDS, "{:?}", shown(1));
     let described = Member::find(&shm.join("driver"), None).unwrap().describe();
     assert!(described.to_text().contains("\n\nservice_id  log_position"));
     until("the second service has caught up", || {

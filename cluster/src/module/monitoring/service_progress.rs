@@ -51,8 +51,10 @@ impl ServiceProgress {
         }
     }
 
-    /// Notes the service's position, and if it has been measured, the sum of its other work.
+    /// Notes the service's position, and if it has been measured, the sum of its other work. An election
+    /// makes the position unknown for a while, which is no work of the service.
     pub(super) fn on_work(&mut self, position: i64, other: Option<i64>, now_ns: i64) {
+        let position = if position < 0 { self.marks.0 } else { position };
         let before = std::mem::replace(&mut self.marks, (position, other));
         if before.0 != position || before.1.zip(other).is_some_and(|(was, is)| was != is) {
             self.moved_ns = now_ns;

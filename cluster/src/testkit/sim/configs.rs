@@ -130,7 +130,8 @@ pub(crate) fn node(
 }
 
 /// Returns the settings that `init-config --production` writes for a member. They differ only in the
-/// buffers, and in the threads, keys and passwords, which a simulated machine provides in its own way.
+/// buffers, and in the threads, keys, passwords and size of the disk, which a simulated machine provides in
+/// its own way.
 pub(crate) fn production(members: &Members, member: usize) -> NodeSettings {
     let node = ProductionNode {
         members,
@@ -147,6 +148,7 @@ pub(crate) fn production(members: &Members, member: usize) -> NodeSettings {
         "the generated settings are invalid: {faults:?}"
     );
     settings.added.admin.users = None;
+    settings.added.output.retention_percent = 0;
     settings.added.encryption = EncryptionSection::default();
     settings.archive.storage.segment_file_length = SEGMENT;
     settings.cluster.context.ingress_channel = "aeron:udp?term-length=64k".to_owned();

@@ -24,12 +24,17 @@ impl FoundingCheck {
         }
     }
 
-    /// Describes a violation. `rosters` reads those that the members' leaders have written.
+    /// Makes the next comparison of the identities due at once.
+    pub(crate) const fn hurry(&mut self) {
+        self.next_ns = 0;
+    }
+
+    /// Describes a violation. `rosters` reads those that the members use.
     pub(crate) fn violation(
         &mut self,
         now_ns: u64,
         has_answered: bool,
-        rosters: impl Fn() -> Vec<Roster>,
+        mut rosters: impl FnMut() -> Vec<Roster>,
     ) -> Option<String> {
         if let Some(needed) = self.needed.take_if(|_| has_answered)
             && rosters().iter().all(|it| it.voters().count() < needed)

@@ -233,13 +233,18 @@ impl<'p> Scenario<'p> {
         observer.check_stalls(now_ns);
         self.clients.poll(now_ns, observer, self.coverage);
         let has_answered = self.clients.answered > 0;
+        let checked = self.nodes.check();
+        if checked.is_err() {
+            // A second cluster breaks other invariants too, and explains them.
+            self.founding.hurry();
+        }
         if let Some(violation) = self
             .founding
             .violation(now_ns, has_answered, || self.nodes.rosters())
         {
             return Err(SimError::Broken(vec![violation]));
         }
-        self.nodes.check()?;
+        checked?;
         self.budget.observe(&mut self.nodes, &self.active);
         faults::advance(self);
         self.nodes.supervise(&self.active, self.coverage)?;

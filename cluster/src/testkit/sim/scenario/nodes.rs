@@ -220,18 +220,18 @@ impl<'p> Nodes<'p> {
             })
     }
 
-    /// Returns the rosters on the members' own disks that a leader has written.
-    pub(super) fn rosters(&self) -> Vec<Roster> {
-        let own = self
-            .plan
-            .members()
-            .filter(|it| self.all[*it].disk == Disk::Own);
-        let stored =
-            own.filter_map(|it| stored_on(&self.cluster.simulation, self.cluster.host(it)));
-        let rosters = stored.filter_map(|it| it.roster().cloned());
-        rosters
-            .filter(|it| it.stamp != RosterVersion::FOUNDING)
-            .collect()
+    /// Returns the rosters on the members' own disks that a leader has written, or with which an election
+    /// has ended. A founder gives up any other if it hears of a cluster.
+    pub(super) fn rosters(&mut self) -> Vec<Roster> {
+        let members = self.plan.members();
+        let roster_of = |member: usize| {
+            let is_settled = self.shown(member).is_some_and(|it| it.is_settled());
+            let stored = stored_on(&self.cluster.simulation, self.cluster.host(member))?;
+            let roster = stored.roster()?;
+            let counts = is_settled || roster.stamp != RosterVersion::FOUNDING;
+            (counts && self.all[member].disk == Disk::Own).then(|| roster.clone())
+        };
+        members.filter_map(roster_of).collect()
     }
 
     /// Fails if an invariant is violated, and notes who leads.

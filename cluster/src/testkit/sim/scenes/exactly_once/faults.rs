@@ -46,6 +46,9 @@ fn a_counter_equals_its_requests_under_kills_cuts_lost_sessions_and_snapshots() 
     stage.settle();
     let snapshots = stage.snapshots(installed);
     assert_ne!(snapshots, [], "it has replayed the whole log");
+    stage.until("it has checked its history", |stage| {
+        condition(stage, installed).phase == Some("serving")
+    });
     go_on(&mut stage, client);
     stage.transfer_to(installed);
     go_on(&mut stage, client);

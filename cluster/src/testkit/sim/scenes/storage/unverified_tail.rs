@@ -34,8 +34,13 @@ fn append_tail(scene: &mut Scene) -> Range<i64> {
 
 /// Cuts a member's power, which loses the checksums of the tail.
 fn lose_checksums(scene: &mut Scene, member: usize, tail: &Range<i64>) {
-    scene.stage.cut_power(member);
     let sums = scene.log_file(member, 0).with_extension("sum");
+    let before = scene.read_file(member, &sums).unwrap();
+    scene.stage.cut_power(member);
+    // Without syncs, the whole file may be lost, which is another case.
+    if scene.read_file(member, &sums).is_err() {
+        scene.write_file(member, &sums, &before);
+    }
     let (first, last) = (tail.start / SECTOR, tail.end / SECTOR);
     let zeros = vec![0; (last + 1 - first) as usize * 8];
     scene.damage(member, &sums, first as u64 * 8, FileDamage::Bytes(&zeros));
