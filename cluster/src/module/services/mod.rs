@@ -425,9 +425,9 @@ impl Services {
     }
 
     /// Looks for the counters with which the services read the log.
-    fn find_readers(&mut self, now_ns: i64) {
-        self.readers
-            .find(self.aeron.counters(), self.acks.clients(), now_ns);
+    pub(super) fn find_readers(&mut self, now_ns: i64) {
+        let (clients, unjoined) = (self.acks.clients(), self.acks.unjoined().count());
+        (self.readers).find(self.aeron.counters(), clients, unjoined, now_ns);
     }
 
     /// Returns the id and position of the service that is furthest behind in any log. The position is

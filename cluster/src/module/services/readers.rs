@@ -4,7 +4,8 @@ use taranis_runtime::mem::counters::{CountersReader, ReadableCounter};
 
 use super::replays::subscribers;
 
-/// The least time between two searches. An election would otherwise search in each duty cycle.
+/// The pause after a search in vain, unless a service joins a log. An election would otherwise search in
+/// each duty cycle.
 const INTERVAL_NS: i64 = 5_000_000;
 
 /// The counter with which each service was last seen reading the log, by service id.
@@ -14,6 +15,8 @@ pub(super) struct Readers {
     streams: [i32; 2],
     counters: Vec<Option<ReadableCounter>>,
     next_search_ns: i64,
+    /// The number of services that had yet to join at the last call of [`Self::find`].
+    unjoined: usize,
 }
 
 impl Readers {
@@ -23,6 +26,7 @@ impl Readers {
             streams,
             counters,
             next_search_ns: i64::MIN,
+            unjoined: 0,
         }
     }
 
@@ -31,8 +35,12 @@ impl Readers {
         &mut self,
         all: &CountersReader,
         clients: impl Iterator<Item = Option<i64>>,
+        unjoined: usize,
         now_ns: i64,
     ) {
+        if unjoined < std::mem::replace(&mut self.unjoined, unjoined) {
+            self.next_search_ns = i64::MIN;
+        }
         if now_ns < self.next_search_ns {
             return;
         }
@@ -40,12 +48,14 @@ impl Readers {
             if known.as_ref().is_some_and(ReadableCounter::is_alive) {
                 continue;
             }
-            self.next_search_ns = now_ns.saturating_add(INTERVAL_NS);
             let its = subscribers(all).filter(|((_, stream_id), counter)| {
                 self.streams.contains(stream_id) && Some(counter.owner_id()) == client_id
             });
             let slowest = its.min_by_key(|(_, counter)| counter.value());
             let found = slowest.and_then(|(_, counter)| all.readable(counter.id()));
+            if found.is_none() {
+                self.next_search_ns = now_ns.saturating_add(INTERVAL_NS);
+            }
             *known = found.or_else(|| known.take());
         }
     }
