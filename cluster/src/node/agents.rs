@@ -374,7 +374,7 @@ pub(super) fn module_files(
         settings.archive.storage.file_sync_level,
         (membership, random),
     )?;
-    if let Some(path) = super::founding::identity_record(settings) {
+    if let Some(path) = super::founding::find_identity_record(settings, disk) {
         files.identity.record_in(disk, path);
     }
     // Only the archive's own process knows its sync level.

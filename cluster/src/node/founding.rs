@@ -17,13 +17,28 @@ use crate::{
 /// Returns the file in which a member with a roster records its cluster's identity, if the settings
 /// give it a place. Several members and clusters may share its directory, so its name has the
 /// member's id and consensus endpoint.
-pub fn identity_record(settings: &NodeSettings) -> Option<PathBuf> {
+pub(crate) fn identity_record(settings: &NodeSettings) -> Option<PathBuf> {
     let membership = &settings.added.membership;
     let own = own_member(settings).filter(|_| membership.mode == Mode::Roster)?;
     let dir = (membership.identity_dir.as_ref()).or(settings.config_dir.as_ref())?;
     let is_special = |it: char| !it.is_ascii_alphanumeric() && it != '.';
     let endpoint = own.consensus.replace(is_special, "-").to_ascii_lowercase();
     Some(dir.join(format!("member-{}-{endpoint}.identity", own.id)))
+}
+
+/// Returns the record that a member uses. A host's address or name may change, so a file with the
+/// member's id and port stands in for a missing one. Another cluster on the host has another port.
+pub fn find_identity_record(settings: &NodeSettings, disk: &dyn Disk) -> Option<PathBuf> {
+    let (path, own) = (identity_record(settings)?, own_member(settings)?);
+    let port = own.consensus.rsplit(':').next()?;
+    let (prefix, suffix) = (format!("member-{}-", own.id), format!("-{port}.identity"));
+    let entries = disk.list(path.parent()?).unwrap_or_default();
+    let names = entries.into_iter().map(|it| it.name);
+    let found = names
+        .filter(|it| it.starts_with(&prefix) && it.ends_with(&suffix))
+        .map(|it| path.with_file_name(it))
+        .min_by_key(|it| (*it != path, it.clone()));
+    Some(found.unwrap_or(path))
 }
 
 /// Writes the first roster, if this member is the founder and has no files of any cluster.
@@ -113,6 +128,26 @@ mod tests {
         ] {
             let text = format!("{members}\nmembership.mode = 'roster'\n{more}");
             assert_eq!(record(&text).unwrap(), expected);
+        }
+    }
+
+    #[test]
+    fn a_member_finds_its_record_after_a_change_of_its_host_and_not_those_of_others() {
+        let (mut settings, file) = (NodeSettings::default(), Path::new("/etc/node.toml"));
+        let text = "cluster.members = '0,a:1,a:2,a:3,a:0,a:5'\nmembership.mode = 'roster'";
+        assert!(settings.take_toml(file, "node.toml", text).is_empty());
+        let (mut disk, dir) = (MemoryDisk::default(), Path::new("/etc"));
+        disk.create_directory(dir).unwrap();
+        for (added, expected) in [
+            ("member-1-a-2", "member-0-a-2"),
+            ("member-0-a-22", "member-0-a-2"),
+            ("member-0-localhost-2", "member-0-localhost-2"),
+            ("member-0-10.0.0.1-2", "member-0-10.0.0.1-2"),
+            ("member-0-a-2", "member-0-a-2"),
+        ] {
+            let path = |name: &str| dir.join(format!("{name}.identity"));
+            disk.create(&path(added), b"old", 3).unwrap();
+            assert_eq!(find_identity_record(&settings, &disk), Some(path(expected)));
         }
     }
 

@@ -22,7 +22,7 @@ use crate::{
         roster::{Incarnation, Roster, Standing, Stored},
     },
     module::membership::settings::Mode,
-    node::{NodeSettings, founding::identity_record},
+    node::{NodeSettings, founding::find_identity_record},
     operator::{
         error::{OperatorError, of_file},
         plan::Plan,
@@ -122,7 +122,7 @@ impl<'a> StoppedMember<'a> {
         let roster = Roster::founded(this.own.clone(), incarnation, this.members.others(id));
         let identity = roster.identity;
         this.write(&[founding(roster, incarnation)])?;
-        if let Some(record) = identity_record(settings).filter(|it| it.exists()) {
+        if let Some(record) = find_identity_record(settings, &OsDisk).filter(|it| it.exists()) {
             // The other members show whether the former cluster is gone. A lone node cannot tell.
             if this.members.len() == 1 || fs::remove_file(&record).is_err() {
                 return Ok(format!(

@@ -4,9 +4,10 @@ use std::process::ExitCode;
 
 use clap::Args;
 use taranis_cluster::{
-    __private::identity_record,
+    __private::find_identity_record,
     node::{NodeError, NodeSettings},
 };
+use taranis_runtime::io::OsDisk;
 
 use super::roster::Stopped;
 
@@ -52,7 +53,7 @@ fn why_not_needed(settings: &NodeSettings) -> Option<String> {
     if traces.iter().any(|path| path.exists()) {
         return Some("its directories are in use already".to_owned());
     }
-    let record = identity_record(settings).filter(|it| it.exists())?;
+    let record = find_identity_record(settings, &OsDisk).filter(|it| it.exists())?;
     Some(format!(
         "it has been a member of one. To found a new, empty cluster, delete {} and repeat this \
          command",
