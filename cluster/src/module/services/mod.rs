@@ -425,7 +425,7 @@ impl Services {
     }
 
     /// Looks for the counters with which the services read the log.
-    pub(super) fn find_readers(&mut self, now_ns: i64) {
+    fn find_readers(&mut self, now_ns: i64) {
         let (clients, unjoined) = (self.acks.clients(), self.acks.unjoined().count());
         (self.readers).find(self.aeron.counters(), clients, unjoined, now_ns);
     }

@@ -25,8 +25,8 @@ const BACKOFF: RetryBackoff = RetryBackoff::new(100_000_000, 5_000_000_000);
 
 needs! {
     struct ClientIngressNeeds;
-    mut: services, leader_log, sessions, notices, faults;
-    ref: aeron, context, own, local_stream_id, log, now, control, counters, election;
+    mut: leader_log, sessions, notices, faults;
+    ref: aeron, context, own, local_stream_id, services, log, now, control, counters, election;
 }
 
 /// The component that receives the clients' messages.
@@ -138,11 +138,7 @@ impl Component for ClientIngress {
                 committed: needs.log.applied(),
                 now_ns: time.mono_ns,
             };
-            let slowest = || {
-                // Clients would otherwise wait for the next slow tick after a service has changed logs.
-                needs.services.find_readers(needs.now.mono_ns);
-                needs.services.least_position(progress.committed)
-            };
+            let slowest = || needs.services.least_position(progress.committed);
             log.allowance = self.throttle.allowance(progress, log.messages, slowest);
         }
         let polled = sessions.poll_ingress(ingress, role, time);
