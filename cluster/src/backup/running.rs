@@ -14,7 +14,7 @@ use super::{
     output::OutputHistory,
     response::{Source, read},
     retrieval::Retrieval,
-    schedule::QuerySchedule,
+    schedule::{NS_PER_MS, QuerySchedule},
     sources::{QueryContext, Sources},
     start::{Contexts, Starting},
     watch::{Doubt, Watch},
@@ -41,7 +41,6 @@ const SOON_NS: i64 = 1_000_000;
 const SLOW_TICK_NS: i64 = 10_000_000;
 /// The ratio of the maximum backoff to the first.
 const FIRST_PAUSE: i64 = 30;
-const NS_PER_MS: i64 = 1_000_000;
 /// The completion id (ticket) for recording log writes whose completion nothing waits for.
 const UNUSED_TICKET: Ticket = Ticket(0);
 

@@ -5,7 +5,7 @@ use taranis_runtime::clock::Now;
 
 use super::counters::Counters;
 
-const NS_PER_MS: i64 = 1_000_000;
+pub(super) const NS_PER_MS: i64 = 1_000_000;
 /// The counter is corrected once a step of the wall clock has made it wrong by more than this.
 const STEP_MS: u64 = 1_000;
 
