@@ -9,6 +9,7 @@ use taranis_runtime::sbe::{self, Decode as _, Group};
 use crate::{
     consensus::{
         codecs::{CLUSTER, roster::ChangeVerdict},
+        identity::Identity,
         known_nodes::KnownNodes,
         output::Gap,
     },
@@ -201,6 +202,10 @@ impl<'a> Report<'a> {
 
     pub(crate) fn known_nodes(&self) -> Option<KnownNodes<'a>> {
         KnownNodes::decode(self.known).ok()
+    }
+
+    pub(crate) fn identity(&self) -> Option<Identity> {
+        Identity::new(self.known_nodes()?.identity.cast_unsigned())
     }
 
     pub(crate) const fn output_gap(&self) -> Gap {

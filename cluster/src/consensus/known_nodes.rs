@@ -19,7 +19,9 @@ sbe::messages! {
     }
 
     /// What a consensus module has heard from other nodes. It follows its `ClusterMembersExtendedResponse`.
-    KnownNodes<'a> = 1087, block 4 {
+    KnownNodes<'a> = 1087, block 12 {
+        /// The identity of its cluster, or 0 if it knows none.
+        identity: i64,
         member_id: i32,
         ;
         phases: Group<'a, KnownPhase>,

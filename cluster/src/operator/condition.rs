@@ -128,7 +128,9 @@ impl Condition {
         } else if in_roster == Some(MemberRole::Outside) {
             "not in the roster".to_owned()
         } else {
-            format!("electing ({})", election.map_or("unknown", Code::name))
+            let replays = phase == Phase::Replaying;
+            let does = if replays { phase.name() } else { "electing" };
+            format!("{does} ({})", election.map_or("unknown", Code::name))
         };
         let errors = value(type_id::CONSENSUS_MODULE_ERRORS)
             .saturating_add(value(type_id::CLUSTERED_SERVICE_ERRORS));

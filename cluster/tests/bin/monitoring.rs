@@ -214,7 +214,7 @@ fn an_elected_member_is_not_ready_while_it_lags_is_impaired_or_stalls() {
         counter
     });
     for (counter, value, reason) in [
-        (election, 13, "electing (FOLLOWER_CATCHUP)"),
+        (election, 13, "replaying (FOLLOWER_CATCHUP)"),
         (lag, 7_000, "7,000 bytes behind"),
         (problem, 140_807, "the log's MTU of 1408 bytes"),
         (impaired, 1, "impaired"),

@@ -25,7 +25,7 @@ const NEVER: i64 = -1;
 needs! {
     struct ToolQueriesNeeds;
     mut: services, recording, faults, outbox;
-    ref: own, members, member_states, sessions, now, election;
+    ref: own, members, member_states, peers, sessions, now, election;
 }
 
 /// The component that answers membership queries with the members and their positions.
@@ -109,6 +109,11 @@ impl ToolQueriesNeeds<'_> {
         let phases: Vec<_> = phases.collect();
         let backups = self.sessions.known_backups().list(self.now.mono_ns);
         let known = KnownNodes {
+            identity: self
+                .peers
+                .identity()
+                .identity()
+                .map_or(0, |it| it.get().cast_signed()),
             member_id: self.own.id,
             phases: phases.as_slice().into(),
             backups: backups.as_slice().into(),

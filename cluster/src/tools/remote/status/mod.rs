@@ -210,8 +210,8 @@ impl ClusterStatus {
     pub(super) fn of(mut sightings: Vec<Sighting<'_>>) -> Self {
         drop_outdated(&mut sightings);
         let reports: Vec<_> = sightings.iter().filter_map(|it| it.report).collect();
-        let leader = leader_of(&reports);
-        let member = |sighting| MemberStatus::of(sighting, &reports, leader);
+        let (leader, all_answer) = (leader_of(&reports), reports.len() == sightings.len());
+        let member = |sighting| MemberStatus::of(sighting, &reports, leader, all_answer);
         Self {
             members: sightings.iter().map(member).collect(),
             leader,
@@ -400,7 +400,12 @@ impl ClusterStatus {
 }
 
 impl MemberStatus {
-    fn of(sighting: &Sighting<'_>, reports: &[Report<'_>], leader: Option<i32>) -> Self {
+    fn of(
+        sighting: &Sighting<'_>,
+        reports: &[Report<'_>],
+        leader: Option<i32>,
+        all_answer: bool,
+    ) -> Self {
         let (id, report) = (sighting.id, sighting.report.as_ref());
         let others = reports.iter().filter(|it| it.member_id != id);
         // The freshest thing that another member has heard from this one.
@@ -435,10 +440,23 @@ impl MemberStatus {
             None => in_contact.and(leader).map(|_| "FOLLOWER"),
         };
         let is_new = leader.is_none() && reports.iter().all(|it| it.roster_version == 0);
+        let other_cluster = (report.and_then(Report::identity))
+            .zip(of_leader.and_then(Report::identity))
+            .filter(|(own, leaders)| own != leaders)
+            .map(|(own, leaders)| {
+                format!("it belongs to cluster {own}, and the leader to {leaders}")
+            });
         let health = match (report, &sighting.problem) {
+            _ if other_cluster.is_some() => {
+                Health::new("other cluster", &other_cluster.unwrap_or_default())
+            }
             (Some(_), _) if roster_role == MemberRole::Outside && is_new => {
-                let detail = "it has no roster, and its log says what it waits for; check that the others run and trust its key; a new cluster needs all members, and membership.founder or `taranis cluster init`; a restored one needs `force`";
-                Health::new("not a member", detail)
+                let mut detail = "it has no roster, and its log says what it waits for; check that the others run and trust its key".to_owned();
+                // A member that does not answer may have the cluster.
+                if all_answer {
+                    detail += "; a new cluster needs membership.founder, or `taranis cluster init` with one node's settings; a restored one needs `force`";
+                }
+                Health::new("not a member", &detail)
             }
             (Some(_), _) if roster_role == MemberRole::Outside => {
                 Health::new("not a member", "it has not been added, or has been removed")

@@ -402,24 +402,53 @@ fn damage_is_a_warning_and_the_last_scrub_has_a_column() {
 }
 
 #[test]
-fn a_node_without_a_roster_is_told_to_found_a_cluster_only_if_no_member_has_one() {
+fn a_node_without_a_roster_is_told_to_found_a_cluster_only_if_all_members_say_that_they_have_none()
+{
     let own = [Peer {
         roster_role: MemberRole::Outside as i32,
         ..heard(1, 0, 0)
     }];
-    for (roster_version, is_advised) in [(0, true), (5, false)] {
+    for (roster_version, all_answer, is_advised) in
+        [(0, true, true), (0, false, false), (5, true, false)]
+    {
         let other = Report {
             roster_version,
             ..report(2, Code::Canvass, &[])
         };
-        let status = status([None, Some(report(1, Code::Canvass, &own)), Some(other)]);
+        let first = all_answer.then(|| report(0, Code::Canvass, &[]));
+        let status = status([first, Some(report(1, Code::Canvass, &own)), Some(other)]);
         assert_eq!(status.to_text().contains("cluster init"), is_advised);
     }
+}
+
+#[test]
+fn a_member_of_another_cluster_than_the_leaders_is_named() {
+    let known = [0xa, 0xb, 0].map(|identity| {
+        let (phases, backups) = ([].as_slice().into(), [].as_slice().into());
+        let known = KnownNodes {
+            identity,
+            member_id: 0,
+            phases,
+            backups,
+        };
+        known.to_vec()
+    });
+    let reports = [0, 1, 2].map(|id| Report {
+        known: &known[id as usize],
+        ..report(id, Code::Closed, &[])
+    });
+    let healths: Vec<_> = (status(reports.map(Some)).members.iter())
+        .map(|it| it.health.to_text())
+        .collect();
+    let other =
+        "other cluster: it belongs to cluster 000000000000000b, and the leader to 000000000000000a";
+    assert_eq!(healths, ["ok", other, "ok"]);
 }
 
 fn known(phases: &[KnownPhase], backups: &[KnownBackup<'_>]) -> Vec<u8> {
     let (phases, backups) = (phases.into(), backups.into());
     let known = KnownNodes {
+        identity: 0,
         member_id: 0,
         phases,
         backups,
