@@ -66,8 +66,7 @@ pub(super) fn found_if_new(
     ];
     let of_archive = archive_directory.map(|it| it.join(identity_files::FILE_NAME));
     let mut traces = (names.iter().map(|it| context.dir.join(it))).chain(of_archive);
-    let is_missing = |error: io::Error| error.kind() == io::ErrorKind::NotFound;
-    if !traces.all(|path| disk.read_at(&path, 0, &mut []).is_err_and(is_missing)) {
+    if !traces.all(|path| is_missing(disk, &path)) {
         return Ok(());
     }
     let incarnation = Incarnation::drawn(random(disk));
@@ -77,12 +76,22 @@ pub(super) fn found_if_new(
         standing: Standing::Known(roster),
     };
     (stored.write(disk, &context.dir)).map_err(ModuleError::from)?;
-    tracing::warn!(
-        "{} is empty, so member {} founds a new cluster unless it finds that it has one",
-        context.dir.display(),
-        own.id
-    );
+    let (dir, id) = (context.dir.display(), own.id);
+    match find_identity_record(settings, disk).filter(|it| !is_missing(disk, it)) {
+        Some(record) => tracing::warn!(
+            "{dir} is empty, but {} shows that member {id} has a cluster, so it joins that one",
+            record.display()
+        ),
+        None => tracing::warn!(
+            "{dir} is empty, so member {id} founds a new cluster unless it finds that it has one"
+        ),
+    }
     Ok(())
+}
+
+fn is_missing(disk: &dyn Disk, path: &Path) -> bool {
+    let read = disk.read_at(path, 0, &mut []);
+    read.is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
 }
 
 #[cfg(test)]

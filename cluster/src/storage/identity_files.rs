@@ -136,7 +136,10 @@ impl IdentityFiles {
         let record = self.record.as_ref().and_then(IdentityRecord::found);
         match (self.claim.confirmed(), record) {
             (Some(_), _) => Past::Kept,
-            (None, Some(path)) => Past::Lost(path.to_owned()),
+            (None, Some((path, bytes))) => Past::Lost {
+                record: path.to_owned(),
+                successor: Content::decode(bytes).and_then(|it| it.claim.proposed()),
+            },
             (None, None) => Past::Unknown,
         }
     }
@@ -233,6 +236,12 @@ pub(crate) fn stored_in(disk: &dyn Disk, directory: &Path) -> Option<Identity> {
         .content
         .claim
         .confirmed()
+}
+
+/// Returns the content of a record that lets its node found the cluster `successor`, and no other.
+pub(crate) fn record_proposing(successor: Identity) -> String {
+    let (claim, owner) = (Claim::Proposed(successor), None);
+    Content { claim, owner }.encode()
 }
 
 /// Replaces the file of a stopped node's directory. This function blocks.

@@ -1,5 +1,5 @@
 //! A copy of `cluster-identity.txt` outside the data directories, which outlasts the loss of their
-//! disk (09 §19.4 K 12). Only its existence counts: a node that has it founds no cluster.
+//! disk (09 §19.4 K 12). A node that has it founds no cluster, unless the copy proposes that very one.
 
 use std::{
     io::ErrorKind,
@@ -44,9 +44,9 @@ impl IdentityRecord {
         }
     }
 
-    /// Returns the file's path, if it existed at the start.
-    pub(super) fn found(&self) -> Option<&Path> {
-        self.found.as_ref().map(|_| &*self.path)
+    /// Returns the file's path and its content, if it existed at the start.
+    pub(super) fn found(&self) -> Option<(&Path, &[u8])> {
+        Some((&self.path, self.found.as_ref()?))
     }
 
     pub(super) const fn is_done(&self) -> bool {

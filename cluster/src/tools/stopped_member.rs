@@ -122,17 +122,23 @@ impl<'a> StoppedMember<'a> {
         let roster = Roster::founded(this.own.clone(), incarnation, this.members.others(id));
         let identity = roster.identity;
         this.write(&[founding(roster, incarnation)])?;
-        if let Some(record) = find_identity_record(settings, &OsDisk).filter(|it| it.exists()) {
-            // The other members show whether the former cluster is gone. A lone node cannot tell.
-            if this.members.len() == 1 || fs::remove_file(&record).is_err() {
-                return Ok(format!(
-                    "member {id} has been a member of a cluster, and waits for that one. To found \
-                     a new, empty cluster instead, delete {} before you start it",
-                    record.display()
-                ));
-            }
+        let Some(record) = find_identity_record(settings, &OsDisk).filter(|it| it.exists()) else {
+            return Ok(format!("member {id} founds cluster {identity}"));
+        };
+        // The other members show whether the former cluster is gone. A lone node cannot tell. The file is
+        // written in place, because it must keep its owner, and a torn one still prevents a founding.
+        let proposal = identity_files::record_proposing(identity);
+        if this.members.len() == 1 || fs::write(&record, proposal).is_err() {
+            return Ok(format!(
+                "member {id} has been a member of a cluster, and waits for that one. To found a \
+                 new, empty cluster instead, delete {} before you start it",
+                record.display()
+            ));
         }
-        Ok(format!("member {id} founds cluster {identity}"))
+        Ok(format!(
+            "member {id} founds cluster {identity} in place of its former one, but only if all \
+             other members have lost that too"
+        ))
     }
 
     /// Describes what [`Self::force`] would keep and lose, in several lines.
@@ -338,7 +344,7 @@ fn check_empty(directory: &Path, both: Directories<'_>) -> Result<(), OperatorEr
             return Err(refused(format!(
                 "{} holds {name:?}; expected an empty directory. A cluster is founded only once, \
                  so a member that has run only needs to be started. After the loss of a majority, \
-                 `taranis cluster force` starts one from restored directories",
+                 `taranis cluster force` with the same flags starts one from restored directories",
                 directory.display()
             )));
         }

@@ -378,6 +378,30 @@ fn a_member_that_has_lost_its_disk_founds_no_second_cluster_until_its_record_is_
 }
 
 #[test]
+fn an_init_keeps_the_record_of_a_former_member_and_names_the_new_cluster_in_it() {
+    let site = Site::new("production-init");
+    site.run(&format!(
+        "{INIT} --hosts {} --data-dir \"$PWD/data\"",
+        hosts(5).join(",")
+    ));
+    let start =
+        |id: usize| site.start(&id.to_string(), &format!("taranis node --config node-{id}"));
+    let all = [0, 1, 2].map(start);
+    site.await_output("cat node-0/*.identity", "state=confirmed");
+    drop(all);
+    let output = site.run("rm -r data; taranis cluster init --config node-0");
+    let record = site.run("cat node-0/*.identity");
+    let identity = record.lines().next().unwrap().replace("identity=", "");
+    let expected = format!("founds cluster {identity} in place of its former one");
+    assert!(output.contains(&expected), "{output}\n{record}");
+    let _all = [0, 1, 2].map(start);
+    site.await_output(
+        "cat node-0/*.identity",
+        &format!("{identity}\nstate=confirmed"),
+    );
+}
+
+#[test]
 fn a_member_that_cannot_write_its_record_says_so_and_serves() {
     let (site, host) = (Site::new("production-no-record"), address(41));
     site.run(&format!("{INIT} --hosts {host} --data-dir \"$PWD/data\""));

@@ -25,8 +25,12 @@ pub(crate) enum Past {
     Unknown,
     /// The data directories name a cluster.
     Kept,
-    /// Only this file outside the data directories names a cluster.
-    Lost(PathBuf),
+    /// Only a file outside the data directories names a cluster.
+    Lost {
+        record: PathBuf,
+        /// The cluster that `taranis cluster init` has allowed this node to found in its place.
+        successor: Option<Identity>,
+    },
 }
 
 /// What a blank node knows about whether its cluster exists.
@@ -69,7 +73,10 @@ impl Founding {
                 // After `force`, the old cluster may still be heard.
                 Past::Kept if roster.entries.len() == 1 => return (stored, None),
                 Past::Kept | Past::Unknown => proposal = Some(roster.clone()),
-                Past::Lost(path) => record = Some(path.clone()),
+                Past::Lost { successor, .. } if *successor == Some(roster.identity) => {
+                    proposal = Some(roster.clone());
+                }
+                Past::Lost { record: path, .. } => record = Some(path.clone()),
             }
             stored.standing = Standing::Blank;
         }
@@ -159,8 +166,9 @@ impl Founding {
             return Some(format!(
                 "this node has been a member of a cluster, so it founds no other, and waits for \
                  that one. Check that its disk is mounted, that the other members run, and that \
-                 all trust each other's keys. After a restore, run `taranis cluster force`. To \
-                 found a new, empty cluster instead, delete {} and restart this node",
+                 all trust each other's keys. After a restore, run `taranis cluster force` with this \
+                 node's settings. To found a new, empty cluster instead, delete {} and restart this \
+                 node",
                 record.display()
             ));
         }
@@ -169,15 +177,18 @@ impl Founding {
             (None, Some(_)) => return None,
             (None, None) => {
                 let if_new = match options.founder.filter(|id| *id != options.own.id) {
+                    Some(id) if options.configured.get(id).is_none() => format!(
+                        "member {id} founds it, which membership.founder names but cluster.members lacks"
+                    ),
                     Some(id) => format!("member {id} founds it as soon as all members run"),
-                    None => "run `taranis cluster init` for one of its nodes, while that node is stopped".to_owned(),
+                    None => "run `taranis cluster init` with the settings of one of its nodes, while that node is stopped".to_owned(),
                 };
                 format!(
                     "no member of a cluster has answered. Check that the members run and can be reached, \
                      that they trust this node's key if they use encryption, and that no other node has \
                      this node's cluster.member_id, and `add` this node if they do not list it. Only if \
                      the cluster is new, {if_new}. Only after a restore of the whole cluster, run \
-                     `taranis cluster force`"
+                     `taranis cluster force` with this node's settings"
                 )
             }
             (Some(_), Some((identity, _))) => format!(

@@ -147,6 +147,10 @@ fn a_blank_node_asks_for_an_init_only_if_no_other_member_is_the_founder() {
         (None, init),
         (Some(1), init),
         (Some(0), "member 0 founds it"),
+        (
+            Some(7),
+            "membership.founder names but cluster.members lacks",
+        ),
     ] {
         let mut membership = started(incarnation(1), Standing::Blank);
         membership.options.founder = founder;

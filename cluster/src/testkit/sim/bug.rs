@@ -106,7 +106,7 @@ pub enum Bug {
     /// The members keep no checksums, while their disks damage their files.
     UnverifiedDisks,
     /// A production member's record of its cluster is lost with its data disk, so a founder that
-    /// hears nobody founds a second cluster.
+    /// receives no message from another member founds a second cluster.
     LostRecords,
     /// The settings of a production cluster's founder list no other member, so it serves alone.
     UnlistedMembers,

@@ -58,8 +58,8 @@ impl Stopped {
             let done = StoppedMember::init(settings)?;
             CLI.print(&format!("{done}\n"))?;
             CLI.note(
-                "Start all members, and do not run this command for the others. If they have a \
-                 cluster already, this node joins that instead.",
+                "Do not run this command for the other members. If they have a cluster already, \
+                 this node joins that one when all are started.",
             );
             Ok(ExitCode::SUCCESS)
         })

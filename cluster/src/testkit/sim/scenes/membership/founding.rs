@@ -80,15 +80,15 @@ fn a_pause_does_not_count_as_listening() {
     let mut stage = grown(5, name_founder);
     stage.set_links_between(&[0], &[1, 2], Act::Cut);
     stage.replace_disk(0);
-    stage.pass(500 * MS);
-    stage.stall(0, LISTENED_NS);
-    stage.pass(LISTENED_NS + 500 * MS);
+    stage.pass(1_800 * MS);
+    stage.stall(0, 1_500 * MS);
+    stage.pass(1_700 * MS);
     stage.set_links_between(&[0], &[1, 2], Act::Heal);
     assert_rejoins(&mut stage);
 }
 
 #[test]
-fn the_record_keeps_a_founder_that_hears_nobody_from_founding_however_it_is_started() {
+fn the_record_keeps_an_isolated_founder_from_founding_however_it_is_started() {
     // The first run has no record, like an older release.
     let mut stage = grown(6, name_founder);
     stage.set = keep_record;
@@ -122,6 +122,7 @@ fn members_that_have_all_lost_their_disks_found_a_cluster_only_once_the_named_fi
     assert_founds_nothing(&mut stage);
     let record = identity_record(&stage.settings(0)).unwrap();
     assert!(messages.count(None, &format!("delete {}", record.display())) > 0);
+    assert_eq!(messages.count(None, "founds a new cluster unless"), 1);
 
     stage.remove_file(0, &record);
     stage.restart(0);
@@ -133,6 +134,34 @@ fn members_that_have_all_lost_their_disks_found_a_cluster_only_once_the_named_fi
         let text = String::from_utf8(stage.read_file(at, &record).unwrap()).unwrap();
         assert_contains(&text, &[&new.to_string()]);
     }
+}
+
+#[test]
+fn an_init_lets_a_former_member_found_that_one_cluster_and_no_later_one() {
+    let init = |stage: &mut RosterStage| {
+        stage.wipe(0);
+        stage.found(&ALL);
+        let proposed = Stored::decode(&stage.read_file(0, &roster_file()).unwrap()).unwrap();
+        let identity = proposed.roster().unwrap().identity;
+        let record = identity_record(&stage.settings(0)).unwrap();
+        let text = identity_files::record_proposing(identity);
+        stage.write_file(0, &record, text.as_bytes());
+        identity
+    };
+    let mut stage = grown(16, keep_record);
+    stage.kill_each(ALL);
+    init(&mut stage);
+    // The disk is lost again, and the settings list only this member.
+    stage.replace_disk(0);
+    assert_founds_nothing(&mut stage);
+
+    stage.kill(0);
+    stage.configured = ALL.to_vec();
+    let identity = init(&mut stage);
+    stage.start(0);
+    (1..3).for_each(|at| stage.replace_disk(at));
+    stage.settle(&ALL, &[]);
+    assert_eq!(stage.roster(0).unwrap().identity, identity);
 }
 
 fn problem(stage: &RosterStage, at: usize, area: Area) -> Option<Problem> {
