@@ -171,7 +171,8 @@ pub mod __private {
     pub use crate::service::{
         cluster::{declared_version, last_snapshot_position, prepare_snapshot},
         typed::{
-            Exchange, Job, MessageKind, OTHER_TYPES, StateHash, TYPES_QUERY, TypedService, Work,
+            Exchange, Job, MessageKind, OTHER_TYPES, StateHash, TYPES_QUERY, TypedService, Verdict,
+            Work,
         },
     };
     pub use crate::testkit::sim::{

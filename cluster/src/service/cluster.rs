@@ -217,7 +217,7 @@ impl<'a> Cluster<'a> {
 
     /// Has the work of the helper thread done at once, as virtual time requires.
     pub(crate) const fn work_inline(&mut self) {
-        self.state.typed().digests.helper.work_inline();
+        self.state.helper().work_inline();
     }
 
     /// Returns the local time, for timeouts only. The replicated state must not depend on it.
@@ -271,9 +271,9 @@ pub fn prepare_snapshot<T: Send + 'static>(
     cluster: &mut Cluster<'_>,
     work: Work<T>,
 ) -> io::Result<Job<T>> {
-    let typed = cluster.state.typed();
-    let job = typed.digests.helper.submit(work)?;
-    typed.preparation = job.unfinished().clone();
+    let helper = cluster.state.helper();
+    let job = helper.submit(work)?;
+    helper.preparation = job.unfinished().clone();
     Ok(job)
 }
 

@@ -22,6 +22,7 @@ use super::{
     output::OutputSettings,
     recovery::RecoveryState,
     running::{End, Running},
+    safeguards::Safeguards,
     snapshot::Loading,
     state::{CallbackFailure, ServiceState},
 };
@@ -306,9 +307,15 @@ impl ServiceContainer {
         state.set_validator(self.validator);
         state.set_settings(self.output.clone());
         let archive = self.archive_context();
-        let mut running = Running::new(state, recovering.control, commit, archive.clone());
+        let mut running = Running::new(
+            state,
+            Safeguards::new(recovery),
+            recovering.control,
+            commit,
+            archive.clone(),
+        );
         if !recovery.has_snapshot() {
-            let started = running.state.start(&mut *self.service, None, cycle);
+            let started = running.start(&mut *self.service, None, cycle);
             return self.finish_start(running, started, cycle);
         }
         let service_id = self.context.service_id;
@@ -338,7 +345,7 @@ impl ServiceContainer {
             Ok(false) => return Ok((Stage::Loading(loading), 0)),
             Ok(true) => {
                 let Loading { running, stored } = &mut *loading;
-                running.state.start(&mut *self.service, Some(stored), cycle)
+                running.start(&mut *self.service, Some(stored), cycle)
             }
             Err(error) => Err(CallbackFailure::Failed(error.into())),
         };

@@ -9,6 +9,7 @@ use super::{
     clustered_service::ClusteredService,
     error::ContainerError,
     repeats,
+    safeguards::Safeguards,
     session::ClientSession,
     snapshot::Snapshots,
     state::{CallbackFailure, ServiceState, rejection::Rejection},
@@ -33,6 +34,7 @@ const ACTION_ON_STANDBY: i32 = 1;
 /// Delivers log events to the service.
 pub(crate) struct Dispatch<'a> {
     pub(super) state: &'a mut ServiceState,
+    pub(super) safeguards: &'a mut Safeguards,
     pub(super) service: &'a mut dyn ClusteredService,
     pub(super) peers: &'a mut dyn PeerRunner,
     pub(super) snapshots: &'a mut Snapshots,
@@ -52,8 +54,11 @@ impl Dispatch<'_> {
             Ok(LogEvent::SessionMessage(message)) => self.on_message(&message, position),
             Ok(LogEvent::Unknown(_)) => {
                 repeats::on_entry(self.state, self.peers, event, position)?;
-                if TypesPart::decode(event).is_ok_and(|it| self.state.on_types_part(&it)) {
-                    self.state.check_types(self.service, position)?;
+                if TypesPart::decode(event)
+                    .is_ok_and(|it| self.safeguards.on_types_part(self.state, &it))
+                {
+                    self.safeguards
+                        .check_types(self.state, self.service, position)?;
                 }
                 Ok(self.next_action())
             }
@@ -73,10 +78,11 @@ impl Dispatch<'_> {
     ) -> Result<Action, CallbackFailure> {
         let state = &mut *self.state;
         let timestamp = message.header.timestamp;
-        state.enter(position, timestamp, self.service);
+        self.safeguards
+            .enter(state, (position, timestamp), self.service);
         let id = message.header.cluster_session_id;
         let session = state.on_message(id).then(|| ClientSession::of(id));
-        let mismatch = state.mismatch(id, Exchange::Requests);
+        let mismatch = self.safeguards.mismatch(state, id, Exchange::Requests);
         state.apply(self.peers, "on_session_message", session, |cluster| {
             if let Some(reason) = mismatch {
                 return Err(Rejection::new(reason).into());
@@ -108,7 +114,8 @@ impl Dispatch<'_> {
         position: i64,
     ) -> Result<(), CallbackFailure> {
         let state = &mut *self.state;
-        state.enter(position, event.timestamp, self.service);
+        self.safeguards
+            .enter(state, (position, event.timestamp), self.service);
         let id = event.cluster_session_id;
         if !state.open_session(event) {
             state.report(ContainerError::ClashingSession { id });
@@ -126,7 +133,8 @@ impl Dispatch<'_> {
         position: i64,
     ) -> Result<(), CallbackFailure> {
         let state = &mut *self.state;
-        state.enter(position, event.timestamp, self.service);
+        self.safeguards
+            .enter(state, (position, event.timestamp), self.service);
         let (id, reason) = (event.cluster_session_id, event.close_reason);
         if !state.remove_session(id) {
             state.report(ContainerError::UnknownSession { id, reason });
@@ -140,7 +148,8 @@ impl Dispatch<'_> {
 
     fn on_timer(&mut self, event: &TimerEvent, position: i64) -> Result<(), CallbackFailure> {
         let state = &mut *self.state;
-        state.enter(position, event.timestamp, self.service);
+        self.safeguards
+            .enter(state, (position, event.timestamp), self.service);
         state.apply(self.peers, "on_timer_event", None, |cluster| {
             self.service
                 .on_timer_event(cluster, event.correlation_id, event.timestamp)
@@ -158,13 +167,13 @@ impl Dispatch<'_> {
         let version = service_version(event.app_version).unwrap_or(previous);
         ensure_supported(self.service, version, event.log_position)?;
         state.begin_term(event);
-        state.enter(event.log_position, event.timestamp, self.service);
+        self.safeguards
+            .enter(state, (event.log_position, event.timestamp), self.service);
         state.set_version(version);
         if is_activation(event) {
-            let (typed, cursor) = (self.service.__typed(version), state.output_cursor());
-            state.typed().records.on_activation(typed, cursor);
+            self.safeguards.on_activation(state, self.service);
         }
-        state.record_types(self.service);
+        self.safeguards.record_types(state, self.service);
         if is_activation(event) {
             return state.apply(self.peers, "on_version_change", None, |cluster| {
                 self.service.on_version_change(cluster, previous)
@@ -184,12 +193,17 @@ impl Dispatch<'_> {
 
     fn on_action(&mut self, request: &ClusterActionRequest) -> Action {
         let state = &mut *self.state;
-        state.enter(request.log_position, request.timestamp, self.service);
+        self.safeguards.enter(
+            state,
+            (request.log_position, request.timestamp),
+            self.service,
+        );
         let is_for_us = request.flags & ACTION_ON_STANDBY == 0;
         if request.action != ClusterAction::Snapshot || !is_for_us {
             return self.next_action();
         }
-        state.on_snapshot(self.service);
+        self.safeguards.checkpoint(state, self.service);
+        state.on_snapshot();
         self.snapshots.request(At {
             leadership_term_id: request.leadership_term_id,
             log_position: request.log_position,
@@ -199,7 +213,7 @@ impl Dispatch<'_> {
     }
 
     const fn next_action(&self) -> Action {
-        if self.state.has_faults() || self.state.awaits_whole_digest() {
+        if self.state.has_faults() || self.safeguards.hold_log() {
             Action::Break
         } else {
             Action::Continue

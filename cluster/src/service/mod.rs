@@ -18,6 +18,7 @@
 //! | `container`, `running` | The agent: its start-up stages and its duty cycle |
 //! | `log/`, `dispatch` | Joining a log, replaying a missed range, reading the commit position, and dispatching events |
 //! | `answers` | The digest of the service's output, which members compare |
+//! | `safeguards/` | The component that takes all digests and checkpoints, and compares the types |
 //! | `checkpoints` | When the digests are kept, so that a replay can be compared with them |
 //! | `query`, `queries/` | Queries, which the service answers between the events of the log |
 //! | `output/` | The output stream: its recording, and its consumers |
@@ -57,6 +58,7 @@ mod recovery;
 
 mod repeats;
 mod running;
+mod safeguards;
 mod session;
 mod snapshot;
 mod state;

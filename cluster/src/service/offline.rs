@@ -13,6 +13,7 @@ use super::{
     error::ContainerError,
     module::ModuleProxy,
     recovery::RecoveryState,
+    safeguards::Safeguards,
     snapshot::{Snapshots, StoredState},
     state::{CallbackFailure, ServiceState},
 };
@@ -28,6 +29,7 @@ use crate::{
 /// The state that a container would keep for a service that is replayed offline.
 pub(crate) struct OfflineContainer {
     state: ServiceState,
+    safeguards: Safeguards,
     /// It only receives the log's requests. No snapshot is taken.
     snapshots: Snapshots,
 }
@@ -47,11 +49,12 @@ impl OfflineContainer {
         let mut state = ServiceState::new(aeron, context, module, None, recovery);
         state.set_validator(Validator(Some(|_, _| true)));
         state.output().is_discarded = true;
+        let mut safeguards = Safeguards::new(recovery);
         let mut stored = snapshot.map(|(_, replay)| StoredState::new(replay));
         if let Some(stored) = &mut stored {
-            stored.read_section(&mut state, peers.now())?;
+            stored.read_section(&mut state, &mut safeguards, peers.now())?;
         }
-        let started = state.start(service, stored.as_mut(), peers);
+        let started = state.start(service, &mut safeguards, stored.as_mut(), peers);
         started.map_err(error_of)?;
         if state.set_offline_role(role) {
             let changed = state.call_without_sending(peers, "on_role_change", |cluster| {
@@ -64,6 +67,7 @@ impl OfflineContainer {
         (digest.is_enabled, digest.captured) = (false, Some(Vec::new()));
         Ok(Self {
             state,
+            safeguards,
             snapshots: Snapshots::new(ArchiveLogin::default()),
         })
     }
@@ -87,6 +91,7 @@ impl OfflineContainer {
         }
         let mut dispatch = Dispatch {
             state: &mut self.state,
+            safeguards: &mut self.safeguards,
             service,
             peers,
             snapshots: &mut self.snapshots,

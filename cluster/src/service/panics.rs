@@ -102,8 +102,6 @@ pub(crate) struct Panics {
     /// The region of the mark file that records panics, or `None` without a mark file.
     note: Option<Region>,
     snapshot_timestamp: i64,
-    /// Whether the service's `digest` has panicked in this process.
-    pub(super) has_digest_panicked: bool,
 }
 
 /// A guard that writes the panic note if it is dropped during a panic.
@@ -129,7 +127,6 @@ impl Panics {
         Self {
             note,
             snapshot_timestamp,
-            has_digest_panicked: false,
         }
     }
 

@@ -11,17 +11,15 @@ use super::{
     dispatch::Dispatch,
     error::ContainerError,
     log::{JoinedLog, Joining, burst::Burst, commit::CommitPosition},
-    module::{ControlAdapter, ControlCommand, Join, Termination},
+    module::{ControlAdapter, ControlCommand, Join, Termination, joined_log},
     output::Publisher,
     panics::{name_entry, note_entry},
     queries::Queries,
-    snapshot::Snapshots,
+    safeguards::Safeguards,
+    snapshot::{Snapshots, StoredState},
     state::{CallbackFailure, ServiceState},
 };
-use crate::{
-    archive_ops::login::ArchiveLogin,
-    consensus::{checkpoint::WHOLE_STATE, quorum::Committed},
-};
+use crate::{archive_ops::login::ArchiveLogin, consensus::quorum::Committed};
 
 /// The number of attempts to send the ack of a termination.
 const LAST_ACK_ATTEMPTS: usize = 5;
@@ -29,6 +27,7 @@ const LAST_ACK_ATTEMPTS: usize = 5;
 /// A container whose service has started.
 pub(crate) struct Running {
     pub(super) state: ServiceState,
+    pub(super) safeguards: Safeguards,
     control: ControlAdapter,
     commit: CommitPosition,
     log: Log,
@@ -83,6 +82,7 @@ impl From<ContainerError> for End {
 impl Running {
     pub(super) fn new(
         state: ServiceState,
+        safeguards: Safeguards,
         control: ControlAdapter,
         commit: CommitPosition,
         archive: ArchiveLogin,
@@ -91,6 +91,7 @@ impl Running {
             queries: Queries::of_service(state.context().service_id, state.aeron()),
             burst: Burst::new(state.context().log_fragment_limit, state.aeron()),
             state,
+            safeguards,
             control,
             commit,
             log: Log::None,
@@ -106,6 +107,17 @@ impl Running {
         }
     }
 
+    /// Starts the service, and has it load its part of the snapshot, if there is one.
+    pub(super) fn start(
+        &mut self,
+        service: &mut dyn ClusteredService,
+        snapshot: Option<&mut StoredState>,
+        cycle: &mut Cycle<'_>,
+    ) -> Result<(), CallbackFailure> {
+        self.state
+            .start(service, &mut self.safeguards, snapshot, cycle)
+    }
+
     /// Returns whether the container can sleep until it is woken, instead of polling.
     pub(super) fn may_sleep(&mut self) -> bool {
         self.only_reads()
@@ -119,7 +131,7 @@ impl Running {
         is_reading
             && !self.snapshots.is_taking()
             && self.queries.is_empty()
-            && !self.state.awaits_whole_digest()
+            && !self.safeguards.hold_log()
     }
 
     /// Returns whether a duty cycle might find work. This is exact only while the container reads
@@ -137,8 +149,7 @@ impl Running {
             || self.snapshots.hold_log()
             || self.state.has_work()
             || self.publisher.has_work(self.state.output(), now_ns)
-            || self.state.checkpoints().is_idle(now_ns)
-            || self.state.is_whole_digest_due(now_ns);
+            || self.safeguards.have_work(&mut self.state, now_ns);
         if !has_work {
             // The idle time that follows must not count as the duration of the last callbacks.
             self.burst.adapt(now_ns);
@@ -165,7 +176,7 @@ impl Running {
             );
         }
         self.state.beat(cycle.now);
-        self.state.checkpoints().on_cycle(cycle.now.mono_ns);
+        self.safeguards.on_cycle(cycle.now.mono_ns);
         let Some(committed) = self.commit.read() else {
             self.state.report(ContainerError::CommitCounterGone);
             return Err(self.terminate(service, cycle));
@@ -175,29 +186,27 @@ impl Running {
         }
         let mut work = self.poll_commands();
         let is_overtaken = self.next_join.is_some();
-        let taken = self
-            .snapshots
-            .work(&mut self.state, service, cycle, is_overtaken)?;
+        let taken = self.snapshots.work(
+            &mut self.state,
+            &self.safeguards,
+            service,
+            cycle,
+            is_overtaken,
+        )?;
         work = work.saturating_add(taken);
-        if self.state.is_whole_digest_due(cycle.now.mono_ns) {
-            self.state.digest_whole(service, false);
-            work = work.saturating_add(1);
-        }
-        if !self.snapshots.hold_log() && !self.state.awaits_whole_digest() {
+        let now_ns = cycle.now.mono_ns;
+        work = work.saturating_add(self.safeguards.poll_whole(&mut self.state, service, now_ns));
+        if !self.snapshots.hold_log() && !self.safeguards.hold_log() {
             work = work.saturating_add(self.work_on_log(committed, service, cycle)?);
         }
-        // A later checkpoint would end the comparison of the replay.
-        if self.state.checkpoints().is_idle(cycle.now.mono_ns) && !self.state.awaits_whole_digest()
-        {
-            self.state.checkpoints().on_idle(cycle.now.mono_ns);
-            self.state.checkpoint(service);
-            work = work.saturating_add(1);
-        }
+        let now_ns = cycle.now.mono_ns;
+        work = work.saturating_add(self.safeguards.poll_idle(&mut self.state, service, now_ns));
         if !self.queries.is_empty() {
             work = work.saturating_add(self.answer_queries(service, cycle));
         }
         work = work.saturating_add(self.state.flush_sessions(cycle.now.mono_ns));
-        work = work.saturating_add(self.publisher.work(&mut self.state, cycle.now));
+        let types = self.safeguards.records();
+        work = work.saturating_add(self.publisher.work(&mut self.state, types, cycle.now));
         self.ack_on_request();
         if let Some(termination) = self.termination
             && self.state.standing().log_position >= termination.log_position
@@ -219,8 +228,7 @@ impl Running {
         service: &mut dyn ClusteredService,
         cycle: &mut Cycle<'_>,
     ) -> End {
-        self.state.checkpoint(service);
-        self.state.digest_whole(service, true);
+        self.safeguards.finish(&mut self.state, service);
         // Best effort: the consensus module may be gone already.
         let _ = self.state.module().flush();
         let ended = self
@@ -243,7 +251,7 @@ impl Running {
         // A shutdown ends with a snapshot, after which nothing is replayed.
         let standing = *self.state.standing();
         if standing.snapshot_position == standing.log_position {
-            self.state.typed().digests.skip(standing.log_position);
+            self.safeguards.skip_whole(standing.log_position);
         }
         let end = self.terminate(service, cycle);
         if termination.ack_required {
@@ -296,11 +304,7 @@ impl Running {
             ControlCommand::KeepSnapshot(it) => self.snapshots.keep(it.log_position),
             ControlCommand::Checkpoint(query) => {
                 let own = self.state.context().service_id;
-                match query.service_id.wrapping_sub(own) {
-                    0 => self.state.checkpoints().request(query.position),
-                    WHOLE_STATE => self.state.typed().digests.request(query.position),
-                    _ => {}
-                }
+                self.safeguards.on_query(&query, own);
             }
         }
     }
@@ -317,7 +321,7 @@ impl Running {
     fn answer_queries(&mut self, service: &dyn ClusteredService, cycle: &Cycle<'_>) -> usize {
         let position = self.applied_position();
         self.queries.answer(
-            &mut self.state,
+            (&mut self.state, &self.safeguards),
             service,
             &mut self.publisher,
             position,
@@ -416,7 +420,10 @@ impl Running {
         cycle: &mut Cycle<'_>,
     ) -> Result<(), End> {
         let state = &mut self.state;
-        state.on_joined(join, service);
+        state.on_joined(join);
+        // A checkpoint precedes the ack, so that a leader has checked its replay before it begins its term.
+        self.safeguards.checkpoint(state, service);
+        state.ack(joined_log(&join.channel));
         // Send the ack now: the consensus module may be waiting for it, and `on_role_change` may
         // take long.
         state.module().flush()?;
@@ -440,6 +447,7 @@ impl Running {
         let share = self.burst.begin(began_ns);
         let mut dispatch = Dispatch {
             state: &mut self.state,
+            safeguards: &mut self.safeguards,
             service,
             peers: cycle,
             snapshots: &mut self.snapshots,
@@ -469,8 +477,7 @@ impl Running {
         }
         self.burst.end(began_ns, polled);
         if polled > 0 {
-            self.state.checkpoints().on_progress(cycle.now.mono_ns);
-            self.state.typed().digests.on_progress(cycle.now.mono_ns);
+            self.safeguards.on_progress(cycle.now.mono_ns);
         }
         if polled == 0 && log.is_done() {
             self.state.skip_to(log.position());

@@ -21,6 +21,7 @@ use crate::{
         Role,
         queries::Sink,
         state::{Publishing, ServiceState},
+        typed::TypeRecords,
     },
 };
 
@@ -92,6 +93,7 @@ struct Replayed {
 /// What the feeds of one duty cycle share.
 struct Turn<'a, 'b> {
     parts: Publishing<'a>,
+    types: &'a TypeRecords,
     recordings: Option<Recordings<'b>>,
     now_ns: i64,
     /// The number of replays that may still begin, and whether any feed waits for one.
@@ -180,6 +182,7 @@ impl Feeds {
     pub(super) fn work(
         &mut self,
         state: &mut ServiceState,
+        types: &TypeRecords,
         recordings: Option<Recordings<'_>>,
         now_ns: i64,
     ) -> usize {
@@ -192,6 +195,7 @@ impl Feeds {
         }
         let mut turn = Turn {
             parts: state.publishing(),
+            types,
             recordings,
             now_ns,
             free_readers: READERS_MAX.saturating_sub(readers),
@@ -254,7 +258,9 @@ impl Feed {
             .get_mut(self.session_id)
             .filter(|_| now_ns < self.expires_ns)?;
         let (aeron, tail) = (turn.parts.aeron, &turn.parts.stream.tail);
-        let readable = (turn.parts.types).readable_events(session.types_version, self.position);
+        let readable = turn
+            .types
+            .readable_events(session.types_version, self.position);
         let end = readable.unwrap_or_else(|why| {
             if !matches!(self.source, Source::Failure(..)) {
                 self.source = Source::Failure(AnswerCode::Rejected, why);

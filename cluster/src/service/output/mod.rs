@@ -26,7 +26,7 @@ use taranis_runtime::{clock::Now, sbe::Message as _};
 
 pub(crate) use self::{backfill::Source, retention::Ages, settings::OutputSettings};
 use self::{feeds::Feeds, recorder::Recorder, retention::Clock, tail::Tail};
-use super::{error::ContainerError, state::ServiceState};
+use super::{error::ContainerError, state::ServiceState, typed::TypeRecords};
 use crate::{
     archive_ops::login::ArchiveLogin,
     consensus::{
@@ -150,18 +150,23 @@ impl Publisher {
 
     /// Runs one duty cycle, and returns the work count.
     #[inline]
-    pub(super) fn work(&mut self, state: &mut ServiceState, now: Now) -> usize {
+    pub(super) fn work(
+        &mut self,
+        state: &mut ServiceState,
+        types: &TypeRecords,
+        now: Now,
+    ) -> usize {
         if state.output().end().position == 0 && self.feeds.is_empty() {
             return 0;
         }
-        self.work_in_use(state, now)
+        self.work_in_use(state, types, now)
     }
 
-    fn work_in_use(&mut self, state: &mut ServiceState, now: Now) -> usize {
+    fn work_in_use(&mut self, state: &mut ServiceState, types: &TypeRecords, now: Now) -> usize {
         let mut work = 0;
         if !self.feeds.is_empty() {
             let recordings = self.recorder.as_mut().and_then(|it| it.recordings());
-            work = self.feeds.work(state, recordings, now.mono_ns);
+            work = self.feeds.work(state, types, recordings, now.mono_ns);
         }
         if state.output().end().position == 0 {
             return work;

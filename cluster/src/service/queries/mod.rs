@@ -25,7 +25,8 @@ pub(super) use responder::Sink;
 use self::responder::{Progress, Responder, Turn};
 use super::{
     buffer_pool::BufferPool, clustered_service::ClusteredService, error::ContainerError,
-    log::burst::Burst, output::Publisher, panics::read_only, state::ServiceState,
+    log::burst::Burst, output::Publisher, panics::read_only, safeguards::Safeguards,
+    state::ServiceState,
 };
 use crate::consensus::{codecs::query, output::SERVICE_ID_OFFSET};
 
@@ -107,7 +108,7 @@ impl Queries {
     /// is the image's, which may lie behind an event that the service skips or inside a message.
     pub(super) fn answer(
         &mut self,
-        state: &mut ServiceState,
+        (state, safeguards): (&mut ServiceState, &Safeguards),
         service: &dyn ClusteredService,
         publisher: &mut Publisher,
         log_position: i64,
@@ -117,6 +118,7 @@ impl Queries {
         self.pass += 1;
         let mut turn = Turn {
             state,
+            safeguards,
             service,
             log_position,
             now_ns,

@@ -11,6 +11,7 @@ use crate::{
     service::{
         ClusteredService, ContainerError, Query, QueryError,
         panics::read_only,
+        safeguards::Safeguards,
         session::{Session, encoded, error_event},
         state::{QueryingSession, ServiceState, Standing},
         typed::{self, TYPES_QUERY},
@@ -25,6 +26,7 @@ const FRAME_OVERHEAD: usize = 128;
 /// What the batches of one duty cycle share.
 pub(super) struct Turn<'a> {
     pub(super) state: &'a mut ServiceState,
+    pub(super) safeguards: &'a Safeguards,
     pub(super) service: &'a dyn ClusteredService,
     pub(super) log_position: i64,
     pub(super) now_ns: i64,
@@ -73,7 +75,9 @@ impl Responder {
     pub(super) fn answer(&mut self, batch: &mut Batch, turn: &mut Turn<'_>) -> Progress {
         let (id, standing) = (batch.head.cluster_session_id, *turn.state.standing());
         let output_cursor = turn.state.output_cursor();
-        let mismatch = turn.state.mismatch(id, typed::Exchange::Queries);
+        let mismatch = turn
+            .safeguards
+            .mismatch(turn.state, id, typed::Exchange::Queries);
         let Some(QueryingSession {
             session,
             aeron,

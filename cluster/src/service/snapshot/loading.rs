@@ -16,7 +16,7 @@ use crate::{
         types::TypesPart,
         versions::{FIRST_VERSION, service_version},
     },
-    service::{repeats, running::Running, state::ServiceState},
+    service::{repeats, running::Running, safeguards::Safeguards, state::ServiceState},
 };
 
 /// The start-up stage in which a container loads a snapshot.
@@ -39,9 +39,9 @@ impl Loading {
 
     /// Reads the container's section. Returns `true` once only the service's state remains.
     pub(in crate::service) fn poll(&mut self, cycle: &Cycle<'_>) -> Result<bool, SnapshotError> {
-        let (state, stored) = (&mut self.running.state, &mut self.stored);
-        Ok(stored.replay.poll(state.aeron(), cycle.now)?
-            && stored.read_section(state, cycle.now)?)
+        let (running, stored) = (&mut self.running, &mut self.stored);
+        Ok(stored.replay.poll(running.state.aeron(), cycle.now)?
+            && stored.read_section(&mut running.state, &mut running.safeguards, cycle.now)?)
     }
 }
 
@@ -57,11 +57,12 @@ impl StoredState {
     pub(in crate::service) fn read_section(
         &mut self,
         state: &mut ServiceState,
+        safeguards: &mut Safeguards,
         now: Now,
     ) -> Result<bool, SnapshotError> {
         loop {
             match self.replay.next(now)? {
-                Next::Piece if self.take(state)? => return Ok(true),
+                Next::Piece if self.take(state, safeguards)? => return Ok(true),
                 Next::Piece => {}
                 Next::Nothing => return Ok(false),
                 Next::End => {
@@ -73,7 +74,11 @@ impl StoredState {
     }
 
     /// Applies the current record, and returns whether it ends the container's section.
-    fn take(&mut self, state: &mut ServiceState) -> Result<bool, SnapshotError> {
+    fn take(
+        &mut self,
+        state: &mut ServiceState,
+        safeguards: &mut Safeguards,
+    ) -> Result<bool, SnapshotError> {
         let recording_id = self.replay.recording_id();
         let decoded = SnapshotRecord::decode(self.replay.piece());
         let unreadable = |malformed| SnapshotError::Malformed {
@@ -127,7 +132,7 @@ impl StoredState {
             }
             SnapshotRecord::Unknown(header) if header.template_id == TypesPart::TEMPLATE_ID => {
                 let part = TypesPart::decode(self.replay.piece());
-                state.on_types_part(&part.map_err(unreadable)?);
+                safeguards.on_types_part(state, &part.map_err(unreadable)?);
             }
             SnapshotRecord::Unknown(_) => {
                 repeats::load(state, self.replay.piece()).map_err(unreadable)?;

@@ -16,6 +16,7 @@ use crate::{
         clustered_service::{ClusteredService, ServiceError},
         error::ContainerError,
         panics::CaughtDrop,
+        safeguards::Safeguards,
         state::{CallbackFailure, ServiceState},
         typed::Unfinished,
     },
@@ -111,6 +112,7 @@ impl Snapshots {
     pub(in crate::service) fn work(
         &mut self,
         state: &mut ServiceState,
+        safeguards: &Safeguards,
         service: &mut dyn ClusteredService,
         cycle: &mut Cycle<'_>,
         is_overtaken: bool,
@@ -128,7 +130,9 @@ impl Snapshots {
                 return Ok(1);
             }
             let _guard = state.panics().guard_snapshot(at.timestamp);
-            return self.begin(at, state, service, cycle).map(|()| 1);
+            return self
+                .begin(at, state, safeguards, service, cycle)
+                .map(|()| 1);
         };
         let at = taking.at;
         let _guard = state.panics().guard_snapshot(at.timestamp);
@@ -165,6 +169,7 @@ impl Snapshots {
         &mut self,
         at: At,
         state: &mut ServiceState,
+        safeguards: &Safeguards,
         service: &mut dyn ClusteredService,
         cycle: &mut Cycle<'_>,
     ) -> Result<(), CallbackFailure> {
@@ -209,7 +214,7 @@ impl Snapshots {
         };
         let rate = context.snapshot_rate.0;
         let pieces: Pieces = Box::new(
-            section(state, service, at)
+            section(state, safeguards, service, at)
                 .into_iter()
                 .map(Ok)
                 .chain(pieces),
@@ -218,7 +223,7 @@ impl Snapshots {
             at,
             recording,
             pieces: pieces.peekable(),
-            preparation: std::mem::take(&mut state.typed().preparation),
+            preparation: std::mem::take(&mut state.helper().preparation),
             is_at_once,
             began_ns: now.mono_ns,
             pace: Pace::new(rate, state.standing().log_position, now.mono_ns),
@@ -314,7 +319,12 @@ fn fail(state: &mut ServiceState, at: At, source: ServiceError) {
 
 /// Encodes the container's section of a snapshot, which holds the open sessions, the kept answers, the
 /// end of the output stream and the record of types.
-fn section(state: &mut ServiceState, service: &dyn ClusteredService, at: At) -> Vec<Vec<u8>> {
+fn section(
+    state: &mut ServiceState,
+    safeguards: &Safeguards,
+    service: &dyn ClusteredService,
+    at: At,
+) -> Vec<Vec<u8>> {
     let convention = state.convention();
     let mark = |mark| at.mark(SERVICE_TYPE, mark, convention);
     let mut pieces = vec![mark(SnapshotMark::Begin)];
@@ -322,8 +332,7 @@ fn section(state: &mut ServiceState, service: &dyn ClusteredService, at: At) -> 
     let kept = state.kept_answers().snapshot();
     pieces.extend(kept.map(|answers| answers.to_vec()));
     pieces.extend(state.output().on_snapshot());
-    let key = (state.context().service_id, state.standing().version);
-    pieces.extend((state.typed().records).for_snapshot(key, service.__typed(key.1)));
+    pieces.extend(safeguards.types_for_snapshot(state, service));
     pieces.push(mark(SnapshotMark::End));
     pieces
 }

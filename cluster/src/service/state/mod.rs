@@ -23,7 +23,6 @@ use crate::{
     },
     service::{
         answers::{Destination, OutputDigest},
-        checkpoints::CheckpointSchedule,
         cluster::{Cluster, PeerRunner},
         clustered_service::{Role, ServiceError},
         context::ServiceContext,
@@ -33,7 +32,7 @@ use crate::{
         panics::Panics,
         recovery::RecoveryState,
         session::{MOCKED_OFFER, Sending, Session, Sessions, encoded},
-        typed::{TypeRecords, TypedState},
+        typed::Helper,
     },
     storage::mark::ClusterMark,
 };
@@ -47,9 +46,7 @@ pub(crate) struct ServiceState {
     module: ModuleProxy,
     /// The digest of the service's output.
     answers: OutputDigest,
-    last_digest: advance::StateDigest,
-    checkpoints: CheckpointSchedule,
-    typed: TypedState,
+    helper: Helper,
     validator: Validator,
     /// Whether responses go to clients. They do on a leader, unless it is replayed offline.
     has_clients: bool,
@@ -101,7 +98,6 @@ pub(super) struct Publishing<'a> {
     pub(super) settings: &'a OutputSettings,
     pub(super) standing: &'a Standing,
     pub(super) module: &'a ModuleProxy,
-    pub(super) types: &'a TypeRecords,
 }
 
 /// The reason why a callback did not complete.
@@ -144,9 +140,7 @@ impl ServiceState {
             sessions: Sessions::default(),
             module,
             answers: OutputDigest::default(),
-            last_digest: advance::StateDigest::default(),
-            checkpoints: CheckpointSchedule::new(recovery.log_position, recovery.has_snapshot()),
-            typed: TypedState::new(recovery.log_position),
+            helper: Helper::default(),
             validator: Validator::default(),
             has_clients: false,
             kept: KeptAnswers::default(),
@@ -200,13 +194,9 @@ impl ServiceState {
         &mut self.answers
     }
 
-    pub(super) const fn checkpoints(&mut self) -> &mut CheckpointSchedule {
-        &mut self.checkpoints
-    }
-
     #[inline]
-    pub(super) const fn typed(&mut self) -> &mut TypedState {
-        &mut self.typed
+    pub(super) const fn helper(&mut self) -> &mut Helper {
+        &mut self.helper
     }
 
     pub(super) const fn set_validator(&mut self, validator: Validator) {
@@ -237,7 +227,6 @@ impl ServiceState {
             settings: &self.settings,
             standing: &self.standing,
             module: &self.module,
-            types: &self.typed.records,
         }
     }
 
@@ -549,6 +538,11 @@ impl ServiceState {
     /// Removes a session, and returns whether it was open.
     pub(super) fn remove_session(&mut self, id: i64) -> bool {
         self.sessions.remove(id).is_some()
+    }
+
+    /// Returns whether this is a leader that is not replayed offline.
+    pub(super) const fn has_clients(&self) -> bool {
+        self.has_clients
     }
 
     /// Returns whether this service sends its responses to clients now.

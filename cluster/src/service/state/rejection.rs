@@ -8,7 +8,6 @@ use crate::service::{
     error::{ContainerError, NotSent},
     session::{ClientSession, error_event},
     state::{CallbackFailure, ServiceState},
-    typed::Exchange,
 };
 use crate::{client::REJECTED, consensus::codecs::callers::AnswerKind};
 
@@ -86,17 +85,6 @@ impl ServiceState {
     #[inline]
     pub(in crate::service) const fn rejections(&self) -> i64 {
         self.rejections.count
-    }
-
-    /// Returns why a session's client no longer matches the service's types, if it does not.
-    #[inline]
-    pub(in crate::service) fn mismatch(
-        &self,
-        session_id: i64,
-        exchange: Exchange,
-    ) -> Option<String> {
-        let records = Some(&self.typed.records).filter(|it| it.has_changes())?;
-        records.refusal(self.sessions.get(session_id)?.types_version, exchange)
     }
 
     /// Runs the callback for a log event. If the service rejects the event, `sender` receives an

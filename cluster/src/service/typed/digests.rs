@@ -38,7 +38,6 @@ type Digest = Option<(Place, u64)>;
 /// The digests of one service.
 #[derive(Debug)]
 pub(crate) struct StateDigests {
-    pub(in crate::service) helper: Helper,
     running: Option<(Place, Job<Option<StateHash>>)>,
     /// The position of the last digest that was begun.
     begun: i64,
@@ -61,7 +60,6 @@ impl StateDigests {
     /// Creates the schedule of a service that starts at `position`, which needs no digest.
     pub(in crate::service) fn new(position: i64) -> Self {
         Self {
-            helper: Helper::default(),
             running: None,
             begun: position,
             requested: NONE,
@@ -91,7 +89,12 @@ impl StateDigests {
 
     /// Returns whether [`Self::poll`] has work after the event at `position`.
     #[inline]
-    pub(in crate::service) fn is_due(&mut self, position: i64, now_ns: i64) -> bool {
+    pub(in crate::service) fn is_due(
+        &mut self,
+        position: i64,
+        now_ns: i64,
+        helper: &Helper,
+    ) -> bool {
         self.now_ns = now_ns;
         if self.holds_log(position) && self.begun != position {
             return true;
@@ -102,7 +105,7 @@ impl StateDigests {
                 self.begun != position
                     && now_ns >= self.progress_ns.saturating_add(IDLE_NS)
                     && now_ns >= self.idled_ns.saturating_add(IDLE_INTERVAL_NS)
-                    && self.is_rested()
+                    && self.is_rested(helper)
             }
         }
     }
@@ -112,13 +115,14 @@ impl StateDigests {
         &mut self,
         place: Place,
         service: Option<&dyn TypedService>,
+        helper: &mut Helper,
     ) -> Digest {
         let is_requested = self.holds_log(place.position) && self.begun != place.position;
         let digest = match service {
             _ if self.running.is_some() && !is_requested => self.collect(),
             Some(service) => {
                 self.idled_ns = self.now_ns;
-                self.begin(place, service)
+                self.begin(place, service, helper)
             }
             None => {
                 (self.begun, self.idled_ns) = (place.position, i64::MAX);
@@ -138,11 +142,12 @@ impl StateDigests {
         seconds: [i64; 2],
         place: Place,
         service: &dyn TypedService,
+        helper: &mut Helper,
     ) -> Digest {
         let [before, after] = seconds.map(|it| it.checked_div(self.period_seconds()));
         let is_due = before != after && self.begun != place.position;
-        (is_due && self.running.is_none() && self.is_rested())
-            .then(|| self.begin(place, service))?
+        (is_due && self.running.is_none() && self.is_rested(helper))
+            .then(|| self.begin(place, service, helper))?
     }
 
     /// Returns the digest of a service that stops. This blocks.
@@ -163,24 +168,24 @@ impl StateDigests {
         (self.begun, self.running) = (position, None);
     }
 
-    fn begin(&mut self, place: Place, service: &dyn TypedService) -> Digest {
+    fn begin(&mut self, place: Place, service: &dyn TypedService, helper: &mut Helper) -> Digest {
         (self.begun, self.running) = (place.position, None);
         if let Some(hash) = service.hash(SMALL_STATE) {
             (self.length, self.clones_ns) = (hash.length, None);
             return Some((place, hash.value));
         }
         // Real durations must not decide anything in virtual time.
-        let clock = || (!self.helper.is_inline()).then(|| Now::read().mono_ns);
+        let clock = || (!helper.is_inline()).then(|| Now::read().mono_ns);
         let (began_ns, work, ended_ns) = (clock(), service.hash_of_clone(), clock());
         let took_ns = began_ns.zip(ended_ns);
         let took_ns = took_ns.map_or(0, |(began, ended)| ended.saturating_sub(began));
         self.clones_ns = Some([self.clones_ns.map_or(took_ns, |it| it[1]), took_ns]);
         self.cloned_ns = self.now_ns;
         // A replay waits for this digest, which must therefore not queue behind a snapshot.
-        let submitted = if self.holds_log(place.position) && self.helper.is_busy() {
+        let submitted = if self.holds_log(place.position) && helper.is_busy() {
             Helper::default().submit(work)
         } else {
-            self.helper.submit(work)
+            helper.submit(work)
         };
         match submitted {
             Ok(job) => self.running = Some((place, job)),
@@ -208,10 +213,10 @@ impl StateDigests {
     }
 
     /// A replay passes the periods faster than they have passed, and must keep the same bounds.
-    fn is_rested(&self) -> bool {
+    fn is_rested(&self, helper: &Helper) -> bool {
         let rest_ns = self.period_seconds().saturating_mul(SECOND_NS / 2);
         self.clones_ns.is_none()
-            || !self.helper.is_busy() && self.now_ns >= self.cloned_ns.saturating_add(rest_ns)
+            || !helper.is_busy() && self.now_ns >= self.cloned_ns.saturating_add(rest_ns)
     }
 }
 
@@ -269,22 +274,27 @@ mod tests {
         }
     }
 
-    fn inline() -> StateDigests {
-        let mut digests = StateDigests::new(0);
-        digests.helper.work_inline();
-        digests
+    fn inline() -> Helper {
+        let mut helper = Helper::default();
+        helper.work_inline();
+        helper
     }
 
     /// Returns the positions with digests, in a log of 200 events that are a second apart. The service
     /// applies one in each `step_ns`.
     fn digested(length: usize, step_ns: i64) -> Vec<i64> {
-        let (mut digests, mut found) = (inline(), Vec::new());
+        let (mut digests, mut found) = (StateDigests::new(0), Vec::new());
         for second in 1..=200 {
             digests.on_progress(second * step_ns);
-            if digests.is_due(second, second * step_ns) {
+            if digests.is_due(second, second * step_ns, &inline()) {
                 found.extend(digests.poll(at(second), Some(&Sized(length))));
             }
-            found.extend(digests.on_second([second, second + 1], at(second), &Sized(length)));
+            found.extend(digests.on_second(
+                [second, second + 1],
+                at(second),
+                &Sized(length),
+                &mut inline(),
+            ));
         }
         found.into_iter().map(|(place, _)| place.position).collect()
     }
@@ -308,13 +318,19 @@ mod tests {
 
     #[test]
     fn the_log_waits_at_the_requested_position_until_that_has_its_digest() {
-        let (mut digests, state) = (inline(), Sized(1 << 30));
+        let (mut digests, state) = (StateDigests::new(0), Sized(1 << 30));
         digests.request(64);
-        assert_eq!(digests.on_second([0, 1], at(32), &state), None);
-        assert!(!digests.holds_log(32) && digests.is_due(64, 0));
-        assert_eq!(digests.poll(at(64), Some(&state)), None);
-        assert!(digests.holds_log(64) && digests.is_due(64, 0));
-        assert_eq!(digests.poll(at(64), Some(&state)), Some((at(64), 1 << 30)));
+        assert_eq!(
+            digests.on_second([0, 1], at(32), &state, &mut inline()),
+            None
+        );
+        assert!(!digests.holds_log(32) && digests.is_due(64, 0, &inline()));
+        assert_eq!(digests.poll(at(64), Some(&state), &mut inline()), None);
+        assert!(digests.holds_log(64) && digests.is_due(64, 0, &inline()));
+        assert_eq!(
+            digests.poll(at(64), Some(&state), &mut inline()),
+            Some((at(64), 1 << 30))
+        );
         assert!(!digests.holds_log(64));
         assert_eq!(digests.finish(at(64), &state), None);
         assert_eq!(digests.finish(at(96), &state), Some((at(96), 1 << 30)));
@@ -326,18 +342,22 @@ mod tests {
         let (_unfinished, end) = std::sync::mpsc::channel::<()>();
         let timeout = std::time::Duration::from_secs(60);
         let snapshot = Box::new(move |_: &dyn Fn() -> bool| end.recv_timeout(timeout));
-        let snapshot = digests.helper.submit(snapshot).unwrap();
+        let mut helper = Helper::default();
+        let snapshot = helper.submit(snapshot).unwrap();
         digests.request(64);
-        assert_eq!(digests.poll(at(64), Some(&state)), None);
-        assert_eq!(digests.poll(at(64), Some(&state)), Some((at(64), 1 << 30)));
+        assert_eq!(digests.poll(at(64), Some(&state), &mut helper), None);
+        assert_eq!(
+            digests.poll(at(64), Some(&state), &mut helper),
+            Some((at(64), 1 << 30))
+        );
         assert!(snapshot.unfinished().is_pending());
     }
 
     #[test]
     fn a_service_without_types_does_not_wait() {
-        let mut digests = inline();
+        let mut digests = StateDigests::new(0);
         digests.request(64);
-        assert_eq!(digests.poll(at(64), None), None);
+        assert_eq!(digests.poll(at(64), None, &mut inline()), None);
         assert!(!digests.holds_log(64));
     }
 }

@@ -23,6 +23,8 @@ pub(crate) struct Helper {
     /// Whether work is done at once on the calling thread, as virtual time requires.
     is_inline: bool,
     last: Unfinished,
+    /// The work on the snapshot that has just begun.
+    pub(in crate::service) preparation: Unfinished,
 }
 
 /// Tells whether a piece of work is still queued or running.
@@ -114,7 +116,7 @@ impl crate::service::Cluster<'_> {
     /// Keeps the snapshot that is being begun unfinished while `work` lives. Virtual time has no helper
     /// thread that could.
     pub(crate) fn delay_snapshot(&mut self, work: Weak<()>) {
-        self.state.typed().preparation = Unfinished(work);
+        self.state.helper().preparation = Unfinished(work);
     }
 }
 

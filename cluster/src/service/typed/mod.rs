@@ -2,6 +2,7 @@
 //!
 //! | File | Contents |
 //! |---|---|
+//! | `verdict` | The three results of every check |
 //! | `records` | The types that the log and the snapshots have recorded, and the clients that no longer match them |
 //! | `digests` | When the whole state is hashed |
 //! | `helper` | The thread that hashes, encodes and checks a clone of the state |
@@ -9,13 +10,17 @@
 mod digests;
 mod helper;
 mod records;
+mod verdict;
 
 pub(crate) use self::digests::SMALL_STATE;
-pub use self::helper::{Job, Work};
 pub(super) use self::{
     digests::{Place, StateDigests},
     helper::{Helper, Unfinished},
     records::TypeRecords,
+};
+pub use self::{
+    helper::{Job, Work},
+    verdict::Verdict,
 };
 
 /// The beginning of the reason with which a container refuses a client that no longer matches.
@@ -25,26 +30,6 @@ pub const OTHER_TYPES: &str = "this client has the types of version";
 /// and their shapes. It begins with a number that postcard cannot read, so an earlier release rejects it.
 pub const TYPES_QUERY: &[u8] =
     b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff taranis types 1";
-
-/// What a container keeps for a typed service.
-#[derive(Debug)]
-pub(super) struct TypedState {
-    pub(super) records: TypeRecords,
-    pub(super) digests: StateDigests,
-    /// The helper's work on the snapshot that has just begun.
-    pub(super) preparation: Unfinished,
-}
-
-impl TypedState {
-    /// Creates the state of a service that starts at `position`.
-    pub(super) fn new(position: i64) -> Self {
-        Self {
-            records: TypeRecords::default(),
-            digests: StateDigests::new(position),
-            preparation: Unfinished::default(),
-        }
-    }
-}
 
 /// The messages that one kind of client exchanges with a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
