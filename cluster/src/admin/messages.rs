@@ -36,7 +36,7 @@ sbe::messages! {
     }
 
     /// A member's state, and what it knows about the other members.
-    Report<'a> = 1041 version 23, block 276 {
+    Report<'a> = 1041 version 24, block 276 {
         token: i64,
         challenge: i64,
         cluster_id: i32,
@@ -94,6 +94,8 @@ sbe::messages! {
         settings: &'a str = since 22,
         /// An encoded [`KnownNodes`], if the consensus module has answered.
         known: &'a [u8] = since 23,
+        /// A line for each check that a service's container has left out.
+        not_checked: &'a str = since 24,
     }
 
     /// An admin command. The tool repeats it until it has the result. A member runs it only if its

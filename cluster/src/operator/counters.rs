@@ -141,6 +141,16 @@ impl View {
         }
     }
 
+    /// Returns a line for each check that a service's container has left out.
+    pub(super) fn not_checked(&self) -> String {
+        /// A report must fit into one message.
+        const LINES_MAX: usize = 6;
+        let all = (self.counters.iter()).filter(|it| it.type_id() == crate::service::NOT_CHECKED);
+        let own = all.filter(|it| cluster_of(&it.key()) == self.cluster_id);
+        let lines: Vec<_> = own.take(LINES_MAX).map(|it| it.label()).collect();
+        lines.join("\n")
+    }
+
     /// Returns the sum of the cluster's counters of a type, of which each service has one.
     fn total(&self, type_id: i32) -> i64 {
         let all = self.counters.iter().filter(|it| it.type_id() == type_id);

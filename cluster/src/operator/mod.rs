@@ -167,6 +167,10 @@ impl Member {
         self.view.vitals(streams)
     }
 
+    pub(crate) fn not_checked(&self) -> String {
+        self.view.not_checked()
+    }
+
     /// Returns whether the member is the leader and its election has completed.
     pub fn leads(&self) -> bool {
         self.view.leads()

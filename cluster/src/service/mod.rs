@@ -79,6 +79,7 @@ pub(crate) use module::joined_log;
 pub(crate) use offline::OfflineContainer;
 pub(crate) use output::{Ages, OutputSettings};
 pub use queries::api::{Query, QueryError};
+pub(crate) use safeguards::NOT_CHECKED;
 pub use session::{ClientSession, MOCKED_OFFER};
 pub(crate) use snapshot::Pieces;
 pub use snapshot::{Snapshot, SnapshotReader, SnapshotWriter};

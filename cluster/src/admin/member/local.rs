@@ -175,6 +175,7 @@ impl Local {
             version: env!("CARGO_PKG_VERSION"),
             settings: &self.safety.settings,
             known: self.membership.trailer_since(since_ns).unwrap_or_default(),
+            not_checked: &self.member().map(|it| it.not_checked()).unwrap_or_default(),
         };
         Some(report.to_vec())
     }

@@ -3,8 +3,11 @@
 //!
 //! They read the service and send to the consensus module. No callback of the service can reach them.
 
+mod omissions;
 mod types;
 
+pub(crate) use self::omissions::NOT_CHECKED;
+use self::omissions::Omissions;
 use super::{
     checkpoints::CheckpointSchedule,
     clustered_service::ClusteredService,
@@ -36,6 +39,7 @@ pub(crate) struct Safeguards {
     has_digest_panicked: bool,
     whole: StateDigests,
     records: TypeRecords,
+    omissions: Omissions,
 }
 
 /// A digest of the state, which is compared only with those of the same version.
@@ -53,6 +57,7 @@ impl Safeguards {
             has_digest_panicked: false,
             whole: StateDigests::new(recovery.log_position),
             records: TypeRecords::default(),
+            omissions: Omissions::default(),
         }
     }
 

@@ -39,7 +39,7 @@ const NARROWER_HEADS: [&[&str]; 3] = [
         "id", "endpoint", "role", "term", "commit", "lag", "contact", "health",
     ],
 ];
-const DATA_HEADS: [&str; 30] = [
+const DATA_HEADS: [&str; 31] = [
     "id",
     "endpoint",
     "answers",
@@ -70,6 +70,7 @@ const DATA_HEADS: [&str; 30] = [
     "phase",
     "disk_full",
     "backups",
+    "not_checked",
 ];
 
 /// What a tool has heard from one member.
@@ -114,6 +115,8 @@ struct MemberStatus {
     integrity: Option<Integrity>,
     output_gap: Option<Gap>,
     compared_position: Option<i64>,
+    /// A line for each check that its services have left out.
+    not_checked: Option<String>,
     phase: Option<Phase>,
     is_disk_full: Option<bool>,
     health: Health,
@@ -293,7 +296,7 @@ impl ClusterStatus {
                 text = self.text_of(heads);
             }
         }
-        text + &self.safety.to_text() + &self.backups.to_text()
+        text + &self.omissions() + &self.safety.to_text() + &self.backups.to_text()
     }
 
     fn text_of(&self, heads: &'static [&'static str]) -> String {
@@ -336,6 +339,22 @@ impl ClusterStatus {
              (that needs messages since the start, and a Taranis service with a digest)\n",
             ids.join(", ")
         )
+    }
+
+    /// Lists the checks that the members' services have left out.
+    fn omissions(&self) -> String {
+        let mut text = String::new();
+        for member in &self.members {
+            for line in member.not_checked.iter().flat_map(|it| it.lines()) {
+                let line = line.replace(char::is_control, " ");
+                text += &format!("member {}, {line}\n", member.id);
+            }
+        }
+        if text.is_empty() {
+            text
+        } else {
+            format!("\n{text}")
+        }
     }
 
     /// Describes the service versions, unless no member knows more than the first.
@@ -393,6 +412,7 @@ impl ClusterStatus {
                 text(member.phase.map(Phase::name)),
                 member.is_disk_full.map_or(Cell::Nothing, Cell::Is),
                 Cell::Rows(self.backups.to_table()),
+                text(member.not_checked.as_deref()),
             ]);
         }
         table
@@ -485,6 +505,7 @@ impl MemberStatus {
             snapshot_age_ms: report.and_then(|it| it.snapshot_age_ms),
             snapshot_bytes: report.and_then(|it| it.snapshot_bytes),
             version: report.map(|it| it.version.to_owned()),
+            not_checked: report.map(|it| it.not_checked.to_owned()),
             versions: (report.filter(|it| it.service_version > 0))
                 .map(|it| [it.service_version, it.lowest_version, it.highest_version]),
             integrity: report.and_then(Report::integrity),

@@ -63,6 +63,7 @@ fn report<'a>(member_id: i32, election: Code, peers: &'a [Peer<'a>]) -> Report<'
         version: "1.2.3",
         settings: "",
         known: &[],
+        not_checked: "",
     }
 }
 
@@ -181,9 +182,13 @@ fn a_report_of_the_previous_release_has_no_problems() {
         service_lag: 96,
         free_bytes: Some(0),
         known: b"known",
+        not_checked: "types",
         ..newest
     }
     .to_vec();
+    old.truncate(old.len() - 4 - "types".len());
+    old[6] = 23;
+    assert_eq!(Report::decode(&old).map(|it| it.not_checked), Ok(""));
     old.truncate(old.len() - 4 - b"known".len());
     old.drain(8 + 260..8 + 276);
     (old[0], old[6]) = (4, 22);
