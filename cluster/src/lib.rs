@@ -138,8 +138,12 @@ pub const NOTICE: &str = "taranis_cluster::notice";
 /// Items for the crate `taranis`, and for the commands `taranis` and `taranis-bench`. They may change in any release.
 #[doc(hidden)]
 pub mod __private {
+    /// The most services that a member has.
+    pub const SERVICES_MAX: usize = crate::module::SERVICES_MAX;
+
     pub use crate::client::typed::{
-        client_of_consumer, declare_version, renew_if_forgotten, take_replies,
+        client_of_consumer, declare_version, hold_messages, non_blocking, renew_if_forgotten,
+        request_guarded, session_count, take_replies,
     };
     pub use crate::consensus::output::{hash, mix};
     pub use crate::module::monitoring::statistics::IMPAIRED;
@@ -169,10 +173,10 @@ pub mod __private {
         settings::SettingsFlags,
     };
     pub use crate::service::{
-        cluster::{declared_version, last_snapshot_position, prepare_snapshot},
+        cluster::{declared_version, last_snapshot_position, prepare_snapshot, withhold_response},
         typed::{
-            Exchange, Job, MessageKind, OTHER_TYPES, StateHash, TYPES_QUERY, TypedService, Verdict,
-            Work,
+            EVENT_TYPES_QUERY, Exchange, Job, MessageKind, NO_SERVICE, OTHER_TYPES, StateHash,
+            TYPES_QUERY, TypedService, Verdict, Work,
         },
     };
     pub use crate::testkit::sim::{
@@ -180,7 +184,7 @@ pub mod __private {
         plan::{Constraints, Plan, shrink_plan},
         scenario::run_plan,
     };
-    pub use crate::testkit::testing::cluster::connect_typed;
+    pub use crate::testkit::testing::cluster::{connect_typed, refuse_client};
     pub use crate::testkit::{auction::rounds::bid_through, echo::Echo, local_node::LocalNode};
     #[cfg(feature = "cli")]
     pub use crate::tools::client::*;

@@ -42,7 +42,7 @@ const DRIVER_CHECK_NS: i64 = 100_000_000;
 /// ```
 #[derive(Debug)]
 pub struct BlockingClient {
-    inner: ClusterClient,
+    pub(super) inner: ClusterClient,
     client: HeldClient<'static>,
     /// The settings for the next Aeron client, unless the application has provided the first.
     driver: Option<Context>,
@@ -289,8 +289,19 @@ impl BlockingClient {
     fn await_answer(
         &mut self,
         request: &[u8],
-        mut matcher: Matcher<'_>,
+        matcher: Matcher<'_>,
     ) -> Result<&[u8], ClusterError> {
+        self.await_guarded(request, matcher, |_, _| Ok(()))?;
+        Ok(self.inner.machine.answer())
+    }
+
+    /// Waits for a response, and calls `guard` after each poll.
+    pub(super) fn await_guarded(
+        &mut self,
+        request: &[u8],
+        mut matcher: Matcher<'_>,
+        mut guard: impl FnMut(&mut ClusterClient, Now) -> Result<(), ClusterError>,
+    ) -> Result<(), ClusterError> {
         self.inner.begin(request, Now::read());
         self.client.expect_answer();
         loop {
@@ -302,10 +313,11 @@ impl BlockingClient {
             let keep = |event: ClientEvent<'_>| self.backlog.keep(event, session_id, offered);
             let worked = self
                 .inner
-                .work(self.client.aeron(), now, &mut matcher, keep);
+                .work(self.client.aeron(), now, &mut matcher, keep)
+                .and_then(|work| guard(&mut self.inner, now).map(|()| work));
             let work = worked.inspect_err(|_| self.inner.machine.abandon())?;
             if self.inner.machine.conclude(now)? {
-                return Ok(self.inner.machine.answer());
+                return Ok(());
             }
             self.client.idle(work);
         }

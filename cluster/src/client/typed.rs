@@ -1,8 +1,9 @@
 //! What the typed clients of the crate `taranis` need beyond the public API.
 
+use taranis_runtime::clock::Now;
 use taranis_transport::uri::ChannelUri;
 
-use super::{ClusterClient, Consumer};
+use super::{BlockingClient, ClusterClient, ClusterError, Consumer};
 use crate::consensus::{message_queue::MessageQueue, types::VERSION_PARAMETER};
 
 /// The responses and errors that a client with a window has received, with the numbers of their requests.
@@ -31,6 +32,42 @@ pub fn declare_version(client: &mut ClusterClient, version: u16) {
     {
         *channel = uri.to_string();
     }
+}
+
+/// Returns how many sessions a client has opened.
+#[inline]
+pub const fn session_count(client: &ClusterClient) -> u64 {
+    client.machine.session_count()
+}
+
+/// Holds back or releases the requests and the offers of the latest session. The poll that opens a session sends
+/// none.
+#[inline]
+pub fn hold_messages(client: &mut ClusterClient, is_held: bool) {
+    if let Some(session) = client.machine.latest_session() {
+        session.is_held = is_held;
+    }
+}
+
+/// Returns the client that a blocking one wraps.
+#[inline]
+pub const fn non_blocking(client: &BlockingClient) -> &ClusterClient {
+    &client.inner
+}
+
+/// Like [`BlockingClient::request`], and calls `guard` after each poll. That may [hold](hold_messages) the request.
+///
+/// # Errors
+/// An error of `guard` ends the request too.
+#[inline]
+pub fn request_guarded<'c>(
+    client: &'c mut BlockingClient,
+    request: &[u8],
+    guard: impl FnMut(&mut ClusterClient, Now) -> Result<(), ClusterError>,
+) -> Result<&'c [u8], ClusterError> {
+    let awaited = client.await_guarded(request, None, guard);
+    hold_messages(&mut client.inner, false);
+    awaited.map(|()| client.inner.machine.answer())
 }
 
 /// Lets a client that resumes a caller begin as a new one if the cluster has forgotten that. Call it before the

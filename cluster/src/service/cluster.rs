@@ -282,6 +282,17 @@ pub fn declared_version(cluster: &Cluster<'_>, session: ClientSession) -> Option
     cluster.state.sessions().get(session.id())?.types_version
 }
 
+/// Sends a client an error that is no rejection, in place of the response to a request that was applied. The
+/// members' digests count the response `counted`, or without one a rejection, as those of release 0.1.5 do.
+pub fn withhold_response(
+    cluster: &mut Cluster<'_>,
+    session: ClientSession,
+    counted: Option<&[u8]>,
+    reason: &str,
+) {
+    cluster.state.withhold_response(session, counted, reason);
+}
+
 const fn ensure_number(name: &'static str, value: i64) -> Result<(), NotSent> {
     if value == i64::MAX {
         return Err(NotSent::Timer { name });

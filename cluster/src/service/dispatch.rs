@@ -116,6 +116,7 @@ impl Dispatch<'_> {
         let state = &mut *self.state;
         self.safeguards
             .enter(state, (position, event.timestamp), self.service);
+        self.safeguards.await_record(state, self.service);
         let id = event.cluster_session_id;
         if !state.open_session(event) {
             state.report(ContainerError::ClashingSession { id });
@@ -135,6 +136,7 @@ impl Dispatch<'_> {
         let state = &mut *self.state;
         self.safeguards
             .enter(state, (position, event.timestamp), self.service);
+        self.safeguards.await_record(state, self.service);
         let (id, reason) = (event.cluster_session_id, event.close_reason);
         if !state.remove_session(id) {
             state.report(ContainerError::UnknownSession { id, reason });

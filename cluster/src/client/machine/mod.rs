@@ -32,6 +32,8 @@ pub(super) struct Machine {
     reconnects: bool,
     /// The latest session. One that has ended stays until the next takes over its state.
     session: Option<Box<ClusterSession>>,
+    /// The number of sessions that this machine has opened.
+    session_count: u64,
     /// The state of an exactly-once client and the queue, until the first session takes them.
     numbering: Option<Box<Numbering>>,
     unconfirmed: Unconfirmed,
@@ -48,6 +50,7 @@ impl Machine {
             context,
             reconnects: true,
             session: None,
+            session_count: 0,
             numbering: None,
             unconfirmed: Unconfirmed::default(),
             opener: Opener::default(),
@@ -87,6 +90,11 @@ impl Machine {
         let numbering = Numbering::with_window(caller);
         (self.context.carry_over, self.unconfirmed) = (false, Unconfirmed::with_window(capacity));
         (self.session, self.numbering) = (None, Some(Box::new(numbering)));
+    }
+
+    #[inline]
+    pub(super) const fn session_count(&self) -> u64 {
+        self.session_count
     }
 
     /// Returns the latest session, even if it has ended.
@@ -313,6 +321,7 @@ impl Machine {
             }
         }
         (self.session, self.keep_alive_ns) = (Some(Box::new(session)), 0);
+        self.session_count += 1;
         Ok(1)
     }
 }

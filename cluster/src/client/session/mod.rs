@@ -78,6 +78,8 @@ pub struct ClusterSession {
     pub(super) unconfirmed: Unconfirmed,
     resumption: Resumption,
     may_have_lost: bool,
+    /// Whether messages are back pressured, because a typed client has yet to compare its types.
+    pub(super) is_held: bool,
     /// Whether another leader has come with the last one's term id, until the client takes it. That
     /// happens if the cluster has been restored, or has lost its latest votes.
     pub(super) has_term_repeated: bool,
@@ -120,6 +122,7 @@ impl ClusterSession {
             unconfirmed: Unconfirmed::default(),
             resumption: Resumption::default(),
             may_have_lost: false,
+            is_held: false,
             has_term_repeated: false,
             offered: 0,
             spares: None,
@@ -232,6 +235,9 @@ impl ClusterSession {
 
     #[inline]
     fn send_message(&mut self, message: &[u8], timestamp: i64, now: Now) -> Result<i64, Refused> {
+        if self.is_held {
+            return Err(Refused::BackPressured);
+        }
         let is_request = timestamp == NOT_CARRIED;
         let numbering = self.numbering.as_ref().filter(|_| self.ingress.is_some());
         let timestamp =

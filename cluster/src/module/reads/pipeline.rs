@@ -92,7 +92,7 @@ impl Pipeline {
             work += 1;
             if let Some((code, detail)) = refusal::reason(&batch, needs) {
                 needs.sessions.refuse_queries(batch, code, &detail);
-            } else if batch.head.is_linearizable {
+            } else if batch.head.is_linearizable && !refusal::skips_read_index(&batch, needs) {
                 let number = self.protocol.on_query();
                 self.unconfirmed.push_back((number, batch));
             } else {

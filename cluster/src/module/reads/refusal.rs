@@ -10,14 +10,25 @@ use crate::{
         rules::Rules,
     },
     module::sessions::Batch,
+    service::typed::{NO_SERVICE, TYPES_QUERY},
 };
+
+/// Returns whether a batch asks only for a service's types, in a cluster that has no read index. The member's own
+/// answer is recent enough, because it follows the opening of the session.
+pub(super) fn skips_read_index(batch: &Batch, needs: &ReadsNeeds<'_>) -> bool {
+    let has_read_index = needs.context.rules == Rules::Strict && !needs.election.common().java_seen;
+    !has_read_index
+        && batch.head.service_id < SERVICE_ID_OFFSET
+        && Entries(&batch.entries).eq([TYPES_QUERY])
+}
 
 /// Returns the code and the text with which this member refuses a batch, if it does.
 pub(super) fn reason(batch: &Batch, needs: &ReadsNeeds<'_>) -> Option<(AnswerCode, String)> {
     let (member, service_id, acks) = (needs.own.id, batch.head.service_id, needs.services.acks());
     let of_output = service_id.checked_sub(SERVICE_ID_OFFSET);
     let service_id = of_output.filter(|id| *id >= 0).unwrap_or(service_id);
-    if needs.context.rules != Rules::Strict {
+    let needs_read_index = !skips_read_index(batch, needs);
+    if needs_read_index && needs.context.rules != Rules::Strict {
         let rules = needs.context.rules.show();
         let detail = format!(
             "member {member} has cluster.rules = \"{rules}\"; queries need \"strict\", which \
@@ -25,7 +36,7 @@ pub(super) fn reason(batch: &Batch, needs: &ReadsNeeds<'_>) -> Option<(AnswerCod
         );
         return Some((AnswerCode::Unsupported, detail));
     }
-    if needs.election.common().java_seen {
+    if needs_read_index && needs.election.common().java_seen {
         let detail = "the cluster has a Java member; queries need Taranis on all members";
         return Some((AnswerCode::Unsupported, detail.to_owned()));
     }
@@ -38,7 +49,7 @@ pub(super) fn reason(batch: &Batch, needs: &ReadsNeeds<'_>) -> Option<(AnswerCod
     let client = usize::try_from(service_id).ok();
     let Some(client) = client.and_then(|id| acks.clients().nth(id)) else {
         let last = acks.count().saturating_sub(1);
-        let detail = format!("member {member} has no service {service_id}; expected 0 to {last}");
+        let detail = format!("member {member} {NO_SERVICE} {service_id}; expected 0 to {last}");
         return Some((AnswerCode::Undeliverable, detail));
     };
     if acks.clients_of_aerons().any(|it| Some(it) == client) {

@@ -14,7 +14,7 @@ use crate::{
         safeguards::Safeguards,
         session::{Session, encoded, error_event},
         state::{QueryingSession, ServiceState, Standing},
-        typed::{self, TYPES_QUERY},
+        typed::{self, EVENT_TYPES_QUERY, TYPES_QUERY},
     },
 };
 
@@ -68,6 +68,8 @@ struct Exchange<'a> {
     kept: &'a mut KeptAnswer,
     /// Why the client no longer matches the service's types, if it does not.
     mismatch: Option<String>,
+    /// The client's version and the shapes of its events, if an activation has changed those.
+    earlier_events: Option<(u16, &'a [u8])>,
 }
 
 impl Responder {
@@ -92,6 +94,9 @@ impl Responder {
         }
         self.principal.clear();
         self.principal.extend_from_slice(&session.encoded_principal);
+        let records = turn.safeguards.records();
+        let earlier_events =
+            (session.types_version).and_then(|it| Some((it, records.earlier_events(it)?)));
         let mut kept = std::mem::take(&mut session.kept_answer);
         let sink = Sink::of(id, session, aeron, turn.now_ns, faults);
         let progress = sink.map_or(Progress::Waiting, |sink| {
@@ -111,6 +116,7 @@ impl Responder {
                 faults,
                 kept: &mut kept,
                 mismatch,
+                earlier_events,
             };
             if batch.head.is_plain {
                 exchange.answer_plain(batch, &mut self.answer)
@@ -225,15 +231,8 @@ impl Exchange<'_> {
             bytes,
             ..self.query
         };
-        if bytes == TYPES_QUERY
-            && let Some(typed) = self.service.__typed(self.standing.version)
-        {
-            answer.extend(typed.types_version().to_le_bytes());
-            answer.extend(typed.shapes());
-            return match answer.len() <= answer_max {
-                true => AnswerCode::Answered,
-                false => explain(Ok(()), answer, answer_max),
-            };
+        if bytes == TYPES_QUERY || bytes == EVENT_TYPES_QUERY {
+            return self.name_types(bytes, answer, answer_max);
         } else if let Some(reason) = &self.mismatch {
             return explain(Err(QueryError::rejected(reason)), answer, answer_max);
         }
@@ -241,6 +240,23 @@ impl Exchange<'_> {
             Some(Ok(())) if answer.len() <= answer_max => AnswerCode::Answered,
             Some(result) => explain(result, answer, answer_max),
             None => self.on_panic(answer),
+        }
+    }
+
+    /// Answers a client's question about the service's types.
+    #[cold]
+    fn name_types(&self, query: &[u8], answer: &mut Vec<u8>, answer_max: usize) -> AnswerCode {
+        let Some(typed) = self.service.__typed(self.standing.version) else {
+            answer.extend_from_slice(b"the service takes bytes, and has no record of types");
+            return AnswerCode::Unsupported;
+        };
+        let earlier = self.earlier_events.filter(|_| query == EVENT_TYPES_QUERY);
+        let (version, shapes) = earlier.unwrap_or((typed.types_version(), typed.shapes()));
+        answer.extend(version.to_le_bytes());
+        answer.extend(shapes);
+        match answer.len() <= answer_max {
+            true => AnswerCode::Answered,
+            false => explain(Ok(()), answer, answer_max),
         }
     }
 

@@ -39,6 +39,8 @@ pub(crate) struct Safeguards {
     has_digest_panicked: bool,
     whole: StateDigests,
     records: TypeRecords,
+    /// The cluster time since which a typed service has had no record of its types.
+    unrecorded_since: Option<i64>,
     omissions: Omissions,
 }
 
@@ -57,6 +59,7 @@ impl Safeguards {
             has_digest_panicked: false,
             whole: StateDigests::new(recovery.log_position),
             records: TypeRecords::default(),
+            unrecorded_since: None,
             omissions: Omissions::default(),
         }
     }

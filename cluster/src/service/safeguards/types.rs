@@ -7,9 +7,12 @@ use crate::{
         clustered_service::ClusteredService,
         error::ContainerError,
         state::ServiceState,
-        typed::{Exchange, TypeRecords},
+        typed::{Exchange, TypeRecords, Verdict},
     },
 };
+
+/// How long a log may go on without a record of types before that is shown.
+const RECORD_WITHIN_NS: i64 = 2_000_000_000;
 
 impl Safeguards {
     #[inline]
@@ -28,13 +31,41 @@ impl Safeguards {
 
     /// Fails if the service would misread data that has the recorded types.
     pub(in crate::service) fn check_types(
-        &self,
+        &mut self,
         state: &ServiceState,
         service: &dyn ClusteredService,
         log_position: i64,
     ) -> Result<(), ContainerError> {
         let version = state.standing().version;
-        (self.records).check(service.__typed(version), version, log_position)
+        let typed = service.__typed(version);
+        let verdict = typed.map_or(Verdict::Equal, |it| self.records.compare(it));
+        self.omissions.show(state, "the stored types", &verdict);
+        verdict.difference().map_or(Ok(()), |conflict| {
+            Err(ContainerError::Types {
+                version,
+                log_position,
+                conflict,
+            })
+        })
+    }
+
+    /// Shows that the types are not checked, once sessions have come and gone for a while without a record.
+    pub(in crate::service) fn await_record(
+        &mut self,
+        state: &ServiceState,
+        service: &dyn ClusteredService,
+    ) {
+        let (standing, unit) = (state.standing(), state.convention().time_unit);
+        let typed = service.__typed(standing.version);
+        let Some(typed) = typed.filter(|_| !self.records.has_shapes()) else {
+            self.unrecorded_since = None;
+            return;
+        };
+        let since = *self.unrecorded_since.get_or_insert(standing.time);
+        if standing.time.saturating_sub(since) >= unit.of_nanos(RECORD_WITHIN_NS) {
+            let verdict = self.records.compare(typed);
+            self.omissions.show(state, "the stored types", &verdict);
+        }
     }
 
     /// Notes which clients no longer match, now that another version is in force.
@@ -44,7 +75,9 @@ impl Safeguards {
         service: &dyn ClusteredService,
     ) {
         let typed = service.__typed(state.standing().version);
-        self.records.on_activation(typed, state.output_cursor());
+        let verdict = self.records.on_activation(typed, state.output_cursor());
+        self.omissions
+            .show(state, "the types of earlier clients", &verdict);
     }
 
     /// Has a leader append the record of a typed service's types.

@@ -113,9 +113,7 @@ impl ServiceState {
         };
         let reason: String = match &error {
             ContainerError::Callback { source, .. } if source.is::<Rejection>() => {
-                let text = source.to_string();
-                let ascii = text.chars().map(|it| if it.is_ascii() { it } else { '?' });
-                ascii.take(REASON_MAX).collect()
+                printable(&source.to_string())
             }
             _ => return Err(CallbackFailure::Failed(error)),
         };
@@ -135,14 +133,40 @@ impl ServiceState {
                 None => tracing::warn!("the event at log position {position}: {reason}"),
             }
         }
-        let Some(sender) = sender else {
-            return Ok(());
-        };
+        if let Some(sender) = sender {
+            self.send_error(sender, &reason);
+        }
+        Ok(())
+    }
+
+    /// See [`withhold_response`](crate::service::cluster::withhold_response).
+    #[cold]
+    pub(in crate::service) fn withhold_response(
+        &mut self,
+        session: ClientSession,
+        counted: Option<&[u8]>,
+        reason: &str,
+    ) {
+        let to = counted.map_or(Destination::Nobody, |_| Destination::Session(session.id()));
+        let position = self.standing.log_position;
+        (self.answers).on_offer(position, to, counted.unwrap_or_default());
+        self.send_error(session, &printable(reason));
+    }
+
+    /// Answers a client's message with an error, which an exactly-once client can ask for again.
+    fn send_error(&mut self, sender: ClientSession, reason: &str) {
         let (position, kind) = (self.standing.log_position, AnswerKind::Rejection);
         self.kept
             .on_offer(sender.id(), position, kind, reason.as_bytes());
-        let event = error_event(sender.id(), &self.standing, &reason);
+        let event = error_event(sender.id(), &self.standing, reason);
         self.queue_encoded(sender.id(), &[&event]);
-        Ok(())
     }
+}
+
+/// Returns a reason as a session event can hold it.
+fn printable(reason: &str) -> String {
+    let ascii = reason
+        .chars()
+        .map(|it| if it.is_ascii() { it } else { '?' });
+    ascii.take(REASON_MAX).collect()
 }

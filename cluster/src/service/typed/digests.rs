@@ -243,12 +243,16 @@ mod tests {
             &[]
         }
 
-        fn stored_conflict(&self, _: &[u8]) -> Option<String> {
-            None
+        fn shapes_in_force(&self, _: u16, _: &[u8]) -> Vec<u8> {
+            Vec::new()
         }
 
-        fn client_conflict(&self, _: &[u8], _: Exchange) -> Option<String> {
-            None
+        fn compare_with_stored(&self, _: &[u8]) -> super::super::Verdict {
+            super::super::Verdict::Equal
+        }
+
+        fn compare_with_client(&self, _: &[u8], _: Exchange) -> [super::super::Verdict; 2] {
+            [const { super::super::Verdict::Equal }; 2]
         }
 
         fn hash(&self, length_max: usize) -> Option<StateHash> {

@@ -31,6 +31,14 @@ pub const OTHER_TYPES: &str = "this client has the types of version";
 pub const TYPES_QUERY: &[u8] =
     b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff taranis types 1";
 
+/// The query to which a container answers in the same way, with the types of the events that the session's
+/// consumer may read.
+pub const EVENT_TYPES_QUERY: &[u8] =
+    b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff taranis types 2";
+
+/// A part of the reason with which a member refuses a query to a service beyond its last.
+pub const NO_SERVICE: &str = "has no service";
+
 /// The messages that one kind of client exchanges with a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exchange {
@@ -74,11 +82,15 @@ pub trait TypedService {
     /// Returns the encoded shapes of the types.
     fn shapes(&self) -> &[u8];
 
-    /// Returns the place at which data that was written with the `recorded` shapes would be misread.
-    fn stored_conflict(&self, recorded: &[u8]) -> Option<String>;
+    /// Returns the shapes that a leader records. A build that awaits a later version with the same types leaves
+    /// out the variants that it adds to the `recorded` ones. It rejects them until then, and may be withdrawn.
+    fn shapes_in_force(&self, version: u16, recorded: &[u8]) -> Vec<u8>;
 
-    /// Returns the place at which this service and a client with these shapes would misread each other.
-    fn client_conflict(&self, shapes: &[u8], exchange: Exchange) -> Option<String>;
+    /// Compares the types with the `recorded` shapes, with which data was written.
+    fn compare_with_stored(&self, recorded: &[u8]) -> Verdict;
+
+    /// Compares the types with a client's shapes, first as release 0.1.5 does, and then as this one does.
+    fn compare_with_client(&self, shapes: &[u8], exchange: Exchange) -> [Verdict; 2];
 
     /// Hashes the state, unless it is longer than `length_max` or cannot be encoded.
     fn hash(&self, length_max: usize) -> Option<StateHash>;

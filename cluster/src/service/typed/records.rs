@@ -2,16 +2,16 @@
 //!
 //! Each leader appends it to the log, at the start of its term and after an activation, and each snapshot has
 //! it. A build whose types would misread the data therefore stops, wherever it has got that data from.
+//!
+//! The record also says which clients the members refuse, on which all must agree whatever their release. So an
+//! activation is first judged as release 0.1.5 does, and only the leader's next record can revise that.
 
 use taranis_runtime::sbe::{Decode as _, Message as _};
 
-use super::{Exchange, OTHER_TYPES, TypedService};
-use crate::{
-    consensus::{
-        output::Cursor,
-        types::{TypeChange, TypeShapes, TypesPart},
-    },
-    service::error::ContainerError,
+use super::{Exchange, OTHER_TYPES, TypedService, Verdict};
+use crate::consensus::{
+    output::Cursor,
+    types::{TypeChange, TypeShapes, TypesPart},
 };
 
 /// The most bytes in one part, which fits into a frame.
@@ -24,17 +24,27 @@ pub(crate) struct TypeRecords {
     shapes: Vec<u8>,
     is_in_log: bool,
     changes: Vec<Change>,
+    /// The changes as this release judges them, from an activation until the next record.
+    revised: Option<Vec<Change>>,
     /// The parts of the record that is being read, and their number.
     partial: (Vec<u8>, u16),
 }
 
 /// An activation after which earlier clients would misread one kind of message.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Change {
     version: u16,
     exchange: Exchange,
     cursor: Cursor,
     conflict: String,
+    /// For a change of the events, the shapes before it. Release 0.1.5 does not record them.
+    earlier: Vec<u8>,
+}
+
+impl Change {
+    fn is_of_events(&self) -> bool {
+        self.exchange == Exchange::Events
+    }
 }
 
 impl TypeRecords {
@@ -68,6 +78,7 @@ impl TypeRecords {
                         exchange: *it,
                         cursor: Cursor { position, hash },
                         conflict: String::from_utf8_lossy(change.conflict).into_owned(),
+                        earlier: Vec::new(),
                     }),
             );
             bytes = bytes.get(change.encoded_len()..).unwrap_or_default();
@@ -75,7 +86,21 @@ impl TypeRecords {
         let Ok(record) = TypeShapes::decode(bytes) else {
             return false;
         };
-        (self.changes, self.is_in_log) = (changes, record.is_in_log == 1);
+        let mut rest = bytes.get(record.encoded_len()..).unwrap_or_default();
+        for change in changes.iter_mut().filter(|it| it.is_of_events()) {
+            if let Ok(earlier) = TypeShapes::decode(rest) {
+                rest = rest.get(earlier.encoded_len()..).unwrap_or_default();
+                earlier.shapes.clone_into(&mut change.earlier);
+            }
+            let is_same = |it: &&Change| it.is_of_events() && it.version == change.version;
+            if let Some(own) = self.changes.iter().find(is_same)
+                && change.earlier.is_empty()
+            {
+                change.earlier.clone_from(&own.earlier);
+            }
+        }
+        (self.changes, self.revised) = (changes, None);
+        self.is_in_log = record.is_in_log == 1;
         record.shapes.clone_into(&mut self.shapes);
         true
     }
@@ -86,7 +111,9 @@ impl TypeRecords {
         (service_id, version): (i32, u16),
         service: &dyn TypedService,
     ) -> Vec<Vec<u8>> {
-        self.encode((service_id, version), service.shapes(), true)
+        let shapes = service.shapes_in_force(version, &self.shapes);
+        let changes = self.revised.as_ref().unwrap_or(&self.changes);
+        Self::encode((service_id, version), changes, &shapes, true)
     }
 
     /// Returns the parts of the record in a snapshot.
@@ -97,18 +124,19 @@ impl TypeRecords {
     ) -> Vec<Vec<u8>> {
         let recorded = Some(&*self.shapes).filter(|it| !it.is_empty());
         let shapes = recorded.or_else(|| service.map(TypedService::shapes));
-        let encode = |shapes| self.encode((service_id, version), shapes, self.is_in_log);
+        let encode =
+            |shapes| Self::encode((service_id, version), &self.changes, shapes, self.is_in_log);
         shapes.map(encode).unwrap_or_default()
     }
 
     fn encode(
-        &self,
         (service_id, version): (i32, u16),
+        changes: &[Change],
         shapes: &[u8],
         is_in_log: bool,
     ) -> Vec<Vec<u8>> {
         let mut record = Vec::new();
-        for change in &self.changes {
+        for change in changes {
             let change = TypeChange {
                 position: change.cursor.position,
                 hash: change.cursor.hash,
@@ -120,6 +148,10 @@ impl TypeRecords {
         }
         let is_in_log = is_in_log.into();
         record.extend(TypeShapes { is_in_log, shapes }.to_vec());
+        for change in changes.iter().filter(|it| it.is_of_events()) {
+            let shapes = &change.earlier;
+            record.extend(TypeShapes { is_in_log, shapes }.to_vec());
+        }
         let parts = record.chunks(PART_LENGTH);
         let count = u16::try_from(parts.len()).unwrap_or(0);
         let part = |(index, bytes)| TypesPart {
@@ -132,45 +164,61 @@ impl TypeRecords {
         (0..count).zip(parts).map(|it| part(it).to_vec()).collect()
     }
 
-    /// Fails if the service would misread data that has the recorded types.
-    pub(in crate::service) fn check(
-        &self,
-        service: Option<&dyn TypedService>,
-        version: u16,
-        log_position: i64,
-    ) -> Result<(), ContainerError> {
-        let conflict = service.and_then(|it| it.stored_conflict(&self.shapes));
-        conflict.map_or(Ok(()), |conflict| {
-            Err(ContainerError::Types {
-                version,
-                log_position,
-                conflict,
-            })
-        })
+    /// Returns whether there are shapes of the version in force.
+    pub(in crate::service) const fn has_shapes(&self) -> bool {
+        !self.shapes.is_empty()
     }
 
-    /// Notes which clients no longer match after an activation. `cursor` is the end of the output stream.
+    /// Compares a build's types with those of the data.
+    pub(in crate::service) fn compare(&self, service: &dyn TypedService) -> Verdict {
+        service.compare_with_stored(&self.shapes)
+    }
+
+    /// Notes which clients no longer match after an activation. `cursor` is the end of the output stream. Returns
+    /// why some were not compared, or else `Equal`.
     pub(in crate::service) fn on_activation(
         &mut self,
         new: Option<&dyn TypedService>,
         cursor: Cursor,
-    ) {
+    ) -> Verdict {
         let old = std::mem::take(&mut self.shapes);
+        let Some(new) = new else {
+            return Verdict::Equal;
+        };
         // Members must agree on whom they refuse, so only what all of them know counts.
-        let Some(new) = new.filter(|_| self.is_in_log) else {
-            return;
+        if !self.is_in_log {
+            return Verdict::not_checked("the log has no record of types before the activation");
+        }
+        let revised = self.revised.get_or_insert_with(|| self.changes.clone());
+        let compare = |exchange| {
+            let change = |verdict: &Verdict| {
+                Some(Change {
+                    version: new.types_version(),
+                    exchange,
+                    cursor,
+                    conflict: verdict.difference()?,
+                    earlier: match exchange {
+                        Exchange::Events => old.clone(),
+                        Exchange::Requests | Exchange::Queries => Vec::new(),
+                    },
+                })
+            };
+            let [first, verdict] = new.compare_with_client(&old, exchange);
+            self.changes.extend(change(&first));
+            revised.extend(change(&verdict));
+            verdict
         };
-        let change = |exchange| {
-            Some(Change {
-                version: new.types_version(),
-                exchange,
-                cursor,
-                conflict: new.client_conflict(&old, exchange)?,
-            })
-        };
-        self.changes
-            .extend(Exchange::ALL.into_iter().filter_map(change));
+        let verdicts = Exchange::ALL.map(compare).into_iter();
         self.shapes = new.shapes().to_vec();
+        verdicts.filter(|it| it.difference().is_none()).collect()
+    }
+
+    /// Returns the shapes of the events that a consumer with this version may read, unless they are those in force.
+    /// They are empty if they were not recorded.
+    pub(in crate::service) fn earlier_events(&self, declared: u16) -> Option<&[u8]> {
+        let mut changes = self.changes.iter();
+        let change = changes.find(|it| it.is_of_events() && it.version > declared)?;
+        Some(&change.earlier)
     }
 
     /// Returns whether an activation has left any clients behind.
@@ -203,7 +251,7 @@ impl TypeRecords {
     ) -> Result<i64, String> {
         let mut end = i64::MAX;
         let changes = self.changes.iter();
-        for change in changes.filter(|it| it.exchange == Exchange::Events) {
+        for change in changes.filter(|it| it.is_of_events()) {
             let Some(declared) = declared else { break };
             let (is_older, at) = (declared < change.version, change.cursor.position);
             if is_older == (position >= at) {
@@ -237,6 +285,7 @@ mod tests {
                 hash: 1,
             },
             conflict: "here".to_owned(),
+            earlier: vec![5; 9],
         };
         TypeRecords {
             shapes,
@@ -261,6 +310,7 @@ mod tests {
             assert_eq!(completed.last(), Some(&expected), "{order:?}");
             assert_eq!(records.shapes == [7; 2_500], expected);
             assert_eq!(records.has_changes(), expected);
+            assert_eq!(records.earlier_events(1) == Some(&[5; 9]), expected);
         }
     }
 

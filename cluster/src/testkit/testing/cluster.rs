@@ -50,6 +50,12 @@ pub fn connect_typed(cluster: &mut TestCluster, version: u16) -> Result<TestClie
     })
 }
 
+/// Returns the failure of a client whose types are not the service's.
+pub fn refuse_client(cluster: &mut TestCluster, reason: &str) -> Failure {
+    let failure = (cluster.testbed).failure(FailureKind::Client, reason.to_owned());
+    failure.with_rejection(Some(reason))
+}
+
 impl TestCluster {
     pub(super) fn new(setup: Setup, seed: u64) -> Result<Self, Failure> {
         Ok(Self {

@@ -7,16 +7,19 @@ use std::{
     panic::{AssertUnwindSafe, catch_unwind},
 };
 
+use serde::Serialize;
 use taranis_cluster::__private::{
-    Exchange, MessageKind, StateHash, TypedService, Work, declared_version, last_snapshot_position,
+    Exchange, MessageKind, StateHash, TypedService, Verdict, Work, declared_version,
+    last_snapshot_position, withhold_response,
 };
 
 use super::{
     CodecError,
-    codec::{decode, decode_message, describe, encode_into},
+    codec::{decode, decode_message, describe, encode_into, encode_skipping},
     digest::{self, SnapshotDigest},
     hasher::{self, Hash},
-    service::{Context, Service, last_version},
+    service::{Context, Service, Writer, last_version},
+    shape::Tolerance,
     snapshot,
     stack::on_large_stack,
     types::Types,
@@ -50,7 +53,7 @@ pub struct Typed<S> {
     earlier: Option<Box<dyn Earlier<S>>>,
     /// The lowest version, unless it is `S::VERSION`.
     first_version: Option<u16>,
-    buffer: Vec<u8>,
+    writer: Writer,
     snapshot_digest: SnapshotDigest,
     types: OnceCell<Types>,
 }
@@ -127,7 +130,7 @@ impl<S: Service> Typed<S> {
         let mut context = Context {
             cluster,
             session,
-            buffer: &mut self.buffer,
+            writer: &mut self.writer,
             service: PhantomData,
         };
         Ok(apply(&mut self.state, &mut context)?)
@@ -150,6 +153,20 @@ fn undecodable(
         .into(),
         _ => error.into(),
     }
+}
+
+/// Tells a client that its request was applied, although the response cannot be encoded.
+#[cold]
+fn withhold<S>(
+    response: &impl Serialize,
+    error: &CodecError,
+    context: &mut Context<'_, '_, S>,
+    session: ClientSession,
+) {
+    let reason = format!("a request was applied, but its response is not sent: {error}");
+    let counted = encode_skipping(response, &mut context.writer.buffer).ok();
+    withhold_response(context.cluster, session, counted, &reason);
+    context.writer.warn_once(reason);
 }
 
 /// Returns the result of the same call on the earlier service, if that is in force.
@@ -190,7 +207,10 @@ impl<S: Service> ClusteredService for Typed<S> {
                 .map_err(|error| undecodable(error, context, session))?;
             let response = state.apply(context, request)?;
             if let Some(session) = session {
-                session.send(context.cluster, encode_into(&response, context.buffer)?)?;
+                match encode_into(&response, &mut context.writer.buffer) {
+                    Ok(bytes) => session.send(context.cluster, bytes)?,
+                    Err(error) => withhold(&response, &error, context, session),
+                }
             }
             Ok(())
         })
@@ -334,12 +354,19 @@ impl<S: Service> TypedService for Typed<S> {
         self.types().encoded()
     }
 
-    fn stored_conflict(&self, recorded: &[u8]) -> Option<String> {
-        self.types().conflict_with_stored(recorded)
+    fn shapes_in_force(&self, version: u16, recorded: &[u8]) -> Vec<u8> {
+        let awaits_version = version < last_version::<S>();
+        let within = awaits_version.then(|| self.types().encoded_within(recorded));
+        within.flatten().unwrap_or_else(|| self.shapes().to_vec())
     }
 
-    fn client_conflict(&self, shapes: &[u8], exchange: Exchange) -> Option<String> {
-        self.types().conflict_with_client(shapes, exchange)
+    fn compare_with_stored(&self, recorded: &[u8]) -> Verdict {
+        self.types().compare_with_stored(recorded)
+    }
+
+    fn compare_with_client(&self, shapes: &[u8], exchange: Exchange) -> [Verdict; 2] {
+        [Tolerance::Activation, Tolerance::Client]
+            .map(|it| self.types().compare_with_client(shapes, exchange, it))
     }
 
     fn hash(&self, length_max: usize) -> Option<StateHash> {

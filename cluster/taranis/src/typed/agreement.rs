@@ -1,9 +1,18 @@
-//! A client's comparison of its types with those of the version in force, before its first message.
+//! A client's comparison of its types with those of the version in force.
 //!
-//! The cluster itself refuses a client that a later activation leaves behind. A cluster that does not say what
-//! its types are is not compared.
+//! No message goes out on a session before that has ended, because each session may be with another cluster.
+//! A difference is an error, and what is not checked is logged. The cluster itself refuses a client that a later
+//! activation leaves behind.
 
-use taranis_cluster::__private::{Exchange, TYPES_QUERY};
+use std::{
+    fmt::Display,
+    io::{self, Write as _},
+};
+
+use taranis_cluster::__private::{
+    EVENT_TYPES_QUERY, Exchange, NO_SERVICE, SERVICES_MAX, TYPES_QUERY, Verdict, hold_messages,
+    non_blocking, session_count,
+};
 
 use super::{CodecError, types::Types};
 use crate::{
@@ -14,35 +23,73 @@ use crate::{
 /// How far the comparison for one kind of message has come.
 pub(super) struct Agreement {
     exchange: Exchange,
-    /// The service to ask next. A request goes to all services, and one that matches is enough.
-    service_id: i32,
-    /// The conflict with the first service.
-    conflict: Option<String>,
+    /// Where the messages go. Requests go to all services, and one that matches is enough.
+    target: QueryOptions,
+    /// The number of the session that `search` is about, and of the last one on which messages were allowed.
+    session: u64,
+    allowed_session: Option<u64>,
+    /// It is `None` once messages are allowed.
+    search: Option<Search>,
+    /// The last result that has allowed them.
+    verdict: Option<Verdict>,
+}
+
+/// The questions to the cluster so far.
+#[derive(Default)]
+struct Search {
+    /// How many services have not matched.
+    passed: i32,
+    /// Whether an older consumer asks for the types of its own events.
+    asks_for_events: bool,
     is_asking: bool,
-    is_reached: bool,
+    /// The first difference, and the first reason why a service has not said what its types are.
+    conflict: Option<CodecError>,
+    silence: Option<String>,
 }
 
 impl Agreement {
-    pub(super) const fn new(exchange: Exchange) -> Self {
-        Self::with_service(exchange, 0)
+    pub(super) fn new(exchange: Exchange) -> Self {
+        Self::with_target(exchange, QueryOptions::default())
     }
 
-    pub(super) const fn with_service(exchange: Exchange, service_id: i32) -> Self {
+    pub(super) fn with_target(exchange: Exchange, target: QueryOptions) -> Self {
         Self {
             exchange,
-            service_id,
-            conflict: None,
-            is_asking: false,
-            is_reached: false,
+            target,
+            session: 0,
+            allowed_session: None,
+            search: Some(Search::default()),
+            verdict: None,
         }
     }
 
+    /// Returns whether this is about the member and the service that `options` name.
     #[inline]
-    pub(super) const fn is_reached(&self) -> bool {
-        self.is_reached
+    pub(super) fn has_target(&self, options: QueryOptions) -> bool {
+        (self.target.member, self.target.service_id) == (options.member, options.service_id)
     }
 
-    /// Asks the cluster, unless the types are known to match. A query is compared where `options` send it.
+    /// Returns whether messages were allowed at the end of the last call.
+    #[inline]
+    pub(super) const fn is_reached(&self) -> bool {
+        self.search.is_none()
+    }
+
+    /// Returns whether messages are allowed on the client's latest session.
+    #[inline]
+    pub(super) fn holds_for(&mut self, client: &ClusterClient) -> bool {
+        if self.session != session_count(client) {
+            (self.session, self.search) = (session_count(client), Some(Search::default()));
+        }
+        self.is_reached()
+    }
+
+    /// Has the types compared again, because the cluster has refused a message for them.
+    pub(super) fn reopen(&mut self) {
+        self.search.get_or_insert_default();
+    }
+
+    /// Asks the cluster, unless messages are allowed. A query is compared at the level of its `options`.
     #[inline]
     pub(super) fn reach(
         &mut self,
@@ -50,14 +97,22 @@ impl Agreement {
         types: &Types,
         options: QueryOptions,
     ) -> Result<(), ClusterError> {
-        while !self.is_reached {
-            let answer = client.query_with(self.options(options), TYPES_QUERY);
-            self.on_answer(answer.map(|it| it.bytes), types)?;
+        while !self.holds_for(non_blocking(client)) {
+            let (target, query) = self.question();
+            let answer = client.query_with(target.with_level(options.level), query);
+            let answer = match answer.map(|it| it.bytes.to_vec()) {
+                Err(error) if !is_refusal(&error) => return Err(error),
+                answer => answer,
+            };
+            if self.session == session_count(non_blocking(client)) {
+                self.on_answer(answer, types)?;
+            }
         }
         Ok(())
     }
 
-    /// Like [`Self::reach`], but never blocks, and has no timeout. Returns whether the types match.
+    /// Like [`Self::reach`], but never blocks, and has no timeout. Call it after each poll of the client, which
+    /// would otherwise send its unconfirmed messages on a new session. Returns whether messages are allowed.
     #[inline]
     pub(super) fn poll(
         &mut self,
@@ -65,75 +120,168 @@ impl Agreement {
         types: &Types,
         now: Now,
     ) -> Result<bool, ClusterError> {
-        if self.is_reached {
+        if self.holds_for(client) {
             return Ok(true);
         }
-        if !std::mem::replace(&mut self.is_asking, true) {
-            client.begin_query(self.options(QueryOptions::default()), TYPES_QUERY, now);
-        }
-        if let Some(answer) = client.poll_query(now).transpose() {
-            self.is_asking = false;
-            if !matches!(answer, Err(ClusterError::QueryUnanswered { .. })) {
-                self.on_answer(answer.map(|it| it.bytes), types)?;
-            }
-        }
-        Ok(self.is_reached)
+        let asked = self.ask(client, types, now);
+        hold_messages(client, self.allowed_session != Some(self.session));
+        asked.map(|()| self.is_reached())
     }
 
-    const fn options(&self, options: QueryOptions) -> QueryOptions {
-        match self.exchange {
-            Exchange::Queries => options,
-            Exchange::Requests | Exchange::Events => options.with_service(self.service_id),
+    #[cold]
+    fn ask(
+        &mut self,
+        client: &mut ClusterClient,
+        types: &Types,
+        now: Now,
+    ) -> Result<(), ClusterError> {
+        let (options, query) = self.question();
+        let search = self.search.get_or_insert_default();
+        if !std::mem::replace(&mut search.is_asking, true) {
+            client.begin_query(options, query, now);
+        }
+        let Some(answer) = client.poll_query(now).transpose() else {
+            return Ok(());
+        };
+        search.is_asking = false;
+        match answer.map(|it| it.bytes.to_vec()) {
+            Err(ClusterError::QueryUnanswered { .. }) => Ok(()),
+            Err(error) if !is_refusal(&error) => Err(error),
+            answer => self.on_answer(answer, types),
+        }
+    }
+
+    fn question(&self) -> (QueryOptions, &'static [u8]) {
+        match &self.search {
+            Some(search) if search.asks_for_events => (self.target, EVENT_TYPES_QUERY),
+            Some(search) if self.exchange == Exchange::Requests => {
+                (self.target.with_service(search.passed), TYPES_QUERY)
+            }
+            _ => (self.target, TYPES_QUERY),
         }
     }
 
     /// Fails if the types differ. The next call then asks again, because the client's version may be activated.
     fn on_answer(
         &mut self,
-        answer: Result<&[u8], ClusterError>,
+        answer: Result<Vec<u8>, ClusterError>,
         types: &Types,
     ) -> Result<(), ClusterError> {
-        let conflict = match answer {
-            Ok(bytes) => self.compare(bytes, types),
-            // There is no further service.
-            Err(ClusterError::Unanswerable { .. }) if self.conflict.is_some() => {
-                self.service_id = 0;
-                return Err(CodecError(self.conflict.take().unwrap_or_default()).into());
+        let mut search = self.search.replace(Search::default()).unwrap_or_default();
+        let is_last = matches!(&answer, Err(ClusterError::Unanswerable { detail }) if detail.contains(NO_SERVICE));
+        let answer = answer.map_err(|error| error.to_string());
+        match answer.and_then(|it| ServiceTypes::of(&it)) {
+            // The events that an older consumer may read are those up to the next change of their type.
+            Ok(service)
+                if self.exchange == Exchange::Events
+                    && types.version < service.version
+                    && !search.asks_for_events =>
+            {
+                search.asks_for_events = true;
+                self.search = Some(search);
+                return Ok(());
             }
-            Err(
-                ClusterError::QueryRejected { .. }
-                | ClusterError::QueriesUnsupported { .. }
-                | ClusterError::Unanswerable { .. },
-            ) => None,
-            Err(error) => return Err(error),
-        };
-        match conflict {
-            None => self.is_reached = true,
-            Some(conflict) if self.exchange == Exchange::Requests => {
-                self.conflict.get_or_insert(conflict);
-                self.service_id += 1;
-            }
-            Some(conflict) => return Err(CodecError(conflict).into()),
+            Ok(service) => match service.compare(types, self.exchange) {
+                Ok(verdict) => {
+                    self.allow(verdict, types);
+                    return Ok(());
+                }
+                Err(conflict) => _ = search.conflict.get_or_insert(conflict),
+            },
+            Err(why) => _ = search.silence.get_or_insert(why),
+        }
+        search.passed += 1;
+        if self.exchange == Exchange::Requests && !is_last && search.passed < SERVICES_MAX as i32 {
+            self.search = Some(search);
+        } else if let Some(conflict) = search.conflict {
+            return Err(conflict.into());
+        } else {
+            self.allow(unanswered(search.silence.unwrap_or_default()), types);
         }
         Ok(())
     }
 
-    fn compare(&self, answer: &[u8], types: &Types) -> Option<String> {
-        let (version, shapes) = answer.split_first_chunk()?;
-        let (own, active) = (types.version, u16::from_le_bytes(*version));
-        // An older consumer may read the events up to the change.
-        if self.exchange == Exchange::Events && own < active {
-            return None;
+    fn allow(&mut self, verdict: Verdict, types: &Types) {
+        if self.verdict.is_none() {
+            let problems = types.problems_in(self.exchange);
+            problems.filter(|it| it.is_about_encoding()).for_each(warn);
         }
-        let conflict = types.conflict_with_service(shapes, self.exchange)?;
+        if self.verdict.as_ref() != Some(&verdict) {
+            log(&verdict, self.exchange);
+        }
+        (self.search, self.verdict) = (None, Some(verdict));
+        self.allowed_session = Some(self.session);
+    }
+}
+
+/// A service's answer about its types.
+pub(super) struct ServiceTypes {
+    version: u16,
+    shapes: Vec<u8>,
+}
+
+impl ServiceTypes {
+    pub(super) fn of(answer: &[u8]) -> Result<Self, String> {
+        let parts = answer.split_first_chunk();
+        let (version, shapes) = parts.ok_or("the service's answer holds no types")?;
+        Ok(Self {
+            version: u16::from_le_bytes(*version),
+            shapes: shapes.to_vec(),
+        })
+    }
+
+    /// Fails if the client's types differ.
+    pub(super) fn compare(&self, types: &Types, exchange: Exchange) -> Result<Verdict, CodecError> {
+        let verdict = types.compare_with_service(&self.shapes, exchange);
+        let Some(conflict) = verdict.difference() else {
+            return Ok(verdict);
+        };
+        let (own, active) = (types.version, self.version);
         let state = if own > active {
             ", which is not active"
         } else {
             ""
         };
-        Some(format!(
+        Err(CodecError(format!(
             "this client has the types of version {own}{state}, and they do not match the service's types of \
              version {active}: {conflict}"
-        ))
+        )))
     }
+}
+
+/// Returns whether an error is the cluster's answer, which it would give again.
+const fn is_refusal(error: &ClusterError) -> bool {
+    matches!(
+        error,
+        ClusterError::QueryRejected { .. }
+            | ClusterError::QueriesUnsupported { .. }
+            | ClusterError::Unanswerable { .. }
+    )
+}
+
+pub(super) fn unanswered(why: impl Display) -> Verdict {
+    Verdict::not_checked(format_args!("the cluster does not name its own ({why})"))
+}
+
+/// Logs a comparison that has not checked everything.
+pub(super) fn log(verdict: &Verdict, exchange: Exchange) {
+    let messages = match exchange {
+        Exchange::Requests => "requests",
+        Exchange::Queries => "queries",
+        Exchange::Events => "events",
+    };
+    if matches!(verdict, Verdict::NotChecked { .. }) {
+        warn(format_args!(
+            "the types of this client's {messages}: {verdict}"
+        ));
+    }
+}
+
+/// Logs a warning, or prints it if the program logs nothing.
+pub(super) fn warn(text: impl Display) {
+    if !tracing::enabled!(tracing::Level::WARN) {
+        // Nothing can be done about a closed standard error.
+        let _ = writeln!(io::stderr(), "taranis: {text}");
+    }
+    tracing::warn!("{text}");
 }

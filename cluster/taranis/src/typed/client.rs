@@ -2,7 +2,7 @@
 
 use std::marker::PhantomData;
 
-use taranis_cluster::__private::{Exchange, declare_version};
+use taranis_cluster::__private::{Exchange, declare_version, non_blocking, request_guarded};
 
 use super::{
     agreement::Agreement,
@@ -13,14 +13,15 @@ use crate::cluster::{ClusterClient, ClusterConnection, ClusterError, QueryOption
 
 /// A blocking client of the service `S`. It starts a media driver if none runs, and leaves signals alone.
 ///
-/// Before its first request and its first query, it compares its types with those of the version in force.
+/// Before the first request and the first query of each session, it compares its types with those of the version in force.
 #[non_exhaustive]
 pub struct Client<S> {
     connection: ClusterConnection,
     buffer: Vec<u8>,
     types: Types,
     requests: Agreement,
-    queries: Agreement,
+    /// There is one for each member and service that has been asked.
+    queries: Vec<Agreement>,
     service: PhantomData<fn() -> S>,
 }
 
@@ -43,9 +44,9 @@ impl<S: Service> Client<S> {
         Ok(Self {
             connection: ClusterConnection::open_with(client)?,
             buffer: Vec::new(),
-            types: Types::of::<S>(),
+            types: Types::of_client::<S>(&[Exchange::Requests, Exchange::Queries]),
             requests: Agreement::new(Exchange::Requests),
-            queries: Agreement::new(Exchange::Queries),
+            queries: Vec::new(),
             service: PhantomData,
         })
     }
@@ -60,7 +61,9 @@ impl<S: Service> Client<S> {
         let (connection, types) = (&mut self.connection, &self.types);
         let request = types.encode(Root::Request, request, &mut self.buffer)?;
         (self.requests).reach(connection, types, QueryOptions::default())?;
-        Ok(types.decode(Root::Response, connection.request(request)?)?)
+        let guard = |client: &mut _, now| self.requests.poll(client, types, now).map(drop);
+        let response = request_guarded(connection, request, guard)?;
+        Ok(types.decode(Root::Response, response)?)
     }
 
     /// Asks the leader. The answer reflects every request that has had its response.
@@ -83,12 +86,22 @@ impl<S: Service> Client<S> {
     ) -> Result<(S::Answer, i64), ClusterError> {
         let (connection, types) = (&mut self.connection, &self.types);
         let query = types.encode(Root::Query, query, &mut self.buffer)?;
-        self.queries.reach(connection, types, options)?;
-        let answer = connection.query_with(options, query)?;
-        Ok((
-            types.decode(Root::Answer, answer.bytes)?,
-            answer.log_position,
-        ))
+        let known = self.queries.iter().position(|it| it.has_target(options));
+        let index = known.unwrap_or_else(|| {
+            (self.queries).push(Agreement::with_target(Exchange::Queries, options));
+            self.queries.len() - 1
+        });
+        loop {
+            self.queries[index].reach(connection, types, options)?;
+            let answer = connection
+                .query_with(options, query)
+                .and_then(|it| Ok((types.decode(Root::Answer, it.bytes)?, it.log_position)));
+            // The answer on a new session may be from a cluster with other types.
+            let is_timeout = matches!(answer, Err(ClusterError::QueryUnanswered { .. }));
+            if is_timeout || self.queries[index].holds_for(non_blocking(connection)) {
+                return answer;
+            }
+        }
     }
 
     /// Returns the client that takes bytes, to which [`encode`](super::encode) and [`decode`](super::decode) lead.

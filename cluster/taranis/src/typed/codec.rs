@@ -33,7 +33,7 @@ pub struct CodecError(pub(super) String);
 /// check that the service reads them as the same value.
 ///
 /// # Errors
-/// Fails if postcard cannot write the type.
+/// Fails if postcard cannot write the type, or if `skip_serializing_if` leaves out a named field.
 pub fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, CodecError> {
     let mut bytes = Vec::new();
     encode_into(value, &mut bytes)?;
@@ -97,6 +97,18 @@ pub(super) fn encode_into<'b, T: Serialize>(
     Ok(buffer)
 }
 
+/// Returns the bytes that release 0.1.5 has for a value that [`encode_into`] refuses. Members of both releases
+/// compare what they send, so a skipped field must not change that.
+#[cold]
+pub(super) fn encode_skipping<'b, T: Serialize>(
+    value: &T,
+    buffer: &'b mut Vec<u8>,
+) -> Result<&'b [u8], CodecError> {
+    buffer.clear();
+    encoder::append_skipping(value, buffer).map_err(CodecError::writing::<T>)?;
+    Ok(buffer)
+}
+
 /// Fails unless a message decodes to what was encoded.
 pub(super) fn ensure_round_trip<T: Serialize + DeserializeOwned>(
     value: &T,
@@ -145,11 +157,14 @@ fn explain(error: &postcard::Error) -> String {
 impl CodecError {
     #[cold]
     pub(super) fn writing<T>(error: postcard::Error) -> Self {
-        Self(format!(
-            "cannot encode a `{}`: {}",
-            type_name::<T>(),
-            explain(&error)
-        ))
+        let why = match error {
+            encoder::SKIPPED => {
+                let name = encoder::skipped_field();
+                format!("the field `{name}` is left out, and {UNSUPPORTED}")
+            }
+            error => explain(&error),
+        };
+        Self(format!("cannot encode a `{}`: {why}", type_name::<T>()))
     }
 }
 

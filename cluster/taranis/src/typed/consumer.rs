@@ -13,7 +13,7 @@ use super::{
 use crate::{
     Now,
     client::{ClientError, SharedClient},
-    cluster::{self, ClientDriver, ClusterError, Cursor, client_of},
+    cluster::{self, ClientDriver, ClusterError, Cursor, QueryOptions, client_of},
 };
 
 /// A blocking reader of the events that the service `S` publishes. As an iterator, it never ends.
@@ -48,11 +48,12 @@ impl<S: Service> Consumer<S> {
         let driver = ClientDriver::find_or_start()?;
         let (client, service_id) = client_of_consumer(&mut consumer);
         declare_version(client, last_version::<S>());
+        let target = QueryOptions::default().with_service(service_id);
         Ok(Self {
             consumer: Some(consumer),
             received: VecDeque::new(),
-            types: Types::of::<S>(),
-            agreement: Agreement::with_service(Exchange::Events, service_id),
+            types: Types::of_client::<S>(&[Exchange::Events]),
+            agreement: Agreement::with_target(Exchange::Events, target),
             aeron: driver.connect()?,
             _driver: driver,
         })
@@ -78,7 +79,7 @@ impl<S: Service> Consumer<S> {
             }
             let now = Now::read();
             let (client, _) = client_of_consumer(consumer);
-            if !self.agreement.is_reached() {
+            if !self.agreement.holds_for(client) {
                 client.poll(aeron, now, |_| {})?;
             }
             if self.agreement.poll(client, &self.types, now)? {

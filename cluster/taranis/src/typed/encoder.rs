@@ -1,12 +1,37 @@
 //! Writes messages in postcard's format. The entries of a randomly seeded hash map or set are sorted by their
 //! bytes, because members compare what they send. All other bytes are those of postcard itself.
+//!
+//! Postcard would leave out a field that `skip_serializing_if` skips, and then read the next one in its place. That
+//! is an error here.
 
-use std::{any::type_name, fmt::Display};
+use std::{any::type_name, cell::Cell, fmt::Display};
 
 use postcard::{Result, ser_flavors::Flavor};
 use serde::{Serialize, Serializer, ser};
 
 use super::collections::{Order, order_of};
+
+/// The error for a skipped field. Postcard's errors hold no text, so [`skipped_field`] has its name.
+pub(super) const SKIPPED: postcard::Error = postcard::Error::NotYetImplemented;
+
+thread_local! {
+    static SKIPPED_FIELD: Cell<Name> = const { Cell::new("") };
+    static MAY_SKIP: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Returns the name of the last field that was skipped on this thread.
+pub(super) fn skipped_field() -> Name {
+    SKIPPED_FIELD.get()
+}
+
+/// Like [`append`], but leaves skipped fields out, as release 0.1.5 does.
+#[cold]
+pub(super) fn append_skipping<T: Serialize>(value: &T, bytes: &mut Vec<u8>) -> Result<()> {
+    MAY_SKIP.set(true);
+    let appended = append(value, bytes);
+    MAY_SKIP.set(false);
+    appended
+}
 
 /// Appends a value to `bytes`.
 #[inline]
@@ -241,6 +266,14 @@ macro_rules! parts {
             fn $method<T: Serialize + ?Sized>(&mut self, $(_: $key,)? value: &T) -> Result<()> {
                 self.element(value)
             }
+
+            $(
+                #[cold]
+                fn skip_field(&mut self, name: $key) -> Result<()> {
+                    SKIPPED_FIELD.set(name);
+                    MAY_SKIP.get().then_some(()).ok_or(SKIPPED)
+                }
+            )?
 
             #[inline]
             fn end(self) -> Result<()> {

@@ -88,7 +88,7 @@ impl<S: Service> Gateway<S> {
         Self {
             client: Some(client.with_window(window)),
             window: window.max(1),
-            types: Types::of::<S>(),
+            types: Types::of_client::<S>(&[Exchange::Requests]),
             agreement: Agreement::new(Exchange::Requests),
             flight: Flight {
                 requests: VecDeque::new(),
@@ -184,7 +184,7 @@ impl<S: Service> Gateway<S> {
     /// | An error with a [`rejection`](ClusterError::rejection) | rejected by the service |
     /// | [`ClusterError::AppliedUnanswered`] | applied or rejected, but a leader has failed before it could say which |
     /// | [`ClusterError::NotTaken`] | too long, and its number goes to the next one |
-    /// | Any other error | applied, but its response is too long or does not decode |
+    /// | Any other error | applied, but its response is too long, or cannot be encoded or decoded |
     ///
     /// # Errors
     /// Fails like [`ClusterClient::poll`] with a [window](ClusterClient::with_window), with
@@ -211,8 +211,8 @@ impl<S: Service> Gateway<S> {
         let polled = polled.map(drop);
         take_replies(client, |number, reply| {
             // All further requests would be refused too, so the comparison must end them.
-            if reply.is_err_and(|it| it.contains(OTHER_TYPES)) && self.agreement.is_reached() {
-                self.agreement = Agreement::new(Exchange::Requests);
+            if reply.is_err_and(|it| it.contains(OTHER_TYPES)) {
+                self.agreement.reopen();
             }
             flight.end_unanswered(number - 1, &mut handler);
             if let Some(request) = flight.take(number) {

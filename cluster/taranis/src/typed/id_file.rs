@@ -188,14 +188,8 @@ impl IdFile {
         None
     }
 
-    /// Logs a warning, or prints it if the program logs nothing.
     fn warn(&self, what: impl Display) {
-        let text = describe(&self.path, what);
-        if !tracing::enabled!(tracing::Level::WARN) {
-            // Nothing can be done about a closed standard error.
-            let _ = writeln!(io::stderr(), "taranis: {text}");
-        }
-        tracing::warn!("{text}");
+        super::agreement::warn(describe(&self.path, what));
     }
 }
 

@@ -1,13 +1,17 @@
 //! The trait of a typed service, and the handle that its functions receive.
 
 use std::{
+    collections::BTreeSet,
     marker::PhantomData,
     ops::{Deref, DerefMut},
 };
 
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::codec::encode_into;
+use super::{
+    CodecError,
+    codec::{encode_into, encode_skipping},
+};
 use crate::cluster::{ClientSession, CloseReason, Cluster, Cursor, Query, QueryError, Rejection};
 
 /// The state of a replicated service, and the functions that change and read it. Run it as a
@@ -45,6 +49,10 @@ pub trait Service: Serialize + DeserializeOwned + Clone + Default + Send + 'stat
     /// Raise this in a build that keeps the format of the state, but replaces a collection by one of
     /// another type. Members compare only digests of the same version.
     const DIGEST_VERSION: u16 = 0;
+    /// Whether members and clients find the shapes of these types, for which they run the types' `Deserialize` on
+    /// made-up values. Set it to `false` if that hangs or ends the process. No change of a type is detected then,
+    /// and the status and the clients' logs say so.
+    const TRACES_TYPES: bool = true;
 
     /// Applies a committed request. The response goes to the client that has sent it.
     fn apply(
@@ -89,8 +97,40 @@ pub trait Service: Serialize + DeserializeOwned + Clone + Default + Send + 'stat
 pub struct Context<'a, 'c, S> {
     pub(super) cluster: &'a mut Cluster<'c>,
     pub(super) session: Option<ClientSession>,
-    pub(super) buffer: &'a mut Vec<u8>,
+    pub(super) writer: &'a mut Writer,
     pub(super) service: PhantomData<fn() -> S>,
+}
+
+/// Encodes what a service sends.
+#[derive(Default)]
+pub(super) struct Writer {
+    pub(super) buffer: Vec<u8>,
+    /// The warnings that have been logged.
+    warnings: BTreeSet<String>,
+}
+
+impl Writer {
+    /// Encodes an event or an offer. Both are replicated, so a skipped field cannot be refused without a difference
+    /// from the members and the checkpoints of release 0.1.5.
+    #[inline]
+    fn encode<T: Serialize>(&mut self, message: &T) -> Result<&[u8], CodecError> {
+        if let Err(error) = encode_into(message, &mut self.buffer) {
+            encode_skipping(message, &mut self.buffer)?;
+            self.warn_once(format!(
+                "the service has sent a message that will be misread: {error}"
+            ));
+        }
+        Ok(&self.buffer)
+    }
+
+    #[cold]
+    pub(super) fn warn_once(&mut self, text: String) {
+        // The error of an application's `Serialize` has no text in postcard, so there are few warnings.
+        if !self.warnings.contains(&text) {
+            tracing::warn!("{text}");
+            self.warnings.insert(text);
+        }
+    }
 }
 
 impl<S: Service> Context<'_, '_, S> {
@@ -105,7 +145,7 @@ impl<S: Service> Context<'_, '_, S> {
     /// Fails like [`Cluster::publish`], or if the event cannot be encoded.
     #[inline]
     pub fn publish(&mut self, event: &S::Event) -> Result<Cursor, Rejection> {
-        Ok(self.cluster.publish(encode_into(event, self.buffer)?)?)
+        Ok(self.cluster.publish(self.writer.encode(event)?)?)
     }
 
     /// Sends a request through the log to this service. Its response goes nowhere.
@@ -113,7 +153,7 @@ impl<S: Service> Context<'_, '_, S> {
     /// # Errors
     /// Fails like [`Cluster::offer`], or if the request cannot be encoded.
     pub fn offer(&mut self, request: &S::Request) -> Result<i64, Rejection> {
-        Ok(self.cluster.offer(encode_into(request, self.buffer)?)?)
+        Ok(self.cluster.offer(self.writer.encode(request)?)?)
     }
 }
 

@@ -1,20 +1,22 @@
 //! The test kit and the offline replay, with a service's types.
 
-use std::marker::PhantomData;
+use std::{marker::PhantomData, sync::OnceLock};
 
 use serde::{Serialize, de::DeserializeOwned};
-use taranis_cluster::__private::connect_typed;
+use taranis_cluster::__private::{Exchange, TYPES_QUERY, connect_typed, refuse_client};
 
 use super::{
     CodecError, Typed,
+    agreement::{ServiceTypes, log, unanswered},
     codec::ensure_round_trip,
     decode, encode,
     service::{Service, last_version},
+    types::Types,
 };
 use crate::{
     cluster::Output,
     replay::{self, EventKind},
-    testing::{self, Failure, ServiceTest, TestCluster},
+    testing::{self, Failure, FailureKind, ServiceTest, TestCluster},
 };
 
 /// Returns a test of a typed service on three simulated members. It compares their digests in place of the
@@ -23,12 +25,17 @@ pub fn service_test<S: Service>(make: impl Fn() -> Typed<S> + 'static) -> Servic
     ServiceTest::new(make).ignore_snapshot_bytes()
 }
 
-/// A client of a simulated cluster, whose requests are applied exactly once.
+/// A client of a simulated cluster, whose requests are applied exactly once. Like a [`Client`](super::Client), it
+/// compares its types with the service's before its first request and its first query.
 ///
 /// # Panics
 /// Its functions panic if a message cannot be encoded or decoded, or would be misread, which fails the test.
 #[non_exhaustive]
-pub struct TestClient<S>(pub testing::TestClient, PhantomData<fn() -> S>);
+pub struct TestClient<S>(pub testing::TestClient, Compared, PhantomData<fn() -> S>);
+
+/// Whether the requests have been compared, and the queries.
+#[derive(Default)]
+struct Compared([OnceLock<()>; 2]);
 
 impl<S: Service> TestClient<S> {
     /// Opens a session.
@@ -38,6 +45,7 @@ impl<S: Service> TestClient<S> {
     pub fn connect(cluster: &mut TestCluster) -> Result<Self, Failure> {
         Ok(Self(
             connect_typed(cluster, last_version::<S>())?,
+            Compared::default(),
             PhantomData,
         ))
     }
@@ -45,21 +53,44 @@ impl<S: Service> TestClient<S> {
     /// Sends a request, and returns its response.
     ///
     /// # Errors
-    /// Fails like [`TestCluster::request`].
+    /// Fails like [`TestCluster::request`], or if the service has other types.
     pub fn request(
         &self,
         cluster: &mut TestCluster,
         request: &S::Request,
     ) -> Result<S::Response, Failure> {
+        self.compare(cluster, Exchange::Requests)?;
         Ok(received(&cluster.request(self.0, sent(request))?))
     }
 
     /// Sends a query to the leader, and returns its answer.
     ///
     /// # Errors
-    /// Fails like [`TestCluster::query`].
+    /// Fails like [`TestCluster::query`], or if the service has other types.
     pub fn query(&self, cluster: &mut TestCluster, query: &S::Query) -> Result<S::Answer, Failure> {
+        self.compare(cluster, Exchange::Queries)?;
         Ok(received(&cluster.query(self.0, sent(query))?))
+    }
+
+    fn compare(&self, cluster: &mut TestCluster, exchange: Exchange) -> Result<(), Failure> {
+        let compared = &self.1.0[usize::from(exchange == Exchange::Queries)];
+        if compared.get().is_some() {
+            return Ok(());
+        }
+        let service = match cluster.query(self.0, TYPES_QUERY) {
+            Ok(answer) => ServiceTypes::of(&answer),
+            Err(failure) if failure.kind() != FailureKind::Client => return Err(failure),
+            Err(_) => Err("the service takes bytes, or has not answered".to_owned()),
+        };
+        let types = Types::of_client::<S>(&[exchange]);
+        let verdict =
+            service.map_or_else(|why| Ok(unanswered(why)), |it| it.compare(&types, exchange));
+        log(
+            &verdict.map_err(|it| refuse_client(cluster, &it.0))?,
+            exchange,
+        );
+        compared.get_or_init(|| ());
+        Ok(())
     }
 }
 

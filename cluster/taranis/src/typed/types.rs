@@ -3,13 +3,13 @@
 use std::fmt;
 
 use serde::{Serialize, de::DeserializeOwned};
-use taranis_cluster::__private::Exchange;
+use taranis_cluster::__private::{Exchange, Verdict};
 
 use super::{
     CodecError,
-    codec::{decode, encode, encode_into, ensure_round_trip},
+    codec::{decode, encode_into, ensure_round_trip},
     service::Service,
-    shape::{Problem, Shapes, Tolerance, Tracer},
+    shape::{Comparison, Problem, Role, Shapes, Tolerance, Traced, Tracer},
 };
 
 /// One of a service's types. The order is that of the recorded shapes.
@@ -32,34 +32,49 @@ const ROOTS: [Root; 6] = [
     Root::Event,
 ];
 
+const STORED: [&str; 2] = ["the data", "this build"];
+const CONNECTED: [&str; 2] = ["the client", "the service"];
+
 /// What tracing has found out about the types of one version.
 pub(super) struct Types {
     pub(super) version: u16,
+    is_traced: bool,
     shapes: Shapes,
     encoded: Vec<u8>,
-    problems: [Vec<Problem>; 6],
-    /// Whether every sample of the type has decoded to itself, so that its messages need no check.
-    is_sound: [bool; 6],
+    /// The messages of a type that is sound need no check of their own.
+    traced: [Traced; 6],
 }
 
 impl Types {
+    /// Traces all types, for the service itself.
     pub(super) fn of<S: Service>() -> Self {
+        Self::trace::<S>(|_| true)
+    }
+
+    /// Traces only the messages that a client exchanges.
+    pub(super) fn of_client<S: Service>(exchanges: &[Exchange]) -> Self {
+        Self::trace::<S>(|root| exchanges.iter().any(|it| roots_of(*it).contains(&root)))
+    }
+
+    fn trace<S: Service>(is_wanted: impl Fn(Root) -> bool) -> Self {
         let mut tracer = Tracer::default();
-        let traced = [
-            tracer.trace::<S>(Root::State),
-            tracer.trace::<S::Request>(Root::Request),
-            tracer.trace::<S::Response>(Root::Response),
-            tracer.trace::<S::Query>(Root::Query),
-            tracer.trace::<S::Answer>(Root::Answer),
-            tracer.trace::<S::Event>(Root::Event),
-        ];
+        let traced = ROOTS.map(|root| match root {
+            _ if !S::TRACES_TYPES || !is_wanted(root) => tracer.skip(),
+            Root::State => tracer.trace::<S>(root, Role::State),
+            // A service can offer a request to itself.
+            Root::Request => tracer.trace::<S::Request>(root, Role::ComparedMessage),
+            Root::Response => tracer.trace::<S::Response>(root, Role::ComparedMessage),
+            Root::Query => tracer.trace::<S::Query>(root, Role::Message),
+            Root::Answer => tracer.trace::<S::Answer>(root, Role::Message),
+            Root::Event => tracer.trace::<S::Event>(root, Role::ComparedMessage),
+        });
         let shapes = tracer.finish();
         Self {
             version: S::VERSION,
-            encoded: encode(&shapes).expect("postcard can write shapes"),
+            is_traced: S::TRACES_TYPES,
+            encoded: shapes.to_bytes(),
             shapes,
-            is_sound: traced.each_ref().map(|it| it.is_sound),
-            problems: traced.map(|it| it.problems),
+            traced,
         }
     }
 
@@ -67,33 +82,80 @@ impl Types {
         &self.encoded
     }
 
+    /// Returns the encoded shapes without the variants that they add to the `recorded` ones.
+    pub(super) fn encoded_within(&self, recorded: &[u8]) -> Option<Vec<u8>> {
+        let recorded = Shapes::from_bytes(recorded)?;
+        let comparison = Comparison {
+            shapes: [&recorded, &self.shapes],
+            sides: STORED,
+            tolerance: Tolerance::Stored,
+        };
+        Some(comparison.without_added_variants().to_bytes())
+    }
+
     pub(super) fn problems(&self) -> impl Iterator<Item = &Problem> {
-        self.problems.iter().flatten()
+        self.traced.iter().flat_map(|it| &it.problems)
     }
 
     pub(super) fn problems_of(&self, root: Root) -> impl Iterator<Item = &Problem> {
-        self.problems[root as usize].iter()
+        self.traced[root as usize].problems.iter()
     }
 
-    /// Returns where these types would misread what was stored with the `recorded` ones. Shapes that this
-    /// release cannot read are not compared.
-    pub(super) fn conflict_with_stored(&self, recorded: &[u8]) -> Option<String> {
-        let (recorded, sides) = (decode(recorded).ok()?, ["the data", "this build"]);
-        conflict([&recorded, &self.shapes], sides, &ROOTS, Tolerance::None)
+    pub(super) fn problems_in(&self, exchange: Exchange) -> impl Iterator<Item = &Problem> {
+        roots_of(exchange)
+            .iter()
+            .flat_map(|it| self.problems_of(*it))
     }
 
-    /// Returns where a service with these types and a client would misread each other.
-    pub(super) fn conflict_with_client(&self, client: &[u8], exchange: Exchange) -> Option<String> {
-        client_conflict([&decode(client).ok()?, &self.shapes], exchange)
+    /// Compares these types with the `recorded` ones, with which data was stored.
+    pub(super) fn compare_with_stored(&self, recorded: &[u8]) -> Verdict {
+        self.compare((recorded, 0), STORED, &ROOTS, Tolerance::Stored)
     }
 
-    /// Returns where a client with these types and a service would misread each other.
-    pub(super) fn conflict_with_service(
+    /// Compares a service that has these types with a client.
+    pub(super) fn compare_with_client(
         &self,
-        service: &[u8],
+        client: &[u8],
         exchange: Exchange,
-    ) -> Option<String> {
-        client_conflict([&self.shapes, &decode(service).ok()?], exchange)
+        tolerance: Tolerance,
+    ) -> Verdict {
+        self.compare((client, 0), CONNECTED, roots_of(exchange), tolerance)
+    }
+
+    /// Compares a client that has these types with a service.
+    pub(super) fn compare_with_service(&self, service: &[u8], exchange: Exchange) -> Verdict {
+        self.compare(
+            (service, 1),
+            CONNECTED,
+            roots_of(exchange),
+            Tolerance::Client,
+        )
+    }
+
+    /// `side` is the index of the other shapes' owner in `sides`.
+    fn compare(
+        &self,
+        (other, side): (&[u8], usize),
+        sides: [&str; 2],
+        roots: &[Root],
+        tolerance: Tolerance,
+    ) -> Verdict {
+        if !self.is_traced {
+            return Verdict::not_checked("this build has set Service::TRACES_TYPES to false");
+        }
+        let Some(other) = Shapes::from_bytes(other) else {
+            let owner = sides[side];
+            return Verdict::not_checked(format_args!("{owner} has no readable record of types"));
+        };
+        let mut shapes = [&self.shapes; 2];
+        shapes[side] = &other;
+        let comparison = Comparison {
+            shapes,
+            sides,
+            tolerance,
+        };
+        let of_root = |root: &Root| comparison.verdict(*root as usize, root);
+        roots.iter().map(of_root).collect()
     }
 
     /// Encodes a client's message, unless the service would read another.
@@ -121,39 +183,23 @@ impl Types {
 
     #[inline]
     fn check<T: Serialize + DeserializeOwned>(&self, root: Root, it: &T) -> Result<(), CodecError> {
-        if self.is_sound[root as usize] {
+        if self.traced[root as usize].is_sound {
             return Ok(());
         }
         ensure_round_trip(it).map_err(|error| {
-            let first = self.problems_of(root).next();
+            let first = self.problems_of(root).find(|it| it.is_about_encoding());
             let problem = first.map(|it| format!(". {it}")).unwrap_or_default();
             CodecError(format!("this {root} would be misread: {error}{problem}"))
         })
     }
 }
 
-fn client_conflict(shapes: [&Shapes; 2], exchange: Exchange) -> Option<String> {
-    let roots: &[Root] = match exchange {
+const fn roots_of(exchange: Exchange) -> &'static [Root] {
+    match exchange {
         Exchange::Requests => &[Root::Request, Root::Response],
         Exchange::Queries => &[Root::Query, Root::Answer],
         Exchange::Events => &[Root::Event],
-    };
-    conflict(
-        shapes,
-        ["the client", "the service"],
-        roots,
-        Tolerance::Widths,
-    )
-}
-
-fn conflict(
-    shapes: [&Shapes; 2],
-    sides: [&str; 2],
-    roots: &[Root],
-    tolerance: Tolerance,
-) -> Option<String> {
-    let of_root = |root: &Root| Shapes::conflict(shapes, (*root as usize, root), sides, tolerance);
-    roots.iter().find_map(of_root)
+    }
 }
 
 impl fmt::Display for Root {

@@ -3,8 +3,10 @@
 
 use std::{
     cell::{Cell, RefCell},
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
 };
+
+use taranis_cluster::NOTICE;
 
 pub(super) const NUMBERS: [u8; 4] = [1, 0, 10, 100];
 /// The lengths of strings of bytes, such as a UUID, a hash or a key.
@@ -40,6 +42,8 @@ pub(super) struct Samples {
     open: RefCell<Vec<(Slot, bool)>>,
     /// The innermost slot whose candidate has failed in this walk.
     culprit: Cell<Option<Slot>>,
+    /// The application's types that the log has named.
+    announced: RefCell<BTreeSet<&'static str>>,
 }
 
 impl Samples {
@@ -78,6 +82,17 @@ impl Samples {
     pub(super) fn may_guess(&self) -> bool {
         let is_plain = |it: &(Slot, bool)| it.0.0.ends_with("::string::String>");
         cfg!(panic = "unwind") || self.open.borrow().last().is_some_and(is_plain)
+    }
+
+    /// Logs that a type's own code is about to run on a sample, unless it has before. It may never return.
+    pub(super) fn announce(&self, name: &'static str, path: &str) {
+        if self.announced.borrow_mut().insert(name) {
+            tracing::info!(
+                target: NOTICE,
+                "tracing `{path}` builds a `{name}` from made-up values. If that hangs or ends the process, \
+                 set Service::TRACES_TYPES to false"
+            );
+        }
     }
 
     /// Ends a walk that has failed, and returns whether another one would make another choice.

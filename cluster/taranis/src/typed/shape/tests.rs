@@ -5,6 +5,7 @@
 )]
 
 use std::{
+    cell::Cell,
     collections::{BTreeMap, HashMap},
     net::SocketAddr,
     num::NonZeroU64,
@@ -15,6 +16,7 @@ use std::{
 use chrono::{DateTime, NaiveDate, Utc};
 use rust_decimal::Decimal;
 use serde::de::DeserializeOwned;
+use taranis_cluster::__private::Verdict;
 use uuid::Uuid;
 
 use super::*;
@@ -23,32 +25,55 @@ trait Type: Serialize + DeserializeOwned {}
 impl<T: Serialize + DeserializeOwned> Type for T {}
 
 fn trace<T: Type>() -> (Shapes, Vec<String>) {
+    trace_as::<T>(Role::Message)
+}
+
+fn trace_as<T: Type>(role: Role) -> (Shapes, Vec<String>) {
     let mut tracer = Tracer::default();
-    let problems = tracer.trace::<T>("T").problems;
+    let problems = tracer.trace::<T>("T", role).problems;
     (
         tracer.finish(),
         problems.iter().map(Problem::to_string).collect(),
     )
 }
 
+fn compare(shapes: [&Shapes; 2], tolerance: Tolerance) -> Verdict {
+    let shapes = shapes.map(|it| Shapes::from_bytes(&it.to_bytes()).unwrap());
+    let comparison = Comparison {
+        shapes: shapes.each_ref(),
+        sides: ["A", "B"],
+        tolerance,
+    };
+    comparison.verdict(0, "T")
+}
+
+/// Compares two types, which must give the same result as a message and as a state.
+#[track_caller]
+fn verdict<A: Type, B: Type>(tolerance: Tolerance) -> Verdict {
+    let [message, state] = [Role::Message, Role::State]
+        .map(|it| compare([&trace_as::<A>(it).0, &trace_as::<B>(it).0], tolerance));
+    assert_eq!(message, state);
+    message
+}
+
+#[track_caller]
 fn conflict_within<A: Type, B: Type>(tolerance: Tolerance) -> Option<String> {
-    let shapes = [&trace::<A>().0, &trace::<B>().0];
-    Shapes::conflict(shapes, (0, "T"), ["A", "B"], tolerance)
+    verdict::<A, B>(tolerance).difference()
 }
 
 #[track_caller]
 fn matches<A: Type, B: Type>() {
-    assert_eq!(conflict_within::<A, B>(Tolerance::None), None);
-    assert_eq!(conflict_within::<B, A>(Tolerance::None), None);
+    assert_eq!(verdict::<A, B>(Tolerance::Stored), Verdict::Equal);
+    assert_eq!(verdict::<B, A>(Tolerance::Stored), Verdict::Equal);
 }
 
 #[track_caller]
 fn differs<A: Type, B: Type>(expected: &str) {
     assert_eq!(
-        conflict_within::<A, B>(Tolerance::Widths).as_deref(),
+        conflict_within::<A, B>(Tolerance::Client).as_deref(),
         Some(expected)
     );
-    assert!(conflict_within::<B, A>(Tolerance::Widths).is_some());
+    assert!(conflict_within::<B, A>(Tolerance::Client).is_some());
     assert_eq!(trace::<A>().1, [""; 0]);
 }
 
@@ -115,9 +140,9 @@ fn names_wrappers_collections_and_last_variants_may_change() {
 
 #[test]
 fn only_a_client_may_have_other_widths() {
-    assert!(conflict_within::<u32, u64>(Tolerance::None).is_some());
+    assert!(conflict_within::<u32, u64>(Tolerance::Stored).is_some());
     assert_eq!(
-        conflict_within::<(u32, i16), (u64, i64)>(Tolerance::Widths),
+        conflict_within::<(u32, i16), (u64, i64)>(Tolerance::Client),
         None
     );
 }
@@ -166,12 +191,20 @@ fn a_type_that_validates_its_input_is_its_primitive_and_hides_nothing() {
 }
 
 #[test]
-fn what_cannot_be_traced_is_reported_once_and_matches_anything() {
+fn what_cannot_be_traced_is_reported_once_and_is_not_checked() {
     has_problem::<Account<(Isin, u8, u8)>>(
         "`T.balance.1` and the fields after it cannot be traced",
     );
     has_problem::<(Panics, u8)>("`T.1` and the fields after it cannot be traced");
-    matches::<(Isin, u64), (Isin, i64)>();
+    assert_eq!(
+        verdict::<(String, u64), (Isin, i64)>(Tolerance::Stored),
+        Verdict::not_checked("`T.1` is not traced in B")
+    );
+    // A difference counts wherever it is.
+    assert!(
+        conflict_within::<(Vec<(Isin, u8)>, Pair), (Vec<(Isin, u8)>, Swapped)>(Tolerance::Stored)
+            .is_some()
+    );
 }
 
 types! {
@@ -215,6 +248,172 @@ fn a_type_that_postcard_cannot_read_back_is_reported_with_its_path() {
     );
     has_problem::<WrittenOnly>("`T` does not decode to what was encoded");
     assert_eq!(trace::<SkippedLast>().1, [""; 0]);
+}
+
+types! {
+    struct Wrapper<A> { high: A }
+    enum Open { Buy(u8), Sell, #[serde(other)] Unknown }
+    enum OpenRenamed { #[serde(alias = "Buy", alias = "Long")] Bid(u8), #[serde(alias = "Sell")] Ask, #[serde(other)] Unknown }
+    enum OpenMerged { #[serde(alias = "Sell")] Buy(u8), #[serde(other)] Unknown }
+    enum Unpacked { Pay(u64, u64) }
+    enum Packed { Pay(Wrapper<Pair>) }
+}
+
+#[test]
+fn neither_the_name_of_a_wrapper_nor_an_alias_beside_a_catch_all_is_a_move() {
+    matches::<Pair, Wrapper<Pair>>();
+    matches::<Pair, Wrapper<Wrapper<Pair>>>();
+    matches::<Unpacked, Packed>();
+    matches::<Wrapper<u64>, Wrapper<Wrapper<u64>>>();
+    differs::<Pair, Wrapper<Swapped>>("`T.low` is at index 0 in A, and at index 1 in B");
+    matches::<Open, OpenRenamed>();
+    matches::<Vec<OpenRenamed>, Vec<Wrapper<OpenRenamed>>>();
+    differs::<Open, OpenMerged>("`T::Sell` is at index 1 in A, and at index 0 in B");
+}
+
+thread_local! {
+    static CONVERSIONS: Cell<usize> = const { Cell::new(0) };
+}
+
+types! {
+    #[serde(from = "BTreeMap<u8, u8>")]
+    struct Indexed(BTreeMap<u8, u8>);
+    enum Holder { Empty, Holds(Indexed), Named { first: Indexed, second: Indexed } }
+}
+
+impl From<BTreeMap<u8, u8>> for Indexed {
+    fn from(map: BTreeMap<u8, u8>) -> Self {
+        CONVERSIONS.set(CONVERSIONS.get() + 1 + 1_000 * map.len());
+        Self(map)
+    }
+}
+
+#[test]
+fn a_state_is_built_only_to_reach_a_later_element_of_a_tuple_and_then_empty() {
+    fn conversions<T: Type>() -> usize {
+        assert_eq!(trace_as::<T>(Role::State).1, [""; 0]);
+        CONVERSIONS.take()
+    }
+    assert_eq!(conversions::<Indexed>(), 0);
+    assert_eq!(conversions::<Account<Vec<Option<Holder>>>>(), 0);
+    assert_eq!(conversions::<HashMap<u8, [Indexed; 4]>>(), 0);
+    assert_eq!(conversions::<(Vec<Indexed>, Option<Indexed>, Indexed)>(), 0);
+    assert_eq!(conversions::<(Indexed, u8)>(), 1);
+}
+
+types! {
+    #[serde(transparent)]
+    struct Binary<A>(Option<Box<(Binary<A>, Binary<A>, A)>>);
+    #[serde(transparent)]
+    struct Forest<A>(Vec<(Trie<A>, Forest<A>, Trie<A>)>);
+    #[serde(transparent)]
+    struct Trie<A>(BTreeMap<u8, (Forest<A>, Trie<A>, A)>);
+    struct NamedBinary(Option<Box<(NamedBinary, NamedBinary, u64)>>);
+    #[serde(transparent)]
+    struct Twice<A>((Vec<A>, Vec<A>));
+    struct Block<A>(A, A, A, A, A, A, A, A);
+}
+
+#[test]
+fn a_recursive_type_without_names_is_traced_whole() {
+    matches::<Binary<u64>, NamedBinary>();
+    matches::<Forest<u64>, Forest<Id>>();
+    differs::<Binary<u64>, Binary<i64>>("`T.2` is u64 in A, and i64 in B");
+    differs::<Forest<u64>, Forest<i64>>("`T[].0[].1.2` is u64 in A, and i64 in B");
+}
+
+#[test]
+fn what_lies_beyond_the_budget_is_reported_and_never_differs() {
+    type Four<A> = Twice<Twice<Twice<Twice<A>>>>;
+    type Wide = Four<Four<Four<Four<Four<u8>>>>>;
+    let (shapes, problems) = trace_as::<Wide>(Role::State);
+    assert!(
+        matches!(&problems[..], [it] if it.contains("the type has too many")),
+        "{problems:?}"
+    );
+    let shifted = trace_as::<Wrapper<Wide>>(Role::State).0;
+    let verdict = compare([&shapes, &shifted], Tolerance::Stored);
+    assert!(matches!(verdict, Verdict::NotChecked { .. }), "{verdict}");
+
+    type Cube<A> = [[[A; 32]; 32]; 32];
+    differs::<Cube<u8>, Cube<i8>>("`T.0.0.0` is u8 in A, and i8 in B");
+    has_problem::<(Vec<u8>, Box<Block<Cube<()>>>, u8)>(
+        "`T.2` and the fields after it cannot be traced",
+    );
+}
+
+fn is_zero(number: &u32) -> bool {
+    *number == 0
+}
+
+types! {
+    struct Discount { #[serde(skip_serializing_if = "is_zero")] off: u32, price: Price, count: NonZeroU64 }
+    enum Shifted { Buy(#[serde(skip_serializing_if = "is_zero")] u32, u32, Lot) }
+    #[serde(from = "u8")]
+    struct Lot(u8);
+    struct Note { #[serde(skip_serializing_if = "String::is_empty")] text: String }
+}
+
+impl From<u8> for Lot {
+    fn from(number: u8) -> Self {
+        CONVERSIONS.set(CONVERSIONS.get() + usize::from(number == 0));
+        Self(number)
+    }
+}
+
+#[test]
+fn a_field_that_is_skipped_when_blank_is_reported_and_no_own_code_gets_a_blank() {
+    has_problem::<Discount>("`T` does not decode to what was encoded: the field `off` is left out");
+    has_problem::<Vec<Note>>("`T[]` does not decode to what was encoded: the field `text`");
+    has_problem::<Shifted>("`T` does not decode to what was encoded");
+    assert_eq!(CONVERSIONS.take(), 0);
+}
+
+types! {
+    #[serde(transparent)]
+    struct Hidden(imbl::HashMap<u8, u8>);
+    #[serde(transparent)]
+    struct Visible(HashMap<u8, u8>);
+}
+
+#[test]
+fn an_order_that_a_restart_changes_is_reported_where_members_compare_it() {
+    #[track_caller]
+    fn warns<T: Type>(role: Option<Role>, start: &str) {
+        for other in [Role::State, Role::ComparedMessage, Role::Message] {
+            let problems = trace_as::<Account<T>>(other).1;
+            assert_eq!(
+                problems.len(),
+                usize::from(Some(other) == role),
+                "{other:?}: {problems:?}"
+            );
+            assert!(
+                problems.iter().all(|it| it.starts_with(start)),
+                "{problems:?}"
+            );
+        }
+    }
+    type Fixed = rustc_hash::FxBuildHasher;
+    type Pointer = imbl::shared_ptr::DefaultSharedPtr;
+    let (sent, hasher) = (
+        Some(Role::ComparedMessage),
+        "`T.balance` has a hasher without",
+    );
+    warns::<rustc_hash::FxHashMap<u8, u8>>(sent, hasher);
+    warns::<Option<Box<rustc_hash::FxHashSet<u8>>>>(sent, hasher);
+    warns::<hashbrown::HashMap<u8, u8, Fixed>>(sent, hasher);
+    warns::<imbl::GenericHashMap<u8, u8, Fixed, Pointer>>(sent, hasher);
+    warns::<Hidden>(sent, "`T.balance` is a randomly ordered collection");
+    warns::<Vec<slab::Slab<u8>>>(Some(Role::State), "`T.balance[]` is a Slab");
+    warns::<(
+        Visible,
+        hashbrown::HashSet<u8>,
+        indexmap::IndexMap<u8, u8, Fixed>,
+    )>(None, "");
+    warns::<(
+        Option<imbl::HashSet<u8>>,
+        Wrapper<Box<imbl::HashMap<u8, u8>>>,
+    )>(None, "");
 }
 
 #[test]

@@ -1,8 +1,18 @@
 //! Finds the shape of a type from its `Deserialize`, without values from the user.
+//!
+//! That runs the application's code on made-up values, which may break rules that no real value does. The tracer
+//! therefore builds as little as it can:
+//!
+//! | Type | What is built |
+//! |---|---|
+//! | A message | A whole value for each variant, option and collection, to check that it decodes to itself |
+//! | The state | Only the earlier elements of a tuple, to reach a later one. Where a panic would end the process, these must have no code of the application. |
+//!
+//! The log names each of the application's types before its code runs. What lies beyond the budget of places and
+//! values is reported, and has an unknown shape.
 
 use std::{
-    cell::Cell,
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fmt,
     marker::PhantomData,
     panic::{AssertUnwindSafe, catch_unwind},
@@ -11,38 +21,36 @@ use std::{
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
-    super::{
-        CodecError,
-        codec::{UNSUPPORTED, ensure_round_trip},
-    },
+    super::{CodecError, codec::ensure_round_trip},
     Node, Part, Primitive, Shapes,
+    names::Names,
+    problem::{Problem, ProblemKind},
     samples::Samples,
-    walk::{Ended, Identity, Key, Request, Run, Step, Walk},
+    walk::{Ended, Found, Goal, Identity, Key, Request, Run, Step, VALUES_MAX, Walk},
 };
 
-/// The most elements of a tuple or an array that are traced, because each needs samples of all before it.
+/// The most elements of a tuple that are traced, because each needs samples of all before it.
 const ELEMENTS_MAX: usize = 256;
-/// The most steps to a place. Only a recursive type without a name of its own has more.
+/// The most steps to a place.
 const STEPS_MAX: usize = 64;
+/// The budget of one type: its places, and the values that all its walks make up.
+const PLACES_MAX: usize = 20_000;
+const ALL_VALUES_MAX: usize = 16 * VALUES_MAX;
 
-/// Something that is wrong with a type, at one place.
-#[derive(Debug)]
-pub(in crate::typed) struct Problem {
-    path: String,
-    kind: ProblemKind,
-}
-
-#[derive(Debug)]
-enum ProblemKind {
-    Unreadable,
-    Untraced,
-    Misread(CodecError),
+/// What a service does with the values of a type.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::typed) enum Role {
+    State,
+    /// All members can send it, and they compare its bytes.
+    ComparedMessage,
+    Message,
 }
 
 /// What tracing one type has found beside its shape.
+#[derive(Default)]
 pub(in crate::typed) struct Traced {
     pub(in crate::typed) problems: Vec<Problem>,
-    /// Whether every part has had a sample, which has decoded to itself.
+    /// Whether every part of a message has had a sample, which has decoded to itself.
     pub(in crate::typed) is_sound: bool,
 }
 
@@ -50,6 +58,7 @@ pub(in crate::typed) struct Traced {
 #[derive(Default)]
 pub(in crate::typed) struct Tracer {
     shapes: Shapes,
+    corrections: Vec<[usize; 2]>,
     samples: Samples,
 }
 
@@ -58,11 +67,17 @@ type Deserialize = fn(Walk<'_>) -> Result<Result<(), CodecError>, Ended>;
 
 /// The tracing of one type.
 struct Search<'a> {
-    nodes: &'a mut Vec<Node>,
+    shapes: &'a mut Shapes,
+    corrections: &'a mut Vec<[usize; 2]>,
     samples: &'a Samples,
     deserialize: Deserialize,
+    role: Role,
     /// The nodes of the structs and enums that have been entered.
     known: BTreeMap<Identity, usize>,
+    /// The options and collections around the current place, with their nodes once they have recurred.
+    enclosing: Vec<(Identity, Option<usize>)>,
+    places: usize,
+    values: usize,
     traced: Traced,
 }
 
@@ -80,19 +95,32 @@ impl Tracer {
     pub(in crate::typed) fn trace<T: Serialize + DeserializeOwned>(
         &mut self,
         label: impl fmt::Display,
+        role: Role,
     ) -> Traced {
-        self.search(label.to_string(), |walk| {
+        self.search(label.to_string(), role, |walk| {
             let value = walk.fill(PhantomData::<T>, 0)?;
             Ok(ensure_round_trip(&value))
         })
     }
 
-    fn search(&mut self, path: String, deserialize: Deserialize) -> Traced {
+    /// Adds a root whose shape is unknown.
+    pub(in crate::typed) fn skip(&mut self) -> Traced {
+        let root = add(&mut self.shapes.nodes, Node::Unknown);
+        self.shapes.roots.push(root);
+        Traced::default()
+    }
+
+    fn search(&mut self, path: String, role: Role, deserialize: Deserialize) -> Traced {
         let mut search = Search {
-            nodes: &mut self.shapes.nodes,
+            shapes: &mut self.shapes,
+            corrections: &mut self.corrections,
             samples: &self.samples,
             deserialize,
+            role,
             known: BTreeMap::new(),
+            enclosing: Vec::new(),
+            places: 0,
+            values: 0,
             traced: Traced {
                 problems: Vec::new(),
                 is_sound: true,
@@ -103,13 +131,27 @@ impl Tracer {
             path,
             is_reported: false,
         });
-        self.shapes.roots.push(root);
+        search.shapes.roots.push(root);
         search.traced
     }
 
     pub(in crate::typed) fn finish(self) -> Shapes {
-        self.shapes
+        Shapes {
+            corrections: Some(self.corrections),
+            ..self.shapes
+        }
     }
+}
+
+/// Adds a node, or returns an equal one that has no parts.
+fn add(nodes: &mut Vec<Node>, node: Node) -> usize {
+    let is_leaf =
+        matches!(node, Node::Unknown | Node::Primitive(_)) || node == Node::Fields(Vec::new());
+    let known = is_leaf.then(|| nodes.iter().position(|it| *it == node));
+    known.flatten().unwrap_or_else(|| {
+        nodes.push(node);
+        nodes.len() - 1
+    })
 }
 
 impl Place {
@@ -124,46 +166,66 @@ impl Place {
 
 impl Search<'_> {
     /// Repeats a walk until its samples are accepted, and returns it with the check of its value, if it has one.
-    fn walk(&self, steps: &[Step], builds: bool) -> (Run<'_>, Option<Result<(), CodecError>>) {
+    fn walk(&mut self, place: &Place, goal: Goal) -> (Found, Option<Result<(), CodecError>>) {
         loop {
             let run = Run {
                 samples: self.samples,
-                builds,
-                request: Cell::new(None),
-                selected: Cell::new(None),
+                goal,
+                label: &place.path,
+                runs_own_code: cfg!(panic = "unwind") || self.role != Role::State,
+                found: Found::default(),
             };
-            let (path, deserialize) = (Some(steps), self.deserialize);
-            let built = catch_unwind(AssertUnwindSafe(|| deserialize(Walk { run: &run, path })));
+            let walk = || (self.deserialize)(Walk::new(&run, &place.steps));
+            let built = catch_unwind(AssertUnwindSafe(walk));
             let built = built.ok().and_then(Result::ok);
-            if built.is_some() || run.request.get().is_some() || !self.samples.try_next() {
+            self.values += run.found.values.get();
+            let is_reached = built.is_some() || run.found.request.get().is_some();
+            let may_repeat = goal != Goal::BuildBlank && run.found.values.get() <= VALUES_MAX;
+            if is_reached || !may_repeat || !self.samples.try_next() {
                 self.samples.keep();
-                return (run, built);
+                return (run.found, built);
             }
         }
     }
 
-    /// Returns what the type asks for after one more step, and the field or variant that this step selects.
-    fn inspect(&self, place: &Place, step: Step) -> Option<u64> {
-        let (run, _) = self.walk(&place.then(step, "").steps, false);
-        let is_known = !matches!(run.request.get(), None | Some(Request::Ignored));
-        run.selected.get().filter(|_| is_known)
+    fn look(&mut self, place: &Place) -> Option<(Request, Names)> {
+        self.walk(place, Goal::Look).0.request.get()
     }
 
-    fn takes_any(&self, place: &Place) -> bool {
-        let (run, _) = self.walk(&place.steps, false);
-        matches!(run.request.get(), Some(Request::Any))
+    /// Returns the field or variant that one more step selects.
+    fn inspect(&mut self, place: &Place, step: Step) -> Option<u64> {
+        let (found, _) = self.walk(&place.then(step, ""), Goal::Look);
+        let is_known = !matches!(found.request.get(), None | Some((Request::Ignored, _)));
+        found.selected.get().filter(|_| is_known)
+    }
+
+    fn takes_any(&mut self, place: &Place) -> bool {
+        matches!(self.look(place), Some((Request::Any, _)))
     }
 
     fn report(&mut self, place: &Place, kind: ProblemKind) {
-        let path = place.path.clone();
-        self.traced.problems.push(Problem { path, kind });
+        self.warn(place, kind);
         self.traced.is_sound = false;
     }
 
-    /// Traces a place that not every value has, and checks a value that has it.
+    fn warn(&mut self, place: &Place, kind: ProblemKind) {
+        let path = place.path.clone();
+        self.traced.problems.push(Problem { path, kind });
+    }
+
+    const fn has_budget(&self) -> bool {
+        self.places < PLACES_MAX && self.values < ALL_VALUES_MAX
+    }
+
+    /// Traces a place that not every value has, and checks a message that has it.
     fn choice(&mut self, mut place: Place) -> usize {
-        if !place.is_reported {
-            match self.walk(&place.steps, true).1 {
+        if self.role != Role::State && !place.is_reported && self.has_budget() {
+            let mut checked = self.walk(&place, Goal::Build).1;
+            // The encoder is not told of a skipped field of a tuple, and most fields are skipped when they are blank.
+            if cfg!(panic = "unwind") && matches!(checked, Some(Ok(()))) {
+                checked = self.walk(&place, Goal::BuildBlank).1.or(checked);
+            }
+            match checked {
                 Some(Ok(())) => {}
                 Some(Err(error)) => {
                     self.report(&place, ProblemKind::Misread(error));
@@ -177,55 +239,99 @@ impl Search<'_> {
 
     /// Traces a place, and returns its node.
     fn node(&mut self, place: &Place) -> usize {
+        if !self.has_budget() {
+            let is_end = |it: &Problem| matches!(it.kind, ProblemKind::TooLarge);
+            if !self.traced.problems.iter().any(is_end) {
+                self.report(place, ProblemKind::TooLarge);
+            }
+            return self.add(Node::Unknown);
+        }
+        self.places += 1;
+        tracing::debug!("tracing `{}`", place.path);
         let is_near = place.steps.len() <= STEPS_MAX;
-        let request = is_near.then(|| self.walk(&place.steps, false).0.request.get());
-        let identity = match request.flatten() {
-            Some(Request::Newtype(it) | Request::Enum(_, it)) => Some(it),
-            Some(Request::Tuple(_, it) | Request::Struct(_, it)) => it,
-            _ => None,
+        let found = is_near.then(|| self.look(place)).flatten();
+        let Some((request, names)) = found else {
+            self.report(place, ProblemKind::Untraced);
+            return self.add(Node::Unknown);
         };
-        let Some(identity) = identity else {
-            let node = self.parts(place, request.flatten());
-            return self.add(node);
-        };
+        match request {
+            Request::Newtype(identity)
+            | Request::Enum(_, identity)
+            | Request::Tuple(_, Some(identity))
+            | Request::Struct(_, Some(identity)) => self.named(place, request, identity),
+            Request::Option | Request::Sequence | Request::Map => {
+                self.container(place, request, names)
+            }
+            // All elements have the first one's type, and so need no samples.
+            Request::Tuple(length @ 1.., None) if names.is_array() => {
+                let first = unnamed(self.node(&place.then(Step::Field(0, None), ".0")));
+                self.add(Node::Fields(vec![first; length]))
+            }
+            _ => {
+                let node = self.parts(place, request);
+                self.add(node)
+            }
+        }
+    }
+
+    /// Returns a node to which a recursive type can refer before it is complete, and which `add` does not share.
+    fn reserve(&mut self) -> usize {
+        self.add(Node::Option(self.shapes.nodes.len()))
+    }
+
+    /// Traces a struct or an enum, unless that has been done.
+    fn named(&mut self, place: &Place, request: Request, identity: Identity) -> usize {
         if let Some(known) = self.known.get(&identity) {
             return *known;
         }
-        // A recursive type refers to this node before it is complete, so `add` must not share it.
-        let id = self.nodes.len();
-        self.nodes.push(Node::Option(id));
+        let id = self.reserve();
         self.known.insert(identity, id);
-        self.nodes[id] = self.parts(place, request.flatten());
+        self.shapes.nodes[id] = match request {
+            Request::Enum(names, _) => self.variants(place, names, id),
+            _ => self.parts(place, request),
+        };
+        id
+    }
+
+    /// Traces an option or a collection. A type without a name of its own can recur only through one of these.
+    fn container(&mut self, place: &Place, request: Request, names: Names) -> usize {
+        let identity = names.identity();
+        if let Some(at) = self.enclosing.iter().position(|it| it.0 == identity) {
+            let id = self.enclosing[at].1.unwrap_or_else(|| self.reserve());
+            return *self.enclosing[at].1.insert(id);
+        }
+        match self.role {
+            Role::State if names.is_slab() => self.warn(place, ProblemKind::Slab),
+            Role::ComparedMessage if names.has_fixed_hasher() => {
+                self.warn(place, ProblemKind::FixedHasher);
+            }
+            Role::ComparedMessage if names.hides_random_order() => {
+                self.warn(place, ProblemKind::HiddenOrder);
+            }
+            _ => {}
+        }
+        self.enclosing.push((identity, None));
+        let node = self.parts(place, request);
+        let Some((_, Some(id))) = self.enclosing.pop() else {
+            return self.add(node);
+        };
+        self.shapes.nodes[id] = node;
         id
     }
 
     fn add(&mut self, node: Node) -> usize {
-        let is_leaf =
-            matches!(node, Node::Unknown | Node::Primitive(_)) || node == Node::Fields(Vec::new());
-        let known = is_leaf.then(|| self.nodes.iter().position(|it| *it == node));
-        known.flatten().unwrap_or_else(|| {
-            self.nodes.push(node);
-            self.nodes.len() - 1
-        })
+        add(&mut self.shapes.nodes, node)
     }
 
-    fn parts(&mut self, place: &Place, request: Option<Request>) -> Node {
-        let unnamed = |node| Part {
-            names: Vec::new(),
-            node,
-        };
+    fn parts(&mut self, place: &Place, request: Request) -> Node {
         match request {
-            Some(Request::Primitive(it)) => Node::Primitive(it),
-            Some(Request::Bytes) => Node::Sequence(self.add(Node::Primitive(Primitive::U8))),
-            Some(Request::Unit) => Node::Fields(Vec::new()),
-            Some(Request::Option) => Node::Option(self.choice(place.then(Step::Inner, ""))),
-            Some(Request::Sequence) => Node::Sequence(self.choice(place.then(Step::Inner, "[]"))),
+            Request::Primitive(it) => Node::Primitive(it),
+            Request::Bytes => Node::Sequence(self.add(Node::Primitive(Primitive::U8))),
+            Request::Unit => Node::Fields(Vec::new()),
+            Request::Option => Node::Option(self.choice(place.then(Step::Inner, ""))),
+            Request::Sequence => Node::Sequence(self.choice(place.then(Step::Inner, "[]"))),
             // A struct with a flattened field is read as a map, whose keys are names.
-            Some(Request::Map) if self.takes_any(&place.then(Step::Inner, "")) => {
-                self.report(place, ProblemKind::Unreadable);
-                Node::Unknown
-            }
-            Some(Request::Map) => {
+            Request::Map if !self.takes_any(&place.then(Step::Inner, "")) => {
                 // The entry that is checked for the key has a value too.
                 let key = self.choice(place.then(Step::Inner, "[].0"));
                 let mut value = place.then(Step::MapValue, "[].1");
@@ -233,18 +339,14 @@ impl Search<'_> {
                 let entry = vec![unnamed(key), unnamed(self.node(&value))];
                 Node::Sequence(self.add(Node::Fields(entry)))
             }
-            Some(Request::Newtype(_)) => {
+            Request::Newtype(_) => {
                 Node::Fields(vec![unnamed(self.node(&place.then(Step::Inner, ".0")))])
             }
-            Some(Request::Tuple(length, _)) => self.tuple(place, &vec![None; length]),
-            Some(Request::Struct(names, _)) => self.structure(place, names),
-            Some(Request::Enum(names, _)) => self.variants(place, names),
-            Some(Request::Any | Request::Ignored) => {
+            Request::Tuple(length, _) => self.tuple(place, &vec![None; length]),
+            Request::Struct(names, _) => self.structure(place, names),
+            // An enum has a name, and never comes here.
+            Request::Map | Request::Any | Request::Ignored | Request::Enum(..) => {
                 self.report(place, ProblemKind::Unreadable);
-                Node::Unknown
-            }
-            None => {
-                self.report(place, ProblemKind::Untraced);
                 Node::Unknown
             }
         }
@@ -310,7 +412,8 @@ impl Search<'_> {
         Node::Fields(fields.collect())
     }
 
-    fn variants(&mut self, place: &Place, names: &'static [&'static str]) -> Node {
+    /// Traces the enum that will have the node `id`.
+    fn variants(&mut self, place: &Place, names: &'static [&'static str], id: usize) -> Node {
         let by_index = |index: usize| Step::Variant(Key::Index(index as u32));
         let by_name = |index: usize| Step::Variant(Key::Name(names[index]));
         let all = self.names(place, names, by_index, by_name).into_iter();
@@ -318,20 +421,37 @@ impl Search<'_> {
             node: self.choice(place.then(by_index(index), format!("::{}", names.join("|")))),
             names,
         });
-        Node::Variants(variants.collect())
+        let variants: Vec<_> = variants.collect();
+        let has_aliases = (1..names.len()).contains(&variants.len());
+        if !has_aliases || self.inspect(place, by_index(variants.len())).is_none() {
+            return Node::Variants(variants);
+        }
+        // The last variant has `#[serde(other)]`, and takes every further index.
+        let flattened = names.iter().enumerate().map(|(index, name)| Part {
+            names: vec![(*name).to_owned()],
+            node: variants[index.min(variants.len() - 1)].node,
+        });
+        let flattened = Node::Variants(flattened.collect());
+        let corrected = self.add(Node::Variants(variants));
+        self.corrections.push([id, corrected]);
+        flattened
     }
 
     /// Returns the names of each field or variant that can be selected by its index. Serde lists aliases among
     /// the names.
     fn names(
-        &self,
+        &mut self,
         place: &Place,
         names: &[&str],
         by_index: impl Fn(usize) -> Step,
         by_name: impl Fn(usize) -> Step,
     ) -> Vec<Vec<String>> {
         let parts = (0..names.len()).map_while(|index| self.inspect(place, by_index(index)));
-        let parts: Vec<_> = parts.collect();
+        let mut parts: Vec<_> = parts.collect();
+        // A key that is not derived may be no enum, and then all keys look the same.
+        if BTreeSet::from_iter(&parts).len() > 1 {
+            parts.dedup();
+        }
         if parts.len() == names.len() {
             return names.iter().map(|it| vec![(*it).to_owned()]).collect();
         }
@@ -349,25 +469,9 @@ impl Search<'_> {
     }
 }
 
-impl fmt::Display for Problem {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "`{}` ", self.path)?;
-        match &self.kind {
-            ProblemKind::Unreadable => write!(
-                f,
-                "cannot be read, because its type needs a format that describes itself. A message with such \
-                 a value is rejected, and a snapshot with one fails. Turn on the feature `serde-str` of \
-                 rust_decimal, keep JSON as a String, or use a plain struct or enum: {UNSUPPORTED}"
-            ),
-            ProblemKind::Untraced => f.write_str(
-                "and the fields after it cannot be traced, so a change of their types is not detected. Use a \
-                 struct with named fields, or put a type that validates its input last",
-            ),
-            ProblemKind::Misread(error) => write!(
-                f,
-                "does not decode to what was encoded: {error}. Move a variant with #[serde(skip)] to the end \
-                 of its enum, and skip a field either in both directions or in none"
-            ),
-        }
+const fn unnamed(node: usize) -> Part {
+    Part {
+        names: Vec::new(),
+        node,
     }
 }

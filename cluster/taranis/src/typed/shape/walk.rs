@@ -3,6 +3,8 @@
 //! Serde shows a type only by what it asks for, and stops at the first error. Each walk therefore looks at one
 //! place. It reaches the field of a struct as the first key of a map, and so needs no value for the fields before
 //! it. Only the earlier elements of a tuple need samples.
+//!
+//! A walk that has reached its place builds nothing more, and no walk builds over [`VALUES_MAX`] values.
 
 use std::{
     any::type_name,
@@ -19,10 +21,12 @@ use serde::de::{
 
 use super::{
     Primitive,
-    samples::{LENGTHS, NUMBERS, Samples, TEXTS},
+    names::{Name, Names},
+    samples::{LENGTHS, NUMBERS, Samples, Slot, TEXTS},
 };
 
-type Name = &'static str;
+/// The most fields and elements that one walk makes up.
+pub(super) const VALUES_MAX: usize = 1 << 16;
 
 /// What tells a struct or an enum from others: the names of its visitor and of its type.
 pub(super) type Identity = (Name, Name);
@@ -64,22 +68,47 @@ pub(super) enum Request {
     Ignored,
 }
 
+/// How a walk ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Goal {
+    /// It ends at its place.
+    Look,
+    /// It completes a value that has the place.
+    Build,
+    /// Like `Build`, with zeros, `true` and empty texts wherever no type validates them.
+    BuildBlank,
+}
+
 /// What the deserializers of one walk share.
 pub(super) struct Run<'a> {
     pub(super) samples: &'a Samples,
-    /// Whether the walk completes a value that has the place, or else ends there.
-    pub(super) builds: bool,
-    pub(super) request: Cell<Option<Request>>,
+    pub(super) goal: Goal,
+    /// The path of the place, for the log.
+    pub(super) label: &'a str,
+    /// Whether the application's own code may get a sample.
+    pub(super) runs_own_code: bool,
+    pub(super) found: Found,
+}
+
+/// What a walk has found.
+#[derive(Default)]
+pub(super) struct Found {
+    pub(super) request: Cell<Option<(Request, Names)>>,
     /// The field or variant that the last key of the path has selected.
     pub(super) selected: Cell<Option<u64>>,
+    /// The number of values that it has made up.
+    pub(super) values: Cell<usize>,
 }
 
 /// The deserializer of one value.
 #[derive(Clone, Copy)]
 pub(super) struct Walk<'a> {
-    pub(super) run: &'a Run<'a>,
+    run: &'a Run<'a>,
     /// The rest of the way, or `None` if the value is not on it, and needs a sample.
-    pub(super) path: Option<&'a [Step]>,
+    path: Option<&'a [Step]>,
+    names: Names,
+    /// Whether the value is to be blank.
+    is_blank: bool,
 }
 
 /// The end of a walk that does not produce a value.
@@ -89,15 +118,42 @@ pub(super) struct Ended;
 type Result<T> = std::result::Result<T, Ended>;
 
 impl<'a> Walk<'a> {
+    pub(super) fn new(run: &'a Run<'a>, path: &'a [Step]) -> Self {
+        Self {
+            run,
+            path: Some(path),
+            names: Names::default(),
+            is_blank: run.goal == Goal::BuildBlank,
+        }
+    }
+
+    fn builds(self) -> bool {
+        self.run.goal != Goal::Look
+    }
+
+    /// Begins a value whose type has asked for something.
+    fn enter<'de, V: Visitor<'de>>(mut self) -> Result<Self> {
+        self.names = self.names.visited_by::<V>();
+        self.is_blank = self.is_blank && self.names.is_plain();
+        if (self.builds() || self.path.is_none())
+            && let Some(name) = self.names.own_code()
+        {
+            if !self.run.runs_own_code {
+                return Err(Ended);
+            }
+            self.run.samples.announce(name, self.run.label);
+        }
+        Ok(self)
+    }
+
     /// Returns the next step and the walk after it, or `None` if the value is to be a sample. It ends a walk that
     /// has reached its place.
     fn next(self, request: Request) -> Result<Option<(Step, Self)>> {
         match self.path {
             Some([step, rest @ ..]) => Ok(Some((*step, self.along(Some(rest))))),
-            Some([]) if !self.run.builds => {
-                self.run
-                    .request
-                    .set(self.run.request.get().or(Some(request)));
+            Some([]) if !self.builds() => {
+                let found = &self.run.found.request;
+                found.set(found.get().or(Some((request, self.names))));
                 Err(Ended)
             }
             _ => Ok(None),
@@ -105,10 +161,7 @@ impl<'a> Walk<'a> {
     }
 
     const fn along(self, path: Option<&'a [Step]>) -> Self {
-        Self {
-            run: self.run,
-            path,
-        }
+        Self { path, ..self }
     }
 
     fn choose(self, count: usize) -> Result<usize> {
@@ -116,13 +169,16 @@ impl<'a> Walk<'a> {
     }
 
     /// Returns the sample for a value that has no parts.
-    fn candidate<T: Copy>(self, request: Request, candidates: &[T]) -> Result<T> {
+    fn candidate<T: Copy>(self, request: Request, candidates: &[T], blank: T) -> Result<T> {
         let is_guess = matches!(
             request,
             Request::Bytes | Request::Primitive(Primitive::String)
         );
         if self.next(request)?.is_some() || is_guess && !self.run.samples.may_guess() {
             return Err(Ended);
+        }
+        if self.is_blank {
+            return Ok(blank);
         }
         Ok(candidates[self.choose(candidates.len())?])
     }
@@ -141,14 +197,24 @@ impl<'a> Walk<'a> {
         seed: S,
         index: usize,
     ) -> Result<S::Value> {
-        let slot = (type_name::<S>(), index);
-        let is_sample = self.path.is_none_or(|it| it.is_empty() && self.run.builds);
-        // What lies on the way may occur again, because it is no sample.
-        let slot = if is_sample { slot } else { ("", index) };
-        if is_sample && self.run.samples.is_open(slot) {
+        let names = Names::wanting(type_name::<S::Value>());
+        Self { names, ..self }.fill_slot(seed, (type_name::<S>(), index))
+    }
+
+    fn fill_slot<'de, S: DeserializeSeed<'de>>(self, seed: S, slot: Slot) -> Result<S::Value> {
+        let is_sample = self.path.is_none_or(|it| it.is_empty() && self.builds());
+        let (samples, found) = (self.run.samples, &self.run.found);
+        found
+            .values
+            .set(found.values.get() + usize::from(is_sample));
+        let may_build = || !samples.is_open(slot) && found.values.get() <= VALUES_MAX;
+        // A lenient type may have swallowed the error with which the walk has ended.
+        if found.request.get().is_some() || is_sample && !may_build() {
             return Err(Ended);
         }
-        self.run.samples.fill(slot, || seed.deserialize(self))
+        // What lies on the way may occur again, because it is no sample.
+        let slot = if is_sample { slot } else { ("", slot.1) };
+        samples.fill(slot, || seed.deserialize(self))
     }
 
     /// Gives a type the key of a field or a variant.
@@ -161,7 +227,7 @@ impl<'a> Walk<'a> {
             // A derived key is a private enum, which shows only whether two keys are the same.
             let mut hasher = DefaultHasher::new();
             mem::discriminant(&selected).hash(&mut hasher);
-            self.run.selected.set(Some(hasher.finish()));
+            self.run.found.selected.set(Some(hasher.finish()));
         }
         Ok(selected)
     }
@@ -172,8 +238,9 @@ impl<'a> Walk<'a> {
         count: usize,
         visitor: V,
     ) -> Result<V::Value> {
-        let wanted = match self.next(request)? {
-            Some((Step::Field(_, Some(key)), walk)) if !self.run.builds => {
+        let this = self.enter::<V>()?;
+        let wanted = match this.next(request)? {
+            Some((Step::Field(_, Some(key)), walk)) if !this.builds() => {
                 return visitor.visit_map(OneField(Some(key), walk));
             }
             Some((Step::Field(index, _), walk)) => Some((index, walk)),
@@ -183,7 +250,7 @@ impl<'a> Walk<'a> {
         visitor.visit_seq(Elements {
             indices: 0..count,
             wanted,
-            others: self.along(None),
+            others: this.along(None),
         })
     }
 }
@@ -191,7 +258,8 @@ impl<'a> Walk<'a> {
 macro_rules! numbers {
     ($($method:ident $visit:ident $primitive:ident;)*) => {$(
         fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-            let number = self.candidate(Request::Primitive(Primitive::$primitive), &NUMBERS)?;
+            let request = Request::Primitive(Primitive::$primitive);
+            let number = self.enter::<V>()?.candidate(request, &NUMBERS, 0)?;
             visitor.$visit(number.try_into().map_err(|_| Ended)?)
         }
     )*};
@@ -223,19 +291,22 @@ impl<'de> Deserializer<'de> for Walk<'_> {
     }
 
     fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        visitor.visit_bool(self.candidate(Request::Primitive(Primitive::Bool), &[false, true])?)
+        let (this, request) = (self.enter::<V>()?, Request::Primitive(Primitive::Bool));
+        visitor.visit_bool(this.candidate(request, &[false, true], true)?)
     }
 
     fn deserialize_char<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        visitor.visit_char(self.candidate(Request::Primitive(Primitive::Char), &['a', 'A', '1'])?)
+        let (this, request) = (self.enter::<V>()?, Request::Primitive(Primitive::Char));
+        visitor.visit_char(this.candidate(request, &['a', 'A', '1'], '\0')?)
     }
 
     fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        visitor.visit_borrowed_str(self.candidate(Request::Primitive(Primitive::String), &TEXTS)?)
+        let (this, request) = (self.enter::<V>()?, Request::Primitive(Primitive::String));
+        visitor.visit_borrowed_str(this.candidate(request, &TEXTS, "")?)
     }
 
     fn deserialize_bytes<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        let length = self.candidate(Request::Bytes, &LENGTHS)?;
+        let length = self.enter::<V>()?.candidate(Request::Bytes, &LENGTHS, 0)?;
         visitor.visit_borrowed_bytes(&[0; 64][..length])
     }
 
@@ -248,7 +319,8 @@ impl<'de> Deserializer<'de> for Walk<'_> {
     }
 
     fn deserialize_unit<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        self.next(Request::Unit).and_then(|_| visitor.visit_unit())
+        self.enter::<V>()?.next(Request::Unit)?;
+        visitor.visit_unit()
     }
 
     fn deserialize_unit_struct<V: Visitor<'de>>(self, _: Name, visitor: V) -> Result<V::Value> {
@@ -256,10 +328,15 @@ impl<'de> Deserializer<'de> for Walk<'_> {
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        match self.inside(Request::Option)? {
-            Some((_, walk)) => walk.fill(Inner::<V, true>(visitor), 0),
-            None => visitor.visit_none(),
-        }
+        let this = self.enter::<V>()?;
+        let Some((_, walk)) = this.inside(Request::Option)? else {
+            return visitor.visit_none();
+        };
+        let (names, slot) = (
+            this.names.inside_option(),
+            (type_name::<Inner<V, true>>(), 0),
+        );
+        Self { names, ..walk }.fill_slot(Inner::<V, true>(visitor), slot)
     }
 
     fn deserialize_newtype_struct<V: Visitor<'de>>(
@@ -267,22 +344,29 @@ impl<'de> Deserializer<'de> for Walk<'_> {
         name: Name,
         visitor: V,
     ) -> Result<V::Value> {
-        let next = self.next(Request::Newtype((type_name::<V>(), name)))?;
-        let walk = next.map_or_else(|| self.along(None), |it| it.1);
-        walk.fill(Inner::<V, false>(visitor), 0)
+        let this = self.enter::<V>()?;
+        let next = this.next(Request::Newtype((type_name::<V>(), name)))?;
+        let walk = next.map_or_else(|| this.along(None), |it| it.1);
+        let (names, slot) = (Names::default(), (type_name::<Inner<V, false>>(), 0));
+        if this.names.is_derived() {
+            return visitor.visit_seq(Wrapped(walk, slot));
+        }
+        Self { names, ..walk }.fill_slot(Inner::<V, false>(visitor), slot)
     }
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        let wanted = self.inside(Request::Sequence)?.map(|(_, walk)| (0, walk));
+        let this = self.enter::<V>()?;
+        let wanted = this.inside(Request::Sequence)?.map(|(_, walk)| (0, walk));
         visitor.visit_seq(Elements {
             indices: 0..usize::from(wanted.is_some()),
             wanted,
-            others: self.along(None),
+            others: this.along(None),
         })
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        let (inside, sample) = (self.inside(Request::Map)?, self.along(None));
+        let this = self.enter::<V>()?;
+        let (inside, sample) = (this.inside(Request::Map)?, this.along(None));
         visitor.visit_map(match inside {
             Some((Step::MapValue, walk)) => OneEntry(Some(sample), walk),
             inside => OneEntry(inside.map(|it| it.1), sample),
@@ -319,13 +403,14 @@ impl<'de> Deserializer<'de> for Walk<'_> {
         variants: &'static [Name],
         visitor: V,
     ) -> Result<V::Value> {
+        let this = self.enter::<V>()?;
         visitor.visit_enum(
-            match self.next(Request::Enum(variants, (type_name::<V>(), name)))? {
+            match this.next(Request::Enum(variants, (type_name::<V>(), name)))? {
                 Some((Step::Variant(key), walk)) => Variant(key, walk),
                 Some(_) => return Err(Ended),
                 None => Variant(
-                    Key::Index(self.choose(variants.len())? as u32),
-                    self.along(None),
+                    Key::Index(this.choose(variants.len())? as u32),
+                    this.along(None),
                 ),
             },
         )
@@ -347,6 +432,18 @@ impl<'de, V: Visitor<'de>, const IS_OPTION: bool> DeserializeSeed<'de> for Inner
             return self.0.visit_some(it);
         }
         self.0.visit_newtype_struct(it)
+    }
+}
+
+/// The value of a derived newtype. Only as an element does it show its type.
+struct Wrapped<'a>(Walk<'a>, Slot);
+
+impl<'de> SeqAccess<'de> for Wrapped<'_> {
+    type Error = Ended;
+
+    fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>> {
+        let names = Names::wanting(type_name::<S::Value>());
+        Walk { names, ..self.0 }.fill_slot(seed, self.1).map(Some)
     }
 }
 
@@ -408,7 +505,7 @@ impl<'de> MapAccess<'de> for OneEntry<'_> {
         key: K,
         value: V,
     ) -> Result<Option<(K::Value, V::Value)>> {
-        if self.1.path.is_some() && !self.1.run.builds {
+        if self.1.path.is_some() && !self.1.builds() {
             return self.next_value_seed(value).and(Err(Ended));
         }
         let key = self.next_key_seed(key)?;

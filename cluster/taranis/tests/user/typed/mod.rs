@@ -9,6 +9,7 @@ mod decode_target;
 mod decoding;
 mod gateway;
 mod members;
+mod released_shapes;
 mod sizes;
 
 use std::{

@@ -1,0 +1,213 @@
+//! Compares two shapes. They are equal if they give all bytes the same meaning, and a part that either side
+//! could not trace is not checked.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    fmt,
+};
+
+use taranis_cluster::__private::Verdict;
+
+use super::{Node, Part, Primitive, Shapes};
+
+/// What may differ beyond names, wrappers, and variants at the end of an enum.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::typed) enum Tolerance {
+    /// Nothing may.
+    Stored,
+    /// Integers with the same encoding may have other widths. A value that does not fit is an error.
+    Client,
+    /// Like `Client`, with the false differences of release 0.1.5. Members of all releases must refuse the same
+    /// requests after an activation, so this must never change.
+    Activation,
+}
+
+/// Two shapes, and the names of their owners.
+#[derive(Clone, Copy)]
+pub(in crate::typed) struct Comparison<'a> {
+    pub(in crate::typed) shapes: [&'a Shapes; 2],
+    pub(in crate::typed) sides: [&'a str; 2],
+    pub(in crate::typed) tolerance: Tolerance,
+}
+
+/// The two nodes at one place, and its path.
+type Place = ([usize; 2], String);
+
+impl Comparison<'_> {
+    /// Compares the types of one root. `label` begins the paths.
+    pub(in crate::typed) fn verdict(self, root: usize, label: impl fmt::Display) -> Verdict {
+        self.visit(root, label, |_| {})
+    }
+
+    /// Returns the second shapes without the variants that they add to the ends of the first one's enums.
+    pub(in crate::typed) fn without_added_variants(self) -> Shapes {
+        let (mut lengths, mut shapes) = (BTreeMap::new(), self.shapes[1].clone());
+        for root in 0..shapes.roots.len() {
+            _ = self.visit(root, "", |[first, second]| {
+                let length = match &self.shapes[0].nodes[first] {
+                    Node::Variants(variants) => variants.len(),
+                    Node::Unknown => usize::MAX,
+                    _ => return,
+                };
+                let longest = lengths.entry(second).or_insert(length);
+                *longest = length.max(*longest);
+            });
+        }
+        for (id, length) in lengths {
+            if let Node::Variants(variants) = &mut shapes.nodes[id] {
+                variants.truncate(length);
+            }
+        }
+        shapes
+    }
+
+    /// Visits each pair of nodes once, the nearest first, up to the first difference.
+    fn visit(
+        self,
+        root: usize,
+        label: impl fmt::Display,
+        mut on_pair: impl FnMut([usize; 2]),
+    ) -> Verdict {
+        let [Some(one), Some(other)] = self.shapes.map(|it| it.roots.get(root)) else {
+            return Verdict::not_checked(format_args!("`{label}` has no shape"));
+        };
+        let mut queue = VecDeque::from([([*one, *other], label.to_string())]);
+        let mut seen = BTreeSet::new();
+        let next = || {
+            let (ids, path) = queue.pop_front()?;
+            if !seen.insert(ids) {
+                return Some(Verdict::Equal);
+            }
+            let corrected = match self.tolerance {
+                Tolerance::Activation => ids,
+                _ => [0, 1].map(|side| self.shapes[side].corrected(ids[side])),
+            };
+            let [Some(one), Some(other)] = self.nodes(corrected) else {
+                return Some(Verdict::not_checked(format_args!("`{path}` has no shape")));
+            };
+            on_pair(corrected);
+            let verdict = self.place([one, other], (ids, path.clone()), &mut queue);
+            Some(match verdict {
+                Verdict::Different { .. } if ids != corrected && self.may_be_aliases(ids) => {
+                    push_parts([one, other], &path, &mut queue);
+                    Verdict::not_checked(format_args!(
+                        "release 0.1.5 does not tell the aliases of `{path}` from its variants"
+                    ))
+                }
+                verdict => verdict,
+            })
+        };
+        std::iter::from_fn(next).collect()
+    }
+
+    fn nodes(&self, ids: [usize; 2]) -> [Option<&Node>; 2] {
+        [0, 1].map(|side| self.shapes[side].nodes.get(ids[side]))
+    }
+
+    /// Returns whether two enums differ only if the names that one side lists as variants are no aliases.
+    fn may_be_aliases(self, ids: [usize; 2]) -> bool {
+        let [Some(Node::Variants(a)), Some(Node::Variants(b))] = self.nodes(ids) else {
+            return false;
+        };
+        self.shapes.iter().any(|it| it.corrections.is_none()) && moved(a, b).is_none()
+    }
+
+    /// Compares two nodes, and queues their parts.
+    fn place(self, nodes: [&Node; 2], (ids, path): Place, queue: &mut VecDeque<Place>) -> Verdict {
+        let is_wrapper = |side: usize| self.shapes[side].wrapped(nodes[side], nodes[1 - side]);
+        let has_same_fields =
+            matches!(nodes, [Node::Fields(a), Node::Fields(b)] if a.len() == b.len());
+        // A single field has the bytes of its value.
+        let unwrapped = match (is_wrapper(0), is_wrapper(1)) {
+            _ if has_same_fields => None,
+            (Some(inner), _) => Some([inner, ids[1]]),
+            (None, inner) => inner.map(|inner| [ids[0], inner]),
+        };
+        if let [Node::Fields(a), Node::Fields(b)] | [Node::Variants(a), Node::Variants(b)] = nodes
+            && (unwrapped.is_none() || self.tolerance == Tolerance::Activation)
+            && let Some((name, indices)) = moved(a, b)
+        {
+            let places = indices.map(|it| format!("at index {it}"));
+            return self.different(nodes[0].path_of(&path, name), places);
+        }
+        match nodes {
+            [Node::Unknown, _] | [_, Node::Unknown] => {
+                let side = self.sides[usize::from(*nodes[0] != Node::Unknown)];
+                let path = path.escape_debug();
+                return Verdict::not_checked(format_args!("`{path}` is not traced in {side}"));
+            }
+            [Node::Primitive(a), Node::Primitive(b)] if a.matches(*b, self.tolerance) => {}
+            [Node::Variants(_), Node::Variants(_)] => push_parts(nodes, &path, queue),
+            _ if has_same_fields => push_parts(nodes, &path, queue),
+            [Node::Option(a), Node::Option(b)] => queue.push_back(([*a, *b], path)),
+            [Node::Sequence(a), Node::Sequence(b)] => queue.push_back(([*a, *b], path + "[]")),
+            _ => match unwrapped {
+                Some(ids) => queue.push_back((ids, path)),
+                None => return self.different(path, nodes.map(Node::to_string)),
+            },
+        }
+        Verdict::Equal
+    }
+
+    fn different(self, path: String, [one, other]: [String; 2]) -> Verdict {
+        let [first, second] = self.sides;
+        let detail = format!("is {one} in {first}, and {other} in {second}");
+        Verdict::Different { path, detail }
+    }
+}
+
+fn push_parts(nodes: [&Node; 2], path: &str, queue: &mut VecDeque<Place>) {
+    if let [Node::Fields(a), Node::Fields(b)] | [Node::Variants(a), Node::Variants(b)] = nodes {
+        for (index, (a, b)) in a.iter().zip(b).enumerate() {
+            let name = b.names.first().cloned();
+            let name = name.unwrap_or_else(|| index.to_string());
+            queue.push_back(([a.node, b.node], nodes[1].path_of(path, &name)));
+        }
+    }
+}
+
+/// Returns a name that both lists have, but not at the same index, and its indices.
+fn moved<'a>(one: &'a [Part], other: &[Part]) -> Option<(&'a str, [usize; 2])> {
+    let names = one.iter().enumerate();
+    let mut names = names.flat_map(|(index, part)| part.names.iter().map(move |it| (index, it)));
+    names.find_map(|(index, name)| {
+        let found = other.iter().position(|it| it.names.contains(name))?;
+        (found != index).then_some((&**name, [index, found]))
+    })
+}
+
+impl Shapes {
+    /// Returns the only field of a node, unless `other` has several fields where that one does not wrap any.
+    fn wrapped(&self, node: &Node, other: &Node) -> Option<usize> {
+        let Node::Fields(fields) = node else {
+            return None;
+        };
+        let [single] = &fields[..] else {
+            return None;
+        };
+        let inner = self.nodes.get(single.node);
+        let has_fields = matches!(inner, Some(Node::Fields(_) | Node::Unknown));
+        (has_fields || !matches!(other, Node::Fields(_))).then_some(single.node)
+    }
+}
+
+impl Node {
+    fn path_of(&self, path: &str, name: &str) -> String {
+        match self {
+            Self::Variants(_) => format!("{path}::{name}"),
+            _ => format!("{path}.{name}"),
+        }
+    }
+}
+
+impl Primitive {
+    fn matches(self, other: Self, tolerance: Tolerance) -> bool {
+        let encoding = |it| match it {
+            _ if tolerance == Tolerance::Stored => it,
+            Self::I16 | Self::I32 | Self::I64 => Self::I128,
+            Self::U16 | Self::U32 | Self::U64 => Self::U128,
+            _ => it,
+        };
+        encoding(self) == encoding(other)
+    }
+}
