@@ -175,8 +175,8 @@ pub mod __private {
     pub use crate::service::{
         cluster::{declared_version, last_snapshot_position, prepare_snapshot, withhold_response},
         typed::{
-            EVENT_TYPES_QUERY, Exchange, Job, MessageKind, NO_SERVICE, OTHER_TYPES, StateHash,
-            TYPES_QUERY, TypedService, Verdict, Work,
+            EVENT_TYPES_QUERY, Exchange, Hashing, Job, MessageKind, NO_SERVICE, OTHER_TYPES,
+            StateHash, TYPES_QUERY, TypedService, Verdict, Work,
         },
     };
     pub use crate::testkit::sim::{

@@ -11,8 +11,10 @@ pub(crate) const NO_RANGE: i64 = -1;
 /// Each hash has a number, and its digests form a series of their own. Their `service_id` is the service's plus
 /// this many times that number. The number of a service's own `digest` is 0.
 pub(crate) const HASH_FACTOR: i32 = 16;
-/// What the hash of a typed service's whole state adds to the `service_id`.
+/// What the first hash of a typed service's whole state adds to the `service_id`.
 pub(crate) const WHOLE_STATE: i32 = HASH_FACTOR;
+/// The same for the hash that ignores the sign of a decimal zero.
+pub(crate) const NORMAL_STATE: i32 = 2 * HASH_FACTOR;
 
 sbe::messages! {
     schema CLUSTER;

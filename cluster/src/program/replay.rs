@@ -107,7 +107,7 @@ fn print_steps(
         });
     }
     let digest = match replay.service().__typed(replay.version()) {
-        Some(typed) => typed.hash(usize::MAX).map(|it| it.value),
+        Some(typed) => typed.hash(usize::MAX).and_then(|it| Some(it.ok()?.value)),
         None => replay.service().digest(),
     };
     let digest = digest.map(|it| format!("the state's digest is {it:#018x}\n"));

@@ -262,19 +262,17 @@ pub const fn last_snapshot_position(cluster: &Cluster<'_>) -> i64 {
     cluster.state.standing().snapshot_position
 }
 
-/// Has the helper thread prepare the snapshot that is being taken. The container reads the snapshot's first piece
-/// only after that work has ended.
+/// Has the helper thread prepare the snapshot that is being taken. `clone` copies the state, and returns the work
+/// on that copy. The container reads the snapshot's first piece only after that work has ended.
 ///
 /// # Errors
 /// Fails if the thread cannot be started.
 pub fn prepare_snapshot<T: Send + 'static>(
     cluster: &mut Cluster<'_>,
-    work: Work<T>,
+    clone: impl FnOnce() -> Work<T>,
 ) -> io::Result<Job<T>> {
-    let helper = cluster.state.helper();
-    let job = helper.submit(work)?;
-    helper.preparation = job.unfinished().clone();
-    Ok(job)
+    let timestamp = cluster.time();
+    cluster.state.helper().prepare_snapshot(timestamp, clone)
 }
 
 /// Returns the version of its types that a session's client has declared.

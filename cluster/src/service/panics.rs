@@ -136,6 +136,13 @@ impl Panics {
         self.snapshot_timestamp != 0 && timestamp <= self.snapshot_timestamp
     }
 
+    /// Treats the snapshot of this cluster time like one that has panicked, in later processes too.
+    pub(super) fn leave_out_snapshot(&mut self, timestamp: i64) {
+        self.snapshot_timestamp = self.snapshot_timestamp.max(timestamp);
+        write(self.note.as_ref(), SNAPSHOT_AT, self.snapshot_timestamp);
+        write(self.note.as_ref(), CHECK_AT, !self.snapshot_timestamp);
+    }
+
     /// Returns a guard that notes a panic during the snapshot of this cluster time.
     pub(super) fn guard_snapshot(&self, timestamp: i64) -> Guard {
         let note = self.note.clone();

@@ -39,10 +39,13 @@ const NOTE_AT: usize = layout::HEADER_LEN - NOTE_LEN;
 /// Before the note stands the position of the entry at which a container's service has failed, followed
 /// by its complement. The next owner inherits it too.
 const FAILED_ENTRY_AT: usize = NOTE_AT - 16;
-const INHERITED_LEN: usize = layout::HEADER_LEN - FAILED_ENTRY_AT;
 /// Before that, a container writes [`OWN_SERVICE`] unless its service is an example.
 const SERVICE_KIND_AT: usize = FAILED_ENTRY_AT - 8;
 const OWN_SERVICE: [u8; 8] = *b"own svc\0";
+/// Before that, a container notes the work on its state that has begun. The next owner inherits it too.
+const ATTEMPTS_LEN: usize = 32;
+const ATTEMPTS_AT: usize = SERVICE_KIND_AT - ATTEMPTS_LEN;
+const INHERITED_LEN: usize = layout::HEADER_LEN - ATTEMPTS_AT;
 
 /// The path of a mark file and the header fields that describe its owner.
 #[derive(Clone, Debug)]
@@ -120,7 +123,8 @@ impl ClusterMark {
             .and_then(|note| {
                 end_link(names, spec, activation)?;
                 let mark = Self::create_file(spec, page_size, names, owner)?;
-                mark.file.region().write(FAILED_ENTRY_AT, &note)?;
+                mark.file.region().write(ATTEMPTS_AT, &note)?;
+                mark.file.region().write(SERVICE_KIND_AT, &[0; 8])?;
                 Ok(mark)
             })
             .map_err(|cause| ClusterMarkError {
@@ -155,7 +159,7 @@ impl ClusterMark {
         }
         file.set64(cluster::CANDIDATE_TERM_ID, NONE.into())?;
         let strings = strings(&spec.texts);
-        let max = SERVICE_KIND_AT.saturating_sub(layout::VARIABLE_DATA_OFFSET);
+        let max = ATTEMPTS_AT.saturating_sub(layout::VARIABLE_DATA_OFFSET);
         if strings.len() > max {
             return Err(Cause::TooLong {
                 len: strings.len(),
@@ -242,6 +246,11 @@ impl ClusterMark {
         self.file.region().part(NOTE_AT, NOTE_LEN).ok()
     }
 
+    /// Returns the 32 bytes in which a container notes the work on its state that has begun.
+    pub(crate) fn attempts(&self) -> Option<Region> {
+        self.file.region().part(ATTEMPTS_AT, ATTEMPTS_LEN).ok()
+    }
+
     pub(crate) fn record(&mut self, now: Now, text: &str) {
         // A full error log drops new distinct errors, but the error counter still counts them.
         let _ = self.errors.record(now.epoch_ms(), 0, text);
@@ -302,7 +311,7 @@ fn take_over(
     if is(ClusterComponentType::Unknown) || found == wanted || is_seeded {
         // In Aeron's legacy layout, these bytes belong to the error log.
         if !file.is_legacy() {
-            file.region().read(FAILED_ENTRY_AT, &mut note)?;
+            file.region().read(ATTEMPTS_AT, &mut note)?;
         }
         return Ok(note);
     }
@@ -372,6 +381,7 @@ pub(crate) fn without_history(mark: &MarkFileReader) -> Option<Vec<u8>> {
         .filter(|_| !mark.is_legacy())?;
     mark.region().read(0, header).ok()?;
     header[ACTIVITY_AT..][..8].fill(0xFF);
+    header[ATTEMPTS_AT..SERVICE_KIND_AT].fill(0);
     Some(image)
 }
 

@@ -3,7 +3,10 @@
 use super::{commit_watch::CommitWatchNeeds, service_progress::ServiceProgress, waits::Waits};
 use crate::{
     archive_ops::snapshot::REPLAY_STREAM,
-    consensus::{checkpoint::WHOLE_STATE, election::Code},
+    consensus::{
+        checkpoint::{NORMAL_STATE, WHOLE_STATE},
+        election::Code,
+    },
     module::services::{
         awaited::{Step, progress_of},
         replays::positions,
@@ -50,7 +53,8 @@ fn scan(needs: &CommitWatchNeeds<'_>) -> i64 {
 impl ServiceSampler {
     pub(super) fn new(needs: &CommitWatchNeeds<'_>) -> Self {
         let ids = (0..).take(needs.context.service_count);
-        let digests = ids.filter_map(|id| needs.checkpoints.newest(id + WHOLE_STATE));
+        let series = ids.flat_map(|id| [id + WHOLE_STATE, id + NORMAL_STATE]);
+        let digests = series.filter_map(|id| needs.checkpoints.newest(id));
         let mut sampler = Self {
             progress: ServiceProgress::default(),
             digest_positions: digests.map(|it| it.position).collect(),

@@ -15,11 +15,11 @@ use super::{
     panics::read_only,
     recovery::RecoveryState,
     state::ServiceState,
-    typed::{Place, StateDigests, TypeRecords},
+    typed::{Digest, Place, StateDigests, TypeRecords, Verdict},
 };
 use crate::{
     consensus::{
-        checkpoint::{Checkpoint, CheckpointQuery, NO_RANGE, WHOLE_STATE},
+        checkpoint::{Checkpoint, CheckpointQuery, NO_RANGE, NORMAL_STATE, WHOLE_STATE},
         codecs::digest::{DIGEST_VERSION_FACTOR, ServiceDigest},
         output::{Cursor, mix},
     },
@@ -30,6 +30,9 @@ use crate::{
 /// a `digest` function without a difference.
 const STREAM_ONLY: u16 = u16::MAX;
 
+const SIGNED_ZERO: &str = "only an earlier release has stored a digest at its end, which depends on the sign \
+    of a decimal zero, and this state has or has had a negative one";
+
 /// The safeguards of one service.
 #[derive(Debug)]
 pub(crate) struct Safeguards {
@@ -38,6 +41,8 @@ pub(crate) struct Safeguards {
     /// Whether the service's `digest` has panicked in this process.
     has_digest_panicked: bool,
     whole: StateDigests,
+    /// The place and the series of the newest stored digest of the whole state.
+    newest_whole: Option<((i64, i64), i32)>,
     records: TypeRecords,
     /// The cluster time since which a typed service has had no record of its types.
     unrecorded_since: Option<i64>,
@@ -58,6 +63,7 @@ impl Safeguards {
             last_digest: StateDigest::default(),
             has_digest_panicked: false,
             whole: StateDigests::new(recovery.log_position),
+            newest_whole: None,
             records: TypeRecords::default(),
             unrecorded_since: None,
             omissions: Omissions::default(),
@@ -97,10 +103,16 @@ impl Safeguards {
     }
 
     /// Takes the position of a stored checkpoint, with which the replay is to be compared.
-    pub(super) const fn on_query(&mut self, query: &CheckpointQuery, own_id: i32) {
+    pub(super) fn on_query(&mut self, query: &CheckpointQuery, own_id: i32) {
         match query.service_id.wrapping_sub(own_id) {
             0 => self.checkpoints.request(query.position),
-            WHOLE_STATE => self.whole.request(query.position),
+            series @ (WHOLE_STATE | NORMAL_STATE) => {
+                let stored = Some(((query.timestamp, query.position), series));
+                if stored > self.newest_whole {
+                    self.newest_whole = stored;
+                    self.whole.request(query.position);
+                }
+            }
             _ => {}
         }
     }
@@ -209,7 +221,7 @@ impl Safeguards {
         if let Some(typed) = service.__typed(standing.version) {
             let place = self.place(state, service);
             let digest = self.whole.on_second(seconds, place, typed, state.helper());
-            send_whole_digest(state, digest);
+            self.on_whole_digest(state, digest);
         }
         let take = |this: &mut Self, state: &mut ServiceState| match is_due {
             true => this.state_digest(state, service),
@@ -261,7 +273,28 @@ impl Safeguards {
             _ if is_last => None,
             _ => self.whole.poll(place, typed, state.helper()),
         };
-        send_whole_digest(state, digest);
+        self.on_whole_digest(state, digest);
+    }
+
+    /// Sends a digest under each hash number that gives it, or shows why there is none.
+    fn on_whole_digest(&mut self, state: &mut ServiceState, digest: Digest) {
+        let Some((place, hashing)) = digest else {
+            return;
+        };
+        let hash = match hashing {
+            Ok(hash) => hash,
+            Err(verdict) => return self.omissions.show(state, "the state", &verdict),
+        };
+        self.omissions.show(state, "the state", &Verdict::Equal);
+        // A member without a first digest has no version in common with one that has it, so only this compares
+        // their output streams.
+        send_whole_digest(state, NORMAL_STATE, place, mix(hash.value, place.stream));
+        if hash.is_as_released {
+            send_whole_digest(state, WHOLE_STATE, place, hash.value);
+        } else if self.newest_whole == Some(((place.timestamp, place.position), WHOLE_STATE)) {
+            let verdict = Verdict::not_checked(SIGNED_ZERO);
+            self.omissions.show(state, "the replay", &verdict);
+        }
     }
 
     fn place(&self, state: &ServiceState, service: &dyn ClusteredService) -> Place {
@@ -270,6 +303,7 @@ impl Safeguards {
             position: self.checkpoints.position(),
             timestamp: state.standing().time,
             digest_version: typed.map_or(0, |_| service.digest_version()),
+            stream: state.output_cursor().hash.cast_unsigned(),
         }
     }
 
@@ -301,11 +335,8 @@ impl Safeguards {
 }
 
 /// Sends the digest as a checkpoint, and for the members' vote.
-fn send_whole_digest(state: &mut ServiceState, digest: Option<(Place, u64)>) {
-    let Some((place, value)) = digest else {
-        return;
-    };
-    let service_id = state.context().service_id.saturating_add(WHOLE_STATE);
+fn send_whole_digest(state: &mut ServiceState, series: i32, place: Place, value: u64) {
+    let service_id = state.context().service_id.saturating_add(series);
     let member_id = state.standing().member_id.unwrap_or(-1);
     state.module().queue_checkpoint(Checkpoint {
         from_position: NO_RANGE,

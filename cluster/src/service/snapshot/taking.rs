@@ -25,8 +25,9 @@ use crate::{
 
 /// The maximum number of pieces written in one duty cycle.
 const PIECES_MAX: usize = 64;
-/// The error text for a snapshot that is skipped during log replay because of an earlier panic.
-const PANICKED: &str = "the service panicked in this snapshot or a later one before its restart";
+/// The error text for a snapshot that is skipped during log replay because of an earlier panic or crash.
+const PANICKED: &str =
+    "the service panicked or its process died in this snapshot or a later one, before its restart";
 const UNSYNCED: &str = "the output stream before it could not be written to disk";
 const OVERTAKEN: &str = "the service was asked to join a new log before the snapshot was complete";
 

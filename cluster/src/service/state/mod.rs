@@ -32,7 +32,7 @@ use crate::{
         panics::Panics,
         recovery::RecoveryState,
         session::{MOCKED_OFFER, Sending, Session, Sessions, encoded},
-        typed::Helper,
+        typed::{Attempts, Helper},
     },
     storage::mark::ClusterMark,
 };
@@ -123,7 +123,9 @@ impl ServiceState {
         mark: Option<ClusterMark>,
         recovery: RecoveryState,
     ) -> Self {
-        let panics = Panics::noted_in(mark.as_ref().and_then(ClusterMark::note));
+        let mut panics = Panics::noted_in(mark.as_ref().and_then(ClusterMark::note));
+        let (attempts, fatal) = Attempts::noted_in(mark.as_ref().and_then(ClusterMark::attempts));
+        fatal.inspect(|timestamp| panics.leave_out_snapshot(*timestamp));
         Self {
             aeron,
             context: context.clone(),
@@ -140,7 +142,7 @@ impl ServiceState {
             sessions: Sessions::default(),
             module,
             answers: OutputDigest::default(),
-            helper: Helper::default(),
+            helper: Helper::new(attempts),
             validator: Validator::default(),
             has_clients: false,
             kept: KeptAnswers::default(),

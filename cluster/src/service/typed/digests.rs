@@ -6,10 +6,11 @@
 //! | when the log is idle | the last events are covered |
 //! | when the service stops | its next start can check all that it replays |
 //! | at the position of the newest stored digest | this start does so. The log waits for the result. |
+//!
+//! A digest must not harm the service. One that needs a clone is left out, with the reason, while the last clone
+//! was too slow, and for some time after a process has died in such a digest.
 
-use taranis_runtime::clock::Now;
-
-use super::{Helper, Job, StateHash, TypedService};
+use super::{Hashing, Helper, Job, TypedService, Verdict};
 
 /// The longest state that is hashed on the service's thread, in about the bytes of its snapshot.
 pub(crate) const SMALL_STATE: usize = 32 << 10;
@@ -17,6 +18,17 @@ pub(crate) const SMALL_STATE: usize = 32 << 10;
 const LENGTH_PER_SECOND: usize = 16 << 20;
 /// The period is at least this many times the duration of a clone, which bounds the share of the service's thread.
 const PAUSES_PER_CLONE: i64 = 500;
+/// Clones are too slow if the last two have taken this long. One alone may have met a pause of the process, so
+/// it has a higher limit.
+const SLOW_CLONES_NS: i64 = SECOND_NS / 4;
+const SLOW_CLONE_NS: i64 = SECOND_NS;
+/// How long digests are left out after a process has died in one. Each further death in a row quadruples it.
+const AFTER_DEATH_NS: i64 = 600 * SECOND_NS;
+const DEATHS_MAX: u32 = 5;
+const TOO_SLOW: &str = "a clone of the state pauses the service for over 250 ms; keep a large state in \
+    persistent collections, such as imbl's. Each snapshot measures that again";
+const HAS_DIED: &str = "an earlier process has died during a digest, perhaps for lack of memory; \
+    digests resume later";
 /// How long the log must stand still before its last event gets a digest.
 const IDLE_NS: i64 = 100_000_000;
 /// The least time between two such digests.
@@ -30,24 +42,25 @@ pub(crate) struct Place {
     pub(in crate::service) position: i64,
     pub(in crate::service) timestamp: i64,
     pub(in crate::service) digest_version: u16,
+    /// The hash of the output stream up to there.
+    pub(in crate::service) stream: u64,
 }
 
-/// A finished digest.
-type Digest = Option<(Place, u64)>;
+/// A digest that has finished, or is left out.
+pub(crate) type Digest = Option<(Place, Hashing)>;
 
 /// The digests of one service.
 #[derive(Debug)]
 pub(crate) struct StateDigests {
-    running: Option<(Place, Job<Option<StateHash>>)>,
+    running: Option<(Place, Job<Hashing>)>,
     /// The position of the last digest that was begun.
     begun: i64,
     /// The position of the newest stored digest, until this service has its own there.
     requested: i64,
     /// The length of the state at the last digest.
     length: usize,
-    /// The durations of the last two clones. The shorter one counts, because a pause of the process may have
-    /// fallen into the other.
-    clones_ns: Option<[i64; 2]>,
+    /// When digests resume after the death of an earlier process.
+    resumes_ns: Option<i64>,
     /// The time of the current duty cycle, of the last one that has applied events, of the last clone, and of
     /// the last digest of an idle log.
     now_ns: i64,
@@ -64,7 +77,7 @@ impl StateDigests {
             begun: position,
             requested: NONE,
             length: 0,
-            clones_ns: None,
+            resumes_ns: None,
             now_ns: 0,
             progress_ns: i64::MAX,
             cloned_ns: i64::MIN,
@@ -144,7 +157,7 @@ impl StateDigests {
         service: &dyn TypedService,
         helper: &mut Helper,
     ) -> Digest {
-        let [before, after] = seconds.map(|it| it.checked_div(self.period_seconds()));
+        let [before, after] = seconds.map(|it| it.checked_div(self.period_seconds(helper)));
         let is_due = before != after && self.begun != place.position;
         (is_due && self.running.is_none() && self.is_rested(helper))
             .then(|| self.begin(place, service, helper))?
@@ -160,7 +173,7 @@ impl StateDigests {
             return self.collect();
         }
         (self.begun, self.running) = (place.position, None);
-        Some((place, service.hash(usize::MAX)?.value))
+        Some((place, service.hash(usize::MAX)?))
     }
 
     /// Notes that the state at this position needs no digest.
@@ -170,42 +183,57 @@ impl StateDigests {
 
     fn begin(&mut self, place: Place, service: &dyn TypedService, helper: &mut Helper) -> Digest {
         (self.begun, self.running) = (place.position, None);
-        if let Some(hash) = service.hash(SMALL_STATE) {
-            (self.length, self.clones_ns) = (hash.length, None);
-            return Some((place, hash.value));
+        if let Some(hashing) = service.hash(SMALL_STATE) {
+            self.length = hashing.as_ref().map_or(0, |it| it.length);
+            return Some((place, hashing));
         }
-        // Real durations must not decide anything in virtual time.
-        let clock = || (!helper.is_inline()).then(|| Now::read().mono_ns);
-        let (began_ns, work, ended_ns) = (clock(), service.hash_of_clone(), clock());
-        let took_ns = began_ns.zip(ended_ns);
-        let took_ns = took_ns.map_or(0, |(began, ended)| ended.saturating_sub(began));
-        self.clones_ns = Some([self.clones_ns.map_or(took_ns, |it| it[1]), took_ns]);
-        self.cloned_ns = self.now_ns;
-        // A replay waits for this digest, which must therefore not queue behind a snapshot.
-        let submitted = if self.holds_log(place.position) && helper.is_busy() {
-            Helper::default().submit(work)
-        } else {
-            helper.submit(work)
-        };
-        match submitted {
+        (self.length, self.cloned_ns) = (self.length.max(SMALL_STATE + 1), self.now_ns);
+        let is_awaited = self.holds_log(place.position);
+        if let Some(reason) = self.obstacle(is_awaited, helper) {
+            return Some((place, Err(Verdict::not_checked(reason))));
+        }
+        match helper.begin_digest(is_awaited, || service.hash_of_clone()) {
             Ok(job) => self.running = Some((place, job)),
-            Err(error) => tracing::warn!(
-                "the state at log position {} is not compared: {error}",
-                place.position
-            ),
+            Err(error) => {
+                let reason = format_args!("the helper thread cannot be started: {error}");
+                return Some((place, Err(Verdict::not_checked(reason))));
+            }
         }
         None
     }
 
-    fn collect(&mut self) -> Digest {
-        let (place, job) = self.running.take()?;
-        let hash = job.wait().flatten()?;
-        self.length = hash.length;
-        Some((place, hash.value))
+    /// Returns why the state may not be cloned now. A member that awaits the digest does not serve yet, so it
+    /// may pause.
+    fn obstacle(&mut self, is_awaited: bool, helper: &Helper) -> Option<&'static str> {
+        let deaths = u32::try_from(helper.fatal_digests()).unwrap_or(DEATHS_MAX);
+        if let Some(further) = deaths.min(DEATHS_MAX).checked_sub(1) {
+            let pause_ns = AFTER_DEATH_NS.saturating_mul(4_i64.pow(further));
+            let end_ns = self.now_ns.saturating_add(pause_ns);
+            if self.now_ns < *self.resumes_ns.get_or_insert(end_ns) {
+                return Some(HAS_DIED);
+            }
+        }
+        let [last, before] = helper.clones_ns.unwrap_or_default();
+        let is_slow = last > SLOW_CLONE_NS || last.min(before) > SLOW_CLONES_NS;
+        (is_slow && !is_awaited).then_some(TOO_SLOW)
     }
 
-    fn period_seconds(&self) -> i64 {
-        let clone_ns = self.clones_ns.map_or(0, |[one, other]| one.min(other));
+    fn collect(&mut self) -> Digest {
+        let (place, job) = self.running.take()?;
+        let panicked = || {
+            Err(Verdict::not_checked(
+                "the state's Serialize or Drop has panicked",
+            ))
+        };
+        let hashing = job.wait().unwrap_or_else(panicked);
+        self.length = hashing.as_ref().map_or(self.length, |it| it.length);
+        Some((place, hashing))
+    }
+
+    /// The shorter of the last two clones counts, because a pause of the process may have fallen into the other.
+    fn period_seconds(&self, helper: &Helper) -> i64 {
+        let clones_ns = helper.clones_ns.filter(|_| self.length > SMALL_STATE);
+        let clone_ns = clones_ns.map_or(0, |[one, other]| one.min(other));
         let of_clone = clone_ns.saturating_mul(PAUSES_PER_CLONE) / SECOND_NS;
         let of_length = (self.length / LENGTH_PER_SECOND) as u64;
         let seconds = of_length.max(of_clone.unsigned_abs()).next_power_of_two();
@@ -214,8 +242,8 @@ impl StateDigests {
 
     /// A replay passes the periods faster than they have passed, and must keep the same bounds.
     fn is_rested(&self, helper: &Helper) -> bool {
-        let rest_ns = self.period_seconds().saturating_mul(SECOND_NS / 2);
-        self.clones_ns.is_none()
+        let rest_ns = self.period_seconds(helper).saturating_mul(SECOND_NS / 2);
+        self.length <= SMALL_STATE
             || !helper.is_busy() && self.now_ns >= self.cloned_ns.saturating_add(rest_ns)
     }
 }
@@ -227,7 +255,7 @@ impl StateDigests {
 )]
 mod tests {
     use super::{
-        super::{Exchange, MessageKind, Work},
+        super::{Attempts, Exchange, MessageKind, StateHash, Work},
         *,
     };
 
@@ -255,13 +283,12 @@ mod tests {
             [const { super::super::Verdict::Equal }; 2]
         }
 
-        fn hash(&self, length_max: usize) -> Option<StateHash> {
-            let (value, length) = (self.0 as u64, self.0);
-            (length <= length_max).then_some(StateHash { value, length })
+        fn hash(&self, length_max: usize) -> Option<Hashing> {
+            (self.0 <= length_max).then_some(hash_of(self.0))
         }
 
-        fn hash_of_clone(&self) -> Work<Option<StateHash>> {
-            let hash = self.hash(usize::MAX);
+        fn hash_of_clone(&self) -> Work<Hashing> {
+            let hash = hash_of(self.0);
             Box::new(move |_| hash)
         }
 
@@ -270,11 +297,20 @@ mod tests {
         }
     }
 
+    const fn hash_of(length: usize) -> Hashing {
+        Ok(StateHash {
+            value: length as u64,
+            length,
+            is_as_released: true,
+        })
+    }
+
     const fn at(position: i64) -> Place {
         Place {
             position,
             timestamp: position,
             digest_version: 0,
+            stream: 0,
         }
     }
 
@@ -333,11 +369,14 @@ mod tests {
         assert!(digests.holds_log(64) && digests.is_due(64, 0, &inline()));
         assert_eq!(
             digests.poll(at(64), Some(&state), &mut inline()),
-            Some((at(64), 1 << 30))
+            Some((at(64), hash_of(1 << 30)))
         );
         assert!(!digests.holds_log(64));
         assert_eq!(digests.finish(at(64), &state), None);
-        assert_eq!(digests.finish(at(96), &state), Some((at(96), 1 << 30)));
+        assert_eq!(
+            digests.finish(at(96), &state),
+            Some((at(96), hash_of(1 << 30)))
+        );
     }
 
     #[test]
@@ -352,9 +391,55 @@ mod tests {
         assert_eq!(digests.poll(at(64), Some(&state), &mut helper), None);
         assert_eq!(
             digests.poll(at(64), Some(&state), &mut helper),
-            Some((at(64), 1 << 30))
+            Some((at(64), hash_of(1 << 30)))
         );
         assert!(snapshot.unfinished().is_pending());
+    }
+
+    /// Returns whether an idle state of 1 MiB is cloned at this time, or else why not.
+    fn clones(digests: &mut StateDigests, helper: &mut Helper, second: i64) -> Result<(), String> {
+        digests.now_ns = second * SECOND_NS;
+        let left_out = digests.begin(at(second), &Sized(1 << 20), helper);
+        left_out.map_or(Ok(()), |(_, it)| Err(it.unwrap_err().to_string()))
+    }
+
+    #[test]
+    fn slow_clones_end_the_digests_but_the_awaited_one_until_a_snapshot_is_quick() {
+        for (clones_ms, is_slow) in [
+            ([250, 250], false),
+            ([251, 251], true),
+            ([1_000, 1], false),
+            ([1_001, 1], true),
+            ([1, 3_000], false),
+        ] {
+            let (mut digests, mut helper) = (StateDigests::new(0), inline());
+            let clones_ns = Some(clones_ms.map(|it| it * 1_000_000));
+            helper.clones_ns = clones_ns;
+            let result = clones(&mut digests, &mut helper, 1);
+            assert_eq!(result.is_err_and(|it| it.ends_with(TOO_SLOW)), is_slow);
+            let snapshot = helper.prepare_snapshot(0, || Box::new(|_| ()));
+            assert_eq!(snapshot.unwrap().wait(), Some(()));
+            assert_eq!(clones(&mut digests, &mut helper, 2), Ok(()));
+            helper.clones_ns = clones_ns;
+            digests.request(3);
+            assert_eq!(clones(&mut digests, &mut helper, 3), Ok(()));
+        }
+    }
+
+    #[test]
+    fn each_death_in_a_digest_postpones_the_next_one_for_longer() {
+        let notes = Some(taranis_runtime::mem::Region::heap(32));
+        let start = || Attempts::noted_in(notes.clone()).0;
+        for pause in [600, 2_400, 9_600, 38_400, 153_600, 153_600] {
+            let mut attempts = start();
+            std::mem::forget((attempts.begin_digest(), attempts));
+            let (mut digests, helper) = (StateDigests::new(0), Helper::new(start()));
+            let obstacles = [0, pause - 1, pause].map(|second| {
+                digests.now_ns = second * SECOND_NS;
+                digests.obstacle(true, &helper)
+            });
+            assert_eq!(obstacles, [Some(HAS_DIED), Some(HAS_DIED), None]);
+        }
     }
 
     #[test]

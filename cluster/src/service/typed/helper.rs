@@ -9,7 +9,9 @@ use std::{
     },
 };
 
-use taranis_runtime::__private::spawn_batch_thread;
+use taranis_runtime::{__private::spawn_batch_thread, clock::Now};
+
+use super::attempts::{Attempt, Attempts};
 
 /// A long computation. Its argument returns whether anybody still waits for the result.
 pub type Work<T> = Box<dyn FnOnce(&dyn Fn() -> bool) -> T + Send>;
@@ -25,6 +27,9 @@ pub(crate) struct Helper {
     last: Unfinished,
     /// The work on the snapshot that has just begun.
     pub(in crate::service) preparation: Unfinished,
+    attempts: Attempts,
+    /// How long the last two clones have paused the service, the last one first.
+    pub(super) clones_ns: Option<[i64; 2]>,
 }
 
 /// Tells whether a piece of work is still queued or running.
@@ -40,12 +45,19 @@ pub struct Job<T> {
 }
 
 impl Helper {
+    pub(in crate::service) fn new(attempts: Attempts) -> Self {
+        Self {
+            attempts,
+            ..Self::default()
+        }
+    }
+
     pub(in crate::service) const fn work_inline(&mut self) {
         self.is_inline = true;
     }
 
-    pub(in crate::service) const fn is_inline(&self) -> bool {
-        self.is_inline
+    pub(super) const fn fatal_digests(&self) -> i64 {
+        self.attempts.fatal_digests()
     }
 
     #[inline]
@@ -53,11 +65,57 @@ impl Helper {
         self.last.is_pending()
     }
 
-    /// Queues work. It fails if the thread cannot be started.
-    pub(in crate::service) fn submit<T: Send + 'static>(
+    /// Clones the state for the snapshot of this cluster time, and queues the work on the clone.
+    pub(in crate::service) fn prepare_snapshot<T: Send + 'static>(
         &mut self,
-        work: Work<T>,
+        timestamp: i64,
+        clone: impl FnOnce() -> Work<T>,
     ) -> io::Result<Job<T>> {
+        let work = self.clone_state(self.attempts.begin_snapshot(timestamp), clone);
+        let job = self.submit(work)?;
+        self.preparation = job.unfinished.clone();
+        Ok(job)
+    }
+
+    /// Clones the state for a digest, and queues the work on the clone. If the log waits for it, it does not
+    /// queue behind a snapshot.
+    pub(super) fn begin_digest<T: Send + 'static>(
+        &mut self,
+        is_awaited: bool,
+        clone: impl FnOnce() -> Work<T>,
+    ) -> io::Result<Job<T>> {
+        let attempt = self.attempts.begin_digest();
+        let work = self.clone_state(attempt, clone);
+        if is_awaited && self.is_busy() {
+            return Self::default().submit(work);
+        }
+        self.submit(work)
+    }
+
+    fn clone_state<T: 'static>(
+        &mut self,
+        attempt: Attempt,
+        clone: impl FnOnce() -> Work<T>,
+    ) -> Work<T> {
+        // Real durations must not decide anything in virtual time.
+        let clock = || {
+            if self.is_inline {
+                0
+            } else {
+                Now::read().mono_ns
+            }
+        };
+        let (began_ns, work, ended_ns) = (clock(), clone(), clock());
+        let took_ns = ended_ns.saturating_sub(began_ns);
+        self.clones_ns = Some([took_ns, self.clones_ns.map_or(took_ns, |it| it[0])]);
+        Box::new(move |is_wanted| {
+            let _attempt = attempt;
+            work(is_wanted)
+        })
+    }
+
+    /// Queues work. It fails if the thread cannot be started.
+    pub(super) fn submit<T: Send + 'static>(&mut self, work: Work<T>) -> io::Result<Job<T>> {
         let ((sender, result), interest, running) = (channel(), Arc::new(()), Arc::new(()));
         let (wanted, unfinished) = (Arc::downgrade(&interest), Arc::downgrade(&running));
         let task: Task = Box::new(move || {
@@ -106,7 +164,7 @@ impl<T> Job<T> {
         self.result.recv().ok()
     }
 
-    pub(in crate::service) const fn unfinished(&self) -> &Unfinished {
+    pub(super) const fn unfinished(&self) -> &Unfinished {
         &self.unfinished
     }
 }

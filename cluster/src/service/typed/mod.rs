@@ -6,7 +6,9 @@
 //! | `records` | The types that the log and the snapshots have recorded, and the clients that no longer match them |
 //! | `digests` | When the whole state is hashed |
 //! | `helper` | The thread that hashes, encodes and checks a clone of the state |
+//! | `attempts` | The notes that keep such work from ending a second process |
 
+mod attempts;
 mod digests;
 mod helper;
 mod records;
@@ -14,7 +16,8 @@ mod verdict;
 
 pub(crate) use self::digests::SMALL_STATE;
 pub(super) use self::{
-    digests::{Place, StateDigests},
+    attempts::Attempts,
+    digests::{Digest, Place, StateDigests},
     helper::{Helper, Unfinished},
     records::TypeRecords,
 };
@@ -72,7 +75,12 @@ pub struct StateHash {
     pub value: u64,
     /// The length of the state, in about the bytes of its snapshot. Equal states have equal lengths.
     pub length: usize,
+    /// Whether an earlier release has this value too, under the hash number 1.
+    pub is_as_released: bool,
 }
+
+/// The hash of a state, or the [`Verdict::NotChecked`] that says why it has none.
+pub type Hashing = Result<StateHash, Verdict>;
 
 /// What the container, the test kit and a replay ask of the types of one version.
 pub trait TypedService {
@@ -92,11 +100,11 @@ pub trait TypedService {
     /// Compares the types with a client's shapes, first as release 0.1.5 does, and then as this one does.
     fn compare_with_client(&self, shapes: &[u8], exchange: Exchange) -> [Verdict; 2];
 
-    /// Hashes the state, unless it is longer than `length_max` or cannot be encoded.
-    fn hash(&self, length_max: usize) -> Option<StateHash>;
+    /// Hashes the state, unless it is longer than `length_max`.
+    fn hash(&self, length_max: usize) -> Option<Hashing>;
 
     /// Clones the state, and returns the work that hashes the clone.
-    fn hash_of_clone(&self) -> Work<Option<StateHash>>;
+    fn hash_of_clone(&self) -> Work<Hashing>;
 
     /// Returns a message with its names, if it decodes.
     fn describe(&self, kind: MessageKind, bytes: &[u8]) -> Option<String>;

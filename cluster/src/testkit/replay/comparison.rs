@@ -129,7 +129,7 @@ impl States {
         let (version, old, new) = (old.container.version(), &old.service, &new.service);
         let digests = match old.__typed(version).zip(new.__typed(version)) {
             Some((old, new)) => {
-                let hashes = [old, new].map(|it| it.hash(usize::MAX));
+                let hashes = [old, new].map(|it| it.hash(usize::MAX)?.ok());
                 self.length = hashes[0].map_or(self.length, |it| it.length);
                 hashes.map(|hash| hash.map(|it| it.value))
             }

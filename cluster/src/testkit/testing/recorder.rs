@@ -147,7 +147,7 @@ impl<S: ClusteredService> Recorder<S> {
         let Some(typed) = self.service.__typed(cluster.version()) else {
             return (description, self.service.digest());
         };
-        let hash = typed.hash(usize::MAX);
+        let hash = typed.hash(usize::MAX).and_then(Result::ok);
         self.length = hash.map_or(0, |it| it.length);
         (description, hash.map(|it| it.value))
     }

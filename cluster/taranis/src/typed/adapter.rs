@@ -1,15 +1,10 @@
 //! Runs a typed service as a [`ClusteredService`], with the types of the version that is in force.
 
-use std::{
-    cell::OnceCell,
-    marker::PhantomData,
-    ops::RangeInclusive,
-    panic::{AssertUnwindSafe, catch_unwind},
-};
+use std::{cell::OnceCell, marker::PhantomData, ops::RangeInclusive};
 
 use serde::Serialize;
 use taranis_cluster::__private::{
-    Exchange, MessageKind, StateHash, TypedService, Verdict, Work, declared_version,
+    Exchange, Hashing, MessageKind, TypedService, Verdict, Work, declared_version,
     last_snapshot_position, withhold_response,
 };
 
@@ -17,12 +12,11 @@ use super::{
     CodecError,
     codec::{decode, decode_message, describe, encode_into, encode_skipping},
     digest::{self, SnapshotDigest},
-    hasher::{self, Hash},
     service::{Context, Service, Writer, last_version},
     shape::Tolerance,
     snapshot,
-    stack::on_large_stack,
     types::Types,
+    zeros::Signs,
 };
 use crate::cluster::{
     ClientSession, CloseReason, Cluster, ClusteredService, NewLeadershipTermEvent, Query,
@@ -44,7 +38,8 @@ const QUERY: &str = "a query of this service";
 /// state and one more copy.
 ///
 /// A service that wraps a `Typed` has the snapshots, but neither the record of the types nor that digest. Its
-/// [`digest`](ClusteredService::digest) covers a state of over 32 KiB only at each snapshot.
+/// [`digest`](ClusteredService::digest) covers a state of over 32 KiB only at each snapshot, and there is none
+/// for a state in which a decimal zero is or has been negative.
 #[derive(Default)]
 #[non_exhaustive]
 pub struct Typed<S> {
@@ -55,6 +50,7 @@ pub struct Typed<S> {
     first_version: Option<u16>,
     writer: Writer,
     snapshot_digest: SnapshotDigest,
+    signs: Signs,
     types: OnceCell<Types>,
 }
 
@@ -303,7 +299,7 @@ impl<S: Service> ClusteredService for Typed<S> {
     fn on_take_snapshot(&mut self, cluster: &mut Cluster<'_>) -> Result<Snapshot, ServiceError> {
         defer!(self.service_mut().on_take_snapshot(cluster));
         let digest = self.snapshot_digest.on_snapshot(cluster.log_position());
-        snapshot::take(&self.state, cluster, digest)
+        snapshot::take((&self.state, self.signs), self.types(), cluster, digest)
     }
 
     fn on_load_snapshot(
@@ -313,7 +309,7 @@ impl<S: Service> ClusteredService for Typed<S> {
     ) -> Result<(), ServiceError> {
         self.begin_in(cluster.version());
         defer!(self.service_mut().on_load_snapshot(cluster, snapshot));
-        self.state = snapshot::load(cluster, snapshot)?;
+        (self.state, self.signs) = snapshot::load(cluster, snapshot)?;
         Ok(())
     }
 
@@ -324,7 +320,7 @@ impl<S: Service> ClusteredService for Typed<S> {
 
     fn digest(&self) -> Option<u64> {
         defer!(self.service().digest());
-        digest::of_small(&self.state).or_else(|| self.snapshot_digest.get())
+        digest::of_small(&self.state, self.signs).or_else(|| self.snapshot_digest.get())
     }
 
     fn digest_version(&self) -> u16 {
@@ -369,19 +365,12 @@ impl<S: Service> TypedService for Typed<S> {
             .map(|it| self.types().compare_with_client(shapes, exchange, it))
     }
 
-    fn hash(&self, length_max: usize) -> Option<StateHash> {
-        let hash = || hasher::hash(&self.state, Hash::WholeState, length_max, &|| true);
-        // A panic of `Serialize` must not stop a member that only compares.
-        on_large_stack(|| catch_unwind(AssertUnwindSafe(hash)).ok()?.ok()).ok()?
+    fn hash(&self, length_max: usize) -> Option<Hashing> {
+        digest::of_whole(&self.state, self.signs, length_max, &|| true)
     }
 
-    fn hash_of_clone(&self) -> Work<Option<StateHash>> {
-        let clone = || catch_unwind(AssertUnwindSafe(|| self.state.clone())).ok();
-        let clone = on_large_stack(clone).ok().flatten();
-        Box::new(move |is_wanted| {
-            let hash = move || hasher::hash(&clone?, Hash::WholeState, usize::MAX, is_wanted).ok();
-            on_large_stack(hash).ok()?
-        })
+    fn hash_of_clone(&self) -> Work<Hashing> {
+        digest::of_clone(&self.state, self.signs, self.types().is_state_shallow())
     }
 
     fn describe(&self, kind: MessageKind, bytes: &[u8]) -> Option<String> {

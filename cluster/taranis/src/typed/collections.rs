@@ -54,6 +54,23 @@ fn classify(name: &str) -> Order {
     }
 }
 
+/// Returns whether the type with this name is a string, which may be behind references and pointers. A bare `str`
+/// is not: no field has that type, so it is the text of something else.
+pub(super) fn is_string(name: &str) -> bool {
+    name != "str" && is_or_points_to_string(name)
+}
+
+fn is_or_points_to_string(name: &str) -> bool {
+    let name = name.trim_start_matches('&').trim_start_matches("mut ");
+    let (path, rest) = name.split_once('<').unwrap_or((name, ""));
+    match ends(path) {
+        ("alloc" | "core" | "std", "Box" | "Rc" | "Arc" | "Cow" | "RefCell") => {
+            arguments(rest).next().is_some_and(is_or_points_to_string)
+        }
+        ends => matches!(ends, ("alloc", "String") | ("str", "str")),
+    }
+}
+
 /// Returns the first and the last name of a path.
 fn ends(path: &str) -> (&str, &str) {
     let first = path.split_once("::").map_or(path, |it| it.0);

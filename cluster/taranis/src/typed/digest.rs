@@ -1,13 +1,21 @@
-//! The digest of [`ClusteredService::digest`](crate::cluster::ClusteredService::digest), which has the first
-//! hash. Members that run an earlier release, and the checkpoints that they have stored, have only this one.
+//! The digests of a state, and the clone from which a long one is hashed or saved.
+//!
+//! [`ClusteredService::digest`](crate::cluster::ClusteredService::digest) has the first hash. Members that run
+//! 0.1.4, and the checkpoints that they have stored, have only that one.
 
-use std::sync::mpsc::{self, Receiver, Sender};
+use std::{
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::mpsc::{self, Receiver, Sender},
+};
 
 use serde::Serialize;
+use taranis_cluster::__private::{Hashing, StateHash, Verdict, Work};
 
 use super::{
-    hasher::{Hash, hash},
+    hasher::{Hash, Stop, survey},
+    places::Places,
     stack::on_large_stack,
+    zeros::Signs,
 };
 
 /// The longest state that has this digest at every position, in about the bytes of its snapshot.
@@ -45,10 +53,76 @@ impl SnapshotDigest {
     }
 }
 
-/// Returns the hash of a small value. The work is bounded, and equal values are either all small or not.
-pub(super) fn of_small(value: &impl Serialize) -> Option<u64> {
-    let hashed = on_large_stack(|| hash(value, Hash::First, SMALL, &|| true));
-    Some(hashed.ok()?.ok()?.value)
+/// Returns the first hash of a small value. The work is bounded, and equal values are either all small or not.
+pub(super) fn of_small(value: &impl Serialize, signs: Signs) -> Option<u64> {
+    let hashed = on_large_stack(|| survey(value, Hash::First, SMALL, &|| true, None));
+    let (hashed, zeros) = hashed.ok()?.ok()?;
+    signs.hash_as_released(zeros).then_some(hashed.value)
+}
+
+/// Hashes a whole state, unless it is longer than `length_max` or no longer wanted.
+pub(super) fn of_whole(
+    state: &impl Serialize,
+    signs: Signs,
+    length_max: usize,
+    is_wanted: &dyn Fn() -> bool,
+) -> Option<Hashing> {
+    let hash = || match survey(state, Hash::WholeState, length_max, is_wanted, None) {
+        Ok((hashed, zeros)) => Ok(Some(StateHash {
+            value: hashed.value,
+            length: hashed.length,
+            is_as_released: signs.hash_as_released(zeros),
+        })),
+        Err(Stop::Unwanted) => Ok(None),
+        Err(stop) => Err(locate(state, Hash::WholeState, &stop)),
+    };
+    let hashed = guarded("Serialize", hash);
+    hashed.map_err(Verdict::not_checked).transpose()
+}
+
+/// Clones a state, and returns the work that hashes the clone.
+pub(super) fn of_clone<S: Serialize + Clone + Send + 'static>(
+    state: &S,
+    signs: Signs,
+    is_shallow: bool,
+) -> Work<Hashing> {
+    let clone = guarded("Serialize or Clone", || {
+        clone_unless_deep(state, is_shallow)
+    });
+    Box::new(move |is_wanted| {
+        let clone = clone.map_err(Verdict::not_checked)?;
+        let hashed = of_whole(&clone, signs, usize::MAX, is_wanted);
+        on_large_stack(|| drop(clone)).map_err(Verdict::not_checked)?;
+        hashed.unwrap_or_else(|| Err(Verdict::not_checked(Stop::Unwanted)))
+    })
+}
+
+/// Clones a state, on the large stack. A derived `Clone` cannot stop before the end of that stack, so the depth
+/// is measured first, unless the state's type bounds it.
+pub(super) fn clone_unless_deep<S: Serialize + Clone>(
+    state: &S,
+    is_shallow: bool,
+) -> Result<S, String> {
+    if !is_shallow {
+        let measured = survey(state, Hash::Depth, usize::MAX, &|| true, None);
+        measured.map_err(|stop| locate(state, Hash::Depth, &stop))?;
+    }
+    Ok(state.clone())
+}
+
+/// Repeats a walk that has failed, to name the place.
+#[cold]
+fn locate(state: &impl Serialize, hash: Hash, stop: &Stop) -> String {
+    let mut places = Places::default();
+    _ = survey(state, hash, usize::MAX, &|| true, Some(&mut places));
+    places.explain(stop)
+}
+
+/// Runs the state's own code on the large stack. Its panic must not stop a member that only compares.
+fn guarded<T>(code: &str, run: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
+    on_large_stack(|| catch_unwind(AssertUnwindSafe(run)))
+        .map_err(|error| format!("there is no memory for a large stack: {error}"))?
+        .map_err(|_| format!("the state's {code} has panicked"))?
 }
 
 #[cfg(test)]
@@ -57,9 +131,9 @@ mod tests {
 
     #[test]
     fn only_a_small_value_is_hashed_at_once() {
-        assert!(of_small(&vec![1_u8; SMALL - 3]).is_some());
-        assert_eq!(of_small(&vec![1_u8; SMALL - 2]), None);
-        assert_eq!(of_small(&vec![(); SMALL + 1]), None);
+        assert!(of_small(&vec![1_u8; SMALL - 3], Signs::Kept).is_some());
+        assert_eq!(of_small(&vec![1_u8; SMALL - 2], Signs::Kept), None);
+        assert_eq!(of_small(&vec![(); SMALL + 1], Signs::Kept), None);
     }
 
     #[test]

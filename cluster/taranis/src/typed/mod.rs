@@ -17,7 +17,8 @@
 //! | `adapter` | [`Typed`], and its chain of versions |
 //! | `codec`, `encoder`, `bounds` | Encoding and decoding, with the same result on all members |
 //! | `types`, `shape/` | The shapes of the types, and their comparison |
-//! | `snapshot`, `digest`, `hasher` | Saving and hashing the state |
+//! | `snapshot`, `digest`, `hasher/` | Saving and hashing the state |
+//! | `places`, `zeros` | Where two states differ, and the one change of form that is no difference |
 //! | `collections`, `stack` | What serde does not say about a collection, and the stack for a deep state |
 //! | `client`, `gateway`, `consumer`, `agreement` | The clients, and their check of the cluster's types |
 //! | `testing` | The test kit and the replay with the same types |
@@ -36,12 +37,14 @@ mod encoder;
 mod gateway;
 mod hasher;
 mod id_file;
+mod places;
 mod service;
 mod shape;
 mod snapshot;
 mod stack;
 mod testing;
 mod types;
+mod zeros;
 
 pub use self::{
     adapter::Typed,

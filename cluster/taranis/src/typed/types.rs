@@ -78,6 +78,11 @@ impl Types {
         }
     }
 
+    /// Returns whether the state's type bounds its depth.
+    pub(super) fn is_state_shallow(&self) -> bool {
+        self.shapes.is_shallow(Root::State as usize)
+    }
+
     pub(super) fn encoded(&self) -> &[u8] {
         &self.encoded
     }

@@ -19,7 +19,9 @@ use self::questions::Questions;
 use super::digests::DigestKind;
 use crate::{
     consensus::{
-        checkpoint::{Checkpoint, CheckpointAnswer, CheckpointQuery, HASH_FACTOR, WHOLE_STATE},
+        checkpoint::{
+            Checkpoint, CheckpointAnswer, CheckpointQuery, HASH_FACTOR, NORMAL_STATE, WHOLE_STATE,
+        },
         election::{ExecutorInput, To},
     },
     module::{
@@ -89,7 +91,9 @@ impl Create for History {
     fn new(needs: &mut HistoryNeeds<'_>) -> Self {
         let start = needs.log.applied();
         let ids = needs.services.reports().checkpointing();
-        let ids: Vec<_> = ids.flat_map(|id| [id, id + WHOLE_STATE]).collect();
+        let ids: Vec<_> = ids
+            .flat_map(|id| [id, id + WHOLE_STATE, id + NORMAL_STATE])
+            .collect();
         for newest in ids.iter().filter_map(|id| needs.checkpoints.newest(*id)) {
             let query = CheckpointQuery {
                 timestamp: newest.timestamp,

@@ -7,10 +7,12 @@
 //! | `samples` | The values with which a walk gets past the places before it |
 //! | `names` | What the names of Rust's types add to serde's view |
 //! | `comparison` | Whether two shapes give all bytes the same meaning |
+//! | `depth` | Whether a value can be cloned without measuring its depth |
 //!
 //! The log and the snapshots hold shapes in postcard's format, so their types must never change.
 
 mod comparison;
+mod depth;
 mod names;
 mod problem;
 mod samples;

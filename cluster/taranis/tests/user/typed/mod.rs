@@ -8,6 +8,8 @@ mod changed_types;
 mod decode_target;
 mod decoding;
 mod gateway;
+mod harmless;
+mod matrix;
 mod members;
 mod released_shapes;
 mod sizes;

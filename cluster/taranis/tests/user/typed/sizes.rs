@@ -206,14 +206,22 @@ fn a_field_that_a_snapshot_leaves_out_is_found_at_every_length() {
 
 #[test]
 fn a_state_that_could_not_be_loaded_fails_its_snapshot_at_every_length() {
-    let differs = "it differs after it has been encoded and decoded";
     for (mistake, expected) in [
         (Mistake::Untagged, "`State.untagged[]` cannot be read"),
         (Mistake::Decimal, "`State.prices[]` cannot be read"),
-        (Mistake::Sparse, "the field `value` is left out"),
+        (
+            Mistake::Sparse,
+            "at `State.sparse[].value`, the field `value` is left out",
+        ),
         (Mistake::Flattened, "cannot encode"),
-        (Mistake::SkippedVariant, differs),
-        (Mistake::Unsorted, differs),
+        (
+            Mistake::SkippedVariant,
+            "`State.sides[]` differs after it has been encoded",
+        ),
+        (
+            Mistake::Unsorted,
+            "`State.sorted[]` differs after it has been encoded",
+        ),
     ] {
         for length in [0, 100_000] {
             let text = snapshot_after(length, mistake).unwrap_err().to_string();

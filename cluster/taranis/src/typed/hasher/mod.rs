@@ -1,7 +1,8 @@
 //! Hashes of any serializable value, in which the order of maps and sets does not count.
 //!
 //! Members keep digests, and compare later replays with them. What a [`Hash`] gives for a value must therefore
-//! never change.
+//! never change. The value of a state with a negative zero is the one exception, and `zeros` keeps that from being
+//! compared under a released hash number.
 
 use std::{
     any::type_name,
@@ -11,12 +12,14 @@ use std::{
 };
 
 use serde::{Serialize, Serializer, ser};
-use taranis_cluster::__private::{self as cluster, StateHash, mix};
+use taranis_cluster::__private::{self as cluster, mix};
 
 use super::{
     codec::UNSUPPORTED,
     collections::{Order, order_of},
+    places::{Place, Places, Step},
     stack::{FOR_HASH, StackLimit},
+    zeros::{self, Zeros},
 };
 
 /// Long texts are hashed in parts of this length.
@@ -29,8 +32,10 @@ const STEP_LENGTH: usize = 1 << 20;
 pub(super) enum Hash {
     /// Only those of the standard library do. It has the number 0.
     First,
-    /// All that are known to be lists do. It has the number 1.
+    /// All that are known to be lists do. It has the number 2, and 1 for most states.
     WholeState,
+    /// The value means nothing. The walk only shows that the depth fits the stack, and skips all texts.
+    Depth,
 }
 
 /// The reason why a value has no hash.
@@ -44,13 +49,31 @@ pub(super) enum Stop {
 
 type Result<T> = std::result::Result<T, Stop>;
 
+/// The hash of a value, and its length in about the bytes of its encoding.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Hashed {
+    pub(super) value: u64,
+    pub(super) length: usize,
+}
+
 /// Returns the hash of a value of up to about `length_max` bytes. A value that may be deep needs the large stack.
 pub(super) fn hash(
     value: &impl Serialize,
     hash: Hash,
     length_max: usize,
     is_wanted: &dyn Fn() -> bool,
-) -> Result<StateHash> {
+) -> Result<Hashed> {
+    survey(value, hash, length_max, is_wanted, None).map(|(hashed, _)| hashed)
+}
+
+/// Like [`hash`], but also returns the value's decimal zeros, and fills `places`.
+pub(super) fn survey<'p>(
+    value: &impl Serialize,
+    hash: Hash,
+    length_max: usize,
+    is_wanted: &'p dyn Fn() -> bool,
+    places: Option<&'p mut Places>,
+) -> Result<(Hashed, Zeros)> {
     let mut hasher = Hasher {
         hash,
         digest: 0,
@@ -60,12 +83,12 @@ pub(super) fn hash(
         check_at: length_max.min(STEP_LENGTH),
         stack: StackLimit::after(FOR_HASH),
         is_wanted,
+        zeros: Zeros::None,
+        places,
     };
     hasher.value(value)?;
-    Ok(StateHash {
-        value: hasher.digest,
-        length: hasher.length,
-    })
+    let (value, length) = (hasher.digest, hasher.length);
+    Ok((Hashed { value, length }, hasher.zeros))
 }
 
 struct Hasher<'p> {
@@ -79,16 +102,30 @@ struct Hasher<'p> {
     check_at: usize,
     stack: StackLimit,
     is_wanted: &'p dyn Fn() -> bool,
+    zeros: Zeros,
+    places: Option<&'p mut Places>,
+}
+
+/// The fields of a value, whose order is fixed.
+struct Fields<'h, 'p> {
+    hasher: &'h mut Hasher<'p>,
+    place: Place,
+    index: u32,
 }
 
 /// The elements of a collection.
 struct Elements<'h, 'p> {
     hasher: &'h mut Hasher<'p>,
     unordered: Option<Unordered>,
+    /// The place of the elements, and how many there have been.
+    place: Place,
+    index: usize,
 }
 
 /// Each element of a map or a set is hashed alone, and the sum counts.
 struct Unordered {
+    /// The place of the collection.
+    place: Place,
     before: u64,
     sum: u64,
     count: u64,
@@ -102,6 +139,54 @@ impl<'p> Hasher<'p> {
         }
         self.name = type_name::<T>();
         value.serialize(self)
+    }
+
+    /// Returns the place that is being hashed, if the places are wanted.
+    #[inline]
+    fn place(&self) -> Place {
+        self.places.as_ref().map_or(Place::ROOT, |it| it.current())
+    }
+
+    /// Goes to a place below another. Nothing goes back up, so after an error this is where it has happened.
+    #[inline]
+    fn enter(&mut self, parent: Place, step: Step) {
+        if let Some(places) = &mut self.places {
+            places.enter(parent, step);
+        }
+    }
+
+    #[inline]
+    fn count(&mut self, word: u64) {
+        if let Some(places) = &mut self.places {
+            places.add(word);
+        }
+    }
+
+    #[inline]
+    fn variant(&mut self, index: u32, name: Name) -> Result<()> {
+        self.word(index.into())?;
+        self.enter(self.place(), Step::Variant(index, name));
+        Ok(())
+    }
+
+    #[inline]
+    fn fields(&mut self) -> Fields<'_, 'p> {
+        Fields {
+            place: self.place(),
+            hasher: self,
+            index: 0,
+        }
+    }
+
+    #[inline]
+    fn elements(&mut self, unordered: Option<Unordered>) -> Elements<'_, 'p> {
+        self.enter(self.place(), Step::Element);
+        Elements {
+            place: self.place(),
+            hasher: self,
+            unordered,
+            index: 0,
+        }
     }
 
     #[inline]
@@ -118,6 +203,7 @@ impl<'p> Hasher<'p> {
     #[inline]
     fn word(&mut self, word: u64) -> Result<()> {
         self.digest = mix(self.digest.wrapping_add(1), word);
+        self.count(word);
         self.spend(1 + (word | 1).ilog2() as usize / 7)
     }
 
@@ -127,26 +213,34 @@ impl<'p> Hasher<'p> {
             .ok_or(Stop::Unwanted)
     }
 
-    fn list(&mut self, length: usize) -> Result<()> {
+    fn list(&mut self, length: usize) -> Result<Elements<'_, 'p>> {
         self.ensure_short(length)?;
-        self.word(length as u64)
+        self.word(length as u64)?;
+        Ok(self.elements(None))
     }
 
     fn unordered(&mut self, length: Option<usize>) -> Result<Elements<'_, 'p>> {
         self.ensure_short(length.unwrap_or(0))?;
         let unordered = Some(Unordered {
+            place: self.place(),
             before: mem::take(&mut self.digest),
             sum: 0,
             count: 0,
         });
-        Ok(Elements {
-            hasher: self,
-            unordered,
-        })
+        Ok(self.elements(unordered))
     }
 }
 
 impl Elements<'_, '_> {
+    #[inline]
+    fn element<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<()> {
+        if let Some(places) = &mut self.hasher.places {
+            places.go_to(self.place.at_index(self.index));
+            self.index += usize::from(self.unordered.is_none());
+        }
+        self.last_of_element(value)
+    }
+
     #[inline]
     fn last_of_element<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<()> {
         self.hasher.value(value)?;
@@ -158,10 +252,19 @@ impl Elements<'_, '_> {
     }
 
     fn finish(self) -> Result<()> {
-        let Some(Unordered { before, sum, count }) = self.unordered else {
+        let Some(Unordered {
+            place,
+            before,
+            sum,
+            count,
+        }) = self.unordered
+        else {
             return Ok(());
         };
         self.hasher.digest = mix(before, sum);
+        if let Some(places) = &mut self.hasher.places {
+            places.go_to(place);
+        }
         self.hasher.word(count)
     }
 }
@@ -223,11 +326,11 @@ impl<'h, 'p> Serializer for &'h mut Hasher<'p> {
     type Error = Stop;
     type SerializeSeq = Elements<'h, 'p>;
     type SerializeMap = Elements<'h, 'p>;
-    type SerializeTuple = Self;
-    type SerializeTupleStruct = Self;
-    type SerializeTupleVariant = Self;
-    type SerializeStruct = Self;
-    type SerializeStructVariant = Self;
+    type SerializeTuple = Fields<'h, 'p>;
+    type SerializeTupleStruct = Fields<'h, 'p>;
+    type SerializeTupleVariant = Fields<'h, 'p>;
+    type SerializeStruct = Fields<'h, 'p>;
+    type SerializeStructVariant = Fields<'h, 'p>;
 
     words! {
         serialize_bool(value: bool) => value.into();
@@ -256,14 +359,32 @@ impl<'h, 'p> Serializer for &'h mut Hasher<'p> {
     }
 
     fn serialize_str(self, value: &str) -> Result<()> {
-        self.serialize_bytes(value.as_bytes())
+        let (text, zeros) = zeros::normalise(value, self.name);
+        self.zeros = self.zeros.max(zeros);
+        if let Some(places) = self.places.as_mut().filter(|_| zeros == Zeros::Negative) {
+            places.on_negative_zero();
+        }
+        self.serialize_bytes(text.as_bytes())
+    }
+
+    fn collect_str<T: fmt::Display + ?Sized>(self, value: &T) -> Result<()> {
+        match self.hash {
+            Hash::Depth => Ok(()),
+            Hash::First | Hash::WholeState => self.serialize_str(&value.to_string()),
+        }
     }
 
     fn serialize_bytes(self, value: &[u8]) -> Result<()> {
+        if self.hash == Hash::Depth {
+            return Ok(());
+        }
         self.ensure_short(value.len())?;
         self.word(value.len() as u64)?;
         value.chunks(PART_LENGTH).try_for_each(|part| {
             self.digest = cluster::hash(self.digest, part);
+            if let Some(places) = &mut self.places {
+                places.add(cluster::hash(0, part));
+            }
             self.spend(part.len())
         })
     }
@@ -289,10 +410,10 @@ impl<'h, 'p> Serializer for &'h mut Hasher<'p> {
         self,
         _: Name,
         index: u32,
-        _: Name,
+        name: Name,
         value: &T,
     ) -> Result<()> {
-        self.word(index.into())?;
+        self.variant(index, name)?;
         self.value(value)
     }
 
@@ -302,14 +423,14 @@ impl<'h, 'p> Serializer for &'h mut Hasher<'p> {
         let is_ordered = match self.hash {
             Hash::First => is_list::<I>(),
             Hash::WholeState => order_of(type_name::<I>()) == Order::Significant,
+            Hash::Depth => true,
         };
-        if is_ordered {
-            self.list(length)?;
-            return items.try_for_each(|item| self.value(&item));
-        }
-        let mut set = self.unordered(Some(length))?;
-        items.try_for_each(|item| set.last_of_element(&item))?;
-        set.finish()
+        let mut elements = match is_ordered {
+            true => self.list(length)?,
+            false => self.unordered(Some(length))?,
+        };
+        items.try_for_each(|item| elements.element(&item))?;
+        elements.finish()
     }
 
     fn serialize_seq(self, length: Option<usize>) -> Result<Elements<'h, 'p>> {
@@ -317,11 +438,7 @@ impl<'h, 'p> Serializer for &'h mut Hasher<'p> {
             Some(length)
                 if self.hash == Hash::WholeState && order_of(self.name) == Order::Significant =>
             {
-                self.list(length)?;
-                Ok(Elements {
-                    hasher: self,
-                    unordered: None,
-                })
+                self.list(length)
             }
             _ => self.unordered(length),
         }
@@ -331,24 +448,36 @@ impl<'h, 'p> Serializer for &'h mut Hasher<'p> {
         self.unordered(length)
     }
 
-    fn serialize_tuple(self, _: usize) -> Result<Self> {
-        Ok(self)
+    fn serialize_tuple(self, _: usize) -> Result<Fields<'h, 'p>> {
+        Ok(self.fields())
     }
 
-    fn serialize_tuple_struct(self, _: Name, _: usize) -> Result<Self> {
-        Ok(self)
+    fn serialize_tuple_struct(self, _: Name, _: usize) -> Result<Fields<'h, 'p>> {
+        Ok(self.fields())
     }
 
-    fn serialize_tuple_variant(self, _: Name, index: u32, _: Name, _: usize) -> Result<Self> {
-        self.word(index.into()).map(|()| self)
+    fn serialize_tuple_variant(
+        self,
+        _: Name,
+        index: u32,
+        name: Name,
+        _: usize,
+    ) -> Result<Fields<'h, 'p>> {
+        self.variant(index, name).map(|()| self.fields())
     }
 
-    fn serialize_struct(self, _: Name, _: usize) -> Result<Self> {
-        Ok(self)
+    fn serialize_struct(self, _: Name, _: usize) -> Result<Fields<'h, 'p>> {
+        Ok(self.fields())
     }
 
-    fn serialize_struct_variant(self, _: Name, index: u32, _: Name, _: usize) -> Result<Self> {
-        self.word(index.into()).map(|()| self)
+    fn serialize_struct_variant(
+        self,
+        _: Name,
+        index: u32,
+        name: Name,
+        _: usize,
+    ) -> Result<Fields<'h, 'p>> {
+        self.variant(index, name).map(|()| self.fields())
     }
 
     fn is_human_readable(&self) -> bool {
@@ -358,20 +487,23 @@ impl<'h, 'p> Serializer for &'h mut Hasher<'p> {
 
 /// Implements the traits for values whose fields have a fixed order.
 macro_rules! fields {
-    ($($name:ident::$method:ident($($key:ty)?);)*) => {$(
-        impl ser::$name for &mut Hasher<'_> {
+    ($($name:ident::$method:ident($($key:ident)?);)*) => {$(
+        impl ser::$name for Fields<'_, '_> {
             type Ok = ();
             type Error = Stop;
 
             #[inline]
-            fn $method<T: Serialize + ?Sized>(&mut self, $(_: $key,)? value: &T) -> Result<()> {
-                self.value(value)
+            fn $method<T: Serialize + ?Sized>(&mut self, $($key: Name,)? value: &T) -> Result<()> {
+                self.hasher.enter(self.place, Step::Field(self.index, None$(.or(Some($key)))?));
+                self.index += 1;
+                self.hasher.value(value)
             }
 
             $(
                 /// Postcard would write a value that it cannot read.
-                fn skip_field(&mut self, name: $key) -> Result<()> {
-                    Err(Stop::Other(format!("the field `{name}` is left out, and {UNSUPPORTED}").into()))
+                fn skip_field(&mut self, $key: Name) -> Result<()> {
+                    self.hasher.enter(self.place, Step::Field(self.index, Some($key)));
+                    Err(Stop::Other(format!("the field `{}` is left out, and {UNSUPPORTED}", $key).into()))
                 }
             )?
 
@@ -386,8 +518,8 @@ fields! {
     SerializeTuple::serialize_element();
     SerializeTupleStruct::serialize_field();
     SerializeTupleVariant::serialize_field();
-    SerializeStruct::serialize_field(Name);
-    SerializeStructVariant::serialize_field(Name);
+    SerializeStruct::serialize_field(name);
+    SerializeStructVariant::serialize_field(name);
 }
 
 impl ser::SerializeSeq for Elements<'_, '_> {
@@ -395,7 +527,7 @@ impl ser::SerializeSeq for Elements<'_, '_> {
     type Error = Stop;
 
     fn serialize_element<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<()> {
-        self.last_of_element(value)
+        self.element(value)
     }
 
     fn end(self) -> Result<()> {
@@ -408,10 +540,12 @@ impl ser::SerializeMap for Elements<'_, '_> {
     type Error = Stop;
 
     fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<()> {
+        self.hasher.enter(self.place, Step::Field(0, None));
         self.hasher.value(key)
     }
 
     fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<()> {
+        self.hasher.enter(self.place, Step::Field(1, None));
         self.last_of_element(value)
     }
 
@@ -421,95 +555,4 @@ impl ser::SerializeMap for Elements<'_, '_> {
 }
 
 #[cfg(test)]
-#[expect(
-    clippy::disallowed_types,
-    reason = "users keep their state in hash maps"
-)]
-mod tests {
-    use std::{
-        cell::Cell,
-        collections::{BTreeMap, BinaryHeap, HashMap, HashSet},
-        sync::Arc,
-    };
-
-    use super::*;
-
-    const BOTH: [Hash; 2] = [Hash::First, Hash::WholeState];
-
-    fn of(value: &impl Serialize, kind: Hash) -> u64 {
-        hash(value, kind, usize::MAX, &|| true).unwrap().value
-    }
-
-    #[test]
-    fn equal_maps_and_sets_have_equal_digests_in_any_order() {
-        let state = |keys: &mut dyn Iterator<Item = u32>| {
-            let keys: Vec<_> = keys.collect();
-            let set = |key: &u32| (*key, (0..key % 9).collect::<HashSet<_>>());
-            let value = (
-                keys.iter().map(set).collect::<HashMap<_, _>>(),
-                keys.iter().map(set).collect::<imbl::HashMap<_, _>>(),
-                imbl::vector![keys.iter().copied().collect::<imbl::HashSet<u32>>()],
-                keys.iter().collect::<BinaryHeap<_>>(),
-            );
-            BOTH.map(|kind| of(&value, kind))
-        };
-        let (forward, other) = (state(&mut (0..200)), state(&mut (1..201)));
-        assert_eq!(forward, state(&mut (0..200).rev()));
-        assert!(forward[0] != other[0] && forward[1] != other[1]);
-    }
-
-    #[test]
-    fn values_of_one_type_that_differ_have_different_digests() {
-        fn all_differ<T: Serialize>(values: &[T]) {
-            for kind in BOTH {
-                let digests: HashSet<_> = values.iter().map(|it| of(it, kind)).collect();
-                assert_eq!(digests.len(), values.len(), "{}", type_name::<T>());
-            }
-        }
-        all_differ(&[vec![], vec![0], vec![0, 0], vec![1, 2], vec![2, 1]]);
-        all_differ(&[VecDeque::from([1, 2]), VecDeque::from([2, 1])]);
-        all_differ(&[LinkedList::from([1, 2]), LinkedList::from([2, 1])]);
-        all_differ::<Box<[u8]>>(&[Box::new([1, 2]), Box::new([2, 1])]);
-        all_differ(&[("ab", "c"), ("a", "bc"), ("", "abc")]);
-        all_differ(&[None, Some(None), Some(Some(0))]);
-        all_differ(&[Ok(0), Err(0)]);
-        all_differ(&[0, 1, -1, i128::MIN, i128::MAX, 1 << 64]);
-        all_differ(&[[(0, 0), (1, 1)], [(0, 1), (1, 0)], [(0, 0), (1, 0)]].map(BTreeMap::from));
-        all_differ(
-            &[(vec![1], vec![]), (vec![], vec![1])]
-                .map(|(a, b)| [a, b].map(HashSet::<u8>::from_iter)),
-        );
-    }
-
-    #[test]
-    fn the_order_of_a_persistent_vector_counts_only_in_the_new_hash() {
-        let nested = |it: imbl::Vector<u8>| BTreeMap::from([(0, Some(Arc::new(it)))]);
-        let (one, other) = (imbl::vector![1, 2], imbl::vector![2, 1]);
-        assert_ne!(of(&one, Hash::WholeState), of(&other, Hash::WholeState));
-        assert_eq!(
-            of(&one, Hash::WholeState),
-            of(&vec![1, 2_u8], Hash::WholeState)
-        );
-        let (one, other) = (nested(one), nested(other));
-        assert_ne!(of(&one, Hash::WholeState), of(&other, Hash::WholeState));
-        assert_eq!(of(&one, Hash::First), of(&other, Hash::First));
-    }
-
-    #[test]
-    fn the_digest_of_a_value_never_changes() {
-        let map = BTreeMap::from([("a", vec![Some(-1), None]), ("b", vec![])]);
-        let value = (map, 1.5, 'x', true, u128::MAX);
-        assert_eq!(
-            BOTH.map(|it| of(&value, it)),
-            [9_341_785_022_268_333_987; 2]
-        );
-    }
-
-    #[test]
-    fn a_hash_that_is_no_longer_wanted_ends_early() {
-        let (texts, checks) = (vec!["x".repeat(1 << 20); 10], Cell::new(0));
-        let is_wanted = || checks.replace(checks.get() + 1) < 2;
-        let hashed = hash(&texts, Hash::First, usize::MAX, &is_wanted);
-        assert_eq!((hashed, checks.get()), (Err(Stop::Unwanted), 3));
-    }
-}
+mod tests;

@@ -1,0 +1,67 @@
+//! Whether a shape bounds the depth of its values.
+
+use super::{Node, Shapes};
+
+impl Shapes {
+    /// Returns whether all of a root's type is known, and no part of it contains itself.
+    pub(in crate::typed) fn is_shallow(&self, root: usize) -> bool {
+        // A node is shallow once all its parts are, which never holds for one in a cycle.
+        let mut shallow = vec![false; self.nodes.len()];
+        let mut has_grown = true;
+        while std::mem::take(&mut has_grown) {
+            for (id, node) in self.nodes.iter().enumerate().rev() {
+                let is_shallow = match node {
+                    Node::Unknown => false,
+                    Node::Primitive(_) => true,
+                    Node::Option(inner) | Node::Sequence(inner) => shallow[*inner],
+                    Node::Fields(parts) | Node::Variants(parts) => {
+                        parts.iter().all(|it| shallow[it.node])
+                    }
+                };
+                has_grown |= is_shallow != std::mem::replace(&mut shallow[id], is_shallow);
+            }
+        }
+        self.roots.get(root).is_some_and(|id| shallow[*id])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use serde::{Deserialize, Serialize, de::DeserializeOwned};
+
+    use crate::typed::shape::{Role, Tracer};
+
+    #[derive(Serialize, Deserialize)]
+    struct Order {
+        id: uuid::Uuid,
+        #[serde(with = "rust_decimal::serde::str")]
+        price: rust_decimal::Decimal,
+        entered: chrono::DateTime<chrono::Utc>,
+    }
+
+    #[derive(Serialize, Deserialize)]
+    enum Tree {
+        Leaf,
+        Branch(BTreeMap<u8, (u8, Option<Tree>)>),
+    }
+
+    fn is_shallow<T: Serialize + DeserializeOwned>() -> bool {
+        let mut tracer = Tracer::default();
+        tracer.trace::<T>("State", Role::State);
+        tracer.skip();
+        let shapes = tracer.finish();
+        assert!(!shapes.is_shallow(1), "it is not traced");
+        shapes.is_shallow(0)
+    }
+
+    #[test]
+    fn only_a_known_type_that_does_not_contain_itself_is_shallow() {
+        assert!(is_shallow::<(Order, imbl::HashMap<u8, imbl::Vector<Order>>)>());
+        assert!(is_shallow::<Vec<Vec<Option<Vec<Result<u8, ()>>>>>>());
+        assert!(!is_shallow::<Tree>());
+        assert!(!is_shallow::<(u8, Vec<Tree>)>());
+        assert!(!is_shallow::<Vec<rust_decimal::Decimal>>());
+    }
+}

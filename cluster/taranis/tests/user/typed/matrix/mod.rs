@@ -1,0 +1,219 @@
+//! Crosses the types that services use with all that happens to a value.
+//!
+//! Each type is a state, a request, a response and an event of a simulated cluster. It passes snapshots and loads,
+//! and a member restarts beside two that do not. Either the values keep their meaning without a warning, or the log
+//! or the test kit names the path of what is wrong. The manual's tables of types state these results.
+//!
+//! | File | Contents |
+//! |---|---|
+//! | `types` | The types in the table |
+//! | `values` | Their random values, and what those mean |
+//! | `log` | The capture of the warnings |
+
+mod log;
+mod types;
+mod values;
+
+use fastrand::Rng;
+use serde::{Deserialize, Serialize};
+use taranis::{
+    cluster::{Query, QueryError, Rejection},
+    testing::{Failure, TestCluster},
+    typed::{Context, Service, TestClient, Typed, service_test},
+};
+use tracing::Level;
+
+pub(super) use self::log::captured;
+use self::{Expected::*, types::*, values::Row};
+use super::restart_all;
+
+/// What happens to a type.
+#[derive(Clone, Copy, Debug)]
+enum Expected {
+    /// Its values keep their meaning, and nothing warns of them.
+    Sound,
+    /// So they do in the state and in requests. The log names this path, because members would send different
+    /// bytes for the loaded value.
+    SoundUnlessSent(&'static str),
+    /// A warning at the start names this path.
+    Warned(&'static str),
+    /// The type does not show the fault, but its snapshot fails at this path.
+    Refused(&'static str),
+}
+
+/// Calls a macro with each row of the table: the name of its test, its type, and what happens to it.
+macro_rules! table {
+    ($each:ident) => {
+        $each! {
+            primitives: Primitives => Sound,
+            standard_collections: Standard => Sound,
+            imbl: Persistent => Sound,
+            indexmap_hashbrown_smallvec_and_bytes: OtherCollections => Sound,
+            decimals_uuids_times_and_ordered_floats: Scalars => Sound,
+            container_and_variant_attributes: ContainerAttributes => Sound,
+            field_attributes: FieldAttributes => Sound,
+            negative_zero: NegativeZero => SoundUnlessSent("`State.values[].it`"),
+            decimal_without_serde_str: PlainDecimal => Warned("`State.values[].it`"),
+            fx_hash_map: FixedMap => Warned("`Event.it`"),
+            fx_hash_set: FixedSet => Warned("`Event.it`"),
+            slab: Slots => Warned("`State.values[].it`"),
+            transparent_imbl_map: HiddenMap => Warned("`Event.it`"),
+            flatten: Flattened => Warned("`State.values[]"),
+            skip_serializing_if: Sparse => Refused("`State.values[].it`"),
+            skip_serializing_if_on_a_number: SparseNumber => Refused("`State.values[].it`"),
+            skip_serializing: Unwritten => Warned("`Event`"),
+            skip_deserializing: Unread => Warned("`Event`"),
+            untagged: WithUntagged => Warned("`State.values[].it`"),
+            tag: WithTag => Warned("`State.values[].it`"),
+            tag_and_content: WithContent => Warned("`State.values[].it"),
+            skipped_variant: WithSkippedVariant => Warned("`Event`"),
+            lossy_conversion: Lossy => Refused("`State.values[].it`"),
+        }
+    };
+}
+
+macro_rules! tests {
+    ($($name:ident: $type:ty => $expected:expr,)*) => {$(
+        #[test]
+        fn $name() {
+            check::<$type>($expected);
+        }
+    )*};
+}
+
+table!(tests);
+
+#[derive(Clone, Serialize, Deserialize)]
+struct Store<T> {
+    values: Vec<T>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+enum Request<T> {
+    Put(T),
+    /// Makes values from a seed, which have therefore never been encoded.
+    Make(u64),
+    Change(u64),
+    /// Publishes all values, and responds with them.
+    Send,
+}
+
+impl<T> Default for Store<T> {
+    fn default() -> Self {
+        Self { values: Vec::new() }
+    }
+}
+
+impl<T: Row> Store<T> {
+    fn change(&mut self, request: Request<T>) -> Vec<T> {
+        match request {
+            Request::Put(value) => self.values.push(value),
+            Request::Make(seed) => {
+                let mut rng = Rng::with_seed(seed);
+                self.values.extend((0..8).map(|_| T::random(&mut rng)));
+            }
+            Request::Change(seed) => {
+                let mut rng = Rng::with_seed(seed);
+                self.values.iter_mut().for_each(|it| it.change(&mut rng));
+            }
+            Request::Send => return self.values.clone(),
+        }
+        Vec::new()
+    }
+}
+
+fn meanings<T: Row>(values: &[T]) -> Vec<String> {
+    values.iter().map(T::meaning).collect()
+}
+
+impl<T: Row> Service for Store<T> {
+    type Request = Request<T>;
+    type Response = Vec<T>;
+    type Query = ();
+    type Answer = Vec<String>;
+    type Event = T;
+
+    fn apply(
+        &mut self,
+        context: &mut Context<'_, '_, Self>,
+        request: Request<T>,
+    ) -> Result<Vec<T>, Rejection> {
+        let sent = self.change(request);
+        sent.iter()
+            .try_for_each(|it| context.publish(it).map(drop))?;
+        Ok(sent)
+    }
+
+    fn answer(&self, (): (), _: &Query<'_>) -> Result<Vec<String>, QueryError> {
+        Ok(meanings(&self.values))
+    }
+}
+
+/// Takes the values through their life, beside a copy that is never encoded. The kit asks every member the query,
+/// and compares their events, responses and digests.
+fn live<T: Row>(cluster: &mut TestCluster, sends_loaded: bool) -> Result<(), Failure> {
+    let mut rng = Rng::with_seed(cluster.rng().u64(..));
+    let (client, mut copy) = (TestClient::<Store<T>>::connect(cluster)?, Store::default());
+    let mut request = |cluster: &mut TestCluster, request: Request<T>| {
+        let response = client.request(cluster, &request)?;
+        assert_eq!(meanings(&response), meanings(&copy.change(request)));
+        assert_eq!(client.query(cluster, &())?, meanings(&copy.values));
+        Ok::<_, Failure>(())
+    };
+    request(cluster, Request::Make(rng.u64(..)))?;
+    cluster.snapshot()?;
+    for _ in 0..4 {
+        request(cluster, Request::Put(T::random(&mut rng)))?;
+    }
+    request(cluster, Request::Send)?;
+    cluster.snapshot()?;
+    let follower = cluster.follower()?;
+    cluster.restart(follower)?;
+    for _ in 0..2 {
+        request(cluster, Request::Change(rng.u64(..)))?;
+        if sends_loaded {
+            request(cluster, Request::Send)?;
+        }
+        cluster.snapshot()?;
+        restart_all(cluster)?;
+    }
+    request(cluster, Request::Change(rng.u64(..)))
+}
+
+fn check<T: Row>(expected: Expected) {
+    let test = service_test(Typed::<Store<T>>::default);
+    let run = |sends_loaded| {
+        let (result, log) = captured(|| test.run(|cluster| live::<T>(cluster, sends_loaded)));
+        (result.map_err(|failure| failure.to_string()), log)
+    };
+    judge(expected, &run);
+}
+
+type Outcome = (Result<(), String>, Vec<(Level, String)>);
+
+fn judge(expected: Expected, run: &dyn Fn(bool) -> Outcome) {
+    let (result, log) = run(!matches!(expected, SoundUnlessSent(_)));
+    let names = |level, path| log.iter().any(|it| it.0 == level && it.1.contains(path));
+    let is_quiet = log.iter().all(|it| it.0 > Level::WARN);
+    let holds = match expected {
+        Sound => result.is_ok() && is_quiet,
+        SoundUnlessSent(path) => {
+            result.is_ok() && is_quiet && names(Level::INFO, path) && run(true).0.is_err()
+        }
+        // The warning is no false alarm.
+        Warned(path) => names(Level::WARN, path) && result.is_err(),
+        Refused(path) => result.as_ref().is_err_and(|it| it.contains(path)),
+    };
+    let mut lines: Vec<_> = log
+        .iter()
+        .map(|(level, text)| format!("{level} {text}"))
+        .collect();
+    lines.sort();
+    lines.dedup();
+    let result = result.err().unwrap_or_default();
+    assert!(
+        holds,
+        "expected {expected:?}\n{result}\n{}",
+        lines.join("\n")
+    );
+}
