@@ -47,6 +47,8 @@ pub struct Book {
     /// The orders of one price are in the order of their arrival.
     levels: imbl::HashMap<String, imbl::OrdMap<Money, imbl::Vector<Order>>>,
     places: imbl::HashMap<Uuid, (String, Money)>,
+    /// What each account was paid for its last order, as a negative amount. A low price gives a negative zero.
+    rebates: imbl::HashMap<u32, Money>,
     requests: u64,
 }
 
@@ -93,6 +95,8 @@ impl Book {
             }
             Request::Place(order) => {
                 let (id, price) = (order.id, order.price);
+                let rebate = (price.0 * Decimal::new(1, 4)).trunc_with_scale(2);
+                self.rebates.insert(order.account, Money(-rebate));
                 self.places.insert(id, (order.instrument.clone(), price));
                 let levels = self.levels.entry(order.instrument.clone()).or_default();
                 levels.entry(price).or_default().push_back(order);
