@@ -47,6 +47,14 @@ pub fn start_with(
     place: &Fixture,
     service: impl ClusteredService + 'static,
 ) -> (Running, SharedClient) {
+    let settings = settings_of(place);
+    launch(
+        NodeBuilder::for_member(&settings, service).unwrap(),
+        &settings,
+    )
+}
+
+pub fn settings_of(place: &Fixture) -> NodeSettings {
     let mut settings = NodeSettings::default();
     settings.driver.dir = Some(place.shm.join("driver"));
     settings.driver.term_buffer_length = "64k".parse().unwrap();
@@ -56,7 +64,10 @@ pub fn start_with(
     settings.cluster.context.dir = place.disk.join("cluster");
     settings.cluster.context.members = Some(place.members.parse().unwrap());
     settings.cluster.context.log_channel = "aeron:udp?term-length=1m".to_owned();
-    let builder = NodeBuilder::for_member(&settings, service).unwrap();
+    settings
+}
+
+pub fn launch(builder: NodeBuilder, settings: &NodeSettings) -> (Running, SharedClient) {
     let node = builder.run(&settings.process).unwrap();
     let client = SharedClient::launch(Context::new(settings.aeron_dir()), Handlers::default());
     (node, client.unwrap())

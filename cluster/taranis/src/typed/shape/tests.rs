@@ -311,7 +311,6 @@ types! {
     struct NamedBinary(Option<Box<(NamedBinary, NamedBinary, u64)>>);
     #[serde(transparent)]
     struct Twice<A>((Vec<A>, Vec<A>));
-    struct Block<A>(A, A, A, A, A, A, A, A);
 }
 
 #[test]
@@ -337,9 +336,7 @@ fn what_lies_beyond_the_budget_is_reported_and_never_differs() {
 
     type Cube<A> = [[[A; 32]; 32]; 32];
     differs::<Cube<u8>, Cube<i8>>("`T.0.0.0` is u8 in A, and i8 in B");
-    has_problem::<(Vec<u8>, Box<Block<Cube<()>>>, u8)>(
-        "`T.2` and the fields after it cannot be traced",
-    );
+    has_problem::<(Vec<u8>, [Cube<()>; 3], u8)>("`T.2` and the fields after it cannot be traced");
 }
 
 fn is_zero(number: &u32) -> bool {

@@ -59,7 +59,7 @@ pub fn next<const A: u16, const B: u16, R, Q, E, S, T, F>(
     Counter(old.0, PhantomData)
 }
 
-#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Order {
     Withdraw(u32),
     Deposit(u32),
@@ -231,6 +231,115 @@ fn a_test_client_does_not_send_a_variant_that_would_be_read_as_another() {
         .unwrap_err()
         .to_string();
     assert!(text.contains("`Buy` would be read as `Sell`"), "{text}");
+}
+
+#[test]
+fn a_test_client_with_other_types_is_refused_before_it_sends() -> Result<(), Failure> {
+    service_test(Typed::<Counter<1, Order, u8>>::default).run(|cluster| {
+        let other = TestClient::<Counter<1, Sorted, i8>>::connect(cluster)?;
+        let request = other.request(cluster, &Sorted::Deposit(1)).unwrap_err();
+        let query = other.query(cluster, &0).unwrap_err();
+        for (failure, path) in [(request, "`Request::Deposit`"), (query, "`Query`")] {
+            assert_eq!(failure.kind(), FailureKind::Client);
+            assert!(failure.to_string().contains(path), "{failure}");
+        }
+        let own = TestClient::<Counter<1, Order, u8>>::connect(cluster)?;
+        assert_eq!(own.query(cluster, &0)?, 0);
+        Ok(())
+    })
+}
+
+#[derive(Serialize, Deserialize)]
+struct Payment {
+    currency: u16,
+    amount: i64,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Deposit {
+    amount: Payment,
+}
+
+#[test]
+fn the_record_after_an_activation_admits_a_client_that_only_an_earlier_release_refuses()
+-> Result<(), Failure> {
+    type First = Counter<1, Payment>;
+    service_test(|| Typed::<First>::default().then::<Counter<2, Deposit>>(next)).run(|cluster| {
+        let client = TestClient::<First>::connect(cluster)?;
+        let payment = Payment {
+            currency: 1,
+            amount: 5,
+        };
+        assert_eq!(client.request(cluster, &payment)?, 1);
+        cluster.activate(2)?;
+        assert_eq!(client.request(cluster, &payment)?, 2);
+        restart_all(cluster)?;
+        assert_eq!(client.request(cluster, &payment)?, 3);
+        Ok(())
+    })
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+enum Lending<A> {
+    Withdraw(u32),
+    Deposit(u32),
+    Lend(A),
+}
+
+/// Has a further variant in its state and its requests, from its last version on.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Lender<A, const LAST: u16>(Vec<Lending<A>>);
+
+impl<A: Type + Clone + Default + Send, const LAST: u16> Service for Lender<A, LAST> {
+    const LAST_VERSION: u16 = LAST;
+    type Request = Lending<A>;
+    type Response = ();
+    type Query = ();
+    type Answer = ();
+    type Event = ();
+
+    fn apply(
+        &mut self,
+        context: &mut Context<'_, '_, Self>,
+        it: Lending<A>,
+    ) -> Result<(), Rejection> {
+        if matches!(it, Lending::Lend(_)) && context.version() < LAST {
+            return Err("not yet".into());
+        }
+        self.0.push(it);
+        Ok(())
+    }
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Orders(Vec<Order>);
+
+service!(Orders, Order => (), |this, _, order| {
+    this.0.push(order);
+    Ok(())
+});
+
+#[test]
+fn an_added_variant_may_change_until_it_can_be_in_the_data() {
+    fn run<const LAST: u16>(then: Step) -> Result<(), Failure> {
+        service_test(Typed::<Orders>::default).run(|cluster| {
+            let client = TestClient::<Orders>::connect(cluster)?;
+            client.request(cluster, &Order::Deposit(1))?;
+            cluster.upgrade(Typed::<Lender<u32, LAST>>::default)?;
+            client.request(cluster, &Order::Deposit(2))?;
+            then(cluster)?;
+            cluster.upgrade(Typed::<Lender<i32, LAST>>::default)?;
+            client.request(cluster, &Order::Deposit(3))
+        })
+    }
+    let roll_back: Step = |cluster| cluster.upgrade(Typed::<Orders>::default);
+    for step in [roll_back, TestCluster::snapshot, restart_all] {
+        run::<2>(step).unwrap();
+    }
+    for refused in [run::<2>(|cluster| cluster.activate(2)), run::<1>(roll_back)] {
+        let text = refused.unwrap_err().to_string();
+        assert!(text.contains("::Lend` is u32 in the data"), "{text}");
+    }
 }
 
 /// Charges a fee from version 2 on.

@@ -56,7 +56,7 @@ where
     }
 }
 
-fn member(place: &Fixture) -> Member {
+pub fn member(place: &Fixture) -> Member {
     Member::find(&place.shm.join("driver"), None).unwrap()
 }
 
@@ -129,13 +129,16 @@ fn a_build_that_changes_old_entries_is_found_by_its_member_and_by_a_comparison_a
 type First = Counter<1, Order>;
 type Second = Counter<2, Sorted>;
 
-fn new_gateway<S: Service>(client: &SharedClient, place: &Fixture) -> Gateway<S> {
+pub fn new_gateway<S: Service>(client: &SharedClient, place: &Fixture) -> Gateway<S> {
     let members = ClusterClient::new(ClusterContext::new(&place.ingress)).unwrap();
     Gateway::new(client.aeron(), members, 1)
 }
 
 /// Sends one request, and returns its response or the text of the first error.
-fn send<S: Service>(gateway: &mut Gateway<S>, request: S::Request) -> Result<S::Response, String> {
+pub fn send<S: Service>(
+    gateway: &mut Gateway<S>,
+    request: S::Request,
+) -> Result<S::Response, String> {
     let (mut request, mut outcome) = (Some(request), None);
     until("the request has ended", || {
         let now = Now::read();
@@ -244,7 +247,7 @@ fn child() {
     run_child(run);
 }
 
-fn output(project: &Project, arguments: &str) -> String {
+pub fn output(project: &Project, arguments: &str) -> String {
     let output = project.command(arguments).output().unwrap();
     String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
 }

@@ -4,9 +4,11 @@
     reason = "users keep their state in hash maps"
 )]
 
+mod agreement;
 mod changed_types;
 mod decode_target;
 mod decoding;
+mod encoding;
 mod gateway;
 mod harmless;
 mod matrix;
