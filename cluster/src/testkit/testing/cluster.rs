@@ -16,6 +16,7 @@ use super::{
 use crate::{
     client::{ClusterClient, ClusterContext, Querier, QueryOptions, typed::declare_version},
     service::ServiceError,
+    service::typed::TYPES_QUERY,
 };
 
 /// A process is killed within this many of its simulation steps.
@@ -161,7 +162,10 @@ impl TestCluster {
     ) -> Result<Vec<u8>, Failure> {
         self.ensure_open(client)?;
         let (query, testbed) = (query.as_ref(), &mut self.testbed);
-        let text = quoted(query, 0);
+        let text = match query {
+            TYPES_QUERY => "for the service's types".to_owned(),
+            _ => quoted(query, 0),
+        };
         testbed.log(&format!("client {} queries {text}", client.0));
         testbed
             .clients

@@ -54,6 +54,8 @@ type Result<T> = std::result::Result<T, Stop>;
 pub(super) struct Hashed {
     pub(super) value: u64,
     pub(super) length: usize,
+    /// The number of fields in its tuple structs and variants, which alone shows that one of them is skipped.
+    unnamed_fields: usize,
 }
 
 /// Returns the hash of a value of up to about `length_max` bytes. A value that may be deep needs the large stack.
@@ -79,6 +81,7 @@ pub(super) fn survey<'p>(
         digest: 0,
         name: "",
         length: 0,
+        unnamed_fields: 0,
         length_max,
         check_at: length_max.min(STEP_LENGTH),
         stack: StackLimit::after(FOR_HASH),
@@ -88,7 +91,12 @@ pub(super) fn survey<'p>(
     };
     hasher.value(value)?;
     let (value, length) = (hasher.digest, hasher.length);
-    Ok((Hashed { value, length }, hasher.zeros))
+    let hashed = Hashed {
+        value,
+        length,
+        unnamed_fields: hasher.unnamed_fields,
+    };
+    Ok((hashed, hasher.zeros))
 }
 
 struct Hasher<'p> {
@@ -97,6 +105,7 @@ struct Hasher<'p> {
     /// The name of the type of the value that has just begun.
     name: &'static str,
     length: usize,
+    unnamed_fields: usize,
     /// A longer collection or text ends the work at once.
     length_max: usize,
     check_at: usize,
@@ -452,7 +461,8 @@ impl<'h, 'p> Serializer for &'h mut Hasher<'p> {
         Ok(self.fields())
     }
 
-    fn serialize_tuple_struct(self, _: Name, _: usize) -> Result<Fields<'h, 'p>> {
+    fn serialize_tuple_struct(self, _: Name, length: usize) -> Result<Fields<'h, 'p>> {
+        self.unnamed_fields += length;
         Ok(self.fields())
     }
 
@@ -461,8 +471,9 @@ impl<'h, 'p> Serializer for &'h mut Hasher<'p> {
         _: Name,
         index: u32,
         name: Name,
-        _: usize,
+        length: usize,
     ) -> Result<Fields<'h, 'p>> {
+        self.unnamed_fields += length;
         self.variant(index, name).map(|()| self.fields())
     }
 

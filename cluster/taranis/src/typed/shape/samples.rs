@@ -4,6 +4,7 @@
 use std::{
     cell::{Cell, RefCell},
     collections::{BTreeMap, BTreeSet},
+    io::{self, Write as _},
 };
 
 use taranis_cluster::NOTICE;
@@ -86,12 +87,18 @@ impl Samples {
 
     /// Logs that a type's own code is about to run on a sample, unless it has before. It may never return.
     pub(super) fn announce(&self, name: &'static str, path: &str) {
-        if self.announced.borrow_mut().insert(name) {
-            tracing::info!(
-                target: NOTICE,
-                "tracing `{path}` builds a `{name}` from made-up values. If that hangs or ends the process, \
-                 set Service::TRACES_TYPES to false"
-            );
+        if !self.announced.borrow_mut().insert(name) {
+            return;
+        }
+        let text = format_args!(
+            "tracing `{path}` builds a `{name}` from made-up values. If that hangs or ends the process, set \
+             Service::TRACES_TYPES to false"
+        );
+        if cfg!(panic = "abort") && tracing::enabled!(target: NOTICE, tracing::Level::INFO) {
+            // A panic would end the process before another thread has written the line.
+            let _ = writeln!(io::stderr(), "taranis: {text}");
+        } else {
+            tracing::info!(target: NOTICE, "{text}");
         }
     }
 

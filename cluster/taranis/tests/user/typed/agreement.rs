@@ -80,6 +80,7 @@ impl From<u8> for Endless {
     fn from(number: u8) -> Self {
         if number != 42 {
             println!("got stuck");
+            std::thread::park_timeout(TIMEOUT);
             std::process::exit(1);
         }
         Self(number)
@@ -332,15 +333,14 @@ fn the_log_names_a_type_and_its_place_before_its_code_gets_a_made_up_value() {
     let settings = format!(
         "--set cluster.members={members} --set cluster.dir=cluster --set archive.dir=archive"
     );
-    let text = output(
-        &project,
-        &format!("node --dir {} {settings}", dir.display()),
-    );
+    let mut node = project.start(&format!("node --dir {} {settings}", dir.display()), "log");
     let notice = "tracing `Request` builds a `user::typed::agreement::Endless` from made-up values";
-    assert!(
-        text.contains("got stuck") && text.contains(notice),
-        "{text}"
-    );
+    until("the member hangs, and has named the place", || {
+        let text = project.read("log");
+        (text.contains("got stuck") && text.contains(notice)).then_some(())
+    });
+    node.kill().unwrap();
+    node.wait().unwrap();
 }
 
 #[test]

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `types` | The types in the table |
 //! | `values` | Their random values, and what those mean |
+//! | `edits` | What happens if a later build or a client has edited a type |
 //! | `log` | The capture of the warnings |
 
 mod log;
@@ -61,6 +62,7 @@ macro_rules! table {
             flatten: Flattened => Warned("`State.values[]"),
             skip_serializing_if: Sparse => Refused("`State.values[].it`"),
             skip_serializing_if_on_a_number: SparseNumber => Refused("`State.values[].it`"),
+            skip_serializing_if_in_a_tuple: SparseTuple => Refused("`State.values[].it"),
             skip_serializing: Unwritten => Warned("`Event`"),
             skip_deserializing: Unread => Warned("`Event`"),
             untagged: WithUntagged => Warned("`State.values[].it`"),
@@ -82,6 +84,9 @@ macro_rules! tests {
 }
 
 table!(tests);
+
+// It follows the macro that it uses.
+mod edits;
 
 #[derive(Clone, Serialize, Deserialize)]
 struct Store<T> {

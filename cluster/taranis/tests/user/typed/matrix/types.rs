@@ -74,6 +74,7 @@ record! {
     Flattened { #[serde(flatten)] it: Defaulted }
     Sparse { #[serde(skip_serializing_if = "Option::is_none")] it: Option<u32>, last: u32 }
     SparseNumber { #[serde(skip_serializing_if = "is_zero", default)] it: u32, last: u32 }
+    SparseTuple { it: Unnamed }
     Unwritten { #[serde(skip_serializing)] it: u32, last: u32 }
     Unread { #[serde(skip_deserializing)] it: u32, last: u32 }
     WithUntagged { it: Untagged }
@@ -204,7 +205,12 @@ pub enum SkippedFirst {
     Sell,
 }
 
+/// Without its first field, its bytes are those of another value.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Unnamed(#[serde(skip_serializing_if = "is_zero")] u32, u32, Vec<u32>);
+
 leaves! {
+    Unnamed: |rng| Self(0, u32::random(rng), vec![1, 7]);
     Converted: |rng| String::random(rng).into();
     Checked: |rng| Self(rng.u8(..=100));
     Rounded: |rng| Self(rng.u32(..));
