@@ -47,7 +47,10 @@ struct Encoder<'a> {
     name: &'static str,
 }
 
-/// The serializer of fields or elements.
+/// The serializer of the fields of a tuple, a struct or a variant.
+struct Fields<'a>(&'a mut Vec<u8>);
+
+/// The serializer of a collection's elements.
 struct Parts<'a> {
     bytes: &'a mut Vec<u8>,
     /// Where each element begins, if they are to be sorted.
@@ -84,15 +87,9 @@ impl<'a> Encoder<'a> {
     }
 
     #[inline]
-    fn fields(self) -> Parts<'a> {
-        let (bytes, starts) = (self.bytes, None);
-        Parts { bytes, starts }
-    }
-
-    #[inline]
-    fn variant(mut self, index: u32) -> Result<Parts<'a>> {
-        self.postcard().serialize_u32(index)?;
-        Ok(self.fields())
+    fn variant(self, index: u32) -> Result<Fields<'a>> {
+        varint(self.bytes, index.into());
+        Ok(Fields(self.bytes))
     }
 
     #[inline]
@@ -103,6 +100,28 @@ impl<'a> Encoder<'a> {
             bytes: self.bytes,
             starts: is_sorted.then(Vec::new),
         })
+    }
+}
+
+/// Appends a number as postcard does, which itself would call `memcpy` for each.
+#[inline]
+fn varint(bytes: &mut Vec<u8>, mut value: u64) {
+    while value >= 0x80 {
+        bytes.push(value as u8 | 0x80);
+        value >>= 7;
+    }
+    bytes.push(value as u8);
+}
+
+impl Fields<'_> {
+    #[inline]
+    fn element<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<()> {
+        append(value, self.0)
+    }
+
+    #[inline]
+    fn finish(self) -> Result<()> {
+        Ok(())
     }
 }
 
@@ -152,27 +171,49 @@ macro_rules! as_postcard {
     )*};
 }
 
+macro_rules! as_varint {
+    ($($unsigned:ident($from:ty))*; $($signed:ident($type:ty))*) => {
+        $(
+            #[inline]
+            fn $unsigned(self, value: $from) -> Result<()> {
+                varint(self.bytes, value.into());
+                Ok(())
+            }
+        )*
+        $(
+            #[inline]
+            fn $signed(self, value: $type) -> Result<()> {
+                let value = i64::from(value);
+                self.serialize_u64((value << 1 ^ value >> 63).cast_unsigned())
+            }
+        )*
+    };
+}
+
 impl<'a> Serializer for Encoder<'a> {
     type Ok = ();
     type Error = postcard::Error;
     type SerializeSeq = Parts<'a>;
     type SerializeMap = Parts<'a>;
-    type SerializeTuple = Parts<'a>;
-    type SerializeTupleStruct = Parts<'a>;
-    type SerializeTupleVariant = Parts<'a>;
-    type SerializeStruct = Parts<'a>;
-    type SerializeStructVariant = Parts<'a>;
+    type SerializeTuple = Fields<'a>;
+    type SerializeTupleStruct = Fields<'a>;
+    type SerializeTupleVariant = Fields<'a>;
+    type SerializeStruct = Fields<'a>;
+    type SerializeStructVariant = Fields<'a>;
 
     as_postcard! {
         serialize_bool(value: bool) serialize_char(value: char)
-        serialize_i8(value: i8) serialize_i16(value: i16) serialize_i32(value: i32)
-        serialize_i64(value: i64) serialize_i128(value: i128)
-        serialize_u8(value: u8) serialize_u16(value: u16) serialize_u32(value: u32)
-        serialize_u64(value: u64) serialize_u128(value: u128)
+        serialize_i8(value: i8) serialize_i128(value: i128)
+        serialize_u8(value: u8) serialize_u128(value: u128)
         serialize_f32(value: f32) serialize_f64(value: f64)
         serialize_str(value: &str) serialize_bytes(value: &[u8])
         serialize_none() serialize_unit() serialize_unit_struct(name: Name)
         serialize_unit_variant(name: Name, index: u32, variant: Name)
+    }
+
+    as_varint! {
+        serialize_u16(u16) serialize_u32(u32) serialize_u64(u64);
+        serialize_i16(i16) serialize_i32(i32) serialize_i64(i64)
     }
 
     fn collect_str<T: Display + ?Sized>(mut self, value: &T) -> Result<()> {
@@ -227,27 +268,33 @@ impl<'a> Serializer for Encoder<'a> {
     }
 
     #[inline]
-    fn serialize_tuple(self, _: usize) -> Result<Parts<'a>> {
-        Ok(self.fields())
+    fn serialize_tuple(self, _: usize) -> Result<Fields<'a>> {
+        Ok(Fields(self.bytes))
     }
 
     #[inline]
-    fn serialize_tuple_struct(self, _: Name, _: usize) -> Result<Parts<'a>> {
-        Ok(self.fields())
+    fn serialize_tuple_struct(self, _: Name, _: usize) -> Result<Fields<'a>> {
+        Ok(Fields(self.bytes))
     }
 
     #[inline]
-    fn serialize_tuple_variant(self, _: Name, index: u32, _: Name, _: usize) -> Result<Parts<'a>> {
+    fn serialize_tuple_variant(self, _: Name, index: u32, _: Name, _: usize) -> Result<Fields<'a>> {
         self.variant(index)
     }
 
     #[inline]
-    fn serialize_struct(self, _: Name, _: usize) -> Result<Parts<'a>> {
-        Ok(self.fields())
+    fn serialize_struct(self, _: Name, _: usize) -> Result<Fields<'a>> {
+        Ok(Fields(self.bytes))
     }
 
     #[inline]
-    fn serialize_struct_variant(self, _: Name, index: u32, _: Name, _: usize) -> Result<Parts<'a>> {
+    fn serialize_struct_variant(
+        self,
+        _: Name,
+        index: u32,
+        _: Name,
+        _: usize,
+    ) -> Result<Fields<'a>> {
         self.variant(index)
     }
 
@@ -257,8 +304,8 @@ impl<'a> Serializer for Encoder<'a> {
 }
 
 macro_rules! parts {
-    ($($name:ident::$method:ident($($key:ty)?);)*) => {$(
-        impl ser::$name for Parts<'_> {
+    ($($parts:ident: $name:ident::$method:ident($($key:ty)?);)*) => {$(
+        impl ser::$name for $parts<'_> {
             type Ok = ();
             type Error = postcard::Error;
 
@@ -284,12 +331,12 @@ macro_rules! parts {
 }
 
 parts! {
-    SerializeSeq::serialize_element();
-    SerializeTuple::serialize_element();
-    SerializeTupleStruct::serialize_field();
-    SerializeTupleVariant::serialize_field();
-    SerializeStruct::serialize_field(Name);
-    SerializeStructVariant::serialize_field(Name);
+    Parts: SerializeSeq::serialize_element();
+    Fields: SerializeTuple::serialize_element();
+    Fields: SerializeTupleStruct::serialize_field();
+    Fields: SerializeTupleVariant::serialize_field();
+    Fields: SerializeStruct::serialize_field(Name);
+    Fields: SerializeStructVariant::serialize_field(Name);
 }
 
 impl ser::SerializeMap for Parts<'_> {
@@ -356,6 +403,18 @@ mod tests {
             encode(&value).unwrap(),
             postcard::to_stdvec(&value).unwrap()
         );
+    }
+
+    #[test]
+    fn numbers_have_the_bytes_of_postcard_at_every_length() {
+        let edges = (0..64).flat_map(|bits| [-1, 0, 1].map(|it| (1_i64 << bits).wrapping_add(it)));
+        for it in edges.flat_map(|it| [it, !it]) {
+            let value = (it, it as u64, it as i32, it as u32, it as i16, it as u16);
+            assert_eq!(
+                encode(&value).unwrap(),
+                postcard::to_stdvec(&value).unwrap()
+            );
+        }
     }
 
     #[test]
