@@ -143,7 +143,7 @@ pub mod __private {
 
     pub use crate::client::typed::{
         client_of_consumer, declare_version, hold_messages, non_blocking, renew_if_forgotten,
-        request_guarded, session_count, take_replies,
+        request_guarded, request_timeout, session_count, take_replies,
     };
     pub use crate::consensus::output::{hash, mix};
     pub use crate::module::monitoring::statistics::IMPAIRED;

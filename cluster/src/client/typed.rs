@@ -1,6 +1,6 @@
 //! What the typed clients of the crate `taranis` need beyond the public API.
 
-use taranis_runtime::clock::Now;
+use taranis_runtime::{clock::Now, config::Nanos};
 use taranis_transport::uri::ChannelUri;
 
 use super::{BlockingClient, ClusterClient, ClusterError, Consumer};
@@ -32,6 +32,11 @@ pub fn declare_version(client: &mut ClusterClient, version: u16) {
     {
         *channel = uri.to_string();
     }
+}
+
+/// Returns how long a client waits for an answer.
+pub fn request_timeout(client: &ClusterClient) -> Nanos {
+    client.machine.context().request_timeout
 }
 
 /// Returns how many sessions a client has opened.

@@ -38,8 +38,8 @@
 //! | You want to | Client | Blocks |
 //! |---|---|---|
 //! | Send one request or query at a time | `typed::Client` | Yes |
-//! | Keep many requests in flight, without queries | `typed::Gateway` | No |
-//! | Read the events that the service publishes, and resume from a cursor | `typed::Consumer` | Yes |
+//! | Keep many requests in flight, and send queries beside them | `typed::Gateway` | No |
+//! | Read the events that the service publishes, and resume from a cursor | `typed::Consumer` | Unless it is polled |
 //!
 //! A request from `typed::Client::connect` or from a `typed::Gateway` is applied exactly once, even if
 //! the leader fails.

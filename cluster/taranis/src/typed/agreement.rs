@@ -63,10 +63,12 @@ impl Agreement {
         }
     }
 
-    /// Returns whether this is about the member and the service that `options` name.
-    #[inline]
-    pub(super) fn has_target(&self, options: QueryOptions) -> bool {
-        (self.target.member, self.target.service_id) == (options.member, options.service_id)
+    /// Has the next poll repeat an open question at the level of `options`, because another query has replaced it.
+    pub(super) fn ask_again_with(&mut self, options: QueryOptions) {
+        self.target = self.target.with_level(options.level);
+        if let Some(search) = &mut self.search {
+            search.is_asking = false;
+        }
     }
 
     /// Returns whether messages were allowed at the end of the last call.
@@ -124,7 +126,9 @@ impl Agreement {
             return Ok(true);
         }
         let asked = self.ask(client, types, now);
-        hold_messages(client, self.allowed_session != Some(self.session));
+        if self.exchange != Exchange::Queries {
+            hold_messages(client, self.allowed_session != Some(self.session));
+        }
         asked.map(|()| self.is_reached())
     }
 
@@ -211,6 +215,23 @@ impl Agreement {
         }
         (self.search, self.verdict) = (None, Some(verdict));
         self.allowed_session = Some(self.session);
+    }
+}
+
+/// A comparison for each member and service that a client has sent a query to.
+#[derive(Default)]
+pub(super) struct QueryAgreements(Vec<Agreement>);
+
+impl QueryAgreements {
+    pub(super) fn of(&mut self, options: QueryOptions) -> &mut Agreement {
+        let place = |it: QueryOptions| (it.member, it.service_id);
+        let mut all = self.0.iter();
+        let known = all.position(|it| place(it.target) == place(options));
+        let index = known.unwrap_or_else(|| {
+            (self.0).push(Agreement::with_target(Exchange::Queries, options));
+            self.0.len() - 1
+        });
+        &mut self.0[index]
     }
 }
 

@@ -5,7 +5,7 @@ use std::marker::PhantomData;
 use taranis_cluster::__private::{Exchange, declare_version, non_blocking, request_guarded};
 
 use super::{
-    agreement::Agreement,
+    agreement::{Agreement, QueryAgreements},
     service::{Service, last_version},
     types::{Root, Types},
 };
@@ -20,8 +20,7 @@ pub struct Client<S> {
     buffer: Vec<u8>,
     types: Types,
     requests: Agreement,
-    /// There is one for each member and service that has been asked.
-    queries: Vec<Agreement>,
+    queries: QueryAgreements,
     service: PhantomData<fn() -> S>,
 }
 
@@ -46,7 +45,7 @@ impl<S: Service> Client<S> {
             buffer: Vec::new(),
             types: Types::of_client::<S>(&[Exchange::Requests, Exchange::Queries]),
             requests: Agreement::new(Exchange::Requests),
-            queries: Vec::new(),
+            queries: QueryAgreements::default(),
             service: PhantomData,
         })
     }
@@ -86,19 +85,15 @@ impl<S: Service> Client<S> {
     ) -> Result<(S::Answer, i64), ClusterError> {
         let (connection, types) = (&mut self.connection, &self.types);
         let query = types.encode(Root::Query, query, &mut self.buffer)?;
-        let known = self.queries.iter().position(|it| it.has_target(options));
-        let index = known.unwrap_or_else(|| {
-            (self.queries).push(Agreement::with_target(Exchange::Queries, options));
-            self.queries.len() - 1
-        });
+        let agreement = self.queries.of(options);
         loop {
-            self.queries[index].reach(connection, types, options)?;
+            agreement.reach(connection, types, options)?;
             let answer = connection
                 .query_with(options, query)
                 .and_then(|it| Ok((types.decode(Root::Answer, it.bytes)?, it.log_position)));
             // The answer on a new session may be from a cluster with other types.
             let is_timeout = matches!(answer, Err(ClusterError::QueryUnanswered { .. }));
-            if is_timeout || self.queries[index].holds_for(non_blocking(connection)) {
+            if is_timeout || agreement.holds_for(non_blocking(connection)) {
                 return answer;
             }
         }

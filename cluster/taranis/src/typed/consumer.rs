@@ -1,4 +1,4 @@
-//! The blocking consumer that takes a service's types.
+//! The consumer that takes a service's types.
 
 use std::{collections::VecDeque, io, os::fd::BorrowedFd, time::Duration};
 
@@ -12,11 +12,12 @@ use super::{
 };
 use crate::{
     Now,
-    client::{ClientError, SharedClient},
+    client::{Aeron, ClientError, SharedClient},
     cluster::{self, ClientDriver, ClusterError, Cursor, QueryOptions, client_of},
 };
 
-/// A blocking reader of the events that the service `S` publishes. As an iterator, it never ends.
+/// A reader of the events that the service `S` publishes. As an iterator, it blocks and never ends. An agent or a
+/// loop [polls](Self::poll) it instead.
 ///
 /// Each event comes with the cursor after it. Store the two together, and resume from that cursor.
 #[non_exhaustive]
@@ -26,8 +27,8 @@ pub struct Consumer<S: Service> {
     received: VecDeque<Result<(S::Event, Cursor), ClusterError>>,
     types: Types,
     agreement: Agreement,
-    aeron: SharedClient,
-    _driver: ClientDriver,
+    aeron: Aeron,
+    _own: Option<(SharedClient, ClientDriver)>,
 }
 
 impl<S: Service> Consumer<S> {
@@ -44,19 +45,28 @@ impl<S: Service> Consumer<S> {
     ///
     /// # Errors
     /// Fails like [`ClientDriver::find_or_start`]. It does not wait for the cluster.
-    pub fn connect_with(mut consumer: cluster::Consumer) -> Result<Self, ClusterError> {
+    pub fn connect_with(consumer: cluster::Consumer) -> Result<Self, ClusterError> {
         let driver = ClientDriver::find_or_start()?;
+        let shared = driver.connect()?;
+        let mut consumer = Self::new(shared.aeron(), consumer);
+        consumer._own = Some((shared, driver));
+        Ok(consumer)
+    }
+
+    /// Reads through your own Aeron client, such as an agent's or that of the builder's `add_invoked_client`. If your
+    /// thread runs that client's conductor, only [poll](Self::poll) the consumer.
+    pub fn new(aeron: &Aeron, mut consumer: cluster::Consumer) -> Self {
         let (client, service_id) = client_of_consumer(&mut consumer);
         declare_version(client, last_version::<S>());
         let target = QueryOptions::default().with_service(service_id);
-        Ok(Self {
+        Self {
             consumer: Some(consumer),
             received: VecDeque::new(),
             types: Types::of_client::<S>(&[Exchange::Events]),
             agreement: Agreement::with_target(Exchange::Events, target),
-            aeron: driver.connect()?,
-            _driver: driver,
-        })
+            aeron: aeron.clone(),
+            _own: None,
+        }
     }
 
     /// Returns the next event, or `None` if there is none within `timeout`.
@@ -70,35 +80,74 @@ impl<S: Service> Consumer<S> {
         &mut self,
         timeout: Duration,
     ) -> Result<Option<(S::Event, Cursor)>, ClusterError> {
-        let (aeron, began_ns) = (self.aeron.aeron(), Now::read().mono_ns);
-        while self.received.is_empty()
-            && let Some(consumer) = &mut self.consumer
-        {
-            if aeron.is_closed() {
-                return Err(ClientError::Closed.into());
-            }
+        let began_ns = Now::read().mono_ns;
+        loop {
             let now = Now::read();
-            let (client, _) = client_of_consumer(consumer);
-            if !self.agreement.holds_for(client) {
-                client.poll(aeron, now, |_| {})?;
-            }
-            if self.agreement.poll(client, &self.types, now)? {
-                let polled = consumer.poll(aeron, now, |bytes, cursor| {
-                    let event = self.types.decode(Root::Event, bytes);
-                    let event = event.map(|event| (event, cursor));
-                    self.received.push_back(event.map_err(Into::into));
-                });
-                // The error comes after the events that have preceded it.
-                self.received.extend(polled.err().map(Err));
-            }
+            self.receive(now)?;
             let waited = Duration::from_nanos((now.mono_ns - began_ns).unsigned_abs());
             if !self.received.is_empty() || waited >= timeout {
-                break;
+                return self.received.pop_front().transpose();
             }
-            let pause = consumer.prepare_to_wait(aeron, now).min(timeout - waited);
-            wait(consumer.descriptor(), pause)?;
+            let pause = self.prepare_to_wait(now).min(timeout - waited);
+            wait(self.descriptor(), pause)?;
         }
-        self.received.pop_front().transpose()
+    }
+
+    /// Passes the events that have arrived to `handler`, each with the cursor after it, and returns their number.
+    /// It never blocks.
+    ///
+    /// # Errors
+    /// Fails like [`Self::next_within`]. The events before the error have then been passed on.
+    pub fn poll(
+        &mut self,
+        now: Now,
+        mut handler: impl FnMut(S::Event, Cursor),
+    ) -> Result<usize, ClusterError> {
+        self.receive(now)?;
+        let count = self.received.len();
+        while let Some((event, cursor)) = self.received.pop_front().transpose()? {
+            handler(event, cursor);
+        }
+        Ok(count)
+    }
+
+    /// See [`ClusterClient::descriptor`](cluster::ClusterClient::descriptor).
+    ///
+    /// # Errors
+    /// The first call fails if the process can open no more descriptors.
+    pub fn descriptor(&mut self) -> io::Result<BorrowedFd<'_>> {
+        let consumer = self.consumer.as_mut().ok_or(io::ErrorKind::NotConnected)?;
+        consumer.descriptor()
+    }
+
+    /// See [`ClusterClient::prepare_to_wait`](cluster::ClusterClient::prepare_to_wait).
+    pub fn prepare_to_wait(&mut self, now: Now) -> Duration {
+        let idle = self.consumer.as_mut().filter(|_| self.received.is_empty());
+        idle.map_or(Duration::ZERO, |it| it.prepare_to_wait(&self.aeron, now))
+    }
+
+    /// Polls the cluster once, unless earlier events wait.
+    fn receive(&mut self, now: Now) -> Result<(), ClusterError> {
+        if !self.received.is_empty() {
+            return Ok(());
+        }
+        let aeron = &self.aeron;
+        let open = self.consumer.as_mut().filter(|_| !aeron.is_closed());
+        let consumer = open.ok_or(ClientError::Closed)?;
+        let (client, _) = client_of_consumer(consumer);
+        if !self.agreement.holds_for(client) {
+            client.poll(aeron, now, |_| {})?;
+        }
+        if self.agreement.poll(client, &self.types, now)? {
+            let polled = consumer.poll(aeron, now, |bytes, cursor| {
+                let event = self.types.decode(Root::Event, bytes);
+                let event = event.map(|event| (event, cursor));
+                self.received.push_back(event.map_err(Into::into));
+            });
+            // The error comes after the events that have preceded it.
+            self.received.extend(polled.err().map(Err));
+        }
+        Ok(())
     }
 }
 

@@ -10,13 +10,16 @@ use super::{
     agreement::Agreement,
     consumer::wait,
     id_file::IdFile,
+    queries::Queries,
     service::{Service, last_version},
     types::{Root, Types},
 };
 use crate::{
     Now,
     client::{Aeron, ClientError, Refused, SharedClient},
-    cluster::{CallerId, ClientDriver, ClientEvent, ClusterClient, ClusterError, client_of},
+    cluster::{
+        CallerId, ClientDriver, ClientEvent, ClusterClient, ClusterError, QueryOptions, client_of,
+    },
 };
 
 /// A client of the service `S` with a window of requests in flight, for gateways and agents. It never blocks.
@@ -47,6 +50,7 @@ pub struct Gateway<S: Service> {
     types: Types,
     agreement: Agreement,
     flight: Flight<S::Request>,
+    queries: Queries<S::Answer>,
     /// The request that waits for room on the ingress. Its bytes are in `buffer`.
     unsent: Option<S::Request>,
     buffer: Vec<u8>,
@@ -88,12 +92,13 @@ impl<S: Service> Gateway<S> {
         Self {
             client: Some(client.with_window(window)),
             window: window.max(1),
-            types: Types::of_client::<S>(&[Exchange::Requests]),
+            types: Types::of_client::<S>(&[Exchange::Requests, Exchange::Queries]),
             agreement: Agreement::new(Exchange::Requests),
             flight: Flight {
                 requests: VecDeque::new(),
                 first: None,
             },
+            queries: Queries::new(),
             unsent: None,
             buffer: Vec::new(),
             id_file: None,
@@ -231,6 +236,7 @@ impl<S: Service> Gateway<S> {
             self.id_file = self.id_file.take().and_then(|it| it.after(&error));
             return Err(error);
         }
+        self.advance_query(now);
         match self.unsent.take().map(|it| self.offer(it, now)) {
             Some(Err((request, error))) => {
                 handler(request, Err(error));
@@ -238,6 +244,33 @@ impl<S: Service> Gateway<S> {
             }
             _ => Ok(ended),
         }
+    }
+
+    /// Starts a query, and abandons one that is still pending. By default, the leader answers, and the answer
+    /// reflects every request that has had its outcome. Requests go on meanwhile.
+    ///
+    /// # Errors
+    /// Fails with [`ClusterError::Codec`] if the query cannot be encoded.
+    pub fn begin_query(
+        &mut self,
+        options: QueryOptions,
+        query: &S::Query,
+        now: Now,
+    ) -> Result<(), ClusterError> {
+        let client = self.client.as_ref().ok_or(ClientError::Closed)?;
+        (self.queries).begin((client, &self.types), options, query, now)?;
+        self.advance_query(now);
+        Ok(())
+    }
+
+    /// Returns the answer to the pending query once it has arrived, with the log position whose state it reflects.
+    /// Call it after each [poll](Self::poll), which receives the answer.
+    ///
+    /// # Errors
+    /// Fails like [`ClusterClient::poll_query`], or with [`ClusterError::Codec`]. An error ends only the query.
+    pub fn poll_query(&mut self, now: Now) -> Result<Option<(S::Answer, i64)>, ClusterError> {
+        let client = self.client.as_ref().ok_or(ClientError::Closed)?;
+        self.queries.take(client, now).transpose()
     }
 
     /// Sleeps until a poll may have work, or for `timeout`. An agent or an event loop does not call this.
@@ -283,6 +316,14 @@ impl<S: Service> Gateway<S> {
             self.flight.first = Some(committed + 1);
         }
         Ok(())
+    }
+
+    #[inline]
+    fn advance_query(&mut self, now: Now) {
+        if let Some(client) = &mut self.client {
+            let is_free = self.agreement.holds_for(client);
+            self.queries.advance((client, &self.types), is_free, now);
+        }
     }
 
     /// Offers the request whose bytes are in the buffer, or keeps it for the next poll.

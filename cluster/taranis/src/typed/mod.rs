@@ -20,7 +20,7 @@
 //! | `snapshot`, `digest`, `hasher/` | Saving and hashing the state |
 //! | `places`, `zeros` | Where two states differ, and the one change of form that is no difference |
 //! | `collections`, `stack` | What serde does not say about a collection, and the stack for a deep state |
-//! | `client`, `gateway`, `consumer`, `agreement` | The clients, and their check of the cluster's types |
+//! | `client`, `gateway`, `queries`, `consumer`, `agreement` | The clients, and their check of the cluster's types |
 //! | `testing` | The test kit and the replay with the same types |
 //!
 #![doc = concat!("```no_run\n", include_str!("../../examples/tutorial/main.rs"), "```")]
@@ -38,6 +38,7 @@ mod gateway;
 mod hasher;
 mod id_file;
 mod places;
+mod queries;
 mod service;
 mod shape;
 mod snapshot;

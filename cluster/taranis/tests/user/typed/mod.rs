@@ -13,6 +13,7 @@ mod gateway;
 mod harmless;
 mod matrix;
 mod members;
+mod polled_clients;
 mod released_shapes;
 mod sizes;
 
