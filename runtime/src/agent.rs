@@ -59,6 +59,12 @@ pub trait Agent: Send {
         AgentProfile::default()
     }
 
+    /// Returns what the thread's caller may read between duty cycles. Do not override it.
+    #[doc(hidden)]
+    fn __state(&self) -> Option<&dyn std::any::Any> {
+        None
+    }
+
     // These methods belong to the released interface. The runtime calls them, so that an agent may
     // override either them or `profile`.
     #[doc(hidden)]

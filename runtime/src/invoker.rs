@@ -333,7 +333,7 @@ impl Invoker {
         Ok(cycled)
     }
 
-    fn group(&self) -> Option<&AgentGroup> {
+    pub(crate) fn group(&self) -> Option<&AgentGroup> {
         match &self.state {
             State::Bound(bound) => bound.peek().map(|group| &**group),
             State::Unbound(_) | State::Ended => None,

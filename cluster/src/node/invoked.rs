@@ -4,7 +4,7 @@
 use std::{io, os::fd::BorrowedFd, time::Duration};
 
 use taranis_runtime::{
-    __private::allow_brief_cycles,
+    __private::{allow_brief_cycles, invoked_state},
     halt::HaltReason,
     invoker::{CycleStatus, Invoker, WrongThread},
     io::IoWork,
@@ -138,6 +138,17 @@ impl Invoked {
         let mut status = self.status.as_ref()?.read();
         status.is_serving &= !self.is_stopping();
         Some(status)
+    }
+
+    /// Returns the state of the first invoked service whose state is an `S`, without a copy or a lock. That is a
+    /// typed service in the version that is in force, or the result of
+    /// [`state_for_invoker`](crate::service::ClusteredService::state_for_invoker).
+    ///
+    /// It is `None` if that service runs on another thread, has not loaded its snapshot yet, or has ended. The
+    /// state may be outdated or wrong unless the member [serves](MemberStatus::is_serving). Even then, other
+    /// members may be ahead of it, which only a query rules out.
+    pub fn state<S: 'static>(&self) -> Option<&S> {
+        invoked_state(&self.invoker)
     }
 
     /// Returns whether a request or an error stops the node. It takes a few loads. The caller may then

@@ -21,6 +21,7 @@ pub(crate) mod settings;
 use std::{ffi::OsString, path::Path, process::ExitCode};
 
 use clap::{Parser, Subcommand};
+use taranis_runtime::halt::HaltReason;
 use tracing_subscriber::filter::LevelFilter;
 
 use self::{
@@ -38,6 +39,7 @@ use crate::{
 const CLI: CliOutput = CliOutput("taranis");
 
 type Setup<'a> = Box<dyn FnMut(&mut NodeBuilder, &NodeSettings) -> Result<(), ServiceError> + 'a>;
+type Loop<'a> = Box<dyn FnMut(NodeBuilder, &NodeSettings) -> Result<HaltReason, ServiceError> + 'a>;
 
 /// The command line of a program that runs a clustered service.
 ///
@@ -58,6 +60,7 @@ type Setup<'a> = Box<dyn FnMut(&mut NodeBuilder, &NodeSettings) -> Result<(), Se
 pub struct Program<'a, F> {
     make_service: F,
     setup: Setup<'a>,
+    own_loop: Option<Loop<'a>>,
 }
 
 /// A member of a Taranis cluster.
@@ -86,6 +89,7 @@ impl<'a, S: ClusteredService + 'static, F: FnMut() -> S> Program<'a, F> {
         Self {
             make_service,
             setup: Box::new(|_, _| Ok(())),
+            own_loop: None,
         }
     }
 
@@ -97,6 +101,17 @@ impl<'a, S: ClusteredService + 'static, F: FnMut() -> S> Program<'a, F> {
     ) -> Self {
         let setup = Box::new(setup);
         Self { setup, ..self }
+    }
+
+    /// Has `run` drive the member in the program's own loop, on the thread that calls [`Self::run`]. Whenever the
+    /// member starts, `run` receives the builder with its components, [invokes](NodeBuilder::invoke_data_path) it, and
+    /// returns the result of [`wait`](crate::node::Invoked::wait).
+    pub fn with_loop(
+        self,
+        run: impl FnMut(NodeBuilder, &NodeSettings) -> Result<HaltReason, ServiceError> + 'a,
+    ) -> Self {
+        let own_loop = Some(Box::new(run) as Loop<'a>);
+        Self { own_loop, ..self }
     }
 
     /// Runs the command that `arguments` name, and prints any error. The first argument is the program, as
@@ -112,13 +127,7 @@ impl<'a, S: ClusteredService + 'static, F: FnMut() -> S> Program<'a, F> {
         };
         let log = log::begin(log_level);
         let done = match command {
-            Command::Node(flags) => flags.run(
-                |_| Ok(()),
-                |builder, settings| {
-                    builder.add_member(settings, Some(Box::new((self.make_service)())))?;
-                    (self.setup)(builder, settings).map_err(setup_failed)
-                },
-            ),
+            Command::Node(flags) => self.run_node(&flags),
             Command::Dev(dev) => dev.run(DevProgram {
                 started_as: &started_as,
                 node_flags: &[],
@@ -130,13 +139,29 @@ impl<'a, S: ClusteredService + 'static, F: FnMut() -> S> Program<'a, F> {
         drop(log);
         cli.report_result(done, NodeError::is_config_error)
     }
+
+    fn run_node(&mut self, flags: &NodeFlags) -> Result<ExitCode, NodeError> {
+        let add_member = |builder: &mut NodeBuilder, settings: &NodeSettings| {
+            builder.add_member(settings, Some(Box::new((self.make_service)())))?;
+            (self.setup)(builder, settings).map_err(|error| failed("setup", error))
+        };
+        let Some(own_loop) = &mut self.own_loop else {
+            return flags.run(|_| Ok(()), add_member);
+        };
+        let run = |builder, settings: &NodeSettings| {
+            node::announce(settings, "in the program's own loop");
+            own_loop(builder, settings).map_err(|error| failed("loop", error))
+        };
+        flags.run_with(|_| Ok(()), add_member, run)
+    }
 }
 
-fn setup_failed(error: ServiceError) -> NodeError {
+/// Converts the error of a part of the program.
+fn failed(part: &str, error: ServiceError) -> NodeError {
     match error.downcast() {
         Ok(own) => *own,
         Err(other) => NodeError::Fault {
-            by: "the program's setup".to_owned(),
+            by: format!("the program's {part}"),
             why: other.to_string(),
         },
     }

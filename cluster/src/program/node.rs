@@ -25,7 +25,17 @@ impl NodeFlags {
     pub fn run(
         &self,
         check: impl FnOnce(&NodeSettings) -> Result<(), NodeError>,
+        add_member: impl FnMut(&mut NodeBuilder, &NodeSettings) -> Result<(), NodeError>,
+    ) -> Result<ExitCode, NodeError> {
+        self.run_with(check, add_member, on_own_threads)
+    }
+
+    /// Like [`Self::run`], but `run` starts the node and waits for its end.
+    pub(super) fn run_with(
+        &self,
+        check: impl FnOnce(&NodeSettings) -> Result<(), NodeError>,
         mut add_member: impl FnMut(&mut NodeBuilder, &NodeSettings) -> Result<(), NodeError>,
+        mut run: impl FnMut(NodeBuilder, &NodeSettings) -> Result<HaltReason, NodeError>,
     ) -> Result<ExitCode, NodeError> {
         let Some(settings) = self.settings.load(ProcessRole::Node)? else {
             return Ok(ExitCode::SUCCESS);
@@ -42,19 +52,24 @@ impl NodeFlags {
             }
             builder.add_archive(&settings)?;
             add_member(&mut builder, &settings)?;
-            let running = builder.run(&settings.process)?;
-            CLI.print_info(&format!(
-                "node {} on {}: {}, {}\n",
-                settings.cluster.context.member_id,
-                settings.aeron_dir().display(),
-                crate::node::__private::describe_threads(&settings),
-                running.backend()
-            ));
-            running.wait()
+            run(builder, &settings)
         };
         let ended = Supervisor::new()?.run(run_once);
         let HaltReason { by, why } = ended.map_err(|error| error.naming_setting(&settings))?;
         CLI.print_info(&format!("node ended: {by} {why}\n"));
         Ok(ExitCode::SUCCESS)
     }
+}
+
+fn on_own_threads(builder: NodeBuilder, settings: &NodeSettings) -> Result<HaltReason, NodeError> {
+    let running = builder.run(&settings.process)?;
+    let threads = crate::node::__private::describe_threads(settings);
+    announce(settings, &format!("{threads}, {}", running.backend()));
+    running.wait()
+}
+
+/// Prints that a node starts, and how its agents run.
+pub(super) fn announce(settings: &NodeSettings, threads: &str) {
+    let (id, dir) = (settings.cluster.context.member_id, settings.aeron_dir());
+    CLI.print_info(&format!("node {id} on {}: {threads}\n", dir.display()));
 }

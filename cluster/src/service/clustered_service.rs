@@ -237,6 +237,12 @@ pub trait ClusteredService: Send {
         0
     }
 
+    /// Returns what [`Invoked::state`](crate::node::Invoked::state) lends to the loop that invokes this
+    /// service. That is usually `Some(self)`. A typed service returns its state.
+    fn state_for_invoker(&self) -> Option<&dyn std::any::Any> {
+        None
+    }
+
     /// Returns whether this is one of the services of `taranis node`. Do not override it.
     #[doc(hidden)]
     fn __is_example(&self) -> bool {

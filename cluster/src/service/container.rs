@@ -559,4 +559,9 @@ impl Agent for ServiceContainer {
     fn profile(&self) -> AgentProfile {
         AgentProfile::MAY_IDLE
     }
+
+    fn __state(&self) -> Option<&dyn std::any::Any> {
+        let is_running = matches!(self.stage, Stage::Running(_));
+        is_running.then(|| self.service.state_for_invoker())?
+    }
 }

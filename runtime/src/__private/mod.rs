@@ -37,6 +37,6 @@ pub use sim_action::SimAction;
 pub use socket_buffers::granted_buffers;
 pub use sparse_copy::copy_sparse;
 pub use threads::{
-    inherited_cores, keep_off_cores, keep_off_cores_during, pinned_core, reserve_cores, set_timing,
-    share_turn_times, spawn_batch_thread, use_real_time_priority,
+    inherited_cores, invoked_state, keep_off_cores, keep_off_cores_during, pinned_core,
+    reserve_cores, set_timing, share_turn_times, spawn_batch_thread, use_real_time_priority,
 };

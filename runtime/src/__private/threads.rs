@@ -14,6 +14,12 @@ pub fn reserve_cores(runners: &mut Runners, cores: &[Core]) {
     runners.reserved = cores.to_vec();
 }
 
+/// Returns the first state of type `S` that an agent of this invoker shows, if the caller is its thread.
+pub fn invoked_state<S: 'static>(invoker: &Invoker) -> Option<&S> {
+    let mut agents = invoker.group()?.agents();
+    agents.find_map(|agent| agent.__state()?.downcast_ref())
+}
+
 /// Makes the calling thread avoid these cores, if it has others.
 pub fn keep_off_cores(cores: &[Core]) {
     pin::keep_off(cores);

@@ -253,6 +253,10 @@ impl AgentGroup {
         work
     }
 
+    pub(crate) fn agents(&self) -> impl Iterator<Item = &dyn Agent> {
+        self.slots.iter().filter_map(|slot| slot.agent.as_deref())
+    }
+
     /// Drops the agents after a panic. A destructor may panic on inconsistent state, which is
     /// ignored so that the first panic is the one reported.
     pub(crate) fn abandon_agents(&mut self) {

@@ -22,7 +22,7 @@ pub struct MemberStatus {
     /// run in other processes. It is never beyond the commit position.
     pub applied_position: Option<i64>,
     /// Whether the member leads or follows a leader's live log, and its services have caught up. That is not
-    /// so while it starts, replays, takes part in an election, is stalled or suspended, or stops.
+    /// so while it starts, replays, takes part in an election, is stalled or suspended, differs, or stops.
     pub is_serving: bool,
 }
 

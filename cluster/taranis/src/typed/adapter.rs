@@ -332,6 +332,11 @@ impl<S: Service> ClusteredService for Typed<S> {
         self.first_version.unwrap_or(S::VERSION)..=last_version::<S>()
     }
 
+    fn state_for_invoker(&self) -> Option<&dyn std::any::Any> {
+        defer!(self.service().state_for_invoker());
+        Some(&self.state)
+    }
+
     fn __typed(&self, version: u16) -> Option<&dyn TypedService> {
         match &self.earlier {
             Some(earlier) if version < S::VERSION => earlier.service().__typed(version),

@@ -253,8 +253,13 @@ fn a_loop_reads_the_status_and_is_a_client_on_each_backend_and_with_any_share_of
         let mut it = Loop::new(builder, &settings, roles);
         let first = it.statuses()[0];
         assert!(!first.is_serving && first.applied_position == Some(0));
+        assert!(it.nodes[0].state::<Count>().is_none());
         assert!(!it.exchange(), "{roles:?}");
         let (_, status) = it.settle();
+        let node = &it.nodes[0];
+        let count = node.state::<Count>().map(|it| it.0);
+        assert_eq!(count, (roles != ["consensus*"]).then_some(100));
+        assert!(node.state::<u64>().is_none());
         assert_eq!(status.leadership_term_id, 0);
         assert!(status.commit_position > 100 * 64, "{status:?}");
         let polling = Duration::from_millis(1);
@@ -317,6 +322,51 @@ fn one_session_follows_the_leader_to_its_own_member_and_away_again() {
     it.until("the window drains", |it| it.gateway.in_flight() == 0);
     let (leader, _) = it.settle();
     assert_eq!(it.exchange(), leader != 0);
+}
+
+/// A build of [`Count`] that counts otherwise, and responds the same.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Doubled(u64);
+
+impl Service for Doubled {
+    type Request = ();
+    type Response = u64;
+    type Query = ();
+    type Answer = u64;
+    type Event = ();
+
+    fn apply(&mut self, _: &mut Context<'_, '_, Self>, (): ()) -> Result<u64, Rejection> {
+        self.0 += 2;
+        Ok(self.0 / 2)
+    }
+}
+
+#[test]
+fn a_member_whose_state_differs_does_not_serve() {
+    let places = [0; 3].map(|_| Fixture::new("invoked-differs"));
+    let all = [0, 1, 2].map(|id| settings(&places, id));
+    let builder = member(NodeBuilder::without_signals(), &all[0]);
+    let mut it = Loop::new(builder, &all[0], &[]);
+    let invoke =
+        |builder: NodeBuilder, id: usize| builder.invoke_data_path(&all[id].process).unwrap();
+    it.nodes
+        .push(invoke(member(NodeBuilder::without_signals(), &all[1]), 1));
+    let other = NodeBuilder::without_signals().with_member(&all[2], Typed::<Doubled>::default());
+    it.nodes.push(invoke(other.unwrap(), 2));
+    if it.settle().0 == 2 {
+        it.transfer(&places[2], 0);
+    }
+    it.exchange();
+    it.until("only the other members serve", |it| {
+        let serving = it.statuses().into_iter().map(|it| it.is_serving);
+        serving.eq([true, true, false])
+    });
+    let (last, statuses) = (it.ended + 100, |it: &Loop| it.statuses()[2]);
+    it.until("it goes on following", |it| {
+        it.send_if(|number| number <= last);
+        assert!(!statuses(it).is_serving);
+        it.ended == last
+    });
 }
 
 #[test]

@@ -14,6 +14,7 @@ mod programs;
 mod reconnecting;
 mod released_paths;
 mod renamed_settings;
+mod reservations;
 mod services;
 mod settings_page;
 mod snippets;
