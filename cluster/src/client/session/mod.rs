@@ -63,6 +63,10 @@ const CLIENT_CLOSED: &str = "its Aeron client is closed: this client's own media
 /// # Threading
 /// A session belongs to one agent or application thread. None of its methods block.
 #[derive(Debug)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "the flags are independent of each other"
+)]
 pub struct ClusterSession {
     pub(super) aeron: Aeron,
     context: ClusterContext,

@@ -251,7 +251,7 @@ impl Exchange<'_> {
             return AnswerCode::Unsupported;
         };
         let earlier = self.earlier_events.filter(|_| query == EVENT_TYPES_QUERY);
-        let (version, shapes) = earlier.unwrap_or((typed.types_version(), typed.shapes()));
+        let (version, shapes) = earlier.unwrap_or_else(|| (typed.types_version(), typed.shapes()));
         answer.extend(version.to_le_bytes());
         answer.extend(shapes);
         match answer.len() <= answer_max {

@@ -275,12 +275,12 @@ mod tests {
             Vec::new()
         }
 
-        fn compare_with_stored(&self, _: &[u8]) -> super::super::Verdict {
-            super::super::Verdict::Equal
+        fn compare_with_stored(&self, _: &[u8]) -> Verdict {
+            Verdict::Equal
         }
 
-        fn compare_with_client(&self, _: &[u8], _: Exchange) -> [super::super::Verdict; 2] {
-            [const { super::super::Verdict::Equal }; 2]
+        fn compare_with_client(&self, _: &[u8], _: Exchange) -> [Verdict; 2] {
+            [const { Verdict::Equal }; 2]
         }
 
         fn hash(&self, length_max: usize) -> Option<Hashing> {
@@ -327,7 +327,7 @@ mod tests {
         for second in 1..=200 {
             digests.on_progress(second * step_ns);
             if digests.is_due(second, second * step_ns, &inline()) {
-                found.extend(digests.poll(at(second), Some(&Sized(length))));
+                found.extend(digests.poll(at(second), Some(&Sized(length)), &mut inline()));
             }
             found.extend(digests.on_second(
                 [second, second + 1],

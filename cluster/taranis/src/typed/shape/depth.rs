@@ -33,7 +33,7 @@ mod tests {
 
     use crate::typed::shape::{Role, Tracer};
 
-    #[derive(Serialize, Deserialize)]
+    #[derive(Clone, Serialize, Deserialize)]
     struct Order {
         id: uuid::Uuid,
         #[serde(with = "rust_decimal::serde::str")]

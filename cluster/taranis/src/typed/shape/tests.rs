@@ -301,9 +301,11 @@ fn a_state_is_built_only_to_reach_a_later_element_of_a_tuple_and_then_empty() {
     assert_eq!(conversions::<(Indexed, u8)>(), 1);
 }
 
+type Branch<A> = (Binary<A>, Binary<A>, A);
+
 types! {
     #[serde(transparent)]
-    struct Binary<A>(Option<Box<(Binary<A>, Binary<A>, A)>>);
+    struct Binary<A>(Option<Box<Branch<A>>>);
     #[serde(transparent)]
     struct Forest<A>(Vec<(Trie<A>, Forest<A>, Trie<A>)>);
     #[serde(transparent)]
