@@ -14,7 +14,7 @@ use super::{
     module::{ControlAdapter, ControlCommand, Join, Termination, joined_log},
     output::Publisher,
     panics::{name_entry, note_entry},
-    queries::Queries,
+    queries::{Queries, Turn},
     safeguards::Safeguards,
     snapshot::{Snapshots, StoredState},
     state::{CallbackFailure, ServiceState},
@@ -320,13 +320,9 @@ impl Running {
 
     fn answer_queries(&mut self, service: &dyn ClusteredService, cycle: &Cycle<'_>) -> usize {
         let position = self.applied_position();
-        self.queries.answer(
-            (&mut self.state, &self.safeguards),
-            service,
-            &mut self.publisher,
-            position,
-            cycle.now.mono_ns,
-        )
+        let now_ns = cycle.now.mono_ns;
+        let turn = Turn::new(&mut self.state, &self.safeguards, service, position, now_ns);
+        self.queries.answer(turn, &mut self.publisher)
     }
 
     fn ack_on_request(&mut self) {

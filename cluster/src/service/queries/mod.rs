@@ -20,13 +20,12 @@ use taranis_transport::client::Aeron;
 
 pub(super) use kept::KeptAnswer;
 pub(super) use outlet::Outlet;
-pub(super) use responder::Sink;
+pub(super) use responder::{Sink, Turn};
 
-use self::responder::{Progress, Responder, Turn};
+use self::responder::{Progress, Responder};
 use super::{
-    buffer_pool::BufferPool, clustered_service::ClusteredService, error::ContainerError,
-    log::burst::Burst, output::Publisher, panics::read_only, safeguards::Safeguards,
-    state::ServiceState,
+    buffer_pool::BufferPool, error::ContainerError, log::burst::Burst, output::Publisher,
+    panics::read_only, state::ServiceState,
 };
 use crate::consensus::{codecs::query, output::SERVICE_ID_OFFSET};
 
@@ -104,27 +103,13 @@ impl Queries {
         });
     }
 
-    /// Answers the queries that `log_position` satisfies, and returns the work count. That position
+    /// Answers the queries that the turn's log position satisfies, and returns the work count. That position
     /// is the image's, which may lie behind an event that the service skips or inside a message.
-    pub(super) fn answer(
-        &mut self,
-        (state, safeguards): (&mut ServiceState, &Safeguards),
-        service: &dyn ClusteredService,
-        publisher: &mut Publisher,
-        log_position: i64,
-        now_ns: i64,
-    ) -> usize {
+    pub(super) fn answer(&mut self, mut turn: Turn<'_>, publisher: &mut Publisher) -> usize {
+        let (log_position, now_ns) = (turn.log_position, turn.now_ns);
         let share = self.burst.begin(now_ns);
         self.pass += 1;
-        let mut turn = Turn {
-            state,
-            safeguards,
-            service,
-            log_position,
-            now_ns,
-            pass: self.pass,
-            budget: share,
-        };
+        (turn.pass, turn.budget) = (self.pass, share);
         let before = self.waiting.len();
         self.waiting.retain_mut(|batch| {
             let since_ns = *batch.since_ns.get_or_insert(now_ns);

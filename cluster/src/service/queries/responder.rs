@@ -24,7 +24,7 @@ const REASON_MAX: usize = 1_000;
 const FRAME_OVERHEAD: usize = 128;
 
 /// What the batches of one duty cycle share.
-pub(super) struct Turn<'a> {
+pub(in crate::service) struct Turn<'a> {
     pub(super) state: &'a mut ServiceState,
     pub(super) safeguards: &'a Safeguards,
     pub(super) service: &'a dyn ClusteredService,
@@ -33,6 +33,27 @@ pub(super) struct Turn<'a> {
     pub(super) pass: u64,
     /// The number of queries that may still be answered.
     pub(super) budget: usize,
+}
+
+impl<'a> Turn<'a> {
+    /// Creates a turn that has no number and no budget yet.
+    pub(in crate::service) const fn new(
+        state: &'a mut ServiceState,
+        safeguards: &'a Safeguards,
+        service: &'a dyn ClusteredService,
+        log_position: i64,
+        now_ns: i64,
+    ) -> Self {
+        Self {
+            state,
+            safeguards,
+            service,
+            log_position,
+            now_ns,
+            pass: 0,
+            budget: 0,
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -125,11 +125,11 @@ impl Agreement {
         if self.holds_for(client) {
             return Ok(true);
         }
-        let asked = self.ask(client, types, now);
+        let requested = self.ask(client, types, now);
         if self.exchange != Exchange::Queries {
             hold_messages(client, self.allowed_session != Some(self.session));
         }
-        asked.map(|()| self.is_reached())
+        requested.map(|()| self.is_reached())
     }
 
     #[cold]

@@ -407,8 +407,7 @@ fn damage_is_a_warning_and_the_last_scrub_has_a_column() {
 }
 
 #[test]
-fn a_node_without_a_roster_is_told_to_found_a_cluster_only_if_all_members_say_that_they_have_none()
-{
+fn the_status_advises_founding_a_cluster_only_if_no_member_has_a_roster() {
     let own = [Peer {
         roster_role: MemberRole::Outside as i32,
         ..heard(1, 0, 0)

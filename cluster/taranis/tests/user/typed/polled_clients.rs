@@ -46,7 +46,7 @@ fn each_answer_is_that_of_the_latest_query_and_reflects_every_outcome_before_it(
     test.run(|cluster| {
         let mut clients = [0; 2].map(|_| ClusterClient::new(cluster.client_context()).ok());
         let (mut both, mut rng) = (None, cluster.rng().fork());
-        let (mut ended, mut consumed, mut answers, mut asked) = (0, 0, 0, None);
+        let (mut ended, mut consumed, mut answers, mut pending) = (0, 0, 0, None);
         let (progress, progressed) = mpsc::channel();
         cluster.start_client(move |aeron, now| {
             let (gateway, consumer) = both.get_or_insert_with(|| {
@@ -63,7 +63,7 @@ fn each_answer_is_that_of_the_latest_query_and_reflects_every_outcome_before_it(
             match gateway
                 .poll_query(now)
                 .transpose()
-                .map(|it| (it, asked.take()))
+                .map(|it| (it, pending.take()))
             {
                 Some((Ok(((query, count), _)), Some((sent, before)))) => {
                     assert!(query == sent && count >= before, "{query} {count}");
@@ -73,16 +73,16 @@ fn each_answer_is_that_of_the_latest_query_and_reflects_every_outcome_before_it(
                 Some(other) => panic!("{other:?}"),
             }
             // Some queries are abandoned, some go to a follower, and the first begins before there is a session.
-            if ended < REQUESTS && (asked.is_none() || rng.u8(..20) == 0) {
+            if ended < REQUESTS && (pending.is_none() || rng.u8(..20) == 0) {
                 let (query, options) = (rng.u64(..8), QueryOptions::default());
                 let member = rng.bool().then(|| options.with_member(rng.i32(0..3)));
                 gateway.begin_query(member.unwrap_or(options), &query, now)?;
-                asked = Some((query, ended));
+                pending = Some((query, ended));
             }
             while gateway.next_number().is_some_and(|it| it <= REQUESTS) {
                 gateway.send((), now)?;
             }
-            let is_done = (ended, consumed, asked) == (REQUESTS, REQUESTS, None);
+            let is_done = (ended, consumed, pending) == (REQUESTS, REQUESTS, None);
             assert!(!is_done || answers > 10, "{answers}");
             Ok(is_done)
         });
