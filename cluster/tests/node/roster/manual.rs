@@ -275,7 +275,7 @@ impl Drop for Site {
 #[test]
 fn the_tests_below_run_every_block_of_the_page() {
     let sections = [
-        "Starting a new cluster",
+        "Starting a cluster by hand",
         "Turning it on in an existing cluster",
         "Adding a member",
         "Replacing a machine",
@@ -291,7 +291,7 @@ fn the_tests_below_run_every_block_of_the_page() {
 #[ignore = "takes too long for every run; `.ci/run long-runs` runs it"]
 fn a_cluster_is_founded_changed_and_recovered_as_the_page_says() {
     let mut site = Site::new(0);
-    for block in steps::<3>("Starting a new cluster") {
+    for block in steps::<3>("Starting a cluster by hand") {
         site.run(block);
     }
     site.await_voters(1, &[0, 1, 2]);
@@ -341,7 +341,7 @@ fn the_roster_is_turned_on_and_off_as_the_page_says() {
     const SECTION: &str = "Turning it on in an existing cluster";
     const NODES: [(usize, u8); 3] = [(0, 1), (1, 2), (2, 3)];
     let mut site = Site::new(1);
-    let [configure, _, connect] = steps("Starting a new cluster");
+    let [configure, _, connect] = steps("Starting a cluster by hand");
     site.run(&configure.replace(" --roster", ""));
     NODES.iter().for_each(|(id, host)| site.start(*id, *host));
     site.run(connect);
