@@ -10,12 +10,14 @@ use taranis::{
     client::{Aeron, SharedClient},
     cluster::{
         BlockingClient, CallerId, ClientEvent, ClientSession, Cluster, ClusterClient,
-        ClusterContext, ClusterError, ClusteredService, Level, Query, QueryError, ServiceError,
+        ClusterContext, ClusterError, ClusteredService, Level, Query, QueryError, QueryOptions,
+        ServiceError,
     },
     config::system_environment,
     node::{NodeError, NodeSettings, Supervisor, run_member},
     replay::{Comparison, RecordedLog, Replay},
     testing::{Failure, ServiceTest, TestCluster},
+    typed::{Client, Service},
 };
 
 #[derive(Default)]
@@ -121,6 +123,17 @@ fn query(cluster: &mut BlockingClient) -> Result<(), ClusterError> {
     let answer = cluster.query_at(2, Level::AtLeast(position), b"price")?; // on member 2
     println!("{}", answer.bytes.escape_ascii());
     Ok(())
+}
+
+fn query_a_follower<S: Service>(
+    client: &mut Client<S>,
+    key: &S::Query,
+) -> Result<[S::Answer; 2], ClusterError> {
+    let (answer, position) = client.query_with(QueryOptions::default(), key)?;
+    let on_member_2 = QueryOptions::default().with_member(2);
+    let options = on_member_2.with_level(Level::AtLeast(position));
+    let (same_or_newer, _) = client.query_with(options, key)?;
+    Ok([answer, same_or_newer])
 }
 
 fn read_in_place(
