@@ -1,7 +1,7 @@
 //! Checks the term history (the `TERM` entries of the recording log) against the term events in the
 //! log, and rebuilds it if they disagree (spec 09 §19.4 R, "At start").
 
-use super::{PlannedHistory, TermEntry, TermHistory};
+use super::{GAP_MAX, PlannedHistory, TermEntry, TermHistory};
 
 /// A `NewLeadershipTermEvent` found in the log. Apart from padding, it is the first frame of its
 /// term.
@@ -51,6 +51,24 @@ impl TermHistory {
             }
         }
         if agrees { Ok(()) } else { Err(good) }
+    }
+
+    /// Returns the position from which the log may hold a term that has no entry. Aeron's backup lists
+    /// only the term of its snapshot and that of its last query.
+    ///
+    /// A gap counts only if the log shows where the term before it ends. That holds if that term begins
+    /// within the log, or is at least `snapshot_term`, in which the replay begins.
+    pub(crate) fn first_gap(&self, log_start: i64, snapshot_term: Option<i64>) -> Option<i64> {
+        let first = self.entries.first()?;
+        if log_start == 0 && first.base > 0 && (1..=GAP_MAX).contains(&first.term) {
+            return Some(0);
+        }
+        let mut pairs = self.entries.iter().zip(&self.entries[1..]);
+        let (before, _) = pairs.find(|(before, after)| {
+            (2..=GAP_MAX).contains(&after.term.saturating_sub(before.term))
+                && (before.base >= log_start || snapshot_term.is_some_and(|it| it <= before.term))
+        })?;
+        Some(before.base.max(log_start))
     }
 
     /// Rebuilds the history from `events`, the term events found in the log from `scanned_from` on,

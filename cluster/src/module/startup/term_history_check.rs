@@ -89,13 +89,9 @@ impl Component for HistoryCheck {
         let mut term_history: TermHistory = common.term_history().clone();
         let term_history = if let Some(from) = check.from {
             term_history.rebuilt(from, append, &found)
-        } else if let Err(from) = term_history.check(check.log_start, append, |position| {
-            let at = found.partition_point(|event| event.base < position);
-            found
-                .get(at)
-                .copied()
-                .filter(|event| event.base == position)
-        }) {
+        } else if let Some(from) =
+            first_doubt(&mut term_history, check.log_start..append, &found, needs)
+        {
             check.scan = Some(Scan::between(from, append));
             check.from = Some(from);
             return Ok(1);
@@ -147,6 +143,24 @@ impl Component for HistoryCheck {
 
         Ok(())
     }
+}
+
+/// Returns the position from which the history disagrees with the events `found` in the log, or lacks a term.
+fn first_doubt(
+    term_history: &mut TermHistory,
+    log: Range<i64>,
+    found: &[TermEvent],
+    needs: &HistoryCheckNeeds<'_>,
+) -> Option<i64> {
+    let event_at = |position| {
+        let at = found.binary_search_by_key(&position, |event| event.base);
+        at.ok().map(|at| found[at])
+    };
+    let mismatch = term_history.check(log.start, log.end, event_at).err();
+    let snapshot = needs.recording_log.snapshot();
+    let snapshot = snapshot.filter(|it| it.log_position >= log.start);
+    let gap = term_history.first_gap(log.start, snapshot.map(|it| it.leadership_term_id));
+    mismatch.into_iter().chain(gap).min()
 }
 
 /// Returns the term before which an earlier process has checked the term history. That is the term of a
