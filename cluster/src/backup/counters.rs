@@ -54,7 +54,7 @@ const LABELS: [Row; 6] = [
     (
         type_id::BACKUP_LIVE_LOG_POSITION,
         "ClusterBackup live log position",
-        -1,
+        0,
     ),
     (
         type_id::BACKUP_QUERY_DEADLINE,

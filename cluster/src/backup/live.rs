@@ -419,7 +419,10 @@ impl Live {
         let Some(replayed_on) = stream.subscription.try_resolve_channel_endpoint_port() else {
             return Ok(false);
         };
-        let mut channel = ChannelUri::parse("aeron:udp?alias=backup")?;
+        // The recording shares the subscription's socket, which it finds by the tag, so both must ask for
+        // the same buffers.
+        let mut channel = ChannelUri::parse(&ctx.contexts.backup.catchup_channel)?;
+        channel.remove(keys::ENDPOINT);
         channel.put(keys::TAGS, &stream.begin.tag.to_string())?;
         channel.set_session_id(session_id)?;
         let (channel, remote) = (channel.to_string(), SourceLocation::Remote);

@@ -6,6 +6,7 @@ use taranis_runtime::{cycle::Rng, sbe::Message as _};
 use taranis_transport::{
     client::{Adding, Aeron, ExclusivePublication, Subscription},
     security::CredentialsSupplier,
+    uri::{ChannelUri, keys},
 };
 
 use super::{
@@ -233,7 +234,11 @@ impl Sources {
 
     fn begin(&self, endpoint: String, ctx: &QueryContext<'_>) -> Result<PendingQuery, BackupError> {
         let (aeron, contexts) = (ctx.aeron, ctx.contexts);
-        let channel = format!("aeron:udp?endpoint={endpoint}|term-length=64k");
+        let mut channel = ChannelUri::parse(&contexts.module.consensus_channel)?;
+        channel.put(keys::ENDPOINT, &endpoint)?;
+        if !channel.contains(keys::TERM_LENGTH) {
+            channel.put(keys::TERM_LENGTH, "64k")?;
+        }
         let stream_id = self.answers.stream_id();
         let mut supplier = contexts.credentials.as_ref().map(Credentials::supplier);
         let supplied = supplier.as_mut().map(|it| it.encoded_credentials());
@@ -256,7 +261,7 @@ impl Sources {
             endpoint,
             since_ns: ctx.now_ns,
             publication: Adding::Pending(
-                aeron.async_add_exclusive_publication(&channel, stream_id)?,
+                aeron.async_add_exclusive_publication(&channel.to_string(), stream_id)?,
             ),
             correlation_id: query.correlation_id,
             unsent: Some([query.to_vec(), progress.to_vec()].concat()),
@@ -295,7 +300,7 @@ impl PendingQuery {
             }
             match EgressMessage::decode(message.payload) {
                 Ok(EgressMessage::SessionEvent(event)) if event.correlation_id == query_id => {
-                    let reason = || format!("{:?} {}", event.code, event.detail);
+                    let reason = || format!("{} {}", event.code.aeron_name(), event.detail);
                     refusal = (event.code != EventCode::Ok).then(reason);
                 }
                 Ok(EgressMessage::Challenge(challenge)) if challenge.correlation_id == query_id => {

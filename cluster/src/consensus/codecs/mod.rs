@@ -101,6 +101,19 @@ pub const NODE_STATE: Schema = Schema {
     version: 10,
 };
 
+impl EventCode {
+    /// Returns the name that Aeron's error logs have.
+    pub(crate) const fn aeron_name(self) -> &'static str {
+        match self {
+            Self::Ok => "OK",
+            Self::Error => "ERROR",
+            Self::Redirect => "REDIRECT",
+            Self::AuthenticationRejected => "AUTHENTICATION_REJECTED",
+            Self::Closed => "CLOSED",
+        }
+    }
+}
+
 sbe::enums! {
     /// The outcome of a connect request, or the reason that a session ended.
     pub enum EventCode {

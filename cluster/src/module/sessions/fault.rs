@@ -30,7 +30,7 @@ pub enum SessionFault {
         source: ClientError,
     },
     /// A connect request was rejected.
-    #[error("{code:?} {detail}, clusterMemberId={member_id}, id={id}")]
+    #[error("{} {detail}, clusterMemberId={member_id}, id={id}", code.aeron_name())]
     Rejected {
         /// The event code sent to the client.
         code: EventCode,

@@ -90,7 +90,7 @@ fn another_major_version_and_an_excess_session_are_refused_with_aerons_error_tex
     let faults = world.faults();
     assert_eq!(
         faults[0],
-        "Error concurrent session limit, clusterMemberId=1, id=3"
+        "ERROR concurrent session limit, clusterMemberId=1, id=3"
     );
     assert_eq!(
         (world.sessions.len(), world.sessions.next_session_id()),

@@ -43,6 +43,29 @@ fn assert_catches_up(stage: &mut Stage, leader: usize) {
 }
 
 #[test]
+fn a_backup_follows_the_log_whatever_its_channels_set() {
+    backed_up(|settings| {
+        let buffers = "so-sndbuf=512k|so-rcvbuf=512k|rcv-wnd=512k";
+        settings.backup.catchup_channel = format!("aeron:udp?alias=backup|cc=cubic|{buffers}");
+    });
+    backed_up(|settings| {
+        settings.backup.catchup_channel =
+            "aeron:udp?reliable=true|mtu=1024|term-length=64k".to_owned();
+        settings.cluster.context.consensus_channel =
+            "aeron:udp?so-rcvbuf=512k|so-sndbuf=512k".to_owned();
+    });
+}
+
+#[test]
+fn a_backup_that_has_copied_nothing_is_at_position_zero() {
+    let mut stage = Stage::new(1);
+    stage.start_backup();
+    let position = |it: &Stage| it.counter(BACKUP, type_id::BACKUP_LIVE_LOG_POSITION);
+    stage.pass(SECOND_NS);
+    assert_eq!(position(&stage), Some(0));
+}
+
+#[test]
 fn a_backup_leaves_a_source_that_is_cut_off_from_the_other_members() {
     for after_leader in 0..3 {
         let (mut stage, leader) = backed_up(match after_leader {
