@@ -321,7 +321,7 @@ impl Agent for ConsensusModule {
         }
         self.show(cycle);
         if let Err(error) = &worked {
-            self.record(cycle, &error.to_string());
+            self.record(cycle, &error.log_entry());
         }
         worked.map(WorkStatus::Worked).map_err(|error| {
             if let Stage::Member(member) = std::mem::replace(&mut self.stage, Stage::Ended) {

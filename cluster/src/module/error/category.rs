@@ -1,5 +1,6 @@
-//! Decides which faults stop the node, and which are only warnings: clients' mistakes, and events
-//! that need no operator.
+//! Decides which faults stop the node, and which are only warnings: clients' mistakes, events that
+//! need no operator, and events for which Aeron logs a warning or nothing. A service that fails
+//! logs the error itself.
 //!
 //! Warnings in the error log begin with `WARN - `, as those of Aeron's category `WARN` do.
 
@@ -29,6 +30,12 @@ impl ModuleError {
                 | Self::ReplayEnded { .. }
                 | Self::Malformed { .. }
                 | Self::UnknownService { .. }
+                | Self::ServiceGone { .. }
+                | Self::ServiceFailed { .. }
+                | Self::ServiceStopped { .. }
+                | Self::ServicesAwaited { .. }
+                | Self::RecordingStopped
+                | Self::SnapshotLost { .. }
         );
         entry(self, is_warning)
     }
@@ -58,6 +65,22 @@ mod tests {
             "WARN - joinPosition=64 expected startPosition=32"
         );
         assert!(SessionFault::Flood.log_entry().starts_with("WARN - "));
-        assert!(!ModuleError::RecordingStopped.log_entry().contains("WARN"));
+        assert!(
+            !ModuleError::ServiceTwice { service_id: 0 }
+                .log_entry()
+                .contains("WARN")
+        );
+    }
+
+    #[test]
+    fn an_event_for_which_aeron_logs_no_error_is_a_warning() {
+        let service_id = 0;
+        for event in [
+            ModuleError::ServiceGone { service_id },
+            ModuleError::ServiceFailed { service_id },
+            ModuleError::RecordingStopped,
+        ] {
+            assert_eq!(event.log_entry(), format!("WARN - {event}"));
+        }
     }
 }
