@@ -200,11 +200,14 @@ impl CommitWatch {
         let lacks_a_minority = election.hears_quorum_since(since_ns)
             && election.voters_heard_since(since_ns) < common.voter_count();
         let is_starting = common.is_in_first_canvass() && now_ns - common.since_ns < timeout_ns;
-        Some(if is_starting && lacks_a_minority {
-            Cause::StartupCanvass.with(timeout_ns / 1_000_000_000)
-        } else {
-            Cause::NoLeader.into()
-        })
+        // A member that may have lost data waits for all others, also after that timeout (09 §19.4 D).
+        Some(
+            if is_starting && lacks_a_minority && !common.is_impaired() {
+                Cause::StartupCanvass.with(timeout_ns / 1_000_000_000)
+            } else {
+                Cause::NoLeader.into()
+            },
+        )
     }
 
     /// Returns a leader's problem, if it has lasted since `since_ns`.

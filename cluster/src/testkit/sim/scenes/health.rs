@@ -173,6 +173,21 @@ fn a_majority_that_has_just_started_names_the_timeout_that_it_waits_for() {
 }
 
 #[test]
+fn members_without_data_do_not_name_a_timeout_after_which_they_would_still_wait() {
+    let mut stage = Stage::with_settings(be_patient);
+    stage.start_each([0, 1]);
+    stage.run_for(REPORT_NS);
+    for member in [0, 1] {
+        assert_stalled(
+            &stage,
+            member,
+            "no_leader",
+            "its log says whom it waits for",
+        );
+    }
+}
+
+#[test]
 fn an_idle_suspended_or_busy_cluster_raises_no_alarm() {
     let (mut stage, leader) = Stage::with_settings(be_patient).started();
     let messages = Messages::capture();
