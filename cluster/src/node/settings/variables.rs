@@ -8,51 +8,13 @@ use taranis_transport::driver::DriverSettings;
 
 use super::{
     added_sections::added_section_rows, archive::ArchiveSection, cluster_section::ClusterSection,
-    process_section::ProcessSection, renamed::RenamedSection,
+    process_section::ProcessSection, renamed::RenamedSection, unsupported,
 };
 use crate::{backup::BackupContext, node::error::NodeError};
 
 /// The suffixes of variables that configure Java authentication or authorisation classes. They are
 /// errors, so that no operator relies on a protection that is not in effect.
 const PROTECTION: [&str; 2] = ["_AUTHENTICATOR_SUPPLIER", "_AUTHORISATION_SERVICE_SUPPLIER"];
-
-/// Aeron variables that can be ignored safely. They configure its batching, the idling of its
-/// helper threads, its timer implementation (09 §8), or only its clients (04 §4.2). Scripts written
-/// for Aeron set many of them.
-const IGNORABLE: &[&str] = &[
-    "AERON_CLIENT_IDLE_SLEEP_DURATION",
-    "AERON_CLIENT_NAME",
-    "AERON_CLIENT_PRE_TOUCH_MAPPED_MEMORY",
-    "AERON_CLIENT_RESOURCE_LINGER_DURATION",
-    "AERON_CLUSTER_MEMBER_ENDPOINTS",
-    "AERON_CLUSTER_TICKS_PER_WHEEL",
-    "AERON_CLUSTER_TIMER_SERVICE_SUPPLIER",
-    "AERON_CLUSTER_WHEEL_TICK_RESOLUTION",
-    "AERON_CONDUCTOR_UDP_CHANNEL_TRANSPORT_BINDINGS_MEDIA",
-    "AERON_DIR_WARN_IF_EXISTS",
-    "AERON_DRIVER_ASYNC_EXECUTOR_ENABLED",
-    "AERON_DRIVER_ASYNC_EXECUTOR_IDLE_STRATEGY",
-    "AERON_DRIVER_ASYNC_EXECUTOR_IDLE_STRATEGY_INIT_ARGS",
-    "AERON_DRIVER_CONNECT",
-    "AERON_DRIVER_CPUSET_WARNINGS_AS_ERRORS",
-    "AERON_DRIVER_NATIVE_RESOURCE_AGENT_IDLE_STRATEGY",
-    "AERON_DRIVER_NATIVE_RESOURCE_AGENT_IDLE_STRATEGY_INIT_ARGS",
-    "AERON_DRIVER_RESOURCE_FREE_LIMIT",
-    "AERON_ENABLE_EXPERIMENTAL_FEATURES",
-    "AERON_NATIVE_RESOURCE_AGENT_IDLE_STRATEGY",
-    "AERON_NETWORK_PUBLICATION_MAX_MESSAGES_PER_SEND",
-    "AERON_PRE_TOUCH_MAPPED_MEMORY",
-    "AERON_RECEIVER_IO_VECTOR_CAPACITY",
-    "AERON_RECEIVER_POLL_TO_SLOW_WORK_RATIO",
-    "AERON_SENDER_IO_VECTOR_CAPACITY",
-    "AERON_SEND_TO_STATUS_POLL_RATIO",
-    "AERON_THREAD_AFFINITY_FAIL_ON_VALIDATION_ERRORS",
-    "AERON_THREAD_NAMING",
-    "AERON_UDP_CHANNEL_TRANSPORT_BINDINGS_MEDIA",
-    "AERON_UDP_CHANNEL_TRANSPORT_POLLER_ITERATION_THRESHOLD",
-    "AERON_UDP_CHANNEL_TRANSPORT_POLLER_SOCKET_POLL_LIMIT",
-    "AERON_UNICAST_FLOWCONTROL_SUPPLIER",
-];
 
 /// The two names of the session limit: Aeron's, and the one that Taranis has always used.
 const MAX_SESSIONS: (&str, &str) = (
@@ -90,11 +52,11 @@ pub struct UnusedVariable {
 
 impl fmt::Display for UnusedVariable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{} is set but has no effect: there is no such setting",
-            self.name
-        )?;
+        write!(f, "{} is set but has no effect: ", self.name)?;
+        if let Some(reason) = unsupported::reason(&self.name) {
+            return f.write_str(reason);
+        }
+        f.write_str("there is no such setting")?;
         match self.nearest {
             Some(nearest) => write!(f, "; did you mean {nearest}?"),
             None => Ok(()),
@@ -125,8 +87,10 @@ pub fn unused_variables(names: Vec<String>) -> Result<Vec<UnusedVariable>, NodeE
     });
     NodeError::refuse_any(refused.collect())?;
     let judged = unused.into_iter().map(|name| UnusedVariable {
-        is_needless: IGNORABLE.contains(&name.as_str()),
-        nearest: suggestion(&name, &known),
+        is_needless: unsupported::is_needless(&name),
+        nearest: (unsupported::reason(&name).is_none())
+            .then(|| suggestion(&name, &known))
+            .flatten(),
         name,
     });
     Ok(judged.collect())
@@ -252,7 +216,23 @@ mod tests {
             "{refused}"
         );
         let taken = rows().filter_map(|row| row.env);
-        let both: Vec<_> = taken.filter(|name| IGNORABLE.contains(name)).collect();
+        let both: Vec<_> = taken.filter(|name| unsupported::is_listed(name)).collect();
         assert!(both.is_empty(), "{both:?} are settings, and needed");
+    }
+
+    #[test]
+    fn a_real_property_of_aeron_gets_a_reason_and_no_other_name() {
+        for (name, reason) in [
+            ("AERON_ARCHIVE_DIR_DELETE_ON_START", "remove the directory"),
+            ("AERON_CLUSTER_INGRESS_ENDPOINTS", "clients"),
+            ("AERON_CLUSTER_MESSAGE_TIMEOUT", "clients"),
+            ("AERON_CLUSTER_CPU_AFFINITY", "process.consensus_core"),
+            ("AERON_DEBUG_SEND_DATA_LOSS_RATE", "netem"),
+            ("AERON_CLUSTER_TICKS_PER_WHEEL", "heap"),
+        ] {
+            let found = &unused(&[name]).unwrap()[0];
+            assert_eq!(found.nearest, None);
+            assert!(found.to_string().contains(reason), "{found}");
+        }
     }
 }
