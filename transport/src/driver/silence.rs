@@ -1,5 +1,9 @@
 //! The periodic check for peers whose hostnames should be resolved again, because they are silent
 //! (spec 03 §2.11, §4.1) or new. It does no I/O.
+//!
+//! Only a channel's own streams end a silence. For a receiver these are the frames that reach one of
+//! its images, and for a sender the status messages about one of its publications. A machine that a
+//! stream has left may well go on sending other frames to the same port.
 
 use crate::frame::limits::DESTINATION_TIMEOUT_NS;
 

@@ -168,6 +168,84 @@ fn a_subscription_follows_the_name_of_its_sender() {
     }
 }
 
+/// The former machine goes on sending another stream, or another session of the same one.
+#[test]
+fn only_its_own_streams_keep_a_subscription_at_an_address() {
+    let cast = |driver| {
+        format!(
+            "aeron:udp?control={}:21000|control-mode=dynamic",
+            address(driver)
+        )
+    };
+    let named = format!("aeron:udp?endpoint=10.0.0.1:20000|control={NAME}:21000");
+    for case in 0..8 {
+        let [is_manual, is_other_session, is_busy] = [1, 2, 4].map(|bit| case & bit != 0);
+        let mut world = world(100 + case);
+        let (other_stream, filter) = match is_other_session {
+            true => (STREAM, "|session-id=5"),
+            false => (STREAM + 1, ""),
+        };
+        let mut other = world.publish(1, &cast(1), other_stream);
+        let mut its_reader = world.subscribe(1, &cast(1), other_stream);
+        let mut subscription = if is_manual {
+            let manual = subscribe(
+                &mut world,
+                0,
+                &format!("aeron:udp?control-mode=manual{filter}"),
+            );
+            world.answer(manual.async_add_destination(&named).unwrap());
+            manual
+        } else {
+            subscribe(&mut world, 0, &format!("{named}{filter}"))
+        };
+        let mut first = publish(&mut world, 1, &format!("{}{filter}", cast(1)));
+        pass(&mut world, &mut first, &mut subscription);
+        world.simulation.set_name(NAME, &[address(2)]);
+        world.run_for(8 * SECOND);
+        assert_eq!(changes(&world), 0, "an idle stream is still a stream");
+
+        drop(first);
+        let mut moved = publish(&mut world, 2, &format!("{}{filter}", cast(2)));
+        let deadline_ns = world.simulation.now_ns() + 20 * SECOND;
+        while !moved.is_connected() {
+            assert!(world.simulation.now_ns() < deadline_ns, "case {case}");
+            if is_busy {
+                other.offer(b"other").unwrap();
+                its_reader.poll(10, |_| {});
+            }
+            subscription.poll(100, |_| {});
+            world.run_for(SECOND / 10);
+        }
+        pass(&mut world, &mut moved, &mut subscription);
+    }
+}
+
+/// The former machine goes on announcing a subscription to another stream.
+#[test]
+fn only_its_own_streams_keep_a_publication_at_an_address() {
+    let named = format!("aeron:udp?endpoint={NAME}:20000");
+    for is_manual in [false, true] {
+        let mut world = world(96);
+        let old = "aeron:udp?endpoint=10.0.0.2:20000|control=10.0.0.1:21000";
+        let _other = world.subscribe(1, old, STREAM + 1);
+        let mut first = subscribe(&mut world, 1, old);
+        let mut publication = if is_manual {
+            let manual = "aeron:udp?control=10.0.0.1:21000|control-mode=manual";
+            let publication = publish(&mut world, 0, manual);
+            world.answer(publication.async_add_destination(&named).unwrap());
+            publication
+        } else {
+            publish(&mut world, 0, &format!("{named}|interface=10.0.0.1:21000"))
+        };
+        pass(&mut world, &mut publication, &mut first);
+
+        let mut second = subscribe(&mut world, 2, "aeron:udp?endpoint=10.0.0.3:20000");
+        world.simulation.set_name(NAME, &[address(2)]);
+        drop(first);
+        pass(&mut world, &mut publication, &mut second);
+    }
+}
+
 /// A channel can share an endpoint by tag even if its hostname resolves to a different address than
 /// when the endpoint was created.
 #[test]

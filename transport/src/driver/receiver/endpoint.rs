@@ -48,7 +48,7 @@ pub(super) struct Destination {
     pub(super) ttl: u8,
     /// Whether the explicit control address was given as a hostname.
     pub(super) is_named: bool,
-    /// The time at which the last datagram arrived.
+    /// The time at which the last datagram for one of the endpoint's images arrived.
     last_activity_ns: i64,
     /// The time at which this receiver last announced itself to the explicit control address.
     announced_ns: i64,
@@ -307,12 +307,12 @@ impl Destinations {
             .find(|destination| destination.socket == socket)
     }
 
-    /// Returns the destination that owns `socket`, and records that a datagram has arrived on it.
-    pub(super) fn record_activity(&mut self, socket: Socket, now_ns: i64) -> Option<&Destination> {
+    /// Records that a datagram for one of the endpoint's images has arrived at a destination.
+    pub(super) fn record_activity(&mut self, destination: i64, now_ns: i64) {
         let mut all = self.list.iter_mut();
-        let destination = all.find(|destination| destination.socket == socket)?;
-        destination.last_activity_ns = now_ns;
-        Some(destination)
+        if let Some(found) = all.find(|one| one.registration_id == destination) {
+            found.last_activity_ns = now_ns;
+        }
     }
 
     /// Returns whether any destination has a hostname as its control address.

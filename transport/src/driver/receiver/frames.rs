@@ -126,7 +126,7 @@ impl Receiver {
         net: &mut Outlet<'_>,
         now_ns: i64,
     ) -> ReceiveOutcome {
-        let found = endpoint_of(&mut self.endpoints, &self.by_socket, &run.first(), now_ns);
+        let found = endpoint_of(&mut self.endpoints, &self.by_socket, &run.first());
         let Some((endpoint, source)) = found else {
             return ReceiveOutcome::Taken;
         };
@@ -146,6 +146,9 @@ impl Receiver {
                         net.count_wrong_peer();
                         return ReceiveOutcome::Taken;
                     }
+                    endpoint
+                        .destinations
+                        .record_activity(source.destination, now_ns);
                     let reply = ReplyPath {
                         destination: source.destination,
                         control: source.control,
@@ -170,7 +173,7 @@ impl Receiver {
         if setup.check().is_err() {
             return ReceiveOutcome::Invalid;
         }
-        let found = endpoint_of(&mut self.endpoints, &self.by_socket, datagram, now_ns);
+        let found = endpoint_of(&mut self.endpoints, &self.by_socket, datagram);
         let Some((endpoint, source)) = found else {
             return ReceiveOutcome::Taken;
         };
@@ -185,6 +188,9 @@ impl Receiver {
                         net.count_wrong_peer();
                         return ReceiveOutcome::Taken;
                     }
+                    endpoint
+                        .destinations
+                        .record_activity(source.destination, now_ns);
                     image.refresh(source.destination, source.control, now_ns);
                     self.agenda.wake(id);
                 }
@@ -237,7 +243,7 @@ impl Receiver {
         net: &mut Outlet<'_>,
         now_ns: i64,
     ) {
-        let found = endpoint_of(&mut self.endpoints, &self.by_socket, datagram, now_ns);
+        let found = endpoint_of(&mut self.endpoints, &self.by_socket, datagram);
         let Some((endpoint, source)) = found else {
             return;
         };

@@ -21,17 +21,14 @@ pub(super) struct Source {
     pub(super) reply: SocketAddr,
 }
 
-/// Returns the endpoint on which a datagram arrived and its origin, and records the activity.
+/// Returns the endpoint on which a datagram arrived, and its origin.
 pub(super) fn endpoint_of<'e>(
     endpoints: &'e mut IdMap<Endpoint>,
     by_socket: &BTreeMap<Socket, ReceiveEndpointId>,
     datagram: &Datagram<'_>,
-    now_ns: i64,
 ) -> Option<(&'e mut Endpoint, Source)> {
     let endpoint = endpoints.get_mut(by_socket.get(&datagram.socket)?.0)?;
-    let destination = endpoint
-        .destinations
-        .record_activity(datagram.socket, now_ns)?;
+    let destination = endpoint.destinations.by_socket(datagram.socket)?;
     let source = Source {
         destination: destination.registration_id,
         control: destination.control_for(datagram.from),

@@ -139,7 +139,9 @@ impl Sender {
             self.system.status_messages_rejected.increment();
             return true;
         }
-        endpoint.on_status_message(message, from, now_ns);
+        if stream.is_some() || endpoint.learns_destinations() {
+            endpoint.on_status_message(message, from, now_ns);
+        }
         let Some(stream) = stream else {
             return true;
         };

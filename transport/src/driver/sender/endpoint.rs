@@ -149,6 +149,11 @@ impl Endpoint {
         matches!(&self.targets, Targets::Many(it) if !it.is_dynamic && it.list.is_empty())
     }
 
+    /// Returns whether any receiver that announces itself becomes a destination.
+    pub(super) fn learns_destinations(&self) -> bool {
+        matches!(&self.targets, Targets::Many(it) if it.is_dynamic)
+    }
+
     /// Returns whether a single send reaches all receivers.
     pub(super) fn has_one_target(&self) -> bool {
         matches!(self.targets, Targets::One { .. })
