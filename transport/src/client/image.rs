@@ -53,7 +53,7 @@ impl fmt::Debug for ImageHandlers {
 /// blocks can be in flight. Do not mix these styles on one image.
 ///
 /// If the driver has stopped waiting for the image, the next read closes it, even before the client's
-/// conductor has heard of that.
+/// conductor has heard of that. A poll in progress delivers nothing that has been overwritten before its turn.
 #[derive(Debug)]
 pub struct Image {
     reader: Reader,

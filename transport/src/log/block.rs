@@ -5,6 +5,7 @@ use taranis_runtime::mem::Span;
 use super::{
     frame::{self, Fragment, HEADER_LENGTH, Header, HeaderWords, TYPE_PAD, aligned, halves},
     latch::Latch,
+    shape::Place,
     term::Terms,
 };
 
@@ -12,6 +13,7 @@ use super::{
 #[derive(Debug)]
 pub struct Block<'a> {
     terms: &'a Terms,
+    closed: &'a Latch,
     position: i64,
     length: i32,
     session_id: i32,
@@ -21,11 +23,12 @@ pub struct Block<'a> {
 impl<'a> Block<'a> {
     /// Returns the block that starts at `position` and has at most `limit` bytes, though a padding
     /// frame may exceed the limit. Returns `None` if no committed frame fits or the reader is
-    /// closed.
+    /// closed. `reader_position` is the only position at which a frame of another term closes it.
     #[inline]
     pub(super) fn scan(
         terms: &'a Terms,
-        closed: &Latch,
+        closed: &'a Latch,
+        reader_position: i64,
         position: i64,
         limit: usize,
     ) -> Option<Self> {
@@ -44,7 +47,14 @@ impl<'a> Block<'a> {
                 break;
             };
             let next = offset + aligned(frame_length);
-            if frame::type_of(term.kind(offset)) == TYPE_PAD {
+            let words = term.words(offset);
+            if !words.is_at(place.term_id, offset) {
+                if offset == place.offset && position == reader_position {
+                    closed.close();
+                }
+                break;
+            }
+            if frame::type_of(words.kind) == TYPE_PAD {
                 if offset == place.offset {
                     is_padding = true;
                     offset = next;
@@ -54,11 +64,12 @@ impl<'a> Block<'a> {
             if next > end {
                 break;
             }
-            offset = term.skip_equal_frames(next, frame_length, end);
+            offset = term.skip_equal_frames(next, frame_length, Some(place.term_id), end);
         }
         let (_, session_id) = halves(term.words(place.offset).offset_session);
         (offset > place.offset).then_some(Self {
             terms,
+            closed,
             position: position & !i64::from(frame::FRAME_ALIGNMENT - 1),
             length: offset - place.offset,
             session_id,
@@ -121,20 +132,33 @@ impl<'a> Block<'a> {
     ///
     /// This is the fastest way to read many short messages, because the block is known to be
     /// complete, and no fragment needs synchronisation of its own.
+    ///
+    /// If the rest of the block is overwritten meanwhile, because the driver no longer waits for the
+    /// reader, the iterator ends early and closes the reader. The block then does not count as read.
     #[inline]
     pub fn fragments(&self) -> impl Iterator<Item = Fragment<'a>> + use<'a> {
         let mut rest = if self.is_padding { &[] } else { self.bytes() };
-        let mut position = self.position;
+        let (mut position, closed) = (self.position, self.closed);
+        let Place {
+            term_id,
+            mut offset,
+            ..
+        } = self.terms.shape().place(position);
         std::iter::from_fn(move || {
             let header = rest.first_chunk()?;
             // Another process may have changed the length since the scan.
             let frame_length = frame::frame_length(header);
-            let payload = rest.get(HEADER_LENGTH as usize..usize::try_from(frame_length).ok()?)?;
+            let words = HeaderWords::of(header);
+            let payload = rest.get(HEADER_LENGTH as usize..frame_length as usize);
+            let Some(payload) = payload.filter(|_| words.is_at(term_id, offset)) else {
+                closed.close();
+                return None;
+            };
             rest = rest.get(aligned(frame_length) as usize..)?;
             position = position.wrapping_add(aligned(frame_length).into());
-            let words = HeaderWords::of(header);
+            offset += aligned(frame_length);
             let (term_offset, session_id) = halves(words.offset_session);
-            let (stream_id, term_id) = halves(words.stream_term);
+            let (stream_id, _) = halves(words.stream_term);
             let header = Header {
                 frame_length,
                 flags: frame::flags_of(words.kind),

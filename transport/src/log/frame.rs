@@ -48,8 +48,7 @@ pub const fn framed_length(length: usize, max_payload: usize) -> usize {
 
 /// A copy of a frame's header.
 ///
-/// `term_id`, `term_offset` and `position` are derived from where the frame was read, not from its
-/// bytes. The other fields are as the writer set them.
+/// `position` is derived from where the frame was read. The other fields are as the writer set them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header {
     /// The frame length including the header, in bytes. For a reassembled message it is 32 plus the
@@ -141,6 +140,12 @@ impl HeaderWords {
             offset_session: join(term_offset, 0) | source.session,
             stream_term: source.stream | join(0, term_id),
         }
+    }
+
+    /// Returns whether this is the header of a frame at `term_offset` in the term `term_id`.
+    #[inline]
+    pub(super) fn is_at(self, term_id: i32, term_offset: i32) -> bool {
+        halves(self.stream_term).1 == term_id && halves(self.offset_session).0 == term_offset
     }
 
     /// Reads the words from a header in a byte slice, without atomics. Returns `None` if `header`

@@ -12,7 +12,7 @@ use super::{
     claim::Refused,
     frame::{
         FRAME_ALIGNMENT, HEADER_LENGTH, HeaderWords, TYPE_DATA, TYPE_PAD, aligned, frame_length,
-        halves, reserved_value, type_of,
+        reserved_value, type_of,
     },
     network::filler::FILLER,
 };
@@ -157,10 +157,6 @@ impl Appender {
 
     /// Returns whether the header is that of a data frame for this term and `offset`.
     fn is_of_place(&self, words: HeaderWords, offset: i32) -> bool {
-        let (term_offset, _) = halves(words.offset_session);
-        let (_, term_id) = halves(words.stream_term);
-        [TYPE_DATA, TYPE_PAD].contains(&type_of(words.kind))
-            && term_offset == offset
-            && term_id == self.term_id()
+        [TYPE_DATA, TYPE_PAD].contains(&type_of(words.kind)) && words.is_at(self.term_id(), offset)
     }
 }

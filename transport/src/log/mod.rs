@@ -63,7 +63,8 @@
 //!   cleans a term too early.
 //! - A publisher stalls *inside* a claim for longer than the unblock timeout and then continues,
 //!   after its frame has been turned into padding.
-//! - An untethered subscriber falls so far behind that the driver no longer waits for it. Handlers
+//! - An untethered subscriber falls so far behind that the driver no longer waits for it. It gets
+//!   no further frame (see [`read`]), but the one in its handler's hands can be overwritten. Handlers
 //!   of such streams must copy the data first and validate it afterwards.
 //! - The driver stops waiting for a subscriber whose handler is still reading. This happens if
 //!   another thread closes the client or drops the subscription that the image was taken from, or

@@ -1,5 +1,10 @@
 //! The log reader, which polls fragments, or inspects blocks before it advances its position past
 //! them (02 §5.1, §5.2; 05 §4.3).
+//!
+//! No read delivers a frame whose header names another term or offset than the place where it lies.
+//! A reader meets one if the driver has stopped waiting for it, and its term has been reused. A read
+//! ends before such a frame, so that the position covers exactly what was delivered. The read that
+//! begins at it closes the reader.
 
 use std::sync::Arc;
 
@@ -176,7 +181,7 @@ impl Reader {
     pub fn block_poll(&mut self, limit: usize, handler: impl FnOnce(&Block<'_>)) -> usize {
         let mut progress = Progress::new(self, i64::MAX);
         let position = progress.begin;
-        let Some(block) = Block::scan(&self.terms, &self.closed, position, limit) else {
+        let Some(block) = Block::scan(&self.terms, &self.closed, position, position, limit) else {
             return 0;
         };
         progress.frames.offset += block.len() as i32;
@@ -199,10 +204,11 @@ impl Reader {
     /// `limit`, or `position` is behind the reader or beyond the term after the reader's.
     #[inline]
     pub fn block(&self, position: i64, limit: usize) -> Option<Block<'_>> {
-        if position < self.checked_position() || !self.holds(position) {
+        let own = self.checked_position();
+        if position < own || !self.holds(position) {
             return None;
         }
-        let block = Block::scan(&self.terms, &self.closed, position, limit)?;
+        let block = Block::scan(&self.terms, &self.closed, own, position, limit)?;
         // Extend the known committed range only from its end, where a frame is known to start.
         if position == self.seen() {
             self.seen.store_relaxed(block.next_position());
@@ -266,7 +272,8 @@ impl Reader {
     fn finds_committed(&self, mut from: i64, position: i64) -> bool {
         while from < position {
             let left = usize::try_from(position - from).unwrap_or(usize::MAX);
-            let Some(block) = Block::scan(&self.terms, &self.closed, from, left) else {
+            let Some(block) = Block::scan(&self.terms, &self.closed, self.position(), from, left)
+            else {
                 return false;
             };
             from = block.next_position();
@@ -355,6 +362,8 @@ pub struct Frames<'a> {
     closed: &'a Latch,
     term_begin: i64,
     term_id: i32,
+    /// The offset at which the read began.
+    first: i32,
     offset: i32,
     end: i32,
 }
@@ -373,6 +382,7 @@ impl<'a> Frames<'a> {
             closed,
             term_begin,
             term_id: place.term_id,
+            first: place.offset,
             offset: place.offset,
             end,
         }
@@ -430,8 +440,14 @@ impl<'a> Iterator for Frames<'a> {
         loop {
             let frame_length = self.committed()?;
             let offset = self.offset;
-            self.offset += aligned(frame_length);
             let words = self.term.words(offset);
+            if !words.is_at(self.term_id, offset) {
+                if offset == self.first {
+                    self.closed.close();
+                }
+                return None;
+            }
+            self.offset += aligned(frame_length);
             if frame::type_of(words.kind) != TYPE_PAD {
                 // SAFETY: `committed` has just returned this length for the frame at `offset`, and
                 // the frame cannot change until the reader passes it.

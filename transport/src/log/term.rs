@@ -24,7 +24,7 @@ use std::{
 use taranis_runtime::mem::{OutOfRegion, Region, Span};
 
 use super::{
-    frame::{FRAME_ALIGNMENT, HEADER_LENGTH, HeaderWords, TYPE_PAD, aligned, type_of},
+    frame::{FRAME_ALIGNMENT, HEADER_LENGTH, HeaderWords, TYPE_PAD, aligned, halves, type_of},
     shape::{PARTITIONS, Partition, Shape},
 };
 
@@ -123,17 +123,24 @@ impl<'a> Term<'a> {
         (length > 0).then(|| self.clamp(offset, length))
     }
 
-    /// Skips the committed non-padding frames from `offset` that each have `frame_length`, and
-    /// returns the offset after them, at most `end`.
+    /// Skips the committed non-padding frames from `offset` that each have `frame_length` and, if it
+    /// is given, `term_id`. Returns the offset after them, at most `end`.
     ///
     /// Following each frame's length makes every load wait for the previous cache line. With a
     /// fixed length, the processor can issue the loads in parallel.
     #[inline]
-    pub(super) fn skip_equal_frames(self, mut offset: i32, frame_length: i32, end: i32) -> i32 {
+    pub(super) fn skip_equal_frames(
+        self,
+        mut offset: i32,
+        frame_length: i32,
+        term_id: Option<i32>,
+        end: i32,
+    ) -> i32 {
         let room = aligned(frame_length);
         while offset <= end - room
             && self.frame_word(offset) == frame_length
             && type_of(self.kind(offset)) != TYPE_PAD
+            && term_id.is_none_or(|id| self.term_id(offset) == id)
         {
             offset += room;
         }
@@ -197,6 +204,12 @@ impl<'a> Term<'a> {
     #[inline]
     pub(super) fn set_kind(self, offset: i32, kind: u32) {
         self.field32(offset, KIND_AT).store(kind, Ordering::Relaxed);
+    }
+
+    /// Loads the term id. It is Relaxed for the same reason as [`Term::kind`].
+    #[inline]
+    fn term_id(self, offset: i32) -> i32 {
+        halves(self.field64(offset, STREAM_TERM_AT).load(Ordering::Relaxed)).1
     }
 
     /// Loads the reserved value. It is Relaxed for the same reason as [`Term::kind`].

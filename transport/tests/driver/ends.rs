@@ -2,6 +2,7 @@
 //! (03 §2.6, 04 §2.10).
 
 use taranis_runtime::{config::Nanos, sim::Settings};
+use taranis_transport::client::Handlers;
 
 use crate::{
     loss::{CHANNEL, STREAM, StreamFixture},
@@ -69,5 +70,46 @@ fn end_of_stream_follows_the_last_message_by_a_heartbeat_interval_if_linger_allo
         });
         let took_ms = (line.world.simulation.now_ns() - closed_ns) / MS;
         assert!(expected_ms.contains(&took_ms), "{options}: {took_ms} ms");
+    }
+}
+
+/// The reader's conductor is on the blocked thread, so it cannot close the image meanwhile.
+#[test]
+fn an_untethered_reader_that_blocks_in_its_handler_gets_nothing_of_later_terms() {
+    let udp = "aeron:udp?endpoint=10.0.0.1:20000|ssc=true";
+    let timeouts = "untethered-window-limit-timeout=50ms|untethered-resting-timeout=1000s";
+    for (channel, prefix) in [
+        ("aeron:ipc?term-length=64k", ""),
+        (udp, "aeron-spy:"),
+        (udp, ""),
+    ] {
+        let mut world = World::new(Settings::seeded(3), 1, |settings| {
+            settings.timer_interval = Nanos(10 * MS as i64);
+        });
+        let client = world.add_client(0, Handlers::default());
+        let channel = format!("{channel}|{timeouts}");
+        let mut other = world.subscribe(0, &format!("{prefix}{channel}"), STREAM);
+        let mut slow = world.subscribe(client, &format!("{prefix}{channel}|tether=false"), STREAM);
+        let mut publication = world.publish(0, &channel, STREAM);
+        let mut send = |world: &mut World, numbers: std::ops::Range<u8>| {
+            for number in numbers {
+                world.until("a message is taken", |_| {
+                    other.poll(64, |_| {});
+                    publication.offer(&[number; 992]).ok()
+                });
+            }
+            world.run_for(20 * MS);
+        };
+        world.run_for(20 * MS);
+        send(&mut world, 0..4);
+        world.drivers[client].is_suspended = true;
+        let mut read = Vec::new();
+        slow.poll(100, |message| {
+            read.push(message.payload[0]);
+            if read == [0] {
+                send(&mut world, 4..220);
+            }
+        });
+        assert_eq!(read, [0], "{prefix}{channel}");
     }
 }

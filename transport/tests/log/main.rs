@@ -11,6 +11,7 @@ mod clean;
 mod harness;
 mod hostile;
 mod load;
+mod overrun;
 mod read;
 mod receive;
 mod threads;

@@ -87,7 +87,7 @@ impl Scanner {
                 return (Available::Bytes { length, padding }, false);
             }
             let end = place.offset + limit;
-            length = term.skip_equal_frames(offset + room, frame_length, end) - place.offset;
+            length = term.skip_equal_frames(offset + room, frame_length, None, end) - place.offset;
         }
         if length == 0 {
             (Available::Nothing, false)
