@@ -3,6 +3,7 @@
 use std::{io, ops::Range, path::Path};
 
 use taranis_runtime::io::{Disk, OsDisk};
+use taranis_transport::__private::SendHold;
 
 use crate::{
     catalog::{Catalog, Recording},
@@ -26,6 +27,12 @@ pub use crate::{
 /// exists, a replay that meets damage waits briefly for its repair.
 pub fn enable_checksums(setup: &mut ArchiveSetup, scrub: ScrubSettings) -> RepairLink {
     setup.enable_checksums(scrub)
+}
+
+/// Tells an archive that its driver stops together with it. Its shutdown then holds that driver's
+/// sender for good, so that the recordings contain all that was sent.
+pub fn stop_with_driver(setup: &mut ArchiveSetup, hold: SendHold) {
+    setup.stop_with_driver(hold);
 }
 
 /// Turns on mapped recording if the settings allow it, for the recordings that lose no safety by it.

@@ -43,7 +43,7 @@ pub mod __private {
             },
             publication::{facts::refusals, offer_with_reserved_value},
         },
-        driver::encryption::announcement::Announcement,
+        driver::{encryption::announcement::Announcement, sender::hold::SendHold},
         security::users::users_line,
         uri::protection::response_channel,
     };

@@ -98,7 +98,7 @@ impl ConductorState {
             inspector: setup.integrity.map(|it| Inspector::new(it, &services)),
             services,
             control: ControlStreams::new(control),
-            recordings: Recordings::new(recorders, setup.names),
+            recordings: Recordings::new(recorders, setup.names, setup.send_hold),
             replays: Replays::new(setup.replayer),
             replications: Replications::default(),
             segments,
@@ -282,7 +282,7 @@ impl ConductorState {
         self.services.store.drop_edits();
         let sessions = &mut self.services.sessions;
         self.replications.end_all(sessions, &mut self.recordings);
-        self.recordings.stop_all();
+        self.recordings.close(cycle.now.mono_ns);
         self.replays.abort_all();
         self.segments.close();
         self.turn_components(cycle)?;

@@ -15,6 +15,7 @@ use taranis_runtime::{
     settings,
 };
 use taranis_transport::{
+    __private::SendHold,
     client,
     security::AccessControl,
     uri::{ChannelUri, UdpNames, keys},
@@ -146,6 +147,7 @@ pub struct ArchiveSetup {
     /// Whether small writes go through mappings of the segment files.
     pub(super) mapping: Mapping,
     pub(super) integrity: Option<Integrity>,
+    pub(super) send_hold: Option<SendHold>,
     scrub_progress: ScrubProgress,
     pub(super) token_key: Option<tokens::Key>,
 }
@@ -252,6 +254,7 @@ impl ArchiveSetup {
                 replayer: Link::shared(),
                 mapping: Mapping::None,
                 integrity: None,
+                send_hold: None,
                 scrub_progress,
                 token_key: tokens::system_key(disk),
             }),
@@ -307,6 +310,10 @@ impl ArchiveSetup {
             setup.mapping = Mapping::WhereSafe;
         }
         Ok(setup)
+    }
+
+    pub(crate) fn stop_with_driver(&mut self, hold: SendHold) {
+        self.send_hold = Some(hold);
     }
 
     pub(crate) fn enable_checksums(&mut self, scrub: ScrubSettings) -> RepairLink {

@@ -28,6 +28,10 @@ use crate::{
 /// synced. It is long enough that a briefly descheduled publisher does not cause one.
 const PAUSE_NS: i64 = 5_000_000;
 
+/// The values of the shared word `stop`, which is 0 while the recording goes on.
+const STOP: i64 = 1;
+const DRAIN: i64 = 2;
+
 /// The atomic values that the conductor and the recorder share for one recording.
 #[derive(Clone, Debug)]
 pub(crate) struct RecordingAtomics {
@@ -58,6 +62,8 @@ pub(crate) struct RecordingSession {
     pause_ns: Option<i64>,
     /// Whether the next duty cycle has work even without new data.
     is_pending: bool,
+    /// The position up to which the image is still recorded, once it is to be drained.
+    drain_to: Option<i64>,
     phase: Phase,
 }
 
@@ -100,7 +106,14 @@ impl RecordingAtomics {
     /// Asks the recorder to stop reading from the image. Data that was already read is still
     /// written.
     pub(crate) fn stop(&self) {
-        self.stop.store_release(1);
+        self.stop.store_release(STOP);
+    }
+
+    /// Asks the recorder to stop after the data that the image holds now.
+    pub(crate) fn drain(&self) {
+        if self.stop.load_relaxed() == 0 {
+            self.stop.store_release(DRAIN);
+        }
     }
 }
 
@@ -130,6 +143,7 @@ impl RecordingSession {
             failed_sums: None,
             pause_ns: None,
             is_pending: true,
+            drain_to: None,
             phase: Phase::Recording,
         }
     }
@@ -213,6 +227,26 @@ impl RecordingSession {
 
     fn is_stop_requested(&self) -> bool {
         self.words.stop.load_acquire() != 0
+    }
+
+    /// Returns whether the conductor wants nothing more to be taken from the image.
+    fn is_stop_due(&mut self) -> bool {
+        match self.words.stop.load_acquire() {
+            0 => false,
+            DRAIN => self.is_drained(),
+            _ => true,
+        }
+    }
+
+    /// Neither a publisher that goes on nor one that is stuck in a claim may delay the end. A
+    /// network image holds at most half a term.
+    #[cold]
+    fn is_drained(&mut self) -> bool {
+        let (next, image) = (self.writer.next_position(), &self.image);
+        let window = i64::from(image.info().shape().term_length() / 2);
+        let end = image.publisher_position().unwrap_or(next + window);
+        let longest_frame = image.info().mtu_length() as usize;
+        next >= *self.drain_to.get_or_insert(end) || image.block(next, longest_frame).is_none()
     }
 
     /// Starts stopping if `is_due`, and returns the work count.
@@ -332,7 +366,8 @@ impl Session for RecordingSession {
         if self.writer.next_position() == acknowledged {
             self.writing_since_ns = now_ns;
         }
-        let mut work = self.stop_if(self.is_stop_requested()) + self.write(cycle);
+        let is_stop_due = self.is_stop_due();
+        let mut work = self.stop_if(is_stop_due) + self.write(cycle);
         let written = self.writer.recorded().position() - acknowledged;
         if written > 0 {
             writes.add(written, now_ns - self.writing_since_ns);

@@ -3,7 +3,9 @@
 use std::path::Path;
 
 use taranis_archive::{
-    __private::{RecoveredEnd, RepairLink, Report, ScrubSettings, enable_checksums},
+    __private::{
+        RecoveredEnd, RepairLink, Report, ScrubSettings, enable_checksums, stop_with_driver,
+    },
     client::{ArchiveContext, Connect, Session},
     conductor::{ArchiveSettings, ArchiveSetup},
     context::Context as Storage,
@@ -16,6 +18,7 @@ use taranis_runtime::{
     sim::{HostId, ProcessId, Simulation},
 };
 use taranis_transport::{
+    __private::SendHold,
     client::{self, Aeron, ClientConductor, Handlers},
     driver::{DriverSettings, MediaDriver},
 };
@@ -25,19 +28,21 @@ use crate::{
     world::{AERON, CONTROL, TIMEOUT_NS},
 };
 
-pub(crate) fn start_driver(simulation: &mut Simulation, host: HostId) {
+pub(crate) fn start_driver(simulation: &mut Simulation, host: HostId) -> (ProcessId, SendHold) {
     let settings = DriverSettings {
         conductor_buffer_length: Bytes(1 << 20),
         counters_buffer_length: Bytes(1 << 20),
         term_buffer_length: Bytes(1 << 16),
         ..DriverSettings::default()
     };
-    simulation.start("driver", host, |place| {
+    let mut hold = None;
+    let process = simulation.start("driver", host, |place| {
         let seeds = (place.now(), place.rng());
         let names = place.name_source();
         let on_terminate = Box::new(|_: &[u8]| false);
         let driver = MediaDriver::new(settings, Path::new(AERON), &*names, seeds, on_terminate);
         let driver = driver.unwrap();
+        hold = Some(SendHold::of(&driver.sender));
         let agents: Vec<Box<dyn Agent>> = vec![
             Box::new(driver.sender),
             Box::new(driver.receiver),
@@ -51,6 +56,7 @@ pub(crate) fn start_driver(simulation: &mut Simulation, host: HostId) {
             place.fault_handler(),
         )]
     });
+    (process, hold.unwrap())
 }
 
 fn next_owner(
@@ -85,6 +91,14 @@ pub(crate) fn recover_partly(
     ArchiveSetup::open(both, context, &mut disk, &names, now, owners).is_ok()
 }
 
+/// What a node gives its archive beside the settings.
+#[derive(Default)]
+pub(crate) struct Extras<'a> {
+    pub(crate) scrub_rate: Option<u64>,
+    pub(crate) open_links: Option<&'a mut Vec<RepairLink>>,
+    pub(crate) send_hold: Option<SendHold>,
+}
+
 /// Starts an archive, which keeps checksums if it has a `scrub_rate`. It then also reports where its
 /// recordings end.
 pub(crate) fn start_archive(
@@ -92,8 +106,11 @@ pub(crate) fn start_archive(
     host: HostId,
     (storage, settings): (&Storage, &ArchiveSettings),
     previous_owners: &mut Vec<Owner>,
-    scrub_rate: Option<u64>,
-    open_links: Option<&mut Vec<RepairLink>>,
+    Extras {
+        scrub_rate,
+        open_links,
+        send_hold,
+    }: Extras<'_>,
 ) -> (ProcessId, Vec<RecoveredEnd>) {
     let owners = next_owner(simulation, host, previous_owners);
     let mut ends = Vec::new();
@@ -108,6 +125,9 @@ pub(crate) fn start_archive(
             Invoker::new(vec![agent], backend, rng, halt, place.fault_handler())
         };
         let mut setup = setup.unwrap();
+        if let Some(hold) = send_hold {
+            stop_with_driver(&mut setup, hold);
+        }
         if let Some(rate) = scrub_rate {
             let link = enable_checksums(
                 &mut setup,

@@ -5,6 +5,7 @@ use taranis_archive::{
     client::{Replication, ReplicationOptions},
     codecs::{RecordingSignal, SourceLocation},
 };
+use taranis_runtime::{__private::SimAction, sim::Act};
 
 use crate::world::{CHANNEL, MS, STREAM, World};
 
@@ -69,4 +70,56 @@ fn clients_notice_an_orderly_shutdown_of_the_archive_at_once() {
     });
     let took_ns = world.simulation.now_ns() - ended_ns;
     assert!(took_ns < 5_000 * MS, "{took_ns}");
+}
+
+/// The driver sends these messages while the archive is held up, so live readers may have them.
+#[test]
+fn an_orderly_shutdown_records_what_has_been_published() {
+    let udp = "aeron:udp?endpoint=10.0.0.1:9000|term-length=64k|ssc=true";
+    for seed in 0..12 {
+        let mut world = World::with_long_idle(seed);
+        let (mut publication, id, _) = world.record_on([CHANNEL, udp][seed as usize % 2]);
+        // Some of the unrecorded ranges cross the end of a term and of a segment.
+        let recorded = world.publish(&mut publication, vec![992; 10 * seed as usize]);
+        world.until_recorded(id, recorded);
+        world.run_for(100 * MS);
+        world.stall_archive(1_000 * MS);
+        let end = world.publish(&mut publication, [900; 20]);
+        assert_eq!(world.rec_pos(id), Some(recorded));
+        world.stop_archive_after(0);
+        world.start_archive();
+        let stop = world.ask(|session| session.stop_position(id));
+        assert_eq!(stop.unwrap(), end, "{seed}");
+    }
+}
+
+/// A publisher in another process goes on. The driver closes after the archive if they share a
+/// thread, and otherwise at the same time.
+#[test]
+fn an_archive_that_stops_with_its_driver_records_all_that_is_sent() {
+    let udp = "aeron:udp?endpoint=10.0.0.1:9000|term-length=64k";
+    for seed in 0..12 {
+        let mut world = World::with_long_idle(seed);
+        world.stops_with_driver = true;
+        world.stop_archive_after(0);
+        world.start_archive();
+        let mut live = world.subscribe(udp, STREAM);
+        let (mut publication, id, _) = world.record_on(udp);
+        let mut received = world.publish(&mut publication, vec![300; 1 + 5 * seed as usize]);
+        let (archive, driver) = (world.archive, world.driver.0);
+        world.simulation.act(Act::Stop(archive));
+        world.until("both have stopped", |world| {
+            let _ = publication.offer(&[0; 300]);
+            live.poll(9, |it| received = received.max(it.header.position));
+            if seed % 2 == 0 || !world.simulation.is_alive(archive) {
+                world.simulation.act(Act::Stop(driver));
+            }
+            let is_alive = [archive, driver].map(|it| world.simulation.is_alive(it));
+            (is_alive == [false; 2]).then_some(())
+        });
+        SimAction::WriteBack(world.host).apply(&mut world.simulation);
+        world.lose_power();
+        let stop = world.ask(|session| session.stop_position(id)).unwrap();
+        assert!(stop >= received, "{seed}: {stop} < {received}");
+    }
 }

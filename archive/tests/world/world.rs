@@ -20,13 +20,14 @@ use taranis_runtime::{
     sim::{Act, DiskFaults, HostId, ProcessId, Settings, Simulation},
 };
 use taranis_transport::{
+    __private::SendHold,
     client::{self, Aeron, ClientConductor, ExclusivePublication, Pending},
     counters::{CHANNEL_CLOSING, type_id},
     uri::ChannelUri,
 };
 
 use crate::processes::{
-    connect_archive, connect_client, recover_partly, start_archive, start_driver,
+    Extras, connect_archive, connect_client, recover_partly, start_archive, start_driver,
 };
 
 /// The timeout of every wait, in virtual time.
@@ -58,11 +59,14 @@ pub(crate) struct World {
     pub(crate) recovered: Vec<RecoveredEnd>,
     /// If present, this keeps the archive's repair links open, as a cluster member does.
     pub(crate) open_links: Option<Vec<RepairLink>>,
+    /// Whether the archive holds the driver's sender at its shutdown, from its next start on.
+    pub(crate) stops_with_driver: bool,
+    pub(crate) driver: (ProcessId, SendHold),
     last_poll_ns: u64,
     answers: Vec<(i64, Result<i64, ArchiveError>)>,
     pub(crate) host: HostId,
     conductor: ClientConductor,
-    archive: ProcessId,
+    pub(crate) archive: ProcessId,
     storage: Storage,
     settings: ArchiveSettings,
     /// The previous archive processes, most recent first.
@@ -112,7 +116,7 @@ impl World {
         }
         set(&mut settings);
         simulation.create_directory(host, &storage.dir).unwrap();
-        start_driver(&mut simulation, host);
+        let driver = start_driver(&mut simulation, host);
         let (aeron, mut conductor) = connect_client(&mut simulation, host);
         let mut previous_owners = Vec::new();
         let both = (&storage, &settings);
@@ -121,8 +125,7 @@ impl World {
             host,
             both,
             &mut previous_owners,
-            None,
-            None,
+            Extras::default(),
         );
         let session = connect_archive(&mut simulation, host, (&aeron, &mut conductor), CONTROL);
         Self {
@@ -136,6 +139,8 @@ impl World {
             scrub_rate: 1 << 30,
             recovered,
             open_links: None,
+            stops_with_driver: false,
+            driver,
             last_poll_ns: 0,
             answers: Vec::new(),
             host,
@@ -177,7 +182,7 @@ impl World {
     /// Cuts the machine's power, and restarts the driver and the archive on the surviving files.
     pub(crate) fn lose_power(&mut self) {
         self.simulation.act(Act::CutPower(self.host));
-        start_driver(&mut self.simulation, self.host);
+        self.driver = start_driver(&mut self.simulation, self.host);
         (self.aeron, self.conductor) = connect_client(&mut self.simulation, self.host);
         self.start_archive();
     }
@@ -216,8 +221,11 @@ impl World {
             self.host,
             (storage, settings),
             previous_owners,
-            self.has_checksums.then_some(self.scrub_rate),
-            self.open_links.as_mut(),
+            Extras {
+                scrub_rate: self.has_checksums.then_some(self.scrub_rate),
+                open_links: self.open_links.as_mut(),
+                send_hold: self.stops_with_driver.then(|| self.driver.1.clone()),
+            },
         );
         self.session = self.connect(CONTROL);
         self.answers.clear();

@@ -32,7 +32,7 @@ mod name_settings;
 mod network_counters;
 pub(crate) mod receiver;
 mod send_failures;
-mod sender;
+pub(crate) mod sender;
 mod silence;
 mod stall;
 mod start;

@@ -13,7 +13,7 @@ use taranis_runtime::{
     mem::RegionMapper,
     scheduler::Probe,
 };
-use taranis_transport::client::Image;
+use taranis_transport::{__private::SendHold, client::Image};
 
 use super::{
     refusal::Refusal,
@@ -32,12 +32,18 @@ use crate::{
 use recorders::{Recorders, RecordingStart};
 use subscriptions::{RecordedStream, RecordingOrder, Subscriptions};
 
+/// How long a shutdown goes on recording. The recorder's own timeout is longer.
+const DRAIN_TIMEOUT_NS: i64 = 5_000_000_000;
+
 /// The recording subscriptions and the active recordings.
 pub(crate) struct Recordings {
     subscriptions: Subscriptions,
     recorders: Recorders,
     /// The source of the free disk space.
     names: RegionMapper,
+    /// The hold on the sender of a driver that stops together with the archive.
+    send_hold: Option<SendHold>,
+    drained_by_ns: Option<i64>,
 }
 
 /// How a recording becomes active.
@@ -49,11 +55,17 @@ enum Run {
 }
 
 impl Recordings {
-    pub(super) fn new(recorders: Recorders, names: RegionMapper) -> Self {
+    pub(super) fn new(
+        recorders: Recorders,
+        names: RegionMapper,
+        send_hold: Option<SendHold>,
+    ) -> Self {
         Self {
             subscriptions: Subscriptions::default(),
             recorders,
             names,
+            send_hold,
+            drained_by_ns: None,
         }
     }
 
@@ -172,10 +184,15 @@ impl Recordings {
         self.recorders.stop_where(|other| other == id);
     }
 
-    /// Stops all recordings. Data that was already read from the images is still written.
-    pub(super) fn stop_all(&mut self) {
+    /// Advances the shutdown. Each recording ends after what has been published or received,
+    /// because live readers may have that, and would not find it again after a restart.
+    pub(super) fn close(&mut self, now_ns: i64) {
         self.subscriptions.stop_where(|_, _| true);
-        self.recorders.stop_where(|_| true);
+        if now_ns >= *self.drained_by_ns.get_or_insert(now_ns + DRAIN_TIMEOUT_NS) {
+            self.recorders.stop_where(|_| true);
+        } else if self.send_hold.as_ref().is_none_or(SendHold::request) {
+            self.recorders.drain_all();
+        }
     }
 
     /// Answers the requests whose subscriptions the driver has added or rejected, and handles new

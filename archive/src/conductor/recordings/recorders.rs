@@ -251,6 +251,11 @@ impl Recorders {
         }
     }
 
+    /// Stops each recording after the data that its image holds now.
+    pub(super) fn drain_all(&self) {
+        self.active.iter().for_each(|one| one.words.drain());
+    }
+
     /// Creates the writer and the position counter of a recording. It is handed to the recorder
     /// once its catalog entry and that counter exist.
     pub(crate) fn begin(&mut self, start: &RecordingStart<'_>, image: Image, services: &Services) {

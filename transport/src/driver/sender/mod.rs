@@ -16,6 +16,7 @@ mod agent_tests;
 mod control;
 mod endpoint;
 mod flights;
+pub(crate) mod hold;
 mod receivers;
 mod retransmit;
 mod run;
@@ -37,6 +38,7 @@ use taranis_runtime::{
 use self::{
     endpoint::Endpoint,
     flights::{SendExtent, SendKind},
+    hold::SendHold,
     stream::{Stream, StreamOutput},
 };
 use super::{
@@ -80,6 +82,7 @@ pub struct Sender {
     has_removals: bool,
     /// The deadline for shutdown, once closing has begun.
     ends_ns: Option<i64>,
+    hold: SendHold,
     failures: SendFailures,
     system: SenderSystem,
     stall: StallTracker,
@@ -119,6 +122,7 @@ impl Sender {
             closing: Vec::new(),
             has_removals: false,
             ends_ns: None,
+            hold: SendHold::new(),
             failures: SendFailures::default(),
             system,
             stall,
@@ -508,6 +512,7 @@ impl Agent for Sender {
         }
         self.agenda.poll(probe)
             || self.queues.has_work()
+            || self.hold.is_due()
             || self.links.as_ref().is_some_and(|links| links.has_work())
     }
 
@@ -525,6 +530,11 @@ impl Agent for Sender {
         }
         self.take_completions(cycle);
         let mut work = self.take_commands(cycle);
+        if self.hold.is_due() {
+            self.streams.for_each_mut(|_, stream| stream.hold());
+            self.hold.confirm();
+            work += 1;
+        }
         work += self.receive(cycle);
         work += self.poll_links(cycle);
         work += self.send(cycle.net, cycle.wake, probe);
@@ -558,6 +568,10 @@ impl Agent for Sender {
         } else {
             turn
         })
+    }
+
+    fn on_close(&mut self, _cycle: &mut Cycle<'_>) {
+        self.hold.confirm();
     }
 }
 

@@ -30,9 +30,7 @@ use crate::{
         Heartbeat, Setup, StatusMessage, StreamState,
         limits::{HEARTBEAT_INTERVAL_NS, SETUP_INTERVAL_NS},
     },
-    log::{
-        Available, LogBuffer, LogError, Scanner, Shape, Status, Tails, append::notice::AppendNotice,
-    },
+    log::{LogBuffer, LogError, Scanner, Shape, Status, Tails, append::notice::AppendNotice},
 };
 
 /// The maximum number of data sends per publication and duty cycle, so that no publication starves
@@ -94,6 +92,8 @@ pub(super) struct Stream {
     counts_limits: bool,
     /// Whether the driver is shutting down, so that no more data follows what is in the log.
     pub(super) is_last: bool,
+    /// The position beyond which nothing is sent, which is `i64::MAX` until the stream is held.
+    held_at: i64,
     /// Whether the conductor has asked the sender to release the publication.
     pub(super) is_removed: bool,
 }
@@ -175,6 +175,7 @@ impl Stream {
             is_eos_sent: false,
             counts_limits: false,
             is_last: false,
+            held_at: i64::MAX,
             is_removed: false,
         })
     }
@@ -254,23 +255,6 @@ impl Stream {
         pause_ns.clamp(FIRST_SETUP_PAUSE_NS, SETUP_INTERVAL_NS)
     }
 
-    /// Returns whether the stream has nothing left to send during shutdown, or no receiver to send
-    /// it to. After signalling the end it waits for the receivers to leave, because they may still
-    /// NAK.
-    pub(super) fn is_over(&self) -> bool {
-        let is_drained = if self.settings.signal_eos {
-            self.is_eos_sent && self.receivers.is_empty()
-        } else {
-            self.is_all_sent()
-        };
-        self.is_removed || !self.was_connected || is_drained
-    }
-
-    fn is_all_sent(&self) -> bool {
-        let is_at_end = matches!(self.scanner.scan(self.next, self.mtu), Available::Nothing);
-        is_at_end && self.position == self.next
-    }
-
     fn move_to(&mut self, position: i64) {
         self.position = position;
         self.state.set_sent_position(position);
@@ -278,8 +262,8 @@ impl Stream {
     }
 
     fn limit_to(&mut self, limit: i64) {
-        self.limit = limit;
-        self.counters.limit.store_release(limit);
+        self.limit = limit.min(self.held_at);
+        self.counters.limit.store_release(self.limit);
     }
 
     fn shape(&self) -> Shape {
@@ -402,7 +386,9 @@ impl Stream {
     /// Returns whether `window` is too small for a datagram that the publisher has filled up.
     /// Splitting it would cost two more sends.
     fn awaits_window(&self, window: i64) -> bool {
-        window < i64::from(self.mtu) && self.scanner.scan_datagram(self.next, self.mtu).1
+        window < i64::from(self.mtu)
+            && self.limit < self.held_at
+            && self.scanner.scan_datagram(self.next, self.mtu).1
     }
 
     /// Queues a batch of datagrams once per destination. Returns the number of sends.

@@ -1,4 +1,5 @@
-//! Decides when the sender must visit a network publication again, and for which peer.
+//! Decides when the sender must visit a network publication again, for which peer, and when it
+//! has finished during a shutdown.
 
 use std::net::SocketAddr;
 
@@ -77,6 +78,32 @@ impl Stream {
         }
         self.last_sent_ns = now_ns - self.idle_heartbeat_ns - 1;
         true
+    }
+
+    /// Ends a stream that has a spy at what has been published so far (see `hold`).
+    pub(in crate::driver::sender) fn hold(&mut self) {
+        if self.state.spies().is_some() {
+            self.held_at = self.tails.producer_position();
+            self.limit_to(self.limit);
+        }
+    }
+
+    /// Returns whether the stream has nothing left to send during shutdown, or no receiver to send
+    /// it to. After signalling the end it waits for the receivers to leave, because they may still
+    /// NAK.
+    pub(in crate::driver::sender) fn is_over(&self) -> bool {
+        let is_drained = if self.settings.signal_eos {
+            self.is_eos_sent && self.receivers.is_empty()
+        } else {
+            self.is_all_sent()
+        };
+        self.is_removed || !self.was_connected || is_drained
+    }
+
+    pub(super) fn is_all_sent(&self) -> bool {
+        let is_at_end = self.next >= self.held_at
+            || matches!(self.scanner.scan(self.next, self.mtu), Available::Nothing);
+        is_at_end && self.position == self.next
     }
 
     /// Returns the only peer that may receive the stream. A response publication keeps its peer for
