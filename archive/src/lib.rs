@@ -47,4 +47,5 @@ pub mod segment;
 mod sums;
 mod timers;
 pub mod tool;
+mod trail;
 mod worker;

@@ -205,7 +205,9 @@ impl ConductorState {
         let (services, segments) = (&mut self.services, &mut self.segments);
         let (recordings, replays) = (&mut self.recordings, &mut self.replays);
         work += recordings.turn_recorders(services, cycle);
-        work += self.replications.turn(services, recordings, segments);
+        work += self
+            .replications
+            .turn(services, recordings, segments, cycle);
         work += recordings.end_finished(services, segments);
         for (id, position) in replays
             .take_damage(cycle.now.mono_ns)
@@ -260,6 +262,7 @@ impl ConductorState {
                 .ended(completion, files, cycle.chores)
                 .and_then(|left| self.replays.ended(left, files))
                 .and_then(|left| self.segments.ended(left, files))
+                .and_then(|left| self.replications.ended(left))
                 .and_then(|left| recorders.ended(left, files))
                 .and_then(|left| {
                     self.inspector

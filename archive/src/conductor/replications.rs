@@ -1,7 +1,11 @@
 //! The conductor's side of a replication. It validates the request, creates or extends the
 //! destination recording, and signals the result (07 §8).
 
-use taranis_runtime::__private::{Due, Readiness, Schedule};
+use taranis_runtime::{
+    __private::{Due, Readiness, Schedule},
+    cycle::Cycle,
+    io::Completion,
+};
 use taranis_transport::uri::{ChannelUri, keys};
 
 use super::{
@@ -23,7 +27,10 @@ use crate::{
     },
     control::ClientRequest,
     error::ErrorCode,
-    replication::{CopyParams, LocalRecording, Replicating, ReplicationOrder, ReplicationSession},
+    replication::{
+        CopyParams, LocalRecording, Overlap, OverlapRead, Replicating, ReplicationOrder,
+        ReplicationSession,
+    },
 };
 
 /// The null value for ids and positions in requests, signals and responses.
@@ -36,7 +43,12 @@ pub(crate) struct Replications {
 }
 
 /// One replication, whose session talks to the source archive.
-struct Replication(ReplicationSession);
+struct Replication {
+    session: ReplicationSession,
+    /// The end of an existing destination, while it is being read and then until it is extended.
+    overlap_read: Option<OverlapRead>,
+    overlap: Option<Overlap>,
+}
 
 impl Replications {
     /// Starts a replication, and returns its id.
@@ -80,12 +92,16 @@ impl Replications {
         let connect = Connect::new(context, &services.aeron, now).map_err(Refusal::generic)?;
         let connect = connect.with_credentials(request.encoded_credentials.to_vec());
         let session = ReplicationSession::new((id, client_request.session_id), order, connect, now);
-        self.replications.push(Replication(session));
+        self.replications.push(Replication {
+            session,
+            overlap_read: None,
+            overlap: None,
+        });
         Ok(id)
     }
 
     pub(super) fn stop(&mut self, id: i64) -> Result<(), Refusal> {
-        let mut sessions = self.replications.iter_mut().map(|one| &mut one.0);
+        let mut sessions = self.replications.iter_mut().map(|one| &mut one.session);
         let Some(session) = sessions.find(|one| one.id == id && !one.is_aborted()) else {
             let words = format!("unknown replication id {id}");
             return Err(Refusal::new(ErrorCode::UnknownReplication, words));
@@ -97,7 +113,7 @@ impl Replications {
     /// Aborts the replications into a recording that have no subscription yet. One that has a
     /// subscription ends when that subscription stops.
     pub(super) fn abort_starting(&mut self, recording_id: i64) {
-        for Replication(session) in &mut self.replications {
+        for Replication { session, .. } in &mut self.replications {
             let is_starting = session.subscription_id().is_none();
             if is_starting && session.dst_recording_id() == Some(recording_id) {
                 session.abort();
@@ -112,6 +128,13 @@ impl Replications {
         }
     }
 
+    /// Takes the completion of an operation on a destination's file, and returns any other.
+    pub(super) fn ended(&mut self, completion: Completion) -> Option<Completion> {
+        let reads = self.replications.iter_mut();
+        let mut reads = reads.filter_map(|one| one.overlap_read.as_mut());
+        reads.try_fold(completion, |left, read| read.ended(left))
+    }
+
     /// Runs one duty cycle of all replications. It must run after the recorder and before
     /// recordings are ended, so that it sees the latest writes, and its end signal precedes the
     /// stop signal.
@@ -120,11 +143,18 @@ impl Replications {
         services: &mut Services,
         recordings: &mut Recordings,
         segments: &Segments,
+        cycle: &mut Cycle<'_>,
     ) -> usize {
         let mut work = 0;
         self.replications.retain_mut(|replication| {
-            let local = local_state(&replication.0, &services.store, recordings);
-            let turned = replication.0.turn(&services.aeron, services.now, local);
+            let mut local = local_state(&replication.session, &services.store, recordings);
+            if let Some(read) = &mut replication.overlap_read {
+                read.turn(cycle);
+                local.is_prepared &= read.is_over();
+            }
+            let turned = replication
+                .session
+                .turn(&services.aeron, services.now, local);
             work += match turned {
                 Replicating::Worked(done) => done,
                 _ => 1,
@@ -150,10 +180,12 @@ impl Replications {
             return Ok(None);
         };
         let copy = Replacement::empty_copy(source.clone()).content;
-        Ok(Some(match self.replications[at].0.order.dst_recording_id {
-            None => catalog.room_to_add(&copy)?,
-            Some(dst) => catalog.room_to_replace(dst, &copy)?,
-        }))
+        Ok(Some(
+            match self.replications[at].session.order.dst_recording_id {
+                None => catalog.room_to_add(&copy)?,
+                Some(dst) => catalog.room_to_replace(dst, &copy)?,
+            },
+        ))
     }
 
     /// Prepares a replication's destination from the descriptor of its source. If `source` is an
@@ -177,7 +209,9 @@ impl Replications {
     }
 
     fn index_of(&self, id: i64) -> Option<usize> {
-        self.replications.iter().position(|one| one.0.id == id)
+        self.replications
+            .iter()
+            .position(|one| one.session.id == id)
     }
 }
 
@@ -193,7 +227,7 @@ impl Replication {
         match turned {
             Replicating::Worked(_) => {}
             Replicating::Found(source) => services.store.queue_edit(Edit::PrepareDestination {
-                replication_id: self.0.id,
+                replication_id: self.session.id,
                 source,
             }),
             Replicating::DestinationPrepared(copying) => {
@@ -203,7 +237,7 @@ impl Replication {
                 }
             }
             Replicating::Extend {
-                copying,
+                mut copying,
                 live,
                 channel,
             } => {
@@ -213,9 +247,14 @@ impl Replication {
                     location: SourceLocation::Remote,
                     auto_stop: true,
                 };
-                let (client_request, dst) = (client_request_of(&self.0), copying.dst_recording_id);
+                let (client_request, dst) =
+                    (client_request_of(&self.session), copying.dst_recording_id);
                 let id = recordings.extend(client_request, dst, &stream, services, segments)?;
-                self.0.extended((copying, live), id, services.now);
+                if let Some(overlap) = self.overlap.take() {
+                    copying.position = overlap.begin().unwrap_or(copying.position);
+                    recordings.expect_overlap(id, overlap);
+                }
+                self.session.extended((copying, live), id, services.now);
             }
             // The recording continues from the live stream, so its subscription stays.
             Replicating::Merged { position } => {
@@ -236,8 +275,8 @@ impl Replication {
     /// Creates or prepares the destination recording from the source's descriptor (07 §8.2,
     /// descriptor handling).
     ///
-    /// Copying resumes at the stop position of an existing destination. An empty destination
-    /// instead takes over the source's descriptor, and is copied from the source's start.
+    /// Copying resumes at the stop position of an existing destination, after an [`Overlap`]. An
+    /// empty destination instead takes over the source's descriptor, and is copied from the source's start.
     fn prepare(
         &mut self,
         source: Recording,
@@ -245,7 +284,7 @@ impl Replication {
         recordings: &Recordings,
         segments: &Segments,
     ) -> Result<(), Refusal> {
-        let (order, store) = (&self.0.order, &mut services.store);
+        let (order, store) = (&self.session.order, &mut services.store);
         let mtu = source.mtu_length;
         if let Some(most) = order.file_io_max_length.filter(|most| *most < mtu) {
             let words = format!(
@@ -260,9 +299,9 @@ impl Replication {
             session_id: order.session_id_of(source.session_id),
             stream_id: source.stream_id,
         };
-        let empty = Replacement::empty_copy(source);
         let known = match order.dst_recording_id {
             None => {
+                let empty = Replacement::empty_copy(source);
                 let (id, known) = store.add(|catalog| catalog.added_with(empty))?;
                 copying.dst_recording_id = id;
                 known
@@ -272,49 +311,62 @@ impl Replication {
                 let destination = store.recording(id)?;
                 let stop = stop_of_destination(destination, recordings)?;
                 if stop == destination.start_position {
-                    store.edit(|catalog| catalog.replaced(id, empty))?
+                    store.edit(|catalog| catalog.replaced(id, Replacement::empty_copy(source)))?
                 } else {
+                    let (copy, directory) = ((destination, stop), &services.context.dir);
+                    self.overlap_read = OverlapRead::new(order, &source, copy, directory);
                     copying.position = stop;
                     store.mark()
                 }
             }
         };
-        self.0.destination_prepared(copying, known, services.now);
+        self.session
+            .destination_prepared(copying, known, services.now);
         Ok(())
     }
 
     /// Sends the `Replicate` signal if the destination was newly created. Returns the source's stop
-    /// position if there is nothing to copy.
+    /// position if there is nothing to copy or to compare.
     fn on_prepared(
-        &self,
+        &mut self,
         copying: CopyParams,
         sessions: &mut Sessions,
     ) -> Result<Option<i64>, Refusal> {
-        if self.0.order.dst_recording_id.is_none() {
-            let (signal, id) = (RecordingSignal::Replicate, self.0.subscription_id());
+        if self.session.order.dst_recording_id.is_none() {
+            let (signal, id) = (RecordingSignal::Replicate, self.session.subscription_id());
             self.signal(signal, id, copying.position, sessions);
         }
-        if self.0.order.live_destination.is_some() && copying.src_stop.is_some() {
+        if self.session.order.live_destination.is_some() && copying.src_stop.is_some() {
             let words = "cannot live merge without active source recording";
             return Err(Refusal::generic(words));
         }
-        Ok(copying.src_stop.filter(|stop| *stop == copying.position))
+        let overlap = self
+            .overlap_read
+            .take()
+            .map(OverlapRead::finish)
+            .transpose();
+        self.overlap = overlap
+            .map_err(Refusal::generic)?
+            .filter(|it| it.begin().is_some());
+        Ok(copying
+            .src_stop
+            .filter(|stop| *stop == copying.position && self.overlap.is_none()))
     }
 
     /// Reports an error and ends the replication.
     fn fail(&mut self, refusal: &Refusal, services: &mut Services, recordings: &mut Recordings) {
-        let text = format!("replication {} failed: {}", self.0.id, refusal.words);
+        let text = format!("replication {} failed: {}", self.session.id, refusal.words);
         services.health.warn(&text);
         services
             .sessions
-            .refuse(client_request_of(&self.0), refusal);
+            .refuse(client_request_of(&self.session), refusal);
         self.end(None, &mut services.sessions, recordings);
     }
 
     /// Ends the replication and its recording. `synced` is the source's stop position, if the copy
     /// has reached it.
     fn end(&mut self, synced: Option<i64>, sessions: &mut Sessions, recordings: &mut Recordings) {
-        let subscription_id = self.0.subscription_id();
+        let subscription_id = self.session.subscription_id();
         if let Some(position) = synced {
             self.signal(RecordingSignal::Sync, subscription_id, position, sessions);
         }
@@ -326,7 +378,7 @@ impl Replication {
 
     fn close(&mut self, is_finished: bool, sessions: &mut Sessions) {
         self.signal(RecordingSignal::ReplicateEnd, None, NULL, sessions);
-        self.0.close(is_finished);
+        self.session.close(is_finished);
     }
 
     fn signal(
@@ -337,13 +389,13 @@ impl Replication {
         sessions: &mut Sessions,
     ) {
         let signal = Signal {
-            correlation_id: self.0.id,
-            recording_id: self.0.dst_recording_id().unwrap_or(NULL),
+            correlation_id: self.session.id,
+            recording_id: self.session.dst_recording_id().unwrap_or(NULL),
             subscription_id: subscription_id.unwrap_or(NULL),
             position,
             signal,
         };
-        sessions.signal(self.0.control_session_id, signal);
+        sessions.signal(self.session.control_session_id, signal);
     }
 }
 
@@ -443,7 +495,8 @@ fn local_state<'a>(
         subscription: id.and_then(|id| subscriptions.added(id)),
         is_gone: id.is_none_or(|id| !subscriptions.is_open(id)),
         image: id.and_then(|id| recordings.recorders().image_progress(id)),
-        is_written: session.mark().is_none_or(|mark| store.is_written(mark)),
+        synced_at: id.and_then(|id| subscriptions.synced_at(id)),
+        is_prepared: session.mark().is_none_or(|mark| store.is_written(mark)),
     }
 }
 

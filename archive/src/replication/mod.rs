@@ -17,11 +17,13 @@
 
 mod live;
 mod order;
+mod overlap;
 mod session;
 mod source;
 mod steps;
 
 pub(crate) use order::ReplicationOrder;
+pub(crate) use overlap::{Overlap, OverlapRead};
 pub(crate) use session::{
     CopyParams, Failure, ImageProgress, LocalRecording, Replicating, ReplicationSession,
 };

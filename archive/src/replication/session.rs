@@ -57,9 +57,11 @@ pub(crate) struct LocalRecording<'a> {
     /// Whether the subscription has been stopped or removed.
     pub(crate) is_gone: bool,
     pub(crate) image: Option<ImageProgress>,
+    /// The position at which the copy has proved to be in sync without being extended.
+    pub(crate) synced_at: Option<i64>,
     /// Whether the catalog write that the replication waits for ([`ReplicationSession::mark`]) has
-    /// completed.
-    pub(crate) is_written: bool,
+    /// completed, and the end of the copy has been read.
+    pub(crate) is_prepared: bool,
 }
 
 /// The state of the image that a replication records.
@@ -202,8 +204,8 @@ impl ReplicationSession {
         if self.is_aborted {
             return Replicating::Ended { synced: None };
         }
-        if self.subscription_id().is_some() && local.is_gone {
-            let synced = self.synced(local.image);
+        if local.synced_at.is_some() || self.subscription_id().is_some() && local.is_gone {
+            let synced = local.synced_at.or_else(|| self.synced(local.image));
             return Replicating::Ended { synced };
         }
         let before_ns = self.since_ns;

@@ -141,7 +141,7 @@ impl Connected {
         self.destinations.poll()?;
         match (self.step, self.outstanding) {
             (Step::Describing, _) => self.describe(order, is_late),
-            (Step::DestinationPrepared { copying, .. }, _) if local.is_written => {
+            (Step::DestinationPrepared { copying, .. }, _) if local.is_prepared => {
                 self.enter(match order.live_destination {
                     Some(_) => Step::Positioning { copying },
                     None => Step::Extending {

@@ -307,3 +307,22 @@ fn a_persistent_reader_fails_rather_than_leave_a_gap() {
         assert_eq!(error, expected);
     }
 }
+
+/// A merge never resumes by itself, so it cannot pass over what a restarted archive has lost.
+#[test]
+fn a_replay_merge_fails_when_its_archive_stops() {
+    let mut world = World::with_long_idle(1);
+    let mut stream = Stream::recorded(&mut world, CAST);
+    let mut session = world.connect(CONTROL);
+    let mut merge = merge(&mut world, &stream, LIVE).unwrap();
+    let mut poll = |world: &mut World, stream: &mut Stream| {
+        merge.poll(&mut session, world.host_view().1, 1, |one| stream.take(one))
+    };
+    world.until("some messages", |world| {
+        poll(world, &mut stream).unwrap();
+        (stream.read == 10).then_some(())
+    });
+    world.stop_archive_after(0);
+    world.start_archive();
+    world.until("its failure", |world| poll(world, &mut stream).err());
+}

@@ -19,6 +19,7 @@ mod processes;
 mod recording;
 mod replaying;
 mod responses;
+mod resuming;
 mod saves;
 mod scrubs;
 mod sessions;

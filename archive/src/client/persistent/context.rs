@@ -59,7 +59,8 @@ pub enum PersistentError {
         /// The stream id of the recording.
         recorded: i32,
     },
-    /// The recording does not contain the position that must be read next.
+    /// The recording does not contain the position that must be read next, or no longer has the
+    /// messages that were read before it.
     #[error("{0}")]
     InvalidPosition(String),
     /// Any other error that a retry cannot fix.

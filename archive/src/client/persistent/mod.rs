@@ -9,6 +9,13 @@
 //!
 //! `BackingOff` is the delay before a retry. This file polls for messages, and `steps.rs`
 //! implements the state transitions.
+//!
+//! A replay begins with the fragments of the `Trail`, which are compared and not delivered, whenever
+//! the recording may have been rewritten: after a new connection, after the live stream has ended,
+//! or if the recording has another session id. A reader that has merely fallen behind skips that.
+//!
+//! Only what time can cure is retried: lost connections, busy archives, a recorder that lags and
+//! an outdated descriptor. A replay that fails after it has begun is retried only if it got further than the last.
 
 mod context;
 mod feeds;
@@ -26,7 +33,7 @@ use taranis_transport::{
 
 use self::feeds::{Feed, ReplayFeed};
 use super::{ArchiveError, Connect, Session};
-use crate::gauge::Gauge;
+use crate::{gauge::Gauge, trail::Trail};
 
 /// The values of the state counter, which are the same as in Aeron.
 mod state {
@@ -46,6 +53,9 @@ mod state {
 ///
 /// It reads the live stream while it keeps up, and a replay otherwise. It has its own control
 /// session with the archive, and reconnects if that session is lost. It never blocks.
+///
+/// It fails if the recording has lost messages that were read, even if it has been extended since.
+/// To detect that, it keeps a checksum of each of its last 1,024 fragments.
 ///
 /// ```no_run
 /// # use taranis_archive::client::{ArchiveContext, PersistentContext, PersistentSubscription, StartFrom};
@@ -81,6 +91,15 @@ pub struct PersistentSubscription {
     live_position: Option<i64>,
     /// The assembler shared by all images, because a message may begin in one and end in the next.
     assembler: ImageAssembler,
+    trail: Trail,
+    /// The recording's session id in its last descriptor, or `None` if it may have been rewritten
+    /// since.
+    recorded_session: Option<i32>,
+    /// The session id of the last live image, once the recording is known to have the live stream's
+    /// ids. A replicated recording may have others.
+    live_session: Option<i32>,
+    /// The furthest position at which a replay has failed after it had begun.
+    failed_at: Option<i64>,
     join_difference: Option<i64>,
     joined: i64,
     gauges: [Gauge; 4],
@@ -143,6 +162,9 @@ impl PersistentSubscription {
             let label = format!("Persistent Subscription {name}: {streams}");
             Gauge::add(aeron, id, &[], &label, "")
         });
+        let mut trail = Trail::new();
+        trail.passes(live_channel);
+        trail.passes(replay_channel);
         Ok(Self {
             aeron: aeron.clone(),
             context,
@@ -154,6 +176,10 @@ impl PersistentSubscription {
             position: None,
             live_position: None,
             assembler: ImageAssembler::default(),
+            trail,
+            recorded_session: None,
+            live_session: None,
+            failed_at: None,
             join_difference: None,
             joined: 0,
             gauges,
@@ -222,16 +248,31 @@ impl PersistentSubscription {
         let Some(image) = image else { return Ok(0) };
         // Track the position here, because the image's own position freezes when the image is
         // closed, which may happen during this poll.
-        let mut taken_to = None;
+        let (mut taken_to, mut differs) = (None, false);
         let taken = image.bounded_controlled_poll_fragments(
             limit.unwrap_or(i64::MAX),
             fragment_limit,
             |fragment| {
+                let Fragment { header, payload } = fragment;
+                if self.trail.awaited().is_some() {
+                    differs = !self.trail.confirm(&fragment);
+                    if differs {
+                        return Action::Abort;
+                    }
+                    taken_to = Some(header.position);
+                    return Action::Continue;
+                }
+                // An untethered reader's fragment may be overwritten while the handler runs.
+                let begin = header.frame_position();
+                self.trail
+                    .push(begin, header.term_id, header.flags, payload);
                 let action = self
                     .assembler
                     .on_controlled_fragment(fragment, &mut handler);
-                if action != Action::Abort {
-                    taken_to = Some(fragment.header.position);
+                if action == Action::Abort {
+                    self.trail.pop();
+                } else {
+                    taken_to = Some(header.position);
                 }
                 action
             },
@@ -239,7 +280,11 @@ impl PersistentSubscription {
         // The position of an open image also includes any padding that was skipped.
         let passed = Some(image.position()).filter(|_| !image.is_closed());
         self.position = self.position.max(taken_to).max(passed);
-        Ok(taken)
+        match self.trail.awaited() {
+            // The replay may also have passed that position in padding.
+            Some(at) if differs || Some(at) < self.position => Err(self.fail_as_rewritten(at)),
+            _ => Ok(taken),
+        }
     }
 
     fn state(&self) -> i64 {

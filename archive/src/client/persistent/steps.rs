@@ -17,6 +17,11 @@ use crate::{
 /// The delay between a recoverable error and the next attempt.
 const RETRY_DELAY_NS: i64 = 100_000_000;
 
+/// The words by which archives tell apart refusals that have the same code (07 §7.1, §7.3).
+const PURGED: &str = "less than recording start position";
+const NO_FRAME: &str = "does not point to a valid frame";
+const NO_SUBSCRIBER: &str = "no connection established";
+
 impl PersistentSubscription {
     pub(super) fn work(&mut self, now: Now) {
         let Err(error) = self.step(now) else { return };
@@ -29,7 +34,7 @@ impl PersistentSubscription {
     }
 
     /// Converts an error to a permanent failure, or returns `None` if a retry may succeed.
-    fn failure_of(&self, error: &ArchiveError) -> Option<PersistentError> {
+    fn failure_of(&mut self, error: &ArchiveError) -> Option<PersistentError> {
         let has_begun = matches!(&self.phase, Phase::Replaying(replay) if replay.id.is_some());
         match error {
             ArchiveError::Timeout { .. }
@@ -42,17 +47,42 @@ impl PersistentSubscription {
                     self.context.recording_id,
                 )),
                 Some(ErrorCode::MaxReplays) => None,
-                // Retry if the live stream was joined before, because the recording may merely lag
-                // behind the position that was read live. If the recording has stopped short of
-                // that position, the retry finds that out from the recording's descriptor.
-                Some(ErrorCode::InvalidPosition) if self.joined > 0 => None,
+                // The retry learns from the descriptor where the recording starts and stops now.
+                Some(ErrorCode::InvalidPosition) if message.contains(PURGED) => None,
+                Some(ErrorCode::InvalidPosition)
+                    if self.may_lag() && !message.contains(NO_FRAME) =>
+                {
+                    None
+                }
                 Some(ErrorCode::InvalidPosition) => {
                     Some(PersistentError::InvalidPosition(message.clone()))
                 }
-                _ => (!has_begun).then(|| PersistentError::Other(message.clone())),
+                _ if has_begun && message.contains(NO_SUBSCRIBER) => None,
+                _ if has_begun && self.failed_at < self.position => {
+                    self.failed_at = self.position;
+                    None
+                }
+                _ => Some(PersistentError::Other(message.clone())),
             },
             other => Some(PersistentError::Other(other.to_string())),
         }
+    }
+
+    /// Returns whether the recorder may still catch up with what was read live. It cannot once it
+    /// records another publication.
+    fn may_lag(&self) -> bool {
+        self.joined > 0
+            && (self.live_session.is_none() || self.live_session == self.recorded_session)
+    }
+
+    #[cold]
+    pub(super) fn fail_as_rewritten(&mut self, position: i64) -> PersistentError {
+        let id = self.context.recording_id;
+        let failure = PersistentError::InvalidPosition(format!(
+            "recording {id} no longer has the message that was read at position {position}"
+        ));
+        self.disconnect(Phase::Failed(failure.clone()));
+        failure
     }
 
     fn step(&mut self, now: Now) -> Result<(), ArchiveError> {
@@ -64,7 +94,7 @@ impl PersistentSubscription {
             Phase::BackingOff | Phase::Failed(_) => {}
             Phase::Connecting(connect) => {
                 if let Some(session) = connect.poll(&self.aeron, now)? {
-                    self.session = Some(session);
+                    (self.session, self.recorded_session) = (Some(session), None);
                     self.begin_again(now);
                 }
             }
@@ -172,15 +202,22 @@ impl PersistentSubscription {
             recording.start_position,
             recording.stop_position,
         );
+        self.trail.passes(&recording.original_channel);
+        let session_id = Some(recording.session_id);
+        let is_in_doubt = std::mem::replace(&mut self.recorded_session, session_id) != session_id;
+        if is_in_doubt || self.trail.awaited().is_some() {
+            self.trail.rewind(start);
+            let read_to = self.position.max(self.trail.end());
+            self.position = self.trail.awaited().or(read_to);
+        }
         let position = match (self.position, self.context.start) {
             (Some(position), _) | (None, StartFrom::Position(position)) => position,
             (None, StartFrom::Start) => start,
             (None, StartFrom::Live) => return Ok(false),
         };
         self.position = Some(position);
-        let needed = self
-            .live_position
-            .map_or(position, |live| live.max(position));
+        let seen = self.live_position.max(self.trail.end());
+        let needed = seen.map_or(position, |seen| seen.max(position));
         let reason = if position < start {
             format!("position {position} is before the start of recording {id}, {start}")
         } else if (0..needed).contains(&stop) && position >= stop {
@@ -211,7 +248,10 @@ impl PersistentSubscription {
             return Err(ArchiveError::ReplayLost { position });
         }
         let is_over = image.is_closed() || image.info().is_end_of_stream();
-        if self.live.is_none() && replay.has_caught_up(session, self.context.recording_id)? {
+        if self.live.is_none()
+            && self.trail.awaited().is_none()
+            && replay.has_caught_up(session, self.context.recording_id)?
+        {
             self.add_live(now)?;
         }
         if self.live_at(now)?.is_some() && self.meets_live(position) {
@@ -288,6 +328,11 @@ impl PersistentSubscription {
 
     fn join(&mut self) {
         self.enter(Phase::Live);
+        let image = self.live.as_ref().and_then(|live| live.image.as_ref());
+        let session_id = image.map(|image| image.info().session_id());
+        if self.live_session.is_some() || session_id == self.recorded_session {
+            self.live_session = session_id;
+        }
         self.join_difference.get_or_insert(0);
         self.joined += 1;
         (self.listener)(PersistentEvent::LiveJoined);
@@ -297,6 +342,10 @@ impl PersistentSubscription {
         self.keep_session();
         let image = self.live.as_ref().and_then(|live| live.image.as_ref());
         if image.is_none_or(|image| image.is_closed()) {
+            // The next publication may have the same session id.
+            if image.is_some_and(|image| image.info().end_of_stream_position() < i64::MAX) {
+                self.recorded_session = None;
+            }
             self.begin_again(now);
             (self.listener)(PersistentEvent::LiveLeft);
         }

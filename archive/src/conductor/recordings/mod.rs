@@ -26,11 +26,12 @@ use crate::{
     codecs::RecordingSignal,
     control::ClientRequest,
     error::ErrorCode,
+    replication::Overlap,
     segment::Geometry,
     sums::Entry,
 };
 use recorders::{Recorders, RecordingStart};
-use subscriptions::{RecordedStream, RecordingOrder, Subscriptions};
+use subscriptions::{Arrival, RecordedStream, RecordingOrder, Subscriptions};
 
 /// How long a shutdown goes on recording. The recorder's own timeout is longer.
 const DRAIN_TIMEOUT_NS: i64 = 5_000_000_000;
@@ -127,6 +128,11 @@ impl Recordings {
             .add(client_request, stream, Some(id), &services.aeron)
     }
 
+    /// Makes an extension's subscription record its image only after it has repeated `overlap`.
+    pub(super) fn expect_overlap(&mut self, subscription_id: i64, overlap: Overlap) {
+        self.subscriptions.expect_overlap(subscription_id, overlap);
+    }
+
     /// Fails if free disk space is at or below the threshold. Succeeds if it cannot be determined.
     fn must_have_storage(&self, services: &Services) -> Result<(), Refusal> {
         let threshold = services.settings.low_storage_space_threshold.0;
@@ -203,7 +209,12 @@ impl Recordings {
         segments: &mut Segments,
     ) -> usize {
         let (work, images) = self.subscriptions.turn(&mut services.sessions);
-        for (subscription_id, image) in images {
+        for Arrival {
+            subscription_id,
+            image,
+            differs_at,
+        } in images
+        {
             let order = self.subscriptions.order(subscription_id);
             let Some(id) = order.and_then(|order| order.extends) else {
                 services.store.queue_edit(Edit::Record {
@@ -212,7 +223,16 @@ impl Recordings {
                 });
                 continue;
             };
-            match self.check_extension(id, &image, services, segments) {
+            let checked = match differs_at {
+                Some(position) => Err(Refusal::new(
+                    ErrorCode::InvalidExtension,
+                    format!(
+                        "cannot extend recording {id}: the source does not repeat its frame at position={position}"
+                    ),
+                )),
+                None => self.check_extension(id, &image, services, segments),
+            };
+            match checked {
                 Ok(it) => segments.prepare_extension(it, subscription_id, image, &services.store),
                 Err(refusal) => self.refuse_image(subscription_id, image, &refusal, services),
             }
@@ -386,7 +406,7 @@ impl Recordings {
         let differs = [
             (
                 "image.joinPosition",
-                info.join_position(),
+                image.position(),
                 "rec.stopPosition",
                 stop,
             ),

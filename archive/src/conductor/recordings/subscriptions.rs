@@ -1,5 +1,7 @@
 //! The recording subscriptions, whose images are recorded (07 §4).
 
+use std::task::Poll;
+
 use taranis_runtime::idmap::IdMap;
 use taranis_transport::{
     client::{Aeron, Image, ImageHandlers, Pending, Subscription},
@@ -11,6 +13,7 @@ use crate::{
     conductor::{refusal::Refusal, sessions::Sessions},
     control::{ClientRequest, channel},
     error::ErrorCode,
+    replication::Overlap,
 };
 
 /// The stream in a request to start or extend a recording.
@@ -49,6 +52,20 @@ struct Entry {
     is_stopped: bool,
     /// The images that were rejected or are no longer recorded.
     unrecorded: Vec<Image>,
+    /// The frames that the first image must repeat before it is recorded.
+    overlap: Option<Overlap>,
+    /// That image, while it is being compared.
+    compared: Option<Image>,
+    /// The end of an overlap that the image has repeated, if nothing follows it.
+    synced_at: Option<i64>,
+}
+
+/// A new image of a subscription.
+pub(super) struct Arrival {
+    pub(super) subscription_id: i64,
+    pub(super) image: Image,
+    /// The position at which the image has failed to repeat the subscription's overlap.
+    pub(super) differs_at: Option<i64>,
 }
 
 enum State {
@@ -106,6 +123,27 @@ impl Entry {
         1
     }
 
+    fn take_arrival(&mut self, subscription_id: i64) -> Option<Arrival> {
+        let mut image = self.compared.take().or_else(|| self.take_image())?;
+        let overlap = self.overlap.as_mut();
+        let Poll::Ready(compared) =
+            overlap.map_or(Poll::Ready(Ok(())), |it| it.compare(&mut image))
+        else {
+            self.compared = Some(image);
+            return None;
+        };
+        let overlap = self.overlap.take().filter(|_| compared.is_ok());
+        if let Some(stop) = overlap.and_then(|it| it.common_stop()) {
+            self.synced_at = Some(stop);
+            return None;
+        }
+        Some(Arrival {
+            subscription_id,
+            image,
+            differs_at: compared.err(),
+        })
+    }
+
     fn take_image(&mut self) -> Option<Image> {
         match &mut self.state {
             State::Added(subscription) if !self.is_stopped => {
@@ -150,9 +188,23 @@ impl Subscriptions {
             state: State::Adding(pending),
             is_stopped: false,
             unrecorded: Vec::new(),
+            overlap: None,
+            compared: None,
+            synced_at: None,
         };
         self.entries.insert(id, entry);
         Ok(id)
+    }
+
+    pub(super) fn expect_overlap(&mut self, id: i64, overlap: Overlap) {
+        if let Some(entry) = self.entries.get_mut(id) {
+            entry.overlap = Some(overlap);
+        }
+    }
+
+    /// Returns the stop position of a copy, if its overlap has shown that it lacks nothing.
+    pub(crate) fn synced_at(&self, id: i64) -> Option<i64> {
+        self.entries.get(id)?.synced_at
     }
 
     /// Returns the id of the open subscription of a stream.
@@ -222,12 +274,12 @@ impl Subscriptions {
         self.entries.values().any(Entry::has_changes)
     }
 
-    /// Runs one duty cycle. Returns the work count, and the new images with their subscription ids.
-    pub(crate) fn turn(&mut self, sessions: &mut Sessions) -> (usize, Vec<(i64, Image)>) {
+    /// Runs one duty cycle. Returns the work count, and the new images.
+    pub(super) fn turn(&mut self, sessions: &mut Sessions) -> (usize, Vec<Arrival>) {
         let (mut work, mut images) = (0, Vec::new());
         self.entries.for_each_mut(|id, one| {
             work += one.drain_unrecorded() + one.poll_added(id, sessions);
-            images.extend(std::iter::from_fn(|| Some((id, one.take_image()?))));
+            images.extend(std::iter::from_fn(|| one.take_arrival(id)));
         });
         (work + images.len(), images)
     }

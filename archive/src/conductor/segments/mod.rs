@@ -284,7 +284,7 @@ impl Segments {
         image: Image,
         store: &CatalogStore,
     ) {
-        let scope = RemovalScope::behind(recording, image.info().join_position());
+        let scope = RemovalScope::behind(recording, image.position());
         let then = RemovalWaiter::Extend {
             subscription_id,
             image: Box::new(image),

@@ -1,0 +1,132 @@
+//! The last fragments that a reader has taken from a stream, against which it checks a recording.
+//!
+//! A recording can lose its end, by a crash, a truncation or a recorder that stopped before its
+//! stream, and then be extended with other messages. Neither its descriptor nor its positions show
+//! that. A reader that resumes therefore replays its last fragments again, and goes on only if the
+//! recording has the same ones at the same positions.
+
+use std::collections::VecDeque;
+
+use taranis_transport::{
+    log::{
+        Fragment,
+        frame::{HEADER_LENGTH, aligned},
+    },
+    uri::{ChannelUri, keys},
+};
+
+use crate::checksum::Checksum;
+
+/// The number of fragments that are remembered.
+const CAPACITY: usize = 1_024;
+
+/// The fingerprints of the last fragments, oldest first.
+#[derive(Debug)]
+pub(crate) struct Trail {
+    prints: VecDeque<Fingerprint>,
+    /// The number of the newest fingerprints that a replay has yet to confirm.
+    awaited: usize,
+    compares_payloads: bool,
+}
+
+/// What is compared of a fragment. A replay changes the session id and the stream id, and drivers
+/// may write timestamps into the reserved value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Fingerprint {
+    position: i64,
+    term_id: i32,
+    frame_length: i32,
+    flags: u8,
+    sum: i32,
+}
+
+impl Trail {
+    pub(crate) fn new() -> Self {
+        Self {
+            prints: VecDeque::with_capacity(CAPACITY),
+            awaited: 0,
+            compares_payloads: true,
+        }
+    }
+
+    /// Notes a channel that the stream passes, before its first fragment. If a driver may write
+    /// timestamps there, the payloads of two copies differ, so only the headers are compared.
+    pub(crate) fn passes(&mut self, channel: &str) {
+        let stamps = [
+            keys::MEDIA_RCV_TS_OFFSET,
+            keys::CHANNEL_RCV_TS_OFFSET,
+            keys::CHANNEL_SND_TS_OFFSET,
+        ];
+        let is_stamped = ChannelUri::parse(channel).is_ok_and(|uri| {
+            let mut offsets = stamps.into_iter().filter_map(|key| uri.get(key));
+            offsets.any(|offset| offset != "reserved")
+        });
+        self.compares_payloads &= !is_stamped;
+    }
+
+    /// Remembers the frame that starts at `position`.
+    #[inline]
+    pub(crate) fn push(&mut self, position: i64, term_id: i32, flags: u8, payload: &[u8]) {
+        if self.prints.len() == CAPACITY {
+            self.prints.pop_front();
+        }
+        let print = self.fingerprint(position, term_id, flags, payload);
+        self.prints.push_back(print);
+    }
+
+    /// Forgets the newest frame, which the reader has not taken after all.
+    pub(crate) fn pop(&mut self) {
+        self.prints.pop_back();
+    }
+
+    /// Awaits all remembered frames again that a recording from `start` can have.
+    pub(crate) fn rewind(&mut self, start: i64) {
+        let kept = self.prints.iter().filter(|it| it.position >= start);
+        self.awaited = kept.count();
+    }
+
+    /// Returns the position of the next frame that a replay must confirm, if any.
+    #[inline]
+    pub(crate) fn awaited(&self) -> Option<i64> {
+        self.next().map(|it| it.position)
+    }
+
+    /// Returns whether a replayed fragment is the awaited one. If so, the next one is awaited.
+    pub(crate) fn confirm(&mut self, Fragment { header, payload }: &Fragment<'_>) -> bool {
+        let found = self.fingerprint(
+            header.frame_position(),
+            header.term_id,
+            header.flags,
+            payload,
+        );
+        let is_same = self.next() == Some(&found);
+        self.awaited -= usize::from(is_same);
+        is_same
+    }
+
+    /// Returns the position after the newest frame.
+    pub(crate) fn end(&self) -> Option<i64> {
+        let last = self.prints.back()?;
+        Some(last.position + i64::from(aligned(last.frame_length)))
+    }
+
+    #[inline]
+    fn next(&self) -> Option<&Fingerprint> {
+        self.prints.get(self.prints.len() - self.awaited)
+    }
+
+    #[inline]
+    fn fingerprint(&self, position: i64, term_id: i32, flags: u8, payload: &[u8]) -> Fingerprint {
+        Fingerprint {
+            position,
+            term_id,
+            frame_length: HEADER_LENGTH + payload.len() as i32,
+            flags,
+            sum: if self.compares_payloads {
+                Checksum::Crc32c.of(payload)
+            } else {
+                0
+            },
+        }
+    }
+}
