@@ -4,7 +4,7 @@
 use std::{io, path::Path};
 
 use taranis_archive::{
-    __private::{RepairLink, enable_checksums, map_where_safe},
+    __private::{RepairLink, enable_checksums, map_where_safe, stop_with_driver},
     client::ArchiveContext,
     conductor::{ArchiveSetup, SetupError},
     secret_rng::system_key,
@@ -19,6 +19,7 @@ use taranis_runtime::{
     mem::{Word64, dir_lock::Predecessors, mark_file::MarkRelay},
 };
 use taranis_transport::{
+    __private::SendHold,
     client::{Aeron, ClientConductor, Context},
     cnc::DriverHeartbeat,
     driver::{MediaDriver, TerminationRule, TerminationValidator},
@@ -90,7 +91,7 @@ pub(crate) fn driver(
     settings: &NodeSettings,
     environment: &mut Environment,
     halt: Halt,
-) -> Result<(Agents, DriverHeartbeat), NodeError> {
+) -> Result<(Agents, DriverHeartbeat, SendHold), NodeError> {
     let encryption = super::encryption::load(settings, environment)?;
     let mut driver_settings = mtu::driver_settings(settings);
     if environment.network != Network::Simulated {
@@ -121,6 +122,7 @@ pub(crate) fn driver(
     }
     let driver_heartbeat = driver.conductor.driver_heartbeat();
     let events = driver.conductor.take_event_log();
+    let send_hold = SendHold::of(&driver.sender);
     let mut agents: Agents = vec![
         ("conductor", Box::new(driver.conductor)),
         ("sender", Box::new(driver.sender)),
@@ -133,15 +135,17 @@ pub(crate) fn driver(
         let writer = EventWriter::open(events, &settings.process)?;
         agents.push((event_log::ROLE, Box::new(writer)));
     }
-    Ok((agents, driver_heartbeat))
+    Ok((agents, driver_heartbeat, send_hold))
 }
 
 /// Builds an archive's agents and repairs its catalog. The archive uses the driver that the
-/// settings name. `before` identifies the previous holders of the archive directory's lock.
+/// settings name. `before` identifies the previous holders of the archive directory's lock, and
+/// `send_hold` is that of a driver in the same process.
 pub(crate) fn archive(
     settings: &NodeSettings,
     environment: &mut Environment,
     (before, access_control): (Predecessors, AccessControl),
+    send_hold: Option<SendHold>,
 ) -> Result<((Agents, MarkRelay), Option<RepairLink>), NodeError> {
     let section = &settings.archive;
     checks::at_start(Part::Archive, settings, environment)?;
@@ -177,6 +181,9 @@ pub(crate) fn archive(
         Some(true) => setup = setup.with_mapped_recording(&mut *environment.disk)?,
         None if may_map => setup = map_where_safe(setup, &mut *environment.disk)?,
         Some(false) | None => {}
+    }
+    if let Some(hold) = send_hold {
+        stop_with_driver(&mut setup, hold);
     }
     let relay = setup.relay_mark();
     let link = scrub.map(|scrub| enable_checksums(&mut setup, scrub));

@@ -19,6 +19,7 @@ use taranis_runtime::{
     signals::{SignalAgent, Signals},
 };
 use taranis_transport::{
+    __private::SendHold,
     __private::{announce_presence, omit_remote_waker},
     client::{Aeron, Connect, Handlers},
     cnc::DriverHeartbeat,
@@ -70,6 +71,8 @@ pub struct NodeBuilder {
     /// The driver's directory, and whether to delete it after the driver has stopped.
     pub(super) driver_directory: Option<(PathBuf, bool)>,
     pub(super) wakers: Option<EarlyWakers>,
+    /// The hold on the driver's sender, until an archive takes it.
+    send_hold: Option<SendHold>,
     /// The archive's directory, if this process runs an archive.
     archive_directory: Option<PathBuf>,
     /// The link to that archive, until a consensus module takes it.
@@ -172,6 +175,7 @@ impl NodeBuilder {
             blocking_ops,
             driver_directory: None,
             wakers: None,
+            send_hold: None,
             archive_directory: None,
             repair: None,
             components: Vec::new(),
@@ -218,9 +222,9 @@ impl NodeBuilder {
             self.wakers = Some(EarlyWakers::new(&settings.process, &directory));
         }
 
-        let (made, driver_heartbeat) =
+        let (made, driver_heartbeat, send_hold) =
             agents::driver(settings, &mut self.environment, self.halt.clone())?;
-        self.driver_heartbeat = Some(driver_heartbeat);
+        (self.driver_heartbeat, self.send_hold) = (Some(driver_heartbeat), Some(send_hold));
         self.agents.extend(made);
         if self.environment.network != Network::Simulated {
             self.add(
@@ -252,7 +256,8 @@ impl NodeBuilder {
         let given = mem::take(&mut self.security.archive);
         let users = settings.archive.access.users.as_deref();
         let its = (before, self.with_users(given, "archive", users)?);
-        let (made, repair) = agents::archive(&settings.filled(), &mut self.environment, its)?;
+        let hold = self.send_hold.take();
+        let (made, repair) = agents::archive(&settings.filled(), &mut self.environment, its, hold)?;
         self.repair = repair;
         self.add_marked(made);
         Ok(())
