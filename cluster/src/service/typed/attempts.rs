@@ -10,21 +10,24 @@ use taranis_runtime::mem::Region;
 const SNAPSHOT_AT: usize = 0;
 /// The offset of the number of digests in a row that have begun and not ended.
 const DIGESTS_AT: usize = 16;
+/// Is added to that number if the last of them repeated a stored digest.
+const REPEATED: i64 = 1 << 32;
 
 /// The notes of one service.
 #[derive(Debug, Default)]
 pub(crate) struct Attempts {
     /// `None` without a mark file.
     notes: Option<Region>,
-    /// The number of earlier processes in a row that have died in a digest, until this one begins its own.
+    /// The note of the earlier processes that have died in a digest, until this one begins a new digest.
     fatal_digests: i64,
 }
 
-/// A note, which is removed when this is dropped.
+/// A note, which is removed or set back when this is dropped.
 pub(super) struct Attempt {
     notes: Option<Region>,
     at: usize,
     value: i64,
+    before: Option<i64>,
 }
 
 impl Attempts {
@@ -39,33 +42,48 @@ impl Attempts {
         (attempts, snapshot)
     }
 
+    /// Returns the number of earlier processes in a row that have died in a digest.
     pub(super) const fn fatal_digests(&self) -> i64 {
-        self.fatal_digests
+        self.fatal_digests % REPEATED
+    }
+
+    /// Returns whether the last of them has died while it repeated a stored digest.
+    pub(super) const fn was_repetition_fatal(&self) -> bool {
+        self.fatal_digests >= REPEATED
     }
 
     pub(super) fn begin_snapshot(&self, timestamp: i64) -> Attempt {
-        self.begin(SNAPSHOT_AT, timestamp)
+        self.begin(SNAPSHOT_AT, timestamp, None)
     }
 
-    pub(super) fn begin_digest(&mut self) -> Attempt {
-        let count = std::mem::take(&mut self.fatal_digests).saturating_add(1);
-        self.begin(DIGESTS_AT, count)
+    /// The repetition of a stored digest does not show that a later state can be cloned, so its success leaves
+    /// the earlier deaths on record.
+    pub(super) fn begin_digest(&mut self, is_repetition: bool) -> Attempt {
+        let count = self.fatal_digests().saturating_add(1);
+        if is_repetition {
+            return self.begin(DIGESTS_AT, count | REPEATED, Some(self.fatal_digests));
+        }
+        self.fatal_digests = 0;
+        self.begin(DIGESTS_AT, count, None)
     }
 
-    fn begin(&self, at: usize, value: i64) -> Attempt {
+    fn begin(&self, at: usize, value: i64, before: Option<i64>) -> Attempt {
         let notes = self.notes.clone();
-        write(notes.as_ref(), at, [value, !value]);
-        Attempt { notes, at, value }
+        write(notes.as_ref(), at, Some(value));
+        Attempt {
+            notes,
+            at,
+            value,
+            before,
+        }
     }
 }
 
 /// A container that ends does not wait for its helper, whose work has not been fatal.
 impl Drop for Attempts {
     fn drop(&mut self) {
-        write(self.notes.as_ref(), SNAPSHOT_AT, [0; 2]);
-        if self.fatal_digests == 0 {
-            write(self.notes.as_ref(), DIGESTS_AT, [0; 2]);
-        }
+        write(self.notes.as_ref(), SNAPSHOT_AT, None);
+        write(self.notes.as_ref(), DIGESTS_AT, Some(self.fatal_digests));
     }
 }
 
@@ -73,7 +91,7 @@ impl Drop for Attempt {
     fn drop(&mut self) {
         // The next snapshot may have begun before an abandoned one has ended.
         if read(self.notes.as_ref(), self.at) == Some(self.value) {
-            write(self.notes.as_ref(), self.at, [0; 2]);
+            write(self.notes.as_ref(), self.at, self.before);
         }
     }
 }
@@ -85,7 +103,8 @@ fn read(notes: Option<&Region>, at: usize) -> Option<i64> {
     (check == !value).then_some(value)
 }
 
-fn write(notes: Option<&Region>, at: usize, words: [i64; 2]) {
+fn write(notes: Option<&Region>, at: usize, value: Option<i64>) {
+    let words = value.map_or([0; 2], |it| [it, !it]);
     if let Some(notes) = notes {
         // The write cannot fail, because both offsets lie within the notes of every mark file.
         let _ = notes.write(at, words.map(i64::to_le_bytes).as_flattened());
@@ -108,13 +127,13 @@ mod tests {
             let (mut attempts, snapshot) = start();
             assert_eq!((attempts.fatal_digests(), snapshot), (deaths, None));
             let abandoned = attempts.begin_snapshot(6);
-            forget((attempts.begin_digest(), attempts.begin_snapshot(7)));
+            forget((attempts.begin_digest(false), attempts.begin_snapshot(7)));
             drop(abandoned);
             forget(attempts);
             assert_eq!(start().1, Some(7));
         }
         let (mut attempts, _) = start();
-        forget((attempts.begin_digest(), attempts.begin_snapshot(8)));
+        forget((attempts.begin_digest(false), attempts.begin_snapshot(8)));
         drop(attempts);
         let (attempts, snapshot) = start();
         assert_eq!((attempts.fatal_digests(), snapshot), (0, None));

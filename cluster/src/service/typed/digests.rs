@@ -203,13 +203,15 @@ impl StateDigests {
     }
 
     /// Returns why the state may not be cloned now. A member that awaits the digest does not serve yet, so it
-    /// may pause.
+    /// may pause. An earlier process has survived the digest of that very state, so a death elsewhere does not count.
     fn obstacle(&mut self, is_awaited: bool, helper: &Helper) -> Option<&'static str> {
-        let deaths = u32::try_from(helper.fatal_digests()).unwrap_or(DEATHS_MAX);
+        let attempts = helper.attempts();
+        let deaths = u32::try_from(attempts.fatal_digests()).unwrap_or(DEATHS_MAX);
         if let Some(further) = deaths.min(DEATHS_MAX).checked_sub(1) {
             let pause_ns = AFTER_DEATH_NS.saturating_mul(4_i64.pow(further));
             let end_ns = self.now_ns.saturating_add(pause_ns);
-            if self.now_ns < *self.resumes_ns.get_or_insert(end_ns) {
+            let is_too_early = self.now_ns < *self.resumes_ns.get_or_insert(end_ns);
+            if is_too_early && (!is_awaited || attempts.was_repetition_fatal()) {
                 return Some(HAS_DIED);
             }
         }
@@ -432,13 +434,35 @@ mod tests {
         let start = || Attempts::noted_in(notes.clone()).0;
         for pause in [600, 2_400, 9_600, 38_400, 153_600, 153_600] {
             let mut attempts = start();
-            std::mem::forget((attempts.begin_digest(), attempts));
+            std::mem::forget((attempts.begin_digest(false), attempts));
             let (mut digests, helper) = (StateDigests::new(0), Helper::new(start()));
             let obstacles = [0, pause - 1, pause].map(|second| {
                 digests.now_ns = second * SECOND_NS;
-                digests.obstacle(true, &helper)
+                digests.obstacle(false, &helper)
             });
             assert_eq!(obstacles, [Some(HAS_DIED), Some(HAS_DIED), None]);
+        }
+    }
+
+    #[test]
+    fn a_replay_is_compared_after_a_death_unless_that_comparison_was_the_cause() {
+        for was_repetition in [false, true] {
+            let notes = Some(taranis_runtime::mem::Region::heap(32));
+            let start = || Attempts::noted_in(notes.clone()).0;
+            let mut attempts = start();
+            std::mem::forget((attempts.begin_digest(was_repetition), attempts));
+            for _ in 0..2 {
+                let (mut digests, mut helper) = (StateDigests::new(0), Helper::new(start()));
+                helper.work_inline();
+                digests.request(1);
+                assert_eq!(
+                    clones(&mut digests, &mut helper, 1).is_err(),
+                    was_repetition
+                );
+                let later = clones(&mut digests, &mut helper, 2);
+                assert!(later.is_err_and(|it| it.ends_with(HAS_DIED)));
+                assert_eq!(helper.attempts().fatal_digests(), 1);
+            }
         }
     }
 

@@ -56,8 +56,8 @@ impl Helper {
         self.is_inline = true;
     }
 
-    pub(super) const fn fatal_digests(&self) -> i64 {
-        self.attempts.fatal_digests()
+    pub(super) const fn attempts(&self) -> &Attempts {
+        &self.attempts
     }
 
     #[inline]
@@ -84,7 +84,7 @@ impl Helper {
         is_awaited: bool,
         clone: impl FnOnce() -> Work<T>,
     ) -> io::Result<Job<T>> {
-        let attempt = self.attempts.begin_digest();
+        let attempt = self.attempts.begin_digest(is_awaited);
         let work = self.clone_state(attempt, clone);
         if is_awaited && self.is_busy() {
             return Self::default().submit(work);
