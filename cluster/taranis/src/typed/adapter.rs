@@ -203,8 +203,8 @@ impl<S: Service> ClusteredService for Typed<S> {
                 .map_err(|error| undecodable(error, context, session))?;
             let response = state.apply(context, request)?;
             if let Some(session) = session {
-                match encode_into(&response, &mut context.writer.buffer) {
-                    Ok(bytes) => session.send(context.cluster, bytes)?,
+                match context.writer.encode_whole(&response) {
+                    Ok(()) => session.send(context.cluster, &context.writer.buffer)?,
                     Err(error) => withhold(&response, &error, context, session),
                 }
             }

@@ -7,10 +7,21 @@
 //! The hash numbers 0 and 1 were released with the sign. A member offers a digest under them only if it knows that
 //! it has the same one as a member of those releases: if no zero is negative, and none has been before a load.
 
+use std::cell::Cell;
+
 use super::collections::is_string;
 
 /// The most places of a decimal.
 const PLACES_MAX: usize = 28;
+
+/// The warning for a service that sends a negative zero.
+pub(super) const SENT: &str = "the service has sent a negative zero. If that value is from its state, a load makes it \
+    positive, and a member that restarts then differs from the others and from its own history; make it positive first";
+
+thread_local! {
+    /// Whether the encoder has met a negative zero on this thread, since that was last asked.
+    pub(super) static IS_ENCODED: Cell<bool> = const { Cell::new(false) };
+}
 
 /// The decimal zeros in a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

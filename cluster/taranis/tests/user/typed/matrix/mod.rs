@@ -156,7 +156,7 @@ impl<T: Row> Service for Store<T> {
 
 /// Takes the values through their life, beside a copy that is never encoded. The kit asks every member the query,
 /// and compares their events, responses and digests.
-fn live<T: Row>(cluster: &mut TestCluster, sends_loaded: bool) -> Result<(), Failure> {
+fn live<T: Row>(cluster: &mut TestCluster, sends: bool) -> Result<(), Failure> {
     let mut rng = Rng::with_seed(cluster.rng().u64(..));
     let (client, mut copy) = (TestClient::<Store<T>>::connect(cluster)?, Store::default());
     let mut request = |cluster: &mut TestCluster, request: Request<T>| {
@@ -170,13 +170,15 @@ fn live<T: Row>(cluster: &mut TestCluster, sends_loaded: bool) -> Result<(), Fai
     for _ in 0..4 {
         request(cluster, Request::Put(T::random(&mut rng)))?;
     }
-    request(cluster, Request::Send)?;
+    if sends {
+        request(cluster, Request::Send)?;
+    }
     cluster.snapshot()?;
     let follower = cluster.follower()?;
     cluster.restart(follower)?;
     for _ in 0..2 {
         request(cluster, Request::Change(rng.u64(..)))?;
-        if sends_loaded {
+        if sends {
             request(cluster, Request::Send)?;
         }
         cluster.snapshot()?;
@@ -187,8 +189,8 @@ fn live<T: Row>(cluster: &mut TestCluster, sends_loaded: bool) -> Result<(), Fai
 
 fn check<T: Row>(expected: Expected) {
     let test = service_test(Typed::<Store<T>>::default);
-    let run = |sends_loaded| {
-        let (result, log) = captured(|| test.run(|cluster| live::<T>(cluster, sends_loaded)));
+    let run = |sends| {
+        let (result, log) = captured(|| test.run(|cluster| live::<T>(cluster, sends)));
         (result.map_err(|failure| failure.to_string()), log)
     };
     judge(expected, &run);
@@ -203,7 +205,13 @@ fn judge(expected: Expected, run: &dyn Fn(bool) -> Outcome) {
     let holds = match expected {
         Sound => result.is_ok() && is_quiet,
         SoundUnlessSent(path) => {
-            result.is_ok() && is_quiet && names(Level::INFO, path) && run(true).0.is_err()
+            let (sent, log) = run(true);
+            let warns = |it: &(Level, String)| it.0 == Level::WARN && it.1.contains("has sent");
+            result.is_ok()
+                && is_quiet
+                && names(Level::INFO, path)
+                && sent.is_err()
+                && log.iter().any(warns)
         }
         // The warning is no false alarm.
         Warned(path) => names(Level::WARN, path) && result.is_err(),
