@@ -267,7 +267,8 @@ fn a_follower_finds_that_its_snapshot_is_lost_and_copies_that_of_a_standby_node(
     nodes.until("it is said", || {
         ours("errors", &dir, 0).contains(&lost).then_some(())
     });
-    has(&ours("errors --check --json", &dir, 1), &lost);
+    let warning = format!("WARN - the snapshot at {lost}");
+    has(&ours("errors --check --json", &dir, 0), &warning);
     has(&java.tool("errors", &dir), &lost);
 
     let settings = NodeSettings::load(&[nodes.config(id).to_owned()], |_| None, &[]).unwrap();

@@ -154,7 +154,7 @@ fn first_doubt(
 ) -> Option<i64> {
     let event_at = |position| {
         let at = found.binary_search_by_key(&position, |event| event.base);
-        at.ok().map(|at| found[at])
+        found.get(at.ok()?).copied()
     };
     let mismatch = term_history.check(log.start, log.end, event_at).err();
     let snapshot = needs.recording_log.snapshot();

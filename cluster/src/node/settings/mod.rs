@@ -21,7 +21,6 @@ mod tests;
 pub(super) mod threading_mode;
 pub(crate) mod toml_text;
 mod tuning;
-mod unsupported;
 pub(super) mod variables;
 
 use std::{

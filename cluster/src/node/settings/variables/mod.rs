@@ -1,6 +1,8 @@
 //! Detection of environment variables that look like Aeron or Taranis settings but match no
 //! setting, and lookup of variables that have two names.
 
+mod unsupported;
+
 use std::fmt;
 
 use taranis_runtime::config::{ConfigError, Row, Settings, nearest};
@@ -8,7 +10,7 @@ use taranis_transport::driver::DriverSettings;
 
 use super::{
     added_sections::added_section_rows, archive::ArchiveSection, cluster_section::ClusterSection,
-    process_section::ProcessSection, renamed::RenamedSection, unsupported,
+    process_section::ProcessSection, renamed::RenamedSection,
 };
 use crate::{backup::BackupContext, node::error::NodeError};
 
@@ -140,8 +142,8 @@ mod tests {
     /// be documented as missing in `docs/deviations.md`.
     #[test]
     fn every_aeron_cluster_property_is_supported_ignorable_or_documented_as_missing() {
-        let spec = include_str!("../../../../docs/spec/08-cluster-protocol.md");
-        let deviations = include_str!("../../../../docs/deviations.md");
+        let spec = include_str!("../../../../../docs/spec/08-cluster-protocol.md");
+        let deviations = include_str!("../../../../../docs/deviations.md");
         let (_, tables) = spec.split_once("## 8.1 ").unwrap();
         let rows = tables.lines().filter(|line| line.starts_with("| ~"));
         let keys = rows.flat_map(|row| row.split('|').nth(1).unwrap().split('~').skip(1));
