@@ -11,7 +11,7 @@ use serde::{Serialize, Serializer, ser};
 
 use super::{
     collections::{Order, order_of},
-    zeros::{self, Zeros},
+    zeros,
 };
 
 /// The error for a skipped field. Postcard's errors hold no text, so [`skipped_field`] has its name.
@@ -221,8 +221,8 @@ impl<'a> Serializer for Encoder<'a> {
 
     #[inline]
     fn serialize_str(mut self, value: &str) -> Result<()> {
-        if value.starts_with('-') && zeros::normalise(value, self.name).1 == Zeros::Negative {
-            zeros::IS_ENCODED.set(true);
+        if value.starts_with("-0") {
+            zeros::note_encoded(value, self.name);
         }
         self.postcard().serialize_str(value)
     }

@@ -19,7 +19,7 @@ pub(super) const SENT: &str = "the service has sent a negative zero. If that val
     positive, and a member that restarts then differs from the others and from its own history; make it positive first";
 
 thread_local! {
-    /// Whether the encoder has met a negative zero on this thread, since that was last asked.
+    /// Whether the encoder has met a negative zero on this thread, since this was last cleared.
     pub(super) static IS_ENCODED: Cell<bool> = const { Cell::new(false) };
 }
 
@@ -66,6 +66,17 @@ fn is_zero(text: &[u8]) -> bool {
             places.len() <= PLACES_MAX && places.iter().all(|it| *it == b'0')
         }
         _ => false,
+    }
+}
+
+/// Sets [`IS_ENCODED`] if a text is a negative zero whose type can be a decimal: itself, the `str` in an option
+/// of it, or serde's wrapper for `with`. A type of the user's own may well keep the sign.
+#[cold]
+pub(super) fn note_encoded(text: &str, name: &str) {
+    let may_be_decimal =
+        name == "str" || name.ends_with("::Decimal") || name.contains("::__SerializeWith");
+    if may_be_decimal && normalise(text, name).1 == Zeros::Negative {
+        IS_ENCODED.set(true);
     }
 }
 
