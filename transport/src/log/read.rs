@@ -110,7 +110,7 @@ impl Reader {
     #[inline]
     pub(crate) fn has_frame(&self) -> bool {
         let frames = Frames::new(&self.terms, &self.closed, self.position(), i64::MAX);
-        frames.committed().is_some()
+        frames.committed(frames.term, frames.offset).is_some()
     }
 
     /// Passes at most `limit` fragments to the handler and returns their number.
@@ -394,22 +394,28 @@ impl<'a> Frames<'a> {
         self.term_begin.wrapping_add(i64::from(self.offset))
     }
 
-    /// Returns the length of the committed frame at the current offset. The closed flag is checked
+    /// Returns the length of the committed frame at the current term and offset. The closed flag is checked
     /// for every frame, because the driver does not wait for a closed reader.
     #[inline]
-    fn committed(&self) -> Option<i32> {
-        if self.offset >= self.end || self.closed.is_closed() {
+    fn committed(&self, term: Term<'_>, offset: i32) -> Option<i32> {
+        if offset >= self.end || self.closed.is_closed() {
             return None;
         }
-        self.term.committed(self.offset)
+        term.committed(offset)
     }
 
-    /// Returns the frame at `offset` as a fragment.
+    /// Returns the frame at `offset` of the current term as a fragment.
     ///
     /// # Safety
     /// `frame_length` must be the value that [`Self::committed`] returned for that frame.
     #[inline]
-    unsafe fn fragment(&self, offset: i32, frame_length: i32, words: HeaderWords) -> Fragment<'a> {
+    unsafe fn fragment(
+        &self,
+        term: Term<'a>,
+        offset: i32,
+        frame_length: i32,
+        words: HeaderWords,
+    ) -> Fragment<'a> {
         let (_, session_id) = halves(words.offset_session);
         let (stream_id, _) = halves(words.stream_term);
         let end = offset + aligned(frame_length);
@@ -422,12 +428,12 @@ impl<'a> Frames<'a> {
                 session_id,
                 stream_id,
                 term_id: self.term_id,
-                reserved_value: self.term.reserved(offset),
+                reserved_value: term.reserved(offset),
                 position: self.term_begin.wrapping_add(i64::from(end)),
             },
             // SAFETY: the caller saw the frame as committed with this length, and `'a` borrows the
             // reader, so its position cannot move past the frame yet.
-            payload: unsafe { self.term.payload(offset, frame_length) },
+            payload: unsafe { term.payload(offset, frame_length) },
         }
     }
 }
@@ -438,20 +444,21 @@ impl<'a> Iterator for Frames<'a> {
     #[inline]
     fn next(&mut self) -> Option<Fragment<'a>> {
         loop {
-            let frame_length = self.committed()?;
-            let offset = self.offset;
-            let words = self.term.words(offset);
+            // The compiler would read these fields again after the atomic loads.
+            let (term, offset) = (self.term, self.offset);
+            let frame_length = self.committed(term, offset)?;
+            let words = term.words(offset);
             if !words.is_at(self.term_id, offset) {
                 if offset == self.first {
                     self.closed.close();
                 }
                 return None;
             }
-            self.offset += aligned(frame_length);
+            self.offset = offset + aligned(frame_length);
             if frame::type_of(words.kind) != TYPE_PAD {
                 // SAFETY: `committed` has just returned this length for the frame at `offset`, and
                 // the frame cannot change until the reader passes it.
-                return Some(unsafe { self.fragment(offset, frame_length, words) });
+                return Some(unsafe { self.fragment(term, offset, frame_length, words) });
             }
         }
     }
