@@ -65,7 +65,7 @@ impl BusyPoll {
             warning.call_once(|| {
                 tracing::warn!(
                     "the kernel refuses busy polling of {micros} µs for {what}: {error}; it needs \
-                     CONFIG_NET_RX_BUSY_POLL, and Linux 6.9 for io_uring"
+                     CONFIG_NET_RX_BUSY_POLL, CAP_NET_ADMIN before Linux 6.4, and Linux 6.9 for io_uring"
                 );
             });
         }
