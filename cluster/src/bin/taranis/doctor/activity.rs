@@ -87,9 +87,15 @@ fn ticks_in(line: &str) -> Option<(usize, (u64, u64))> {
     Some((core.parse().ok()?, (busy, sum(&[busy, idle, iowait]))))
 }
 
-/// Parses a line in `/proc/interrupts`. Those that are not a device's have letters instead of a number.
+/// Parses a line in `/proc/interrupts`. Those that are not a device's have letters instead of a number, except
+/// on Arm: its controller (GIC) keeps its first 32 lines for each core's own timer and counters, which cannot move.
 fn interrupt_in(line: &str, cores: &[usize]) -> Option<(u32, Interrupt)> {
     let (number, rest) = line.split_once(':')?;
+    let mut source = rest.split_whitespace().skip(cores.len());
+    let (controller, input) = (source.next()?, source.next().and_then(|it| it.parse().ok()));
+    if controller.starts_with("GIC") && input.is_some_and(|it: u32| it < 32) {
+        return None;
+    }
     let counts = rest.split_whitespace().map_while(|it| it.parse().ok());
     let interrupt = Interrupt {
         name: rest.split_whitespace().next_back()?.to_owned(),

@@ -216,6 +216,28 @@ fn a_pinned_core_must_be_tickless() {
 }
 
 #[test]
+fn the_timer_of_an_arm_core_is_no_device_although_it_has_a_number() {
+    let host = TunedHost::new();
+    let table = |line: &str, count: u32| {
+        let card = " 60: 9 0 ITS-MSI 81921 Edge eth0";
+        format!("CPU0 CPU2\n{card}\n 11: 9 {count} {line}\nIPI0: 9 {count} Rescheduling interrupts")
+    };
+    host.write("proc/irq/11/smp_affinity_list", "0-15");
+    for (line, is_device) in [
+        ("GICv3 27 Level arch_timer", false),
+        ("GICv2 30 Level arch_timer", false),
+        ("GICv3 23 Level arm-pmu", false),
+        ("GICv3 33 Level uart-pl011", true),
+        ("ITS-MSI 27 Edge eth1", true),
+    ] {
+        host.write("proc/interrupts", &table(line, 5));
+        let fire = || host.write("proc/interrupts", &table(line, 6));
+        let complaints = host.complaints_during(PINNED, &[], fire);
+        assert_eq!(!complaints.is_empty(), is_device, "{line}: {complaints}");
+    }
+}
+
+#[test]
 fn interrupts_that_fire_or_may_fire_on_a_pinned_core_are_named() {
     let host = TunedHost::new();
     let found = |it| format!("warn interrupts devices interrupt pinned cores: {it} on core 2");
