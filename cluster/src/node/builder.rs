@@ -19,8 +19,7 @@ use taranis_runtime::{
     signals::{SignalAgent, Signals},
 };
 use taranis_transport::{
-    __private::SendHold,
-    __private::{announce_presence, omit_remote_waker},
+    __private::{SendHold, announce_presence, omit_remote_waker},
     client::{Aeron, Connect, Handlers},
     cnc::DriverHeartbeat,
     driver::directory::Takeover,

@@ -375,7 +375,7 @@ impl<S: Service> TypedService for Typed<S> {
     }
 
     fn hash_of_clone(&self) -> Work<Hashing> {
-        digest::of_clone(&self.state, self.signs, self.types().is_state_shallow())
+        digest::of_clone(&self.state, self.signs, self.types().is_state_shallow)
     }
 
     fn describe(&self, kind: MessageKind, bytes: &[u8]) -> Option<String> {

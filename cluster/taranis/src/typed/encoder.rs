@@ -116,6 +116,12 @@ fn varint(bytes: &mut Vec<u8>, mut value: u64) {
     bytes.push(value as u8);
 }
 
+/// Moves the sign into the lowest bit, as postcard does. Digests depend on this too.
+#[inline]
+pub(super) const fn zigzag(value: i64) -> u64 {
+    ((value << 1) ^ (value >> 63)).cast_unsigned()
+}
+
 impl Fields<'_> {
     #[inline]
     fn element<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<()> {
@@ -186,8 +192,7 @@ macro_rules! as_varint {
         $(
             #[inline]
             fn $signed(self, value: $type) -> Result<()> {
-                let value = i64::from(value);
-                self.serialize_u64((value << 1 ^ value >> 63).cast_unsigned())
+                self.serialize_u64(zigzag(value.into()))
             }
         )*
     };

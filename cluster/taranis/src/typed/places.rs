@@ -43,7 +43,7 @@ struct Node {
     /// The parent, and the way from there.
     origin: Option<(u32, Step)>,
     depth: u8,
-    /// By the index of the field or variant. The root is nobody's child, so 0 means none.
+    /// The child node for each index of a field or variant. 0 means none, because that node is the root.
     children: Vec<u32>,
 }
 

@@ -51,7 +51,7 @@ pub(super) fn take<S: Service>(
     let problems = types.problems_of(Root::State).map(|it| format!(". {it}"));
     let problems: String = problems.collect();
     let clone = || -> Work<_> {
-        let clone = on_large_stack(|| clone_unless_deep(state, types.is_state_shallow()));
+        let clone = on_large_stack(|| clone_unless_deep(state, types.is_state_shallow));
         Box::new(move |is_wanted| {
             let failed = |cause| format!("the state could not be loaded again: {cause}{problems}");
             let clone = clone?.map_err(failed)?;

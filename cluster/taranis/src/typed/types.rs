@@ -39,6 +39,8 @@ const CONNECTED: [&str; 2] = ["the client", "the service"];
 pub(super) struct Types {
     pub(super) version: u16,
     is_traced: bool,
+    /// Whether the state's type bounds its depth.
+    pub(super) is_state_shallow: bool,
     shapes: Shapes,
     encoded: Vec<u8>,
     /// The messages of a type that is sound need no check of their own.
@@ -72,15 +74,11 @@ impl Types {
         Self {
             version: S::VERSION,
             is_traced: S::TRACES_TYPES,
+            is_state_shallow: shapes.is_shallow(Root::State as usize),
             encoded: shapes.to_bytes(),
             shapes,
             traced,
         }
-    }
-
-    /// Returns whether the state's type bounds its depth.
-    pub(super) fn is_state_shallow(&self) -> bool {
-        self.shapes.is_shallow(Root::State as usize)
     }
 
     pub(super) fn encoded(&self) -> &[u8] {

@@ -96,7 +96,7 @@ const NEEDLESS: Table = &[
     ),
 ];
 
-/// Whoever sets one of these expects an effect that it does not have.
+/// These cause a warning, because a user who sets one expects an effect.
 const MISSED: Table = &[
     (
         "a node restarts its archive, and would then lose data; remove the directory before the start",

@@ -17,6 +17,7 @@ use taranis_cluster::__private::{self as cluster, mix};
 use super::{
     codec::UNSUPPORTED,
     collections::{Order, order_of},
+    encoder::zigzag,
     places::{Place, Places, Step},
     stack::{FOR_HASH, StackLimit},
     zeros::{self, Zeros},
@@ -322,10 +323,6 @@ macro_rules! words {
             self.word($word)
         }
     )*};
-}
-
-const fn zigzag(value: i64) -> u64 {
-    ((value << 1) ^ (value >> 63)).cast_unsigned()
 }
 
 type Name = &'static str;
