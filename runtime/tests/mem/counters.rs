@@ -1,6 +1,7 @@
 //! Tests of counters (spec 01 §5, 02 §7.1).
 
 use proptest::prelude::*;
+use taranis_runtime::__private::HeldCounter;
 use taranis_runtime::mem::{
     Region,
     counters::{CountersFull, CountersManager, CountersReader, NotAllocated, State},
@@ -280,5 +281,31 @@ proptest! {
             }
         }
         let _ = reader.find(1, 0);
+    }
+}
+
+#[test]
+fn an_id_is_reused_only_after_its_last_handle_is_dropped() {
+    for order in [[0, 1, 2], [2, 1, 0], [1, 2, 0]] {
+        let mut manager = manager(8);
+        let id = manager.allocate(0, 1, b"", "").unwrap();
+        manager.set_registration_id(id, 7).unwrap();
+        let mut handles = [(); 3].map(|()| HeldCounter::take(&manager.reader(), id, |_, _| true));
+        assert!(handles.iter().flatten().all(|it| it.word().is_some()));
+        manager.free(0, id).unwrap();
+        assert!(handles.iter().flatten().all(|it| it.word().is_none()));
+        for dropped in order {
+            assert_ne!(
+                manager.allocate(TIMEOUT_MS, 1, b"", ""),
+                Ok(id),
+                "{order:?}"
+            );
+            drop(handles[dropped].take().unwrap());
+        }
+        assert_eq!(
+            manager.allocate(TIMEOUT_MS, 1, b"", ""),
+            Ok(id),
+            "{order:?}"
+        );
     }
 }

@@ -13,8 +13,8 @@
 //!
 //! The state is 0 for unused (neither this id nor any higher one has been used), 1 for allocated
 //! and −1 for reclaimed. A reclaimed id goes directly back to allocated, so a reader must compare
-//! the counter's registration id before and after using it. The hold is padding to Aeron. It is not
-//! zero while a Taranis client has a handle through which it could write the value.
+//! the counter's registration id before and after using it. The hold is padding to Aeron. It counts
+//! the handles through which a Taranis client could write the value.
 //!
 //! | word | only writer | ordering | readers |
 //! |---|---|---|---|
