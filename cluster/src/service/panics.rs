@@ -14,11 +14,12 @@ use std::{
 use taranis_runtime::{clock::Now, mem::Region};
 
 use super::state::ServiceState;
+use crate::storage::checked_word::CheckedWord;
 
 /// The offset in the panic note of the cluster time of the last snapshot that panicked. A time of
 /// zero means none.
 const SNAPSHOT_AT: usize = 8;
-/// The offset of that word's complement. A damaged time could otherwise suppress every snapshot.
+/// The offset of that word's complement.
 const CHECK_AT: usize = 0;
 
 /// Runs a callback that only reads the service, and returns `None` if it has panicked. The panic
@@ -99,31 +100,22 @@ fn describe_entry(at: i64) -> String {
 /// The panics of earlier processes, and the place to note the next one.
 #[derive(Debug)]
 pub(crate) struct Panics {
-    /// The region of the mark file that records panics, or `None` without a mark file.
-    note: Option<Region>,
+    note: CheckedWord,
     snapshot_timestamp: i64,
 }
 
 /// A guard that writes the panic note if it is dropped during a panic.
 pub(crate) struct Guard {
-    note: Option<Region>,
+    note: CheckedWord,
     timestamp: i64,
 }
 
 impl Panics {
     /// Reads the panic note.
     pub(super) fn noted_in(note: Option<Region>) -> Self {
-        let word = |at| {
-            let mut bytes = [0; 8];
-            let read = note.as_ref().map(|note| note.read(at, &mut bytes));
-            read.and_then(Result::ok)
-                .map_or(0, |()| i64::from_le_bytes(bytes))
-        };
-        // Older releases leave the check word zero.
-        let is_intact = [0, !word(SNAPSHOT_AT)].contains(&word(CHECK_AT));
-        let snapshot_timestamp = if is_intact { word(SNAPSHOT_AT) } else { 0 };
-        write(note.as_ref(), SNAPSHOT_AT, snapshot_timestamp);
-        write(note.as_ref(), CHECK_AT, !snapshot_timestamp);
+        let note = CheckedWord::new(note, [SNAPSHOT_AT, CHECK_AT]);
+        let snapshot_timestamp = note.read().or_else(|| note.read_unchecked()).unwrap_or(0);
+        note.write(Some(snapshot_timestamp));
         Self {
             note,
             snapshot_timestamp,
@@ -139,8 +131,7 @@ impl Panics {
     /// Treats the snapshot of this cluster time like one that has panicked, in later processes too.
     pub(super) fn leave_out_snapshot(&mut self, timestamp: i64) {
         self.snapshot_timestamp = self.snapshot_timestamp.max(timestamp);
-        write(self.note.as_ref(), SNAPSHOT_AT, self.snapshot_timestamp);
-        write(self.note.as_ref(), CHECK_AT, !self.snapshot_timestamp);
+        self.note.write(Some(self.snapshot_timestamp));
     }
 
     /// Returns a guard that notes a panic during the snapshot of this cluster time.
@@ -153,16 +144,8 @@ impl Panics {
 impl Drop for Guard {
     fn drop(&mut self) {
         if thread::panicking() {
-            write(self.note.as_ref(), SNAPSHOT_AT, self.timestamp);
-            write(self.note.as_ref(), CHECK_AT, !self.timestamp);
+            self.note.write(Some(self.timestamp));
         }
-    }
-}
-
-fn write(note: Option<&Region>, at: usize, value: i64) {
-    if let Some(note) = note {
-        // The write cannot fail, because `SNAPSHOT_AT` and `CHECK_AT` lie within every note.
-        let _ = note.write(at, &value.to_le_bytes());
     }
 }
 
@@ -172,11 +155,13 @@ mod tests {
 
     #[test]
     fn a_damaged_time_suppresses_no_snapshot() {
-        let note = Some(Region::heap(24));
+        let note = Region::heap(24);
+        let start_after = |time: i64| {
+            note.write(SNAPSHOT_AT, &time.to_le_bytes()).unwrap();
+            Panics::noted_in(Some(note.clone()))
+        };
         // An older release's note is believed, and gets its check word.
-        write(note.as_ref(), SNAPSHOT_AT, 5);
-        assert!(Panics::noted_in(note.clone()).should_skip_snapshot(5));
-        write(note.as_ref(), SNAPSHOT_AT, 5 + (1 << 60));
-        assert!(!Panics::noted_in(note).should_skip_snapshot(6));
+        assert!(start_after(5).should_skip_snapshot(5));
+        assert!(!start_after(5 + (1 << 60)).should_skip_snapshot(6));
     }
 }

@@ -21,7 +21,7 @@ use taranis_runtime::{
     },
 };
 
-use super::damage;
+use super::{checked_word::CheckedWord, damage};
 use crate::consensus::codecs::mark::ClusterComponentType;
 
 /// The interval between updates of the activity timestamp.
@@ -230,14 +230,7 @@ impl ClusterMark {
 
     /// Notes the log position of the entry that the service has failed to apply, or that there is none.
     pub(crate) fn set_failed_entry(&self, position: Option<i64>) {
-        let words = position
-            .map_or([0; 2], |it| [it, !it])
-            .map(i64::to_le_bytes);
-        // As above, the write cannot fail.
-        let _ = self
-            .file
-            .region()
-            .write(FAILED_ENTRY_AT, words.as_flattened());
+        failed_entry_word(self.file.region()).write(position);
     }
 
     /// Returns the last 24 bytes of the header, in which each owner of the file can leave a note
@@ -367,8 +360,11 @@ fn word_at(file: &Region, at: usize) -> Option<[u8; 8]> {
 
 /// Returns the log position of the entry that a container's service has failed to apply, if any.
 pub(crate) fn failed_entry_in(file: &Region) -> Option<i64> {
-    let word = |at| word_at(file, at).map(i64::from_le_bytes);
-    word(FAILED_ENTRY_AT).filter(|position| word(FAILED_ENTRY_AT + 8) == Some(!position))
+    failed_entry_word(file).read()
+}
+
+fn failed_entry_word(file: &Region) -> CheckedWord {
+    CheckedWord::new(Some(file.clone()), [FAILED_ENTRY_AT, FAILED_ENTRY_AT + 8])
 }
 
 /// Returns the image of a mark file that says only which service has used it, and that this has stopped.

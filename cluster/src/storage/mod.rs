@@ -1,5 +1,6 @@
 //! The files in a node's cluster directory. `file_writer` writes them without blocking.
 
+pub(crate) mod checked_word;
 pub(crate) mod checkpoints;
 pub(crate) mod damage;
 pub(crate) mod error;

@@ -6,26 +6,27 @@
 
 use taranis_runtime::mem::Region;
 
-/// The offset of the cluster time of the snapshot. Each word is followed by its complement.
-const SNAPSHOT_AT: usize = 0;
-/// The offset of the number of digests in a row that have begun and not ended.
-const DIGESTS_AT: usize = 16;
+use crate::storage::checked_word::CheckedWord;
+
+/// The offsets of the cluster time of the snapshot, and of its complement.
+const SNAPSHOT_AT: [usize; 2] = [0, 8];
+/// The offsets of the number of digests in a row that have begun and not ended, and of its complement.
+const DIGESTS_AT: [usize; 2] = [16, 24];
 /// Is added to that number if the last of them repeated a stored digest.
 const REPEATED: i64 = 1 << 32;
 
 /// The notes of one service.
 #[derive(Debug, Default)]
 pub(crate) struct Attempts {
-    /// `None` without a mark file.
-    notes: Option<Region>,
+    snapshot: CheckedWord,
+    digests: CheckedWord,
     /// The note of the earlier processes that have died in a digest, until this one begins a new digest.
     fatal_digests: i64,
 }
 
 /// A note, which is removed or set back when this is dropped.
 pub(super) struct Attempt {
-    notes: Option<Region>,
-    at: usize,
+    note: CheckedWord,
     value: i64,
     before: Option<i64>,
 }
@@ -33,13 +34,15 @@ pub(super) struct Attempt {
 impl Attempts {
     /// Reads the notes, and also returns the cluster time of a snapshot in which the last process has died.
     pub(in crate::service) fn noted_in(notes: Option<Region>) -> (Self, Option<i64>) {
-        let snapshot = read(notes.as_ref(), SNAPSHOT_AT);
-        let fatal_digests = read(notes.as_ref(), DIGESTS_AT).unwrap_or(0).max(0);
+        let [snapshot, digests] =
+            [SNAPSHOT_AT, DIGESTS_AT].map(|at| CheckedWord::new(notes.clone(), at));
+        let fatal_snapshot = snapshot.read();
         let attempts = Self {
-            notes,
-            fatal_digests,
+            fatal_digests: digests.read().unwrap_or(0).max(0),
+            snapshot,
+            digests,
         };
-        (attempts, snapshot)
+        (attempts, fatal_snapshot)
     }
 
     /// Returns the number of earlier processes in a row that have died in a digest.
@@ -53,7 +56,7 @@ impl Attempts {
     }
 
     pub(super) fn begin_snapshot(&self, timestamp: i64) -> Attempt {
-        self.begin(SNAPSHOT_AT, timestamp, None)
+        Attempt::begin(&self.snapshot, timestamp, None)
     }
 
     /// The repetition of a stored digest does not show that a later state can be cloned, so its success leaves
@@ -61,18 +64,18 @@ impl Attempts {
     pub(super) fn begin_digest(&mut self, is_repetition: bool) -> Attempt {
         let count = self.fatal_digests().saturating_add(1);
         if is_repetition {
-            return self.begin(DIGESTS_AT, count | REPEATED, Some(self.fatal_digests));
+            return Attempt::begin(&self.digests, count | REPEATED, Some(self.fatal_digests));
         }
         self.fatal_digests = 0;
-        self.begin(DIGESTS_AT, count, None)
+        Attempt::begin(&self.digests, count, None)
     }
+}
 
-    fn begin(&self, at: usize, value: i64, before: Option<i64>) -> Attempt {
-        let notes = self.notes.clone();
-        write(notes.as_ref(), at, Some(value));
-        Attempt {
-            notes,
-            at,
+impl Attempt {
+    fn begin(note: &CheckedWord, value: i64, before: Option<i64>) -> Self {
+        note.write(Some(value));
+        Self {
+            note: note.clone(),
             value,
             before,
         }
@@ -82,32 +85,17 @@ impl Attempts {
 /// A container that ends does not wait for its helper, whose work has not been fatal.
 impl Drop for Attempts {
     fn drop(&mut self) {
-        write(self.notes.as_ref(), SNAPSHOT_AT, None);
-        write(self.notes.as_ref(), DIGESTS_AT, Some(self.fatal_digests));
+        self.snapshot.write(None);
+        self.digests.write(Some(self.fatal_digests));
     }
 }
 
 impl Drop for Attempt {
     fn drop(&mut self) {
         // The next snapshot may have begun before an abandoned one has ended.
-        if read(self.notes.as_ref(), self.at) == Some(self.value) {
-            write(self.notes.as_ref(), self.at, self.before);
+        if self.note.read() == Some(self.value) {
+            self.note.write(self.before);
         }
-    }
-}
-
-fn read(notes: Option<&Region>, at: usize) -> Option<i64> {
-    let mut words = [[0; 8]; 2];
-    notes?.read(at, words.as_flattened_mut()).ok()?;
-    let [value, check] = words.map(i64::from_le_bytes);
-    (check == !value).then_some(value)
-}
-
-fn write(notes: Option<&Region>, at: usize, value: Option<i64>) {
-    let words = value.map_or([0; 2], |it| [it, !it]);
-    if let Some(notes) = notes {
-        // The write cannot fail, because both offsets lie within the notes of every mark file.
-        let _ = notes.write(at, words.map(i64::to_le_bytes).as_flattened());
     }
 }
 
