@@ -3,8 +3,10 @@
 use std::path::Path;
 
 /// What to do about a replay that differs from the recorded history.
-pub(super) const REMEDIES: &str = "Keep the directories. Run the former build again, and put new \
-    logic behind a service version. If only digest() has changed, raise digest_version(). If the \
+pub(super) const REMEDIES: &str = "Keep the directories. If this build is new, run the former one \
+    again, and put new logic behind a service version. If you have just rolled back a wrong build, \
+    stop this member and run `taranis cluster accept-history` on it, or replace its disk if that \
+    build has taken a snapshot. If only digest() has changed, raise digest_version(). If the \
     build is the same, the service is not deterministic. To accept the difference, stop all \
     members and run `taranis cluster accept-history` on each";
 

@@ -281,8 +281,8 @@ impl fmt::Display for Problem {
             ),
             Cause::HistoryDiffers => write!(
                 f,
-                "this build treats the old log differently before position {detail}; run the \
-                 former build, and see `taranis cluster errors`"
+                "this build treats the old log differently before position {detail}; see \
+                 `taranis cluster errors` for the remedies"
             ),
             Cause::ReplayDiffers => write!(
                 f,
