@@ -1,6 +1,8 @@
 //! Items for the other Taranis crates. They may change in any release.
 
 mod cycle_time;
+#[cfg(feature = "__decimal")]
+mod decimal;
 mod file_damage;
 pub(crate) mod file_owner;
 mod file_pacing;
@@ -21,6 +23,8 @@ pub use crate::sim::invariants::checks_all_invariants;
 pub use crate::testing::ports::reserve_ports;
 pub use crate::wakers::descriptor::{WakeDescriptor, wake_listeners};
 pub use cycle_time::{CycleStatus, CycleTime};
+#[cfg(feature = "__decimal")]
+pub use decimal::make_zero_negative;
 pub use file_damage::FileDamage;
 pub use file_owner::open_or_create;
 pub use file_pacing::{allocate, evict, write_back};

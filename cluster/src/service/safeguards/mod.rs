@@ -31,7 +31,7 @@ use crate::{
 const STREAM_ONLY: u16 = u16::MAX;
 
 const SIGNED_ZERO: &str = "only an earlier release has stored a digest at its end, which depends on the sign \
-    of a decimal zero, and this state has or has had a negative one";
+    of a decimal zero, and this state has a negative one";
 
 /// The safeguards of one service.
 #[derive(Debug)]

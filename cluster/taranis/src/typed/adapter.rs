@@ -16,7 +16,6 @@ use super::{
     shape::Tolerance,
     snapshot,
     types::Types,
-    zeros::Signs,
 };
 use crate::cluster::{
     ClientSession, CloseReason, Cluster, ClusteredService, NewLeadershipTermEvent, Query,
@@ -39,7 +38,7 @@ const QUERY: &str = "a query of this service";
 ///
 /// A service that wraps a `Typed` has the snapshots, but neither the record of the types nor that digest. Its
 /// [`digest`](ClusteredService::digest) covers a state of over 32 KiB only at each snapshot, and there is none
-/// for a state in which a decimal zero is or has been negative.
+/// for a state in which a decimal zero is negative.
 #[derive(Default)]
 #[non_exhaustive]
 pub struct Typed<S> {
@@ -50,7 +49,6 @@ pub struct Typed<S> {
     first_version: Option<u16>,
     writer: Writer,
     snapshot_digest: SnapshotDigest,
-    signs: Signs,
     types: OnceCell<Types>,
 }
 
@@ -203,8 +201,8 @@ impl<S: Service> ClusteredService for Typed<S> {
                 .map_err(|error| undecodable(error, context, session))?;
             let response = state.apply(context, request)?;
             if let Some(session) = session {
-                match context.writer.encode_whole(&response) {
-                    Ok(()) => session.send(context.cluster, &context.writer.buffer)?,
+                match encode_into(&response, &mut context.writer.buffer) {
+                    Ok(bytes) => session.send(context.cluster, bytes)?,
                     Err(error) => withhold(&response, &error, context, session),
                 }
             }
@@ -299,7 +297,7 @@ impl<S: Service> ClusteredService for Typed<S> {
     fn on_take_snapshot(&mut self, cluster: &mut Cluster<'_>) -> Result<Snapshot, ServiceError> {
         defer!(self.service_mut().on_take_snapshot(cluster));
         let digest = self.snapshot_digest.on_snapshot(cluster.log_position());
-        snapshot::take((&self.state, self.signs), self.types(), cluster, digest)
+        snapshot::take(&self.state, self.types(), cluster, digest)
     }
 
     fn on_load_snapshot(
@@ -309,7 +307,7 @@ impl<S: Service> ClusteredService for Typed<S> {
     ) -> Result<(), ServiceError> {
         self.begin_in(cluster.version());
         defer!(self.service_mut().on_load_snapshot(cluster, snapshot));
-        (self.state, self.signs) = snapshot::load(cluster, snapshot)?;
+        self.state = snapshot::load(cluster, snapshot)?;
         Ok(())
     }
 
@@ -320,7 +318,7 @@ impl<S: Service> ClusteredService for Typed<S> {
 
     fn digest(&self) -> Option<u64> {
         defer!(self.service().digest());
-        digest::of_small(&self.state, self.signs).or_else(|| self.snapshot_digest.get())
+        digest::of_small(&self.state).or_else(|| self.snapshot_digest.get())
     }
 
     fn digest_version(&self) -> u16 {
@@ -371,11 +369,11 @@ impl<S: Service> TypedService for Typed<S> {
     }
 
     fn hash(&self, length_max: usize) -> Option<Hashing> {
-        digest::of_whole(&self.state, self.signs, length_max, &|| true)
+        digest::of_whole(&self.state, length_max, &|| true)
     }
 
     fn hash_of_clone(&self) -> Work<Hashing> {
-        digest::of_clone(&self.state, self.signs, self.types().is_state_shallow)
+        digest::of_clone(&self.state, self.types().is_state_shallow)
     }
 
     fn describe(&self, kind: MessageKind, bytes: &[u8]) -> Option<String> {

@@ -14,7 +14,7 @@ use serde::de::{
     VariantAccess, Visitor,
 };
 
-use super::stack::StackLimit;
+use super::{stack::StackLimit, zeros};
 
 /// How many options, enums, collections, tuples and structs may contain a value. Members must agree on
 /// what they reject, so this must never change.
@@ -30,6 +30,8 @@ pub(super) struct Budget {
     /// The number of elements for which collections may still reserve room.
     reserved: Cell<usize>,
     is_stack_full: Cell<bool>,
+    /// Whether a decimal zero gets its sign back. In a message it must not, because old entries are replayed.
+    restores_signs: bool,
 }
 
 impl Budget {
@@ -41,6 +43,7 @@ impl Budget {
             elements: Cell::new(length + EMPTY_MAX + 1),
             reserved: Cell::new(length),
             is_stack_full: Cell::new(false),
+            restores_signs: false,
         }
     }
 
@@ -50,6 +53,7 @@ impl Budget {
             levels: u32::MAX,
             stack,
             elements: Cell::new(usize::MAX),
+            restores_signs: true,
             ..Self::of_message(length)
         }
     }
@@ -158,10 +162,21 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Within<'_, D> {
 macro_rules! visitors {
     (
         $($method:ident($($type:ty)?))*;
+        $($text:ident($str:ty))*;
         $($container:ident($access:ident))*;
         $($collection:ident($elements:ident))*
     ) => {
         $(visitors!(@plain $method $(value: $type)?);)*
+        $(
+            #[inline]
+            fn $text<E: Error>(self, text: $str) -> Result<V::Value, E> {
+                let Self(visitor, Bounds(budget, _)) = self;
+                if budget.restores_signs && text.starts_with("-0") {
+                    return zeros::with_sign(|| visitor.$text(text));
+                }
+                visitor.$text(text)
+            }
+        )*
         $(
             #[inline]
             fn $container<A: $access<'de>>(self, inner: A) -> Result<V::Value, A::Error> {
@@ -197,8 +212,9 @@ impl<'de, V: Visitor<'de>, const IS_COLLECTION: bool> Visitor<'de>
     visitors! {
         visit_bool(bool) visit_i8(i8) visit_i16(i16) visit_i32(i32) visit_i64(i64) visit_i128(i128)
         visit_u8(u8) visit_u16(u16) visit_u32(u32) visit_u64(u64) visit_u128(u128) visit_f32(f32)
-        visit_f64(f64) visit_char(char) visit_str(&str) visit_borrowed_str(&'de str)
-        visit_bytes(&[u8]) visit_borrowed_bytes(&'de [u8]) visit_none() visit_unit();
+        visit_f64(f64) visit_char(char) visit_bytes(&[u8]) visit_borrowed_bytes(&'de [u8])
+        visit_none() visit_unit();
+        visit_str(&str) visit_borrowed_str(&'de str);
         visit_some(Deserializer) visit_newtype_struct(Deserializer) visit_enum(EnumAccess);
         visit_seq(SeqAccess) visit_map(MapAccess)
     }

@@ -15,7 +15,6 @@ use super::{
     hasher::{Hash, Stop, survey},
     places::Places,
     stack::on_large_stack,
-    zeros::Signs,
 };
 
 /// The longest state that has this digest at every position, in about the bytes of its snapshot.
@@ -54,24 +53,23 @@ impl SnapshotDigest {
 }
 
 /// Returns the first hash of a small value. The work is bounded, and equal values are either all small or not.
-pub(super) fn of_small(value: &impl Serialize, signs: Signs) -> Option<u64> {
+pub(super) fn of_small(value: &impl Serialize) -> Option<u64> {
     let hashed = on_large_stack(|| survey(value, Hash::First, SMALL, &|| true, None));
-    let (hashed, zeros) = hashed.ok()?.ok()?;
-    signs.hash_as_released(zeros).then_some(hashed.value)
+    let (hashed, negative_zeros) = hashed.ok()?.ok()?;
+    (negative_zeros == 0).then_some(hashed.value)
 }
 
 /// Hashes a whole state, unless it is longer than `length_max` or no longer wanted.
 pub(super) fn of_whole(
     state: &impl Serialize,
-    signs: Signs,
     length_max: usize,
     is_wanted: &dyn Fn() -> bool,
 ) -> Option<Hashing> {
     let hash = || match survey(state, Hash::WholeState, length_max, is_wanted, None) {
-        Ok((hashed, zeros)) => Ok(Some(StateHash {
+        Ok((hashed, negative_zeros)) => Ok(Some(StateHash {
             value: hashed.value,
             length: hashed.length,
-            is_as_released: signs.hash_as_released(zeros),
+            is_as_released: negative_zeros == 0,
         })),
         Err(Stop::Unwanted) => Ok(None),
         Err(stop) => Err(locate(state, Hash::WholeState, &stop)),
@@ -83,7 +81,6 @@ pub(super) fn of_whole(
 /// Clones a state, and returns the work that hashes the clone.
 pub(super) fn of_clone<S: Serialize + Clone + Send + 'static>(
     state: &S,
-    signs: Signs,
     is_shallow: bool,
 ) -> Work<Hashing> {
     let clone = guarded("Serialize or Clone", || {
@@ -91,7 +88,7 @@ pub(super) fn of_clone<S: Serialize + Clone + Send + 'static>(
     });
     Box::new(move |is_wanted| {
         let clone = clone.map_err(Verdict::not_checked)?;
-        let hashed = of_whole(&clone, signs, usize::MAX, is_wanted);
+        let hashed = of_whole(&clone, usize::MAX, is_wanted);
         on_large_stack(|| drop(clone)).map_err(Verdict::not_checked)?;
         hashed.unwrap_or_else(|| Err(Verdict::not_checked(Stop::Unwanted)))
     })
@@ -131,9 +128,9 @@ mod tests {
 
     #[test]
     fn only_a_small_value_is_hashed_at_once() {
-        assert!(of_small(&vec![1_u8; SMALL - 3], Signs::Kept).is_some());
-        assert_eq!(of_small(&vec![1_u8; SMALL - 2], Signs::Kept), None);
-        assert_eq!(of_small(&vec![(); SMALL + 1], Signs::Kept), None);
+        assert!(of_small(&vec![1_u8; SMALL - 3]).is_some());
+        assert_eq!(of_small(&vec![1_u8; SMALL - 2]), None);
+        assert_eq!(of_small(&vec![(); SMALL + 1]), None);
     }
 
     #[test]

@@ -9,10 +9,7 @@ use std::{any::type_name, cell::Cell, fmt::Display};
 use postcard::{Result, ser_flavors::Flavor};
 use serde::{Serialize, Serializer, ser};
 
-use super::{
-    collections::{Order, order_of},
-    zeros,
-};
+use super::collections::{Order, order_of};
 
 /// The error for a skipped field. Postcard's errors hold no text, so [`skipped_field`] has its name.
 pub(super) const SKIPPED: postcard::Error = postcard::Error::NotYetImplemented;
@@ -214,7 +211,7 @@ impl<'a> Serializer for Encoder<'a> {
         serialize_i8(value: i8) serialize_i128(value: i128)
         serialize_u8(value: u8) serialize_u128(value: u128)
         serialize_f32(value: f32) serialize_f64(value: f64)
-        serialize_bytes(value: &[u8])
+        serialize_str(value: &str) serialize_bytes(value: &[u8])
         serialize_none() serialize_unit() serialize_unit_struct(name: Name)
         serialize_unit_variant(name: Name, index: u32, variant: Name)
     }
@@ -222,14 +219,6 @@ impl<'a> Serializer for Encoder<'a> {
     as_varint! {
         serialize_u16(u16) serialize_u32(u32) serialize_u64(u64);
         serialize_i16(i16) serialize_i32(i32) serialize_i64(i64)
-    }
-
-    #[inline]
-    fn serialize_str(mut self, value: &str) -> Result<()> {
-        if value.starts_with("-0") {
-            zeros::note_encoded(value, self.name);
-        }
-        self.postcard().serialize_str(value)
     }
 
     fn collect_str<T: Display + ?Sized>(mut self, value: &T) -> Result<()> {

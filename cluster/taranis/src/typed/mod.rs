@@ -18,7 +18,7 @@
 //! | `codec`, `encoder`, `bounds` | Encoding and decoding, with the same result on all members |
 //! | `types`, `shape/` | The shapes of the types, and their comparison |
 //! | `snapshot`, `digest`, `hasher/` | Saving and hashing the state |
-//! | `places`, `zeros` | Where two states differ, and the one change of form that is no difference |
+//! | `places`, `zeros` | Where two states differ, and the sign of a decimal zero |
 //! | `collections`, `stack` | What serde does not say about a collection, and the stack for a deep state |
 //! | `client`, `gateway`, `queries`, `consumer`, `agreement` | The clients, and their check of the cluster's types |
 //! | `testing` | The test kit and the replay with the same types |

@@ -34,7 +34,6 @@ pub(super) struct Place {
 pub(super) struct Places {
     nodes: Vec<Node>,
     current: Place,
-    negative_zero: Option<u32>,
 }
 
 #[derive(Default)]
@@ -65,7 +64,6 @@ impl Default for Places {
         Self {
             nodes: vec![Node::default()],
             current: Place::ROOT,
-            negative_zero: None,
         }
     }
 }
@@ -113,15 +111,6 @@ impl Places {
     pub(super) fn add(&mut self, word: u64) {
         let sum = &mut self.nodes[self.current.node as usize].sum;
         *sum = sum.wrapping_add(mix(u64::from(self.current.indices) + 1, word));
-    }
-
-    pub(super) fn on_negative_zero(&mut self) {
-        self.negative_zero.get_or_insert(self.current.node);
-    }
-
-    /// Returns the path of the first negative zero.
-    pub(super) fn negative_zero(&self) -> Option<String> {
-        self.negative_zero.map(|node| self.path(node, usize::MAX))
     }
 
     /// Says where and why the hash has stopped.

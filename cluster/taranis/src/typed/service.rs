@@ -11,7 +11,6 @@ use serde::{Serialize, de::DeserializeOwned};
 use super::{
     CodecError,
     codec::{encode_into, encode_skipping},
-    zeros,
 };
 use crate::cluster::{ClientSession, CloseReason, Cluster, Cursor, Query, QueryError, Rejection};
 
@@ -115,24 +114,13 @@ impl Writer {
     /// from the members and the checkpoints of release 0.1.5.
     #[inline]
     fn encode<T: Serialize>(&mut self, message: &T) -> Result<&[u8], CodecError> {
-        if let Err(error) = self.encode_whole(message) {
+        if let Err(error) = encode_into(message, &mut self.buffer) {
             encode_skipping(message, &mut self.buffer)?;
             self.warn_once(format!(
                 "the service has sent a message that will be misread: {error}"
             ));
         }
         Ok(&self.buffer)
-    }
-
-    /// Encodes a message into the buffer, unless it skips a field.
-    #[inline]
-    pub(super) fn encode_whole<T: Serialize>(&mut self, message: &T) -> Result<(), CodecError> {
-        zeros::IS_ENCODED.set(false);
-        encode_into(message, &mut self.buffer)?;
-        if zeros::IS_ENCODED.get() {
-            self.warn_once(zeros::SENT.to_owned());
-        }
-        Ok(())
     }
 
     #[cold]

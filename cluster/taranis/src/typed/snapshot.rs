@@ -1,11 +1,10 @@
 //! The snapshot of a typed service. Its first piece is [`MAGIC`] and the service's version, as a
-//! little-endian `u16`. The other pieces together are the state, in postcard's format. An empty last
-//! piece, which every release ignores, stands for [`Signs::Lost`].
+//! little-endian `u16`. The other pieces together are the state, in postcard's format.
 //!
 //! Postcard writes some values that it cannot read, and after a purge the snapshot is the only copy of the state.
 //! The helper thread therefore loads each snapshot before any of it is written.
 
-use std::{hint::black_box, iter, mem, sync::mpsc::Sender};
+use std::{hint::black_box, iter, sync::mpsc::Sender};
 
 use taranis_cluster::__private::{Job, Verdict, Work, prepare_snapshot};
 
@@ -18,7 +17,6 @@ use super::{
     service::{Service, last_version},
     stack::{FOR_CHECK, FOR_LOAD, StackLimit, on_large_stack},
     types::{Root, Types},
-    zeros::{self, Signs, Zeros},
 };
 use crate::cluster::{Cluster, ServiceError, Snapshot, SnapshotReader};
 
@@ -26,24 +24,16 @@ const MAGIC: &[u8] = b"taranis postcard 1 ";
 /// It fits the shortest term.
 const PIECE_LENGTH: usize = 4 << 10;
 
-/// An encoded state that has passed its check.
-#[derive(Default)]
-struct Checked {
-    bytes: Vec<u8>,
-    /// Whether the empty piece follows.
-    has_lost_signs: bool,
-}
-
 /// The pieces of the encoded state, once the helper has checked it.
 struct Pieces {
-    job: Option<Job<Result<Checked, ServiceError>>>,
-    checked: Checked,
+    job: Option<Job<Result<Vec<u8>, ServiceError>>>,
+    bytes: Vec<u8>,
     written: usize,
 }
 
 /// Begins a snapshot. `digest` receives the state's first hash before the snapshot is complete.
 pub(super) fn take<S: Service>(
-    (state, signs): (&S, Signs),
+    state: &S,
     types: &Types,
     cluster: &mut Cluster<'_>,
     digest: Sender<u64>,
@@ -55,14 +45,14 @@ pub(super) fn take<S: Service>(
         Box::new(move |is_wanted| {
             let failed = |cause| format!("the state could not be loaded again: {cause}{problems}");
             let clone = clone?.map_err(failed)?;
-            let encoded = on_large_stack(|| encode_checked(clone, signs, &digest, is_wanted))?;
+            let encoded = on_large_stack(|| encode_checked(clone, &digest, is_wanted))?;
             Ok(encoded.map_err(failed)?)
         })
     };
     let header = header(cluster.version().min(S::LAST_VERSION).max(S::VERSION));
     let pieces = Pieces {
         job: Some(prepare_snapshot(cluster, clone)?),
-        checked: Checked::default(),
+        bytes: Vec::new(),
         written: 0,
     };
     Ok(Snapshot::TryInPieces(Box::new(
@@ -73,20 +63,19 @@ pub(super) fn take<S: Service>(
 /// Returns the bytes of a state, if they decode to an equal one.
 fn encode_checked<S: Service>(
     state: S,
-    signs: Signs,
     digest: &Sender<u64>,
     is_wanted: &dyn Fn() -> bool,
-) -> Result<Checked, String> {
+) -> Result<Vec<u8>, String> {
     let walk = |state: &S, hash| {
         let mut places = Places::default();
         match survey(state, hash, usize::MAX, is_wanted, Some(&mut places)) {
-            Ok((hashed, zeros)) => Ok((hashed, zeros, places)),
+            Ok((hashed, negative_zeros)) => Ok((hashed, negative_zeros, places)),
             Err(stop) => Err(places.explain(&stop)),
         }
     };
     // The first hash would miss a change in the order of most lists.
-    let (before, zeros, places) = walk(&state, Hash::WholeState)?;
-    if signs.hash_as_released(zeros) {
+    let (before, negative_zeros, places) = walk(&state, Hash::WholeState)?;
+    if negative_zeros == 0 {
         let first = survey(&state, Hash::First, usize::MAX, is_wanted, None);
         // The service has dropped the receiver if it has no more use for the hash.
         _ = digest.send(first.map_err(|stop| stop.to_string())?.0.value);
@@ -101,21 +90,15 @@ fn encode_checked<S: Service>(
     drop(black_box(room_for("decode", bytes.len())?));
     let copy: S =
         decode_state(&bytes, StackLimit::after(FOR_CHECK)).map_err(|it| it.to_string())?;
-    let (after, _, places_after) = walk(&copy, Hash::WholeState)?;
-    if after != before {
+    let (after, negative_zeros_after, places_after) = walk(&copy, Hash::WholeState)?;
+    if (after, negative_zeros_after) != (before, negative_zeros) {
         let changed = Verdict::Different {
             path: places.first_difference(&places_after),
             detail: "differs after it has been encoded and decoded".to_owned(),
         };
         return Err(changed.to_string());
     }
-    if let Some(path) = places.negative_zero() {
-        zeros::note_negative(&path);
-    }
-    Ok(Checked {
-        bytes,
-        has_lost_signs: signs == Signs::Lost && zeros != Zeros::None,
-    })
+    Ok(bytes)
 }
 
 fn room_for(purpose: &str, length: usize) -> Result<Vec<u8>, String> {
@@ -129,7 +112,7 @@ fn room_for(purpose: &str, length: usize) -> Result<Vec<u8>, String> {
 pub(super) fn load<S: Service>(
     cluster: &mut Cluster<'_>,
     snapshot: &mut SnapshotReader<'_>,
-) -> Result<(S, Signs), ServiceError> {
+) -> Result<S, ServiceError> {
     let first = snapshot.read(cluster)?.unwrap_or_default();
     if !(S::VERSION..=last_version::<S>()).any(|it| first == header(it)) {
         let expected = header(S::VERSION);
@@ -142,19 +125,13 @@ pub(super) fn load<S: Service>(
         )
         .into());
     }
-    let (mut bytes, mut has_lost_signs) = (Vec::new(), false);
+    let mut bytes = Vec::new();
     while let Some(piece) = snapshot.read(cluster)? {
         bytes.extend_from_slice(piece);
-        has_lost_signs = piece.is_empty();
     }
-    let signs = match has_lost_signs || zeros::may_have_negative(&bytes) {
-        true => Signs::Lost,
-        false => Signs::Kept,
-    };
     let advice =
         "if the state's type has changed, restore it, and add the new one with Typed::then";
     on_large_stack(|| decode_state(&bytes, StackLimit::after(FOR_LOAD)))?
-        .map(|state| (state, signs))
         .map_err(|error| format!("the snapshot's {error}; {advice}").into())
 }
 
@@ -167,17 +144,12 @@ impl Iterator for Pieces {
 
     fn next(&mut self) -> Option<Self::Item> {
         match self.job.take().map(Job::wait) {
-            Some(Some(Ok(checked))) => self.checked = checked,
+            Some(Some(Ok(bytes))) => self.bytes = bytes,
             Some(Some(Err(error))) => return Some(Err(error)),
             Some(None) => return Some(Err("the state's Serialize has panicked".into())),
             None => {}
         }
-        let Some(piece) = self.checked.bytes[self.written..]
-            .chunks(PIECE_LENGTH)
-            .next()
-        else {
-            return mem::take(&mut self.checked.has_lost_signs).then(|| Ok(Vec::new()));
-        };
+        let piece = self.bytes[self.written..].chunks(PIECE_LENGTH).next()?;
         self.written += piece.len();
         Some(Ok(piece.to_vec()))
     }

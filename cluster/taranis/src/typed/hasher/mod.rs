@@ -20,7 +20,7 @@ use super::{
     encoder::zigzag,
     places::{Place, Places, Step},
     stack::{FOR_HASH, StackLimit},
-    zeros::{self, Zeros},
+    zeros,
 };
 
 /// Long texts are hashed in parts of this length.
@@ -69,14 +69,14 @@ pub(super) fn hash(
     survey(value, hash, length_max, is_wanted, None).map(|(hashed, _)| hashed)
 }
 
-/// Like [`hash`], but also returns the value's decimal zeros, and fills `places`.
+/// Like [`hash`], but also returns the number of negative zeros, whose signs the hash leaves out, and fills `places`.
 pub(super) fn survey<'p>(
     value: &impl Serialize,
     hash: Hash,
     length_max: usize,
     is_wanted: &'p dyn Fn() -> bool,
     places: Option<&'p mut Places>,
-) -> Result<(Hashed, Zeros)> {
+) -> Result<(Hashed, usize)> {
     let mut hasher = Hasher {
         hash,
         digest: 0,
@@ -87,7 +87,7 @@ pub(super) fn survey<'p>(
         check_at: length_max.min(STEP_LENGTH),
         stack: StackLimit::after(FOR_HASH),
         is_wanted,
-        zeros: Zeros::None,
+        negative_zeros: 0,
         places,
     };
     hasher.value(value)?;
@@ -97,7 +97,7 @@ pub(super) fn survey<'p>(
         length,
         unnamed_fields: hasher.unnamed_fields,
     };
-    Ok((hashed, hasher.zeros))
+    Ok((hashed, hasher.negative_zeros))
 }
 
 struct Hasher<'p> {
@@ -112,7 +112,7 @@ struct Hasher<'p> {
     check_at: usize,
     stack: StackLimit,
     is_wanted: &'p dyn Fn() -> bool,
-    zeros: Zeros,
+    negative_zeros: usize,
     places: Option<&'p mut Places>,
 }
 
@@ -365,12 +365,13 @@ impl<'h, 'p> Serializer for &'h mut Hasher<'p> {
     }
 
     fn serialize_str(self, value: &str) -> Result<()> {
-        let (text, zeros) = zeros::normalise(value, self.name);
-        self.zeros = self.zeros.max(zeros);
-        if let Some(places) = self.places.as_mut().filter(|_| zeros == Zeros::Negative) {
-            places.on_negative_zero();
-        }
-        self.serialize_bytes(text.as_bytes())
+        let Some(zero) = zeros::without_sign(value, self.name) else {
+            return self.serialize_bytes(value.as_bytes());
+        };
+        self.negative_zeros += 1;
+        // Only the place's sum has the sign, so that a lost one has a path.
+        self.count(u64::MAX);
+        self.serialize_bytes(zero.as_bytes())
     }
 
     fn collect_str<T: fmt::Display + ?Sized>(self, value: &T) -> Result<()> {

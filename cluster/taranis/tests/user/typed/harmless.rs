@@ -8,16 +8,14 @@ use std::{
     time::Duration,
 };
 
-use rust_decimal::Decimal;
 use serde::{Deserialize, Serialize};
 use taranis::{
     Program,
     client::{self, Handlers, SharedClient},
     cluster::{
-        ClusteredService as _, Rejection,
+        Rejection,
         operator::{AdminCommand, Member},
     },
-    replay::{RecordedLog, Replay},
     runtime::{
         signals::Signals,
         testing::{TIMEOUT, until, wait_for},
@@ -140,25 +138,30 @@ fn child() {
 }
 
 /// A member in a process of its own, which is killed when this is dropped.
-struct Process(Child);
+pub struct Process(pub Child);
 
 impl Process {
-    fn start(project: &Project, place: &Fixture, log: &str) -> Self {
+    pub fn spawn(project: &Project, place: &Fixture, id: usize, log: &str) -> Self {
         let arguments = format!(
-            "node --aeron-dir {} --set cluster.members={} --set cluster.dir=cluster --set archive.dir=archive \
+            "node --aeron-dir {} --set cluster.members={} --set cluster.member_id={id} \
+             --set cluster.dir=cluster --set archive.dir=archive \
              --set cluster.log_channel=aeron:udp?term-length=64k --set driver.term_buffer_length=64k \
              --set driver.ipc_term_buffer_length=64k --set process.threading_mode=AUTO",
             place.shm.join("driver").display(),
             place.members
         );
-        let process = Self(project.start(&arguments, log));
+        Self(project.start(&arguments, log))
+    }
+
+    fn start(project: &Project, place: &Fixture, log: &str) -> Self {
+        let process = Self::spawn(project, place, 0, log);
         wait_for("the member leads", || {
             project.read(log).contains(" leads in term ")
         });
         process
     }
 
-    fn await_death(mut self, cause: impl Fn()) {
+    pub fn await_death(mut self, cause: impl Fn()) {
         let status = until("the member dies", || {
             cause();
             self.0.try_wait().unwrap()
@@ -174,7 +177,7 @@ impl Drop for Process {
     }
 }
 
-fn snapshot(place: &Fixture) -> bool {
+pub fn snapshot(place: &Fixture) -> bool {
     let member = Member::find(&place.shm.join("driver"), None).unwrap();
     member.order(AdminCommand::Snapshot, TIMEOUT).is_ok()
 }
@@ -258,58 +261,4 @@ fn digests_are_left_out_while_a_clone_is_too_slow() {
     assert!(snapshot(&place));
     request(Cost::None);
     await_status(&place, "not checked", false);
-}
-
-#[derive(Clone, Default, Serialize, Deserialize)]
-struct Fees(Vec<Fee>);
-
-#[derive(Clone, Serialize, Deserialize)]
-struct Fee(#[serde(with = "rust_decimal::serde::str")] Decimal);
-
-// A request replaces the fees by a zero, which may be negative, or by none.
-service!(Fees, Option<bool> => (), |this, _, is_negative| {
-    let zero = Decimal::new(0, 2);
-    this.0 = Vec::from_iter(is_negative.map(|it| Fee(if it { -zero } else { zero })));
-    Ok(())
-});
-
-#[test]
-fn a_released_hash_number_is_used_only_if_a_member_of_that_release_would_have_the_same_digest() {
-    let place = Fixture::new("typed-signs");
-    let mut digests = Vec::new();
-    // Each process loads the snapshot of the one before, may get a request, and takes a snapshot.
-    for (request, is_as_released) in [
-        (Some(Some(false)), true),
-        (Some(Some(true)), false),
-        (None, false),
-        (Some(None), true),
-        (Some(Some(false)), true),
-    ] {
-        let (node, client) = start_with(&place, Typed::<Fees>::default());
-        let mut cluster = connect(&client, &place, TIMEOUT);
-        if let Some(request) = request {
-            cluster.request(&encode(&request).unwrap()).unwrap();
-        }
-        assert!(snapshot(&place));
-        drop(cluster);
-        drop(client);
-        node.stop().unwrap();
-        let log =
-            RecordedLog::open(place.disk.join("cluster"), place.disk.join("archive")).unwrap();
-        let newest = log.snapshots().into_iter().max().unwrap();
-        // One replay has never loaded a snapshot, as a member that has run throughout.
-        let both = [log.clone(), log.with_snapshot(newest)].map(|log| {
-            let mut replay = Replay::new(&log, Typed::<Fees>::default()).unwrap();
-            replay.run(|_| {}).unwrap();
-            let hash = replay.service().__typed(1).unwrap().hash(usize::MAX);
-            let hash = hash.unwrap().unwrap();
-            assert_eq!(hash.is_as_released, is_as_released, "{request:?}");
-            assert_eq!(replay.service().digest().is_some(), is_as_released);
-            hash.value
-        });
-        assert_eq!(both[0], both[1]);
-        digests.push(both[0]);
-    }
-    let is_like_first: Vec<_> = digests.iter().map(|it| *it == digests[0]).collect();
-    assert_eq!(is_like_first, [true, true, true, false, true]);
 }

@@ -16,6 +16,7 @@ mod members;
 mod polled_clients;
 mod released_shapes;
 mod sizes;
+mod zeros;
 
 use std::{
     cell::Cell,

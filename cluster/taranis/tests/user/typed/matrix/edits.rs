@@ -229,7 +229,7 @@ fn verdicts<T: Serialize + DeserializeOwned + 'static>(recorded: &[u8]) -> [Verd
 fn cross<T: Row>(expected: Expected) {
     let old = Typed::<Taking<Around<T>>>::default();
     let recorded = old.__typed(1).unwrap().shapes();
-    let is_sound = matches!(expected, Sound | SoundUnlessSent(_));
+    let is_sound = matches!(expected, Sound);
     let [wider_build, wider_client] = verdicts::<Around<T, i64>>(recorded);
     for verdict in verdicts::<Edited<T>>(recorded)
         .into_iter()

@@ -33,9 +33,6 @@ use super::restart_all;
 enum Expected {
     /// Its values keep their meaning, and nothing warns of them.
     Sound,
-    /// So they do in the state and in requests. The log names this path, because members would send different
-    /// bytes for the loaded value.
-    SoundUnlessSent(&'static str),
     /// A warning at the start names this path.
     Warned(&'static str),
     /// The type does not show the fault, but its snapshot fails at this path.
@@ -53,7 +50,7 @@ macro_rules! table {
             decimals_uuids_times_and_ordered_floats: Scalars => Sound,
             container_and_variant_attributes: ContainerAttributes => Sound,
             field_attributes: FieldAttributes => Sound,
-            negative_zero: NegativeZero => SoundUnlessSent("`State.values[].it`"),
+            negative_zero: NegativeZeros => Sound,
             decimal_without_serde_str: PlainDecimal => Warned("`State.values[].it`"),
             fx_hash_map: FixedMap => Warned("`Event.it`"),
             fx_hash_set: FixedSet => Warned("`Event.it`"),
@@ -70,6 +67,7 @@ macro_rules! table {
             tag_and_content: WithContent => Warned("`State.values[].it"),
             skipped_variant: WithSkippedVariant => Warned("`Event`"),
             lossy_conversion: Lossy => Refused("`State.values[].it`"),
+            zero_parsed_from_a_string: ParsedZero => Refused("`State.values[].it`"),
         }
     };
 }
@@ -156,7 +154,7 @@ impl<T: Row> Service for Store<T> {
 
 /// Takes the values through their life, beside a copy that is never encoded. The kit asks every member the query,
 /// and compares their events, responses and digests.
-fn live<T: Row>(cluster: &mut TestCluster, sends: bool) -> Result<(), Failure> {
+fn live<T: Row>(cluster: &mut TestCluster) -> Result<(), Failure> {
     let mut rng = Rng::with_seed(cluster.rng().u64(..));
     let (client, mut copy) = (TestClient::<Store<T>>::connect(cluster)?, Store::default());
     let mut request = |cluster: &mut TestCluster, request: Request<T>| {
@@ -170,17 +168,13 @@ fn live<T: Row>(cluster: &mut TestCluster, sends: bool) -> Result<(), Failure> {
     for _ in 0..4 {
         request(cluster, Request::Put(T::random(&mut rng)))?;
     }
-    if sends {
-        request(cluster, Request::Send)?;
-    }
+    request(cluster, Request::Send)?;
     cluster.snapshot()?;
     let follower = cluster.follower()?;
     cluster.restart(follower)?;
     for _ in 0..2 {
         request(cluster, Request::Change(rng.u64(..)))?;
-        if sends {
-            request(cluster, Request::Send)?;
-        }
+        request(cluster, Request::Send)?;
         cluster.snapshot()?;
         restart_all(cluster)?;
     }
@@ -189,30 +183,15 @@ fn live<T: Row>(cluster: &mut TestCluster, sends: bool) -> Result<(), Failure> {
 
 fn check<T: Row>(expected: Expected) {
     let test = service_test(Typed::<Store<T>>::default);
-    let run = |sends| {
-        let (result, log) = captured(|| test.run(|cluster| live::<T>(cluster, sends)));
-        (result.map_err(|failure| failure.to_string()), log)
-    };
-    judge(expected, &run);
+    let (result, log) = captured(|| test.run(live::<T>));
+    judge(expected, result.map_err(|it| it.to_string()), &log);
 }
 
-type Outcome = (Result<(), String>, Vec<(Level, String)>);
-
-fn judge(expected: Expected, run: &dyn Fn(bool) -> Outcome) {
-    let (result, log) = run(!matches!(expected, SoundUnlessSent(_)));
+fn judge(expected: Expected, result: Result<(), String>, log: &[(Level, String)]) {
     let names = |level, path| log.iter().any(|it| it.0 == level && it.1.contains(path));
     let is_quiet = log.iter().all(|it| it.0 > Level::WARN);
     let holds = match expected {
         Sound => result.is_ok() && is_quiet,
-        SoundUnlessSent(path) => {
-            let (sent, log) = run(true);
-            let warns = |it: &(Level, String)| it.0 == Level::WARN && it.1.contains("has sent");
-            result.is_ok()
-                && is_quiet
-                && names(Level::INFO, path)
-                && sent.is_err()
-                && log.iter().any(warns)
-        }
         // The warning is no false alarm.
         Warned(path) => names(Level::WARN, path) && result.is_err(),
         Refused(path) => result.as_ref().is_err_and(|it| it.contains(path)),

@@ -63,7 +63,9 @@ record! {
         #[serde(skip)] _cache: u32,
     }
 
-    NegativeZero { it: Fee }
+    NegativeZeros {
+        it: Fee, optional: OptionalFee, keys: BTreeMap<Fee, Fee>, set: HashSet<Fee>, map: imbl::HashMap<u32, Fee>,
+    }
     PlainDecimal { it: Decimal }
     FixedMap { it: rustc_hash::FxHashMap<u32, f64> }
     FixedSet { it: rustc_hash::FxHashSet<u32> }
@@ -82,15 +84,59 @@ record! {
     WithContent { it: Adjacent }
     WithSkippedVariant { it: SkippedFirst }
     Lossy { it: Rounded }
+    ParsedZero { it: Parsed }
 }
 
 /// It is often a negative zero.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Fee(#[serde(with = "rust_decimal::serde::str")] Decimal);
+
+impl Fee {
+    pub fn of(cents: u32) -> Self {
+        Self(-Decimal::new(cents.into(), 2))
+    }
+}
 
 impl Value for Fee {
     fn random(rng: &mut Rng) -> Self {
         Self(-Decimal::new(rng.i64(0..2), rng.u32(..=28)))
+    }
+
+    fn meaning(&self) -> String {
+        self.0.meaning()
+    }
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct OptionalFee(#[serde(with = "rust_decimal::serde::str_option")] Option<Decimal>);
+
+impl Value for OptionalFee {
+    fn random(rng: &mut Rng) -> Self {
+        Self(Option::<Fee>::random(rng).map(|it| it.0))
+    }
+
+    fn meaning(&self) -> String {
+        self.0.meaning()
+    }
+}
+
+/// A negative zero whose own code reads it from a string, and so loses the sign.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(try_from = "String")]
+pub struct Parsed(#[serde(with = "rust_decimal::serde::str")] Decimal);
+
+impl TryFrom<String> for Parsed {
+    type Error = rust_decimal::Error;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        text.parse().map(Self)
+    }
+}
+
+impl Value for Parsed {
+    fn random(rng: &mut Rng) -> Self {
+        Self(-Decimal::new(0, rng.u32(..=28)))
     }
 
     fn meaning(&self) -> String {

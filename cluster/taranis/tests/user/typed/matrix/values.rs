@@ -17,6 +17,8 @@ use serde::{Serialize, de::DeserializeOwned};
 use slab::Slab;
 use smallvec::SmallVec;
 
+use super::types::Fee;
+
 pub trait Value: Sized + Clone + Send + 'static {
     fn random(rng: &mut Rng) -> Self;
 
@@ -274,5 +276,8 @@ collections! {
     FxHashMap<u32, f64>, sorted, |it, key, rng| it.insert(key, float(rng)), it.remove(&key);
     FxHashSet<u32>, sorted, |it, key, _| it.insert(key), it.remove(&key);
     SmallVec<[f64; 2]>, ordered, |it, _, rng| it.push(float(rng)), it.pop();
+    BTreeMap<Fee, Fee>, ordered, |it, key, rng| it.insert(Fee::of(key), Fee::random(rng)), it.remove(&Fee::of(key));
+    HashSet<Fee>, sorted, |it, key, _| it.insert(Fee::of(key)), it.remove(&Fee::of(key));
+    imbl::HashMap<u32, Fee>, sorted, |it, key, rng| it.insert(key, Fee::random(rng)), it.remove(&key);
     Slab<u32>, ordered, |it, key, _| it.insert(key), it.try_remove(key as usize / 7_919);
 }
