@@ -6,7 +6,10 @@ use taranis_runtime::{
     agent::{Agent, AgentProfile, Fault, WorkStatus},
     config::Nanos,
     cycle::Cycle,
-    halt::Halt,
+    halt::{
+        __private::{Cause, with_cause},
+        Halt,
+    },
     mem::Word64,
     scheduler::Probe,
 };
@@ -482,7 +485,15 @@ impl ServiceContainer {
                     running.state.module().send_failure(&error.to_string());
                 }
                 self.record(cycle, &error);
-                Err(Fault::stop(error))
+                let cause = match error {
+                    // A consensus module that has failed ends its services at this position.
+                    ContainerError::UnexpectedTermination {
+                        termination_position: 0,
+                        ..
+                    } => Cause::Consequence,
+                    _ => Cause::Other,
+                };
+                Err(with_cause(Fault::stop(error), cause))
             }
         };
         self.end();

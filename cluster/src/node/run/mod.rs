@@ -528,8 +528,8 @@ fn pinning(core: Core, backend: BackendMaker) -> BackendMaker {
 /// Returns the handler for one thread's faults. It logs non-fatal faults, with a rate limit.
 ///
 /// It ignores a fatal fault before the shutdown, because that fault is recorded elsewhere as the
-/// reason for stopping. A fatal fault during the shutdown is logged, and the first of those is
-/// stored in `unclean`.
+/// reason for stopping. The first fatal fault during the shutdown is stored in `unclean`. Each is logged,
+/// unless it only follows from another agent's.
 fn fault_handler(
     halt: Halt,
     unclean: Arc<OnceLock<HaltReason>>,
@@ -548,7 +548,9 @@ fn fault_handler(
             }
             // The shutdown can begin between a client's request and the conductor's stop.
             FaultClass::Stop if halt.is_requested() && cause_of(fault) != Cause::ClientRequest => {
-                tracing::error!("{agent} failed during shutdown: {fault}");
+                if cause_of(fault) != Cause::Consequence {
+                    tracing::error!("{agent} failed during shutdown: {fault}");
+                }
                 unclean.get_or_init(|| HaltReason {
                     by: agent.to_owned(),
                     why: fault.to_string(),

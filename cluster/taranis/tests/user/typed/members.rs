@@ -23,6 +23,7 @@ use taranis::{
 
 use super::{
     changed_types::{Counter, Order, Side, Sorted, next},
+    harmless::Process,
     sizes::LENGTHS,
 };
 use crate::{
@@ -334,4 +335,30 @@ fn dev_passes_on_a_variable_and_says_how_to_start_afresh_after_an_edit() {
             "{text}"
         );
     }
+}
+
+#[test]
+fn a_member_that_diverges_exits_and_reports_no_failure_that_follows_from_that() {
+    let mut places = [(); 3].map(|()| Fixture::new("typed-diverged"));
+    // Each fixture describes a member 0.
+    let members = [0, 1, 2].map(|id| format!("{id}{}", &places[id].members[1..]));
+    let ingress = [0, 1, 2].map(|id| format!("{id}{}", &places[id].ingress[1..]));
+    let [_first, _second, (odd, project)] =
+        [(0, "plain"), (1, "plain"), (2, "fee")].map(|(id, build)| {
+            let mut project = Project::new("typed::members");
+            project.variables.push(("BUILD", build));
+            places[id].members = members.join("|");
+            (
+                Process::spawn(&project, &places[id], id, "node.log"),
+                project,
+            )
+        });
+    wait_for("all members serve", || {
+        let is_healthy = |place| condition(place).is_some_and(|it| it.is_healthy);
+        places.iter().all(is_healthy)
+    });
+    odd.await_death(|| _ = output(&project, &format!("pay {}", ingress.join(","))));
+    let log = project.read("node.log");
+    assert!(log.contains("differs from a majority"), "{log}");
+    assert!(!log.contains("failed during shutdown"), "{log}");
 }
