@@ -1,11 +1,15 @@
 //! Tests that the test kit finds the same mistakes on both sides of the length from which a state is hashed in
 //! the background.
 
-use std::{collections::HashSet, mem};
+use std::{
+    cell::RefCell,
+    collections::{BTreeSet, HashSet},
+    mem,
+};
 
 use serde::{Deserialize, Serialize};
 use taranis::{
-    cluster::Rejection,
+    cluster::{ClusteredService as _, Rejection},
     testing::{Failure, FailureKind, ServiceTest},
     typed::{Context, Service, TestClient, Typed, encode, service_test},
 };
@@ -269,9 +273,32 @@ fn a_random_test_reaches_the_newest_version() {
 #[test]
 fn the_venue_passes_a_random_test_while_its_state_grows_beyond_the_threshold() -> Result<(), Failure>
 {
+    thread_local! {
+        static SEEN: RefCell<BTreeSet<usize>> = const { RefCell::new(BTreeSet::new()) };
+    }
+    let test = service_test(venue::both_versions).with_state(|service| {
+        let length = match service.state() {
+            Some(state) => encode(state).unwrap().len(),
+            None => {
+                let book = service.state_for_invoker().unwrap();
+                encode(book.downcast_ref::<venue::Book>().unwrap())
+                    .unwrap()
+                    .len()
+            }
+        };
+        SEEN.with_borrow_mut(|it| it.insert(length));
+        length.to_string()
+    });
     let mut number = 0;
-    service_test(venue::both_versions).run_random(120, |_| {
+    test.run_random(120, |_| {
         number += 1;
         encode(&venue::Request::sample(number, 50)).unwrap()
-    })
+    })?;
+    let lengths = SEEN.take();
+    assert!(
+        lengths.range(1 << 10..31 << 10).next().is_some(),
+        "{lengths:?}"
+    );
+    assert!(lengths.last() > Some(&(40 << 10)), "{lengths:?}");
+    Ok(())
 }
