@@ -20,6 +20,7 @@ pub use crate::{
         scrub::ScrubSettings,
     },
     io_failure::read_at_most,
+    recorder::zeros::obstacle_to_zeros,
     sums::{PAGE, SECTOR},
 };
 
@@ -44,6 +45,12 @@ pub fn map_where_safe(
     disk: &mut dyn Disk,
 ) -> Result<ArchiveSetup, SetupError> {
     setup.mapping_where_safe(disk)
+}
+
+/// Makes an archive that syncs write directly into zeroed blocks, if recovery loses no safety by it. With
+/// `may_choose_mode`, that applies to a cluster's log although `write_mode` is buffered.
+pub fn zero_where_safe(setup: &mut ArchiveSetup, disk: &mut dyn Disk, may_choose_mode: bool) {
+    setup.zero_where_safe(disk, may_choose_mode);
 }
 
 /// Returns whether the bytes of a catalog file say that a recording is completely on disk.

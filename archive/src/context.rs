@@ -49,7 +49,8 @@ settings! {
         pub replay_checksum: Option<Checksum> = "", env "AERON_ARCHIVE_REPLAY_CHECKSUM",
             allowed "CRC-32, CRC-32C, or nothing for none";
         /// Whether recordings are written through the page cache (`buffered`), or with direct I/O
-        /// into preallocated segment files (`direct`).
+        /// into preallocated segment files (`direct`). While this is not set, a member that syncs and has
+        /// `record_checksum` writes its log directly, on ext4 and XFS.
         pub write_mode: WriteMode = "buffered", env "TARANIS_ARCHIVE_WRITE_MODE",
             allowed "buffered or direct";
         /// Whether streams with `alias=snapshot` use direct I/O regardless of `write_mode`, if the
@@ -183,6 +184,12 @@ impl Context {
 /// Returns whether a channel is that of a cluster's snapshot.
 pub(crate) fn is_snapshot(channel: &str) -> bool {
     ChannelUri::parse(channel).is_ok_and(|uri| uri.get(keys::ALIAS) == Some("snapshot"))
+}
+
+/// Returns whether a channel is one on which a leader or a follower records a cluster's log.
+pub(crate) fn is_log(channel: &str) -> bool {
+    ChannelUri::parse(channel)
+        .is_ok_and(|uri| matches!(uri.get(keys::ALIAS), Some("log" | "log-cm")))
 }
 
 /// Returns the alias of a channel if it is that of a clustered service's output stream.

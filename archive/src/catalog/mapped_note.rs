@@ -1,8 +1,8 @@
-//! The note which tells recovery that recordings may have been written through a mapping.
+//! The note which tells recovery that pages of recordings may have been written before their data.
 //!
-//! Such a recording makes pages writable before it has data for them, and the kernel may write them
-//! back as zeros. The file system then reports them as written, although a power failure may have
-//! lost the data that was stored in them later.
+//! A mapped recording makes pages writable ahead, and the kernel may write them back as zeros. A synced
+//! one writes zeros ahead itself. The file system then reports those pages as written, although a power
+//! failure may have lost the data that was stored in them later.
 
 use std::{
     io,
@@ -32,7 +32,7 @@ pub(crate) fn create(disk: &mut dyn Disk, directory: &Path) -> io::Result<()> {
 }
 
 /// Syncs what the note covers, and then removes the note. Every start calls this after recovery and
-/// before it records, so that the note never applies to data of a run without mapped recording.
+/// before it records, so that the note never applies to data of a run that writes no page ahead.
 pub(crate) fn retire(
     disk: &mut dyn Disk,
     directory: &Path,

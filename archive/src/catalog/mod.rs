@@ -18,7 +18,7 @@
 //! | [`setup`] | Opening or creating the file at startup |
 //! | [`recover`], [`walk`], [`repair`] | Recovery of stop positions after a crash: the decision rule, the frame scan and the repair |
 //! | `losses` | Detection of data lost in a power failure |
-//! | `mapped_note` | The note that recordings may have been written through a mapping |
+//! | `mapped_note` | The note that pages may have been written before their data |
 //! | `remnants` | Saving the bytes that recovery cuts off |
 //! | `seal` | Marks for how much of a recording is on disk |
 //! | `stamp`, `coverage`, `checked_end` | Which checksum files count, which must exist, and recovery with them |

@@ -79,7 +79,7 @@ pub(super) struct FrameExpectations {
     /// algorithm keeps the frame. Aeron's recovery accepts only the configured algorithm.
     pub(super) cuts_torn_tail: bool,
     /// Whether a page that the file system reports as written may hold only the zeros that it had
-    /// before its data arrived. That is so for a mapped recording after a power failure.
+    /// before its data arrived. That is so for a mapped or zeroed recording after a power failure.
     pub(super) has_pages_written_ahead: bool,
     /// Whether the first frame of a scan may be torn, like one that follows a correct checksum.
     may_begin_torn: bool,
@@ -198,7 +198,7 @@ pub(super) fn next_frame(
 pub(super) struct Frames {
     /// The file offset after the last frame.
     pub(super) end: u64,
-    /// The file offset of the last frame, if one of its pages may hold only the zeros that a mapped
+    /// The file offset of the last frame, if one of its pages may hold only the zeros that its
     /// recording wrote ahead.
     pub(super) doubtful: Option<u64>,
     last: Option<FrameAt>,

@@ -93,7 +93,13 @@ impl ConductorState {
         for repair in setup.recovered.repairs {
             segments.seal_later(repair.recording_id, &services);
         }
-        let recorders = Recorders::new(setup.recorder, setup.progress, events, setup.mapping);
+        let recorders = Recorders::new(
+            setup.recorder,
+            setup.progress,
+            events,
+            setup.mapping,
+            setup.zeroing,
+        );
         Self {
             inspector: setup.integrity.map(|it| Inspector::new(it, &services)),
             services,

@@ -41,7 +41,10 @@ use crate::{
     },
     context::{Context, TornTail, WriteMode},
     mark::{self, ArchiveMark, ArchiveMarkError},
-    recorder::{Evidence, Mapping, Progress, RecordingSession, progress},
+    recorder::{
+        Evidence, Mapping, Progress, RecordingSession, progress,
+        zeros::{Zeroing, obstacle_to_zeros},
+    },
     replayer::ReplaySession,
     worker::Link,
 };
@@ -146,6 +149,7 @@ pub struct ArchiveSetup {
     pub(super) replayer: Link<ReplaySession>,
     /// Whether small writes go through mappings of the segment files.
     pub(super) mapping: Mapping,
+    pub(super) zeroing: Zeroing,
     pub(super) integrity: Option<Integrity>,
     pub(super) send_hold: Option<SendHold>,
     scrub_progress: ScrubProgress,
@@ -253,6 +257,7 @@ impl ArchiveSetup {
                 recorder: Link::shared(),
                 replayer: Link::shared(),
                 mapping: Mapping::None,
+                zeroing: Zeroing::None,
                 integrity: None,
                 send_hold: None,
                 scrub_progress,
@@ -310,6 +315,24 @@ impl ArchiveSetup {
             setup.mapping = Mapping::WhereSafe;
         }
         Ok(setup)
+    }
+
+    pub(crate) fn zero_where_safe(&mut self, disk: &mut dyn Disk, may_choose_mode: bool) {
+        let (context, directory) = (&self.context, &self.context.dir);
+        let (zeroing, fallback) = match (context.durability(), context.write_mode) {
+            (Durability::OnDisk, WriteMode::Direct) => (Zeroing::All, "without zeros ahead"),
+            (Durability::OnDisk, _) if may_choose_mode => (Zeroing::Logs, "through the page cache"),
+            _ => return,
+        };
+        let obstacle = obstacle_to_zeros(context, disk, directory).or_else(|| {
+            let error = mapped_note::create(disk, directory).err()?;
+            let path = directory.join(mapped_note::FILE_NAME);
+            Some(format!("{} cannot be created: {error}", path.display()))
+        });
+        match obstacle {
+            Some(reason) => tracing::info!("synced writes go {fallback}, because {reason}"),
+            None => self.zeroing = zeroing,
+        }
     }
 
     pub(crate) fn stop_with_driver(&mut self, hold: SendHold) {

@@ -124,11 +124,13 @@ impl NextSegment {
         }
     }
 
-    /// Returns the base position of the segment, if its file waits for the recording.
+    /// Returns the file and the base position of its segment, if the file waits for the recording.
     #[inline]
-    pub(super) fn ready_base(&self) -> Option<i64> {
-        let is_ready = matches!(self.state, State::Ready(_));
-        self.segment.filter(|_| is_ready).map(|it| it.base)
+    pub(super) fn ready(&self) -> Option<(File, i64)> {
+        match self.state {
+            State::Ready(file) => Some((file, self.segment?.base)),
+            _ => None,
+        }
     }
 
     /// Returns whether no file exists under its first name, and none is about to.

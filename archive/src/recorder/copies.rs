@@ -1,41 +1,51 @@
 //! Buffers for copies of frames with their checksums inserted (06 §3.2). The copies are needed
-//! because the recorder must not modify the term buffer.
+//! because the recorder must not modify the term buffer. A synced direct write needs a copy too, which
+//! includes its partial pages.
 
-use taranis_runtime::mem::{Region, Span};
+use taranis_runtime::{
+    io::Durability,
+    mem::{Region, Span},
+};
 use taranis_transport::log::frame::aligned;
 
-use super::{flight::WRITES_MAX, pages::PAGE};
+use super::{WriterSettings, flight::WRITES_MAX, pages::PAGE};
 use crate::{
     checksum::Checksum,
+    context::WriteMode,
     frame::{FrameHeader, HEADER, put_session_id},
 };
 
-/// Buffers for checksummed copies of frames, one for each write that can be in flight.
+/// Buffers for copies of frames, one for each write that can be in flight.
 #[derive(Debug)]
 pub(super) struct Copies {
-    checksum: Checksum,
+    checksum: Option<Checksum>,
     region: Region,
     slot_length: usize,
     in_use: [bool; WRITES_MAX],
     scratch: Vec<u8>,
+    /// The length of the last copy, which `scratch` still holds.
+    last_length: usize,
 }
 
 impl Copies {
-    /// Creates buffers for copies of at most `length_max` bytes.
-    pub(super) fn new(checksum: Checksum, length_max: usize) -> Self {
+    /// Creates buffers for copies of at most `length_max` bytes, if these settings need any.
+    pub(super) fn if_needed(settings: &WriterSettings, length_max: usize) -> Option<Self> {
+        let is_padded =
+            (settings.mode, settings.durability) == (WriteMode::Direct, Durability::OnDisk);
         // The extra page lets a copy have the same offset within a page as it has in the file.
         let slot_length = length_max.next_multiple_of(PAGE) + PAGE;
-        Self {
-            checksum,
+        (is_padded || settings.checksum.is_some()).then(|| Self {
+            checksum: settings.checksum,
             region: Region::heap(slot_length * WRITES_MAX),
             slot_length,
             in_use: [false; WRITES_MAX],
             scratch: vec![0; length_max],
-        }
+            last_length: 0,
+        })
     }
 
     /// Copies whole frames into a free slot, at the same offset within a page as `file_offset`, and
-    /// replaces each data frame's session id with its checksum. Returns the slot and the copy.
+    /// replaces each data frame's session id with its checksum, if any. Returns the slot and the copy.
     pub(super) fn copy(&mut self, frames: &Span, file_offset: u64) -> (usize, Span) {
         let slot = self
             .in_use
@@ -45,7 +55,10 @@ impl Copies {
         self.in_use[slot] = true;
         let bytes = &mut self.scratch[..frames.len()];
         frames.read(bytes);
-        put_checksums(bytes, self.checksum);
+        if let Some(checksum) = self.checksum {
+            put_checksums(bytes, checksum);
+        }
+        self.last_length = bytes.len();
         let at = slot * self.slot_length + (file_offset % PAGE as u64) as usize;
         self.region
             .write(at, bytes)
@@ -54,13 +67,19 @@ impl Copies {
         (slot, span.expect("a copy lies inside its slot"))
     }
 
+    /// Returns the bytes of the last copy, if they have checksums.
+    #[inline]
+    pub(super) fn last_checksummed(&self) -> Option<&[u8]> {
+        self.checksum.map(|_| &self.scratch[..self.last_length])
+    }
+
     pub(super) fn give_back(&mut self, slot: usize) {
         self.in_use[slot] = false;
     }
 }
 
 /// Replaces the session id of each data frame with the frame's checksum.
-pub(crate) fn put_checksums(frames: &mut [u8], checksum: Checksum) {
+fn put_checksums(frames: &mut [u8], checksum: Checksum) {
     let mut rest = frames;
     while let Some(header) = FrameHeader::read(rest) {
         // The lengths were checked when the frames were read, but another process can modify the

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use taranis_runtime::{
+    __private::write_on_helper,
     io::{Durability, File, FileOps, IoFailure, Outcome, Ticket},
     mem::Span,
 };
@@ -22,6 +23,8 @@ pub(super) struct WriteQueue {
     durability: Durability,
     /// The alignment at which the remainder of a short direct write must start.
     block: usize,
+    /// Whether writes stay off the ring.
+    uses_helper: bool,
 }
 
 /// A request to write a span of memory to a segment file.
@@ -94,12 +97,19 @@ impl WriteQueue {
             writes: VecDeque::with_capacity(WRITES_MAX),
             durability,
             block: 1,
+            uses_helper: false,
         }
     }
 
     /// Sets the block size to which later writes must be aligned.
     pub(super) fn set_block(&mut self, block: usize) {
         self.block = block;
+    }
+
+    /// Sets whether later writes go to the helper thread, because they may wait for the file system's
+    /// journal.
+    pub(super) fn use_helper(&mut self, uses_helper: bool) {
+        self.uses_helper = uses_helper;
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -141,7 +151,7 @@ impl WriteQueue {
             if write.state != WriteState::Waiting {
                 continue;
             }
-            let Some(ticket) = write.stage(files, self.durability) else {
+            let Some(ticket) = write.stage(files, self.durability, self.uses_helper) else {
                 break;
             };
             write.state = WriteState::Staged(ticket);
@@ -203,12 +213,20 @@ impl WriteQueue {
 }
 
 impl InFlightWrite {
-    fn stage(&self, files: &mut FileOps, durability: Durability) -> Option<Ticket> {
+    fn stage(
+        &self,
+        files: &mut FileOps,
+        durability: Durability,
+        uses_helper: bool,
+    ) -> Option<Ticket> {
         let Write { file, span, at, .. } = &self.write;
         let rest = part(span, self.done, span.len() - self.done);
-        files
-            .write(*file, rest, at + self.done as u64, durability)
-            .ok()
+        let write = if uses_helper {
+            write_on_helper
+        } else {
+            FileOps::write
+        };
+        write(files, *file, rest, at + self.done as u64, durability).ok()
     }
 
     /// Accounts for the bytes written, and returns whether the write is complete.

@@ -24,6 +24,7 @@
 //! | `ahead` | The next segment file, which is created before it is needed |
 //! | `full`, `write_back` | The full segments that wait for their sync; the pace of their write-back |
 //! | `mapped` | The optional mapping of the current segment file |
+//! | `zeros` | The zeros that are written ahead of a synced recording |
 //! | `pages`, `copies` | Buffers for partial pages; copies of frames with checksums |
 //! | [`progress`] | The positions saved for crash recovery |
 //! | [`rec_pos`] | The key, label and reader of the `rec-pos` counter |
@@ -44,9 +45,9 @@ mod session;
 mod settings;
 pub mod write;
 mod write_back;
+pub(crate) mod zeros;
 
 pub use block::Piece;
-pub(crate) use copies::put_checksums;
 pub(crate) use full::FullSegments;
 pub(crate) use mapped::Mapping;
 pub use progress::{Evidence, Progress, ProgressSlot};

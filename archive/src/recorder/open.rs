@@ -51,6 +51,7 @@ enum State {
     Opening {
         base: i64,
         opening: Opening,
+        access: FileAccess,
         ticket: Option<Ticket>,
     },
     Open(OpenSegment),
@@ -58,10 +59,11 @@ enum State {
 }
 
 impl State {
-    fn opening(base: i64, opening: Opening) -> Self {
+    fn opening(base: i64, opening: Opening, access: FileAccess) -> Self {
         Self::Opening {
             base,
             opening,
+            access,
             ticket: None,
         }
     }
@@ -93,7 +95,7 @@ impl SegmentOpener {
             access,
             is_direct_optional: false,
             durability,
-            state: State::opening(first.base, opening),
+            state: State::opening(first.base, opening, access),
             names: DirectorySync::default(),
         }
     }
@@ -101,6 +103,23 @@ impl SegmentOpener {
     /// Opens files for direct I/O, with a fallback to buffered I/O if that is not supported.
     pub(super) fn prefer_direct(&mut self) {
         (self.access, self.is_direct_optional) = (FileAccess::Direct, true);
+        if let State::Opening { access, .. } = &mut self.state {
+            *access = self.access;
+        }
+    }
+
+    /// Returns the access with which the next segment is opened.
+    pub(super) fn access(&self) -> FileAccess {
+        self.access
+    }
+
+    /// Opens the open segment again, for buffered writes. Later segments are not affected.
+    pub(super) fn reopen_buffered(&mut self, files: &mut FileOps) {
+        if let State::Open(open) = self.state {
+            files.release(open.file);
+            let opening = Opening::Existing { has_bytes: true };
+            self.state = State::opening(open.base, opening, FileAccess::Buffered);
+        }
     }
 
     /// Returns whether files are written through the page cache, by choice or as the fallback.
@@ -156,14 +175,15 @@ impl SegmentOpener {
             State::Opening {
                 base,
                 opening,
+                access,
                 ticket: ticket @ None,
             } => {
                 let name = name(*base);
                 let blocking_op = match opening {
                     Opening::New => {
-                        name.create_in(directory, &self.geometry, self.access, self.durability)
+                        name.create_in(directory, &self.geometry, *access, self.durability)
                     }
-                    Opening::Existing { .. } => name.open_in(directory, self.access),
+                    Opening::Existing { .. } => name.open_in(directory, *access),
                 };
                 *ticket = blocking_ops.ask(blocking_op).ok();
                 usize::from(ticket.is_some())
@@ -182,7 +202,8 @@ impl SegmentOpener {
         let State::Open(open) = self.state else {
             return None;
         };
-        self.state = State::opening(self.geometry.next_base(open.base), Opening::New);
+        let base = self.geometry.next_base(open.base);
+        self.state = State::opening(base, Opening::New, self.access);
         Some(open.file)
     }
 
@@ -207,7 +228,13 @@ impl SegmentOpener {
             other => failure_of(&other),
         };
         if self.access == FileAccess::Direct && failure.kind() == ErrorKind::InvalidInput {
-            if !self.is_direct_optional {
+            if self.is_direct_optional {
+                tracing::info!(
+                    "the file system refuses direct I/O, so recording {} is written through the page \
+                     cache",
+                    self.recording_id
+                );
+            } else {
                 tracing::warn!(
                     "the file system refuses direct I/O, so recording {} is written through the page \
                      cache; set archive.write_mode to buffered",
@@ -215,12 +242,12 @@ impl SegmentOpener {
                 );
             }
             self.access = FileAccess::Buffered;
-            self.state = State::opening(base, opening);
+            self.state = State::opening(base, opening, self.access);
             return Ok(None);
         }
         let is_optional = opening == (Opening::Existing { has_bytes: false });
         if is_optional && failure.kind() == ErrorKind::NotFound {
-            self.state = State::opening(base, Opening::New);
+            self.state = State::opening(base, Opening::New, self.access);
             return Ok(None);
         }
         self.state = State::Closed;
@@ -237,13 +264,19 @@ impl SegmentOpener {
 
     /// Takes the file of the segment that is being opened.
     pub(super) fn take(&mut self, file: File) -> Option<OpenSegment> {
-        let State::Opening { base, opening, .. } = self.state else {
+        let State::Opening {
+            base,
+            opening,
+            access,
+            ..
+        } = self.state
+        else {
             return None;
         };
         let open = OpenSegment {
             base,
             file,
-            access: self.access,
+            access,
             is_new: opening == Opening::New,
         };
         if open.is_new && self.durability == Durability::Taken {

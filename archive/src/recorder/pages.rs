@@ -22,6 +22,8 @@ pub(super) struct OpenPages {
     filled: usize,
     /// Whether the open page has bytes that were not yet submitted for writing.
     dirty: bool,
+    /// The buffer through which bytes are copied between regions.
+    scratch: Vec<u8>,
 }
 
 impl OpenPages {
@@ -34,6 +36,7 @@ impl OpenPages {
             open: 0,
             filled: 0,
             dirty: false,
+            scratch: vec![0; PAGE],
         }
     }
 
@@ -67,14 +70,35 @@ impl OpenPages {
 
     /// Appends bytes to the open page. They must fit.
     pub(super) fn append(&mut self, bytes: &Span) {
-        let mut copy = [0; PAGE];
-        let copy = &mut copy[..bytes.len()];
+        let copy = &mut self.scratch[..bytes.len()];
         bytes.read(copy);
         self.region
             .write(self.open * PAGE + self.filled, copy)
             .expect("the caller appends no more than the page has room for");
         self.filled += bytes.len();
         self.dirty = true;
+    }
+
+    /// Completes a copy of the next frames to whole pages, and returns those. The open page's bytes go
+    /// before the frames, and zeros after them. Their last partial page becomes the open page.
+    pub(super) fn complete(&mut self, frames: &Span) -> Span {
+        const HAS_ROOM: &str = "a copy has room for its first and last page";
+        let (region, start) = (frames.region(), frames.offset() - self.filled);
+        let end = frames.offset() + frames.len();
+        let (open, head) = (self.span(self.open), &mut self.scratch[..self.filled]);
+        open.read(head);
+        region.write(start, head).expect(HAS_ROOM);
+        let whole = region.span(start, end.next_multiple_of(PAGE) - start);
+        let whole = whole.expect(HAS_ROOM);
+        region.zero(end, start + whole.len() - end).expect(HAS_ROOM);
+        let last = end / PAGE * PAGE;
+        if last > start {
+            self.begin(0);
+        }
+        let from = last.max(frames.offset());
+        self.append(&region.span(from, end - from).expect(HAS_ROOM));
+        self.dirty = false;
+        whole
     }
 
     /// Skips `count` bytes, which stay zero.

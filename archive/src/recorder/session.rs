@@ -7,6 +7,8 @@
 //! | recorded | The recorder, before it updates the `rec-pos` counter and the image's position | Release | The conductor and the replayer |
 //! | synced | The recorder, once per segment of a recording with checksums | Release | The conductor |
 //! | stop | The conductor | Release | The recorder |
+//! | repair end | The conductor, before it requests the checksums | Release | The recorder |
+//! | cached end | The recorder, once it has reopened a segment | Release | The conductor |
 
 use std::path::PathBuf;
 
@@ -38,6 +40,10 @@ pub(crate) struct RecordingAtomics {
     recorded: Word64,
     synced: Word64,
     stop: Word64,
+    /// The end of a range in the last page that the conductor wants to repair.
+    repair_end: Word64,
+    /// The position before which the recorder makes no more direct writes.
+    cached_end: Word64,
     sums: Option<SumAtomics>,
 }
 
@@ -103,6 +109,17 @@ impl RecordingAtomics {
         )
     }
 
+    /// Returns whether the last page may be repaired up to `end`. A direct writer holds that page in
+    /// memory and would write it again, so this asks it to use the page cache instead.
+    pub(crate) fn release_last_page(&self, end: i64) -> bool {
+        let is_released = end <= self.cached_end.load_acquire();
+        if let Some(sums) = self.sums.as_ref().filter(|_| !is_released) {
+            self.repair_end.store_release(end);
+            sums.request();
+        }
+        is_released
+    }
+
     /// Asks the recorder to stop reading from the image. Data that was already read is still
     /// written.
     pub(crate) fn stop(&self) {
@@ -130,6 +147,8 @@ impl RecordingSession {
                 recorded: Word64::alone(writer.recorded().position()),
                 synced: Word64::alone(0),
                 stop: Word64::alone(0),
+                repair_end: Word64::alone(0),
+                cached_end: Word64::alone(if writer.is_direct() { 0 } else { i64::MAX }),
                 sums: None,
             },
             writer,
@@ -175,6 +194,7 @@ impl RecordingSession {
         let worked = self.sums.as_mut().map_or(Ok(0), |it| it.work(cycle));
         self.save_sums();
         self.share_synced();
+        self.make_way_for_repair();
         worked.unwrap_or_else(|failure| {
             let doing = match self.sums.take() {
                 Some(sums) if sums.has_file() => {
@@ -192,6 +212,15 @@ impl RecordingSession {
             self.stop();
             1
         })
+    }
+
+    fn make_way_for_repair(&mut self) {
+        let end = self.words.repair_end.load_acquire();
+        if end > self.words.cached_end.load_relaxed()
+            && let Some(cached_end) = self.writer.use_cache_for(end)
+        {
+            self.words.cached_end.store_release(cached_end);
+        }
     }
 
     /// Tells the conductor how far the data is on disk, if that has entered another segment.
@@ -267,9 +296,6 @@ impl RecordingSession {
             && let Some(limit) = self.writer.limit()
             && let Some(block) = self.image.block(self.writer.next_position(), limit)
         {
-            if let Some(sums) = &mut self.sums {
-                sums.add(block.bytes(), block.next_position());
-            }
             let (piece, writer) = (Piece::of(&block), &mut self.writer);
             if !self
                 .map
@@ -277,6 +303,10 @@ impl RecordingSession {
                 .is_some_and(|it| writer.store(&piece, it.open()))
             {
                 writer.take(&piece, cycle.files);
+            }
+            if let Some(sums) = &mut self.sums {
+                let copy = writer.checksummed().filter(|_| !piece.is_padding);
+                sums.add(copy.unwrap_or_else(|| block.bytes()), piece.next_position);
             }
             work += 1;
         }
@@ -381,11 +411,13 @@ impl Session for RecordingSession {
             work += self.store_sums(cycle);
         }
         let is_stopping = self.phase == Phase::Stopping;
+        let next = self.next.as_ref().and_then(NextSegment::ready);
         if let Some(map) = &mut self.map {
             let open = self.writer.open_base().filter(|_| !is_stopping);
-            let next = self.next.as_ref().and_then(NextSegment::ready_base);
-            work += map.work(open, next.filter(|_| !is_stopping), cycle.chores);
+            let next = next.filter(|_| !is_stopping).map(|(_, base)| base);
+            work += map.work(open, next, cycle.chores);
         }
+        work += (self.writer).write_zeros(next, is_stopping, now_ns, cycle.files);
         if is_stopping
             && self.writer.is_settled()
             && self.map.iter().all(SegmentMaps::is_closed)

@@ -1,4 +1,4 @@
-//! Computes a recording's checksums from the term buffer, and stores them in batches.
+//! Computes a recording's checksums from its frames in memory, and stores them in batches.
 //!
 //! | Value | Writer | Ordering | Readers |
 //! |---|---|---|---|
@@ -17,8 +17,7 @@ use taranis_runtime::{
 use super::{CHUNK, ENTRY, Entry, LazyFile, SECTOR, Unstored, offset_of, path_of};
 use crate::{
     catalog::Recording,
-    checksum::Checksum,
-    recorder::{FullSegments, UNSYNCED_SEGMENTS, put_checksums},
+    recorder::{FullSegments, UNSYNCED_SEGMENTS},
     segment::{Geometry, SegmentName},
 };
 
@@ -80,8 +79,6 @@ pub(crate) struct SumWriter {
     file: LazyFile,
     full: FullSegments,
     shared: SumAtomics,
-    /// Aeron's checksum, if the frames are recorded with it, and a buffer for inserting it.
-    in_frames: Option<(Checksum, Vec<u8>)>,
     taken: Checkpoint,
     in_flight: VecDeque<Checkpoint>,
     recorded: Checkpoint,
@@ -105,7 +102,6 @@ impl SumWriter {
         recording: &Recording,
         position: i64,
         last: Option<Entry>,
-        in_frames: Option<Checksum>,
     ) -> Self {
         let (segment, filled) = (recording.segment_of(position), position % SECTOR);
         let open = last.filter(|_| filled > 0);
@@ -126,7 +122,6 @@ impl SumWriter {
                 wanted: Word64::alone(0),
                 repaired: Word64::alone(0),
             },
-            in_frames: in_frames.map(|it| (it, Vec::new())),
             taken: start,
             in_flight: VecDeque::with_capacity(1024),
             recorded: start,
@@ -151,15 +146,11 @@ impl SumWriter {
             || !self.file.is_open() && self.entries.len() < half_segment().min(AWAITING_FILE_MAX)
     }
 
-    /// Adds the next frames, which end at the position `end`. For padding, `frames` is its header.
+    /// Adds the next frames as they are in the file, up to the position `end`. For padding, `frames` is
+    /// its header.
     #[inline]
     pub(crate) fn add(&mut self, frames: &[u8], end: i64) {
         let mut rest = frames;
-        if let Some((checksum, copy)) = &mut self.in_frames {
-            frames.clone_into(copy);
-            put_checksums(copy, *checksum);
-            rest = copy;
-        }
         let taken = &mut self.taken;
         while taken.position < end {
             let room = (SECTOR - i64::from(taken.open.length)).min(end - taken.position) as usize;

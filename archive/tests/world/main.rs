@@ -30,3 +30,4 @@ mod tool;
 mod warnings;
 mod watching;
 mod world;
+mod zeros;

@@ -5,6 +5,7 @@ use std::path::Path;
 use taranis_archive::{
     __private::{
         RecoveredEnd, RepairLink, Report, ScrubSettings, enable_checksums, stop_with_driver,
+        zero_where_safe,
     },
     client::{ArchiveContext, Connect, Session},
     conductor::{ArchiveSettings, ArchiveSetup},
@@ -119,16 +120,12 @@ pub(crate) fn start_archive(
         let context = client::Context::new(AERON);
         let (names, now) = (place.name_source(), place.now());
         let setup = ArchiveSetup::open(both, context, &mut *place.disk(), &names, now, owners);
-        let thread = |(_, agent)| {
-            let (backend, rng, halt) = (place.backend(), place.rng(), place.halt());
-            let agent = Box::new(crate::idle::Counted(agent));
-            Invoker::new(vec![agent], backend, rng, halt, place.fault_handler())
-        };
         let mut setup = setup.unwrap();
         if let Some(hold) = send_hold {
             stop_with_driver(&mut setup, hold);
         }
         if let Some(rate) = scrub_rate {
+            zero_where_safe(&mut setup, &mut *place.disk(), true);
             let link = enable_checksums(
                 &mut setup,
                 ScrubSettings {
@@ -143,6 +140,11 @@ pub(crate) fn start_archive(
                 links.push(link);
             }
         }
+        let thread = |(_, agent)| {
+            let (backend, rng, halt) = (place.backend(), place.rng(), place.halt());
+            let agent = Box::new(crate::idle::Counted(agent));
+            Invoker::new(vec![agent], backend, rng, halt, place.fault_handler())
+        };
         let agents = setup.into_agents();
         agents.into_iter().map(thread).collect()
     });

@@ -4,7 +4,7 @@
 use std::{io, path::Path};
 
 use taranis_archive::{
-    __private::{RepairLink, enable_checksums, map_where_safe, stop_with_driver},
+    __private::{RepairLink, enable_checksums, map_where_safe, stop_with_driver, zero_where_safe},
     client::ArchiveContext,
     conductor::{ArchiveSetup, SetupError},
     secret_rng::system_key,
@@ -181,6 +181,10 @@ pub(crate) fn archive(
         Some(true) => setup = setup.with_mapped_recording(&mut *environment.disk)?,
         None if may_map => setup = map_where_safe(setup, &mut *environment.disk)?,
         Some(false) | None => {}
+    }
+    if scrub.is_some() {
+        let may_choose_mode = !settings.has_chosen_write_mode();
+        zero_where_safe(&mut setup, &mut *environment.disk, may_choose_mode);
     }
     if let Some(hold) = send_hold {
         stop_with_driver(&mut setup, hold);

@@ -10,7 +10,7 @@ use taranis_cluster::{
 use taranis_runtime::{
     clock::Now,
     invoker::CycleStatus,
-    io::IoWork,
+    io::{Disk as _, IoWork, OsDisk},
     testing::{CountingScheduler, FreshDir, skip::say},
 };
 use taranis_transport::client::{Client, Context, Handlers};
@@ -126,5 +126,46 @@ fn a_bid_costs_three_members_five_datagrams() {
     // timing.
     if members[0].io_work().unwrap().0 == "io_uring" {
         assert!(calls <= 13 && entries <= 4, "{calls}, {entries}");
+    }
+}
+
+/// The log goes through the page cache unless nothing is chosen and recovery can tell a torn frame.
+#[test]
+fn a_synced_bid_is_one_direct_write_on_the_ring_unless_a_setting_forbids_that() {
+    let checksum = ("archive", "record_checksum = \"CRC-32C\"");
+    let buffered = ("archive", "write_mode = \"buffered\"");
+    for more in [&[checksum][..], &[checksum, buffered], &[]] {
+        let synced = [
+            ("archive", "file_sync_level = 1"),
+            ("archive", "catalog_file_sync_level = 1"),
+        ];
+        let settings = [&LONG_TIMEOUTS[..], &synced, more].concat();
+        let nodes = Nodes::configure("node-synced-bids", None, 1, &settings);
+        let dir = FreshDir::in_shm("node-synced-bids-client");
+        let mut members = vec![invoked(&nodes, 0, CountingScheduler::default())];
+        let client = client_beside(&mut members, &dir.join("driver"));
+        let mut connect = Connect::new(context(&nodes.ingress_endpoints), Now::read()).unwrap();
+        let mut requester = Requester::from(turn_until(&mut members, || {
+            connect.poll(client.aeron(), Now::read()).unwrap()
+        }));
+        let before = members[0].io_work().unwrap().1.ring_direct_writes;
+        for id in 0..BIDS {
+            let bid = Bid {
+                id,
+                customer_id: 1,
+                price: id,
+            };
+            requester.begin(&bid.encode(32), Now::read());
+            turn_until(&mut members, || {
+                requester.poll(Now::read()).unwrap().map(|_| ())
+            });
+        }
+        let (backend, work) = members[0].io_work().unwrap();
+        let writes = (work.ring_direct_writes - before).cast_signed();
+        let is_direct = more == [checksum] && OsDisk.overwrites_in_place(&nodes.archive_dir(0));
+        let has_note = nodes.archive_dir(0).join("mapped-recording.note").exists();
+        assert_eq!(has_note, is_direct, "{more:?}");
+        assert_eq!(writes > 0, is_direct && backend == "io_uring", "{more:?}");
+        assert!(writes <= BIDS, "{writes}");
     }
 }

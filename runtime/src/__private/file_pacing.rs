@@ -2,7 +2,25 @@
 
 use std::ops::Range;
 
-use crate::io::{File, FileOps, Full, Ticket, files::CacheHint};
+use crate::{
+    io::{Durability, File, FileOps, Full, Ticket, files::CacheHint},
+    mem::Span,
+};
+
+/// Like [`FileOps::write`], for a direct write that changes the file's extents. The fsync worker makes
+/// it, because on the ring ext4 would make this thread wait for its journal.
+///
+/// # Errors
+/// As [`FileOps::read`].
+pub fn write_on_helper(
+    files: &mut FileOps,
+    file: File,
+    span: Span,
+    at: u64,
+    durability: Durability,
+) -> Result<Ticket, Full> {
+    files.stage_write(file, span, at, durability, true)
+}
 
 /// Queues the allocation of a range that ends at or after the end of the file.
 ///

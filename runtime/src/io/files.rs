@@ -52,6 +52,8 @@ pub(crate) enum FileOp {
         span: Span,
         at: u64,
         durability: Durability,
+        /// Whether the write stays off the ring, because it may block inside the file system.
+        may_block: bool,
     },
     Sync {
         ticket: Ticket,
@@ -259,6 +261,17 @@ impl FileOps {
         at: u64,
         durability: Durability,
     ) -> Result<Ticket, Full> {
+        self.stage_write(file, span, at, durability, false)
+    }
+
+    pub(crate) fn stage_write(
+        &mut self,
+        file: File,
+        span: Span,
+        at: u64,
+        durability: Durability,
+        may_block: bool,
+    ) -> Result<Ticket, Full> {
         let ticket = self.ticket_for(file)?;
         self.staged.push(FileOp::Write {
             ticket,
@@ -266,6 +279,7 @@ impl FileOps {
             span,
             at,
             durability,
+            may_block,
         });
         Ok(ticket)
     }

@@ -27,7 +27,7 @@ use super::{
 };
 use crate::{
     __private::{file_owner, file_refusals::explaining},
-    mem::space::{allocate, copies_on_write, free_bytes, keep_in_place},
+    mem::space::{allocate, copies_on_write, free_bytes, is_ext4_or_xfs, keep_in_place},
 };
 
 /// Synchronous access to durable files by path, for start-up code. It is implemented by the file
@@ -178,6 +178,13 @@ pub trait Disk {
     fn try_direct_write(&self, _directory: &Path) -> io::Result<()> {
         Ok(())
     }
+
+    /// Returns whether the file system of a directory is known to overwrite a file's blocks without
+    /// a change of its extents.
+    #[doc(hidden)]
+    fn overwrites_in_place(&self, _directory: &Path) -> bool {
+        false
+    }
 }
 
 /// The `Disk` implementation for the real file system.
@@ -293,6 +300,10 @@ impl Disk for OsDisk {
 
     fn try_direct_write(&self, directory: &Path) -> io::Result<()> {
         super::probes::direct_write::try_in(directory)
+    }
+
+    fn overwrites_in_place(&self, directory: &Path) -> bool {
+        is_ext4_or_xfs(directory)
     }
 }
 

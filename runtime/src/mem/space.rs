@@ -68,6 +68,12 @@ fn file_system(path: &Path) -> io::Result<libc::statfs> {
     }
 }
 
+pub(crate) fn is_ext4_or_xfs(path: &Path) -> bool {
+    const EXT4: u64 = 0xEF53;
+    const XFS: u64 = 0x5846_5342;
+    file_system(path).is_ok_and(|system| [EXT4, XFS].contains(&(system.f_type as u64)))
+}
+
 /// Returns whether `path` is on a copy-on-write file system. There, a store to a mapped file may
 /// need new space even if the file is fully allocated, and raises SIGBUS if the disk is full.
 pub(crate) fn copies_on_write(path: &Path) -> io::Result<bool> {

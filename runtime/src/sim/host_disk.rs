@@ -110,6 +110,10 @@ impl Disk for HostDisk {
         }
     }
 
+    fn overwrites_in_place(&self, _directory: &Path) -> bool {
+        true
+    }
+
     /// The boot id changes with each power cut, but not when a file system fails.
     fn boot_id(&self) -> Option<u128> {
         let boots = self.world.with(|world| {

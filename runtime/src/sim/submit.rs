@@ -328,6 +328,7 @@ impl WorldState {
                 span,
                 at,
                 durability,
+                ..
             } => {
                 let through = durability == Durability::OnDisk;
                 let open = self.thread(thread).agent(agent).file(file);

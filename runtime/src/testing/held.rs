@@ -154,6 +154,7 @@ impl HeldOp {
                 span,
                 at,
                 durability,
+                ..
             } => Self::Write {
                 ticket,
                 file,

@@ -56,7 +56,7 @@ fn private_names_use_the_words_of_the_field() {
 }
 
 /// The number of items that the libraries declare as `pub`. Each stays for ever once it is released.
-const PUBLIC_ITEMS: usize = 3_521;
+const PUBLIC_ITEMS: usize = 3_524;
 
 #[test]
 fn the_number_of_public_items_changes_only_on_purpose() {

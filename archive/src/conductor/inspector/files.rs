@@ -7,7 +7,7 @@ use crate::{
     catalog::{Catalog, Recording, recover::run_tag},
     checksum::Checksum,
     conductor::{recordings::recorders::Recorders, segments::Segments},
-    context::{Context, WriteMode, output_alias},
+    context::{Context, output_alias},
     sums::{CHUNK, PAGE, SECTOR, SumAtomics},
 };
 
@@ -49,19 +49,23 @@ impl Files<'_> {
         !is_behind && !self.segments.is_changing(id)
     }
 
+    /// Returns whether the recorder will not overwrite a repair. If it would, this asks it not to.
+    pub(super) fn is_released(&self, damage: &Damage) -> bool {
+        let (id, end) = (damage.recording_id, damage.range.end);
+        let is_in_last_page = |it: Extent<'_>| end > it.range.end & -PAGE;
+        let live = self.recorders.atomics(id);
+        !self.extent(id).is_some_and(is_in_last_page)
+            || live.is_none_or(|it| it.release_last_page(end))
+    }
+
     /// Returns whether a range that was reported as damaged may still be replaced.
     pub(super) fn is_writable(&self, damage: &Damage) -> bool {
-        let (range, context) = (&damage.range, self.context);
+        let range = &damage.range;
         self.extent(damage.recording_id).is_some_and(|it| {
-            // A direct writer holds its last page in memory, and would write it again.
-            let is_direct = context.write_mode == WriteMode::Direct
-                || context.prefers_direct(&it.recording.original_channel);
-            let is_held = is_direct && it.live.is_some() && range.end > it.range.end & -PAGE;
             run_tag(it.recording) == damage.run
                 && it.first_chunk(range.clone()).as_ref() == Some(range)
                 && (range.start % SECTOR == 0 || range.start == it.range.start)
                 && range.end % 32 == 0
-                && !is_held
         })
     }
 

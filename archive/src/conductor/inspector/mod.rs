@@ -547,6 +547,9 @@ impl Job {
         if let Purpose::Repair(damage, bytes) = &self.purpose {
             let extent = files.extent(damage.recording_id);
             let extent = extent.filter(|_| files.is_writable(damage));
+            if extent.is_some() && !files.is_released(damage) {
+                return Poll::Pending;
+            }
             self.patch = extent.map(|it| Patch::new(directory, &it, &self.reader, bytes));
             self.purpose = match self.patch {
                 Some(_) => Purpose::Repaired,

@@ -22,7 +22,7 @@ use crate::{
     control::ClientRequest,
     recorder::{
         Mapping, Progress, ProgressSlot, RecPosKey, RecordingAtomics, RecordingSession, Writer,
-        WriterSettings,
+        WriterSettings, zeros::Zeroing,
     },
     replication::ImageProgress,
     sums::{Entry, SumWriter},
@@ -39,6 +39,7 @@ pub(crate) struct Recorders {
     slots_to_free: Vec<(Mark, ProgressSlot)>,
     events: Option<Events>,
     mapping: Mapping,
+    zeroing: Zeroing,
 }
 
 /// A recording that is about to start or to be extended.
@@ -162,6 +163,7 @@ impl Recorders {
         progress: Progress,
         events: Option<Events>,
         mapping: Mapping,
+        zeroing: Zeroing,
     ) -> Self {
         Self {
             active: Vec::new(),
@@ -170,6 +172,7 @@ impl Recorders {
             slots_to_free: Vec::new(),
             events,
             mapping,
+            zeroing,
         }
     }
 
@@ -277,21 +280,19 @@ impl Recorders {
         if context.prefers_direct(&recording.original_channel) {
             writer.prefer_direct();
         }
+        let has_sums = services.store.catalog().has_sums(recording.id);
+        if has_sums && self.zeroing.includes(recording) {
+            writer.prefer_zeroed_blocks(recording);
+        }
         let aeron = &services.aeron;
         let counter = aeron.async_add_counter(type_id::RECORDING_POSITION, &key.encode(), &label);
         let slot = self
             .progress
             .claim(recording.id, run_tag(recording), join_position);
         let mut session = RecordingSession::new(recording.id, writer, image, slot);
-        if services.store.catalog().has_sums(recording.id) {
-            let (directory, in_frames) = (context.dir.clone(), context.record_checksum);
-            let sums = SumWriter::new(
-                directory.clone(),
-                recording,
-                join_position,
-                start.last_sum,
-                in_frames,
-            );
+        if has_sums {
+            let directory = context.dir.clone();
+            let sums = SumWriter::new(directory.clone(), recording, join_position, start.last_sum);
             session.set_sums(sums, directory);
         }
         if self.mapping.includes(recording, context) {

@@ -1,19 +1,81 @@
-//! The writer's handling of whole and partial pages in direct mode.
+//! The writer's handling of whole, partial and zeroed pages in direct mode.
 
-use taranis_runtime::io::{FileOps, Outcome};
+use taranis_runtime::io::{File, FileAccess, FileOps, Outcome};
 
 use super::{PageLoad, Writer};
 use crate::{
+    catalog::Recording,
+    context::WriteMode,
     io_failure::failure_of,
     recorder::{
         block::Piece,
+        copies::Copies,
         flight::{Write, WriteBuffer, part},
         open::OpenSegment,
         pages::PAGE,
+        zeros::{Target, Zeros},
     },
 };
 
 impl Writer {
+    /// Uses direct I/O if the file system supports it, and writes zeros ahead. Call this before the first
+    /// duty cycle.
+    pub(crate) fn prefer_zeroed_blocks(&mut self, recording: &Recording) {
+        if !self.is_direct() {
+            self.prefer_direct();
+        }
+        self.zeros = Some(Zeros::new(recording));
+        self.copies = Copies::if_needed(&self.settings, self.bytes_per_turn());
+    }
+
+    pub(in crate::recorder) fn is_direct(&self) -> bool {
+        self.settings.mode == WriteMode::Direct
+    }
+
+    /// Advances the zeros, and returns the work count. `next` is the file that was created ahead, and the
+    /// base position of its segment.
+    #[inline]
+    pub(in crate::recorder) fn write_zeros(
+        &mut self,
+        next: Option<(File, i64)>,
+        is_stopping: bool,
+        now_ns: i64,
+        files: &mut FileOps,
+    ) -> usize {
+        let Some(zeros) = &mut self.zeros else {
+            return 0;
+        };
+        let open = self.segment.open();
+        let open = open.filter(|it| it.access == FileAccess::Direct);
+        let target_of = |position| {
+            let open = open?;
+            let mut segments = [(open.file, open.base)].into_iter().chain(next);
+            segments.find_map(|(file, base)| {
+                let end = self.geometry.next_base(base);
+                let offset = u64::try_from(position - base).ok()?;
+                (position < end).then_some(Target { file, offset, end })
+            })
+        };
+        let taken = (!is_stopping && self.failed.is_none()).then_some(self.taken);
+        zeros.work(taken, now_ns, target_of, files)
+    }
+
+    /// Takes data frames in direct mode, as one write of a copy that fills whole pages.
+    pub(super) fn take_in_one_write(
+        &mut self,
+        piece: &Piece,
+        to: OpenSegment,
+        files: &mut FileOps,
+    ) {
+        let at = to.offset(piece.position);
+        let (frames, hold) = self.source(piece, at);
+        let Some(pages) = &mut self.pages else { return };
+        let at = at - pages.filled() as u64;
+        let whole = pages.complete(&frames);
+        let write = Write::new(to.file, whole, at, piece.next_position, hold);
+        self.flight.add(write, files);
+    }
+
     /// Takes data frames in direct mode: fills up the buffer of the partial page, submits the whole
     /// pages, and copies the remainder into a new page buffer.
     pub(super) fn take_pages(&mut self, piece: &Piece, to: OpenSegment, files: &mut FileOps) {
@@ -89,6 +151,28 @@ impl Writer {
             (Outcome::Moved(PAGE), Some(pages)) => pages.loaded(),
             (other, _) => self.fail("reading a page", self.taken, failure_of(other)),
         }
+    }
+
+    /// Makes the rest of the open segment go through the page cache, if the data before `end` is in that
+    /// segment. Returns the segment's end once that is so.
+    pub(in crate::recorder) fn use_cache_for(&mut self, end: i64) -> Option<i64> {
+        let open = self.segment.open().filter(|it| it.base < end)?;
+        if open.access == FileAccess::Direct && self.loading == PageLoad::Done {
+            self.loading = PageLoad::Releasing;
+        }
+        (open.access == FileAccess::Buffered).then(|| self.geometry.next_base(open.base))
+    }
+
+    /// Reopens the segment for buffered writes if that is wanted, once no direct write is in flight.
+    #[inline]
+    pub(super) fn release_page(&mut self, files: &mut FileOps) -> usize {
+        let is_due = self.loading == PageLoad::Releasing
+            && self.flight.is_empty()
+            && self.zeros.iter().all(Zeros::is_settled);
+        if is_due {
+            self.segment.reopen_buffered(files);
+        }
+        usize::from(is_due)
     }
 
     pub(super) fn write_open_page(&mut self, to: OpenSegment, files: &mut FileOps) -> usize {

@@ -2,6 +2,7 @@
 //! (07 §4.2).
 
 mod direct;
+mod failure;
 
 use taranis_runtime::{
     io::{
@@ -10,6 +11,8 @@ use taranis_runtime::{
     mem::Span,
 };
 
+pub(crate) use self::failure::OPENING;
+pub use self::failure::WriteFailed;
 pub use super::settings::WriterSettings;
 use super::{
     Recorded,
@@ -22,12 +25,12 @@ use super::{
     open::{OpenSegment, Opening, SegmentOpener},
     pages::{OpenPages, PAGE},
     write_back::WriteBack,
+    zeros::Zeros,
 };
 use crate::{
     catalog::Recording,
     context::WriteMode,
-    error::ErrorCode,
-    io_failure::{code_of, failure_of},
+    io_failure::failure_of,
     segment::{Geometry, SegmentName},
 };
 
@@ -35,12 +38,13 @@ use crate::{
 /// direct write would keep the thread in the kernel for too long.
 pub const BYTES_PER_TURN: usize = 128 * 1024;
 
+/// The longest synced direct write that the helper thread makes. In a flood, each commits the file
+/// system's journal, which takes much of a core unless the writes are long.
+const HELPER_WRITE_MAX: usize = 4 * BYTES_PER_TURN;
+
 /// The maximum number of a recording's last segment files that can lose data in a power failure, at
 /// any sync level. They are the open segment and the full ones that are not yet synced.
 pub const UNSYNCED_SEGMENTS: usize = 16;
-
-/// The value of `WriteFailed::doing` for a failure to open or create a file.
-pub(crate) const OPENING: &str = "opening a segment";
 
 /// The number of duty cycles without data that count as a pause in the stream, in which all full
 /// segments are synced. It is large enough that a briefly descheduled publisher does not cause one.
@@ -58,7 +62,8 @@ const TURNS_OF_A_PAUSE: u32 = 64;
 /// * In *buffered* mode, each piece is one write, straight from the term buffer.
 /// * In *direct* mode, whole pages are written straight from the term buffer. A partial page is
 ///   copied to a zero-padded buffer and written when no other write is in flight, so under load
-///   each page is written only once.
+///   each page is written only once. If writes are synced, each piece is instead copied together with
+///   its partial pages, so that it takes one write and one sync.
 /// * An extension continues in the existing file. In direct mode, it first reads the page in which
 ///   the recording stopped.
 /// * A full segment is synced at any sync level, in the stream's next pause or once several more
@@ -94,37 +99,19 @@ pub struct Writer {
     loading: PageLoad,
     pages: Option<OpenPages>,
     copies: Option<Copies>,
+    zeros: Option<Zeros>,
     failed: Option<WriteFailed>,
 }
 
-/// The state of reading back the partial page in which an extension starts.
+/// The state of a direct writer's partial page, which an extension first reads back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum PageLoad {
     /// The page must be read.
     Wanted,
     InFlight(Ticket),
     Done,
-}
-
-/// A write failure, which ends the recording at its recorded position.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("recording {recording_id}: {doing} at position {position} failed: {failure}")]
-pub struct WriteFailed {
-    /// The recording id.
-    pub recording_id: i64,
-    /// The operation that failed.
-    pub doing: &'static str,
-    /// The stream position at which the operation failed. For a sync, it is the end of the segment.
-    pub position: i64,
-    /// The I/O error.
-    pub failure: IoFailure,
-}
-
-impl WriteFailed {
-    /// Returns the archive error code for this failure.
-    pub fn code(&self) -> ErrorCode {
-        code_of(self.failure)
-    }
+    /// The page must be given up, by reopening the segment for buffered writes.
+    Releasing,
 }
 
 impl Writer {
@@ -145,9 +132,7 @@ impl Writer {
         position: i64,
         opening: Opening,
     ) -> Self {
-        let copies = settings
-            .checksum
-            .map(|checksum| Copies::new(checksum, BYTES_PER_TURN));
+        let copies = Copies::if_needed(&settings, BYTES_PER_TURN);
         let pages = (settings.mode == WriteMode::Direct).then(OpenPages::new);
         Self {
             recording_id: recording.id,
@@ -173,6 +158,7 @@ impl Writer {
             loading: PageLoad::Done,
             pages,
             copies,
+            zeros: None,
             failed: None,
             settings,
         }
@@ -191,6 +177,7 @@ impl Writer {
     pub(crate) fn prefer_direct(&mut self) {
         self.settings.mode = WriteMode::Direct;
         self.pages = Some(OpenPages::new());
+        self.copies = Copies::if_needed(&self.settings, BYTES_PER_TURN);
         self.is_one_at_a_time = true;
         self.segment.prefer_direct();
     }
@@ -214,6 +201,9 @@ impl Writer {
     fn bytes_per_turn(&self) -> usize {
         if self.settings.mode == WriteMode::Buffered && self.copies.is_none() {
             self.settings.io_length_max
+        } else if self.zeros.is_some() {
+            // Recovery knows that a write is no longer than the greater of the first two.
+            (self.settings.io_length_max).clamp(BYTES_PER_TURN, HELPER_WRITE_MAX)
         } else {
             BYTES_PER_TURN
         }
@@ -230,11 +220,15 @@ impl Writer {
 
     /// Returns whether [`Self::work`] has something to do without new data or a completion.
     pub(super) fn has_work(&self) -> bool {
-        let has_page = || self.flight.is_empty() && self.pages.iter().any(OpenPages::is_dirty);
+        let is_releasing = self.loading == PageLoad::Releasing;
+        let has_page = || {
+            self.flight.is_empty() && (is_releasing || self.pages.iter().any(OpenPages::is_dirty))
+        };
         let is_due = |open| self.is_full(&open) || self.loading == PageLoad::Wanted || has_page();
         self.flight.has_waiting()
             || self.full.needs_sync(self.deferred_syncs())
             || self.segment.has_work()
+            || self.zeros.iter().any(Zeros::has_work)
             || self.segment.open().is_some_and(is_due)
     }
 
@@ -256,8 +250,8 @@ impl Writer {
     /// frame may be longer.
     #[inline]
     pub fn limit(&self) -> Option<usize> {
-        self.limit_of_next_turn()?;
-        (self.bytes_left > 0).then_some(self.bytes_left)
+        let limit = self.limit_of_next_turn()?.min(self.bytes_left);
+        (limit > 0).then_some(limit)
     }
 
     /// Returns what [`Self::limit`] will return at the start of the next duty cycle.
@@ -277,7 +271,8 @@ impl Writer {
             && self.flight.room() >= writes
             && (!self.is_one_at_a_time || self.flight.is_empty())
             && !self.flight.has_open_page();
-        is_possible.then(|| self.bytes_per_turn())
+        let limit = is_possible.then(|| self.bytes_per_turn())?;
+        (self.zeros.as_ref()).map_or(Some(limit), |zeros| zeros.limit(self.taken, limit))
     }
 
     /// Returns the position at which the next piece must start.
@@ -319,7 +314,9 @@ impl Writer {
         // If the segment is full, the next one must be created before the recording ends.
         let is_full = self.segment.open().is_some_and(|open| self.is_full(&open));
         let is_written = self.recorded == self.taken && !is_full || self.failed.is_some();
-        is_written && is_named && !is_opening && !self.flight.is_staged()
+        // Late zeros would overwrite the frames of an extension.
+        let is_quiet = !self.flight.is_staged() && self.zeros.iter().all(Zeros::is_settled);
+        is_written && is_named && !is_opening && is_quiet
     }
 
     /// Takes the frames at [`Self::next_position`] for writing.
@@ -337,9 +334,16 @@ impl Writer {
             "a piece is whole frames of one segment, or the header of one padding frame"
         );
         self.bytes_left = self.bytes_left.saturating_sub(piece.span.len());
+        if let Some(zeros) = &mut self.zeros {
+            let frames = piece.position..piece.position + piece.span.len() as i64;
+            let is_for_ring = zeros.on_write(frames) && piece.span.len() <= BYTES_PER_TURN;
+            self.flight.use_helper(!is_for_ring);
+        }
+        let is_synced = self.settings.durability == Durability::OnDisk;
         match (to.access, piece.is_padding) {
             (FileAccess::Buffered, _) => self.take_buffered(piece, to, files),
             (FileAccess::Direct, true) => self.take_padding(piece, to, files),
+            (FileAccess::Direct, false) if is_synced => self.take_in_one_write(piece, to, files),
             (FileAccess::Direct, false) => self.take_pages(piece, to, files),
         }
         self.taken = piece.next_position;
@@ -378,7 +382,7 @@ impl Writer {
                 work += self.roll(files);
             }
             Some(open) if self.loading == PageLoad::Wanted => work += self.load_page(open, files),
-            Some(open) => work += self.write_open_page(open, files),
+            Some(open) => work += self.write_open_page(open, files) + self.release_page(files),
             None => {}
         }
         work + self.segment.work(&self.settings.directory, blocking_ops)
@@ -397,7 +401,7 @@ impl Writer {
             segment: SegmentName { recording_id, base },
             length: open.offset(base),
             filled: open.offset(self.taken),
-            access: open.access,
+            access: self.segment.access(),
             durability: self.settings.durability,
         })
     }
@@ -479,7 +483,10 @@ impl Writer {
             return None;
         }
         if self.segment.ticket() != Some(completion.ticket) {
-            return Some(completion);
+            return match &mut self.zeros {
+                Some(zeros) => zeros.ended(completion),
+                None => Some(completion),
+            };
         }
         self.on_open_outcome(completion.outcome, files);
         None
@@ -510,6 +517,12 @@ impl Writer {
         }
     }
 
+    /// Returns the data frames that were taken last with their checksums, if they get any.
+    #[inline]
+    pub(super) fn checksummed(&self) -> Option<&[u8]> {
+        self.copies.as_ref()?.last_checksummed()
+    }
+
     /// Releases the buffer that a write has held.
     #[inline]
     fn give_back(&mut self, hold: WriteBuffer) {
@@ -537,8 +550,13 @@ impl Writer {
                 (self.settings.mode, self.pages) = (WriteMode::Buffered, None);
                 1
             }
-            FileAccess::Direct => PAGE,
+            FileAccess::Direct => {
+                self.settings.mode = WriteMode::Direct;
+                self.pages.get_or_insert_with(OpenPages::new);
+                PAGE
+            }
         };
+        self.loading = PageLoad::Done;
         self.flight.set_block(block);
         if let Some(pages) = &mut self.pages {
             let filled = open.offset(self.taken) % PAGE as u64;

@@ -7,7 +7,7 @@ use std::{
     path::{self, Path, PathBuf},
 };
 
-use taranis_archive::context::WriteMode;
+use taranis_archive::{__private::obstacle_to_zeros, context::WriteMode};
 use taranis_runtime::{
     io::{Disk as _, OsDisk},
     mem::space,
@@ -110,6 +110,14 @@ fn left_by_root(key: &str, directory: &Path) -> Option<Finding> {
 
 pub(super) fn direct_writes(subject: &Subject<'_>) -> Finding {
     let storage = &subject.settings.archive.storage;
+    if storage.file_sync_level > 0 && !subject.settings.has_chosen_write_mode() {
+        return Finding::ok(
+            match obstacle_to_zeros(storage, &OsDisk, &existing(&storage.dir)) {
+                Some(reason) => format!("the log goes through the page cache, because {reason}"),
+                None => "the log is written directly, into zeroed blocks".to_owned(),
+            },
+        );
+    }
     if storage.write_mode != WriteMode::Direct {
         return Finding::ok("not needed, because archive.write_mode is buffered");
     }

@@ -29,7 +29,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use taranis_archive::conductor::ArchiveSettings;
+use taranis_archive::{conductor::ArchiveSettings, context::WriteMode};
 use taranis_runtime::{
     config::{
         ConfigError, Settings, TomlFile, apply_env, nearest, system_environment, system_variables,
@@ -139,6 +139,12 @@ impl NodeSettings {
     pub(super) fn has_chosen_mtu(&self) -> bool {
         self.has_driver_key("mtu_length")
             || self.driver.mtu_length != DriverSettings::default().mtu_length
+    }
+
+    /// Returns whether a file, a variable, a flag or code has chosen `archive.write_mode`.
+    pub(super) fn has_chosen_write_mode(&self) -> bool {
+        self.origins.has(ARCHIVE, "write_mode")
+            || self.archive.storage.write_mode != WriteMode::Buffered
     }
 
     /// Loads the application's `defaults`, each in the form `section.key=value`, and overrides them

@@ -21,7 +21,8 @@ const AUTOMATIC: [&str; 4] = [
 pub fn to_reusable_toml(settings: &NodeSettings) -> String {
     let unset = AUTOMATIC
         .into_iter()
-        .filter(|key| !settings.has_driver_key(key));
+        .filter(|key| !settings.has_driver_key(key))
+        .chain((!settings.has_chosen_write_mode()).then_some("write_mode"));
     unset.fold(settings.to_toml(), |text, key| {
         let comment =
             format!("\n# While this is not set, the node may choose another value.\n# {key} = ");

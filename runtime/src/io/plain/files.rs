@@ -45,6 +45,7 @@ impl AgentFiles {
                     span,
                     at,
                     durability,
+                    ..
                 } => {
                     let act = FileAction::Write {
                         span,

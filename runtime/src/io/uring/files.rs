@@ -136,6 +136,7 @@ impl Files {
                     span,
                     at,
                     durability,
+                    may_block,
                 } => {
                     let transfer = Transfer {
                         ticket,
@@ -144,7 +145,11 @@ impl Files {
                         at,
                         kind: Kind::Write(durability),
                     };
-                    self.accept(transfer, ring, work, post);
+                    if may_block {
+                        self.call(ticket, self.as_call(&transfer), work, post);
+                    } else {
+                        self.accept(transfer, ring, work, post);
+                    }
                 }
                 FileOp::Sync { ticket, file, keep } => {
                     let call = self.call_on(file, held, FileAction::Sync { keep });

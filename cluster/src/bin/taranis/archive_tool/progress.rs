@@ -119,6 +119,10 @@ impl Disk for WatchedDisk<'_> {
         OsDisk.next_unwritten(path, at)
     }
 
+    fn overwrites_in_place(&self, directory: &Path) -> bool {
+        OsDisk.overwrites_in_place(directory)
+    }
+
     fn is_sparse(&self, path: &Path) -> io::Result<bool> {
         OsDisk.is_sparse(path)
     }

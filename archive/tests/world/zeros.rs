@@ -1,0 +1,249 @@
+//! Tests of synced direct writes, and of the zeros ahead of them (07 §9.5).
+
+use std::ops::Range;
+
+use taranis_archive::{
+    __private::{Report, Request},
+    checksum::Checksum,
+    codecs::RecordingSignal,
+    conductor::ArchiveThreadingMode,
+    context::{Context as Storage, WriteMode},
+};
+use taranis_runtime::{
+    __private::SimAction,
+    config::Bytes,
+    cycle::Rng,
+    sim::{Delay, DiskFaults, Settings},
+};
+use taranis_transport::client::ExclusivePublication;
+
+use crate::world::{CHANNEL, MS, World};
+
+const PAGE: u64 = 4_096;
+const NOTE: &str = "mapped-recording.note";
+
+fn synced(storage: &mut Storage) {
+    (storage.file_sync_level, storage.catalog_file_sync_level) = (1, 1);
+    storage.record_checksum = Some(Checksum::Crc32c);
+}
+
+fn direct(storage: &mut Storage) {
+    synced(storage);
+    storage.write_mode = WriteMode::Direct;
+}
+
+impl World {
+    /// Records `count` messages with a write for each, and returns the position after them.
+    fn trickle(
+        &mut self,
+        publication: &mut ExclusivePublication,
+        count: usize,
+        length: usize,
+    ) -> i64 {
+        for _ in 0..count {
+            let end = self.fill(publication, &[length])[0];
+            self.until_recorded(0, end);
+        }
+        publication.position()
+    }
+
+    /// Returns the number of written bytes in recording 0's files, outside the pages of its frames.
+    fn zeros_after(&mut self, end: i64) -> u64 {
+        let mut written = 0;
+        for name in self.segment_names() {
+            let path = self.archive_file(&name);
+            written += self.read(&path).len() as u64;
+            let mut at = 0;
+            while let Some(Range { start, end }) =
+                self.with_files(|disk, _| disk.next_unwritten(&path, at).unwrap())
+            {
+                (written, at) = (written - (end - start), end);
+            }
+        }
+        written - end.cast_unsigned().next_multiple_of(PAGE)
+    }
+}
+
+#[test]
+fn only_a_long_synced_log_with_checksums_and_small_writes_gets_zeros() {
+    type Change = fn(&mut Storage);
+    let cases: [(&str, Change, usize, usize, bool); 9] = [
+        ("log", synced, 200, 32, true),
+        ("log-cm", synced, 200, 32, true),
+        ("prices", direct, 200, 32, true),
+        ("log", synced, 100, 32, false),
+        ("log", synced, 200, 32_736, false),
+        ("prices", synced, 200, 32, false),
+        ("snapshot", direct, 200, 32, false),
+        ("log", |it| it.record_checksum = None, 200, 32, false),
+        ("log", |it| it.file_sync_level = 0, 200, 32, false),
+    ];
+    for (at, (alias, change, count, length, has_zeros)) in cases.into_iter().enumerate() {
+        let world = World::with(Settings::seeded(1), |storage| {
+            synced(storage);
+            change(storage);
+        });
+        let mut world = world.with_checksums(true);
+        let channel = format!("aeron:ipc?term-length=256k|mtu=32k|alias={alias}");
+        let (mut publication, ..) = world.record_on(&channel);
+        let end = world.trickle(&mut publication, count, length);
+        world.run_for(10 * MS);
+        assert_eq!(world.zeros_after(end) > 0, has_zeros, "case {at}");
+        assert!(!has_zeros || world.names().iter().any(|it| it == NOTE));
+    }
+}
+
+#[test]
+fn zeros_stay_a_bounded_distance_ahead_and_reach_the_next_segment_before_the_recording() {
+    let world = World::with(Settings::seeded(1), |storage| {
+        direct(storage);
+        storage.segment_file_length = Bytes(8 << 20);
+    });
+    let mut world = world.with_checksums(true);
+    let (mut publication, ..) = world.record();
+    for _ in 0..10 {
+        // Without the pauses, the recording would outrun the rate of the zeros.
+        for _ in 0..16 {
+            world.trickle(&mut publication, 64, 992);
+            world.run_for(4 * MS);
+        }
+        let zeros = world.zeros_after(publication.position());
+        assert!((1..=9 << 19).contains(&zeros), "{zeros}");
+        let is_before_roll = publication.position() == 7 << 20;
+        assert!(!is_before_roll || zeros > 3 << 20, "{zeros}");
+    }
+    assert_eq!(world.replay_to(publication.position()), Ok(()));
+}
+
+#[test]
+fn a_recording_goes_on_after_its_zeros_have_failed() {
+    let mut world = World::with(Settings::seeded(1), direct).with_checksums(true);
+    let (mut publication, ..) = world.record();
+    world.trickle(&mut publication, 129, 256);
+    world.run_for(10 * MS);
+    let next = world.archive_file("0-65536.next");
+    SimAction::FailWrites(world.host, &next).apply(&mut world.simulation);
+    world.trickle(&mut publication, 60, 256);
+    SimAction::MendWrites(world.host).apply(&mut world.simulation);
+    let end = world.trickle(&mut publication, 100, 256);
+    assert_eq!(world.zeros_after(end), 0);
+    assert_eq!((world.replay_to(end), world.scrub()), (Ok(()), 0));
+}
+
+/// A slow disk keeps zeros in flight while the recording reaches them, or loses power.
+#[test]
+fn no_acknowledged_frame_is_lost_to_zeros_or_to_a_torn_write_into_them() {
+    let mut zeroed_rounds = 0;
+    for seed in 0..40 {
+        let (mut rng, mut settings) = (Rng::with_seed(seed), Settings::seeded(seed));
+        (settings.disk.slow_ppm, settings.disk.slow) = (50_000, Delay::between(MS, 60 * MS));
+        let modes = [
+            ArchiveThreadingMode::Shared,
+            ArchiveThreadingMode::Dedicated,
+        ];
+        let mode = modes[seed as usize % 2];
+        let world = World::with_archive(settings, direct, |it| it.threading_mode = mode);
+        let mut world = world.with_checksums(true);
+        world.set_disk_faults(DiskFaults {
+            torn_ppm: 1_000_000,
+            ..DiskFaults::default()
+        });
+        let mut stop = world.append(None, &[100]);
+        for round in 0..4 {
+            world.signals.clear();
+            let (mut publication, _) = world.extend(0, stop);
+            world.signal(RecordingSignal::Extend);
+            let mut acknowledged = world.trickle(&mut publication, 130, 32);
+            for _ in 0..rng.usize(..12) {
+                let lengths: Vec<_> = (0..rng.usize(1..30)).map(|_| rng.usize(..1_300)).collect();
+                acknowledged = *world.fill(&mut publication, &lengths).last().unwrap();
+                world.until_recorded(0, acknowledged);
+            }
+            world.fill(&mut publication, &vec![rng.usize(..1_300); rng.usize(..12)]);
+            drop(publication);
+            if rng.bool() {
+                world.ask(|it| it.stop_recording_by_identity(0)).unwrap();
+                world.signal(RecordingSignal::Stop);
+            } else {
+                world.kill_archive_after(rng.u64(..40));
+                zeroed_rounds += usize::from(world.has_written_page_after(acknowledged + 20_000));
+                world.lose_power();
+            }
+            stop = world.stop();
+            assert!(stop >= acknowledged, "seed {seed}, round {round}");
+        }
+        assert_eq!(
+            (world.scrub(), world.replay_to(stop)),
+            (0, Ok(())),
+            "seed {seed}"
+        );
+    }
+    assert!(zeroed_rounds >= 10, "{zeroed_rounds}");
+}
+
+/// The first step of zeros begins with a recording's last write, and a slow disk may delay it.
+#[test]
+fn zeros_of_a_recording_that_has_ended_never_reach_its_extension() {
+    let mut settings = Settings::seeded(1);
+    (settings.disk.slow_ppm, settings.disk.slow) = (50_000, Delay::between(100 * MS, 200 * MS));
+    let mut world = World::with(settings, direct).with_checksums(true);
+    let mut stop = world.append(None, &[100]);
+    for _ in 0..100 {
+        let (mut publication, _) = world.extend(0, stop);
+        world.trickle(&mut publication, 129, 32);
+        drop(publication);
+        world.ask(|it| it.stop_recording_by_identity(0)).unwrap();
+        stop = world.signal(RecordingSignal::Stop);
+        stop = world.append(Some(stop), &[992; 24]);
+    }
+    assert_eq!((world.scrub(), world.replay_to(stop)), (0, Ok(())));
+}
+
+impl World {
+    fn has_written_page_after(&mut self, position: i64) -> bool {
+        let (base, at) = (position & -65_536, position.cast_unsigned() % 65_536);
+        ["rec", "next"].into_iter().any(|extension| {
+            let path = self.archive_file(&format!("0-{base}.{extension}"));
+            let unwritten = self.with_files(|disk, _| disk.next_unwritten(&path, at));
+            unwritten.is_ok_and(|it| it.is_none_or(|it| it.start > at))
+        })
+    }
+}
+
+#[test]
+fn damage_in_the_last_page_of_a_direct_recording_is_repaired_and_stays_so() {
+    // The writer has the page from the stream, or has read the damaged one for an extension.
+    for (is_extended, at) in [(false, 100), (false, 2_100), (true, 100), (true, 1_100)] {
+        let mut world = World::with(Settings::seeded(1), direct);
+        world.open_links = Some(Vec::new());
+        let mut world = world.with_checksums(true);
+        let mut publication = world.record_on(CHANNEL).0;
+        let end = world.trickle(&mut publication, 3, 700);
+        let sound = world.read(&world.archive_file("0-0.rec"));
+        if is_extended {
+            world.ask(|it| it.stop_recording_by_identity(0)).unwrap();
+            world.signal(RecordingSignal::Stop);
+        }
+        world.flip("0-0.rec", at);
+        if is_extended {
+            drop(publication);
+            world.run_for(100 * MS);
+            publication = world.extend(0, end).0;
+            world.until_recorded(0, end);
+        }
+        assert!(world.scrub() > 0);
+        let link = world.open_links.as_mut().unwrap().remove(0);
+        let damage = world.until("the report", |_| match link.receive() {
+            Some(Report::Damage(mut all)) => all.pop(),
+            _ => None,
+        });
+        let bytes = sound[damage.range.start as usize..damage.range.end as usize].to_vec();
+        assert!(link.send(Request::Write(damage, bytes)));
+        world.run_for(100 * MS);
+        assert_eq!(world.scrub(), 0, "{is_extended}, {at}");
+        // The next segments are written directly again, as their zeros show.
+        let end = world.trickle(&mut publication, 200, 700);
+        assert_eq!((world.replay_to(end), world.scrub()), (Ok(()), 0));
+        assert!(world.has_written_page_after(end + 8_192));
+    }
+}
