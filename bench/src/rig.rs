@@ -268,7 +268,7 @@ impl ScratchDir {
         Self::make_in(&env::temp_dir())
     }
 
-    fn make_in(parent: &Path) -> Result<Self, BenchError> {
+    pub(crate) fn make_in(parent: &Path) -> Result<Self, BenchError> {
         let made = TempDir::with_prefix_in("taranis-bench-", parent);
         made.map(Self)
             .map_err(BenchError::system(parent.display().to_string()))

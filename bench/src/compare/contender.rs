@@ -23,7 +23,7 @@ pub(super) struct Contender {
     pub(super) servers: Vec<Peer>,
     /// The shared-memory directory. It is declared after the processes so that it outlives them.
     pub(super) place: ScratchDir,
-    pub(super) _disk: ScratchDir,
+    pub(super) _disks: Vec<ScratchDir>,
 }
 
 impl Contender {

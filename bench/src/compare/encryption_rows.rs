@@ -1,18 +1,9 @@
 //! The scenarios with encryption. Each is compared with this build without encryption. Aeron and
 //! older builds have none, so they run unencrypted.
 
-use super::{
-    outcome::Column::{C, Machine, Reference},
-    rows::{
-        Row,
-        Stage::{Cluster, Drivers, Embedded},
-    },
-    target::{
-        Against::{Nothing, The},
-        Bound::{AtLeast, AtMost},
-        Figure::{Allocations, P50, Rate, SystemCalls},
-        Target,
-    },
+use super::rows::{
+    Row,
+    Stage::{Cluster, Drivers, Embedded},
 };
 
 pub(super) const THROUGHPUT: Row = Row::new(
@@ -22,13 +13,6 @@ pub(super) const THROUGHPUT: Row = Row::new(
     "throughput channel=aeron:udp?endpoint=127.0.0.1:0|so-sndbuf=2m|so-rcvbuf=2m|rcv-wnd=2m size=1344",
 )
 .with_floor("bare-throughput size=1344 window=2097152 seal=true")
-.with_targets(
-    "windows and buffers of 2 MiB",
-    &[
-        Target(Rate, AtLeast(3.0), The(C)),
-        Target(Rate, AtLeast(0.8), The(Machine)),
-    ],
-)
 .encrypted();
 
 /// On one thread, no system call is spent on waiting for the other side. The run is long, so that
@@ -40,13 +24,6 @@ pub(super) const WORK: Row = Row::new(
     "one-thread-throughput channel=aeron:udp?endpoint=127.0.0.1:0|so-sndbuf=2m|so-rcvbuf=2m|rcv-wnd=2m size=1344 spin=true warmup_ms=1500 steady_ms=2500",
 )
 .with_floor("bare-one-thread-throughput size=1344 window=2097152 seal=true spin=true")
-.with_targets(
-    "invoked; windows and buffers of 2 MiB",
-    &[
-        Target(SystemCalls, AtMost(1.05), The(Reference)),
-        Target(Allocations, AtMost(0.0), Nothing),
-    ],
-)
 .encrypted();
 
 pub(super) const ROUND_TRIP: Row = Row::new(
@@ -56,7 +33,6 @@ pub(super) const ROUND_TRIP: Row = Row::new(
     "rtt channel=aeron:udp?endpoint=127.0.0.1:0 size=64",
 )
 .with_floor("bare-rtt size=64")
-.with_targets("", &[Target(P50, AtMost(1.15), The(Reference))])
 .encrypted()
 .alone();
 
@@ -67,7 +43,6 @@ pub(super) const CLUSTER_1000: Row = Row::new(
     "rtt rate=1000 size=32 steady_ms=2000",
 )
 .with_floor("rtt rate=1000 steady_ms=2000")
-.with_targets("", &[Target(P50, AtMost(1.1), The(Reference))])
 .encrypted()
 .alone();
 

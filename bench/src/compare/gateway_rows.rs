@@ -5,12 +5,7 @@ use super::{
     request_rows::WRITE_FLOOD,
     rows::{Row, Setup, Stage::Cluster},
     system::Entrant,
-    target::{
-        Against::The,
-        Bound::{AtLeast, AtMost},
-        Figure::{P50, P99, Rate},
-        Target,
-    },
+    target::{Against::The, Bound::AtLeast, Figure::Rate, Target},
 };
 
 const FLOOD: &[Entrant] = &[reference("taranis with plain writes", WRITE_FLOOD)];
@@ -18,8 +13,6 @@ const RESPONSES: &[Entrant] = &[reference(
     "taranis with responses only",
     "rtt access=gateway case=send rate=1000 size=32 steady_ms=2000",
 )];
-/// The p99 of `cluster-1000` has a spread of 28% (`bench/paired scrub`).
-const WITHIN_SPREAD: &[Target] = &[Target(P99, AtMost(1.28), The(Reference))];
 const OWN_SERVICE: Setup = Setup {
     needs_own_service: true,
     ..Setup::COMMON
@@ -30,8 +23,7 @@ pub(super) const WINDOW_FLOOD: Row = row(
     "cluster, 32 B, flood, exactly once with a window",
     "throughput access=gateway case=window size=32 steady_ms=1000",
     FLOOD,
-)
-.with_targets("with_window", &[Target(Rate, AtLeast(0.9), The(Reference))]);
+);
 
 pub(super) const TYPED_FLOOD: Row = row(
     "typed-flood",
@@ -49,32 +41,28 @@ pub(super) const SLOW_CLIENT: Row = row(
     "cluster, 32 B, 1,000/s, beside a client that does not read",
     "rtt access=gateway case=slow-client rate=1000 size=32 steady_ms=2000",
     RESPONSES,
-)
-.with_targets("send", WITHIN_SPREAD);
+);
 
 pub(super) const OUTPUT_FLOOD: Row = row(
     "output-flood",
     "cluster, 32 B, flood, one output message each",
     "throughput access=gateway case=publish size=32 steady_ms=1000",
     FLOOD,
-)
-.with_targets("publish", &[Target(Rate, AtLeast(0.7), The(Reference))]);
+);
 
 pub(super) const OUTPUT_LIVE: Row = row(
     "output-live",
     "from an offer to a consumer at the leader, 32 B, 1,000/s",
     "rtt access=gateway case=consumer rate=1000 size=32 steady_ms=2000",
     RESPONSES,
-)
-.with_targets("publish", &[Target(P50, AtMost(1.25), The(Reference))]);
+);
 
 pub(super) const OUTPUT_CATCH_UP: Row = row(
     "output-catch-up",
     "a consumer that catches up, 32 B",
     "throughput access=gateway case=catch-up size=32 steady_ms=1000",
     FLOOD,
-)
-.with_targets("publish", &[Target(Rate, AtLeast(5.0), The(Reference))]);
+);
 
 pub(super) const OUTPUT_CONSUMERS: Row = Row {
     setup: Setup {
@@ -90,8 +78,7 @@ pub(super) const OUTPUT_CONSUMERS: Row = Row {
             "rtt access=gateway case=publish rate=1000 size=32 steady_ms=2000",
         )],
     )
-}
-.with_targets("publish", WITHIN_SPREAD);
+};
 
 pub(super) const fn reference(label: &'static str, command: &'static str) -> Entrant {
     Entrant {

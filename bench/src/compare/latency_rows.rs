@@ -3,16 +3,16 @@
 use super::{
     gateway_rows::reference,
     outcome::{
-        Column::{Java, Machine, Reference, Taranis},
+        Column::{Java, Reference, Taranis},
         Outcome,
     },
     request_rows::{WRITE_FLOOD, WRITES_1000},
-    rows::{Metric, Row, SPINNING, Setup, Stage},
+    rows::{Metric, Row, Setup, Stage},
     system::Entrant,
     target::{
-        Against::{Nothing, The, UnlessFloor},
+        Against::{Nothing, The},
         Bound::{AtMost, Below},
-        Figure::{Blocks, Longest, MostRounds, P50, P99, P999},
+        Figure::{MostRounds, P50, P99, P999},
         Target,
     },
 };
@@ -42,8 +42,7 @@ pub(super) const MEMBER_IPC: Row = Row::new(
     "one-member spin=true size=32",
 )
 .with_setup(PROFILE)
-.with_floor("bare-one-member spin=true size=32")
-.with_targets(SPINNING, &[Target(P50, AtMost(2.0), The(Machine))]);
+.with_floor("bare-one-member spin=true size=32");
 
 pub(super) const STALLS: Row = Row::new(
     "member-stalls",
@@ -53,13 +52,6 @@ pub(super) const STALLS: Row = Row::new(
 )
 .with_setup(PROFILE)
 .with_floor("bare-stalls spin=true rate=20000 size=32 warmup_ms=1000 steady_ms=60000")
-.with_targets(
-    SPINNING,
-    &[
-        Target(Blocks, AtMost(2.0), Nothing),
-        Target(Longest, AtMost(0.5e6), UnlessFloor),
-    ],
-)
 .with_metric(Metric::Stalls);
 
 pub(super) const LARGE_FLOOD: Row = Row::new(
@@ -74,20 +66,19 @@ pub(super) const AT_10K: Row = at_rate(
     "cluster-10k",
     "cluster, 288 B, 10,000/s",
     "rtt rate=10000 size=288 warmup_ms=1000 steady_ms=2000",
+)
+.with_targets(
+    "three nodes that sleep",
+    &[
+        Target(P50, Below(1.0), The(Java)),
+        Target(P99, Below(1.0), The(Java)),
+        Target(P999, Below(1.0), The(Java)),
+    ],
 );
 pub(super) const AT_100K: Row = at_rate(
     "cluster-100k",
     "cluster, 288 B, 100,000/s",
     "rtt rate=100000 size=288 warmup_ms=500 steady_ms=2000",
-)
-.with_targets(
-    "three nodes that sleep",
-    &[
-        Target(P50, AtMost(4.0), The(Machine)),
-        Target(P50, Below(1.0), The(Java)),
-        Target(P99, Below(1.0), The(Java)),
-        Target(P999, Below(1.0), The(Java)),
-    ],
 );
 pub(super) const AT_300K: Row = at_rate(
     "cluster-300k",
@@ -118,13 +109,6 @@ pub(super) const TAIL: Row = Row::new(
     label: "taranis with segments of 4 MiB",
     command: MINUTE,
 }])
-.with_targets(
-    "three nodes that sleep",
-    &[
-        Target(P99, AtMost(3.0), The(Machine)),
-        Target(P99, AtMost(2.0), The(Reference)),
-    ],
-)
 .with_metric(Metric::Stalls)
 .alone();
 
@@ -177,60 +161,44 @@ pub(super) fn chart_by_rate(outcomes: &[Outcome]) -> Option<String> {
 
 const LOADED: &str = "outage rate=1000 size=32 steady_ms=400";
 const IDLE: &str = "outage case=idle rate=1000 size=32 warmup_ms=1200 steady_ms=400";
-const LOADED_TARGET: &[Target] = &[Target(MostRounds, AtMost(0.3e9), Nothing)];
-const IDLE_TARGET: &[Target] = &[Target(MostRounds, AtMost(0.5e9), Nothing)];
 
 pub(super) const FAILOVER: Row = failover(
     "failover",
     "from kill -9 to the next answer, 1,000/s",
     LOADED,
-    LOADED_TARGET,
+)
+.with_targets(
+    "the default timeouts",
+    &[Target(MostRounds, AtMost(0.3e9), Nothing)],
 );
 pub(super) const FAILOVER_NAMES: Row = failover(
     "failover-names",
     "from kill -9 to the next answer, 1,000/s, hostnames",
     LOADED,
-    LOADED_TARGET,
 )
 .with_setup(WITH_HOSTNAMES);
 pub(super) const FAILOVER_IDLE: Row = failover(
     "failover-idle",
     "from kill -9 to the next answer, idle",
     IDLE,
-    IDLE_TARGET,
 );
 pub(super) const FAILOVER_IDLE_NAMES: Row = failover(
     "failover-idle-names",
     "from kill -9 to the next answer, idle, hostnames",
     IDLE,
-    IDLE_TARGET,
 )
 .with_setup(WITH_HOSTNAMES);
 
 const fn at_rate(name: &'static str, title: &'static str, command: &'static str) -> Row {
     Row::new(name, title, Stage::Cluster(0), command)
         .with_floor(command)
-        .with_targets(
-            "three nodes that sleep",
-            &[
-                Target(P50, Below(1.0), The(Java)),
-                Target(P99, Below(1.0), The(Java)),
-                Target(P999, Below(1.0), The(Java)),
-            ],
-        )
         .with_metric(Metric::Time)
 }
 
-const fn failover(
-    name: &'static str,
-    title: &'static str,
-    command: &'static str,
-    targets: &'static [Target],
-) -> Row {
+const fn failover(name: &'static str, title: &'static str, command: &'static str) -> Row {
     Row::new(name, title, Stage::Cluster(0), command)
         .with_setup(DEFAULT_TIMEOUTS)
         .with_floor("rtt rate=1000 steady_ms=400")
-        .with_targets("the default timeouts", targets)
         .with_metric(Metric::Outage)
         .alone()
 }

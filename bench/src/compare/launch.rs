@@ -4,14 +4,15 @@
 //! Aeron's drivers try every socket in each duty cycle, so the client that came second would be
 //! slower for no fault of its own.
 
-use std::{fs, path::Path, process::Command, time::Duration};
+use std::{path::Path, process::Command, time::Duration};
 
 use taranis_cluster::admin::{Remote, RemoteContext, parse_endpoint};
-use taranis_runtime::{io::OsSecrets, pin, signals::Signals, testing::peer::Peer};
-use taranis_transport::driver::encryption::{EncryptionSettings, PrivateKey};
+use taranis_runtime::{pin, signals::Signals, testing::peer::Peer};
+use taranis_transport::driver::encryption::EncryptionSettings;
 
 use super::{
     contender::Contender,
+    production::volumes::Volumes,
     programs::{self, Programs, java},
     rows::{Setup, Stage},
     system::System,
@@ -22,6 +23,7 @@ use crate::{
     part::{
         cycles_file,
         ports::{ClusterEndpoints, free_endpoints},
+        production::{self, write_keys},
         site::{self, Membership},
     },
     rig::ScratchDir,
@@ -46,6 +48,8 @@ pub(super) struct Launch<'a> {
     servers: Vec<Peer>,
     place: ScratchDir,
     disk: ScratchDir,
+    /// A directory on each member's own file system, in a production cluster.
+    volumes: Vec<ScratchDir>,
 }
 
 fn text(path: &Path) -> String {
@@ -61,15 +65,9 @@ impl<'a> Launch<'a> {
         timeout: Duration,
     ) -> Result<Self, BenchError> {
         let place = ScratchDir::make()?;
-        let encryption = (system == System::Encrypted).then(|| write_keys(&place));
-        let (encryption, mut all) = (encryption.transpose()?, Vec::new());
-        if let Some(EncryptionSettings { key, trusted, .. }) = &encryption {
-            all.extend([
-                "encryption.mode=require".to_owned(),
-                format!("encryption.key={}", key.display()),
-                format!("encryption.trusted={}", trusted.display()),
-            ]);
-        }
+        let encryption = (system == System::Encrypted).then(|| write_keys(&place.join("bench")));
+        let encryption = encryption.transpose()?;
+        let mut all: Vec<_> = encryption.iter().flat_map(production::encryption).collect();
         // From here on, the encrypted form differs only in its settings.
         let system = encryption.as_ref().map_or(system, |_| System::Taranis);
         if system == System::Taranis {
@@ -87,13 +85,21 @@ impl<'a> Launch<'a> {
             servers: Vec::new(),
             place,
             disk: ScratchDir::on_disk()?,
+            volumes: Vec::new(),
         })
     }
 
     /// Starts the servers that `stage` needs and then their client, and waits until all are ready.
     /// Returns `None` if the system is not installed.
-    pub(super) fn start(mut self, stage: Stage) -> Result<Option<Contender>, BenchError> {
+    pub(super) fn start(
+        mut self,
+        stage: Stage,
+        volumes: Option<&Volumes>,
+    ) -> Result<Option<Contender>, BenchError> {
+        self.volumes = volumes.map_or(Ok(Vec::new()), Volumes::directories)?;
         let client = match (stage, self.system) {
+            (Stage::Production(_), System::Machine) => Some(self.bare_production()),
+            (Stage::Production(_), _) => self.production()?,
             (Stage::Cluster(sync_level), System::Machine) => Some(self.bare_cluster(sync_level)?),
             (Stage::Roster | Stage::Scale, System::Machine) => Some(self.bare_cluster(0)?),
             (Stage::Scale, _) => self.scale_client()?,
@@ -122,7 +128,7 @@ impl<'a> Launch<'a> {
             client: programs::start("the client", client)?,
             servers: self.servers,
             place: self.place,
-            _disk: self.disk,
+            _disks: [self.disk].into_iter().chain(self.volumes).collect(),
         };
         match contender.client.ready(self.timeout) {
             Ok(_) => Ok(Some(contender)),
@@ -274,6 +280,55 @@ impl<'a> Launch<'a> {
         Ok(Some(self.bidder(&endpoints)))
     }
 
+    /// Starts a member on each volume. Java's are synced, and have neither encryption nor a typed service.
+    fn production(&mut self) -> Result<Option<Command>, BenchError> {
+        let endpoints = ClusterEndpoints::of(self.volumes.len())?;
+        if matches!(self.system, System::Taranis | System::Baseline) {
+            let keys = write_keys(&self.place.join("bench"))?;
+            self.settings.splice(..0, production::encryption(&keys));
+            self.encryption = Some(keys);
+            let ingress = endpoints.ingress.iter();
+            self.awaited = ingress.filter_map(|it| parse_endpoint(it).ok()).collect();
+        }
+        for member in 0..self.volumes.len() {
+            let membership = Membership {
+                member,
+                members: &endpoints.members,
+                sync_level: 1,
+            };
+            if !self.serve(&format!("node {member}"), self.production_node(membership)?)? {
+                return Ok(None);
+            }
+        }
+        Ok(Some(self.bidder(&endpoints)))
+    }
+
+    fn production_node(&self, membership: Membership<'_>) -> Result<Option<Command>, BenchError> {
+        let name = membership.member.to_string();
+        let (aeron, dir) = (
+            self.place.join(&name),
+            self.volumes[membership.member].join("data"),
+        );
+        let config = self.place.join(&format!("node-{name}"));
+        let mut settings = production::settings(&config, &aeron, &dir, membership)?;
+        settings.extend_from_slice(&self.settings);
+        let (aeron, dir, level) = (text(&aeron), text(&dir), membership.sync_level.to_string());
+        let arguments = [aeron.as_str(), &dir, &name, membership.members, &level];
+        match self.system {
+            System::Taranis => Ok(Some(self.programs.own("node", &arguments, &settings))),
+            System::Baseline => self.programs.baseline_part("node", &arguments, &settings),
+            _ => java(&self.place, "node", &arguments),
+        }
+    }
+
+    fn bare_production(&self) -> Command {
+        let folders: Vec<_> = self.volumes.iter().map(|it| text(&it.join("."))).collect();
+        self.own(
+            "bare-synced",
+            &Vec::from_iter(folders.iter().map(String::as_str)),
+        )
+    }
+
     /// Starts a cluster of one node, in which the cycle timer turns yielding into spinning.
     fn spinning_node(&mut self) -> Result<Option<Command>, BenchError> {
         let endpoints = ClusterEndpoints::of(1)?;
@@ -311,18 +366,4 @@ impl<'a> Launch<'a> {
             &[&endpoints, &text(&self.disk.join(".")), &level],
         ))
     }
-}
-
-/// Writes a key that all drivers of a system share, and a trust file with it.
-fn write_keys(place: &ScratchDir) -> Result<EncryptionSettings, BenchError> {
-    let (files, secrets) = (
-        EncryptionSettings::new(place.join("key"), place.join("trusted")),
-        OsSecrets::new(),
-    );
-    let key = PrivateKey::generate("bench", "members", &secrets);
-    let key = key.map_err(|error| BenchError::Settings(error.to_string()))?;
-    (secrets.create_private(&files.key, key.file_text().as_bytes()))
-        .and_then(|()| fs::write(&files.trusted, key.trust_line()))
-        .map_err(BenchError::system("key files"))?;
-    Ok(files)
 }

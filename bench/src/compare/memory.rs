@@ -32,9 +32,11 @@ const PIECE: usize = 1 << 20;
 pub(super) fn touch(folder: &Path, row: &Row) -> io::Result<()> {
     let most = match (row.stage, row.command.starts_with("throughput")) {
         (Stage::Archives, true) => OF_RECORDINGS,
-        (Stage::Cluster(_), true) => OF_THREE_NODES,
+        (Stage::Cluster(_) | Stage::Production(_), true) => OF_THREE_NODES,
         // The disk activity from pre-faulting would disturb a cluster's latency.
-        (Stage::Cluster(_) | Stage::Roster | Stage::Scale, false) => return Ok(()),
+        (Stage::Cluster(_) | Stage::Production(_) | Stage::Roster | Stage::Scale, false) => {
+            return Ok(());
+        }
         _ => OF_LOGS,
     };
     let text = fs::read_to_string("/proc/meminfo")?;

@@ -18,6 +18,7 @@ mod latency_rows;
 mod launch;
 mod memory;
 mod outcome;
+mod production;
 mod profile;
 mod programs;
 mod request_rows;
@@ -38,7 +39,6 @@ use std::{
 
 use outcome::Outcome;
 use profile::Profile;
-use rows::ROWS;
 use session::Session;
 use taranis_cluster::{command_line::ResultFile, node::NodeSettings};
 use taranis_runtime::signals::Signals;
@@ -107,7 +107,7 @@ pub struct Comparison {
 
 /// Returns the names of all scenarios.
 pub fn row_names() -> Vec<&'static str> {
-    ROWS.iter().map(|row| row.name).collect()
+    rows::all().map(|row| row.name).collect()
 }
 
 impl Comparison {

@@ -255,7 +255,7 @@ pub(super) mod tests {
     #[test]
     fn ratios_use_the_best_entry_of_a_column() {
         let outcome = Outcome {
-            row: &super::super::rows::ROWS[0],
+            row: super::super::rows::all().next().unwrap(),
             failures: Vec::new(),
             entries: vec![
                 entry(Column::Taranis, "taranis", &[&times(1)]),

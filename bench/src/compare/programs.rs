@@ -56,10 +56,27 @@ impl Programs {
     /// Returns the command for `taranis-bench part`. `part` names its role, such as `driver`,
     /// `node` or `client`, and `settings` are applied after those of the role.
     pub(super) fn own(&self, part: &str, arguments: &[&str], settings: &[String]) -> Command {
-        let mut command = Command::new(&self.own);
-        command.arg("part").arg(part).args(arguments);
-        command.args(settings.iter().map(|setting| format!("{SET}{setting}")));
-        command
+        part_of(&self.own, part, arguments, settings)
+    }
+
+    /// Like [`Self::own`], for the `taranis-bench` beside the older `taranis`. Only that has a typed service.
+    pub(super) fn baseline_part(
+        &self,
+        part: &str,
+        arguments: &[&str],
+        settings: &[String],
+    ) -> Result<Option<Command>, BenchError> {
+        let Some(baseline) = &self.baseline else {
+            return Ok(None);
+        };
+        let program = baseline.with_file_name("taranis-bench");
+        if !program.is_file() {
+            return Err(BenchError::Settings(format!(
+                "{} is missing; expected the baseline's own build of it, for its typed service",
+                program.display()
+            )));
+        }
+        Ok(Some(part_of(&program, part, arguments, settings)))
     }
 
     /// Returns the command for a subcommand of the older `taranis`, if there is one. Like this
@@ -102,6 +119,13 @@ impl Programs {
         client.arg(dir);
         Some((driver, client))
     }
+}
+
+fn part_of(program: &Path, part: &str, arguments: &[&str], settings: &[String]) -> Command {
+    let mut command = Command::new(program);
+    command.arg("part").arg(part).args(arguments);
+    command.args(settings.iter().map(|setting| format!("{SET}{setting}")));
+    command
 }
 
 fn check_baseline(path: &Path) -> Result<(), BenchError> {

@@ -5,7 +5,6 @@ use super::{
     outcome::Column::Reference,
     rows::{Row, Stage::Cluster},
     system::Entrant,
-    target::{Against::The, Bound::AtMost, Figure::P50, Target},
 };
 
 pub(super) const WRITES_1000: &str = "rtt rate=1000 size=32 steady_ms=2000";
@@ -15,10 +14,6 @@ pub(super) const READS_1000: Row = at_1000(
     "reads-1000",
     "linearizable reads on the leader, 32 B, 1,000/s",
     "rtt access=read rate=1000 size=32 steady_ms=2000",
-)
-.with_targets(
-    "the log must not grow",
-    &[Target(P50, AtMost(1.0), The(Reference))],
 );
 
 pub(super) const READS_FLOOD: Row = in_flood(
@@ -32,7 +27,6 @@ pub(super) const EXACTLY_ONCE_1000: Row = at_1000(
     "cluster, 32 B, 1,000/s, exactly once",
     "rtt access=exactly-once rate=1000 size=32 steady_ms=2000",
 )
-.with_targets("exactly_once", &[Target(P50, AtMost(1.05), The(Reference))])
 .alone();
 
 pub(super) const EXACTLY_ONCE_FLOOD: Row = in_flood(

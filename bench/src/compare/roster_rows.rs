@@ -4,15 +4,8 @@ use super::{
     outcome::Column::Reference,
     rows::{Metric, Row, Stage},
     system::Entrant,
-    target::{
-        Against::The,
-        Bound::AtMost,
-        Figure::{P50, P99},
-        Target,
-    },
 };
 
-const OPTIONS: &str = "three voters with a roster";
 const FLOOR: Option<&str> = Some("rtt rate=1000 steady_ms=2000");
 
 pub(super) const LEARNER_FAR: Row = learner(
@@ -50,13 +43,11 @@ pub(super) const REPLACE: Row = change(
     "longest wait while a follower is replaced",
     "change case=replace rate=1000 size=32",
 );
-/// This change is a transfer, so its bound allows for the noise between two of them.
 pub(super) const REPLACE_LEADER: Row = change(
     "change-replace-leader",
     "longest wait while the leader is replaced",
     "change case=replace-leader rate=1000 size=32",
-)
-.with_targets(OPTIONS, &[Target(P50, AtMost(1.15), The(Reference))]);
+);
 pub(super) const MOVE: Row = change(
     "change-move",
     "longest wait while a follower is moved",
@@ -72,12 +63,6 @@ const fn learner(name: &'static str, title: &'static str, command: &'static str)
             label: "taranis with no learner",
             command: "learner case=none rate=1000 size=32 steady_ms=4000",
         }],
-        // The bounds allow for the noise between two clusters.
-        targets: &[
-            Target(P50, AtMost(1.15), The(Reference)),
-            Target(P99, AtMost(1.5), The(Reference)),
-        ],
-        options: "three voters with a roster; a relay in user space delays the link",
         metric: Metric::Time,
         has_peers: false,
         ..Row::new(name, title, Stage::Roster, command)
@@ -94,8 +79,6 @@ const fn change(name: &'static str, title: &'static str, command: &'static str) 
             label: "taranis during a transfer",
             command: "change case=transfer rate=1000 size=32",
         }],
-        targets: &[Target(P50, AtMost(1.0), The(Reference))],
-        options: OPTIONS,
         metric: Metric::Time,
         has_peers: false,
         ..Row::new(name, title, Stage::Roster, command)

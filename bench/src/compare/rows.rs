@@ -2,13 +2,14 @@
 
 use super::{
     encryption_rows as encryption, gateway_rows as gateways, latency_rows as latency,
-    outcome::Column::{self, Baseline, Machine, Reference},
+    outcome::Column::{self, Machine, Reference},
+    production::{self, Deployment},
     request_rows as requests, roster_rows as rosters, scale_rows as scale,
     system::Entrant,
     target::{
-        Against::{BetterPeer, Nothing, PeersInEveryRound, The},
-        Bound::{AtLeast, AtMost, Below},
-        Figure::{Busiest, Cpu, P50, P99, Rate, SystemCalls},
+        Against::The,
+        Bound::{AtLeast, AtMost},
+        Figure::{P50, Rate},
         Target,
     },
 };
@@ -86,6 +87,8 @@ pub(super) enum Stage {
     Roster,
     /// A cluster at production size, which the client starts for one measurement.
     Scale,
+    /// A cluster with the generated production settings.
+    Production(Deployment),
 }
 
 /// The kind of result that a scenario reports.
@@ -186,20 +189,19 @@ impl Row {
 
 use Stage::{Archives, Cluster, Drivers, Embedded, SpinningNode};
 
-const BATCHED: &[Target] = &[Target(Rate, AtLeast(2.0), BetterPeer)];
-const BATCH_OPTIONS: &str = "batches of 64, read as blocks; the peers offer single messages";
-const BESIDE_SESSIONS: &[Target] = &[Target(P50, AtMost(1.3), The(Reference))];
-const SESSION_OPTIONS: &str =
-    "invoked, spinning; terms of 64 KiB; idle heartbeats and status messages at 1 s";
 const NO_OTHER_SESSION: &[Entrant] = &[Entrant {
     column: Reference,
     label: "taranis with no other session",
     command: "sessions spin=true size=32 steady_ms=2000",
 }];
-pub(super) const SPINNING: &str = "invoked, spinning";
+const SPINNING: &str = "invoked, spinning";
 
-/// All scenarios.
-pub(super) static ROWS: [Row; 79] = [
+/// Returns all scenarios.
+pub(super) fn all() -> impl Iterator<Item = &'static Row> {
+    ROWS.iter().chain(&production::rows::ROWS)
+}
+
+static ROWS: [Row; 79] = [
     Row::new(
         "udp-1344",
         "UDP, 1,344 B",
@@ -238,22 +240,14 @@ pub(super) static ROWS: [Row; 79] = [
         "throughput channel=aeron:udp?endpoint=127.0.0.1:0 size=32..1376 pad=true",
     )
     .for_others("throughput channel=aeron:udp?endpoint=127.0.0.1:0 size=32..1376")
-    .with_floor("bare-throughput size=32..1376 window=131072")
-    .with_targets("set_datagram_padding", &[Target(Rate, AtLeast(5.0), BetterPeer)]),
+    .with_floor("bare-throughput size=32..1376 window=131072"),
     Row::new(
         "udp-rtt",
         "UDP round trip, 64 B",
         Drivers,
         "rtt channel=aeron:udp?endpoint=127.0.0.1:0 size=64",
     )
-    .with_floor("bare-rtt size=64")
-    .with_targets(
-        "",
-        &[
-            Target(P50, Below(1.0), PeersInEveryRound),
-            Target(P99, Below(1.0), PeersInEveryRound),
-        ],
-    ),
+    .with_floor("bare-rtt size=64"),
     Row::new(
         "udp-rtt-invoked",
         "UDP round trip, 64 B, drivers invoked",
@@ -273,14 +267,7 @@ pub(super) static ROWS: [Row; 79] = [
         label: "taranis with one stream",
         command: "one-thread-rtt channel=aeron:udp?endpoint=127.0.0.1:0 size=64 spin=true",
     }])
-    .with_floor("bare-one-thread-rtt size=64 spin=true")
-    .with_targets(
-        "both drivers invoked on one thread",
-        &[
-            Target(P50, AtMost(1.15), The(Reference)),
-            Target(P99, AtMost(2.0), The(Reference)),
-        ],
-    ),
+    .with_floor("bare-one-thread-rtt size=64 spin=true"),
     Row::new(
         "udp-rtt-10000",
         "UDP round trip, 64 B, 10,000/s",
@@ -295,10 +282,6 @@ pub(super) static ROWS: [Row; 79] = [
         "gaps channel=aeron:udp?endpoint=127.0.0.1:0|term-length=4m|so-rcvbuf=2m|rcv-wnd=1m size=1344 warmup_ms=500",
     )
     .with_floor("bare-gaps size=1344")
-    .with_targets(
-        "a window of 1 MiB, a receive buffer of 2 MiB",
-        &[Target(P50, AtMost(1.4e9), Nothing)],
-    )
     .with_metric(Metric::Time)
     .alone(),
     Row::new(
@@ -329,8 +312,7 @@ pub(super) static ROWS: [Row; 79] = [
         "batch-throughput channel=aeron:ipc size=32",
     )
     .for_others("throughput channel=aeron:ipc size=32")
-    .with_floor("bare-batches size=32 window=33554432")
-    .with_targets(BATCH_OPTIONS, BATCHED),
+    .with_floor("bare-batches size=32 window=33554432"),
     Row::new(
         "ipc-batch-1m",
         "IPC, 32 B, batched, terms of 1 MiB",
@@ -338,8 +320,7 @@ pub(super) static ROWS: [Row; 79] = [
         "batch-throughput channel=aeron:ipc?term-length=1m size=32",
     )
     .for_others("throughput channel=aeron:ipc?term-length=1m size=32")
-    .with_floor("bare-batches size=32 window=524288")
-    .with_targets(BATCH_OPTIONS, BATCHED),
+    .with_floor("bare-batches size=32 window=524288"),
     Row::new(
         "ipc-batch-64k",
         "IPC, 32 B, batched, terms of 64 KiB",
@@ -347,8 +328,7 @@ pub(super) static ROWS: [Row; 79] = [
         "batch-throughput channel=aeron:ipc?term-length=64k size=32",
     )
     .for_others("throughput channel=aeron:ipc?term-length=64k size=32")
-    .with_floor("bare-batches size=32 window=32768")
-    .with_targets(BATCH_OPTIONS, BATCHED),
+    .with_floor("bare-batches size=32 window=32768"),
     Row::new(
         "archive-record",
         "archive: recording, 1,344 B",
@@ -371,8 +351,7 @@ pub(super) static ROWS: [Row; 79] = [
         "replay-in-place size=1344",
     )
     .for_others("replay size=1344")
-    .with_floor("bare-mapped-reads size=1344")
-    .with_targets("read in place; Java replays through its driver", &[Target(Rate, AtLeast(2.0), The(Column::Java))]),
+    .with_floor("bare-mapped-reads size=1344"),
     Row::new(
         "node-cycle",
         "empty cycle of a spinning node",
@@ -380,10 +359,6 @@ pub(super) static ROWS: [Row; 79] = [
         "node-cycles",
     )
     .with_floor("bare-cycles spin=true")
-    .with_targets(
-        "one thread, spinning",
-        &[Target(P50, AtMost(1.0 / 12.0), The(Baseline))],
-    )
     .with_metric(Metric::Time),
     Row::new(
         "driver-cycle",
@@ -397,7 +372,6 @@ pub(super) static ROWS: [Row; 79] = [
         command: "driver-cycles channel=aeron:udp?endpoint=127.0.0.1:0 spin=true",
     }])
     .with_floor("bare-cycles spin=true")
-    .with_targets(SPINNING, &[Target(P50, AtMost(1.5), The(Reference))])
     .with_metric(Metric::Time),
     Row::new(
         "member-ipc",
@@ -409,7 +383,7 @@ pub(super) static ROWS: [Row; 79] = [
     .with_targets(SPINNING, &[Target(P50, AtMost(1.5), The(Machine))]),
     latency::MEMBER_IPC,
     latency::STALLS,
-    // It has no target, because it adds up work that separate hosts do side by side.
+    // It adds up work that separate hosts do side by side.
     Row::new(
         "members-one-thread",
         "three members on one thread",
@@ -434,7 +408,6 @@ pub(super) static ROWS: [Row; 79] = [
     )
     .with_further(NO_OTHER_SESSION)
     .with_floor("bare-three-members spin=true size=32")
-    .with_targets(SESSION_OPTIONS, BESIDE_SESSIONS)
     .with_metric(Metric::Time),
     Row::new(
         "sessions-5000",
@@ -444,7 +417,6 @@ pub(super) static ROWS: [Row; 79] = [
     )
     .with_further(NO_OTHER_SESSION)
     .with_floor("bare-three-members spin=true size=32")
-    .with_targets(SESSION_OPTIONS, BESIDE_SESSIONS)
     .with_metric(Metric::Time),
     Row::new(
         "cluster-1000",
@@ -452,15 +424,7 @@ pub(super) static ROWS: [Row; 79] = [
         Cluster(0),
         "rtt rate=1000 size=32 steady_ms=2000",
     )
-    .with_floor("rtt rate=1000 steady_ms=2000")
-    .with_targets(
-        "three nodes that sleep",
-        &[
-            Target(P50, AtMost(1.5), The(Machine)),
-            Target(Cpu, AtMost(1.75), The(Machine)),
-            Target(SystemCalls, AtMost(14.0), Nothing),
-        ],
-    ),
+    .with_floor("rtt rate=1000 steady_ms=2000"),
     Row::new(
         "cluster-5000",
         "cluster, 32 B, 5,000/s",
@@ -477,8 +441,7 @@ pub(super) static ROWS: [Row; 79] = [
         Cluster(0),
         requests::WRITE_FLOOD,
     )
-    .with_floor(requests::WRITE_FLOOD)
-    .with_targets("three nodes that sleep", &[Target(Rate, AtLeast(0.75), The(Machine))]),
+    .with_floor(requests::WRITE_FLOOD),
     requests::READS_1000,
     requests::READS_FLOOD,
     requests::EXACTLY_ONCE_1000,
@@ -497,7 +460,6 @@ pub(super) static ROWS: [Row; 79] = [
         "rtt rate=1 size=32 steady_ms=3000",
     )
     .with_floor("rtt rate=1 steady_ms=1000")
-    .with_targets("one message a second", &[Target(Busiest, AtMost(0.5), Nothing)])
     .with_metric(Metric::Cpu),
     Row::new(
         "cluster-cpu-1000",

@@ -2,19 +2,12 @@
 
 use super::{
     gateway_rows::reference,
-    outcome::Column::{Java, Machine, Reference},
+    outcome::Column::Machine,
     request_rows::WRITE_FLOOD,
     rows::{Metric, Row, Stage},
     system::Entrant,
-    target::{
-        Against::{Nothing, The},
-        Bound::{AtLeast, AtMost},
-        Figure::{Memory, OverOffered, P99, Rate, TotalCpu},
-        Target,
-    },
 };
 
-const OPTIONS: &str = "default terms and segments";
 const TENTH: &str = "taranis with a tenth";
 
 pub(super) const FOLLOWER_RETURNS: Row = Row::new(
@@ -24,13 +17,6 @@ pub(super) const FOLLOWER_RETURNS: Row = Row::new(
     "scale case=return amount=1024 size=32",
 )
 .with_floor(WRITE_FLOOD)
-.with_targets(
-    OPTIONS,
-    &[
-        Target(OverOffered, AtLeast(2.0), Nothing),
-        Target(Rate, AtLeast(1.0), The(Java)),
-    ],
-)
 .with_metric(Metric::Time);
 
 /// An election fails the measurement.
@@ -52,7 +38,6 @@ pub(super) const LARGE_SNAPSHOT: Row = Row::new(
         command: "rtt case=no-snapshot rate=10000 size=288 warmup_ms=2000 steady_ms=15000",
     },
 ])
-.with_targets(OPTIONS, &[Target(P99, AtMost(3.0), The(Reference))])
 .with_metric(Metric::Time)
 .alone();
 
@@ -64,8 +49,7 @@ pub(super) const NEW_MEMBER: Row = usage(
         "taranis with one of each",
         "scale case=short-history amount=1000 size=288",
     )],
-)
-.with_targets(OPTIONS, &[Target(TotalCpu, AtMost(3.0), The(Reference))]);
+);
 
 pub(super) const STATE: Row = usage(
     "tenfold-state",
@@ -100,13 +84,6 @@ const fn usage(
 ) -> Row {
     Row::new(name, title, Stage::Scale, command)
         .with_further(smaller)
-        .with_targets(
-            OPTIONS,
-            &[
-                Target(TotalCpu, AtMost(12.0), The(Reference)),
-                Target(Memory, AtMost(12.0), The(Reference)),
-            ],
-        )
         .with_metric(Metric::Usage)
         .alone()
 }

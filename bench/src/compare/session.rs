@@ -15,9 +15,10 @@ use super::{
     launch::Launch,
     memory,
     outcome::{Column, Outcome},
+    production::{self, volumes::Volumes},
     profile::Profile,
     programs::Programs,
-    rows::{Metric, ROWS, Row, Setup, Stage},
+    rows::{self, Metric, Row, Setup, Stage},
     system::{Entrant, System},
     table,
 };
@@ -61,6 +62,8 @@ pub(super) struct Session<'a> {
     on_progress: &'a mut dyn FnMut(&str),
     /// The systems of the current stage that are running.
     running: BTreeMap<System, Contender>,
+    /// The file systems of the current stage. They are declared after the systems, so that they outlive them.
+    volumes: Option<Volumes>,
     /// The columns whose implementation is not installed.
     missing: BTreeSet<Column>,
     profiles: Vec<Profile>,
@@ -81,6 +84,7 @@ impl<'a> Session<'a> {
             extra,
             on_progress,
             running: BTreeMap::new(),
+            volumes: None,
             missing: BTreeSet::new(),
             profiles: Vec::new(),
             next_stream: FIRST_STREAM,
@@ -90,12 +94,24 @@ impl<'a> Session<'a> {
     /// Runs all selected scenarios. It fails only if a signal interrupts it.
     pub(super) fn run(mut self) -> Result<(Vec<Outcome>, Vec<Profile>), BenchError> {
         let mut all = Vec::new();
-        for stage in STAGES {
-            let rows = ROWS.iter().filter(|row| row.stage == stage);
+        for stage in STAGES.into_iter().chain(production::rows::STAGES) {
+            let rows = rows::all().filter(|row| row.stage == stage);
             let rows = rows.filter(|row| self.is_selected(row) || self.is_only_for_targets(row));
             let mut outcomes: Vec<_> = rows.map(Outcome::new).collect();
             match stage {
                 Stage::Drivers | Stage::Archives => self.side_by_side(stage, &mut outcomes)?,
+                Stage::Production(_) if outcomes.is_empty() => {}
+                Stage::Production(deployment) => {
+                    match Volumes::mount(deployment, self.options.is_quick) {
+                        Ok(volumes) => self.volumes = Some(volumes),
+                        Err(error) => {
+                            (self.on_progress)(&format!("skipping a production cluster: {error}"));
+                            continue;
+                        }
+                    }
+                    self.one_at_a_time(stage, &mut outcomes)?;
+                    self.volumes = None;
+                }
                 _ => self.one_at_a_time(stage, &mut outcomes)?,
             }
             all.extend(outcomes);
@@ -210,8 +226,7 @@ impl<'a> Session<'a> {
         if round + 1 < self.options.rounds || row.metric == Metric::Outage {
             return passes;
         }
-        let has_target = row.targets.iter().any(|it| it.needs_system_calls());
-        if row.metric == Metric::Result && (has_target || !self.is_only_for_targets(row)) {
+        if row.metric == Metric::Result && !self.is_only_for_targets(row) {
             passes.push(Pass::CountSystemCalls);
         }
         if self.extra.profiles && entrant.label == System::Taranis.label(row.stage) {
@@ -241,8 +256,13 @@ impl<'a> Session<'a> {
         match pass {
             Pass::Measure => {
                 // The watching threads would show in latencies of microseconds.
-                let (is_watched, mut watch) =
-                    (matches!(row.stage, Stage::Cluster(_) | Stage::Scale), None);
+                let (is_watched, mut watch) = (
+                    matches!(
+                        row.stage,
+                        Stage::Cluster(_) | Stage::Scale | Stage::Production(_)
+                    ),
+                    None,
+                );
                 let on_steady = &mut || watch = is_watched.then(|| PauseWatch::start(0));
                 let (sample, mut cost) = match row.metric {
                     Metric::Outage if entrant.column != Column::Machine => {
@@ -295,7 +315,7 @@ impl<'a> Session<'a> {
             settings,
             timeout.saturating_mul(2),
         )?;
-        let Some(contender) = launch.start(row.stage)? else {
+        let Some(contender) = launch.start(row.stage, self.volumes.as_ref())? else {
             if system.column() == Column::C {
                 (self.on_progress)(
                     "skipping Aeron's C driver: it is not in target/c-driver/bin, and neither --c nor TARANIS_C_DRIVER names its folder",
@@ -306,7 +326,10 @@ impl<'a> Session<'a> {
         };
         let contender = place.insert(contender);
         let is_only_killed = row.metric == Metric::Outage && row.setup != Setup::COMMON;
-        if matches!(row.stage, Stage::Cluster(_)) && system != System::Machine && !is_only_killed {
+        if matches!(row.stage, Stage::Cluster(_) | Stage::Production(_))
+            && system != System::Machine
+            && !is_only_killed
+        {
             contender.measure(WARM_UP, timeout, &mut || {})?;
         }
         Ok(Some(contender))

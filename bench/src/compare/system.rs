@@ -44,7 +44,9 @@ impl System {
             Stage::Drivers => {
                 all.extend([Self::C, Self::COurClient, Self::Java, Self::JavaOurClient]);
             }
-            Stage::Archives | Stage::Cluster(_) | Stage::Scale => all.push(Self::JavaOurClient),
+            Stage::Archives | Stage::Cluster(_) | Stage::Scale | Stage::Production(_) => {
+                all.push(Self::JavaOurClient)
+            }
             Stage::Embedded | Stage::SpinningNode | Stage::Roster => {}
         }
         all
@@ -88,6 +90,7 @@ impl System {
             }
             Self::Taranis => Some(row.command),
             Self::Encrypted => row.is_encrypted.then_some(row.command),
+            Self::Baseline if matches!(row.stage, Stage::Production(_)) => Some(row.command),
             Self::Baseline => row
                 .others
                 .or(Some(row.command))

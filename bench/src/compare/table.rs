@@ -6,7 +6,7 @@ use taranis_cluster::command_line::{grouped, time};
 
 use super::{
     outcome::{Column, Cost, Entry, Outcome, Spread},
-    sample::Kind,
+    sample::{Kind, Sample},
     target,
 };
 use crate::json::{self, Json};
@@ -188,7 +188,19 @@ fn entry_json(entry: &Entry) -> Json {
             entry.pauses().map(|it| it.total_ns as f64),
         ),
     ];
-    json::object(figures.chain(costs.map(|(name, value)| (name, json::fixed(value, 2)))))
+    let costs = costs.map(|(name, value)| (name, json::fixed(value, 2)));
+    // Only some clients report these. The greatest of all rounds counts.
+    let most =
+        |of: fn(&Sample) -> Option<u64>| entry.samples.iter().filter_map(|it| of(&it.0)).max();
+    let extremes = [
+        ("longest_ns", most(|it| Some(it.trips.as_ref()?.at(1.0)))),
+        ("blocks", most(|it| it.blocks)),
+        ("allocations", most(|it| it.allocations)),
+        ("offered_per_s", most(|it| it.offered)),
+    ];
+    let extremes = extremes.into_iter();
+    let extremes = extremes.filter_map(|(name, value)| Some((name, json::value(value?))));
+    json::object(figures.chain(costs).chain(extremes))
 }
 
 fn targets_json(outcome: &Outcome, settings: &[String]) -> Vec<Json> {

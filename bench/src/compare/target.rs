@@ -9,8 +9,6 @@ use super::{
     table::{format_ratio, markdown},
 };
 
-const PEERS: [Column; 2] = [Column::C, Column::Java];
-
 /// A bound on one figure of Taranis, or on its ratio to the same figure of another system.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Target(pub(super) Figure, pub(super) Bound, pub(super) Against);
@@ -20,27 +18,10 @@ pub(super) enum Figure {
     P50,
     P99,
     P999,
-    /// The longest time of all rounds.
-    Longest,
     /// The time that 19 of 20 rounds do not exceed, if each round measures one.
     MostRounds,
-    /// How often the measured thread blocks, in the round with the most.
-    Blocks,
     /// Messages per second.
     Rate,
-    /// That rate over the one at which a client sends meanwhile.
-    OverOffered,
-    /// The CPU time and the peak memory of a whole procedure.
-    TotalCpu,
-    Memory,
-    /// The CPU time per message of all processes.
-    Cpu,
-    /// The system calls per message of all processes.
-    SystemCalls,
-    /// The percentage of a core that the busiest server uses.
-    Busiest,
-    /// The number of allocations after the warm-up, in the round with the most.
-    Allocations,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -54,14 +35,8 @@ pub(super) enum Bound {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Against {
     Nothing,
-    /// Nothing, but the target is also met if the figure does not exceed the floor's.
-    UnlessFloor,
     /// The median of the best entry in a column.
     The(Column),
-    /// The best median of Aeron's C and Java implementations.
-    BetterPeer,
-    /// Every figure of those implementations in the same round. The highest ratio counts.
-    PeersInEveryRound,
 }
 
 /// The result of holding a scenario's outcome against one target.
@@ -81,22 +56,9 @@ impl Figure {
             Self::P50 => "p50",
             Self::P99 => "p99",
             Self::P999 => "p99.9",
-            Self::Longest => "longest",
             Self::MostRounds => "19 of 20",
-            Self::Blocks => "blocks",
             Self::Rate => "messages/s",
-            Self::OverOffered => "rate over the client's",
-            Self::Cpu | Self::TotalCpu => "CPU time",
-            Self::Memory => "memory",
-            Self::SystemCalls => "system calls",
-            Self::Busiest => "busiest node",
-            Self::Allocations => "allocations",
         }
-    }
-
-    /// Returns the index of this figure in a sample.
-    fn index(self) -> usize {
-        usize::from(matches!(self, Self::P99 | Self::Busiest | Self::Memory))
     }
 
     fn median(self, entry: &Entry) -> Option<f64> {
@@ -106,23 +68,9 @@ impl Figure {
                 let times = samples().filter_map(|it| Some(it.trips.as_ref()?.at(0.999) as f64));
                 Spread::of(times).map(|spread| spread.median)
             }
-            Self::OverOffered => {
-                let ratios = samples().filter_map(|it| ratio(it.figures[0], it.offered? as f64));
-                Spread::of(ratios).map(|spread| spread.median)
-            }
-            Self::Longest => merged(samples()).map(|all| all.max() as f64),
             Self::MostRounds => merged(samples()).map(|all| all.value_at_quantile(0.95) as f64),
-            Self::Blocks => samples()
-                .filter_map(|it| it.blocks)
-                .max()
-                .map(|most| most as f64),
-            Self::Cpu => entry.cost(|cost| Some(cost.servers_ns? + cost.client_ns?)),
-            Self::SystemCalls => entry.system_calls.map(|per_1000| per_1000 / 1e3),
-            Self::Allocations => {
-                let counts = entry.samples.iter().map(|(sample, _)| sample.allocations);
-                counts.max().flatten().map(|most| most as f64)
-            }
-            _ => entry.figure(self.index()).map(|spread| spread.median),
+            Self::P50 | Self::Rate => entry.figure(0).map(|spread| spread.median),
+            Self::P99 => entry.figure(1).map(|spread| spread.median),
         }
     }
 }
@@ -135,43 +83,15 @@ fn ratio(ours: f64, other: f64) -> Option<f64> {
 impl Target {
     /// Returns whether the target is relative to `column`.
     pub(super) fn needs(&self, column: Column) -> bool {
-        match self.2 {
-            Against::Nothing => false,
-            Against::UnlessFloor => column == Column::Machine,
-            Against::The(own) => own == column,
-            Against::BetterPeer | Against::PeersInEveryRound => column.is_peer(),
-        }
-    }
-
-    pub(super) fn needs_system_calls(&self) -> bool {
-        self.0 == Figure::SystemCalls
+        self.2 == Against::The(column)
     }
 
     fn value(&self, outcome: &Outcome) -> Option<f64> {
         let (figure, ours) = (self.0, outcome.best(Column::Taranis)?);
-        let over = |column| ratio(figure.median(ours)?, figure.median(outcome.best(column)?)?);
+        let ours = figure.median(ours)?;
         match self.2 {
-            Against::Nothing | Against::UnlessFloor => figure.median(ours),
-            Against::The(column) => over(column),
-            Against::BetterPeer => {
-                let ratios = PEERS.into_iter().filter_map(over);
-                ratios.reduce(if figure == Figure::Rate {
-                    f64::min
-                } else {
-                    f64::max
-                })
-            }
-            Against::PeersInEveryRound => {
-                let peers = outcome.entries.iter().filter(|it| it.column.is_peer());
-                let rounds = peers.flat_map(|peer| ours.samples.iter().zip(&peer.samples));
-                let at = figure.index();
-                let ratios =
-                    rounds.map(|(ours, peer)| ratio(ours.0.figures[at], peer.0.figures[at]));
-                ratios
-                    .collect::<Option<Vec<_>>>()?
-                    .into_iter()
-                    .reduce(f64::max)
-            }
+            Against::Nothing => Some(ours),
+            Against::The(column) => ratio(ours, figure.median(outcome.best(column)?)?),
         }
     }
 
@@ -193,37 +113,21 @@ impl Target {
             self.needs(*column) && (has_failed || outcome.best(*column).is_none())
         };
         let lacking = Column::OTHERS.into_iter().filter(is_lacking);
-        let mut lacking: Vec<_> = lacking.map(Column::name).collect();
-        if self.needs_system_calls() && value.is_none() {
-            lacking.push("perf");
-        }
-        let floor = outcome
-            .best(Column::Machine)
-            .filter(|_| self.2 == Against::UnlessFloor);
-        let floor = floor.and_then(|it| self.0.median(it));
-        let of_floor = floor.map(|it| format!("the floor's is {}", self.format_value(it)));
+        let lacking: Vec<_> = lacking.map(Column::name).collect();
         Verdict {
             value,
             is_met: value.map(|value| match self.1 {
-                _ if floor.is_some_and(|floor| value <= floor) => true,
                 Bound::AtMost(limit) => value <= limit,
                 Bound::AtLeast(limit) => value >= limit,
                 Bound::Below(limit) => value < limit,
             }),
-            note: (!lacking.is_empty())
-                .then(|| format!("without {}", lacking.join(" and ")))
-                .or(of_floor),
+            note: (!lacking.is_empty()).then(|| format!("without {}", lacking.join(" and "))),
         }
     }
 
     fn format_value(&self, value: f64) -> String {
-        match (self.2, self.0) {
-            (Against::Nothing, Figure::Busiest) => format!("{value:.2} %"),
-            (Against::Nothing, Figure::SystemCalls | Figure::Rate | Figure::OverOffered) => {
-                format!("{value:.1}")
-            }
-            (Against::Nothing, Figure::Allocations | Figure::Blocks) => format!("{value:.0}"),
-            (Against::Nothing | Against::UnlessFloor, _) => time(value as u64),
+        match self.2 {
+            Against::Nothing => time(value as u64),
             _ if value < 0.1 => format!("1/{:.1} ×", value.recip()),
             _ => format!("{} ×", format_ratio(value)),
         }
@@ -239,13 +143,10 @@ impl Target {
         let mut ours = System::Taranis.entrants(outcome.row).into_iter();
         let other = match self.2 {
             Against::Nothing => "",
-            Against::UnlessFloor => "or the floor's",
             Against::The(Column::Machine) => "floor",
             Against::The(Column::Reference) => (ours.find(|it| it.column == Column::Reference))
                 .map_or("", |entrant| entrant.label.trim_start_matches("taranis ")),
             Against::The(column) => column.name(),
-            Against::BetterPeer => "the better peer",
-            Against::PeersInEveryRound => "each peer in each round",
         };
         let text = format!(
             "{} {sign} {} {other}",
@@ -277,19 +178,7 @@ pub(super) fn options(outcome: &Outcome, settings: &[String]) -> String {
     let variant = best.and_then(|label| label.strip_prefix("taranis "));
     let own = Some(outcome.row.options).filter(|options| !options.is_empty());
     let settings = settings.iter().map(String::as_str);
-    let of_row = outcome
-        .row
-        .setup
-        .settings
-        .iter()
-        .copied()
-        .filter(|it| it.starts_with("tuning."));
-    let all: Vec<_> = own
-        .into_iter()
-        .chain(of_row)
-        .chain(variant)
-        .chain(settings)
-        .collect();
+    let all: Vec<_> = own.into_iter().chain(variant).chain(settings).collect();
     if all.is_empty() {
         return "defaults".to_owned();
     }
@@ -325,13 +214,13 @@ mod tests {
     use crate::{
         compare::{
             outcome::tests::{entry, times},
-            rows::{Metric, ROWS},
+            rows,
         },
         error::BenchError,
     };
 
     fn outcome(name: &str, entries: &[(Column, &[u64])]) -> Outcome {
-        let mut outcome = Outcome::new(ROWS.iter().find(|row| row.name == name).unwrap());
+        let mut outcome = Outcome::new(rows::all().find(|row| row.name == name).unwrap());
         for (column, us) in entries {
             let lines: Vec<_> = us.iter().map(|us| times(*us)).collect();
             let lines: Vec<_> = lines.iter().map(String::as_str).collect();
@@ -347,50 +236,32 @@ mod tests {
     #[test]
     fn a_ratio_is_met_up_to_its_bound_and_unknown_without_the_other_system() {
         let against_floor = |us| {
-            let entries = [(Column::Taranis, us), (Column::Machine, &[1][..])];
-            outcome("member-ipc-profile", &entries)
+            let entries = [(Column::Taranis, us), (Column::Machine, &[2][..])];
+            outcome("member-ipc", &entries)
         };
-        assert_eq!(verdict(&against_floor(&[2])), "met");
-        assert_eq!(verdict(&against_floor(&[3])), "missed");
-        let text = table(&[against_floor(&[3])], &["driver.mtu_length=8k".to_owned()]);
-        assert!(text.contains("| p50 ≤ 2.00 × floor | 3.00 × "), "{text}");
+        assert_eq!(verdict(&against_floor(&[3])), "met");
+        assert_eq!(verdict(&against_floor(&[4])), "missed");
+        let text = table(&[against_floor(&[6])], &["driver.mtu_length=8k".to_owned()]);
+        assert!(text.contains("| p50 ≤ 1.50 × floor | 3.00 × "), "{text}");
         assert!(text.contains("; driver.mtu_length=8k |"), "{text}");
-        let alone = outcome("node-cycle", &[(Column::Taranis, &[1])]);
+        let alone = outcome("synced-1-20k-xfs", &[(Column::Taranis, &[1])]);
         assert_eq!(verdict(&alone), "not measured (without baseline)");
     }
 
     #[test]
-    fn one_round_that_a_peer_wins_misses_the_target_of_every_round() {
-        let (ours, c) = ((Column::Taranis, &[5, 5, 5][..]), (Column::C, &[9; 3][..]));
-        let with = |java| verdict(&outcome("udp-rtt", &[ours, c, (Column::Java, java)]));
-        assert_eq!(with(&[9, 6, 9]), "met");
-        assert_eq!(with(&[9, 4, 9]), "missed");
-        assert_eq!(
-            verdict(&outcome("udp-rtt", &[ours, c])),
-            "met (without Java)"
-        );
-    }
-
-    #[test]
-    fn throughput_is_compared_with_the_faster_peer() {
-        let flow = |column, messages| {
-            let line = format!("DONE messages={messages} bytes=1 elapsed_ns=1 total=1");
-            entry(column, "", &[&line])
-        };
-        let mut outcome = outcome("udp-sizes", &[]);
-        outcome.entries = vec![
-            flow(Column::Taranis, 60),
-            flow(Column::C, 10),
-            flow(Column::Java, 20),
-        ];
-        let verdict = outcome.row.targets[0].judge(&outcome);
-        assert_eq!((verdict.value, verdict.is_met), (Some(3.0), Some(false)));
+    fn only_a_few_scenarios_have_a_target() {
+        let with_targets = rows::all().filter(|row| !row.targets.is_empty());
+        let (synced, others): (Vec<_>, Vec<_>) =
+            (with_targets.map(|row| row.name)).partition(|name| name.starts_with("synced-"));
+        let expected = "udp-1344-invoked udp-rtt-invoked archive-record member-ipc leader-own-core \
+                        cluster-10k typed-flood failover";
+        assert_eq!((others.join(" "), synced.len()), (expected.to_owned(), 8));
     }
 
     #[test]
     fn a_failed_round_misses_the_target_whatever_the_other_rounds_show() {
         let entries = [(Column::Taranis, &[1][..]), (Column::Machine, &[1])];
-        let mut outcome = outcome("member-ipc-profile", &entries);
+        let mut outcome = outcome("member-ipc", &entries);
         outcome.fail(
             System::Taranis.entrants(outcome.row)[0],
             &BenchError::GivenUp,
@@ -400,10 +271,7 @@ mod tests {
 
     #[test]
     fn every_scenario_with_a_speed_target_has_a_floor() {
-        for row in ROWS
-            .iter()
-            .filter(|row| !row.targets.is_empty() && row.metric != Metric::Usage)
-        {
+        for row in rows::all().filter(|row| !row.targets.is_empty()) {
             assert!(row.floor.is_some(), "{}", row.name);
         }
     }

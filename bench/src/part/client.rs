@@ -57,6 +57,7 @@ fn measure(site: &Site, command: &Command) -> Result<String, BenchError> {
         Program::OneMember if command.case == "timing" => members::timing::cost(pair, site, plan),
         Program::OneMember => members::one_member(pair, site, plan),
         Program::ThreeMembers => members::on_one_thread(pair, site, plan),
+        Program::Counts => members::counts::count(site, command),
         Program::LeaderApart => members::leader_apart(pair, site, plan),
         Program::Sessions => members::beside_sessions(pair, site, command),
         Program::Stalls => members::stalls(pair, site, plan),

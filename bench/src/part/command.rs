@@ -35,6 +35,8 @@ pub(super) enum Program {
     ThreeMembers,
     LeaderApart,
     Sessions,
+    /// The system calls and allocations of three invoked members.
+    Counts,
     /// The duty cycles of an invoked member beside everything that could stall it.
     Stalls,
     /// Round trips beside a learner.
@@ -63,7 +65,7 @@ pub(super) enum Program {
     BareStalls,
 }
 
-const PROGRAMS: [(&str, Program); 38] = [
+const PROGRAMS: [(&str, Program); 39] = [
     ("throughput", Program::Throughput),
     ("batch-throughput", Program::BatchThroughput),
     ("rtt", Program::RoundTrip),
@@ -81,6 +83,7 @@ const PROGRAMS: [(&str, Program); 38] = [
     ("three-members", Program::ThreeMembers),
     ("leader-apart", Program::LeaderApart),
     ("sessions", Program::Sessions),
+    ("counts", Program::Counts),
     ("stalls", Program::Stalls),
     ("learner", Program::Learner),
     ("change", Program::Change),
@@ -165,6 +168,8 @@ pub(super) struct TimedPlan {
     pub(super) rate: Option<u64>,
     /// Without a rate, the time between a reply and the next message.
     pub(super) pause_ns: u64,
+    /// The number of messages that a flood sends before it awaits their responses, if it does.
+    pub(super) batch: Option<u64>,
 }
 
 impl TimedPlan {
@@ -218,6 +223,7 @@ impl Command {
                 steady_ns: 2_000_000_000,
                 rate: None,
                 pause_ns: 0,
+                batch: None,
             },
             cores: None,
             stream: 1_001,
@@ -252,6 +258,7 @@ impl Command {
             "steady_ms" => self.plan.steady_ns = ns(value)?,
             "rate" => self.plan.rate = Some(value.parse().ok().filter(|rate| *rate > 0)?),
             "pause_us" => self.plan.pause_ns = ns(value)? / 1_000,
+            "batch" => self.plan.batch = Some(value.parse().ok().filter(|it| *it > 0)?),
             "amount" => self.amount = value.parse().ok()?,
             "divisor" => self.divisor = value.parse().ok().filter(|it| *it > 0)?,
             "idle" => self.idle = value.parse().ok()?,

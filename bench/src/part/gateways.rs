@@ -34,6 +34,13 @@ const WINDOW: usize = 1 << 16;
 const FILLING: [u8; 1_024] = [MARK | SEND; 1_024];
 const FILLING_COUNT: usize = 64;
 
+/// Returns a request that [`MarkedEcho`] decodes.
+pub(super) fn typed_request() -> [u8; 32] {
+    let mut request = [0; 32];
+    request[KIND_AT] = MARK | TYPED;
+    request
+}
+
 /// [`Echo`], which also queues, publishes or decodes the messages that ask for it.
 #[derive(Default)]
 pub(super) struct MarkedEcho(Typed<TypedEcho>);

@@ -23,27 +23,28 @@ mod long_link;
 mod members;
 mod node_cycles;
 pub(crate) mod ports;
+pub(crate) mod production;
 mod reads;
 mod roster;
 mod scale;
 mod servers;
 pub(crate) mod site;
 mod stalls;
-mod store;
 mod streams;
 mod timed;
 
 use std::io;
 
 use command::Command;
+use scale::store::Store;
 use site::{Membership, Site};
-use store::Store;
 use taranis_cluster::{auction::Auction, command_line::write_and_flush, service::ClusteredService};
 
 use crate::error::BenchError;
 
 /// The prefix of an argument that carries a setting, as in `set=driver.mtu_length=8k`.
 pub(crate) const SET: &str = "set=";
+pub(crate) use bare::file::{DirectBuffer, try_direct};
 pub(crate) use node_cycles::cycles_file;
 
 /// Runs the child process role `part` until standard input closes. The parent process passes the
@@ -101,6 +102,7 @@ pub fn take(part: &str, arguments: &[String]) -> Result<(), BenchError> {
         ("bare-bidder", [endpoints, folder, sync_level]) => {
             bare::cluster::bidder(endpoints, folder.as_ref(), *sync_level != "0")
         }
+        ("bare-synced", folders @ [_, ..]) => bare::synced(folders),
         _ => Err(refused()),
     }
 }

@@ -61,15 +61,14 @@ fn drivers_are_measured_beside_bare_sockets() {
         &["udp-1344", "udp-sizes", "udp-rtt", "ipc-32-64k"],
         false,
     );
-    // A scenario with a target is in a third table.
-    for (title, count) in [
-        ("UDP, 1,344 B", 2),
-        ("UDP, 32 to 1,376 B at random", 3),
-        ("IPC, 32 B, terms of 64 KiB", 2),
+    for title in [
+        "UDP, 1,344 B",
+        "UDP, 32 to 1,376 B at random",
+        "IPC, 32 B, terms of 64 KiB",
     ] {
         assert_eq!(
             tables.matches(&format!("| {title} ")).count(),
-            count,
+            2,
             "{tables}"
         );
     }
@@ -87,7 +86,10 @@ fn drivers_are_measured_beside_bare_sockets() {
 fn an_archive_records_and_replays() {
     let fresh = FreshDir::on_disk("compare-archive");
     let rows = ["archive-record", "archive-replay", "archive-in-place"];
-    let (_, json) = compared(&fresh, &rows, false);
+    let (tables, json) = compared(&fresh, &rows, false);
+    // A scenario with a target is in a third table.
+    let count = tables.matches("| archive: recording, 1,344 B ").count();
+    assert_eq!(count, 3, "{tables}");
     assert_eq!(
         json.matches("\"taranis\":{\"messages_per_s\":[").count(),
         3,
@@ -156,7 +158,7 @@ fn a_distant_learner_and_a_membership_change_are_measured_beside_their_reference
 
 #[test]
 #[ignore = "long"]
-fn scenarios_at_production_size_get_verdicts_on_a_small_scale() {
+fn scenarios_at_production_size_are_measured_on_a_small_scale() {
     let fresh = FreshDir::on_disk("compare-scale");
     let rows = [
         "follower-returns",
@@ -165,11 +167,11 @@ fn scenarios_at_production_size_get_verdicts_on_a_small_scale() {
         "tenfold-sessions",
     ];
     let (_, json) = compared(&fresh, &[&rows[..], &LONG_TIMEOUTS].concat(), false);
-    for row in rows {
-        assert!(
-            ["met", "missed"].contains(&&*verdict(&json, row)),
-            "{row}: {json}"
-        );
+    for (row, figure) in rows
+        .into_iter()
+        .zip(["offered_per_s", "p99_ns", "cpu_ns", "cpu_ns"])
+    {
+        assert!(has_figure(&json, row, figure), "{row}: {json}");
     }
     assert_eq!(json.matches("\"peak_bytes\":[").count(), 4, "{json}");
 }
@@ -188,7 +190,7 @@ fn encryption_is_measured_beside_this_build_without_it() {
         "--set=cluster.election_timeout=5s",
         "--set=cluster.startup_canvass_timeout=20s",
     ];
-    let (tables, json) = compared(&fresh, &arguments, false);
+    let (_, json) = compared(&fresh, &arguments, false);
     for label in ["taranis", "taranis without encryption"] {
         assert_eq!(
             json.matches(&format!("\"{label}\":{{")).count(),
@@ -197,10 +199,9 @@ fn encryption_is_measured_beside_this_build_without_it() {
         );
     }
     assert_eq!(json.matches("\"bare ").count(), 2, "{json}");
-    let allocations = tables.lines().find(|it| it.contains("| allocations ≤ 0 "));
     assert!(
-        allocations.is_some_and(|it| !it.contains("not measured")),
-        "{tables}"
+        has_figure(&json, "encrypted-1344-one-thread", "allocations"),
+        "{json}"
     );
 }
 
@@ -241,6 +242,12 @@ fn the_c_driver_is_found_where_the_manual_installs_it() {
     assert!(complaint.contains(expected), "{complaint}");
 }
 
+/// Returns whether this build has a figure in a scenario.
+fn has_figure(json: &str, row: &str, figure: &str) -> bool {
+    let json: serde_json::Value = serde_json::from_str(json).unwrap();
+    !json["rows"][row]["taranis"][figure].is_null()
+}
+
 /// Returns the verdict on the first target of a scenario.
 fn verdict(json: &str, row: &str) -> String {
     let json: serde_json::Value = serde_json::from_str(json).unwrap();
@@ -267,8 +274,8 @@ fn invoked_drivers_and_members_are_compared_with_their_floors() {
     assert_eq!(json.matches("\"taranis\":{").count(), rows.len(), "{json}");
     let floors = json.matches("\"bare machine\":{").count();
     assert_eq!(floors, rows.len(), "{json}");
-    assert!(tables.contains("| p50 ≤ 2.00 × floor "), "{tables}");
-    assert_ne!(verdict(&json, "member-stalls"), "not measured");
+    assert!(tables.contains("| p50 ≤ 1.50 × floor "), "{tables}");
+    assert!(has_figure(&json, "member-stalls", "blocks"), "{json}");
     let options = "spinning; driver.socket_so_rcvbuf=256k";
     assert!(tables.contains(options), "{tables}");
 }
@@ -279,7 +286,7 @@ fn failovers_are_measured_at_the_default_timeouts_with_hostnames_and_when_idle()
     let rows = ["failover-names", "failover-idle"];
     let (tables, json) = compared(&fresh, &rows, false);
     for row in rows {
-        assert_ne!(verdict(&json, row), "not measured", "{tables}");
+        assert!(has_figure(&json, row, "p50_ns"), "{tables}");
     }
 }
 
@@ -303,17 +310,33 @@ fn another_binary_is_measured_as_the_baseline() {
     }
     let fresh = FreshDir::on_disk("compare-baseline");
     let rows = ["node-cycle", "ipc-batch-64k"];
-    // The baseline lacks the service of `window-flood`, but this build must still be measured.
-    let more = ["window-flood", "--baseline", taranis.to_str().unwrap()];
+    // The baseline lacks the service of `typed-flood`, but this build must still be measured.
+    let more = ["typed-flood", "--baseline", taranis.to_str().unwrap()];
     let arguments = [&rows[..], &more].concat();
     let (_, json) = compared(&fresh, &arguments, false);
     assert_eq!(json.matches("\"baseline\":{").count(), rows.len(), "{json}");
-    for row in ["node-cycle", "window-flood"] {
-        let verdict = verdict(&json, row);
-        assert!(verdict == "met" || verdict == "missed", "{json}");
+    let verdict = verdict(&json, "typed-flood");
+    assert!(verdict == "met" || verdict == "missed", "{json}");
+}
+
+#[cfg(feature = "encryption")]
+#[test]
+#[ignore = "long"]
+fn production_clusters_are_measured_beside_a_baseline_and_their_floor() {
+    let (fresh, taranis) = (
+        FreshDir::on_disk("compare-production"),
+        program().with_file_name("taranis"),
+    );
+    let rows = ["synced-1-1000-xfs", "synced-3-flood-ext4"];
+    let arguments = [&rows[..], &["--baseline", taranis.to_str().unwrap()]].concat();
+    let (_, json) = compared(&fresh, &arguments, false);
+    if !rows.iter().any(|row| json.contains(row)) {
+        return left_out("loop devices are not allowed");
     }
-    let batch = verdict(&json, "ipc-batch-64k");
-    assert!(batch.starts_with("not measured (without "), "{json}");
+    assert_eq!(json.matches("\"bare machine\":{").count(), 2, "{json}");
+    for row in rows {
+        assert!(["met", "missed"].contains(&&*verdict(&json, row)), "{json}");
+    }
 }
 
 #[test]

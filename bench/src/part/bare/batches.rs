@@ -1,4 +1,4 @@
-//! The floor of a three-node cluster at high rates. All messages that are due travel as one batch, and each
+//! The floor of a cluster at high rates. All messages that are due travel as one batch, and each
 //! member stores and syncs as many bytes as a real log has. TCP stands in for flow control.
 //!
 //! ```text
@@ -6,17 +6,24 @@
 //! ```
 
 use std::{
-    fs::File,
+    fs::{File, OpenOptions},
     io::{self, Read as _, Write as _},
     net::{TcpListener, TcpStream},
-    os::{fd::AsFd as _, unix::fs::FileExt as _},
+    os::{
+        fd::AsFd as _,
+        unix::fs::{FileExt as _, OpenOptionsExt as _},
+    },
     path::Path,
     thread::{self, Scope},
     time::Duration,
 };
 
-use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::{
+    fcntl::OFlag,
+    poll::{PollFd, PollFlags, PollTimeout, poll},
+};
 
+use super::file::{DirectBuffer, PAGE};
 use crate::{
     error::BenchError,
     measured::Trips,
@@ -30,11 +37,23 @@ const BATCH: usize = 64 << 10;
 const HEADERS: usize = 64;
 const SEGMENT: u64 = 128 << 20;
 
+/// How the members write their logs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Writes {
+    Cached,
+    /// Each write is followed by `fdatasync`.
+    Synced,
+    /// Each write is direct and synced, and goes into one segment that was filled with zeros before.
+    Zeroed,
+}
+
 /// A member's log, whose full segments are synced in the background.
 struct Log<'scope, 'env> {
     scope: &'scope Scope<'scope, 'env>,
     folder: &'env Path,
-    syncs: bool,
+    writes: Writes,
+    /// The source of direct writes.
+    pages: DirectBuffer,
     segment: File,
     length: u64,
     /// They are kept until the end, because deleting them is work.
@@ -45,23 +64,37 @@ impl<'scope, 'env> Log<'scope, 'env> {
     fn new(
         scope: &'scope Scope<'scope, 'env>,
         folder: &'env Path,
-        syncs: bool,
+        writes: Writes,
     ) -> io::Result<Self> {
-        let (segment, full) = (tempfile::tempfile_in(folder)?, Vec::new());
+        let segment = match writes {
+            Writes::Zeroed => zeroed_segment(folder)?,
+            Writes::Cached | Writes::Synced => tempfile::tempfile_in(folder)?,
+        };
         Ok(Self {
             scope,
             folder,
-            syncs,
+            writes,
+            pages: DirectBuffer::of(1, BATCH + PAGE),
             segment,
             length: 0,
-            full,
+            full: Vec::new(),
         })
     }
 
     fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+        if self.writes == Writes::Zeroed {
+            let filled = self.length as usize % PAGE;
+            let pages = self
+                .pages
+                .first((filled + bytes.len()).next_multiple_of(PAGE));
+            self.segment
+                .write_all_at(pages, self.length - filled as u64)?;
+            self.length = (self.length + bytes.len() as u64) % (SEGMENT - 2 * BATCH as u64);
+            return Ok(());
+        }
         self.segment.write_all_at(bytes, self.length)?;
         self.length += bytes.len() as u64;
-        if self.syncs {
+        if self.writes == Writes::Synced {
             self.segment.sync_data()?;
         }
         if self.length >= SEGMENT {
@@ -72,6 +105,23 @@ impl<'scope, 'env> Log<'scope, 'env> {
         }
         Ok(())
     }
+}
+
+fn zeroed_segment(folder: &Path) -> io::Result<File> {
+    const PIECE: usize = 8 << 20;
+    let (name, zeros) = (
+        tempfile::NamedTempFile::new_in(folder)?,
+        DirectBuffer::of(0, PIECE),
+    );
+    let flags = (OFlag::O_DIRECT | OFlag::O_DSYNC).bits();
+    let file = OpenOptions::new()
+        .write(true)
+        .custom_flags(flags)
+        .open(name.path())?;
+    for at in (0..SEGMENT).step_by(PIECE) {
+        file.write_all_at(zeros.first(PIECE), at)?;
+    }
+    Ok(file)
 }
 
 fn connection() -> io::Result<(TcpStream, TcpStream)> {
@@ -97,20 +147,20 @@ fn follow(mut leader: TcpStream, mut log: Log<'_, '_>) -> io::Result<()> {
 
 fn lead(
     mut client: TcpStream,
-    mut followers: [TcpStream; 2],
+    mut followers: Vec<TcpStream>,
     mut log: Log<'_, '_>,
 ) -> io::Result<()> {
-    let (mut batch, mut lags) = (vec![0; BATCH], [0; 2]);
+    let (mut batch, mut lags) = (vec![0; BATCH], vec![0; followers.len()]);
     while let length @ 1.. = client.read(&mut batch)? {
         followers
             .iter_mut()
             .try_for_each(|it| it.write_all(&batch[..length]))?;
         log.append(&batch[..length])?;
-        lags = lags.map(|lag| lag + length);
-        while !lags.contains(&0) {
-            let mut both = followers
-                .each_ref()
-                .map(|it| PollFd::new(it.as_fd(), PollFlags::POLLIN));
+        lags.iter_mut().for_each(|lag| *lag += length);
+        while let [first, second] = &followers[..]
+            && !lags.contains(&0)
+        {
+            let mut both = [first, second].map(|it| PollFd::new(it.as_fd(), PollFlags::POLLIN));
             poll(&mut both, PollTimeout::NONE)?;
             let ready = both.map(|it| it.any() == Some(true));
             for at in (0..2).filter(|at| ready[*at]) {
@@ -124,19 +174,24 @@ fn lead(
     Ok(())
 }
 
-/// Measures the latency at the plan's rate, or the throughput if it has none.
-pub(super) fn measure(folder: &Path, syncs: bool, plan: TimedPlan) -> Result<String, BenchError> {
+/// Measures the latency at the plan's rate, or the throughput if it has none. `folders` has the folder
+/// of each of one or three members.
+pub(super) fn measure(
+    folders: &[&Path],
+    writes: Writes,
+    plan: TimedPlan,
+) -> Result<String, BenchError> {
     let failed = || BenchError::system("the floor of a cluster");
     thread::scope(|scope| {
         let start = || -> io::Result<_> {
-            let log = || Log::new(scope, folder, syncs);
-            let [(client, served), (first, one), (second, other)] =
-                [connection()?, connection()?, connection()?];
-            for (leader, log) in [(one, log()?), (other, log()?)] {
+            let mut followers = Vec::new();
+            for folder in &folders[1..] {
+                let ((follower, leader), log) = (connection()?, Log::new(scope, folder, writes)?);
                 scope.spawn(move || follow(leader, log));
+                followers.push(follower);
             }
-            let log = log()?;
-            scope.spawn(move || lead(served, [first, second], log));
+            let ((client, served), log) = (connection()?, Log::new(scope, folders[0], writes)?);
+            scope.spawn(move || lead(served, followers, log));
             Ok(client)
         };
         let mut client = Client {

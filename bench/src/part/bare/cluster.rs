@@ -10,7 +10,8 @@ use std::{io, net::UdpSocket, path::Path, thread, time::Duration};
 use taranis_runtime::runner::end_waits_on_time;
 
 use super::{
-    batches, done,
+    batches::{self, Writes},
+    done,
     file::{Log, beside_snapshots},
     socket_error,
 };
@@ -214,12 +215,16 @@ pub(in crate::part) fn bidder(
     let sockets = sleeping(CLIENT, endpoints)?;
     (sockets.inbound.set_read_timeout(Some(TIMEOUT))).map_err(socket_error)?;
     end_waits_on_time();
+    let writes = if syncs {
+        Writes::Synced
+    } else {
+        Writes::Cached
+    };
+    let in_batches = |plan| batches::measure(&[folder; CLIENT], writes, plan);
     serve(|command| match command.plan.rate {
-        _ if command.case == "snapshot" => {
-            beside_snapshots(folder, || batches::measure(folder, syncs, command.plan))
-        }
+        _ if command.case == "snapshot" => beside_snapshots(folder, || in_batches(command.plan)),
         Some(..=RATE_MAX) if command.case.is_empty() => round_trips(&sockets, command.plan),
-        _ => batches::measure(folder, syncs, command.plan),
+        _ => in_batches(command.plan),
     })
 }
 

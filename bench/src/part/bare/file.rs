@@ -25,6 +25,27 @@ const BLOCK: usize = 1 << 20;
 /// The maximum file length in blocks. It limits the writeback that disturbs later measurements.
 const BLOCKS: usize = 128;
 
+/// The alignment of direct writes.
+pub(super) const PAGE: usize = 4_096;
+
+/// Bytes that are aligned for direct writes.
+pub(crate) struct DirectBuffer(Vec<u8>);
+
+impl DirectBuffer {
+    pub(crate) fn of(byte: u8, length: usize) -> Self {
+        Self(vec![byte; length + PAGE])
+    }
+
+    pub(crate) fn first(&self, length: usize) -> &[u8] {
+        &self.0[self.0.as_ptr().align_offset(PAGE)..][..length]
+    }
+}
+
+/// Makes a file's writes direct, if its file system allows that.
+pub(crate) fn try_direct(file: &File) {
+    let _ = fcntl(file, FcntlArg::F_SETFL(OFlag::O_DIRECT));
+}
+
 /// Measures the throughput of appending blocks to a new file. The result counts the framed messages
 /// that those bytes would hold in a recording.
 pub(in crate::part) fn writes(dir: &Path, plan: TimedPlan) -> Result<String, BenchError> {
@@ -43,16 +64,13 @@ pub(super) fn beside_snapshots<T>(
     const RATE: f64 = (32 << 20) as f64;
     const PIECE: usize = 128 << 10;
     let failed = || BenchError::system("a snapshot's file");
-    let create = |_| {
-        tempfile::tempfile_in(dir)
-            .inspect(|file| _ = fcntl(file, FcntlArg::F_SETFL(OFlag::O_DIRECT)))
-    };
+    let create = |_| tempfile::tempfile_in(dir).inspect(try_direct);
     let files = (0..3)
         .map(create)
         .collect::<io::Result<Vec<_>>>()
         .map_err(failed())?;
-    let (bytes, clock, mut length) = (vec![7_u8; 2 * PIECE], Stopwatch::new(), 0);
-    let piece = &bytes[bytes.as_ptr().align_offset(4_096)..][..PIECE];
+    let (bytes, clock, mut length) = (DirectBuffer::of(7, PIECE), Stopwatch::new(), 0);
+    let piece = bytes.first(PIECE);
     let write = || {
         let due = Duration::from_secs_f64(length as f64 / RATE);
         thread::park_timeout(due.saturating_sub(Duration::from_nanos(clock.ns())));

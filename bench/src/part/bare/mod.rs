@@ -14,9 +14,20 @@ pub(super) mod lines;
 mod seal;
 pub(super) mod trips;
 
-use std::io;
+use std::{io, path::Path};
 
+use taranis_runtime::runner::end_waits_on_time;
+
+use self::batches::Writes;
+use super::serve;
 use crate::error::BenchError;
+
+/// Runs the floor of a production cluster, with a member in each folder.
+pub(super) fn synced(folders: &[&str]) -> Result<(), BenchError> {
+    let folders: Vec<_> = folders.iter().map(Path::new).collect();
+    end_waits_on_time();
+    serve(|command| batches::measure(&folders, Writes::Zeroed, command.plan))
+}
 
 /// Returns the result of a call on a non-blocking socket, or `None` if the call would block.
 pub(super) fn done<T>(result: io::Result<T>) -> io::Result<Option<T>> {

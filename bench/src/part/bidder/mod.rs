@@ -498,7 +498,10 @@ impl ClusterBenchmark {
                 }
                 _ => {}
             }
-            let end = if result.is_none() { u64::MAX } else { 0 };
+            // A batch ends at the first multiple of its length that lies after the last response.
+            let end_of = |batch| first + ((taken.next - first) / batch + 1) * batch;
+            let end = plan.batch.map_or(u64::MAX, end_of);
+            let end = if result.is_none() { end } else { 0 };
             self.burst(&mut message, plan, end, &mut taken)?;
         }
         let total = self.next - first;

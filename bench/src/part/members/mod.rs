@@ -1,5 +1,6 @@
 //! Benchmarks of clusters whose members are invoked by the measuring threads, which spin.
 
+pub(super) mod counts;
 pub(super) mod timing;
 
 use std::{io, slice, thread, time::Duration};

@@ -3,12 +3,14 @@
 
 mod cluster;
 mod nodes;
+pub(super) mod store;
 
 use taranis_runtime::runner::end_waits_on_time;
 
 use self::{
     cluster::Cluster,
     nodes::{Program, Usage},
+    store::PAGES_PER_MIB,
 };
 use super::{
     command::{Command, TimedPlan},
@@ -16,7 +18,6 @@ use super::{
     roster::unknown_case,
     serve,
     site::Site,
-    store::PAGES_PER_MIB,
 };
 use crate::{error::BenchError, stopwatch::Stopwatch};
 

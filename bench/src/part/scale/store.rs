@@ -16,7 +16,7 @@ const PUBLISH_EVERY: u64 = 16;
 type Part = Vec<Arc<[u8; PAGE]>>;
 
 /// Echoes each message. A message adds a page to the state until that has its size, and then changes one.
-pub(super) struct Store {
+pub(in crate::part) struct Store {
     pages_max: usize,
     parts: Vec<Arc<Part>>,
     pages: usize,
@@ -26,7 +26,7 @@ pub(super) struct Store {
 }
 
 impl Store {
-    pub(super) fn of_mib(mib: usize) -> Self {
+    pub(in crate::part) fn of_mib(mib: usize) -> Self {
         Self {
             pages_max: (mib * PAGES_PER_MIB).max(1),
             parts: Vec::new(),

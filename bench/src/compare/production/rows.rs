@@ -1,0 +1,133 @@
+//! The rows of each production cluster: round trips at two rates, and a flood.
+
+use super::{
+    Deployment,
+    FileSystem::{self, Ext4, Xfs},
+};
+use crate::compare::{
+    outcome::Column::Baseline,
+    rows::{Row, Stage},
+    target::{
+        Against::The,
+        Bound::{AtLeast, AtMost},
+        Figure::{P50, Rate},
+        Target,
+    },
+};
+
+/// The command for a typed service, and the same work for Java's echo service and for the floor.
+type Commands = [&'static str; 2];
+
+const AT_1000: Commands = [
+    "rtt access=gateway case=typed rate=1000 size=32 warmup_ms=1000 steady_ms=2000",
+    "rtt rate=1000 size=32 warmup_ms=1000 steady_ms=2000",
+];
+const AT_20K: Commands = [
+    "rtt access=gateway case=typed rate=20000 size=32 warmup_ms=1000 steady_ms=2000",
+    "rtt rate=20000 size=32 warmup_ms=1000 steady_ms=2000",
+];
+const FLOOD: Commands = [
+    "throughput access=gateway case=typed size=32 steady_ms=1000",
+    "throughput size=32 steady_ms=1000",
+];
+const OPTIONS: &str = "typed, production settings; the baseline is 0.1.5";
+
+pub(in crate::compare) static ROWS: [Row; 12] = [
+    row(
+        "synced-1-1000-ext4",
+        "one production member on ext4, 1,000/s",
+        stage(1, Ext4),
+        AT_1000,
+    )
+    .with_targets(OPTIONS, &[Target(P50, AtMost(0.7), The(Baseline))]),
+    row(
+        "synced-1-20k-ext4",
+        "one production member on ext4, 20,000/s",
+        stage(1, Ext4),
+        AT_20K,
+    )
+    .with_targets(OPTIONS, &[Target(P50, AtMost(0.5), The(Baseline))]),
+    row(
+        "synced-1-flood-ext4",
+        "one production member on ext4, flood",
+        stage(1, Ext4),
+        FLOOD,
+    ),
+    row(
+        "synced-3-1000-ext4",
+        "three production members on ext4, 1,000/s",
+        stage(3, Ext4),
+        AT_1000,
+    ),
+    row(
+        "synced-3-20k-ext4",
+        "three production members on ext4, 20,000/s",
+        stage(3, Ext4),
+        AT_20K,
+    )
+    .with_targets(OPTIONS, &[Target(P50, AtMost(0.6), The(Baseline))]),
+    row(
+        "synced-3-flood-ext4",
+        "three production members on ext4, flood",
+        stage(3, Ext4),
+        FLOOD,
+    )
+    .with_targets(OPTIONS, &[Target(Rate, AtLeast(1.15), The(Baseline))]),
+    row(
+        "synced-1-1000-xfs",
+        "one production member on XFS, 1,000/s",
+        stage(1, Xfs),
+        AT_1000,
+    )
+    .with_targets(OPTIONS, &[Target(P50, AtMost(0.7), The(Baseline))]),
+    row(
+        "synced-1-20k-xfs",
+        "one production member on XFS, 20,000/s",
+        stage(1, Xfs),
+        AT_20K,
+    )
+    .with_targets(OPTIONS, &[Target(P50, AtMost(0.7), The(Baseline))]),
+    row(
+        "synced-1-flood-xfs",
+        "one production member on XFS, flood",
+        stage(1, Xfs),
+        FLOOD,
+    ),
+    row(
+        "synced-3-1000-xfs",
+        "three production members on XFS, 1,000/s",
+        stage(3, Xfs),
+        AT_1000,
+    ),
+    row(
+        "synced-3-20k-xfs",
+        "three production members on XFS, 20,000/s",
+        stage(3, Xfs),
+        AT_20K,
+    )
+    .with_targets(OPTIONS, &[Target(P50, AtMost(0.6), The(Baseline))]),
+    row(
+        "synced-3-flood-xfs",
+        "three production members on XFS, flood",
+        stage(3, Xfs),
+        FLOOD,
+    )
+    .with_targets(OPTIONS, &[Target(Rate, AtLeast(1.15), The(Baseline))]),
+];
+
+pub(in crate::compare) const STAGES: [Stage; 4] =
+    [stage(1, Ext4), stage(3, Ext4), stage(1, Xfs), stage(3, Xfs)];
+
+const fn stage(members: usize, file_system: FileSystem) -> Stage {
+    Stage::Production(Deployment {
+        members,
+        file_system,
+    })
+}
+
+const fn row(name: &'static str, title: &'static str, stage: Stage, commands: Commands) -> Row {
+    let [typed, plain] = commands;
+    Row::new(name, title, stage, typed)
+        .for_others(plain)
+        .with_floor(plain)
+}
