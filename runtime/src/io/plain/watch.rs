@@ -258,8 +258,8 @@ fn sleep_on(fds: &mut [libc::pollfd], max_ns: u64) {
 
 fn timespec(ns: u64) -> libc::timespec {
     libc::timespec {
-        tv_sec: 0,
-        tv_nsec: ns as libc::c_long,
+        tv_sec: (ns / 1_000_000_000) as _,
+        tv_nsec: (ns % 1_000_000_000) as libc::c_long,
     }
 }
 

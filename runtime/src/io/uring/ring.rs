@@ -8,6 +8,7 @@ use std::{
     os::fd::RawFd,
     sync::Arc,
     thread::{self, ThreadId},
+    time::Duration,
 };
 
 use io_uring::{
@@ -402,10 +403,9 @@ impl Ring {
         is_deferred || !self.uring.completion().is_empty()
     }
 
-    /// Submits the queued entries, and waits for a completion for at most `max_ns`, which must be
-    /// less than a second.
+    /// Submits the queued entries, and waits for a completion for at most `max_ns`.
     pub(super) fn wait(&mut self, max_ns: u64) {
-        let timeout = types::Timespec::new().nsec(max_ns as u32);
+        let timeout = types::Timespec::from(Duration::from_nanos(max_ns));
         let args = SubmitArgs::new().timespec(&timeout);
         // The kernel would otherwise count an idle thread as stalled on I/O, because its receives are armed.
         let mut flags = EnterFlags::empty();
