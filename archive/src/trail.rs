@@ -4,6 +4,9 @@
 //! stream, and then be extended with other messages. Neither its descriptor nor its positions show
 //! that. A reader that resumes therefore replays its last fragments again, and goes on only if the
 //! recording has the same ones at the same positions.
+//!
+//! On a channel with `reliable=false`, lost frames become padding. Frames that one side has in the
+//! other's gap are no difference.
 
 use std::collections::VecDeque;
 
@@ -27,6 +30,8 @@ pub(crate) struct Trail {
     /// The number of the newest fingerprints that a replay has yet to confirm.
     awaited: usize,
     compares_payloads: bool,
+    /// Whether a channel that the stream passes fills gaps with padding.
+    may_have_gaps: bool,
 }
 
 /// What is compared of a fragment. A replay changes the session id and the stream id, and drivers
@@ -46,6 +51,7 @@ impl Trail {
             prints: VecDeque::with_capacity(CAPACITY),
             awaited: 0,
             compares_payloads: true,
+            may_have_gaps: false,
         }
     }
 
@@ -57,11 +63,12 @@ impl Trail {
             keys::CHANNEL_RCV_TS_OFFSET,
             keys::CHANNEL_SND_TS_OFFSET,
         ];
-        let is_stamped = ChannelUri::parse(channel).is_ok_and(|uri| {
-            let mut offsets = stamps.into_iter().filter_map(|key| uri.get(key));
-            offsets.any(|offset| offset != "reserved")
-        });
-        self.compares_payloads &= !is_stamped;
+        let Ok(uri) = ChannelUri::parse(channel) else {
+            return;
+        };
+        let mut offsets = stamps.into_iter().filter_map(|key| uri.get(key));
+        self.compares_payloads &= offsets.all(|offset| offset == "reserved");
+        self.may_have_gaps |= matches!(uri.bool(keys::RELIABLE), Ok(Some(false)));
     }
 
     /// Remembers the frame that starts at `position`.
@@ -91,8 +98,24 @@ impl Trail {
         self.next().map(|it| it.position)
     }
 
-    /// Returns whether a replayed fragment is the awaited one. If so, the next one is awaited.
+    /// Notes that a replay has nothing but padding between its last fragment and `position`. If that
+    /// may be a gap, the frames there are no longer awaited.
+    #[inline]
+    pub(crate) fn pass(&mut self, position: i64) {
+        while self.may_have_gaps && self.awaited().is_some_and(|at| at < position) {
+            self.awaited -= 1;
+        }
+    }
+
+    /// Returns whether a replayed fragment fits the trail. If it is the awaited one, the next one is
+    /// awaited.
     pub(crate) fn confirm(&mut self, Fragment { header, payload }: &Fragment<'_>) -> bool {
+        match self.awaited() {
+            // The reader has had padding there. Its driver may fill gaps without the channel saying so.
+            Some(at) if header.position <= at => return true,
+            Some(_) => {}
+            None => return self.may_have_gaps,
+        }
         let found = self.fingerprint(
             header.frame_position(),
             header.term_id,

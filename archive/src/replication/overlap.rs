@@ -72,6 +72,7 @@ impl Overlap {
     pub(crate) fn compare(&mut self, image: &mut Image) -> Poll<Result<(), i64>> {
         let mut differs = false;
         image.bounded_controlled_poll_fragments(self.end, usize::MAX, |fragment| {
+            self.trail.pass(fragment.header.frame_position());
             differs = !self.trail.confirm(&fragment);
             if differs {
                 Action::Abort
@@ -79,6 +80,7 @@ impl Overlap {
                 Action::Continue
             }
         });
+        self.trail.pass(image.position());
         let (position, awaited) = (image.position(), self.trail.awaited());
         if position >= self.end && awaited.is_none() {
             Poll::Ready(Ok(()))

@@ -4,9 +4,12 @@
 use std::ops::Range;
 
 use taranis_archive::{
-    client::{PersistentError, PersistentSubscription, Replication, ReplicationOptions},
+    client::{
+        PersistentContext, PersistentError, PersistentSubscription, Replication, ReplicationOptions,
+    },
     codecs::{RecordingSignal, SourceLocation},
 };
+use taranis_runtime::sim::Fate;
 use taranis_transport::{client::ExclusivePublication, log::Action, uri::ChannelUri};
 
 use crate::{
@@ -75,7 +78,11 @@ struct Reader(PersistentSubscription);
 
 impl Reader {
     fn live(world: &mut World) -> Self {
-        let mut reader = PersistentSubscription::new(&world.aeron, context(LIVE, CONTROL)).unwrap();
+        Self::live_with(world, context(LIVE, CONTROL))
+    }
+
+    fn live_with(world: &mut World, context: PersistentContext) -> Self {
+        let mut reader = PersistentSubscription::new(&world.aeron, context).unwrap();
         world.until("it is live", |world| {
             reader.poll(world.host_view().1, 1, |_| {}).unwrap();
             reader.is_live().then_some(())
@@ -295,6 +302,57 @@ fn timestamps_in_the_payload_do_not_fail_a_persistent_reader() {
         poll(world);
         (world.counted(114) == [15]).then_some(())
     });
+}
+
+/// With `reliable=false`, the live stream or the replay lacks messages that the other one has.
+#[test]
+fn gaps_of_an_unreliable_channel_do_not_fail_a_persistent_reader() {
+    const LIVE_PORT: u16 = 9001;
+    const REPLAY_PORT: u16 = 9002;
+    let run = Run { id: 1, lengths: 1 };
+    for lossy in [LIVE_PORT, REPLAY_PORT] {
+        let mut world = World::with_long_idle(1);
+        let cast = "aeron:udp?control=10.0.0.1:9000|control-mode=dynamic|term-length=64k|ssc=true";
+        let mut publication = world.record_on(cast).0;
+        let at = |port| {
+            format!(
+                "aeron:udp?endpoint=10.0.0.1:{port}|reliable={}",
+                port != lossy
+            )
+        };
+        let mut context = context(&format!("{}|control=10.0.0.1:9000", at(LIVE_PORT)), CONTROL);
+        context.replay_channel = at(REPLAY_PORT);
+        let mut reader = Reader::live_with(&mut world, context);
+        reader.follow(&mut world, run, &mut publication, 0..3);
+        world.simulation.set_wire(Some(Box::new(move |it| {
+            let has_it = it
+                .bytes
+                .chunks(32)
+                .any(|it| it.starts_with(&[run.id, 3, 0]));
+            if it.to.port() == lossy && has_it {
+                Fate::Lose
+            } else {
+                Fate::Pass
+            }
+        })));
+        run.send(&mut world, &mut publication, 3..4);
+        world.run_for(10 * MS);
+        if lossy == REPLAY_PORT {
+            reader.read(&mut world, run, 3..4).unwrap();
+        }
+        let end = reader.follow(&mut world, run, &mut publication, 4..7);
+        world.until_recorded(0, end);
+        close(&mut world, publication);
+        world.run_for(15_000 * MS);
+        let mut has_replayed = false;
+        world.until("it has compared, and awaits the live stream", |world| {
+            let now = world.host_view().1;
+            let polled = reader.0.poll(now, 9, |_| panic!("a message is repeated"));
+            assert!(polled.is_ok(), "{lossy}: {polled:?}");
+            has_replayed |= reader.0.is_replaying();
+            (has_replayed && world.counted(114) == [15]).then_some(())
+        });
+    }
 }
 
 /// Replicates the stopped recording 0 within the archive. Returns the error message of a failure.

@@ -254,6 +254,7 @@ impl PersistentSubscription {
             fragment_limit,
             |fragment| {
                 let Fragment { header, payload } = fragment;
+                self.trail.pass(header.frame_position());
                 if self.trail.awaited().is_some() {
                     differs = !self.trail.confirm(&fragment);
                     if differs {
@@ -280,6 +281,7 @@ impl PersistentSubscription {
         // The position of an open image also includes any padding that was skipped.
         let passed = Some(image.position()).filter(|_| !image.is_closed());
         self.position = self.position.max(taken_to).max(passed);
+        self.trail.pass(self.position.unwrap_or(0));
         match self.trail.awaited() {
             // The replay may also have passed that position in padding.
             Some(at) if differs || Some(at) < self.position => Err(self.fail_as_rewritten(at)),
