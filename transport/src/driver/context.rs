@@ -213,7 +213,7 @@ settings! {
         pub driver_timeout: Millis = "10000", env "AERON_DRIVER_TIMEOUT",
             allowed "a whole number of milliseconds, at least 1" if |v: &Millis| v.0 >= 1;
         /// The interval at which the hostnames of peers that have been silent for 5 s are
-        /// re-resolved. 0 disables re-resolution.
+        /// re-resolved. 0 disables re-resolution, also of this machine's own addresses.
         pub reresolution_check_interval: Nanos = "1s", env "AERON_DRIVER_RERESOLUTION_CHECK_INTERVAL", allowed "a duration";
         /// The name resolver. `default` uses the OS, `driver` uses gossip between drivers and then
         /// the OS, and `csv_table` uses a fixed table, for tests.

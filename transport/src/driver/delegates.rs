@@ -45,6 +45,7 @@ pub(crate) struct ReceiveEndpointId(pub(crate) i64);
 /// A command from the conductor to the sender.
 #[derive(Debug)]
 pub(crate) enum ToSender {
+    /// Adds an endpoint. One that exists takes only the new socket, in the place of its own.
     AddEndpoint(Box<SendEndpointSeed>),
     /// Closes an endpoint. The sender replies with [`FromSender::EndpointClosed`] once the port is
     /// free.
@@ -239,6 +240,7 @@ pub(crate) enum ToReceiver {
     /// Closes an endpoint. The receiver replies with [`FromReceiver::EndpointClosed`] once the
     /// ports are free.
     RemoveEndpoint(ReceiveEndpointId),
+    /// Adds a destination, which replaces any that has the same registration id.
     AddDestination {
         endpoint: ReceiveEndpointId,
         destination: Box<ReceiveDestination>,
@@ -347,8 +349,8 @@ pub(crate) struct ReceiveDestination {
     pub(crate) socket: SocketToken,
     /// The address for status messages, if they do not go back to the source of the data.
     pub(crate) control: Option<ReceiveControl>,
-    /// Whether `control` was given as a hostname, whose address may change.
-    pub(crate) is_named: bool,
+    /// Whether a silence is reported, because an address of the destination may change.
+    pub(crate) is_watched: bool,
     /// The time to live of a multicast destination, or 0 if it is not set.
     pub(crate) ttl: u8,
     /// The encryption of the socket, or `None` if it is plain.

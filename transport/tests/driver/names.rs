@@ -53,7 +53,11 @@ pub(crate) fn publish(world: &mut World, driver: usize, channel: &str) -> Exclus
 }
 
 /// Offers messages until one arrives, because data sent to a peer's old address is lost.
-fn pass(world: &mut World, publication: &mut ExclusivePublication, to: &mut Subscription) {
+pub(crate) fn pass(
+    world: &mut World,
+    publication: &mut ExclusivePublication,
+    to: &mut Subscription,
+) {
     let text = publication.session_id().to_string();
     world.until("a message arrives", |_| {
         let (_, mut has_arrived) = (publication.offer(text.as_bytes()), false);

@@ -217,6 +217,27 @@ impl DriverCounters {
         )
     }
 
+    /// Allocates the successor of a local address counter, for a socket that replaces another. The
+    /// status counter's label follows if it shows the former address.
+    pub(crate) fn moved_address(
+        &mut self,
+        name: &str,
+        (channel_status_id, former_id): (i32, i32),
+        address: &str,
+    ) -> Result<AllocatedCounter, Refusal> {
+        let registration_id = self.keys.get(former_id as usize).map_or(0, |key| key.1);
+        let moved = self.local_address(name, channel_status_id, address, registration_id)?;
+        let reader = self.manager.reader();
+        let [status, former] = [channel_status_id, former_id]
+            .map(|id| reader.get(id).map(|it| it.label()).unwrap_or_default());
+        if let Some((channel, shown)) = status.rsplit_once(' ')
+            && former.rsplit(' ').next() == Some(shown)
+        {
+            self.set_label(channel_status_id, &format!("{channel} {address}"));
+        }
+        Ok(moved)
+    }
+
     /// Starts a batch, which allocates either all of a resource's counters or none.
     pub(crate) fn batch(&mut self) -> Batch<'_> {
         Batch {

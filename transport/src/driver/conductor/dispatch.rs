@@ -389,7 +389,8 @@ impl Components {
         request: CommandIds,
         resolved: ResolvedChannel,
     ) -> Result<Progress, Refusal> {
-        let (channel, purpose) = resolved.finish(&mut self.suffixes)?;
+        let (mut channel, purpose) = resolved.finish(&mut self.suffixes)?;
+        self.names().1.recognise(&mut channel);
         if self.has_lost_owner(&purpose) {
             return Ok(request.succeed(context));
         }
@@ -471,8 +472,8 @@ impl Components {
                 endpoint,
                 destination,
                 doubt,
-            } => self.on_doubt(PeerOwner::Send(endpoint, destination), doubt),
-            FromSender::Problem(text) => context.record_problem(&text),
+            } => self.on_doubt(context, PeerOwner::Send(endpoint, destination), doubt),
+            FromSender::Problem(text) => self.names.on_problem(context, &text),
         }
     }
 
@@ -505,14 +506,17 @@ impl Components {
             FromReceiver::Silent {
                 endpoint,
                 destination,
-            } => self.on_doubt(PeerOwner::Control(endpoint, destination), Doubt::Silent),
-            FromReceiver::Problem(text) => context.record_problem(&text),
+            } => {
+                let owner = PeerOwner::Control(endpoint, destination);
+                self.on_doubt(context, owner, Doubt::Silent);
+            }
+            FromReceiver::Problem(text) => self.names.on_problem(context, &text),
         }
     }
 
-    fn on_doubt(&mut self, owner: PeerOwner, doubt: Doubt) {
+    fn on_doubt(&mut self, context: &Context, owner: PeerOwner, doubt: Doubt) {
         let (names, mut peers) = self.names();
-        names.on_doubt(&mut peers, owner, doubt);
+        names.on_doubt(context, &mut peers, owner, doubt);
     }
 
     pub(super) fn poll_images(

@@ -179,10 +179,17 @@ impl Receiver {
             Ok(socket) => {
                 let mut destination =
                     Destination::new(seed.registration_id, socket, seed.control, seed.ttl);
-                destination.is_named = seed.is_named;
+                destination.is_watched = seed.is_watched;
                 let (registration_id, control) =
                     (seed.registration_id, destination.fixed_control());
                 let now_ns = cycle.now.mono_ns;
+                if let Some(old) = endpoint.destinations.remove(registration_id) {
+                    self.by_socket.remove(&old.socket);
+                    if let Some(links) = &mut self.links {
+                        links.remove_socket(old.socket);
+                    }
+                    cycle.net.release(old.socket);
+                }
                 if let Some((links, protection)) = self.links.as_mut().zip(seed.protection) {
                     links.add_socket(socket, protection, addresses);
                 }

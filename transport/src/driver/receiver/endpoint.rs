@@ -46,8 +46,8 @@ pub(super) struct Destination {
     pub(super) socket: Socket,
     pub(super) control: Option<ReceiveControl>,
     pub(super) ttl: u8,
-    /// Whether the explicit control address was given as a hostname.
-    pub(super) is_named: bool,
+    /// Whether a silence is reported, because an address of the destination may change.
+    pub(super) is_watched: bool,
     /// The time at which the last datagram for one of the endpoint's images arrived.
     last_activity_ns: i64,
     /// The time at which this receiver last announced itself to the explicit control address.
@@ -257,7 +257,7 @@ impl Destination {
             socket,
             control,
             ttl,
-            is_named: false,
+            is_watched: false,
             last_activity_ns: 0,
             announced_ns: 0,
         }
@@ -315,15 +315,15 @@ impl Destinations {
         }
     }
 
-    /// Returns whether any destination has a hostname as its control address.
-    pub(super) fn has_named(&self) -> bool {
-        self.list.iter().any(|one| one.is_named)
+    /// Returns whether any destination is watched for silence.
+    pub(super) fn has_watched(&self) -> bool {
+        self.list.iter().any(|one| one.is_watched)
     }
 
-    /// Returns the ids of the silent destinations whose control address is a hostname.
+    /// Returns the ids of the watched destinations that are silent.
     pub(super) fn silent(&self, now_ns: i64) -> impl Iterator<Item = i64> {
-        let named = self.list.iter().filter(|one| one.is_named);
-        named
+        let watched = self.list.iter().filter(|one| one.is_watched);
+        watched
             .filter(move |one| is_silent(one.last_activity_ns, now_ns))
             .map(|one| one.registration_id)
     }

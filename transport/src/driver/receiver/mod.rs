@@ -221,7 +221,7 @@ impl Receiver {
     }
 
     /// Visits the endpoints that have a timeout or an announcement due, and asks the conductor to
-    /// re-resolve the control hostnames of their silent destinations. If its queue is full, they
+    /// derive again the addresses of their silent destinations. If its queue is full, they
     /// are reported in the next round.
     fn check_endpoints(&mut self, cycle: &mut Cycle<'_>) {
         let now_ns = cycle.now.mono_ns;
@@ -235,7 +235,7 @@ impl Receiver {
                 };
                 let net = &mut Outlet::new(cycle.net, self.links.as_deref_mut());
                 let pending_ns = endpoint.check_pending(net, now_ns);
-                let round_ns = round_ns.filter(|_| endpoint.destinations.has_named());
+                let round_ns = round_ns.filter(|_| endpoint.destinations.has_watched());
                 if round_ns.is_some()
                     && std::mem::replace(&mut endpoint.round_ns, round_ns) != round_ns
                 {

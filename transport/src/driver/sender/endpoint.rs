@@ -254,7 +254,7 @@ impl Endpoint {
     }
 
     /// Calls `report` for each peer whose hostname may need re-resolution. The first argument is
-    /// the destination's id, or `None` for the endpoint's single target.
+    /// the destination's id, or `None` for the endpoint's single target or for all destinations.
     pub(super) fn each_doubt(&mut self, now_ns: i64, mut report: impl FnMut(Option<i64>, Doubt)) {
         match &mut self.targets {
             Targets::One {
@@ -265,14 +265,17 @@ impl Endpoint {
             } => {
                 let is_silent = watch.is_silent(*last_activity_ns, now_ns);
                 // In a group, different receivers answer all the time.
-                if !*connected
-                    && (is_silent || !self.group)
+                if (is_silent || !*connected && !self.group)
                     && let Some(doubt) = watch.check(is_silent, now_ns)
                 {
                     report(None, doubt);
                 }
             }
             Targets::Many(destinations) => {
+                let mut all = destinations.list.iter();
+                if all.all(|one| one.watch.is_silent(one.last_activity_ns, now_ns)) {
+                    report(None, Doubt::Silent);
+                }
                 for one in destinations.list.iter_mut().filter(|one| one.is_named) {
                     let is_lost =
                         one.address.is_none() || one.watch.is_silent(one.last_activity_ns, now_ns);

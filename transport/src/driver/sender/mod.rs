@@ -306,6 +306,15 @@ impl Sender {
                 let ids = (seed.id, socket);
                 let (group, count) = (seed.group, seed.destination_count);
                 let mut endpoint = Endpoint::new(ids, seed.target, group, count, cycle.now.mono_ns);
+                if let Some(old) = self.endpoints.remove(seed.id.0) {
+                    self.by_socket.remove(&old.socket);
+                    if let Some(links) = &mut self.links {
+                        links.remove_socket(old.socket);
+                    }
+                    cycle.net.release(old.socket);
+                    endpoint = old;
+                    endpoint.socket = socket;
+                }
                 if let Some((links, protection)) = self.links.as_mut().zip(seed.protection) {
                     links.add_socket(socket, protection, addresses);
                     endpoint.leave_room_for_sealing();

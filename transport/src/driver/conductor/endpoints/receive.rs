@@ -21,7 +21,9 @@ use crate::{
             context::Context,
             counters::AllocatedCounter,
             names::{
+                own_address::OwnAddress,
                 peer_address::{PeerAddress, PeerOwner, is_name},
+                rebinding::SocketOwner,
                 resolve::Key,
             },
         },
@@ -75,6 +77,7 @@ struct Destination {
     local_address: AllocatedCounter,
     /// The local port of the destination's socket.
     port: u16,
+    own: Option<Box<OwnAddress>>,
     /// Whether the conductor has asked the receiver to close the destination.
     is_closing: bool,
 }
@@ -470,6 +473,71 @@ impl ReceiveEndpoints {
             control,
         });
     }
+
+    /// Returns the derived local address of a destination that is not closing.
+    pub(crate) fn own(
+        &mut self,
+        id: ReceiveEndpointId,
+        destination: i64,
+    ) -> Option<&mut OwnAddress> {
+        let endpoint = self.table.get_mut(id.0).filter(|one| !one.is_closing)?;
+        let mut all = endpoint.destinations.iter_mut();
+        let found = all.find(|one| one.registration_id == destination && !one.is_closing)?;
+        found.own.as_deref_mut()
+    }
+
+    pub(crate) fn each_own(&mut self, visit: &mut dyn FnMut(SocketOwner, &mut OwnAddress)) {
+        self.table.for_each_mut(|id, endpoint| {
+            for one in &mut endpoint.destinations {
+                let owner = SocketOwner::Receive(ReceiveEndpointId(id), one.registration_id);
+                one.own.iter_mut().for_each(|own| visit(owner, own));
+            }
+        });
+    }
+
+    /// Replaces a destination's socket with one that is bound for `channel`.
+    pub(crate) fn rebind(
+        &mut self,
+        context: &mut Context,
+        (id, destination): (ReceiveEndpointId, i64),
+        mut channel: UdpChannel,
+        mut socket: SocketToken,
+    ) -> Result<(), Refusal> {
+        let endpoint = self.table.get_mut(id.0).ok_or_else(|| closing(NAME))?;
+        let mut all = endpoint.destinations.iter_mut();
+        let old = all.find(|one| one.registration_id == destination);
+        let old = old.ok_or_else(|| closing(NAME))?;
+        traffic_class::apply(&mut socket, &endpoint.channel.uri)?;
+        let protection = context.policy.of_destination(&endpoint.channel, &channel)?;
+        let (ids, bound) = (
+            (endpoint.status.id, old.local_address.id),
+            socket.local_address(),
+        );
+        let counter =
+            (context.counters).moved_address("rcv-local-sockaddr", ids, &bound.to_string())?;
+        if let Some(control) = old.control.as_ref().and_then(PeerAddress::address) {
+            (channel.local_data, channel.local_control) = (control, control);
+        }
+        let (new, seed) = new_destination(
+            context,
+            &channel,
+            destination,
+            (socket, protection),
+            counter,
+        );
+        let old = std::mem::replace(old, new);
+        // Only the socket that came with the subscription has the endpoint's channel.
+        if endpoint.channel.uri == channel.uri {
+            endpoint.channel = channel;
+        }
+        self.sockets += 1;
+        self.free_destination(context, &old);
+        context.to_receiver.send(ToReceiver::AddDestination {
+            endpoint: id,
+            destination: Box::new(seed),
+        });
+        Ok(())
+    }
 }
 
 /// Returns the conductor's and the receiver's state for a new destination.
@@ -493,6 +561,7 @@ fn new_destination(
         control: explicit.and_then(peer),
         local_address,
         port,
+        own: OwnAddress::of(channel, Side::Receiver, socket.local_address()),
         is_closing: false,
     };
     let control = if channel.is_multicast() {
@@ -504,7 +573,7 @@ fn new_destination(
         registration_id,
         socket,
         control,
-        is_named: explicit.is_some() && is_name(&channel.uri, Key::Control),
+        is_watched: own.own.is_some() || explicit.is_some() && is_name(&channel.uri, Key::Control),
         ttl: channel.ttl,
         protection,
     };

@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use taranis_runtime::{
     __private::report_refusals,
     idmap::IdMap,
-    io::{BlockingOp, Outcome, SocketOptions},
+    io::{BlockingOp, Outcome, SocketOptions, SocketToken},
 };
 
 use super::{
@@ -21,7 +21,9 @@ use crate::{
             context::Context,
             counters::AllocatedCounter,
             names::{
+                own_address::OwnAddress,
                 peer_address::{PeerAddress, PeerOwner, is_name},
+                rebinding::SocketOwner,
                 resolve::Key,
             },
             streams::responses::check_sharing,
@@ -51,6 +53,7 @@ struct SendEndpoint {
     local_address: AllocatedCounter,
     /// The local port of the endpoint's socket.
     port: u16,
+    own: Option<Box<OwnAddress>>,
     destination_count: Option<AllocatedCounter>,
     /// The single remote address of a unicast endpoint, tracked for re-resolution.
     target: Option<PeerAddress>,
@@ -195,12 +198,8 @@ impl SendEndpoints {
     ) -> Result<SendEndpointId, Refusal> {
         let what = format!("bind: uri={}", add.channel);
         let mut socket = sockets::bound(&context.settings, outcome, &what)?;
-        traffic_class::apply(&mut socket, &channel.uri)?;
-        let follows_name = matches!(channel.uri.bool(keys::FOLLOW_NAME), Ok(Some(true)));
-        if is_connected(&channel) || has_one_peer(&channel) && follows_name {
-            // Refusals only shorten a wait, so the endpoint works without them.
-            let _ = report_refusals(&mut socket);
-        }
+        configure(&mut socket, &channel)?;
+        let own = OwnAddress::of(&channel, Side::Sender, socket.local_address());
         let (mtu, send_buffer) = (
             add.params.mtu_length.value,
             socket.granted().send_buffer_bytes,
@@ -226,14 +225,7 @@ impl SendEndpoints {
             let name = "snd-local-sockaddr";
             counters.local_address(name, status.id, &bound, registration_id)
         })?;
-        let target = match channel.control_mode {
-            Some(ControlMode::Manual) => SendTarget::Manual,
-            Some(ControlMode::Dynamic) => SendTarget::Dynamic,
-            Some(ControlMode::Response) | None => SendTarget::One {
-                address: channel.remote_data,
-                connected: is_connected(&channel),
-            },
-        };
+        let target = target_of(&channel);
         // Only a single unicast address is tracked for re-resolution. A multicast socket has
         // already joined its group, and a response channel replies to whoever asks.
         let follows = matches!(target, SendTarget::One { .. })
@@ -273,6 +265,7 @@ impl SendEndpoints {
             status,
             local_address,
             port,
+            own,
             destination_count,
             target: place.flatten(),
             destinations: Vec::new(),
@@ -463,6 +456,73 @@ impl SendEndpoints {
             destination,
             address,
         });
+    }
+
+    /// Returns the derived local address of an endpoint that is not closing.
+    pub(crate) fn own(&mut self, id: SendEndpointId) -> Option<&mut OwnAddress> {
+        let endpoint = self.table.get_mut(id.0).filter(|one| !one.is_closing)?;
+        endpoint.own.as_deref_mut()
+    }
+
+    pub(crate) fn each_own(&mut self, visit: &mut dyn FnMut(SocketOwner, &mut OwnAddress)) {
+        self.table.for_each_mut(|id, endpoint| {
+            if let Some(own) = &mut endpoint.own {
+                visit(SocketOwner::Send(SendEndpointId(id)), own);
+            }
+        });
+    }
+
+    /// Replaces an endpoint's socket with one that has the local addresses of `moved`.
+    pub(crate) fn rebind(
+        &mut self,
+        context: &mut Context,
+        id: SendEndpointId,
+        moved: &UdpChannel,
+        mut socket: SocketToken,
+    ) -> Result<(), Refusal> {
+        let endpoint = self.table.get_mut(id.0).ok_or_else(|| closing(NAME))?;
+        let (channel, bound) = (&mut endpoint.channel, socket.local_address());
+        configure(&mut socket, channel)?;
+        let protection = context.policy.of_endpoint(channel)?;
+        let ids = (endpoint.status.id, endpoint.local_address.id);
+        endpoint.local_address =
+            (context.counters).moved_address("snd-local-sockaddr", ids, &bound.to_string())?;
+        context.free_counter(ids.1);
+        context.ports.on_closed(endpoint.port);
+        context.ports.on_bound(bound.port());
+        (channel.local_data, channel.local_control) = (moved.local_data, moved.local_control);
+        (endpoint.port, endpoint.own) = (bound.port(), OwnAddress::of(moved, Side::Sender, bound));
+        let seed = SendEndpointSeed {
+            id,
+            target: target_of(channel),
+            group: channel.has_group_semantics(),
+            destination_count: None,
+            socket,
+            protection,
+        };
+        (context.to_sender).send(ToSender::AddEndpoint(Box::new(seed)));
+        Ok(())
+    }
+}
+
+fn configure(socket: &mut SocketToken, channel: &UdpChannel) -> Result<(), Refusal> {
+    traffic_class::apply(socket, &channel.uri)?;
+    let follows_name = matches!(channel.uri.bool(keys::FOLLOW_NAME), Ok(Some(true)));
+    if is_connected(channel) || has_one_peer(channel) && follows_name {
+        // Refusals only shorten a wait, so the endpoint works without them.
+        let _ = report_refusals(socket);
+    }
+    Ok(())
+}
+
+fn target_of(channel: &UdpChannel) -> SendTarget {
+    match channel.control_mode {
+        Some(ControlMode::Manual) => SendTarget::Manual,
+        Some(ControlMode::Dynamic) => SendTarget::Dynamic,
+        Some(ControlMode::Response) | None => SendTarget::One {
+            address: channel.remote_data,
+            connected: is_connected(channel),
+        },
     }
 }
 

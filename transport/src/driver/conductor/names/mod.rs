@@ -4,11 +4,15 @@
 //! The sender or receiver reports a peer that is silent or new (`Doubt`). The conductor finds the
 //! peer's name and address (`PeerAddress`) and queues a lookup. If the address has changed, the
 //! conductor redirects the sender or receiver to the new one.
+//!
+//! [`rebinding`] does the same for the addresses of this machine.
 
 pub(crate) mod gossip;
 mod gossip_cache;
 pub(crate) mod lookups;
+pub(super) mod own_address;
 pub(super) mod peer_address;
+pub(super) mod rebinding;
 pub(super) mod resolve;
 pub(crate) mod table;
 
@@ -34,6 +38,7 @@ use crate::{
 use gossip::Gossip;
 use lookups::{LookUps, MAX_SLEEP_NS};
 use peer_address::{PeerAddress, PeerOwner};
+use rebinding::{Rebinding, SocketOwner};
 use resolve::{UNANSWERED, preferred};
 
 /// The way in which a hostname is to be resolved.
@@ -56,11 +61,16 @@ pub(crate) struct Names {
     look_ups: LookUps,
     /// The state of name gossip with other drivers, if this driver has a resolver name.
     gossip: Option<Gossip>,
+    rebinding: Rebinding,
 }
 
 impl Names {
     pub(crate) fn new(look_ups: LookUps, gossip: Option<Gossip>) -> Self {
-        Self { look_ups, gossip }
+        Self {
+            look_ups,
+            gossip,
+            rebinding: Rebinding::default(),
+        }
     }
 
     pub(super) fn encrypt_gossip(&mut self, links: Box<Links>) {
@@ -98,8 +108,29 @@ impl Names {
         }
     }
 
-    /// Queues a peer's hostname for re-resolution, if the doubt about its address calls for that.
-    pub(super) fn on_doubt(&mut self, peers: &mut Peers<'_>, owner: PeerOwner, doubt: Doubt) {
+    /// Records a problem of the sender or the receiver. It may be a send from a former address.
+    pub(super) fn on_problem(&mut self, context: &mut Context, text: &str) {
+        context.record_problem(text);
+        self.rebinding.on_problem(context);
+    }
+
+    /// Queues a peer's hostname for re-resolution, if the doubt about its address calls for that. If
+    /// a whole socket is silent, its own address is in doubt too.
+    pub(super) fn on_doubt(
+        &mut self,
+        context: &Context,
+        peers: &mut Peers<'_>,
+        owner: PeerOwner,
+        doubt: Doubt,
+    ) {
+        let socket = match owner {
+            PeerOwner::Send(id, None) => Some(SocketOwner::Send(id)),
+            PeerOwner::Control(id, destination) => Some(SocketOwner::Receive(id, destination)),
+            PeerOwner::Send(..) | PeerOwner::Bootstrap(_) => None,
+        };
+        if let Some(socket) = socket.filter(|_| doubt == Doubt::Silent) {
+            self.rebinding.on_silence(context, peers, socket);
+        }
         let peer = match owner {
             PeerOwner::Send(id, destination) => peers.send.peer(id, destination),
             PeerOwner::Bootstrap(at) => self.gossip.as_mut().and_then(|gossip| gossip.peer(at)),
@@ -125,6 +156,7 @@ impl Names {
             return self.on_lost(context, peers, host, UNANSWERED);
         };
         let (now_ns, mut moved) = (context.now_ns(), Vec::new());
+        self.rebinding.on_found(peers, host, all, now_ns);
         self.each_named(peers, host, |owner, peer| {
             moved.extend(peer.found(ip, all, now_ns).map(|address| (owner, address)));
         });
@@ -212,10 +244,12 @@ impl Names {
         if let Some(gossip) = &mut self.gossip {
             work += gossip.poll(context, cycle, completions)?;
             for at in gossip.missing(context.now_ns()) {
-                self.on_doubt(peers, PeerOwner::Bootstrap(at), Doubt::Silent);
+                self.on_doubt(context, peers, PeerOwner::Bootstrap(at), Doubt::Silent);
             }
         }
-        Ok(work + self.resolve_again(context, peers, cycle, completions))
+        work += (self.rebinding).finish(context, peers, &mut self.look_ups, completions);
+        work += self.resolve_again(context, peers, cycle, completions);
+        Ok(work + self.rebinding.begin(context, peers, cycle))
     }
 
     /// Applies the result of one re-resolution, or starts one.
@@ -261,10 +295,12 @@ impl Readiness for Names {
     #[inline]
     fn has_input(&mut self, probe: Probe) -> bool {
         let now_ns = probe.now.mono_ns;
-        self.look_ups.is_pending() || self.gossip.as_ref().is_some_and(|it| it.has_work(now_ns))
+        self.look_ups.is_pending()
+            || self.rebinding.has_work(now_ns)
+            || self.gossip.as_ref().is_some_and(|it| it.has_work(now_ns))
     }
 
     fn waits_for(&self, ticket: Ticket) -> bool {
-        self.look_ups.waits_for(ticket)
+        self.look_ups.waits_for(ticket) || self.rebinding.waits_for(ticket)
     }
 }
