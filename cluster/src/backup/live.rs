@@ -16,7 +16,13 @@ use taranis_transport::{
     uri::{ChannelUri, keys},
 };
 
-use super::{counters::BackupState, error::BackupError, response::Source, start::Contexts};
+use super::{
+    counters::BackupState,
+    error::BackupError,
+    response::Source,
+    seam::{Seam, Verdict},
+    start::Contexts,
+};
 use crate::{
     archive_ops::{
         link::{ArchiveLink, END_BACKOFF, RecordingInfo, Request},
@@ -97,7 +103,14 @@ enum Step {
     /// Stopping the local recording, so that its end position can be looked up.
     Stop(Box<ArchiveLink>, i64, Request),
     QueryLocalEnd(Box<ArchiveLink>, i64, Request, RetryBackoff),
-    Subscribe(Box<ArchiveLink>, Begin, Pending<Subscription>),
+    Subscribe(
+        Box<ArchiveLink>,
+        Begin,
+        Pending<Subscription>,
+        Option<Box<Seam>>,
+    ),
+    /// Checking that the member's log continues the local recording. Holds the last work count.
+    Compare(Box<ArchiveLink>, Box<Stream>, Box<Seam>, usize),
     Record(Box<ArchiveLink>, Box<Stream>),
     Follow(Box<ArchiveLink>, Box<Stream>),
     /// A placeholder while `poll` has taken the current step out of `Live` to compute the next.
@@ -123,6 +136,19 @@ struct Stream {
     recorded: Order,
     replayed: Order,
     terms: VecDeque<TermEvent>,
+}
+
+impl Stream {
+    fn new(begin: Begin, subscription: Subscription, ctx: &CopyContext<'_>) -> Box<Self> {
+        Box::new(Self {
+            begin,
+            subscription,
+            recording: LogRecording::stopped(ctx.archive.archive_id(), None, begin.from),
+            recorded: Order::new(Kind::Recording),
+            replayed: Order::new(Kind::Replay),
+            terms: VecDeque::new(),
+        })
+    }
 }
 
 impl Live {
@@ -200,7 +226,7 @@ impl Live {
         let step = mem::replace(&mut self.step, Step::Transition);
         self.step = self.advance(step, ctx)?;
         let now_ns = ctx.now.mono_ns;
-        if mem::discriminant(&self.step) != before {
+        if mem::discriminant(&self.step) != before || matches!(self.step, Step::Compare(.., 1..)) {
             self.since_ns = now_ns;
         }
         if let Step::Follow(_, stream) | Step::Record(_, stream) = &mut self.step {
@@ -284,21 +310,17 @@ impl Live {
                     Poll::Ready(Some(log)) => self.subscribe(theirs, start, Some(log), ctx)?,
                 }
             }
-            Step::Subscribe(theirs, begin, mut pending) => match pending.poll()? {
+            Step::Subscribe(theirs, begin, mut pending, seam) => match pending.poll()? {
                 Some(subscription) => {
-                    let archive_id = ctx.archive.archive_id();
-                    let stream = Stream {
-                        begin,
-                        subscription,
-                        recording: LogRecording::stopped(archive_id, None, begin.from),
-                        recorded: Order::new(Kind::Recording),
-                        replayed: Order::new(Kind::Replay),
-                        terms: VecDeque::new(),
-                    };
-                    Step::Record(theirs, Box::new(stream))
+                    let stream = Stream::new(begin, subscription, ctx);
+                    match seam {
+                        Some(seam) => Step::Compare(theirs, stream, seam, 0),
+                        None => Step::Record(theirs, stream),
+                    }
                 }
-                None => Step::Subscribe(theirs, begin, pending),
+                None => Step::Subscribe(theirs, begin, pending, seam),
             },
+            Step::Compare(theirs, stream, seam, _) => self.compare(theirs, stream, seam, ctx)?,
             Step::Record(mut theirs, mut stream) => {
                 self.poll_source(&mut theirs)?;
                 if self.start(&mut theirs, &mut stream, ctx)? {
@@ -342,7 +364,8 @@ impl Live {
         own: Option<RecordingInfo>,
         ctx: &CopyContext<'_>,
     ) -> Result<Step, BackupError> {
-        let (recording_id, from) = self.begin_at(log_start, own, ctx.contexts)?;
+        let goes_on = own.is_none_or(|own| self.continues_from(own.stop_position));
+        let (recording_id, from) = self.begin_at(log_start, own, goes_on, ctx.contexts)?;
         let tag = ctx.aeron.next_correlation_id();
         let mut channel = ChannelUri::parse(&ctx.contexts.backup.catchup_channel)?;
         channel.put(keys::ENDPOINT, &ctx.contexts.catchup_endpoint())?;
@@ -358,7 +381,42 @@ impl Live {
             from,
             tag,
         };
-        Ok(Step::Subscribe(theirs, begin, pending))
+        let extended =
+            own.filter(|it| recording_id.is_some() && it.stop_position > it.start_position);
+        let seam =
+            extended.map(|own| Box::new(Seam::new(own, log_start, channel, ctx.now.mono_ns)));
+        Ok(Step::Subscribe(theirs, begin, pending, seam))
+    }
+
+    /// Lets the stream extend the local recording, unless the member has another history.
+    fn compare(
+        &self,
+        mut theirs: Box<ArchiveLink>,
+        mut stream: Box<Stream>,
+        mut seam: Box<Seam>,
+        ctx: &mut CopyContext<'_>,
+    ) -> Result<Step, BackupError> {
+        self.poll_source(&mut theirs)?;
+        match seam.poll(&self.source, &mut theirs, ctx)? {
+            Verdict::Pending(work) => return Ok(Step::Compare(theirs, stream, seam, work)),
+            Verdict::Equal => {}
+            Verdict::NotChecked(why) => {
+                tracing::warn!(
+                    "only the terms show that the member's log continues the copy: {why}"
+                );
+            }
+            Verdict::Different => {
+                let (recording_id, from) =
+                    self.begin_at(seam.log_start, Some(seam.own), false, ctx.contexts)?;
+                let begin = Begin {
+                    recording_id,
+                    from,
+                    ..stream.begin
+                };
+                stream = Stream::new(begin, stream.subscription, ctx);
+            }
+        }
+        Ok(Step::Record(theirs, stream))
     }
 
     /// Returns the recording to extend, if any, and the position to copy from.
@@ -369,9 +427,9 @@ impl Live {
         &self,
         log_start: i64,
         own: Option<RecordingInfo>,
+        goes_on: bool,
         contexts: &Contexts,
     ) -> Result<(Option<i64>, i64), BackupError> {
-        let goes_on = own.is_none_or(|own| self.continues_from(own.stop_position));
         if let Some(own) = own.filter(|own| goes_on && own.stop_position >= log_start) {
             return Ok((Some(own.recording_id), own.stop_position));
         }
@@ -394,9 +452,10 @@ impl Live {
         }
     }
 
-    /// Returns whether the member's log contains everything copied up to `log_position`.
+    /// Returns whether the member's terms allow that its log contains everything copied up to
+    /// `log_position`. A [`Seam`] then checks that it does.
     ///
-    /// It does if the member's last term matches the last local term, or begins at or after that
+    /// They do if the member's last term matches the last local term, or begins at or after that
     /// position. If this node crashed before adding a term to its recording log, it cannot make
     /// that comparison, and copies the log again.
     fn continues_from(&self, log_position: i64) -> bool {
@@ -458,6 +517,7 @@ impl Step {
             Self::Connect(_) | Self::QueryStart(..) => "its archive has not answered",
             Self::Stop(..) | Self::QueryLocalEnd(..) => "this node's recording has not ended",
             Self::Subscribe(..) | Self::Transition => "the driver has not answered",
+            Self::Compare(..) => "the end of the copy has not been compared",
             Self::Record(..) | Self::Follow(..) => "nothing is recorded",
         }
     }

@@ -37,6 +37,7 @@ mod response;
 mod retrieval;
 mod running;
 mod schedule;
+mod seam;
 mod sources;
 mod start;
 mod watch;

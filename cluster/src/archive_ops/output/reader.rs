@@ -1,10 +1,10 @@
-//! Reads an output stream from an archive, through a replay.
+//! Reads an output stream, or the end of a backup's log, from an archive, through a replay.
 
 use taranis_archive::client::Replay;
 use taranis_transport::{
     client::{Adding, Aeron, Image, ImageHandlers, Subscription},
     log::Action,
-    uri::ChannelUri,
+    uri::{ChannelUri, keys},
 };
 
 use super::{Extent, Failure};
@@ -39,6 +39,21 @@ impl<'a> Recording<'a> {
             channel: None,
         }
     }
+
+    /// Returns a recording of another node, whose archive replays it on `channel`.
+    pub(crate) const fn remote(
+        link: &'a mut ArchiveLink,
+        aeron: &'a Aeron,
+        id: i64,
+        channel: &'a ChannelUri,
+    ) -> Self {
+        Self {
+            link,
+            aeron,
+            id,
+            channel: Some(channel),
+        }
+    }
 }
 
 /// A replay, which is stopped when this value is dropped.
@@ -50,6 +65,7 @@ pub(crate) struct Reader {
     /// The end of the last message that was read.
     position: i64,
     progress_ns: i64,
+    limit_counter_id: Option<i32>,
 }
 
 impl Reader {
@@ -61,7 +77,14 @@ impl Reader {
             image: None,
             position,
             progress_ns: now_ns,
+            limit_counter_id: None,
         }
+    }
+
+    /// Keeps the replay from passing the value of a counter in the archive's driver.
+    pub(crate) const fn bounded_by(mut self, counter_id: i32) -> Self {
+        self.limit_counter_id = Some(counter_id);
+        self
     }
 
     /// Prepares a replay that includes `position`, of a recording that begins at `start`. It begins
@@ -117,7 +140,11 @@ impl Reader {
     }
 
     fn connect(&mut self, recording: &mut Recording<'_>) -> Result<(), Failure> {
-        let replay = replay_of(recording.id, self.position, "aeron:ipc");
+        let replay = replay_of(
+            recording.id,
+            (self.position, self.limit_counter_id),
+            "aeron:ipc",
+        );
         let link = &mut *recording.link;
         let Some(replay_id) = link.start(&mut self.order, |it| it.replay(&replay))? else {
             return Ok(());
@@ -149,10 +176,22 @@ impl Reader {
         };
         let (link, order) = (&mut *recording.link, &mut self.order);
         let granted = if is_response {
-            let replay = replay_of(recording.id, self.position, subscription.channel());
+            let replay = replay_of(
+                recording.id,
+                (self.position, self.limit_counter_id),
+                subscription.channel(),
+            );
             link.replay_as_response(order, subscription.registration_id(), &replay)?
         } else if let Some(channel) = subscription.try_resolve_channel_endpoint_port() {
-            let replay = replay_of(recording.id, self.position, &channel);
+            // A tag means something only in this node's driver.
+            let mut channel = ChannelUri::parse(&channel)?;
+            channel.remove(keys::TAGS);
+            let channel = channel.to_string();
+            let replay = replay_of(
+                recording.id,
+                (self.position, self.limit_counter_id),
+                &channel,
+            );
             link.start(order, |it| it.replay(&replay))?
         } else {
             None
@@ -177,14 +216,18 @@ impl Reader {
     }
 }
 
-const fn replay_of(recording_id: i64, position: i64, channel: &str) -> Replay<'_> {
+const fn replay_of(
+    recording_id: i64,
+    (position, limit_counter_id): (i64, Option<i32>),
+    channel: &str,
+) -> Replay<'_> {
     Replay {
         recording_id,
         position,
         length: -1,
         channel,
         stream_id: STREAM_ID,
-        limit_counter_id: None,
+        limit_counter_id,
     }
 }
 

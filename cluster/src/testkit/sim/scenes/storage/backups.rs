@@ -1,7 +1,8 @@
 //! Tests that kill a simulated backup at arbitrary points. A member must always be able to start
-//! from its files, with all the data that the backup had reported (09 §18).
+//! from its files, with all the data that the backup had reported, and of one history (09 §18).
 
 use super::*;
+use crate::storage::recording_log::layout;
 
 const MEMBERS: usize = 3;
 /// The machine index of the member that is restored from the backup.
@@ -183,4 +184,109 @@ fn a_member_can_be_restored_from_a_backup_that_was_killed_at_any_time() {
         }
         assert!(most > 0, "seed {seed}: no backup was ever whole");
     }
+}
+
+/// A cluster of one member that purges nothing, with its backup. Machine [`SAVED`] holds an older copy of
+/// that backup.
+struct Restoring {
+    cluster: SimCluster,
+}
+
+extends!(Restoring, cluster: SimCluster);
+
+const SAVED: usize = 1;
+
+impl Restoring {
+    /// Starts the member, and runs until it has committed beyond `position`.
+    fn lead_beyond(&mut self, position: i64) {
+        let settings = configs::node(&configs::members(1), 0, ThreadingMode::OneCore);
+        let mut settings = keeping_little(settings);
+        settings.cluster.context.snapshots_kept = 0;
+        self.cluster.start(0, &settings, Ticking::default());
+        self.watch(LOOK_NS, 60 * SECOND_NS, |it| {
+            let shown = it.shown(0).filter(|it| it.is_leader());
+            shown.is_some_and(|it| it.commit_position > position)
+        });
+    }
+
+    fn kill(&mut self, at: usize) {
+        self.cluster.machines[at].kill_after(&mut self.cluster.simulation, 0);
+        self.watch(LOOK_NS, SECOND_NS, |it| !it.is_alive(at));
+        self.cluster.observer.on_kill(at);
+    }
+
+    /// Runs the backup until it has passed the member's commit position, and then kills both.
+    /// Returns the position that it has reached, or `None` if it does not get there in ten seconds.
+    fn back_up(&mut self) -> Option<i64> {
+        let settings = backup_settings(&configs::members(1));
+        let add = |builder: &mut _| add_backup(builder, &settings);
+        self.cluster.start_unobserved(BACKUP, &settings, add);
+        let end = self.committed(0);
+        let reached = (0..10 * SECOND_NS / LOOK_NS).find_map(|_| {
+            self.run_for(LOOK_NS);
+            self.backed_up().filter(|it| *it > end)
+        });
+        self.kill(BACKUP);
+        self.kill(0);
+        reached
+    }
+
+    /// Returns the id of a machine's log recording, and the timestamps of its timer events by position.
+    fn timers(&self, at: usize) -> (i64, BTreeMap<usize, Vec<u8>>) {
+        let entries = layout::entries(&self.read_file(at, &recording_log()).unwrap()).unwrap();
+        let term = entries.iter().rfind(|it| it.is_valid_term());
+        let (id, mut timers) = (term.unwrap().recording_id, BTreeMap::new());
+        for base in (0..1 << 20).step_by(64 << 10) {
+            let segment = self.read_file(at, &data(format!("archive/{id}-{base}.rec")));
+            let segment = segment.unwrap_or_default();
+            for offset in (0..segment.len().saturating_sub(32)).step_by(32) {
+                let frame = &segment[offset..offset + 64];
+                if frame[..4] == [64, 0, 0, 0] && frame[TEMPLATE_AT] == 20 {
+                    timers.insert(base + offset, frame[56..].to_vec());
+                }
+            }
+        }
+        (id, timers)
+    }
+}
+
+/// Restores a cluster from older data behind its backup's back. Returns whether the backup then
+/// catches up, and how many of its events the cluster's log does not have.
+fn back_up_restored_cluster(seed: u64, elections: u64) -> (bool, usize) {
+    let cluster = SimCluster::new(configs::world(seed), BACKUP + 1);
+    let mut world = Restoring { cluster };
+    let host = world.host(SAVED);
+    for directory in ["archive", "cluster"].map(data) {
+        world.simulation.create_directory(host, &directory).unwrap();
+    }
+    world.lead_beyond(40_000);
+    let saved = world.back_up().unwrap();
+    world.copy_disk(BACKUP, SAVED);
+    let first = world.timers(BACKUP).0;
+
+    world.copy_disk(SAVED, 0);
+    world.lead_beyond(saved + 12_000 + 4_000 * seed.cast_signed());
+    let lost = world.back_up().unwrap();
+    assert_eq!(world.timers(BACKUP).0, first, "a sound copy is extended");
+
+    world.copy_disk(SAVED, 0);
+    world.lead_beyond(lost + 10_000);
+    if elections == 2 {
+        world.kill(0);
+        world.lead_beyond(lost + 20_000);
+    }
+    let has_caught_up = world.back_up().is_some();
+    let (copied, original) = (world.timers(BACKUP).1, world.timers(0).1);
+    assert!(!copied.is_empty(), "seed {seed}");
+    let foreign = copied.iter().filter(|it| original.get(it.0) != Some(it.1));
+    (has_caught_up, foreign.count())
+}
+
+/// The terms of the restored cluster fit the backup's in both cases. After one election, its last
+/// term has the same id and base position. After two, that term begins beyond the backup's end. The
+/// seed decides whether a frame of the new history begins at that end.
+#[test]
+fn a_backup_never_joins_the_log_of_a_restored_cluster_to_another_history() {
+    let outcomes = [1, 2, 3, 4, 5, 6].map(|seed| back_up_restored_cluster(seed, 1 + seed % 2));
+    assert_eq!(outcomes, [(true, 0); 6]);
 }
