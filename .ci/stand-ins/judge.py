@@ -57,7 +57,8 @@ def main(out, *selections):
             problems.append(f"{selection} has no case.")
         elif not methods:
             cases = [f"{name}#{row[0]}" for row in rows]
-            stale = [it for it in entries if it.startswith(name + "#") and not fnmatch.filter(cases, it)]
+            own = [it for it in entries if fnmatch.fnmatchcase(name, it.partition("#")[0])]
+            stale = [it for it in own if not fnmatch.filter(cases, it)]
             problems.extend(f"The entry for {pattern} matches no case." for pattern in stale)
         for case, status, _, why in rows:
             counts[name.split(".")[0]][judge(f"{name}#{case}", status, why, entries)] += 1
