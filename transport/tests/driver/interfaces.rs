@@ -227,7 +227,10 @@ fn a_socket_stays_while_it_has_a_stream_or_its_address_is_still_right() {
     }
     assert_eq!(busy.local_socket_addresses(), ["10.0.0.1:20000"]);
     assert_eq!(unanswered.local_socket_addresses(), ["10.0.0.1:21000"]);
-    assert!(recorded(&world, 0).is_empty());
+    // With encryption, the publication without a receiver is reported.
+    let mut log = recorded(&world, 0);
+    log.retain(|(_, text)| !text.contains("does not answer the encryption handshake"));
+    assert_eq!(log, []);
 }
 
 #[test]

@@ -213,3 +213,40 @@ fn name_of(host: Host) -> Option<String> {
         _ => None,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::uri::{CanonicalSuffixes, ChannelRole, ChannelUri};
+
+    fn eth0(index: u32) -> InterfaceAddress {
+        InterfaceAddress {
+            name: "eth0".to_owned(),
+            index,
+            address: [10, 0, 0, 1].into(),
+            prefix_length: 24,
+            is_loopback: false,
+            is_multicast: true,
+        }
+    }
+
+    /// No silence is reported here, because a missing address is reason enough.
+    #[test]
+    fn a_group_is_joined_again_on_a_recreated_interface_and_never_on_loopback() {
+        let uri = ChannelUri::parse("aeron:udp?endpoint=224.20.30.39:24326").unwrap();
+        let (names, resolved) = (UdpNames::of(&uri).unwrap(), Resolved::default());
+        let chosen = names.interface_query(&resolved).unwrap().choose(&[eth0(2)]);
+        let suffixes = &mut CanonicalSuffixes::default();
+        let channel = names.channel(&resolved, chosen.unwrap(), ChannelRole::Channel, suffixes);
+        let bound = ([0; 4], 24326).into();
+        let mut own = OwnAddress::of(&channel.unwrap(), Side::Receiver, bound).unwrap();
+        let loopback = InterfaceAddress {
+            address: [127, 0, 0, 1].into(),
+            is_loopback: true,
+            ..eth0(1)
+        };
+        let indices = [loopback, eth0(2), eth0(3)]
+            .map(|up| own.on_interfaces(&[up], 0).map(|place| place.index));
+        assert_eq!(indices, [None, None, Some(3)]);
+    }
+}
