@@ -437,17 +437,21 @@ impl Agent for PanickingAgent {
 }
 
 /// A thread without sockets must park for the full requested time, not just a millisecond, so that
-/// an idle client polls at its configured interval instead of a thousand times per second. A helper thread parks
-/// for a whole second.
+/// an idle client polls at its configured interval instead of a thousand times per second.
 pub(crate) fn a_thread_without_sockets_parks_as_long_as_it_likes(make: Make) {
+    const PARK_NS: i64 = 20_000_000;
+    const HELPER_PARK_NS: i64 = 1_000_000_000;
     let (log, _lines) = unbounded();
     let mut invoker = invoker_on(make(None), vec![probe("idle", goes_on, &log)], &Halt::new());
     invoker.cycle().unwrap();
-    for park_ns in [20_000_000, 1_000_000_000_i64] {
-        let before = Now::read().mono_ns;
-        invoker.park(park_ns.unsigned_abs()).unwrap();
-        assert!(Now::read().mono_ns - before >= park_ns, "{park_ns}");
-    }
+    let before = Now::read().mono_ns;
+    invoker.park(PARK_NS.unsigned_abs()).unwrap();
+    assert!(Now::read().mono_ns - before >= PARK_NS);
+
+    // A helper thread parks for longer than an invoker lets its caller.
+    let (mut backend, before) = (make(None)(), Now::read().mono_ns);
+    backend.park(HELPER_PARK_NS.unsigned_abs());
+    assert!(Now::read().mono_ns - before >= HELPER_PARK_NS);
 }
 
 /// An application that embeds a driver survives the driver's panic, and may start another on the
