@@ -30,7 +30,7 @@ const FLOOD: Commands = [
     "throughput access=gateway case=typed size=32 steady_ms=1000",
     "throughput size=32 steady_ms=1000",
 ];
-const OPTIONS: &str = "typed, production settings; the baseline is 0.1.5";
+const OPTIONS: &str = "typed, production settings; the target is for 0.1.5 as the baseline";
 
 pub(in crate::compare) static ROWS: [Row; 12] = [
     row(
