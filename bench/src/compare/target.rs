@@ -236,12 +236,15 @@ mod tests {
     #[test]
     fn a_ratio_is_met_up_to_its_bound_and_unknown_without_the_other_system() {
         let against_floor = |us| {
-            let entries = [(Column::Taranis, us), (Column::Machine, &[2][..])];
+            let entries = [(Column::Taranis, us), (Column::Machine, &[10][..])];
             outcome("member-ipc", &entries)
         };
-        assert_eq!(verdict(&against_floor(&[3])), "met");
-        assert_eq!(verdict(&against_floor(&[4])), "missed");
-        let text = table(&[against_floor(&[6])], &["driver.mtu_length=8k".to_owned()]);
+        assert_eq!(verdict(&against_floor(&[14])), "met");
+        assert_eq!(verdict(&against_floor(&[16])), "missed");
+        let text = table(
+            &[against_floor(&[30])],
+            &["driver.mtu_length=8k".to_owned()],
+        );
         assert!(text.contains("| p50 ≤ 1.50 × floor | 3.00 × "), "{text}");
         assert!(text.contains("; driver.mtu_length=8k |"), "{text}");
         let alone = outcome("synced-1-20k-xfs", &[(Column::Taranis, &[1])]);

@@ -195,7 +195,7 @@ impl OwnAddress {
                 (&mut channel.local_data, &mut channel.local_control)
             }
         };
-        place.address.set_port(port.unwrap_or(data.port()));
+        place.address.set_port(port.unwrap_or_else(|| data.port()));
         (*data, *control) = (place.address, place.address);
         channel
     }
