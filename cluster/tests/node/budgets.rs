@@ -60,6 +60,16 @@ fn turn_until<T>(members: &mut [Invoked], mut there: impl FnMut() -> Option<T>) 
     }
 }
 
+fn place_bid(members: &mut [Invoked], requester: &mut Requester, id: i64) {
+    let bid = Bid {
+        id,
+        customer_id: 1,
+        price: id,
+    };
+    requester.begin(&bid.encode(32), Now::read());
+    turn_until(members, || requester.poll(Now::read()).unwrap().map(|_| ()));
+}
+
 /// Returns the total datagrams, system calls, io_uring entries, duty cycles and empty duty cycles of all members so far.
 fn spent(members: &[Invoked], scheduler: &CountingScheduler) -> [u64; 5] {
     let [duty_cycles, empty] = scheduler.counts();
@@ -98,15 +108,7 @@ fn a_bid_costs_three_members_five_datagrams() {
     let mut costs = [const { Vec::new() }; 5];
     for id in 0..BIDS {
         let before = spent(&members[..3], &scheduler);
-        let bid = Bid {
-            id,
-            customer_id: 1,
-            price: id,
-        };
-        requester.begin(&bid.encode(32), Now::read());
-        turn_until(&mut members, || {
-            requester.poll(Now::read()).unwrap().map(|_| ())
-        });
+        place_bid(&mut members, &mut requester, id);
         for (at, after) in spent(&members[..3], &scheduler).into_iter().enumerate() {
             costs[at].push(after - before[at]);
         }
@@ -150,15 +152,7 @@ fn a_synced_bid_is_one_direct_write_on_the_ring_unless_a_setting_forbids_that() 
         }));
         let before = members[0].io_work().unwrap().1.ring_direct_writes;
         for id in 0..BIDS {
-            let bid = Bid {
-                id,
-                customer_id: 1,
-                price: id,
-            };
-            requester.begin(&bid.encode(32), Now::read());
-            turn_until(&mut members, || {
-                requester.poll(Now::read()).unwrap().map(|_| ())
-            });
+            place_bid(&mut members, &mut requester, id);
         }
         let (backend, work) = members[0].io_work().unwrap();
         let writes = (work.ring_direct_writes - before).cast_signed();
