@@ -192,7 +192,7 @@ impl Catalog {
     /// [`RefusedEdit`] if the file cannot grow enough.
     pub fn added_with(&mut self, new: Replacement) -> Result<(i64, Changes), RefusedEdit> {
         let id = self.next_recording_id;
-        let recording = new.content.recording(id, new.stop);
+        let recording = new.content.recording(id, new.stop).with_owner_hash();
         let frame_length = self.frame_length_of(&recording);
         let mut changes = Changes::default();
         self.grow(frame_length as u64, &mut changes)?;
@@ -344,7 +344,7 @@ impl Catalog {
         if let Some(slot) = self.entries.get_mut(&id) {
             slot.seal.on_replacement();
         }
-        self.exchanged(recording)
+        self.exchanged(recording.with_owner_hash())
     }
 
     /// Changes the original and stripped channels of a recording.
@@ -358,6 +358,16 @@ impl Catalog {
         stripped: &str,
     ) -> Result<Changes, RefusedEdit> {
         let recording = self.with_channel(id, original, stripped)?;
+        self.exchanged(recording.with_owner_hash())
+    }
+
+    /// Replaces both channels by what damage has left of them. The recording keeps its owner.
+    pub(super) fn channel_restored(
+        &mut self,
+        id: i64,
+        channel: &str,
+    ) -> Result<Changes, RefusedEdit> {
+        let recording = self.with_channel(id, channel, channel)?;
         self.exchanged(recording)
     }
 

@@ -15,9 +15,11 @@ use crate::{
 pub struct Recording {
     /// The recording id. Ids increase and are never reused.
     pub id: i64,
-    /// The id of the control session that last extended the recording, or 0 if none did.
+    /// The id of the control session that last extended the recording. If none did, it is 0, or a
+    /// hash for a cluster member's snapshot (07 §9.1).
     pub control_session_id: i64,
-    /// The correlation id of the request that last extended the recording, or 0 if none did.
+    /// The correlation id of the request that last extended the recording. If none did, it is 0, or
+    /// the complement of that hash.
     pub correlation_id: i64,
     /// The time at which the recording started.
     pub start_timestamp_ms: i64,
@@ -61,6 +63,9 @@ pub(super) enum ChannelDamage {
 
 /// Aeron's null value for positions and timestamps.
 pub(super) const NULL: i64 = -1;
+
+/// The channel parameter that names the cluster member to which a snapshot belongs.
+const OWNER_PARAMETER: &str = "taranis-owner";
 
 impl Recording {
     /// Validates a descriptor and converts it to a recording.
@@ -133,11 +138,39 @@ impl Recording {
     }
 
     /// Returns whether the recording has this stream id and its original channel contains
-    /// `fragment` (07 §6). An empty fragment matches every channel.
+    /// `fragment` (07 §6). An empty fragment matches every channel. The mark of a snapshot's owner is
+    /// compared with its stored hash instead, because the channel may be damaged (07 §9.1).
     pub fn is_of(&self, stream_id: i32, fragment: &[u8]) -> bool {
+        if self.stream_id != stream_id {
+            return false;
+        }
+        if self.has_owner_hash() && is_owner(fragment) {
+            return self.control_session_id == self.hash_of(fragment);
+        }
         let channel = self.original_channel.as_bytes();
-        self.stream_id == stream_id
-            && (fragment.is_empty() || channel.windows(fragment.len()).any(|part| part == fragment))
+        fragment.is_empty() || channel.windows(fragment.len()).any(|part| part == fragment)
+    }
+
+    /// Stores the hash of the owner that the original channel names, or removes an earlier one. It
+    /// takes the place of the ids of an extension, so an extended recording gets none.
+    pub(super) fn with_owner_hash(mut self) -> Self {
+        if self.has_owner_hash() || (self.control_session_id, self.correlation_id) == (0, 0) {
+            let uri = ChannelUri::parse(&self.original_channel).ok();
+            let owner = uri.as_ref().and_then(|it| it.get(OWNER_PARAMETER));
+            let hash = owner.map(|it| self.hash_of(it.as_bytes()));
+            (self.control_session_id, self.correlation_id) = hash.map_or((0, 0), |it| (it, !it));
+        }
+        self
+    }
+
+    const fn has_owner_hash(&self) -> bool {
+        self.control_session_id == !self.correlation_id
+    }
+
+    /// The hash includes the start time, because Aeron keeps both ids when it replaces a descriptor.
+    fn hash_of(&self, owner: &[u8]) -> i64 {
+        let bytes = [owner, &self.start_timestamp_ms.to_le_bytes()].concat();
+        (i64::from(crc32fast::hash(&bytes)) << 32) | i64::from(crc32c::crc32c(&bytes))
     }
 
     /// Checks the original channel against the stripped one, which holds a copy of its alias.
@@ -177,6 +210,11 @@ impl Recording {
             base: self.segment_base(position),
         }
     }
+}
+
+/// Returns whether a text has the form of a value of [`OWNER_PARAMETER`].
+fn is_owner(text: &[u8]) -> bool {
+    text.starts_with(b"cluster") && text.ends_with(b".snapshot")
 }
 
 fn is_well_formed(channel: &str) -> bool {

@@ -121,7 +121,7 @@ fn restore_channels(disk: &mut dyn Disk, path: &Path, catalog: &mut Catalog) -> 
     for (id, damage, original) in damaged.collect::<Vec<_>>() {
         if let ChannelDamage::Restorable(channel) = &damage
             && let Ok(Room::Here { .. }) = catalog.room_to_update_channel(id, channel, channel)
-            && let Ok(changes) = catalog.channel_updated(id, channel, channel)
+            && let Ok(changes) = catalog.channel_restored(id, channel)
         {
             write(disk, path, changes)?;
             disk.sync(path)?;

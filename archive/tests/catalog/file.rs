@@ -4,7 +4,7 @@ use std::path::Path;
 
 use taranis_archive::{
     catalog::{
-        self, Catalog, CatalogFile, Changes, Room, Stop,
+        self, Catalog, CatalogFile, Changes, Replacement, Room, Stop,
         layout::{FILE_NAME, HEADER_LENGTH},
     },
     checksum::Checksum,
@@ -121,6 +121,27 @@ fn the_alias_of_a_snapshot_or_an_output_stream_survives_damage_to_one_of_its_cop
             assert_eq!(has_alias(&found), !is_other_id, "{found:?}");
         }
     }
+}
+
+#[test]
+fn a_deliberate_edit_changes_the_owner_of_a_snapshot() {
+    let owners = ["cluster0.member0.snapshot", "cluster0.member1.snapshot"];
+    let channels = owners.map(|it| format!("aeron:ipc?taranis-owner={it}"));
+    let (mut catalog, mut new) = (Catalog::new(1_024, None), new_recording(0, 1 << 20, 123));
+    new.original_channel.clone_from(&channels[0]);
+    drop(catalog.added(new).unwrap());
+    let first = catalog.get(0).unwrap().clone();
+    let found = |it: &Catalog| {
+        owners.map(|owner| it.get(0).unwrap().is_of(first.stream_id, owner.as_bytes()))
+    };
+    assert_eq!(found(&catalog), [true, false]);
+    for (channel, expected) in [("aeron:ipc", [false; 2]), (&channels[1], [false, true])] {
+        drop(catalog.channel_updated(0, channel, "aeron:ipc").unwrap());
+        assert_eq!(found(&catalog), expected);
+    }
+    let copy = Replacement::empty_copy(first.clone());
+    drop(catalog.replaced(0, copy).unwrap());
+    assert_eq!(found(&catalog), [true, false]);
 }
 
 #[test]

@@ -53,6 +53,7 @@ plans! {
     install_finds_a_late_orphan,
     install_finds_an_active_orphan,
     install_on_a_full_disk,
+    interrupted_snapshot_loses_its_channel,
     invalid_header_hides_the_third_copy,
     kill_then_power_cut_keeps_the_log,
     late_follower_has_longest_log,

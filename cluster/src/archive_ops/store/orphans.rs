@@ -4,7 +4,8 @@
 //! recordings. The archive may also hold recordings of other clusters and of applications, so a
 //! recording is an orphan only if all of these conditions hold:
 //!
-//! - Its channel names this member as its [`Owner`].
+//! - Its channel names this member as its [`Owner`]. A Taranis archive judges that by a hash, which
+//!   outlasts damage to the channel (07 §9.1).
 //! - It is newer than the log's recording. Older ones belong to a log that an operator has replaced
 //!   or whose recording log was lost, and they are the operator's to delete.
 //! - The recording log does not name it while no snapshot is in progress.

@@ -1,6 +1,10 @@
 //! Tests that unreferenced recordings are deleted, wherever a kill or a failure interrupts the
 //! process that creates them.
 
+use taranis_archive::catalog::{
+    Catalog, Recording, Replacement,
+    layout::{ALIGNMENT, ENTRY_BLOCK_AT, ENTRY_BLOCK_LENGTH, HEADER_LENGTH, RawEntry},
+};
 use taranis_runtime::__private::SimAction;
 
 use super::*;
@@ -82,6 +86,122 @@ fn a_member_killed_before_an_install_completes_keeps_its_old_log_until_it_is_rep
     let old = [(0, 100), (1, 106), (2, 107)];
     let old = old.map(|(id, stream)| format!("recording {id} of stream {stream}"));
     assert_eq!(stage.leaks(member), old);
+}
+
+const CATALOG: &str = "archive/archive.catalog";
+
+/// Returns the fixture, a follower that was killed as it began to record a part of its second snapshot
+/// on this stream, and that recording.
+fn interrupt_snapshot(stream_id: i32) -> (Stage, usize, Recording) {
+    let (mut stage, leader) = Stage::new(1).started();
+    let (member, part) = ((leader + 1) % 3, format!("of stream {stream_id}"));
+    stage.call(5);
+    stage.snapshot(&ALL);
+    stage.call(5);
+    stage.until("a snapshot is ordered", |it| it.order_snapshot().is_some());
+    stage.step_until("the recording exists", |stage| {
+        stage.leaks(member).iter().any(|it| it.ends_with(&part))
+    });
+    kill_now(&mut stage, member);
+    assert!(stage.leaks(member).iter().any(|it| it.ends_with(&part)));
+    let last = catalog_of(&stage, member).from(0).last().unwrap().clone();
+    (stage, member, last)
+}
+
+fn catalog_of(stage: &Stage, at: usize) -> Catalog {
+    Catalog::decode(&stage.read_file(at, &data(CATALOG)).unwrap(), None).unwrap()
+}
+
+/// Damages the strings of these recordings in a machine's catalog.
+fn damage_strings(stage: &mut Stage, at: usize, ids: RangeInclusive<i64>, damage: fn(&mut [u8])) {
+    let sound = stage.read_file(at, &data(CATALOG)).unwrap();
+    let (mut file, mut next) = (sound.clone(), HEADER_LENGTH);
+    while let Some(entry) = RawEntry::decode(&sound, next, ALIGNMENT).unwrap() {
+        let strings = (next + ENTRY_BLOCK_AT) as usize + ENTRY_BLOCK_LENGTH;
+        next += entry.frame.len() as u64;
+        if ids.contains(&entry.descriptor().unwrap().recording_id) {
+            damage(&mut file[strings..next as usize]);
+        }
+    }
+    stage.write_file(at, &data(CATALOG), &file);
+}
+
+/// Returns the bytes from the cluster id in an owner's mark on.
+fn from_cluster_id(strings: &mut [u8]) -> &mut [u8] {
+    let start = strings.windows(8).position(|it| it == b"=cluster").unwrap();
+    &mut strings[start + 8..]
+}
+
+/// Interrupts a snapshot in the service's part, and then in the module's, which follows it.
+fn deletes_an_interrupted_snapshot_despite(damage: fn(&mut [u8])) {
+    for stream_id in [106, 107] {
+        let (mut stage, member, last) = interrupt_snapshot(stream_id);
+        damage_strings(&mut stage, member, 1..=last.id, damage);
+        stage.rejoin(member);
+        stage.await_no_leaks(member);
+        // The complete snapshot has the same damage, and must have been spared.
+        let catalog = catalog_of(&stage, member);
+        assert!(catalog.get(1).is_some() && catalog.get(2).is_some());
+    }
+}
+
+#[test]
+fn an_interrupted_snapshot_is_deleted_although_both_its_channels_are_lost() {
+    deletes_an_interrupted_snapshot_despite(|it| it.fill(0));
+}
+
+#[test]
+fn an_interrupted_snapshot_is_deleted_although_its_stripped_channel_has_replaced_the_original() {
+    deletes_an_interrupted_snapshot_despite(|it| from_cluster_id(it).fill(0));
+}
+
+#[test]
+fn an_interrupted_snapshot_is_deleted_although_its_mark_has_a_flipped_bit() {
+    deletes_an_interrupted_snapshot_despite(|it| from_cluster_id(it)[0] ^= 1);
+}
+
+/// Gives a member's archive a recording that differs from its interrupted snapshot only in the mark.
+fn keeps_a_foreign_recording(mark: &str, damage: fn(&mut [u8])) {
+    let (mut stage, member, mut foreign) = interrupt_snapshot(106);
+    let channel = &mut foreign.original_channel;
+    *channel = channel.replace("taranis-owner=cluster0", mark);
+    let mut catalog = catalog_of(&stage, member);
+    let (id, _) = (catalog.added_with(Replacement::empty_copy(foreign))).unwrap();
+    stage.write_file(member, &data(CATALOG), &catalog.image());
+    damage_strings(&mut stage, member, id..=id, damage);
+    stage.rejoin(member);
+    stage.snapshot(&ALL);
+    stage.run_for(SECOND_NS);
+    let kept = format!("recording {id} of stream 106");
+    assert_eq!(stage.leaks(member), [kept]);
+}
+
+#[test]
+fn a_foreign_recording_is_kept_although_both_its_channels_are_lost() {
+    keeps_a_foreign_recording("user=", |it| it.fill(0));
+}
+
+#[test]
+fn a_foreign_recording_is_kept_although_a_flipped_bit_gives_it_the_mark_of_this_member() {
+    keeps_a_foreign_recording("taranis-owner=cluster1", |it| from_cluster_id(it)[0] ^= 1);
+}
+
+#[test]
+fn a_backup_deletes_an_unfinished_copy_although_both_its_channels_are_lost() {
+    let mut stage = Stage::new(1);
+    stage.pieces = 1_000;
+    stage.start_all();
+    stage.purge(&ALL);
+    stage.start_backup();
+    stage.step_until("it has a part", |it| {
+        listed(it, BACKUP) > 0 && is_copying(it, BACKUP)
+    });
+    kill_now(&mut stage, BACKUP);
+    assert_ne!(stage.leaks(BACKUP), [""; 0]);
+    damage_strings(&mut stage, BACKUP, 0..=i64::MAX, |it| it.fill(0));
+    stage.purge(&ALL);
+    stage.back_up();
+    stage.await_no_leaks(BACKUP);
 }
 
 /// Returns the fixture and a member on a new disk. It has stopped because it could not write
