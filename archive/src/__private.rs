@@ -49,8 +49,13 @@ pub fn map_where_safe(
 
 /// Makes an archive that syncs write directly into zeroed blocks, if recovery loses no safety by it. With
 /// `may_choose_mode`, that applies to a cluster's log although `write_mode` is buffered.
-pub fn zero_where_safe(setup: &mut ArchiveSetup, disk: &mut dyn Disk, may_choose_mode: bool) {
-    setup.zero_where_safe(disk, may_choose_mode);
+pub fn zero_where_safe(
+    setup: &mut ArchiveSetup,
+    disk: &mut dyn Disk,
+    has_sums: bool,
+    may_choose_mode: bool,
+) {
+    setup.zero_where_safe(disk, has_sums, may_choose_mode);
 }
 
 /// Returns whether the bytes of a catalog file say that a recording is completely on disk.

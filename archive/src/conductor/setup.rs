@@ -317,14 +317,19 @@ impl ArchiveSetup {
         Ok(setup)
     }
 
-    pub(crate) fn zero_where_safe(&mut self, disk: &mut dyn Disk, may_choose_mode: bool) {
+    pub(crate) fn zero_where_safe(
+        &mut self,
+        disk: &mut dyn Disk,
+        has_sums: bool,
+        may_choose_mode: bool,
+    ) {
         let (context, directory) = (&self.context, &self.context.dir);
         let (zeroing, fallback) = match (context.durability(), context.write_mode) {
             (Durability::OnDisk, WriteMode::Direct) => (Zeroing::All, "without zeros ahead"),
             (Durability::OnDisk, _) if may_choose_mode => (Zeroing::Logs, "through the page cache"),
             _ => return,
         };
-        let obstacle = obstacle_to_zeros(context, disk, directory).or_else(|| {
+        let obstacle = obstacle_to_zeros(context, has_sums, disk, directory).or_else(|| {
             let error = mapped_note::create(disk, directory).err()?;
             let path = directory.join(mapped_note::FILE_NAME);
             Some(format!("{} cannot be created: {error}", path.display()))

@@ -59,7 +59,16 @@ impl Zeroing {
 }
 
 /// Returns why an archive that syncs cannot write into zeroed blocks in `directory`, if it cannot.
-pub fn obstacle_to_zeros(context: &Context, disk: &dyn Disk, directory: &Path) -> Option<String> {
+/// `has_sums` says whether it records sector checksums.
+pub fn obstacle_to_zeros(
+    context: &Context,
+    has_sums: bool,
+    disk: &dyn Disk,
+    directory: &Path,
+) -> Option<String> {
+    if !has_sums {
+        return Some("integrity.checksums is off".to_owned());
+    }
     // In a zeroed block, only a frame's checksum shows that a power failure has torn it.
     if context.record_checksum.is_none() {
         return Some("archive.record_checksum is not set".to_owned());

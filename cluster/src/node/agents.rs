@@ -182,10 +182,13 @@ pub(crate) fn archive(
         None if may_map => setup = map_where_safe(setup, &mut *environment.disk)?,
         Some(false) | None => {}
     }
-    if scrub.is_some() {
-        let may_choose_mode = !settings.has_chosen_write_mode();
-        zero_where_safe(&mut setup, &mut *environment.disk, may_choose_mode);
-    }
+    let (has_sums, may_choose_mode) = (scrub.is_some(), !settings.has_chosen_write_mode());
+    zero_where_safe(
+        &mut setup,
+        &mut *environment.disk,
+        has_sums,
+        may_choose_mode,
+    );
     if let Some(hold) = send_hold {
         stop_with_driver(&mut setup, hold);
     }

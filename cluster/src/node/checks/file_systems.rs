@@ -23,7 +23,7 @@ use super::{
 use crate::{
     command_line::bytes,
     node::{
-        NodeError,
+        NodeError, NodeSettings,
         directories::{Role, unusable},
     },
 };
@@ -111,12 +111,7 @@ fn left_by_root(key: &str, directory: &Path) -> Option<Finding> {
 pub(super) fn direct_writes(subject: &Subject<'_>) -> Finding {
     let storage = &subject.settings.archive.storage;
     if storage.file_sync_level > 0 && !subject.settings.has_chosen_write_mode() {
-        return Finding::ok(
-            match obstacle_to_zeros(storage, &OsDisk, &existing(&storage.dir)) {
-                Some(reason) => format!("the log goes through the page cache, because {reason}"),
-                None => "the log is written directly, into zeroed blocks".to_owned(),
-            },
-        );
+        return synced_log(subject.settings);
     }
     if storage.write_mode != WriteMode::Direct {
         return Finding::ok("not needed, because archive.write_mode is buffered");
@@ -132,6 +127,29 @@ pub(super) fn direct_writes(subject: &Subject<'_>) -> Finding {
         }
         Err(cause) => Status::Unknown.because(
             format!("{place}: {cause}"),
+            "Run this command as the node's user, while the disk has room.",
+        ),
+    }
+}
+
+/// Says how an archive that syncs, and may choose its mode, writes the log.
+fn synced_log(settings: &NodeSettings) -> Finding {
+    let storage = &settings.archive.storage;
+    let directory = existing(&storage.dir);
+    let has_sums = settings.added.integrity.scrub(settings).is_some();
+    if let Some(reason) = obstacle_to_zeros(storage, has_sums, &OsDisk, &directory) {
+        return Finding::ok(format!(
+            "the log goes through the page cache, because {reason}"
+        ));
+    }
+    // The archive must also create its note for recovery. A check must not leave that note behind.
+    match tempfile::tempfile_in(directory) {
+        Ok(_) => Finding::ok("the log is written directly, into zeroed blocks"),
+        Err(cause) => Status::Unknown.because(
+            format!(
+                "the log goes through the page cache unless the node can create a file in {}: {cause}",
+                storage.dir.display()
+            ),
             "Run this command as the node's user, while the disk has room.",
         ),
     }
@@ -281,6 +299,28 @@ mod tests {
     }
 
     #[test]
+    fn zeroed_blocks_are_promised_only_with_sector_checksums_and_room_for_the_note() {
+        let fresh = taranis_runtime::testing::FreshDir::on_disk("zeroed-blocks");
+        fs::write(fresh.join("file"), "").unwrap();
+        let found = |name: &str, checksums: &str| {
+            let mut settings = NodeSettings::default().with_archive_dir(fresh.join(name));
+            settings.set("archive.file_sync_level", "1").unwrap();
+            settings.set("archive.record_checksum", "CRC-32C").unwrap();
+            settings.set("integrity.checksums", checksums).unwrap();
+            let subject = Subject::new(&settings, &[Part::Archive], OwnNode::Stopped, false);
+            direct_writes(&subject).found
+        };
+        for checksums in ["false", ""] {
+            assert!(found("new", checksums).ends_with("integrity.checksums is off"));
+        }
+        assert!(found("file/new", "true").contains("page cache"));
+        let has_zeros = OsDisk.overwrites_in_place(fresh.path())
+            && OsDisk.try_direct_write(fresh.path()).is_ok();
+        assert_eq!(found("new", "true").contains("zeroed blocks"), has_zeros);
+        assert_eq!(fs::read_dir(fresh.path()).unwrap().count(), 1);
+    }
+
+    #[test]
     fn a_directory_that_cannot_work_is_refused_and_a_doubtful_one_is_not() {
         let fresh = taranis_runtime::testing::FreshDir::in_shm("directories");
         fs::write(fresh.join("recording.log"), "").unwrap();
@@ -290,8 +330,7 @@ mod tests {
             ("recording.log/below", "1", Status::Fail, "archive.dir=`"),
             ("", "1", Status::Fail, "swapped"),
         ] {
-            let mut settings =
-                crate::node::NodeSettings::default().with_archive_dir(fresh.join(name));
+            let mut settings = NodeSettings::default().with_archive_dir(fresh.join(name));
             settings.set("archive.file_sync_level", level).unwrap();
             let finding = directories(&Subject::new(
                 &settings,
