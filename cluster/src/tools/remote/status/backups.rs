@@ -8,6 +8,7 @@ use crate::{
 };
 
 const HEADS: [&str; 4] = ["host", "lag_bytes", "last_contact_ms", "disk_full"];
+const NOT_BEGUN: &str = "; it does not copy the log yet. If that lasts, its own log says why";
 
 /// Each backup, as of its latest query to any member.
 #[derive(Clone, Debug)]
@@ -17,6 +18,8 @@ pub(super) struct Backups(Vec<Backup>);
 struct Backup {
     host: String,
     lag: Option<i64>,
+    /// Whether it reports its progress, and has none. Java's backups and earlier releases report nothing.
+    has_not_begun: bool,
     age_ms: i64,
     free_bytes: Option<i64>,
 }
@@ -43,6 +46,7 @@ impl Backups {
         let backups = latest.into_iter().map(|it| Backup {
             host: printable(it.host.as_bytes()),
             lag: it.lag,
+            has_not_begun: it.backup_id.is_some() && it.lag.is_none(),
             age_ms: it.age_ms,
             free_bytes: it.free_bytes,
         });
@@ -55,7 +59,8 @@ impl Backups {
             let lag = it.lag.map_or_else(|| "unknown".to_owned(), size);
             let full = it.free_bytes.map(|it| format!("; {}", full_disk(it)));
             let (host, age, full) = (&it.host, ago(it.age_ms), full.unwrap_or_default());
-            format!("backup on {host}: lag {lag}, contact {age}{full}\n")
+            let idle = if it.has_not_begun { NOT_BEGUN } else { "" };
+            format!("backup on {host}: lag {lag}, contact {age}{full}{idle}\n")
         });
         lines.collect()
     }

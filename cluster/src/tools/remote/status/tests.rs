@@ -517,7 +517,13 @@ fn each_backup_has_one_line_from_its_latest_query() {
             backup("a", Some(1), 4_000, Some(0)),
             backup("a", Some(2), 0, None),
         ],
-        vec![backup("a", None, 14_000, None)],
+        vec![
+            backup("a", None, 14_000, None),
+            KnownBackup {
+                lag: None,
+                ..backup("b", Some(1), 0, None)
+            },
+        ],
     ];
     let lists = lists.map(|it| known(&[], &it));
     let status = status([0, 1, 2].map(|id| {
@@ -529,9 +535,10 @@ fn each_backup_has_one_line_from_its_latest_query() {
     let text = status.to_text();
     let end = "\nbackup on a: lag 4.00 kB, contact 4 s ago; its disk is full (0 free)\n\
                backup on a: lag 0, contact 0 ms ago\n\
+               backup on b: lag unknown, contact 0 ms ago; it does not copy the log yet. If that lasts, its own log says why\n\
                backup on java : lag unknown, contact 10 min ago\n";
     assert!(
-        text.ends_with(end) && text.matches("backup on").count() == 3,
+        text.ends_with(end) && text.matches("backup on").count() == 4,
         "{text}"
     );
     assert!(status.is_healthy());
