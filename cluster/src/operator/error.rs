@@ -275,7 +275,7 @@ const fn advice(is_accepted: bool) -> &'static str {
     if is_accepted {
         "The cluster goes on with it; run the command again to wait for it"
     } else {
-        "It is safe to run the command again"
+        "It is safe to run the command again. If no member leads, `taranis cluster status` says why"
     }
 }
 

@@ -2,7 +2,7 @@
 //! (09 §19.4 K).
 
 use std::{
-    fs,
+    fs, io,
     os::unix::fs::{MetadataExt as _, lchown},
     path::Path,
 };
@@ -46,6 +46,9 @@ pub struct StoppedMember<'a> {
     _locks: Vec<DirectoryLock>,
 }
 
+const NO_DATA: &str = "the file is missing, so this directory has no member's data. Check cluster.dir, \
+    or copy a backup's data there first";
+
 const fn refused(why: String) -> OperatorError {
     OperatorError::Refused { why }
 }
@@ -60,7 +63,11 @@ impl<'a> StoppedMember<'a> {
         let directories = directories_of(settings);
         // Check this first, so that no lock file is left in an unrelated directory.
         let path = directories.cluster.join(recording_log::layout::FILE_NAME);
-        fs::metadata(&path).map_err(of_file(&path))?;
+        let explain = |error: io::Error| match error.kind() {
+            io::ErrorKind::NotFound => io::Error::new(error.kind(), NO_DATA),
+            _ => error,
+        };
+        (fs::metadata(&path).map_err(explain)).map_err(of_file(&path))?;
         Self::lock(settings)
     }
 
@@ -329,7 +336,7 @@ fn has_never_joined(settings: &NodeSettings) -> bool {
 /// Checks that a directory is missing, or holds nothing that a node has written.
 fn check_empty(directory: &Path, both: Directories<'_>) -> Result<(), OperatorError> {
     let entries = match fs::read_dir(directory) {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         listed => listed.map_err(of_file(directory))?,
     };
     let interrupted = format!("{}.new", roster_file::FILE_NAME);

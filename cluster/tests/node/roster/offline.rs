@@ -207,6 +207,10 @@ fn a_cluster_with_a_roster_is_seeded_and_is_restored_from_its_backup() {
     backup.await_position(kept.position);
     backup.terminate();
     cluster.nodes.kill(0);
+    fs::remove_file(cluster.nodes.cluster_dir(0).join("recording.log")).unwrap();
+    for command in ["force --accept-loss", "static"] {
+        cluster.expect(cluster.offline(0, command), 1, "copy a backup's data");
+    }
     backup.restore((&cluster.nodes.archive_dir(0), &cluster.nodes.cluster_dir(0)));
     cluster.expect(cluster.offline(0, "force --accept-loss"), 0, "only member");
     cluster.nodes.start_node(0);
