@@ -3,7 +3,7 @@
 use hdrhistogram::Histogram;
 
 /// The highest latency that the histogram can distinguish: one minute.
-const LONGEST_NS: u64 = 60_000_000_000;
+pub(crate) const LONGEST_NS: u64 = 60_000_000_000;
 
 /// The numbers of heap allocations during a measurement, after its warm-up.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

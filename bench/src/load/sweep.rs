@@ -12,7 +12,7 @@ use taranis_runtime::pin::{self, Core};
 use super::{
     RateResult, Recorder, Schedule, charts, interval_log, intervals::Intervals, step::Step,
 };
-use crate::{affinity::on_cores, error::BenchError, hgrm};
+use crate::{affinity::on_cores, error::BenchError, hgrm, measured::LONGEST_NS};
 
 const CHARTS: [&str; 2] = ["latency-by-rate.svg", "latency-over-time.svg"];
 /// The title and the width of each column before the verdict.
@@ -136,7 +136,7 @@ impl Sweep {
         for it in &self.results {
             let at = |quantile| match it.latencies().histogram().len() {
                 0 => "-".to_owned(),
-                _ => time(it.latencies().at(quantile)),
+                _ => latency(it.latencies().at(quantile)),
             };
             let cells = [
                 &[it.rate(), it.answered(), it.step.achieved_rate()].map(grouped)[..],
@@ -153,6 +153,14 @@ impl Sweep {
     }
 }
 
+/// Formats a latency. The histogram does not tell how far one is above its limit.
+fn latency(ns: u64) -> String {
+    match ns {
+        LONGEST_NS.. => format!(">{}", time(LONGEST_NS)),
+        _ => time(ns),
+    }
+}
+
 fn prepare(path: &Path) -> Result<ResultFile, BenchError> {
     ResultFile::prepare(path).map_err(BenchError::system(path.display().to_string()))
 }
@@ -161,4 +169,19 @@ fn prepare(path: &Path) -> Result<ResultFile, BenchError> {
 pub(super) fn write(path: &Path, text: &str) -> Result<(), BenchError> {
     let written = prepare(path)?.write(text);
     written.map_err(BenchError::system(path.display().to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::measured::Trips;
+
+    #[test]
+    fn a_latency_beyond_the_histogram_is_shown_as_a_lower_bound() {
+        for (seconds, expected) in [(59, "59.0 s"), (61, ">60.0 s"), (3_600, ">60.0 s")] {
+            let mut trips = Trips::new();
+            trips.record(seconds * 1_000_000_000);
+            assert_eq!(latency(trips.max()), expected);
+        }
+    }
 }
