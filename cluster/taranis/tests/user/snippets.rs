@@ -15,7 +15,7 @@ use taranis::{
     },
     config::system_environment,
     node::{NodeError, NodeSettings, Supervisor, run_member},
-    replay::{Comparison, RecordedLog, Replay},
+    replay::{RecordedLog, Replay},
     testing::{Failure, ServiceTest, TestCluster},
     typed::{Client, Service},
 };
@@ -206,8 +206,11 @@ fn debug_a_request() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-fn compare_builds(log: &RecordedLog, old: Total, new: Total) -> Result<(), Box<dyn Error>> {
-    let comparison = Comparison::of(log, old, new)?;
+fn compare_builds(old: Total, new: Total) -> Result<(), Box<dyn Error>> {
+    use taranis::replay::{Comparison, RecordedLog};
+
+    let log = RecordedLog::open("copy/cluster", "copy/archive")?;
+    let comparison = Comparison::of(&log, old, new)?;
     if comparison.difference.is_some() || !comparison.has_compared_state {
         return Err(comparison.to_string().into());
     }
