@@ -1,6 +1,11 @@
 //! Tests of the `io_uring` backend.
 
-use std::{collections::BTreeSet, fs};
+use std::{
+    collections::BTreeSet,
+    fs, io,
+    os::{fd::AsRawFd as _, unix::fs::OpenOptionsExt as _},
+    path::Path,
+};
 
 use io_uring::{EnterFlags, IoUring};
 use taranis_runtime::{
@@ -178,6 +183,35 @@ fn a_failed_send_does_not_cause_all_later_sends_to_be_resubmitted() {
     assert!(entries <= 2 * SENDS as u64, "{entries} entries");
 }
 
+/// Returns whether the file system takes a non-blocking direct write into a block that is only allocated.
+/// If it does not, as ext4 in Linux 6.1, the backend must make such writes with a system call.
+fn takes_first_writes(directory: &Path) -> bool {
+    #[repr(align(4096))]
+    struct Page([u8; PAGE]);
+
+    let mut options = fs::OpenOptions::new();
+    options.write(true).create_new(true);
+    let options = options.custom_flags(libc::O_DIRECT);
+    let (file, mut page) = (
+        options.open(directory.join("first")).unwrap(),
+        Page([1; PAGE]),
+    );
+    let vector = libc::iovec {
+        iov_base: page.0.as_mut_ptr().cast(),
+        iov_len: PAGE,
+    };
+    // SAFETY: the descriptor is open, and the vector describes the page, which outlives the calls.
+    let written = unsafe {
+        assert_eq!(libc::fallocate(file.as_raw_fd(), 0, 0, PAGE as i64), 0);
+        libc::pwritev2(file.as_raw_fd(), &raw const vector, 1, 0, libc::RWF_NOWAIT)
+    };
+    if written < 0 {
+        assert_eq!(io::Error::last_os_error().kind(), io::ErrorKind::WouldBlock);
+        skip::left_out("the file system refuses a non-blocking first write into a block");
+    }
+    written > 0
+}
+
 #[test]
 fn the_ring_carries_direct_writes_and_no_buffered_ones() {
     if !is_here() {
@@ -189,6 +223,10 @@ fn the_ring_carries_direct_writes_and_no_buffered_ones() {
     assert_eq!(work.ring_direct_writes, 0);
     fs::remove_file(directory.path.join("pages")).unwrap();
     let work = conformance::writes_and_reads_back(make(None), &directory.path, FileAccess::Direct);
+    if !takes_first_writes(&directory.path) {
+        assert_eq!(work.ring_direct_writes, 0);
+        return;
+    }
     assert_eq!(work.ring_direct_writes, 16);
     // The 16 writes share one system call, and the sync, the read and file registration need a few
     // more. Parks are not counted.
@@ -264,7 +302,7 @@ fn no_kernel_worker_starts_whatever_is_done() {
         assert_eq!(seats.moved(0, ticket), Ok(7 * PAGE));
     }
     assert_eq!(seats.datagrams(0, 16).len(), 16);
-    assert!(seats.work().ring_direct_writes >= 16);
+    assert!(!takes_first_writes(&directory.path) || seats.work().ring_direct_writes >= 16);
     assert_eq!(workers(), Vec::<String>::new());
 }
 
