@@ -1,7 +1,7 @@
 //! Gives a `rust_decimal::Decimal` its sign back where only a type parameter names it.
 //!
 //! That crate writes a negative zero, but no input makes its `Deserialize` return one. A deserializer can only
-//! mend the result, whose type serde does not require to be `'static`, so `Any` cannot downcast it.
+//! correct the result, whose type serde does not require to be `'static`, so `Any` cannot downcast it.
 
 use std::{any::TypeId, ptr};
 
