@@ -137,24 +137,34 @@ impl<'a> Block<'a> {
     /// reader, the iterator ends early and closes the reader. The block then does not count as read.
     #[inline]
     pub fn fragments(&self) -> impl Iterator<Item = Fragment<'a>> + use<'a> {
-        let mut rest = if self.is_padding { &[] } else { self.bytes() };
-        let (mut position, closed) = (self.position, self.closed);
+        let (terms, mut position, closed) = (self.terms, self.position, self.closed);
         let Place {
             term_id,
+            partition,
             mut offset,
             ..
-        } = self.terms.shape().place(position);
+        } = terms.shape().place(position);
+        let length = if self.is_padding { 0 } else { self.length };
+        let end = (offset + length).min(terms.shape().term_length());
+        // The iterator holds no slice of the block, because the compiler could then assume that it never changes.
         std::iter::from_fn(move || {
-            let header = rest.first_chunk()?;
+            if offset >= end {
+                return None;
+            }
+            // A captured `Term` would keep the iterator from being `Send`.
+            let term = terms.term(partition);
+            // SAFETY: as in `bytes`.
+            let header = unsafe { term.header(offset) };
             // Another process may have changed the length since the scan.
             let frame_length = frame::frame_length(header);
             let words = HeaderWords::of(header);
-            let payload = rest.get(HEADER_LENGTH as usize..frame_length as usize);
-            let Some(payload) = payload.filter(|_| words.is_at(term_id, offset)) else {
+            let fits = (HEADER_LENGTH..=end - offset).contains(&frame_length);
+            if !fits || !words.is_at(term_id, offset) {
                 closed.close();
                 return None;
-            };
-            rest = rest.get(aligned(frame_length) as usize..)?;
+            }
+            // SAFETY: as in `bytes`, and the frame ends within the block, and therefore within the term.
+            let payload = unsafe { term.payload(offset, frame_length) };
             position = position.wrapping_add(aligned(frame_length).into());
             offset += aligned(frame_length);
             let (term_offset, session_id) = halves(words.offset_session);

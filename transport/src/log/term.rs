@@ -263,6 +263,16 @@ impl<'a> Term<'a> {
         unsafe { slice::from_raw_parts(self.frame(offset), length as usize) }
     }
 
+    /// Returns the header of the committed frame at `offset`.
+    ///
+    /// # Safety
+    /// As [`Term::bytes`].
+    #[inline]
+    pub(super) unsafe fn header(self, offset: i32) -> &'a [u8; HEADER_LENGTH as usize] {
+        // SAFETY: a header is within the term for any offset, and the caller guarantees the rest.
+        unsafe { &*self.frame(offset).cast() }
+    }
+
     /// Returns the payload of the committed frame at `offset`.
     ///
     /// # Safety

@@ -98,13 +98,18 @@ proptest! {
     }
 }
 
+/// Programs may rely on these traits of the iterator.
+fn shareable<T: Send + Sync>(fragments: T) -> T {
+    fragments
+}
+
 #[test]
 fn a_block_that_is_cleaned_under_its_handler_does_not_count_as_read() {
     let (log, length) = filled(0, b"old");
     let mut reader = reader_at(&log, 0);
     reader.block_poll(usize::MAX, |block| {
         let clean = |_: &Fragment<'_>| overwrite(&log, 64, &vec![0; length - 64]);
-        assert_eq!(block.fragments().inspect(clean).count(), 1);
+        assert_eq!(shareable(block.fragments()).inspect(clean).count(), 1);
     });
     assert_eq!((reader.is_closed(), reader.position()), (true, 0));
 }
