@@ -91,13 +91,20 @@ fn an_untethered_reader_that_blocks_in_its_handler_gets_nothing_of_later_terms()
         let mut other = world.subscribe(0, &format!("{prefix}{channel}"), STREAM);
         let mut slow = world.subscribe(client, &format!("{prefix}{channel}|tether=false"), STREAM);
         let mut publication = world.publish(0, &channel, STREAM);
+        let mut received = 0;
         let mut send = |world: &mut World, numbers: std::ops::Range<u8>| {
+            let count = usize::from(numbers.end);
             for number in numbers {
                 world.until("a message is taken", |_| {
-                    other.poll(64, |_| {});
+                    received += other.poll(64, |_| {});
                     publication.offer(&[number; 992]).ok()
                 });
             }
+            // Over UDP, the first term is reused only once the last messages have arrived.
+            world.until("all messages arrive", |_| {
+                received += other.poll(64, |_| {});
+                (received == count).then_some(())
+            });
             world.run_for(20 * MS);
         };
         world.run_for(20 * MS);
