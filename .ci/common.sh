@@ -16,6 +16,20 @@ require_commands() {
     apt-get install -y -qq "${missing[@]}"
 } >&2
 
+# Puts Debian 12 from this machine's mirror into the new folder $1. The other arguments go to mmdebstrap.
+unpack_debian() {
+    local mirror
+    require_commands mmdebstrap:mmdebstrap unshare:util-linux
+    apt-get update -qq
+    mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | sed -n 1p)
+    [[ -n $mirror ]] || { echo "This machine's apt configuration names no mirror of Debian."; return 1; }
+    apt-config dump Acquire::http Acquire::https > "$1.proxy.conf"
+    # The mounts of the installation end with their namespace.
+    INITRD=No unshare --mount mmdebstrap --quiet --aptopt="$1.proxy.conf" "${@:2}" \
+        --dpkgopt='path-exclude=/usr/share/doc/*' --dpkgopt='path-exclude=/usr/share/locale/*' \
+        bookworm "$1" "$mirror"
+} >&2
+
 # Prints the path of GROUP:ARTIFACT:VERSION in the local Maven repository, and fetches it if needed.
 maven_jar() {
     local group artifact version
