@@ -16,7 +16,7 @@ use taranis::{
     config::system_environment,
     runtime::{
         signals,
-        testing::{FreshDir, until},
+        testing::{FreshDir, free_ports, until},
     },
 };
 
@@ -30,6 +30,17 @@ pub fn run_child(run: impl Fn(&[String]) -> Result<ExitCode, Box<dyn Error>>) {
     if run(&words).unwrap() != ExitCode::SUCCESS {
         std::process::exit(1);
     }
+}
+
+/// Returns the first of the ports of a cluster, which no other test gets before this process exits. `--port 0` reserves
+/// ports only while `dev` runs, so another test could take them between two runs.
+///
+/// `dev` uses four ports in each of three hundreds. A port that this process has reserved stands for one of 750 such sets,
+/// which all lie below the reserved ports.
+fn first_port() -> u16 {
+    let mut numbers = std::iter::repeat_with(|| free_ports(1)[0] - 20_000);
+    let set = numbers.find(|it| *it < 750).unwrap();
+    10_000 + set / 25 * 300 + set % 25 * 4
 }
 
 /// A working directory with a script that stands for an example's program.
@@ -95,12 +106,12 @@ impl Project {
         fs::read_to_string(self.disk.join(name)).unwrap()
     }
 
-    /// Runs `dev`, on free ports if the cluster is new, and waits for its first leader.
+    /// Runs `dev`, and waits for its first leader. A new cluster gets ports of its own, unless the arguments name some.
     pub fn start_dev(&mut self, arguments: &str) {
-        let port = if self.endpoints.is_empty() {
-            " --port 0"
+        let port = if self.endpoints.is_empty() && !arguments.contains("--port") {
+            format!(" --port {}", first_port())
         } else {
-            ""
+            String::new()
         };
         self.dev = Some(self.start(&format!("{arguments}{port}"), "dev.txt"));
         let text = self.await_dev(" leads.\n");
