@@ -142,7 +142,7 @@ fn serve_in_a_loop(mut connection: BufReader<TcpStream>, project: &Project) {
 #[ignore = "prints figures"]
 fn figures_of_the_gateway_and_of_a_poll_loop() {
     let mut project = Project::new("ledger");
-    project.start_dev("dev --dir data --port 0");
+    project.start_dev("dev --dir data");
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let near = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
     thread::scope(|scope| {

@@ -256,7 +256,7 @@ pub fn output(project: &Project, arguments: &str) -> String {
 #[test]
 fn each_consumer_reads_only_the_events_of_its_own_types_and_a_replay_names_them() {
     let mut project = Project::new("typed::members");
-    project.start_dev("dev --dir data");
+    project.start_dev("dev --dir data --port 0");
     let (endpoints, text) = (project.endpoints.clone(), project.read("dev.txt"));
     let run = |command: &str, rest: &str| {
         output(&project, format!("{command} {endpoints} {rest}").trim())
