@@ -188,14 +188,7 @@ fn a_foreign_recording_is_kept_although_a_flipped_bit_gives_it_the_mark_of_this_
 
 #[test]
 fn a_backup_deletes_an_unfinished_copy_although_both_its_channels_are_lost() {
-    let mut stage = Stage::new(1);
-    stage.pieces = 1_000;
-    stage.start_all();
-    stage.purge(&ALL);
-    stage.start_backup();
-    stage.step_until("it has a part", |it| {
-        listed(it, BACKUP) > 0 && is_copying(it, BACKUP)
-    });
+    let mut stage = backup_that_copies_a_snapshot();
     kill_now(&mut stage, BACKUP);
     assert_ne!(stage.leaks(BACKUP), [""; 0]);
     damage_strings(&mut stage, BACKUP, 0..=i64::MAX, |it| it.fill(0));
@@ -302,8 +295,8 @@ fn is_copying(stage: &Stage, at: usize) -> bool {
     stage.counter(at, type_id::RECORDING_POSITION) > Some(0)
 }
 
-#[test]
-fn a_backup_continues_the_copy_of_a_snapshot_after_a_cut() {
+/// Returns the fixture with a backup that has a part of a large snapshot.
+fn backup_that_copies_a_snapshot() -> Stage {
     let mut stage = Stage::new(1);
     stage.pieces = 1_000;
     stage.start_all();
@@ -312,6 +305,12 @@ fn a_backup_continues_the_copy_of_a_snapshot_after_a_cut() {
     stage.step_until("it has a part", |it| {
         listed(it, BACKUP) > 0 && is_copying(it, BACKUP)
     });
+    stage
+}
+
+#[test]
+fn a_backup_continues_the_copy_of_a_snapshot_after_a_cut() {
+    let mut stage = backup_that_copies_a_snapshot();
     stage.set_links(BACKUP, Act::Cut);
     let errors = |stage: &Stage| stage.counter(BACKUP, type_id::BACKUP_ERRORS);
     stage.until("the copy has failed", |it| errors(it) > Some(0));
