@@ -222,6 +222,8 @@ public class MeasuringPeer
         long rate;
         /** The outbound stream id. Replies use the next id. */
         int stream = 1001;
+        /** Whether a throughput has its result. It goes on after its time until it has a message. */
+        volatile boolean hasResult;
 
         Measurement(final Aeron aeron, final String line)
         {
@@ -278,6 +280,7 @@ public class MeasuringPeer
                 final Thread near = new Thread(() -> put(publication, endNs), "near");
                 near.start();
                 final String result = take(subscription, warmNs, endNs);
+                hasResult = true;
                 near.join();
                 return result;
             }
@@ -287,7 +290,7 @@ public class MeasuringPeer
         {
             final UnsafeBuffer message = message();
             long number = 0;
-            while (System.nanoTime() - endNs < 0)
+            while (System.nanoTime() - endNs < 0 || !hasResult)
             {
                 for (int i = 0; i < BURST; i++)
                 {
@@ -319,7 +322,7 @@ public class MeasuringPeer
                     bytes = taken.bytes;
                     sinceNs = System.nanoTime();
                 }
-                else if (messages >= 0 && nowNs - endNs >= 0)
+                else if (messages >= 0 && nowNs - endNs >= 0 && taken.next > messages)
                 {
                     return "messages=" + (taken.next - messages) + " bytes=" + (taken.bytes - bytes) +
                         " elapsed_ns=" + (nowNs - sinceNs) + " total=" + taken.next;
@@ -366,14 +369,15 @@ public class MeasuringPeer
                     say("STEADY");
                     isSteady = true;
                 }
-                if (nowNs >= endNs && sent == trips.back)
+                final boolean hasTrip = trips.count > 0;
+                if (nowNs >= endNs && sent == trips.back && hasTrip)
                 {
                     break;
                 }
                 final long dueNs = rate == 0 ? nowNs : (long)(sent * (1e9 / rate));
                 final boolean isDue = rate == 0 ? sent == trips.back : nowNs >= dueNs;
                 int work = 0;
-                if (isDue && dueNs < endNs)
+                if (isDue && (dueNs < endNs || !hasTrip))
                 {
                     message.putLong(0, dueNs, ByteOrder.LITTLE_ENDIAN);
                     if (offer(publication, message, size(sent)))

@@ -116,7 +116,8 @@ impl ArchiveBenchmark<'_> {
     fn record(&mut self, plan: TimedPlan) -> Result<String, BenchError> {
         let mut recorded = self.begin()?;
         let mut message = Message::of(plan.longest());
-        let (start_ns, mut put, mut steady) = (self.clock.ns(), MessageCount::default(), None);
+        let (start_ns, mut put) = (self.clock.ns(), MessageCount::default());
+        let mut steady: Option<(MessageCount, u64)> = None;
         let result = loop {
             let now_ns = self.clock.ns() - start_ns;
             match steady {
@@ -124,8 +125,9 @@ impl ArchiveBenchmark<'_> {
                     print_line("STEADY")?;
                     steady = Some((put, now_ns));
                 }
-                Some((before, since_ns)) if now_ns >= plan.warmup_ns + plan.steady_ns => {
-                    let before: MessageCount = before;
+                Some((before, since_ns))
+                    if now_ns >= plan.warmup_ns + plan.steady_ns && put.next > before.next =>
+                {
                     let (messages, bytes) = (put.next - before.next, put.bytes - before.bytes);
                     let elapsed_ns = now_ns - since_ns;
                     break format!(

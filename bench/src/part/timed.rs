@@ -1,5 +1,8 @@
 //! Measurements that run for a fixed duration instead of a fixed message count, so that a slow
 //! system is not measured for longer than a fast one.
+//!
+//! A steady phase goes on until it has a message, because one pause of the machine or of a disk can
+//! outlast a short phase.
 
 use std::{fmt::Write as _, panic, thread};
 
@@ -144,7 +147,9 @@ where
                         print_line("STEADY")?;
                         steady = Some((taken, clock.ns()));
                     }
-                    Some((before, since_ns)) if now_ns >= since_ns + plan.steady_ns => {
+                    Some((before, since_ns))
+                        if now_ns >= since_ns + plan.steady_ns && taken.next > before.next =>
+                    {
                         over.store_release(1); // SYNC bench-over
                         return Ok(format_flow(before, taken, now_ns - since_ns));
                     }
@@ -170,8 +175,8 @@ where
     on_one_thread(pair, |waiter| {
         let (mut step, mut taken) = (create()?, MessageCount::default());
         let mut run_for = |ns: u64| {
-            let clock = Stopwatch::new();
-            while clock.ns() < ns {
+            let (clock, first) = (Stopwatch::new(), taken.next);
+            while clock.ns() < ns || taken.next == first {
                 let work = step(&mut taken)?;
                 waiter.idle(work)?;
             }

@@ -226,14 +226,16 @@ struct Client {
 }
 
 impl Client {
+    /// Sends messages until `end_ns`, and at least one.
     fn run_until(&mut self, end_ns: u64) -> io::Result<Trips> {
         let entry = (HEADERS + self.plan.longest()).next_multiple_of(32);
         let most = (BATCH / entry).max(1);
         let (mut trips, mut batch, plan) = (Trips::new(), vec![1; most * entry], self.plan);
+        let first = self.sent;
         loop {
             let now_ns = self.clock.ns();
             let due_ns = |index| plan.rate.map_or(now_ns, |_| plan.due_ns(index));
-            if due_ns(self.sent) >= end_ns {
+            if due_ns(self.sent) >= end_ns && self.sent > first {
                 return Ok(trips);
             }
             let indexes = self.sent..self.sent + most as u64;

@@ -170,7 +170,7 @@ fn flow(
 ) -> io::Result<Result<String, BenchError>> {
     let printed = print_line("STEADY");
     let (clock, mut count) = (Stopwatch::new(), 0);
-    while printed.is_ok() && count < most && clock.ns() < plan.steady_ns {
+    while printed.is_ok() && count < most && (count == 0 || clock.ns() < plan.steady_ns) {
         work(count)?;
         count += 1;
     }

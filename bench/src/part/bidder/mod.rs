@@ -473,7 +473,7 @@ impl ClusterBenchmark {
         Ok(format_latencies(&trips, sent, elapsed_ns))
     }
 
-    /// Measures the maximum throughput, counting the messages that get a response.
+    /// Measures the maximum throughput, counting the messages that get a response. It goes on until it has one.
     fn flood(&mut self, plan: TimedPlan) -> Result<String, BenchError> {
         let (clock, end_ns) = (Stopwatch::new(), plan.warmup_ns + plan.steady_ns);
         let mut message = Message::of(plan.longest());
@@ -488,7 +488,9 @@ impl ClusterBenchmark {
                     self.print_steady()?;
                     steady = Some((taken.next, now_ns));
                 }
-                Some((before, since_ns)) if now_ns >= end_ns && result.is_none() => {
+                Some((before, since_ns))
+                    if now_ns >= end_ns && taken.next > before && result.is_none() =>
+                {
                     let messages: u64 = taken.next - before;
                     result = Some(format!(
                         "messages={messages} bytes={} elapsed_ns={}",
