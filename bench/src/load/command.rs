@@ -219,7 +219,7 @@ impl Load {
             results.pauses.push((rate, pauses));
             if results.sweep.finish(recorder)?.step.verdict() == Verdict::AllRejected {
                 cli.note(match self.hex {
-                    true => "every request was rejected. Check that each line is a request in the service's encoding, and that the service has the state that it needs",
+                    true => "every request was rejected. Check that each line is a request in the service's encoding, that its version is active, and that the service has the state that it needs",
                     false => "every request was rejected. Each line is sent as text; if the file has hexadecimal digits, add --hex",
                 });
             }

@@ -216,6 +216,7 @@ fn requests_from_a_file_are_paired_by_order_and_rejections_are_counted_apart() {
         notes.contains("every request was rejected") && !notes.contains("responds"),
         "{notes}"
     );
+    assert!(notes.contains("its version is active"), "{notes}");
 
     for (kind, timeout, expected) in [
         (ANSWERED_TWICE, "--timeout=80", "no request awaited one"),

@@ -125,14 +125,14 @@ fn query(cluster: &mut BlockingClient) -> Result<(), ClusterError> {
     Ok(())
 }
 
-fn query_a_follower<S: Service>(
+fn query_a_follower<S: Service<Query = String>>(
     client: &mut Client<S>,
-    key: &S::Query,
 ) -> Result<[S::Answer; 2], ClusterError> {
-    let (answer, position) = client.query_with(QueryOptions::default(), key)?;
+    let key = "colour".to_owned();
+    let (answer, position) = client.query_with(QueryOptions::default(), &key)?;
     let on_member_2 = QueryOptions::default().with_member(2);
     let options = on_member_2.with_level(Level::AtLeast(position));
-    let (same_or_newer, _) = client.query_with(options, key)?;
+    let (same_or_newer, _) = client.query_with(options, &key)?;
     Ok([answer, same_or_newer])
 }
 
