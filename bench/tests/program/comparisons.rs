@@ -4,16 +4,14 @@ use std::{
     env, fs,
     os::unix::fs::symlink,
     process::{Command, Stdio},
-    time::Duration,
 };
 
 use taranis_runtime::testing::{
-    FreshDir,
-    peer::Peer,
+    FreshDir, TIMEOUT,
     skip::{left_out, skipped},
 };
 
-use crate::{program, text};
+use crate::{parts, program, text};
 
 /// With the benchmark's timeouts, a pause of this machine would cause an election.
 const LONG_TIMEOUTS: [&str; 3] = [
@@ -391,19 +389,14 @@ fn idle_streams_and_sessions_are_opened_before_a_measurement() {
             FreshDir::in_shm("bench-idle"),
             FreshDir::on_disk("bench-idle"),
         );
-        let mut part = Command::new(program());
-        part.args(["part", "client"]);
+        let mut part = parts::taranis("client");
         part.args([shm.join("aeron"), disk.join("files")]);
-        let (mut client, timeout) = (
-            Peer::start("client", part).unwrap(),
-            Duration::from_secs(90),
-        );
-        client.ready(timeout).unwrap();
+        let mut client = parts::ready(part);
         client
             .send(&format!("{command} warmup_ms=10 steady_ms=50"))
             .unwrap();
-        assert_eq!(client.line(timeout).unwrap(), "STEADY");
-        let result = client.line(timeout).unwrap();
+        assert_eq!(client.line(TIMEOUT).unwrap(), "STEADY");
+        let result = client.line(TIMEOUT).unwrap();
         assert!(result.starts_with("DONE messages="), "{command}: {result}");
     }
 }

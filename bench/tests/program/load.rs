@@ -29,7 +29,11 @@ use taranis_runtime::{
 use taranis_transport::{counters::type_id::ELECTION_STATE, tools::stat::Stat};
 
 use self::hosts::Hosts;
-use crate::{bench, program, text};
+use crate::{
+    bench,
+    parts::{member, only_member, ready, taranis},
+    program, text,
+};
 
 const HDR_HISTOGRAM: &str =
     ".m2/repository/org/hdrhistogram/HdrHistogram/2.2.2/HdrHistogram-2.2.2.jar";
@@ -40,24 +44,6 @@ const REJECTED: &str = "f8";
 const IGNORED: &str = "f0";
 const ANSWERED_TWICE: &str = "f5";
 
-/// Returns the arguments with which a Taranis or Java program runs a member.
-fn member(fresh: &FreshDir, id: usize, members: &str) -> [String; 5] {
-    let path = |name: &str| fresh.join(format!("{name}{id}")).display().to_string();
-    [
-        path("driver"),
-        path("files"),
-        id.to_string(),
-        members.to_owned(),
-        "0".to_owned(),
-    ]
-}
-
-fn ready(command: Command) -> Peer {
-    let mut node = Peer::start("node", command).unwrap();
-    node.ready(TIMEOUT).unwrap();
-    node
-}
-
 /// Returns whether a member has joined the leader and counts towards a majority.
 fn is_whole(fresh: &FreshDir, id: usize) -> bool {
     let aeron_dir = fresh.join(format!("driver{id}"));
@@ -65,22 +51,6 @@ fn is_whole(fresh: &FreshDir, id: usize) -> bool {
     let sample = stat.sample(Now::read());
     let shows = |type_id, value| sample.of_type(type_id).any(|it| it.value == value);
     shows(ELECTION_STATE, ELECTION_CLOSED) && shows(IMPAIRED, 0)
-}
-
-/// Starts a cluster of one member with `command`, and returns it with its ingress endpoint.
-fn only_member(fresh: &FreshDir, mut command: Command) -> (Peer, String) {
-    let endpoints: Vec<_> = free_ports(5)
-        .iter()
-        .map(|port| format!("127.0.0.1:{port}"))
-        .collect();
-    command.args(member(fresh, 0, &format!("0,{}", endpoints.join(","))));
-    (ready(command), endpoints[0].clone())
-}
-
-fn taranis(part: &str) -> Command {
-    let mut command = Command::new(program());
-    command.args(["part", part]);
-    command
 }
 
 /// Runs a short load. `--aeron-dir` is absent, so `AERON_DIR` keeps it from using another driver.

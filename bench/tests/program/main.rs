@@ -7,6 +7,7 @@
 mod comparisons;
 mod load;
 mod measures;
+mod parts;
 mod phases;
 mod plot;
 mod refusals;

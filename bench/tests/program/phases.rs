@@ -1,25 +1,9 @@
 //! Runs the parts of a comparison directly, with phases that are too short for any message. A pause of the machine or
 //! of a disk has the same effect on a quick run.
 
-use std::{path::Path, process::Command, time::Duration};
+use taranis_runtime::testing::{FreshDir, TIMEOUT, peer::Peer};
 
-use taranis_runtime::testing::{FreshDir, free_ports, peer::Peer};
-
-use crate::program;
-
-const TIMEOUT: Duration = Duration::from_secs(90);
-
-fn start(arguments: &[&str]) -> Peer {
-    let mut command = Command::new(program());
-    command.arg("part").args(arguments);
-    let mut part = Peer::start(arguments[0], command).unwrap();
-    part.ready(TIMEOUT).unwrap();
-    part
-}
-
-fn name(path: &Path) -> String {
-    path.display().to_string()
-}
+use crate::parts::{only_member, ready, taranis};
 
 #[track_caller]
 fn assert_counts_messages(client: &mut Peer, programs: &[&str]) {
@@ -38,8 +22,10 @@ fn assert_counts_messages(client: &mut Peer, programs: &[&str]) {
 #[test]
 fn a_flow_through_a_driver_or_its_floor_goes_on_until_it_has_a_message() {
     let (shm, disk) = (FreshDir::in_shm("phases"), FreshDir::on_disk("phases"));
-    let aeron = name(&shm.join("aeron"));
-    let _driver = start(&["driver", &aeron]);
+    let (mut driver, mut client) = (taranis("driver"), taranis("client"));
+    driver.arg(shm.join("aeron"));
+    client.args([shm.join("aeron"), disk.join("floor")]);
+    let _driver = ready(driver);
     let programs = [
         "throughput channel=aeron:udp?endpoint=127.0.0.1:0",
         "one-thread-throughput channel=aeron:udp?endpoint=127.0.0.1:0",
@@ -47,24 +33,19 @@ fn a_flow_through_a_driver_or_its_floor_goes_on_until_it_has_a_message() {
         "bare-lines",
         "bare-writes",
     ];
-    let mut client = start(&["client", &aeron, &name(&disk.join("floor"))]);
-    assert_counts_messages(&mut client, &programs);
+    assert_counts_messages(&mut ready(client), &programs);
 }
 
 #[test]
 fn a_flood_of_a_cluster_or_its_floor_goes_on_until_it_has_a_response() {
-    let (shm, disk) = (FreshDir::in_shm("flood"), FreshDir::on_disk("flood"));
-    let endpoints: Vec<_> = (free_ports(5).iter())
-        .map(|port| format!("127.0.0.1:{port}"))
-        .collect();
-    let (aeron, dir) = (name(&shm.join("node")), name(&disk.join("node")));
-    let members = format!("0,{}", endpoints.join(","));
-    let _node = start(&["node", &aeron, &dir, "0", &members, "0"]);
-    let ingress = format!("0={}", endpoints[0]);
-    for mut client in [
-        start(&["bare-synced", &name(disk.path())]),
-        start(&["bidder", &name(&shm.join("client")), &ingress]),
-    ] {
-        assert_counts_messages(&mut client, &["throughput"]);
+    let fresh = FreshDir::on_disk("flood");
+    let (_node, endpoint) = only_member(&fresh, taranis("node"));
+    let (mut floor, mut bidder) = (taranis("bare-synced"), taranis("bidder"));
+    floor.arg(fresh.path());
+    bidder
+        .arg(fresh.join("client"))
+        .arg(format!("0={endpoint}"));
+    for client in [floor, bidder] {
+        assert_counts_messages(&mut ready(client), &["throughput"]);
     }
 }
