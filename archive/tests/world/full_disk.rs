@@ -9,8 +9,9 @@ use taranis_archive::{
     error::ErrorCode,
 };
 use taranis_runtime::{config::Bytes, sim::Settings};
+use taranis_transport::{client::ExclusivePublication, counters::type_id};
 
-use crate::world::{CHANNEL, STREAM, TERM, World};
+use crate::world::{CHANNEL, MS, STREAM, TERM, World};
 
 const CAPACITY: u64 = 1 << 20;
 const FILLER: &str = "filler";
@@ -34,8 +35,19 @@ fn must_be_full<T: std::fmt::Debug>(answer: Result<T, ArchiveError>) {
 }
 
 impl World {
+    /// Offers 300 KiB, which is several windows, and returns the position that the publication reaches.
+    fn offer_for_a_while(&mut self, publication: &mut ExclusivePublication) -> i64 {
+        for _ in 0..30 {
+            for _ in 0..10 {
+                let _ = publication.offer(&[0; MESSAGE]);
+            }
+            self.run_for(5 * MS);
+        }
+        publication.position()
+    }
+
     /// Requests a recording that cannot start on the full disk. Checks that the client gets an
-    /// error, and that the stream continues unrecorded instead of being back pressured (D-72).
+    /// error, and that the publisher is held back.
     fn record_in_vain(&mut self) {
         let source = SourceLocation::Local;
         let correlation_id = self
@@ -46,7 +58,8 @@ impl World {
         let pending = self.aeron.async_add_exclusive_publication(CHANNEL, STREAM);
         let mut publication = self.wait(pending.unwrap());
         must_be_full(self.answer(correlation_id));
-        self.publish(&mut publication, [MESSAGE; 300]);
+        let accepted = self.offer_for_a_while(&mut publication);
+        assert!(accepted <= TERM, "{accepted}");
         self.ask(|session| session.stop_recording(subscription_id))
             .unwrap();
     }
@@ -84,8 +97,8 @@ fn a_full_disk_refuses_what_needs_room_in_the_catalog_and_the_archive_goes_on() 
     }
 }
 
-/// A recording that fills the disk stops at the end of its last segment file, and its stream
-/// continues (07 §4.2, D-72).
+/// A recording that fills the disk stops at the end of its last segment file, and its publisher is
+/// held back (07 §4.2).
 #[test]
 fn a_recording_that_fills_the_disk_stops_at_the_end_of_its_last_segment() {
     let mut world = small_world();
@@ -93,12 +106,30 @@ fn a_recording_that_fills_the_disk_stops_at_the_end_of_its_last_segment() {
     world.publish(&mut publication, [MESSAGE; 10]);
     world.until_recorded(id, 10 * 1024);
     world.fill_disk(Path::new(FILLER), CAPACITY);
-    world.publish(&mut publication, [MESSAGE; 300]);
+    let accepted = world.offer_for_a_while(&mut publication);
     assert_eq!(world.signal(RecordingSignal::Stop), TERM);
+    assert!(accepted < 2 * TERM, "{accepted}");
     world.kill_archive_after(0);
     world.start_archive();
     assert_eq!(
         world.ask(|session| session.stop_position(id)).unwrap(),
         TERM
     );
+}
+
+#[test]
+fn a_stream_that_is_held_back_ends_once_its_publisher_has_closed_it() {
+    let mut world = small_world();
+    let (mut publication, id, _) = world.record();
+    world.publish(&mut publication, [MESSAGE]);
+    world.until_recorded(id, 1024);
+    world.fill_disk(Path::new(FILLER), CAPACITY);
+    world.offer_for_a_while(&mut publication);
+    world.signal(RecordingSignal::Stop);
+    let streams = |world: &World| world.counted(type_id::PUBLISHER_LIMIT).len();
+    let before = streams(&world);
+    drop(publication);
+    world.until("the driver frees the stream", |it| {
+        (streams(it) < before).then_some(())
+    });
 }

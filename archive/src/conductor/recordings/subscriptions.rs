@@ -89,15 +89,15 @@ impl Entry {
     fn has_changes(&self) -> bool {
         let mut unrecorded = self.unrecorded.iter();
         !self.is_stopped && self.added().is_some_and(Subscription::has_image_changes)
-            || unrecorded.any(|image| image.has_data() || image.is_closed())
+            || unrecorded.any(|image| has_ended(image) && image.has_data() || image.is_closed())
     }
 
-    /// Drains the unrecorded images, so that they do not back-pressure their publishers.
+    /// Drains the unrecorded images whose streams have ended, so that the driver can free them.
     fn drain_unrecorded(&mut self) -> usize {
         let count = self.unrecorded.len();
         self.unrecorded.retain(|image| !image.is_closed());
         let closed = count - self.unrecorded.len();
-        let images = self.unrecorded.iter_mut();
+        let images = self.unrecorded.iter_mut().filter(|image| has_ended(image));
         let passed = images.map(|image| image.block_poll(usize::MAX, |_| {}));
         closed + passed.filter(|length| *length > 0).count()
     }
@@ -153,6 +153,11 @@ impl Entry {
             State::Adding(_) | State::Added(_) | State::Failed => None,
         }
     }
+}
+
+/// Returns whether an image's publisher can offer nothing more.
+fn has_ended(image: &Image) -> bool {
+    image.info().end_of_stream_position() < i64::MAX
 }
 
 impl Subscriptions {
@@ -257,8 +262,8 @@ impl Subscriptions {
         was_open
     }
 
-    /// Keeps an image that is not recorded. The driver counts it as subscribed until it ends, so it
-    /// must be drained.
+    /// Keeps an image that is not recorded. The driver still counts it as subscribed, which holds
+    /// its publisher back, so that offers do not succeed in vain.
     pub(super) fn leave_unrecorded(&mut self, id: i64, image: Image) {
         if let Some(entry) = self.entries.get_mut(id) {
             entry.unrecorded.push(image);
