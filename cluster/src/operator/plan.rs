@@ -138,9 +138,8 @@ pub fn loss_by_seeding(cluster_dir: &Path, archive_dir: &Path) -> Option<String>
         Err(_) => "on, if there are any (pass --config to have that checked)".to_owned(),
     };
     Some(format!(
-        "the new log lacks the old log's entries from position {from} {until}, although clients may \
-         have had answers to them. To undo this, rename recording.log.bak to recording.log and remove \
-         recording.log.copy before the node starts"
+        "the new log would lack the entries from position {from} {until}, although clients may have \
+         had answers to them"
     ))
 }
 

@@ -307,7 +307,7 @@ fn what_root_writes_belongs_to_the_service_wherever_its_directories_are() {
             "cluster repair",
             "cluster sort",
             "cluster accept-history",
-            "cluster seed",
+            "cluster seed --accept-loss",
         ] {
             host.succeeds(ROOT, &format!("{command} --config node.toml"));
             check(command);

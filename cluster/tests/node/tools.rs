@@ -92,10 +92,15 @@ fn compare_changes(java: &mut Java, dir: &Path) {
             fs::write(copy.join(FILE_NAME), &reversed).unwrap();
             copy
         });
+        let flags = if command == "seed" {
+            "--json --accept-loss"
+        } else {
+            "--json"
+        };
         // A power cut during an earlier attempt would leave this file.
         fs::write(own.join("recording.log.tmp"), [7; 1000]).unwrap();
         has(
-            &ours(&format!("{command} --json"), &own, 0),
+            &ours(&format!("{command} {flags}"), &own, 0),
             "\"changed\": true",
         );
         java.tool(command, &theirs);
@@ -106,7 +111,7 @@ fn compare_changes(java: &mut Java, dir: &Path) {
         );
         if command != "invalidate" {
             has(
-                &ours(&format!("{command} --json"), &own, 0),
+                &ours(&format!("{command} {flags}"), &own, 0),
                 "\"changed\": false",
             );
         }
@@ -176,7 +181,10 @@ fn files_are_read_and_changed_as_by_aerons_tool_but_not_changed_while_a_node_run
     // `seed` makes the node begin a new log from its latest snapshot. With that snapshot
     // invalidated, the node must refuse to start, because it would have no state.
     nodes.terminate(0);
-    ours("seed", &dir, 0);
+    let entries = fs::read(dir.join(FILE_NAME)).unwrap();
+    has(&ours("seed", &dir, 1), "Add --accept-loss");
+    assert_eq!(fs::read(dir.join(FILE_NAME)).unwrap(), entries);
+    ours("seed --accept-loss", &dir, 0);
     ours("invalidate", &dir, 0);
     has(&ours(&plan, &dir, 0), "\"can_start\": false");
     nodes.start_node(0);
@@ -198,7 +206,7 @@ fn a_seeded_cluster_keeps_its_state_in_a_log_of_another_term_length() {
     ours("shutdown", &nodes.driver_dir(nodes.await_leader()), 0);
     for id in 0..3 {
         nodes.await_good_end(id);
-        ours("seed", &nodes.cluster_dir(id), 0);
+        ours("seed --accept-loss", &nodes.cluster_dir(id), 0);
         let config = fs::read_to_string(nodes.config(id)).unwrap();
         fs::write(
             nodes.config(id),

@@ -195,7 +195,9 @@ fn a_cluster_with_a_roster_is_seeded_and_is_restored_from_its_backup() {
     cluster.bid(0, 5);
     cluster.expect(cluster.local(0, "shutdown"), 0, "");
     cluster.nodes.await_good_end(0);
-    cluster.expect(on_files(&cluster, 0, "seed"), 0, "");
+    let mut seed = cluster.tool(0, "seed");
+    seed.arg("--config").arg(cluster.nodes.config(0));
+    cluster.expect(seed, 0, "");
     cluster.nodes.start_node(0);
     cluster.await_roles(&[0], &[]);
     cluster.bid(0, 5);

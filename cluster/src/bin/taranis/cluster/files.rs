@@ -50,6 +50,16 @@ pub(super) struct RecoveryPlan {
     service_count: Option<u8>,
 }
 
+/// The flags of `taranis cluster seed`.
+#[derive(Debug, Args)]
+pub(super) struct Seed {
+    #[command(flatten)]
+    files: Files,
+    /// Seed even if the log may have entries after the snapshot.
+    #[arg(long)]
+    accept_loss: bool,
+}
+
 /// The flags of `taranis cluster errors`.
 #[derive(Debug, Args)]
 pub(super) struct Errors {
@@ -106,15 +116,21 @@ impl Files {
     ) -> Result<ExitCode, NodeError> {
         show(&change(StoppedNode::hold(&self.dir()?)?)?, self.json)
     }
+}
 
-    pub(super) fn seed(&self) -> Result<ExitCode, NodeError> {
-        let settings = self.settings()?;
-        let loss = loss_by_seeding(&settings.cluster.context.dir, &settings.archive.storage.dir);
-        let code = self.change(StoppedNode::seed_from_snapshot)?;
-        if let Some(loss) = loss {
-            crate::CLI.note(&loss);
+impl Seed {
+    pub(super) fn run(&self) -> Result<ExitCode, NodeError> {
+        let settings = self.files.settings()?;
+        let cluster_dir = &settings.cluster.context.dir;
+        let node = StoppedNode::hold(cluster_dir)?;
+        let loss = loss_by_seeding(cluster_dir, &settings.archive.storage.dir);
+        if let Some(loss) = loss.filter(|_| !self.accept_loss) {
+            crate::CLI.print_error(&format!(
+                "nothing was changed, because {loss}. Add --accept-loss to drop them"
+            ));
+            return Ok(ExitCode::FAILURE);
         }
-        Ok(code)
+        show(&node.seed_from_snapshot()?, self.files.json)
     }
 }
 

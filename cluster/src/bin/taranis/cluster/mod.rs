@@ -101,7 +101,7 @@ enum Sub {
     Invalidate(files::Files),
     /// Make a stopped node begin a new log from its latest snapshot. All later entries are lost.
     #[command(alias = "seed-recording-log-from-snapshot")]
-    Seed(files::Files),
+    Seed(files::Seed),
     /// Write new directories that end at an earlier position or time. All later entries are lost.
     Restore(log::Restore),
     /// Sort the entries of a stopped node's recording log into log order.
@@ -174,7 +174,7 @@ impl Cluster {
             Sub::Errors(errors) => errors.run(),
             Sub::RecoveryPlan(plan) => plan.run(),
             Sub::Invalidate(files) => files.change(StoppedNode::invalidate_latest_snapshot),
-            Sub::Seed(files) => files.seed(),
+            Sub::Seed(seed) => seed.run(),
             Sub::Restore(restore) => restore.run(),
             Sub::Sort(files) => files.change(StoppedNode::sort),
             Sub::Repair(files) => files.repair(),
