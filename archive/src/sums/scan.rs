@@ -96,6 +96,20 @@ pub(crate) fn damage(
     Ok(found)
 }
 
+/// Returns whether each sector of a range has a checksum, and matches it.
+pub(crate) fn confirms(
+    disk: &dyn Disk,
+    directory: &Path,
+    recording: &Recording,
+    range: Range<i64>,
+) -> bool {
+    let mut is_sound = true;
+    let scanned = scan(disk, directory, recording, range, |sector| {
+        is_sound &= matches!(sector.verdict(), Verdict::Sound);
+    });
+    scanned.is_ok() && is_sound
+}
+
 /// Returns the encoded entries for a range of a segment, if it has a checksum file. An entry that
 /// cannot be read is 0.
 pub(super) fn words(

@@ -170,13 +170,15 @@ impl Verifier {
     }
 
     /// Decides whether an unexpected frame begins a part with another session id or checksum, or is
-    /// damaged. `next` is the following data frame, if it can be read.
+    /// damaged. `next` is the following data frame, if it can be read. `is_confirmed` returns whether
+    /// sector checksums show that the frame is as it was recorded.
     #[cold]
     pub(super) fn explain(
         &mut self,
         frame: &Frame<'_>,
         next: Option<&Frame<'_>>,
         session_id: i32,
+        is_confirmed: impl FnOnce() -> bool,
     ) -> Result<(), String> {
         let mismatch = |checksum: Checksum| {
             let (recorded, computed) = (frame.mark, checksum.of(frame.summed));
@@ -195,7 +197,8 @@ impl Verifier {
         }
         let after = next.and_then(Frame::checksum);
         let is_session_id = frame.mark == session_id
-            || after.is_none() && next.is_some_and(|next| next.mark == frame.mark);
+            || after.is_none() && next.is_some_and(|next| next.mark == frame.mark)
+            || before.is_none() && after.is_some() && is_confirmed();
         match before.or(after) {
             Some(checksum) if !is_session_id => Err(format!(
                 "{} (the checksum was inferred from a neighbouring frame; if this frame was \

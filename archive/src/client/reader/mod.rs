@@ -7,12 +7,14 @@ pub use error::ReadError;
 
 use std::{iter, path::PathBuf};
 
-use taranis_runtime::{bus_error::ReadMapping, mem::counters::CountersReader};
+use taranis_runtime::{bus_error::ReadMapping, io::OsDisk, mem::counters::CountersReader};
 use taranis_transport::log::{Action, Fragment, ImageAssembler};
 
 use self::frames::{Frame, Segment, UNREADABLE, Verifier};
 use super::Descriptor;
-use crate::{catalog::Recording, checksum::Checksum, recorder::RecPos, recorder::ahead};
+use crate::{
+    catalog::Recording, checksum::Checksum, recorder::RecPos, recorder::ahead, sums::scan,
+};
 
 /// A reader of a recording's segment files, for a program on the archive's machine.
 ///
@@ -97,9 +99,9 @@ impl RecordingReader {
     /// By default the reader finds out from the frames whether they have checksums, and verifies
     /// them if so. That needs an intact frame beside a damaged one.
     ///
-    /// Detection can mistake an intact frame for a damaged one. That happens if the reader starts
-    /// at the last frame of a part without checksums, and an extension with checksums and another
-    /// session id follows. Start at an earlier frame then, or pass `None`.
+    /// Without sector checksums, detection can mistake an intact frame for a damaged one. That happens
+    /// if the reader starts at the last frame of a part without checksums, and an extension with
+    /// checksums and another session id follows. Start at an earlier frame then, or pass `None`.
     #[must_use]
     pub fn with_checksum(mut self, checksum: Option<Checksum>) -> Self {
         self.cursor.verifier = Verifier::fixed(checksum);
@@ -300,7 +302,9 @@ impl Cursor {
         let frame = segment.frame(&self.recording, self.position, self.limit)?;
         let next = self.data_frame_after(segment, &frame);
         let session_id = self.recording.session_id;
-        self.verifier.explain(&frame, next.as_ref(), session_id)?;
+        let range = self.position..frame.fragment.header.position;
+        let is_confirmed = || scan::confirms(&OsDisk, &self.directory, &self.recording, range);
+        (self.verifier).explain(&frame, next.as_ref(), session_id, is_confirmed)?;
         Ok(frame)
     }
 

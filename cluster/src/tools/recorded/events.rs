@@ -131,7 +131,8 @@ impl Events {
                 return Ok(false);
             };
             if let Some(cause) = self.failure.take() {
-                self.verify(begin + 1)?;
+                // The sector checksums locate the damage, which may lie anywhere in the next frame.
+                self.verify(begin + self.log.files.log().map_or(1, |it| it.mtu_length.into()))?;
                 return Err(self.log.files.damaged_log(begin, None, cause));
             }
             self.failure = self.batch.fill(reader, limit).err();
