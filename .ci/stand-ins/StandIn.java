@@ -157,7 +157,7 @@ public final class StandIn
         {
             final Object sum = get(ctx, use + "Checksum");
             refuse(null != sum && Checksums.crc32() != sum && Checksums.crc32c() != sum, "a Java checksum");
-            if (null != sum) set.add("archive." + use + "_checksum=" + (Checksums.crc32() == sum ? "CRC-32" : "CRC-32C"));
+            set.add("archive." + use + "_checksum=" + (null == sum ? "none" : Checksums.crc32() == sum ? "CRC-32" : "CRC-32C"));
         }
         final AeronArchive.Context client = ctx.archiveClientContext();
         if (null != client) copy(set, "archive", client, "control_response_channel control_response_stream_id message_timeout");

@@ -47,15 +47,9 @@ pub fn map_where_safe(
     setup.mapping_where_safe(disk)
 }
 
-/// Makes an archive that syncs write directly into zeroed blocks, if recovery loses no safety by it. With
-/// `may_choose_mode`, that applies to a cluster's log although `write_mode` is buffered.
-pub fn zero_where_safe(
-    setup: &mut ArchiveSetup,
-    disk: &mut dyn Disk,
-    has_sums: bool,
-    may_choose_mode: bool,
-) {
-    setup.zero_where_safe(disk, has_sums, may_choose_mode);
+/// Makes an archive that syncs write directly into zeroed blocks, if recovery loses no safety by it.
+pub fn zero_where_safe(setup: &mut ArchiveSetup, disk: &mut dyn Disk, has_sums: bool) {
+    setup.zero_where_safe(disk, has_sums);
 }
 
 /// Returns whether the bytes of a catalog file say that a recording is completely on disk.

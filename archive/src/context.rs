@@ -30,29 +30,30 @@ settings! {
             allowed "a power of two from 64k to 1g" if |v: &Bytes| v.0.is_power_of_two()
                 && (65_536..=1 << 30).contains(&v.0);
         /// When data counts as recorded: at level 0 once the kernel has accepted the write, and at
-        /// levels 1 and 2 once it has been synced to disk (fsync).
-        pub file_sync_level: u32 = "0", env "AERON_ARCHIVE_FILE_SYNC_LEVEL",
+        /// levels 1 and 2 once it has been synced to disk (fsync). At level 0, a power failure can
+        /// lose recorded data.
+        pub file_sync_level: u32 = "1", env "AERON_ARCHIVE_FILE_SYNC_LEVEL",
             allowed "0, 1 or 2" if |v: &u32| *v <= 2;
         /// When a catalog write is complete: at level 0 once the kernel has accepted it, and at
-        /// levels 1 and 2 once it has been synced to disk (fsync).
-        pub catalog_file_sync_level: u32 = "0", env "AERON_ARCHIVE_CATALOG_FILE_SYNC_LEVEL",
-            allowed "0, 1 or 2, at least file_sync_level" if |v: &u32| *v <= 2;
+        /// levels 1 and 2 once it has been synced to disk (fsync). Empty: `file_sync_level`.
+        pub catalog_file_sync_level: Option<u32> = "", env "AERON_ARCHIVE_CATALOG_FILE_SYNC_LEVEL",
+            allowed "0, 1 or 2, at least file_sync_level" if |v: &Option<u32>| *v <= Some(2);
         /// The initial length of the catalog file, which grows automatically.
         pub catalog_capacity: Bytes = "1m", env "AERON_ARCHIVE_CATALOG_CAPACITY",
             allowed "32 to 2147483647" if |v: &Bytes| (CAPACITY_MIN..=CAPACITY_MAX).contains(&v.0);
         /// The checksum for catalog entries and recorded frames. In a frame it replaces the session
         /// id.
-        pub record_checksum: Option<Checksum> = "", env "AERON_ARCHIVE_RECORD_CHECKSUM",
-            allowed "CRC-32, CRC-32C, or nothing for none";
+        pub record_checksum: Option<Checksum> = "CRC-32C" via none_as_empty, env "AERON_ARCHIVE_RECORD_CHECKSUM",
+            allowed "CRC-32, CRC-32C or none";
         /// The checksum with which every replayed frame is verified. A recording made without it
         /// cannot be replayed.
-        pub replay_checksum: Option<Checksum> = "", env "AERON_ARCHIVE_REPLAY_CHECKSUM",
-            allowed "CRC-32, CRC-32C, or nothing for none";
+        pub replay_checksum: Option<Checksum> = "" via none_as_empty, env "AERON_ARCHIVE_REPLAY_CHECKSUM",
+            allowed "CRC-32, CRC-32C or none";
         /// Whether recordings are written through the page cache (`buffered`), or with direct I/O
-        /// into preallocated segment files (`direct`). While this is not set, a member that syncs and has
-        /// `record_checksum` writes its log directly, on ext4 and XFS.
-        pub write_mode: WriteMode = "buffered", env "TARANIS_ARCHIVE_WRITE_MODE",
-            allowed "buffered or direct";
+        /// into preallocated segment files (`direct`). With `auto`, a member that syncs and has
+        /// checksums writes its log directly on ext4 and XFS, and all else is buffered.
+        pub write_mode: WriteMode = "auto", env "TARANIS_ARCHIVE_WRITE_MODE",
+            allowed "auto, buffered or direct";
         /// Whether streams with `alias=snapshot` use direct I/O regardless of `write_mode`, if the
         /// file system supports it. Snapshots are large and not read again soon, and filling the
         /// page cache with them would stall the recording of the log.
@@ -68,9 +69,16 @@ settings! {
     }
 }
 
+/// Lets a variable turn a checksum off, although an empty one counts as unset.
+fn none_as_empty(text: &str) -> &str {
+    if text == "none" { "" } else { text }
+}
+
 /// The way in which recorded data is written to segment files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WriteMode {
+    /// Like `Buffered`, but the archive may write a recording directly where that is faster.
+    Auto,
     /// Writes go through the page cache.
     Buffered,
     /// Writes use `O_DIRECT`. Whole pages are written straight from the term buffer.
@@ -89,6 +97,7 @@ pub enum TornTail {
 impl Setting for WriteMode {
     fn parse(text: &str) -> Option<Self> {
         match text {
+            "auto" => Some(Self::Auto),
             "buffered" => Some(Self::Buffered),
             "direct" => Some(Self::Direct),
             _ => None,
@@ -97,6 +106,7 @@ impl Setting for WriteMode {
 
     fn show(&self) -> String {
         match self {
+            Self::Auto => "auto",
             Self::Buffered => "buffered",
             Self::Direct => "direct",
         }
@@ -126,7 +136,7 @@ impl WriteMode {
     /// Returns the access mode with which segment files are opened.
     pub fn access(self) -> FileAccess {
         match self {
-            Self::Buffered => FileAccess::Buffered,
+            Self::Auto | Self::Buffered => FileAccess::Buffered,
             Self::Direct => FileAccess::Direct,
         }
     }
@@ -136,10 +146,11 @@ impl Context {
     /// Returns all conflicts between settings. The result is empty if there are none.
     pub fn check(&self) -> Vec<ConfigError> {
         let mut errors = Vec::new();
-        if self.catalog_file_sync_level < self.file_sync_level {
+        if self.catalog_sync_level() < self.file_sync_level {
             errors.push(ConfigError::Contradiction(format!(
                 "catalog_file_sync_level={} is invalid; expected file_sync_level={} or more",
-                self.catalog_file_sync_level, self.file_sync_level
+                self.catalog_sync_level(),
+                self.file_sync_level
             )));
         }
         errors
@@ -149,10 +160,10 @@ impl Context {
     /// [mapped recording](crate::conductor::ArchiveSetup::with_mapped_recording).
     ///
     /// # Errors
-    /// Fails unless `file_sync_level` is 0 and `write_mode` is buffered.
+    /// Fails unless `file_sync_level` is 0 and `write_mode` is not direct.
     pub fn check_mapped_recording(&self) -> Result<(), ConfigError> {
         let conflict = match (self.file_sync_level, self.write_mode) {
-            (0, WriteMode::Buffered) => return Ok(()),
+            (0, WriteMode::Auto | WriteMode::Buffered) => return Ok(()),
             (0, WriteMode::Direct) => {
                 "write_mode=direct is invalid with mapped_recording=true; expected buffered".into()
             }
@@ -165,9 +176,9 @@ impl Context {
     }
 
     /// Returns whether a channel is a snapshot that should use direct I/O although `write_mode` is
-    /// buffered.
+    /// not direct.
     pub(crate) fn prefers_direct(&self, channel: &str) -> bool {
-        self.direct_snapshots && self.write_mode == WriteMode::Buffered && is_snapshot(channel)
+        self.direct_snapshots && self.write_mode != WriteMode::Direct && is_snapshot(channel)
     }
 
     /// Returns the durability that a write of recorded data must reach to be complete.
@@ -177,7 +188,12 @@ impl Context {
 
     /// Returns the durability that a write to the catalog must reach to be complete.
     pub fn catalog_durability(&self) -> Durability {
-        durability(self.catalog_file_sync_level)
+        durability(self.catalog_sync_level())
+    }
+
+    /// Returns `catalog_file_sync_level`, or else the level of the segment files.
+    pub fn catalog_sync_level(&self) -> u32 {
+        self.catalog_file_sync_level.unwrap_or(self.file_sync_level)
     }
 }
 
@@ -214,7 +230,7 @@ mod tests {
 
     /// Each setting shows its declared default, and parsing that default changes nothing (07 §12).
     #[test]
-    fn defaults_are_aerons_and_can_be_read_back() {
+    fn the_defaults_sync_and_can_be_read_back() {
         let mut context = Context::default();
         for row in Context::rows() {
             assert_eq!(context.get(row.key).as_deref(), Some(row.default));
@@ -222,7 +238,23 @@ mod tests {
         }
         assert_eq!(context, Context::default());
         assert_eq!(context.check(), []);
-        assert_eq!(context.durability(), Durability::Taken);
+        assert_eq!(context.durability(), Durability::OnDisk);
+        assert_eq!(context.catalog_durability(), Durability::OnDisk);
+        assert_eq!(context.record_checksum, Some(Checksum::Crc32c));
+    }
+
+    #[test]
+    fn one_variable_turns_syncing_off_and_another_the_checksum() {
+        let mut context = Context::default();
+        let lookup = |name: &str| match name {
+            "AERON_ARCHIVE_FILE_SYNC_LEVEL" => Some("0".to_owned()),
+            "AERON_ARCHIVE_RECORD_CHECKSUM" => Some("none".to_owned()),
+            _ => None,
+        };
+        assert_eq!(apply_env(&mut context, lookup), []);
+        assert_eq!(context.check(), []);
+        assert_eq!(context.catalog_durability(), Durability::Taken);
+        assert_eq!(context.record_checksum, None);
     }
 
     /// The catalog's sync level must be at least that of the segment files (07 §2 step 1).
@@ -230,21 +262,21 @@ mod tests {
     fn a_catalog_less_safe_than_its_segments_is_refused() {
         let mut context = Context::default();
         let names = [
-            ("AERON_ARCHIVE_FILE_SYNC_LEVEL", "1"),
-            ("AERON_ARCHIVE_RECORD_CHECKSUM", "CRC-32C"),
+            ("AERON_ARCHIVE_CATALOG_FILE_SYNC_LEVEL", "0"),
+            ("AERON_ARCHIVE_RECORD_CHECKSUM", "CRC-32"),
         ];
         let lookup = |name: &str| {
             let row = names.iter().find(|(known, _)| *known == name)?;
             Some(row.1.to_owned())
         };
         assert_eq!(apply_env(&mut context, lookup), []);
-        assert_eq!(context.record_checksum, Some(Checksum::Crc32c));
+        assert_eq!(context.record_checksum, Some(Checksum::Crc32));
         let text = context.check()[0].to_string();
         assert_eq!(
             text,
             "catalog_file_sync_level=0 is invalid; expected file_sync_level=1 or more"
         );
-        context.catalog_file_sync_level = 1;
+        context.catalog_file_sync_level = Some(1);
         assert_eq!(context.check(), []);
     }
 

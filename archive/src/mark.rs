@@ -217,6 +217,17 @@ pub(crate) fn path_of(disk: &dyn Disk, directory: &Path) -> io::Result<PathBuf> 
     }
 }
 
+/// Returns the time at which the last archive in a directory has started, if its mark file says so.
+pub(crate) fn last_start_ms(
+    disk: &dyn Disk,
+    names: &dyn RegionSource,
+    directory: &Path,
+) -> Option<i64> {
+    let region = names.open(&path_of(disk, directory).ok()?).ok()?;
+    let mark = MarkFileReader::open(region, Kind::Archive).ok()?;
+    mark.get64(layout::START_TIMESTAMP)
+}
+
 /// Fails if the mark file shows a running archive. A previous holder of the directory's lock is
 /// known to have ended, even if its timestamp is recent.
 pub(crate) fn check_not_running(

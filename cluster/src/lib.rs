@@ -161,7 +161,6 @@ pub mod __private {
             settings_file,
         },
         settings::production::ProductionNode,
-        settings::toml_text::to_reusable_toml,
     };
     pub use crate::operator::plan::loss_by_seeding;
     #[cfg(feature = "main")]

@@ -17,6 +17,7 @@
 //! | [`mod@file`] | Ordered, asynchronous writes to the file |
 //! | [`setup`] | Opening or creating the file at startup |
 //! | [`recover`], [`walk`], [`repair`] | Recovery of stop positions after a crash: the decision rule, the frame scan and the repair |
+//! | `last_run` | The settings that the last run has written with |
 //! | `losses` | Detection of data lost in a power failure |
 //! | `mapped_note` | The note that pages may have been written before their data |
 //! | `remnants` | Saving the bytes that recovery cuts off |
@@ -32,6 +33,7 @@ pub(crate) mod coverage;
 pub mod edit;
 pub mod file;
 pub mod index;
+pub(crate) mod last_run;
 pub mod layout;
 mod losses;
 pub(crate) mod mapped_note;

@@ -11,12 +11,14 @@ use super::{
     file::{Changes, Room, Step},
     index::Catalog,
     layout::{self, BadCatalog, FILE_NAME},
-    recording::ChannelDamage,
+    recording::{ChannelDamage, Recording},
 };
 use crate::{
     checksum::Checksum,
     io_failure::{is_full, read_at_most},
+    recorder::UNSYNCED_SEGMENTS,
     segment::SegmentName,
+    sums,
 };
 
 /// The reason why an archive's catalog cannot be opened.
@@ -178,6 +180,53 @@ pub(crate) fn write(disk: &mut dyn Disk, path: &Path, changes: Changes) -> io::R
         }
     }
     Ok(())
+}
+
+/// Syncs the catalog, and the segment files and checksum files of its recordings that may be unsynced.
+pub(super) fn sync_unsealed(
+    disk: &mut dyn Disk,
+    directory: &Path,
+    catalog: &Catalog,
+) -> Result<(), CatalogError> {
+    let unsealed = catalog.from(i64::MIN).filter(|it| !catalog.is_sealed(it));
+    let files = unsealed
+        .flat_map(last_segments)
+        .flat_map(|it| [it.path_in(directory), sums::path_of(directory, it)]);
+    for path in files.chain([directory.join(FILE_NAME)]) {
+        // A segment that holds no byte of its recording need not exist, and not all have checksums.
+        if let Err(error) = disk.sync(&path)
+            && error.kind() != io::ErrorKind::NotFound
+        {
+            return Err(CatalogError::Io { path, error });
+        }
+    }
+    Ok(())
+}
+
+/// Returns the segments of a stopped recording that may be unsynced, including the empty one that
+/// follows a full last segment.
+fn last_segments(recording: &Recording) -> impl Iterator<Item = SegmentName> {
+    let (geometry, start) = (&recording.geometry, recording.start_position);
+    let stop = recording.stop.map_or(start, |stop| stop.position);
+    let back = i64::from(geometry.segment_length()) * UNSYNCED_SEGMENTS as i64;
+    let from = stop.saturating_sub(back).max(start);
+    let (bases, recording_id) = (
+        geometry.bases(start, from, stop.saturating_add(1)),
+        recording.id,
+    );
+    bases.map(move |base| SegmentName { recording_id, base })
+}
+
+/// Removes a file, if it exists, so that a power failure cannot bring it back. A rename syncs the
+/// directory, which a removal does not.
+pub(super) fn remove_durably(disk: &mut dyn Disk, path: &Path) -> io::Result<()> {
+    let retired = path.with_extension("retired");
+    match disk.rename(path, &retired) {
+        Ok(()) => disk.remove(&retired),
+        Err(error) if error.kind() == io::ErrorKind::Unsupported => disk.remove(path),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        Err(error) => Err(error),
+    }
 }
 
 fn is_segment(name: &str) -> bool {

@@ -70,8 +70,7 @@ pub fn walk(
 #[derive(Clone, Copy, Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "the options are independent")]
 pub(super) struct FrameExpectations {
-    /// The checksum algorithm that is configured now. Frames may have been recorded with another,
-    /// because no file stores that setting.
+    /// The checksum algorithm of the archive's last run. Earlier runs may have had another.
     checksum: Option<Checksum>,
     /// The session id of the publication that was recorded last.
     session_id: Option<i32>,

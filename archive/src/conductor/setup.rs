@@ -34,7 +34,7 @@ use super::{
 use crate::{
     catalog::{
         self, Catalog, CatalogError,
-        checked_end::Writes,
+        last_run::{LastRun, Run},
         mapped_note,
         repair::{Recovered, RepairError, Rules, repair_at},
         setup::at,
@@ -233,6 +233,7 @@ impl ArchiveSetup {
         // only the catalog's error says how to convert it.
         catalog::setup::must_not_be_old(disk, directory)?;
         let activation = mark::activation(owners);
+        let marked_ms = mark::last_start_ms(disk, names.as_ref(), directory);
         let mark = ArchiveMark::activate(
             disk,
             names.as_ref(),
@@ -242,7 +243,10 @@ impl ArchiveSetup {
             activation,
         )?;
         let scrub_progress = ScrubProgress::load(disk, directory);
-        match recover(&context, disk, names.as_ref(), now) {
+        let recovered = LastRun::take_over(disk, directory, marked_ms, owners.0.start_ms)
+            .map_err(SetupError::from)
+            .and_then(|last| recover(&context, last, disk, names.as_ref(), now));
+        match recovered {
             Ok((catalog, progress, recovered)) => Ok(Self {
                 context,
                 settings,
@@ -317,16 +321,11 @@ impl ArchiveSetup {
         Ok(setup)
     }
 
-    pub(crate) fn zero_where_safe(
-        &mut self,
-        disk: &mut dyn Disk,
-        has_sums: bool,
-        may_choose_mode: bool,
-    ) {
+    pub(crate) fn zero_where_safe(&mut self, disk: &mut dyn Disk, has_sums: bool) {
         let (context, directory) = (&self.context, &self.context.dir);
         let (zeroing, fallback) = match (context.durability(), context.write_mode) {
             (Durability::OnDisk, WriteMode::Direct) => (Zeroing::All, "without zeros ahead"),
-            (Durability::OnDisk, _) if may_choose_mode => (Zeroing::Logs, "through the page cache"),
+            (Durability::OnDisk, WriteMode::Auto) => (Zeroing::Logs, "through the page cache"),
             _ => return,
         };
         let obstacle = obstacle_to_zeros(context, has_sums, disk, directory).or_else(|| {
@@ -375,12 +374,13 @@ impl ArchiveSetup {
 
 fn recover(
     context: &Context,
+    last: LastRun,
     disk: &mut dyn Disk,
     names: &dyn RegionSource,
     now: Now,
 ) -> Result<(Catalog, Progress, Recovered), SetupError> {
-    let (directory, checksum) = (&context.dir, context.record_checksum);
-    let mut catalog = catalog::open(disk, directory, context.catalog_capacity.0, checksum)?;
+    let (directory, capacity) = (&context.dir, context.catalog_capacity.0);
+    let mut catalog = catalog::open(disk, directory, capacity, context.record_checksum)?;
     if context.write_mode == WriteMode::Direct {
         let alignment = disk.direct_alignment(&directory.join(catalog::layout::FILE_NAME));
         if i64::from(alignment) > crate::sums::PAGE {
@@ -410,18 +410,15 @@ fn recover(
     };
     let cache_id = disk.page_cache_id(directory).ok();
     let evidence = Evidence::read_either(names, &path, cache_id, disk.boot_id()).map_err(failed)?;
+    let Run { writes, checksum } = last.run.unwrap_or_else(|| Run::unknown(context));
     let rules = Rules {
-        torn_tail: match context.durability() {
+        torn_tail: match writes.durability {
             Durability::Taken => context.torn_tail,
             // All acknowledged data was synced, so a possibly torn frame was never acknowledged.
             Durability::OnDisk => TornTail::Cut,
         },
         checksum,
         now_ms: now.epoch_ms(),
-    };
-    let writes = Writes {
-        durability: context.durability(),
-        io_length_max: context.file_io_max_length.0 as usize,
     };
     let recovered = repair_at(writes, disk, directory, &mut catalog, &evidence, rules)?;
     for repair in &recovered.repairs {
@@ -432,6 +429,7 @@ fn recover(
         );
     }
     mapped_note::retire(disk, directory, &catalog)?;
+    last.replace(disk, directory, &catalog, Run::of(context))?;
     let progress = Progress::create(names, &path, cache_id).map_err(failed)?;
     Ok((catalog, progress, recovered))
 }

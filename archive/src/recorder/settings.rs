@@ -29,7 +29,10 @@ impl WriterSettings {
     pub fn of(context: &Context) -> Self {
         Self {
             directory: context.dir.clone(),
-            mode: context.write_mode,
+            mode: match context.write_mode {
+                WriteMode::Auto => WriteMode::Buffered,
+                chosen => chosen,
+            },
             durability: context.durability(),
             checksum: context.record_checksum,
             // The setting is validated to be at most 1 GiB, so the cast cannot truncate.

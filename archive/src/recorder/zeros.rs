@@ -71,7 +71,7 @@ pub fn obstacle_to_zeros(
     }
     // In a zeroed block, only a frame's checksum shows that a power failure has torn it.
     if context.record_checksum.is_none() {
-        return Some("archive.record_checksum is not set".to_owned());
+        return Some("archive.record_checksum is none".to_owned());
     }
     if !disk.overwrites_in_place(directory) {
         return Some("the file system is neither ext4 nor XFS".to_owned());

@@ -62,7 +62,7 @@ fn a_stopped_recording_frees_its_unused_blocks_and_can_be_extended_in_every_writ
             storage.segment_file_length = Bytes(SEGMENT);
             storage.direct_snapshots = false;
             storage.write_mode = mode;
-            (storage.file_sync_level, storage.catalog_file_sync_level) = (level, level);
+            storage.file_sync_level = level;
         });
         stop = append(&node, stop, run * 50..(run + 1) * 50);
         if OsDisk.is_sparse(&segment).is_err() {

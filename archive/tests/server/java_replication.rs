@@ -54,6 +54,13 @@ impl JavaNode {
     }
 }
 
+/// Starts a node whose segment files have the same bytes as those of Java's default settings.
+fn without_checksums(test: &str) -> OurNode {
+    let mut node = OurNode::start(test);
+    node.restart_with(|storage| storage.record_checksum = None);
+    node
+}
+
 /// Replicates the first half of a recording and then the rest, and checks the signals, which are
 /// the same for both implementations.
 fn copy_in_two(
@@ -102,7 +109,7 @@ fn a_java_archives_recording_is_copied_to_ours_to_the_byte() {
     let Some(java) = JavaNode::start("repl-from-java") else {
         return;
     };
-    let ours = OurNode::start("repl-from-java-ours");
+    let ours = without_checksums("repl-from-java-ours");
     let (mut application, mut client) = (java.client(), java.client());
     let mut archive = Archive::connect(&mut client, java.context()).unwrap();
     let (src, middle, end) = record(&mut archive, &mut application);
@@ -128,7 +135,7 @@ fn our_recording_is_copied_to_a_java_archive_to_the_byte() {
     let Some(java) = JavaNode::start("repl-to-java") else {
         return;
     };
-    let ours = OurNode::start("repl-to-java-ours");
+    let ours = without_checksums("repl-to-java-ours");
     let (mut application, mut client) = (ours.client(), ours.client());
     let mut archive = Archive::connect(&mut client, ours.context()).unwrap();
     let (src, middle, end) = record(&mut archive, &mut application);
@@ -188,7 +195,7 @@ fn our_archive_merges_with_the_live_stream_of_a_java_node() {
     let Some(java) = JavaNode::start("repl-live-java") else {
         return;
     };
-    let ours = OurNode::start("repl-live-java-ours");
+    let ours = without_checksums("repl-live-java-ours");
     let (mut application, mut feeder) = (java.client(), java.client());
     let mut src_archive = Archive::connect(&mut feeder, java.context()).unwrap();
     let mut client = ours.client();
@@ -212,7 +219,7 @@ fn a_java_archive_merges_with_the_live_stream_of_our_node() {
     let Some(java) = JavaNode::start("repl-live-ours") else {
         return;
     };
-    let ours = OurNode::start("repl-live-ours-ours");
+    let ours = without_checksums("repl-live-ours-ours");
     let (mut application, mut feeder) = (ours.client(), ours.client());
     let mut src_archive = Archive::connect(&mut feeder, ours.context()).unwrap();
     let mut client = java.client();

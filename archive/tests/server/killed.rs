@@ -61,7 +61,6 @@ fn child_that_runs_a_node() {
         dir: archive,
         segment_file_length: Bytes(256 << 10),
         file_sync_level: level,
-        catalog_file_sync_level: level,
         write_mode,
         record_checksum: mode.ends_with("-crc").then_some(Checksum::Crc32c),
         ..Storage::default()

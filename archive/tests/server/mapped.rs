@@ -101,7 +101,6 @@ fn mapped_recording_is_refused_unless_writes_are_buffered_and_unsynced() {
         let storage = Storage {
             dir: disk.path().to_owned(),
             file_sync_level: level,
-            catalog_file_sync_level: level,
             write_mode,
             ..Storage::default()
         };

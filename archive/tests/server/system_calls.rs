@@ -48,6 +48,8 @@ fn child_that_records() {
         segment_file_length: Bytes(64 << 10),
         write_mode,
         direct_snapshots: env::var(MODE).unwrap() != "buffered-snapshot",
+        file_sync_level: 0,
+        record_checksum: None,
         ..Storage::default()
     };
     let shm = FreshDir::in_shm("traced");

@@ -46,7 +46,7 @@ fn a_power_cut_at_any_step_of_a_synced_roll_over_loses_nothing() {
     let mut crossed = 0;
     for (steps, mode) in (0..60).zip([WriteMode::Buffered, WriteMode::Direct].into_iter().cycle()) {
         let mut world = world(steps, |storage| {
-            (storage.file_sync_level, storage.catalog_file_sync_level) = (1, 1);
+            storage.file_sync_level = 1;
             storage.write_mode = mode;
         });
         let (mut publication, ..) = world.record();

@@ -4,6 +4,7 @@
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
 mod ahead;
+mod changed_settings;
 mod compacting;
 mod cutting;
 mod dedicated;

@@ -53,7 +53,6 @@ impl World {
         };
         let mut world = Self::with(settings, |storage| {
             storage.file_sync_level = level;
-            storage.catalog_file_sync_level = level;
             storage.record_checksum = (faults.torn_ppm > 0).then_some(Checksum::Crc32c);
             change(storage);
         });

@@ -125,7 +125,7 @@ pub(crate) fn start_archive(
             stop_with_driver(&mut setup, hold);
         }
         if let Some(rate) = scrub_rate {
-            zero_where_safe(&mut setup, &mut *place.disk(), true, true);
+            zero_where_safe(&mut setup, &mut *place.disk(), true);
             let link = enable_checksums(
                 &mut setup,
                 ScrubSettings {

@@ -487,8 +487,7 @@ fn kills_power_failures_and_truncations_leave_nothing_that_looks_like_damage() {
                 ..Settings::seeded(seed)
             },
             |storage| {
-                (storage.file_sync_level, storage.catalog_file_sync_level) =
-                    (is_synced.into(), is_synced.into());
+                storage.file_sync_level = is_synced.into();
                 storage.write_mode = if seed % 3 == 0 {
                     WriteMode::Direct
                 } else {

@@ -27,7 +27,7 @@ impl World {
     /// Returns a world whose archive keeps checksums.
     pub(crate) fn at_sync_level(level: u32) -> Self {
         let world = Self::with(Settings::seeded(1), |it| {
-            (it.file_sync_level, it.catalog_file_sync_level) = (level, level);
+            it.file_sync_level = level;
         });
         world.with_checksums(true)
     }

@@ -66,7 +66,7 @@ impl World {
     /// Creates three fsynced recordings of two segment files each.
     fn with_three(seed: u64) -> Self {
         let mut world = Self::with(Settings::seeded(seed), |storage| {
-            (storage.file_sync_level, storage.catalog_file_sync_level) = (1, 1);
+            storage.file_sync_level = 1;
         });
         for _ in 0..3 {
             world.record_all([992; 70]);

@@ -67,7 +67,7 @@ pub(crate) struct World {
     pub(crate) host: HostId,
     conductor: ClientConductor,
     pub(crate) archive: ProcessId,
-    storage: Storage,
+    pub(crate) storage: Storage,
     settings: ArchiveSettings,
     /// The previous archive processes, most recent first.
     previous_owners: Vec<Owner>,
@@ -104,6 +104,9 @@ impl World {
         let mut storage = Storage {
             dir: PathBuf::from(ARCHIVE),
             segment_file_length: Bytes(1 << 16),
+            // Recovery has most to do without these. A test sets them if it needs them.
+            file_sync_level: 0,
+            record_checksum: None,
             ..Storage::default()
         };
         change(&mut storage);

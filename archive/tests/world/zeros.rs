@@ -23,7 +23,7 @@ const PAGE: u64 = 4_096;
 const NOTE: &str = "mapped-recording.note";
 
 fn synced(storage: &mut Storage) {
-    (storage.file_sync_level, storage.catalog_file_sync_level) = (1, 1);
+    storage.file_sync_level = 1;
     storage.record_checksum = Some(Checksum::Crc32c);
 }
 

@@ -81,8 +81,8 @@ sbe::messages! {
         unverified_bytes: i64 = since 20 or 0,
         /// The log position at which the services' state was last compared, or 0.
         compared_position: Option<i64> = since 21 or None,
-        /// Whether the member has synced its commits at an earlier start, and no longer does.
-        has_stopped_syncing: Option<bool> = since 22 or None,
+        /// Unused. It keeps the later fields in their places.
+        reserved: Option<bool> = since 22 or None,
         /// The value of the services' lag counter, which is 0 once they have caught up.
         service_lag: i64 = since 23 or 0,
         /// The free space, if the member's disk is full.

@@ -16,7 +16,7 @@ pub(crate) mod messages;
 mod settings;
 
 pub use crate::tools::remote::{ClusterStatus, Remote, RemoteContext, parse_endpoint};
-pub(crate) use member::{Access, AdminAgent, Safety};
+pub(crate) use member::{Access, AdminAgent};
 pub(crate) use settings::AdminSettings;
 
 /// The environment variable from which `taranis cluster` takes `NAME:PASSWORD`.

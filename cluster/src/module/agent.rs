@@ -27,9 +27,7 @@ use super::{
     wake::SOON_NS,
 };
 use crate::{
-    archive_ops::login::Credentials,
-    consensus::{exactly_once::CallerSettings, versions::Validator},
-    storage::mark::ClusterMark,
+    archive_ops::login::Credentials, consensus::versions::Validator, storage::mark::ClusterMark,
 };
 
 /// The halt reason of a node that has installed its leader's snapshot and must be restarted on the
@@ -148,14 +146,6 @@ impl ConsensusModule {
     pub(crate) fn with_validator(mut self, validator: Validator) -> Self {
         if let Stage::Starting(starting) = &mut self.stage {
             starting.validator = validator;
-        }
-        self
-    }
-
-    /// Sets the limits on exactly-once clients.
-    pub(crate) fn with_callers(mut self, settings: CallerSettings) -> Self {
-        if let Stage::Starting(starting) = &mut self.stage {
-            starting.callers = settings;
         }
         self
     }

@@ -175,7 +175,7 @@ settings! {
             allowed "0 or more" if |v: &Nanos| v.0 >= 0;
         /// How long a leader delays a purge for a live member that lacks the data, or that is
         /// installing a snapshot. 0 means no delay.
-        pub purge_patience: Nanos = "600s", env "TARANIS_CLUSTER_PURGE_PATIENCE",
+        pub purge_wait_timeout: Nanos = "600s", env "TARANIS_CLUSTER_PURGE_WAIT_TIMEOUT",
             allowed "0 or more" if |v: &Nanos| v.0 >= 0;
         /// Whether standby nodes may notify this member of their snapshots. The member copies the
         /// newest one at startup and on request.
@@ -198,6 +198,14 @@ settings! {
         /// Treats this node's state as complete although the node looks new, so that the cluster
         /// can start without all members. Use it for one start only, and never leave it set.
         pub bootstrap: bool = "false", env "TARANIS_CLUSTER_BOOTSTRAP", allowed "true or false";
+        /// How long the cluster remembers an exactly-once client that has no session. A client that
+        /// returns later cannot learn whether its last request was applied.
+        pub caller_timeout: Nanos = "600s", env "TARANIS_CLUSTER_CALLER_TIMEOUT",
+            allowed "a duration from 1s" if |v: &Nanos| v.0 >= 1_000_000_000;
+        /// The maximum number of exactly-once clients that the cluster remembers. Further ones are
+        /// refused. With 0, all are.
+        pub max_callers: usize = "1024", env "TARANIS_CLUSTER_MAX_CALLERS",
+            allowed "0 to 65536" if |v: &usize| *v <= 65_536;
     }
 }
 

@@ -27,7 +27,7 @@ use crate::{
         damage,
         file_writer::AsyncFile,
         identity_files::IdentityFiles,
-        node_state::{self, CleanStop, Format, NodeState, PageCache},
+        node_state::{self, CleanStop, Format, Levels, NodeState, PageCache},
         recording_log::{RecordingLog, copy, layout},
         roster_file::{self, RosterFile},
     },
@@ -56,7 +56,7 @@ impl ModuleFiles {
     /// Opens and reads the files in a cluster directory, creating the directory if necessary.
     ///
     /// At `file_sync_level` 0, a vote counts as written once the operating system has accepted it.
-    /// At levels 1 and 2 it must be fsynced. Pass the archive's sync level, as Aeron does.
+    /// At levels 1 and 2 it must be fsynced. The log counts as unsynced, because the archive is unknown.
     ///
     /// This function blocks, so call it only during startup.
     ///
@@ -161,6 +161,11 @@ impl ModuleFiles {
         } else {
             Durability::Taken
         };
+        // An archive in another process may have another level, and an unknown level counts as 0.
+        let levels = Levels {
+            votes: durability,
+            log: archive_directory.map_or(Durability::Taken, |_| durability),
+        };
         let failed = |name: &str| {
             let path = directory.join(name);
             move |cause| ModuleError::File { path, cause }
@@ -175,7 +180,7 @@ impl ModuleFiles {
         }
         let identity = IdentityFiles::open(disk, directory, archive_directory)?;
         let directories: Vec<&Path> = [directory].into_iter().chain(archive_directory).collect();
-        let cache = PageCache::of(disk, &directories, durability);
+        let cache = PageCache::of(disk, &directories, levels.log);
         let has_other_writer = node_state::repair(disk, directory)
             .map_err(|error| failed(node_state::FILE_NAME)(error.into()))?;
         if has_other_writer {
@@ -185,7 +190,7 @@ impl ModuleFiles {
             .map_err(|error| failed(roster_file::FILE_NAME)(error.into()))?;
         let last_stop = CleanStop::take(disk, directory, archive_directory)
             .map_err(|error| failed("")(error.into()))?;
-        let state = NodeState::open_as(format, disk, directory, durability, (cache, last_stop))
+        let state = NodeState::open_as(format, disk, directory, levels, (cache, last_stop))
             .map_err(|error| failed(node_state::FILE_NAME)(error.into()))?;
         // Fsync at every sync level: after a power failure, a term's data must not exist without
         // its TERM entry, nor an entry without the entries before it.

@@ -6,7 +6,7 @@ use taranis_transport::{client::Aeron, security::Authenticator};
 
 use super::{agents::Agents, error::NodeError, settings::NodeSettings};
 use crate::{
-    admin::{Access, AdminAgent, AdminSettings, Safety},
+    admin::{Access, AdminAgent, AdminSettings},
     storage::space::DiskSpace,
 };
 
@@ -22,12 +22,12 @@ pub(super) fn disk_space(settings: &NodeSettings) -> DiskSpace {
 
 /// Returns the admin agent of a consensus module, or nothing if it is disabled. `aeron` is the
 /// module's client, and `has_authenticator` says whether the application gave the module one.
-/// `users` returns an authenticator for the users file of a section.
+/// `safety` is the text of [`super::checks::safety::of`]. `users` returns an authenticator for the users file of a section.
 pub(super) fn agent(
     settings: &NodeSettings,
     aeron: &Aeron,
     has_authenticator: bool,
-    safety: Safety,
+    safety: String,
     mut users: impl FnMut(&str, Option<&Path>) -> Result<Option<Box<dyn Authenticator>>, NodeError>,
 ) -> Result<Agents, NodeError> {
     let (admin, cluster) = (&settings.added.admin, &settings.cluster);

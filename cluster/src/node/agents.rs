@@ -170,10 +170,7 @@ pub(crate) fn archive(
     if let Some(identity) = identity_files::stored_in(&*environment.disk, &section.storage.dir) {
         setup = setup.owned_by(identity.as_archive_owner());
     }
-    let (tuning, scrub) = (
-        &settings.added.tuning,
-        settings.added.integrity.scrub(settings),
-    );
+    let (tuning, scrub) = (&settings.added.tuning, settings.added.integrity.scrub());
     // The simulator cannot map a durable file.
     let may_map =
         (scrub.is_some() || tuning.low_latency) && environment.network != Network::Simulated;
@@ -182,13 +179,7 @@ pub(crate) fn archive(
         None if may_map => setup = map_where_safe(setup, &mut *environment.disk)?,
         Some(false) | None => {}
     }
-    let (has_sums, may_choose_mode) = (scrub.is_some(), !settings.has_chosen_write_mode());
-    zero_where_safe(
-        &mut setup,
-        &mut *environment.disk,
-        has_sums,
-        may_choose_mode,
-    );
+    zero_where_safe(&mut setup, &mut *environment.disk, scrub.is_some());
     if let Some(hold) = send_hold {
         stop_with_driver(&mut setup, hold);
     }
@@ -248,7 +239,6 @@ pub(crate) fn module(
         )
         .with_stage_histograms(settings.added.tuning.stage_histograms)
         .with_validator(settings.app_version_validator)
-        .with_callers(settings.callers.clone())
         .with_access_control(access_control);
     let agents: Agents = vec![
         ("consensus-client", Box::new(conductor)),
@@ -390,10 +380,6 @@ pub(super) fn module_files(
     )?;
     if let Some(path) = super::founding::find_identity_record(settings, disk) {
         files.identity.record_in(disk, path);
-    }
-    // Only the archive's own process knows its sync level.
-    if archive_directory.is_some() && environment.network != Network::Simulated {
-        checks::safety::check_sync_level(settings, disk);
     }
     Ok(files)
 }

@@ -295,7 +295,7 @@ impl NodeBuilder {
         let has_authenticator = self.security.cluster.authenticator.is_some();
         let (environment, agents) = (&mut self.environment, &mut self.agents);
         let has_archive = self.archive_directory.is_some();
-        let safety = super::checks::safety::of(settings, &*environment.disk, has_archive);
+        let safety = super::checks::safety::of(settings, has_archive);
         let users = |section: &str, file: Option<&Path>| {
             self.security.users(section, file, environment, agents)
         };

@@ -86,7 +86,7 @@ fn an_early_client_is_woken(test: &str, has_wakers: bool) -> bool {
     let mut builder = NodeBuilder::without_signals();
     builder.add_driver(&settings).unwrap();
     let client = Client::invoked(Context::new(fresh.join("driver")), Handlers::default()).unwrap();
-    settings.process.bells = has_wakers;
+    settings.process.wakers = has_wakers;
     let node = builder.run(&settings.process).unwrap();
 
     let (descriptor, driver) = (WakeDescriptor::new().unwrap(), remote_waker(client.aeron()));

@@ -12,11 +12,7 @@ use super::{
     error::NodeError,
     invoked::{self, Invoked},
     run::Running,
-    settings::{
-        NodeSettings,
-        cores::{CoreSettings, Threading},
-        process::Process,
-    },
+    settings::{NodeSettings, process::Process},
 };
 use crate::client::ClusterClient;
 
@@ -104,7 +100,7 @@ impl NodeBuilder {
     pub fn run(self, process: &Process) -> Result<Running, NodeError> {
         self.own_member.check_none_invoked()?;
         let may_be_held_up = self.may_be_held_up();
-        let threading = self.threading(process)?;
+        let threading = process.resolve_here().map_err(NodeError::Settings)?;
         Running::start(self, &threading, may_be_held_up)
     }
 
@@ -154,7 +150,7 @@ impl NodeBuilder {
         let may_be_held_up = self.may_be_held_up();
         let mut mine = invoked::take(&mut self.agents, roles)?;
         self.placements.take_along(&mut mine, &mut self.agents);
-        let threading = self.threading(process)?;
+        let threading = process.resolve_here().map_err(NodeError::Settings)?;
         threading.check_invoked(&roles_of(&mine), &roles_of(&self.agents), pinned_core())?;
         let (status, conductors) = std::mem::take(&mut self.own_member).into_parts();
         mine.extend(conductors);
@@ -179,14 +175,6 @@ impl NodeBuilder {
     /// Notes those of a component's settings that concern the whole process.
     pub(super) fn take_process_settings(&mut self, settings: &NodeSettings) {
         self.is_low_latency |= settings.added.tuning.low_latency;
-        if settings.cores != CoreSettings::default() {
-            self.placements.cores = settings.cores.clone();
-        }
-    }
-
-    fn threading(&self, process: &Process) -> Result<Threading, NodeError> {
-        let resolved = self.placements.cores.resolve_here(process);
-        resolved.map_err(NodeError::Settings)
     }
 
     /// Returns the agents, for a caller that runs them itself.

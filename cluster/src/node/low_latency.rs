@@ -28,32 +28,15 @@ pub(super) fn widen(driver: &mut DriverSettings, settings: &NodeSettings) {
         return;
     }
     let (receive, send) = granted_buffers(BUFFER_LENGTH).unwrap_or_default();
-    let defaults = DriverSettings::default();
-    let raise = |key, value: &mut Bytes, default: Bytes, to: u64| {
-        if *value == default && !settings.has_driver_key(key) {
-            value.0 = value.0.max(to);
-        }
-    };
-    raise(
-        "socket_so_rcvbuf",
-        &mut driver.socket_so_rcvbuf,
-        defaults.socket_so_rcvbuf,
-        receive,
-    );
+    let at_least = |default: Bytes, wanted: u64| Bytes(default.0.max(wanted));
+    let receive = at_least(driver.receive_buffer(), receive);
+    let receive = driver.socket_so_rcvbuf.get_or_insert(receive).0;
     if has_profile {
-        raise(
-            "socket_so_sndbuf",
-            &mut driver.socket_so_sndbuf,
-            defaults.socket_so_sndbuf,
-            send,
-        );
+        let send = at_least(driver.send_buffer(), send);
+        driver.socket_so_sndbuf.get_or_insert(send);
     }
-    raise(
-        "rcv_initial_window_length",
-        &mut driver.rcv_initial_window_length,
-        defaults.rcv_initial_window_length,
-        driver.socket_so_rcvbuf.0.min(BUFFER_LENGTH),
-    );
+    let window = at_least(driver.initial_window(), receive.min(BUFFER_LENGTH));
+    driver.rcv_initial_window_length.get_or_insert(window);
 }
 
 /// Locks the process's memory, or warns that it cannot.
@@ -86,10 +69,7 @@ mod tests {
         let mut driver = settings.driver.clone();
         widen(&mut driver, &settings);
         assert!(driver.contradictions().is_empty());
-        (
-            driver.socket_so_rcvbuf.0,
-            driver.rcv_initial_window_length.0,
-        )
+        (driver.receive_buffer().0, driver.initial_window().0)
     }
 
     #[test]

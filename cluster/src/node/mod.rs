@@ -60,18 +60,10 @@ pub use settings::added_sections::added_section_rows;
 pub use settings::aeron_forms::IdleArgs;
 pub use settings::archive::{ArchiveAccess, ArchiveSection};
 pub use settings::cluster::{ClusterSettings, MemberComponents, ModuleChoice, ServiceChoice};
-#[doc(hidden)]
-pub use settings::cluster_section::cluster_section_rows;
 pub use settings::flag::Flag;
 pub use settings::process::{Io, Process};
-#[doc(hidden)]
-pub use settings::process_section::process_section_rows;
 pub use settings::properties::Properties;
-#[doc(hidden)]
-pub use settings::renamed::with_current_names;
 pub use settings::threading_mode::ThreadingMode;
-#[expect(deprecated, reason = "existing callers must keep compiling")]
-pub use settings::variables::ignored_variables;
 pub use settings::variables::{UnusedVariable, unused_variables};
 pub use settings::{NodeSettings, ProcessRole};
 pub use stat::{StatView, show_counters};

@@ -18,25 +18,25 @@ impl EarlyWakers {
     pub(super) fn new(process: &Process, driver_directory: &Path) -> Self {
         Self {
             wakers: create(process, Some(driver_directory)),
-            choice: (process.bells, process.named_bell),
+            choice: (process.wakers, process.named_waker),
         }
     }
 
     /// Returns the wakers, unless the node is started with other settings for them.
     pub(super) fn into_wakers(self, process: &Process) -> Option<Wakers> {
-        (self.choice == (process.bells, process.named_bell)).then_some(self.wakers)
+        (self.choice == (process.wakers, process.named_waker)).then_some(self.wakers)
     }
 }
 
 /// Creates the wakers of a node, and their files if it has a driver.
 pub(super) fn create(process: &Process, driver_directory: Option<&Path>) -> Wakers {
-    let wakers = if process.bells {
+    let wakers = if process.wakers {
         Wakers::new()
     } else {
         Wakers::none()
     };
     if let Some(directory) = driver_directory
-        && let Err(error) = wakers.open_gate_with(directory, process.named_bell)
+        && let Err(error) = wakers.open_gate_with(directory, process.named_waker)
     {
         tracing::warn!(
             "{}: {error}; clients in other processes cannot wake the driver, which adds latency",

@@ -55,10 +55,10 @@ impl io::Write for Output {
 
 /// Pins the `log` thread to the core of `process.helper_core`, or else keeps it off the pinned ones.
 pub(super) fn place(settings: &NodeSettings) {
-    let Ok(threading) = settings.cores.resolve_here(&settings.process) else {
+    let Ok(threading) = settings.process.resolve_here() else {
         return;
     };
-    let core = threading.process.chores_core.try_into().ok().map(Core);
+    let core = threading.process.helper_core.try_into().ok().map(Core);
     if CORES.set((core, threading.pinned_cores())).is_ok()
         && let Some(queue) = QUEUE.get()
     {

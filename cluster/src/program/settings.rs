@@ -3,9 +3,8 @@
 use std::path::PathBuf;
 
 use crate::node::{
-    Flag, NodeError, NodeSettings, ProcessRole, Properties,
-    settings::{config_dir::BACKUP_FILE, toml_text::to_reusable_toml},
-    unused_variables, with_current_names,
+    Flag, NodeError, NodeSettings, ProcessRole, Properties, settings::config_dir::BACKUP_FILE,
+    unused_variables,
 };
 use clap::Args;
 use taranis_runtime::config::{Settings, system_environment, system_variables};
@@ -27,7 +26,8 @@ pub struct SettingsFlags {
     /// Set any setting, such as driver.mtu_length=8k or process.threading_mode=SHARED.
     #[arg(long, value_name = "SECTION.KEY=VALUE")]
     set: Vec<String>,
-    /// Print all settings as a TOML file, with descriptions and allowed values, and exit.
+    /// Print all settings as a TOML file, with descriptions and allowed values, and exit. Those that
+    /// are not set are commented out.
     #[arg(long)]
     print_config: bool,
     /// Set an Aeron property, such as -Daeron.mtu.length=8k.
@@ -54,7 +54,7 @@ impl SettingsFlags {
         let files: Vec<_> = self.config.iter().map(file).collect();
         if self.print_config {
             let settings = NodeSettings::read(&files, lookup, &flags).map_err(placed)?;
-            CLI.print(&without_passwords(&to_reusable_toml(&settings)))?;
+            CLI.print(&without_passwords(&settings.chosen_as_toml()))?;
             return Ok(None);
         }
         let mut settings = NodeSettings::load(&files, lookup, &flags).map_err(placed)?;
@@ -64,8 +64,8 @@ impl SettingsFlags {
         settings.check(purpose)?;
         super::log::place(&settings);
         if settings.process.print_configuration {
-            let process = crate::node::settings::process_section::ProcessSection::of(&settings);
-            CLI.print_info(&(values("process", &process) + &values("driver", &settings.driver)));
+            let process = values("process", &settings.process);
+            CLI.print_info(&(process + &values("driver", &settings.driver)));
         }
         let mut variables = system_variables();
         variables.extend(properties.variables());
@@ -134,8 +134,8 @@ fn without_passwords(toml: &str) -> String {
 /// Formats the keys and values of a section, without their descriptions.
 fn values<S: Settings>(section: &str, settings: &S) -> String {
     let lines = S::rows().iter().filter_map(|row| {
-        let key = with_current_names(row).key;
-        Some(format!("    {key}={}\n", settings.get(row.key)?))
+        let key = row.key;
+        Some(format!("    {key}={}\n", settings.get(key)?))
     });
     let lines: String = lines.collect();
     format!("{section} {{\n{lines}}}\n")

@@ -312,7 +312,6 @@ impl<'a> Restore<'a> {
         settings.archive.storage.dir = archive_dir.to_owned();
         settings.archive.server.control_channel_enabled = false;
         settings.archive.server.replication_channel = "aeron:udp?endpoint=localhost:0".to_owned();
-        settings.added.integrity.checksums = Some(true);
         let context = archive_client(&settings);
         let mut driver = PrivateDriver::with_archive(settings)?;
         let log = self.entries.iter().find(|it| it.kind == Kind::Term);

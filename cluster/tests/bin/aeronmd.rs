@@ -43,7 +43,7 @@ fn properties_files_override_definitions_and_definitions_override_variables() {
         r#"sender_idle_strategy = "spin""#,
         r#"control_channel = "aeron:udp?endpoint=localhost:0""#,
         r#"term_buffer_length = "2m""#,
-        r#"ipc_term_buffer_length = "64m""#,
+        r##"# ipc_term_buffer_length = "64m""##,
         r#"threading_mode = "SHARED""#,
         "receiver_group_tag = 16",
     ] {
@@ -178,7 +178,7 @@ fn with_the_properties_of_aerons_tests_the_driver_has_their_labels_and_prints_no
     assert!(request_driver_termination(&RegionMapper::of_files(), &driver.dir, b"").unwrap());
     let (status, out, err) = driver.ended();
     assert_eq!((status.code(), err.as_str()), (Some(0), ""));
-    assert!(out.contains("\n    mtu_length=1408\n"), "{out}");
+    assert!(out.contains("\n    ipc_mtu_length=1408\n"), "{out}");
 }
 
 /// Returns what a driver writes to standard error with the variables of `.ci/system-tests`.

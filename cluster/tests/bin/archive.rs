@@ -4,7 +4,7 @@ use std::{fs, process::Command};
 
 use taranis_archive::{
     catalog::{Catalog, NewRecording},
-    client::{Archive, ArchiveContext},
+    client::{Archive, ArchiveContext, Incoming, Replay},
     codecs::SourceLocation,
     segment::Geometry,
 };
@@ -100,6 +100,38 @@ fn an_archive_locks_its_directory_and_a_new_one_takes_over_after_a_kill() {
     let (status, out, err) = second.ended();
     assert_eq!(status.code(), Some(0), "{err}");
     assert!(out.ends_with("archive ended: signals SIGTERM\n"), "{out}");
+}
+
+#[test]
+fn an_archive_without_settings_does_not_replay_a_flipped_bit() {
+    let disk = FreshDir::on_disk("bin-archive-flipped");
+    let mut first = start("bin-archive-flipped", &disk);
+    record(&first);
+    first.signal("TERM");
+    first.ended();
+    let mut segment = fs::read(disk.join("0-0.rec")).unwrap();
+    segment[32] ^= 1;
+    fs::write(disk.join("0-0.rec"), segment).unwrap();
+
+    let second = start("bin-archive-flipped-again", &disk);
+    let (mut client, mut application) = (second.client(), second.client());
+    let mut archive = Archive::connect(&mut client, context()).unwrap();
+    let mut replayed = application.add_subscription(CHANNEL, 8).unwrap();
+    let replay = Replay::new(0, CHANNEL, 8);
+    let request = archive.session().replay(&replay).unwrap();
+    let error = until("the replay fails", || {
+        replayed.poll(1, |it| panic!("{:?} was never sent", it.payload));
+        let mut error = None;
+        let polled = archive.session().poll(|incoming| match incoming {
+            Incoming::Response(it) if it.correlation_id == request => {
+                error = it.into_result().err()
+            }
+            _ => {}
+        });
+        polled.unwrap();
+        error
+    });
+    assert!(error.to_string().contains("0-0.rec"), "{error}");
 }
 
 #[test]
@@ -204,7 +236,7 @@ fn verify_shows_its_progress_on_a_terminal_and_erases_it_before_the_result() {
         return left_out("there is no `script` to give it a terminal");
     };
     let shown = text(&shown.stdout);
-    assert!(shown.contains(" s] verifying 0-0.rec: "), "{shown:?}");
+    assert!(shown.contains(" s] verifying 0-0."), "{shown:?}");
     assert!(shown.contains("\r\x1b[K(recordingId=0) OK"), "{shown:?}");
 }
 
@@ -287,7 +319,7 @@ fn the_log_thread_runs_on_the_core_for_blocking_ops() {
     let disk = FreshDir::on_disk("bin-archive-log-core");
     let core = pin::allowed_cores()[0].0;
     let mut arguments = arguments(&disk);
-    arguments.extend(["--set".to_owned(), format!("process.chores_core={core}")]);
+    arguments.extend(["--set".to_owned(), format!("process.helper_core={core}")]);
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let process = DriverProcess::start_command("bin-archive-log-core", "archive", &arguments);
     let pinned = format!("Cpus_allowed_list:\t{core}\n");

@@ -253,7 +253,10 @@ fn it_serves_more_endpoints_than_its_soft_limit_of_open_files() {
 
 #[test]
 fn the_directory_has_a_named_pipe_only_if_configured() {
-    for (arguments, has_pipe) in [(&[][..], false), (&["--set=process.named_bell=true"], true)] {
+    for (arguments, has_pipe) in [
+        (&[][..], false),
+        (&["--set=process.named_waker=true"], true),
+    ] {
         let driver = DriverProcess::start("bin-pipe", arguments);
         a_message_goes_through(&driver, IPC);
         assert_eq!(driver.dir.join("taranis-bell").exists(), has_pipe);

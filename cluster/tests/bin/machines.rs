@@ -138,7 +138,8 @@ fn an_own_name_that_the_others_cannot_reach_is_refused_everywhere() {
     let script = r#"
         entry() { echo "$1,$2:0,$2:0,$2:0,$2:0,$2:0"; }
         settings "$(entry 0 own)|$(entry 1 192.0.2.1)|$(entry 2 192.0.2.2)" > node-0/node.toml
-        printf 'backup.consensus_endpoints = "192.0.2.1:9"\nbackup.endpoint = "own:0"' > backup/backup.toml
+        printf 'backup.consensus_endpoints = "192.0.2.1:9"\nbackup.endpoint = "own:0"\n' > backup/backup.toml
+        printf 'archive.dir = "archive"\ncluster.dir = "cluster"' >> backup/backup.toml
         show node timeout 10 taranis node --config node-0
         show backup timeout 10 taranis backup --config backup
         for it in node-0 backup; do

@@ -37,24 +37,30 @@ fn the_printed_configuration_has_no_passwords() {
     assert_eq!(notes.count(), 2);
 }
 
-/// In a file, these values would stop the profile, or encryption, from choosing its own.
+/// A file that held a default would keep it when a release changes that default.
 #[test]
-fn the_printed_configuration_sets_automatic_values_only_if_the_user_has() {
-    let printed = output(&[
+fn the_printed_configuration_sets_only_what_the_user_has_chosen() {
+    let printed = taranis(&[
         "node",
         "--print-config",
         "--set=driver.socket_so_rcvbuf=128k",
-    ]);
+        "--set=cluster.rules=strict",
+    ])
+    .env_clear()
+    .env("AERON_ARCHIVE_FILE_SYNC_LEVEL", "2")
+    .output()
+    .unwrap();
     let all = text(&printed.stdout);
-    let is_set = |key: &str| all.contains(&format!("\n{key} = "));
-    assert!(is_set("socket_so_rcvbuf"), "{all}");
-    for key in [
-        "mtu_length",
-        "rcv_initial_window_length",
-        "socket_so_sndbuf",
-    ] {
-        assert!(!is_set(key) && is_set(&format!("# {key}")), "{key}: {all}");
-    }
+    let set = all.lines().filter(|it| it.starts_with(char::is_lowercase));
+    assert_eq!(
+        set.collect::<Vec<_>>(),
+        [
+            r#"socket_so_rcvbuf = "128k""#,
+            "file_sync_level = 2",
+            r#"rules = "strict""#
+        ]
+    );
+    assert!(all.contains("\n# record_checksum = \"CRC-32C\"\n"), "{all}");
 }
 
 #[test]
@@ -70,17 +76,16 @@ fn the_printed_configuration_can_be_loaded_again() {
     let all = text(&printed.stdout);
     for line in [
         "[cluster]",
-        "rules = \"strict\"",
-        "member_id = 0",
+        "# rules = \"strict\"",
+        "# member_id = 0",
         "[archive]",
-        "io = \"auto\"",
+        "# io = \"auto\"",
     ] {
         assert!(all.lines().any(|one| one == line), "{line}");
     }
     let refused = output(&["node", "--config", path]);
     assert_eq!(refused.status.code(), Some(2));
-    let line = 1 + all.lines().position(|one| one == "members = \"\"").unwrap();
-    let expected = format!("taranis: {path}:{line}: cluster.members is not set; expected members ");
+    let expected = format!("taranis: {path}: cluster.members is not set; expected members ");
     assert!(
         text(&refused.stderr).starts_with(&expected),
         "{}",

@@ -301,8 +301,7 @@ fn moved_directories_serve_and_a_dropped_sync_level_is_reported() {
     );
     stop([first, second, third]);
     let _all = [0, 1, 2].map(|id| start(id, unsynced));
-    site.await_output(status, "warning: members 0, 1, 2 stopped syncing");
-    site.await_output("cat 0.log", "has synced its commits before");
+    site.await_output(status, "commits are not synced to disk (");
     let json = site.run(&format!("{status} --json")).replace(' ', "");
     assert_eq!(json.matches("\"synced\":false").count(), 3, "{json}");
     site.await_output(request, "0200000000000000\n");

@@ -83,11 +83,14 @@ fn spent(members: &[Invoked], scheduler: &CountingScheduler) -> [u64; 5] {
     ]
 }
 
-/// Bids are sent one at a time, which is the most expensive case. The five datagrams are the log
+/// The members do not sync. Bids are sent one at a time, which is the most expensive case. The five datagrams are the log
 /// entry to two followers, their two append positions, and the answer. The commit position is held back.
 #[test]
 fn a_bid_costs_three_members_five_datagrams() {
-    let shared = [("process", "threading_mode = \"SHARED\"")];
+    let shared = [
+        ("process", "threading_mode = \"SHARED\""),
+        ("archive", "file_sync_level = 0"),
+    ];
     let nodes = Nodes::configure(
         "node-budgets",
         None,
@@ -134,14 +137,10 @@ fn a_bid_costs_three_members_five_datagrams() {
 /// The log goes through the page cache unless nothing is chosen and recovery can tell a torn frame.
 #[test]
 fn a_synced_bid_is_one_direct_write_on_the_ring_unless_a_setting_forbids_that() {
-    let checksum = ("archive", "record_checksum = \"CRC-32C\"");
+    let unchecked = ("archive", "record_checksum = \"none\"");
     let buffered = ("archive", "write_mode = \"buffered\"");
-    for more in [&[checksum][..], &[checksum, buffered], &[]] {
-        let synced = [
-            ("archive", "file_sync_level = 1"),
-            ("archive", "catalog_file_sync_level = 1"),
-        ];
-        let settings = [&LONG_TIMEOUTS[..], &synced, more].concat();
+    for more in [&[][..], &[buffered], &[unchecked]] {
+        let settings = [&LONG_TIMEOUTS[..], more].concat();
         let nodes = Nodes::configure("node-synced-bids", None, 1, &settings);
         let dir = FreshDir::in_shm("node-synced-bids-client");
         let mut members = vec![invoked(&nodes, 0, CountingScheduler::default())];
@@ -156,7 +155,7 @@ fn a_synced_bid_is_one_direct_write_on_the_ring_unless_a_setting_forbids_that() 
         }
         let (backend, work) = members[0].io_work().unwrap();
         let writes = (work.ring_direct_writes - before).cast_signed();
-        let is_direct = more == [checksum] && OsDisk.overwrites_in_place(&nodes.archive_dir(0));
+        let is_direct = more.is_empty() && OsDisk.overwrites_in_place(&nodes.archive_dir(0));
         let has_note = nodes.archive_dir(0).join("mapped-recording.note").exists();
         assert_eq!(has_note, is_direct, "{more:?}");
         assert_eq!(writes > 0, is_direct && backend == "io_uring", "{more:?}");

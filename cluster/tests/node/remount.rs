@@ -45,7 +45,12 @@ fn child_whose_archive_is_mounted_again() {
     if let Err(refusal) = made.and_then(|()| mount_image()) {
         return left_out(&format!("no disk can be mounted: {refusal}"));
     }
-    let mut nodes = Nodes::configure("node-remount", None, 1, &[]);
+    let mut nodes = Nodes::configure(
+        "node-remount",
+        None,
+        1,
+        &[("archive", "file_sync_level = 0")],
+    );
     fs::create_dir(disk.join("archive")).unwrap();
     symlink(disk.join("archive"), nodes.archive_dir(0)).unwrap();
     let unmount = || run(Command::new("umount").arg(disk.path()));

@@ -78,10 +78,10 @@ settings! {
             allowed "a power of two from 4k to 1g" if |v: &Bytes| is_power(v, 4_096, GIB);
         /// Whether a network publication counts as connected when it has only spies.
         pub spies_simulate_connection: bool = "false", env "AERON_SPIES_SIMULATE_CONNECTION", allowed "true or false";
-        /// The maximum datagram length of network publications, including the frame header. With
-        /// encryption, the default is 1376.
-        pub mtu_length: Bytes = "1408", env "AERON_MTU_LENGTH",
-            allowed "a multiple of 32 from 64 to 65504" if is_mtu;
+        /// The maximum datagram length of network publications, including the frame header. Empty:
+        /// 1408, or 1376 with encryption.
+        pub mtu_length: Option<Bytes> = "", env "AERON_MTU_LENGTH",
+            allowed "a multiple of 32 from 64 to 65504" if |v: &Option<Bytes>| v.as_ref().is_none_or(is_mtu);
         /// The maximum frame length of IPC publications, including the frame header.
         pub ipc_mtu_length: Bytes = "1408", env "AERON_IPC_MTU_LENGTH",
             allowed "a multiple of 32 from 64 to 65504" if is_mtu;
@@ -102,12 +102,14 @@ settings! {
         /// The time without a status message after which a receiver counts as disconnected.
         pub publication_connection_timeout: Nanos = "5s", env "AERON_PUBLICATION_CONNECTION_TIMEOUT",
             allowed "a duration";
-        /// The socket receive buffer size (`SO_RCVBUF`). 0 keeps the OS default.
-        pub socket_so_rcvbuf: Bytes = "128k", env "AERON_SOCKET_SO_RCVBUF",
-            allowed "0 to 1g" if |v: &Bytes| v.0 <= GIB;
-        /// The socket send buffer size (`SO_SNDBUF`). 0 keeps the OS default.
-        pub socket_so_sndbuf: Bytes = "0", env "AERON_SOCKET_SO_SNDBUF",
-            allowed "0 to 1g" if |v: &Bytes| v.0 <= GIB;
+        /// The socket receive buffer size (`SO_RCVBUF`). 0 keeps the OS default. Empty: 128k, or up
+        /// to 2m for a cluster member and with `tuning.low_latency`.
+        pub socket_so_rcvbuf: Option<Bytes> = "", env "AERON_SOCKET_SO_RCVBUF",
+            allowed "0 to 1g" if |v: &Option<Bytes>| v.is_none_or(|it| it.0 <= GIB);
+        /// The socket send buffer size (`SO_SNDBUF`). 0 keeps the OS default. Empty: 0, or up to 2m
+        /// with `tuning.low_latency`.
+        pub socket_so_sndbuf: Option<Bytes> = "", env "AERON_SOCKET_SO_SNDBUF",
+            allowed "0 to 1g" if |v: &Option<Bytes>| v.is_none_or(|it| it.0 <= GIB);
         /// Whether the kernel segments and coalesces datagrams (GSO and GRO). If false, each
         /// datagram is sent and received individually, as in Aeron.
         pub socket_offload: bool = "true", env "TARANIS_SOCKET_OFFLOAD", allowed "true or false";
@@ -124,9 +126,10 @@ settings! {
         /// The maximum time between two status messages of an image.
         pub rcv_status_message_timeout: Nanos = "200ms", env "AERON_RCV_STATUS_MESSAGE_TIMEOUT",
             allowed "a duration";
-        /// The initial receiver window of an image.
-        pub rcv_initial_window_length: Bytes = "128k", env "AERON_RCV_INITIAL_WINDOW_LENGTH",
-            allowed "256 to 1g" if |v: &Bytes| (256..=GIB).contains(&v.0);
+        /// The initial receiver window of an image. Empty: 128k, or the receive buffer size up to 2m
+        /// for a cluster member and with `tuning.low_latency`.
+        pub rcv_initial_window_length: Option<Bytes> = "", env "AERON_RCV_INITIAL_WINDOW_LENGTH",
+            allowed "256 to 1g" if |v: &Option<Bytes>| v.is_none_or(|it| (256..=GIB).contains(&it.0));
         /// The time without a packet after which an image ends.
         pub image_liveness_timeout: Nanos = "10s", env "AERON_IMAGE_LIVENESS_TIMEOUT",
             allowed "a duration";
@@ -401,6 +404,26 @@ impl DriverSettings {
         errors
     }
 
+    /// Returns `mtu_length`, or else Aeron's default.
+    pub fn mtu(&self) -> Bytes {
+        self.mtu_length.unwrap_or(Bytes(1_408))
+    }
+
+    /// Returns `socket_so_rcvbuf`, or else Aeron's default.
+    pub fn receive_buffer(&self) -> Bytes {
+        self.socket_so_rcvbuf.unwrap_or(Bytes(128 << 10))
+    }
+
+    /// Returns `socket_so_sndbuf`, or else Aeron's default.
+    pub fn send_buffer(&self) -> Bytes {
+        self.socket_so_sndbuf.unwrap_or(Bytes(0))
+    }
+
+    /// Returns `rcv_initial_window_length`, or else Aeron's default.
+    pub fn initial_window(&self) -> Bytes {
+        self.rcv_initial_window_length.unwrap_or(Bytes(128 << 10))
+    }
+
     /// Returns errors for socket buffers that are too small for the default window or MTU. With
     /// such buffers, every channel that uses the defaults would be rejected.
     fn buffers_too_small(&self) -> impl Iterator<Item = ConfigError> {
@@ -408,14 +431,14 @@ impl DriverSettings {
             let text = format!("{name} must fit into {buffer}: {length} is more than {room}");
             (room.0 > 0 && length > room).then_some(ConfigError::Contradiction(text))
         };
-        let (window, mtu) = (self.rcv_initial_window_length, self.mtu_length);
+        let (window, mtu) = (self.initial_window(), self.mtu());
         let window = fits(
             "rcv_initial_window_length",
             window,
             "socket_so_rcvbuf",
-            self.socket_so_rcvbuf,
+            self.receive_buffer(),
         );
-        let mtu = fits("mtu_length", mtu, "socket_so_sndbuf", self.socket_so_sndbuf);
+        let mtu = fits("mtu_length", mtu, "socket_so_sndbuf", self.send_buffer());
         window.into_iter().chain(mtu)
     }
 
@@ -436,7 +459,7 @@ impl DriverSettings {
         PublicationDefaults {
             term_length: length(self.term_buffer_length),
             ipc_term_length: length(self.ipc_term_buffer_length),
-            mtu_length: length(self.mtu_length),
+            mtu_length: length(self.mtu()),
             ipc_mtu_length: length(self.ipc_mtu_length),
             window_length: length(self.publication_term_window_length),
             ipc_window_length: length(self.ipc_publication_term_window_length),
@@ -454,7 +477,7 @@ impl DriverSettings {
             is_tether: self.tether_subscriptions,
             is_rejoin: self.rejoin_stream,
             group: self.receiver_group_consideration,
-            initial_window_length: length(self.rcv_initial_window_length),
+            initial_window_length: length(self.initial_window()),
             untethered: self.untethered(),
         }
     }
@@ -530,7 +553,7 @@ mod tests {
     #[test]
     fn a_large_default_window_shrinks_to_the_buffer_of_a_channel() {
         let settings = DriverSettings {
-            rcv_initial_window_length: Bytes(2 << 20),
+            rcv_initial_window_length: Some(Bytes(2 << 20)),
             ..DriverSettings::default()
         };
         for (params, kib) in [

@@ -22,7 +22,7 @@ use crate::{
 const STEP: i64 = HEADER as i64;
 
 /// How the recorder writes to segment files.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Writes {
     /// The durability of a completed write.
     pub(crate) durability: Durability,

@@ -5,7 +5,7 @@ mod gaps;
 
 use std::{io, ops::Range, path::Path};
 
-use taranis_runtime::io::{Disk, Durability};
+use taranis_runtime::io::Disk;
 
 use self::gaps::Gaps;
 pub(crate) use self::gaps::Writes;
@@ -190,12 +190,10 @@ impl Findings<'_> {
         } else {
             first.min(position - 1)
         };
-        let is_still_uncertain =
-            catalog.is_uncertain(id) && self.writes.durability != Durability::OnDisk;
         let (certain_end, is_rest_suspect) = match decision.search {
             Search::Survivors => (self.confirmed_end(disk, recording, from..position)?, true),
-            // An earlier start may have met the power failure.
-            Search::None if is_still_uncertain => (
+            // An earlier start may have met the power failure, and may have raised the sync level.
+            Search::None if catalog.is_uncertain(id) => (
                 self.confirmed_end(disk, recording, survivors()?.certain_end..position)?,
                 recovery::is_end_adopted(disk, self.directory, recording, first..position)?,
             ),

@@ -23,16 +23,11 @@ const REPORT_WAIT_NS: i64 = 500 * MS;
 /// A member counts as in contact for this many heartbeat intervals after its last message.
 const CONTACT_INTERVALS: i64 = 5;
 
-/// What a member reports about its settings. The fields are those of a [`Report`].
-pub(crate) struct Safety {
-    pub(crate) settings: String,
-    pub(crate) has_stopped_syncing: bool,
-}
-
 pub(super) struct Local {
     aeron: Aeron,
     context: ModuleContext,
-    safety: Safety,
+    /// A line for each setting that affects safety.
+    safety: String,
     /// The consensus module's counters, once it has added them.
     member: Option<Member>,
     pub(super) membership: Membership,
@@ -44,7 +39,7 @@ impl Local {
     pub(super) fn new(
         aeron: Aeron,
         context: &ModuleContext,
-        safety: Safety,
+        safety: String,
         space: DiskSpace,
     ) -> Self {
         Self {
@@ -168,12 +163,12 @@ impl Local {
             awaited_output_bytes: vitals.output_gap.awaited,
             unverified_bytes: integrity.map_or(0, |it| it.unverified),
             compared_position: Some(vitals.compared_position),
-            has_stopped_syncing: Some(self.safety.has_stopped_syncing),
+            reserved: None,
             service_lag: vitals.service_lag,
             free_bytes: self.space.shortage(),
             members: peers.as_slice().into(),
             version: env!("CARGO_PKG_VERSION"),
-            settings: &self.safety.settings,
+            settings: &self.safety,
             known: self.membership.trailer_since(since_ns).unwrap_or_default(),
             not_checked: &self.member().map(|it| it.not_checked()).unwrap_or_default(),
         };

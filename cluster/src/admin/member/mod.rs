@@ -20,7 +20,6 @@ use taranis_transport::client::Aeron;
 pub(crate) use access::Access;
 use listener::Listener;
 use local::Local;
-pub(crate) use local::Safety;
 use sessions::Sessions;
 
 use super::MS;
@@ -53,7 +52,7 @@ impl AdminAgent {
         context: &ModuleContext,
         stream_id: i32,
         access: Access,
-        safety: Safety,
+        safety: String,
         space: DiskSpace,
     ) -> Self {
         Self {

@@ -22,10 +22,8 @@
 mod caller;
 mod directory;
 mod kept;
-mod settings;
 mod table;
 
 pub(crate) use caller::{Caller, Fate, RolledBack};
 pub(crate) use kept::KeptAnswers;
-pub(crate) use settings::CallerSettings;
 pub(crate) use table::{Change, Table, TornEntry};

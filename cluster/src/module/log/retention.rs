@@ -243,7 +243,7 @@ impl LogRetention {
         let election = needs.election;
         let position = self.retention.due().filter(|_| election.leads())?;
         let (member, now_ns) = (needs.own.id, needs.now.mono_ns);
-        let times = (now_ns, needs.context.purge_patience.0);
+        let times = (now_ns, needs.context.purge_wait_timeout.0);
         let mut awaited = None;
         for behind in needs.members.others().map(|other| other.id) {
             let follower = Follower {

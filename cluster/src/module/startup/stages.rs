@@ -33,7 +33,6 @@ use crate::{
     },
     consensus::{
         election::{CommitPacing, NodeStateEntry, Recovered, StartOptions},
-        exactly_once::CallerSettings,
         members::Members,
         proposed::TermProposed,
         quorum::Committed,
@@ -93,7 +92,6 @@ pub(crate) struct Starting {
     pub(crate) archive_dir: PathBuf,
     /// The authentication and authorisation of client sessions.
     pub(crate) access_control: AccessControl,
-    pub(crate) callers: CallerSettings,
     pub(crate) validator: Validator,
     pub(crate) repair: RepairStart,
     pub(crate) single_read: SingleRead,
@@ -163,7 +161,6 @@ impl Starting {
             faults: VecDeque::new(),
             archive_dir: PathBuf::from("its own directory"),
             access_control: AccessControl::default(),
-            callers: CallerSettings::default(),
             validator: Validator::default(),
             repair: RepairStart::default(),
             single_read: SingleRead::default(),
@@ -498,7 +495,7 @@ impl Starting {
         sessions.protect_streams(&self.context, self.archive.context(), &self.members);
         sessions.set_time_unit(self.context.time_unit);
         sessions.guard(mem::take(&mut self.access_control));
-        sessions.callers_mut().configure(self.callers.clone());
+        sessions.callers_mut().configure(&self.context);
         if self.context.accept_standby_snapshots {
             sessions.accept_standby_snapshots();
         }

@@ -56,8 +56,6 @@ pub(super) struct Placements {
     agents: Vec<Placement>,
     /// The roles of the application's services, which the threading mode places.
     services: Vec<&'static str>,
-    /// The settings for the threads' cores that the argument of `run` and `invoke` cannot carry.
-    pub(super) cores: super::settings::cores::CoreSettings,
 }
 
 #[derive(Clone, Copy, Debug)]

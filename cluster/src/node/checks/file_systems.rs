@@ -59,18 +59,27 @@ pub(super) fn directories(subject: &Subject<'_>) -> Finding {
         found.extend(left_by_root(key, directory));
         let is_synced = settings.archive.storage.file_sync_level > 0;
         if is_synced && is_in_memory(&subject.host, directory) == Some(true) {
-            found.push(Status::Warn.because(
-                format!(
-                    "{key}=`{}` is in memory, so a reboot loses it despite archive.file_sync_level",
-                    directory.display()
-                ),
-                "Choose a directory on a disk.",
-            ));
+            found.push(in_memory(key, directory));
         }
     }
     found.extend(unwritable(subject, "driver.dir", &settings.aeron_dir()));
     let worst = found.into_iter().rev().max_by_key(|it| it.status);
     worst.unwrap_or_else(|| Finding::ok("they can be used"))
+}
+
+/// Judges a directory in memory, whose data is to be synced. Nobody has chosen a default one.
+fn in_memory(key: &str, directory: &Path) -> Finding {
+    let defaults = NodeSettings::default();
+    let found = format!(
+        "{key}=`{}` is in memory, so a reboot loses it despite archive.file_sync_level",
+        directory.display()
+    );
+    if [defaults.archive.storage.dir, defaults.cluster.context.dir].contains(&directory.into()) {
+        return Finding::refusing(NodeError::contradiction(format!(
+            "{found}; expected a directory on a disk, or archive.file_sync_level=0"
+        )));
+    }
+    Status::Warn.because(found, "Choose a directory on a disk.")
 }
 
 /// Checks that a file can be created. A starting node has created its lock file already.
@@ -110,11 +119,11 @@ fn left_by_root(key: &str, directory: &Path) -> Option<Finding> {
 
 pub(super) fn direct_writes(subject: &Subject<'_>) -> Finding {
     let storage = &subject.settings.archive.storage;
-    if storage.file_sync_level > 0 && !subject.settings.has_chosen_write_mode() {
+    if storage.file_sync_level > 0 && storage.write_mode == WriteMode::Auto {
         return synced_log(subject.settings);
     }
     if storage.write_mode != WriteMode::Direct {
-        return Finding::ok("not needed, because archive.write_mode is buffered");
+        return Finding::ok("not needed, because the archive writes through the page cache");
     }
     let place = storage.dir.display();
     match OsDisk.try_direct_write(&existing(&storage.dir)) {
@@ -136,7 +145,7 @@ pub(super) fn direct_writes(subject: &Subject<'_>) -> Finding {
 fn synced_log(settings: &NodeSettings) -> Finding {
     let storage = &settings.archive.storage;
     let directory = existing(&storage.dir);
-    let has_sums = settings.added.integrity.scrub(settings).is_some();
+    let has_sums = settings.added.integrity.checksums;
     if let Some(reason) = obstacle_to_zeros(storage, has_sums, &OsDisk, &directory) {
         return Finding::ok(format!(
             "the log goes through the page cache, because {reason}"
@@ -266,6 +275,8 @@ fn judge_disk(directory: &Path, size: u64, needs: SpaceNeeds) -> Finding {
 
 #[cfg(test)]
 mod tests {
+    use taranis_runtime::config::Setting as _;
+
     use super::*;
 
     const NEEDS: SpaceNeeds = SpaceNeeds {
@@ -304,20 +315,37 @@ mod tests {
         fs::write(fresh.join("file"), "").unwrap();
         let found = |name: &str, checksums: &str| {
             let mut settings = NodeSettings::default().with_archive_dir(fresh.join(name));
-            settings.set("archive.file_sync_level", "1").unwrap();
-            settings.set("archive.record_checksum", "CRC-32C").unwrap();
             settings.set("integrity.checksums", checksums).unwrap();
             let subject = Subject::new(&settings, &[Part::Archive], OwnNode::Stopped, false);
             direct_writes(&subject).found
         };
-        for checksums in ["false", ""] {
-            assert!(found("new", checksums).ends_with("integrity.checksums is off"));
-        }
+        assert!(found("new", "false").ends_with("integrity.checksums is off"));
         assert!(found("file/new", "true").contains("page cache"));
         let has_zeros = OsDisk.overwrites_in_place(fresh.path())
             && OsDisk.try_direct_write(fresh.path()).is_ok();
         assert_eq!(found("new", "true").contains("zeroed blocks"), has_zeros);
         assert_eq!(fs::read_dir(fresh.path()).unwrap().count(), 1);
+    }
+
+    #[test]
+    fn writing_the_default_write_mode_changes_nothing() {
+        let fresh = taranis_runtime::testing::FreshDir::on_disk("default-write-mode");
+        let found = |settings: &NodeSettings| {
+            let subject = Subject::new(settings, &[Part::Archive], OwnNode::Stopped, false);
+            direct_writes(&subject).found
+        };
+        let mut settings = NodeSettings::default().with_archive_dir(fresh.path());
+        let unset = found(&settings);
+        let default = settings.archive.storage.write_mode.show();
+        settings.set("archive.write_mode", &default).unwrap();
+        assert_eq!(found(&settings), unset);
+    }
+
+    #[test]
+    fn a_default_directory_in_memory_is_refused() {
+        let default = NodeSettings::default().cluster.context.dir;
+        let refusal = in_memory("cluster.dir", &default).refusal.unwrap();
+        assert!(refusal.to_string().contains("archive.file_sync_level=0"));
     }
 
     #[test]

@@ -32,7 +32,7 @@ use self::{
 use super::{
     environment::{Environment, Network},
     error::NodeError,
-    settings::{NodeSettings, ProcessRole, cores::CoreSettings, process::Process},
+    settings::{NodeSettings, ProcessRole, process::Process},
 };
 
 /// A component that has its own settings to check.
@@ -199,6 +199,6 @@ fn log(name: &str, finding: Finding) -> Result<(), NodeError> {
 /// Checks the settings against each other. The cores are left out, because this process may have others.
 fn contradictions(subject: &Subject<'_>) -> Finding {
     let mut settings = subject.settings.clone();
-    (settings.process, settings.cores) = (Process::default(), CoreSettings::default());
+    settings.process = Process::default();
     Finding::of(settings.check(subject.role), "they fit each other")
 }

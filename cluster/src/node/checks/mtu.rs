@@ -33,8 +33,8 @@ fn is_encrypted(settings: &NodeSettings) -> bool {
 /// Returns the settings with which the driver runs.
 pub(crate) fn driver_settings(settings: &NodeSettings) -> DriverSettings {
     let mut driver = settings.driver.clone();
-    if is_encrypted(settings) && !settings.has_chosen_mtu() {
-        driver.mtu_length = ENCRYPTED_MTU;
+    if is_encrypted(settings) {
+        driver.mtu_length.get_or_insert(ENCRYPTED_MTU);
     }
     driver
 }
@@ -101,7 +101,7 @@ impl MtuCheck {
             let name = format!("the route to {}", address.ip());
             Some(route(name, address, route_mtu(address).ok()?))
         });
-        let of_driver = (driver_settings(settings).mtu_length.0, "driver.mtu_length");
+        let of_driver = (driver_settings(settings).mtu().0, "driver.mtu_length");
         let of_log = ChannelUri::parse(&context.log_channel).ok();
         let of_log = of_log.and_then(|channel| channel.size(keys::MTU).ok()?);
         Some(Self {
@@ -174,16 +174,16 @@ mod tests {
         let mtu = |mode, configured| {
             let mut settings = NodeSettings::default();
             (settings.added.encryption.mode, settings.driver.mtu_length) =
-                (mode, Bytes(configured));
-            driver_settings(&settings).mtu_length.0
+                (mode, Option::map(configured, Bytes));
+            driver_settings(&settings).mtu().0
         };
-        assert!(mtu(EncryptionMode::Require, 1_408) + SEAL + IPV6_HEADERS <= 1_450);
-        assert_eq!(mtu(EncryptionMode::Require, 8_192), 8_192);
-        assert_eq!(mtu(EncryptionMode::Off, 1_408), 1_408);
+        assert!(mtu(EncryptionMode::Require, None) + SEAL + IPV6_HEADERS <= 1_450);
+        assert_eq!(mtu(EncryptionMode::Require, Some(8_192)), 8_192);
+        assert_eq!(mtu(EncryptionMode::Off, None), 1_408);
         let lookup = |name: &str| (name == "AERON_MTU_LENGTH").then(|| "1408".to_owned());
         let mut given = NodeSettings::load(&[], lookup, &[]).unwrap();
         given.added.encryption.mode = EncryptionMode::Require;
-        assert_eq!(driver_settings(&given).mtu_length.0, 1_408);
+        assert_eq!(driver_settings(&given).mtu().0, 1_408);
     }
 
     #[test]

@@ -1,22 +1,10 @@
-//! The settings that affect safety, and the check that a member does not stop syncing unnoticed.
+//! The settings that affect safety, which a member reports.
 
 use std::path::PathBuf;
 
-use taranis_runtime::{
-    config::{Setting as _, Settings},
-    io::Disk,
-};
+use taranis_runtime::config::{Setting as _, Settings};
 
-use crate::{
-    admin::{Safety, messages::SYNC_LEVEL},
-    module::membership::settings::Mode,
-    node::{NodeSettings, settings::cluster_section::ClusterSection},
-};
-
-/// The file in `cluster.dir` that shows that a member has synced its commits, and its text.
-const SYNCED_FILE: &str = "synced.txt";
-const SYNCED_TEXT: &str = "This member has synced its commits. While this file exists, it warns \
-                           if archive.file_sync_level is 0.\n";
+use crate::{admin::messages::SYNC_LEVEL, module::membership::settings::Mode, node::NodeSettings};
 
 /// The keys of `[cluster]` that a member reports.
 const CLUSTER_KEYS: [&str; 10] = [
@@ -34,27 +22,30 @@ const CLUSTER_KEYS: [&str; 10] = [
 
 /// Returns what a member reports about its settings. That leaves out those of an archive in another
 /// process, and all paths and passwords.
-pub(crate) fn of(settings: &NodeSettings, disk: &dyn Disk, has_archive: bool) -> Safety {
+pub(crate) fn of(settings: &NodeSettings, has_archive: bool) -> String {
     let mut text = String::new();
     let mut add = |name: &str, value: &str| text += &format!("{name}={value}\n");
     let is_set = |file: &Option<PathBuf>| if file.is_some() { "set" } else { "" };
     let (archive, added) = (&settings.archive, &settings.added);
     if has_archive {
         add(SYNC_LEVEL, &archive.storage.file_sync_level.to_string());
-        for key in ["catalog_file_sync_level", "record_checksum", "torn_tail"] {
+        let catalog_level = archive.storage.catalog_sync_level();
+        add(
+            "archive.catalog_file_sync_level",
+            &catalog_level.to_string(),
+        );
+        for key in ["record_checksum", "torn_tail"] {
             add(&format!("archive.{key}"), &value(archive, key));
         }
         add("archive.users", is_set(&archive.access.users));
-        let has_checksums = added.integrity.scrub(settings).is_some();
-        add("integrity.checksums", &has_checksums.to_string());
+        add("integrity.checksums", &added.integrity.checksums.show());
         add(
             "integrity.scrub_interval",
             &added.integrity.scrub_interval.show(),
         );
     }
-    let cluster = ClusterSection::of(settings);
     for key in CLUSTER_KEYS {
-        add(&format!("cluster.{key}"), &value(&cluster, key));
+        add(&format!("cluster.{key}"), &value(&settings.cluster, key));
     }
     // The ids decide what a majority is. With a roster, the lists may differ.
     if let (Mode::Static, Some(members)) =
@@ -70,52 +61,15 @@ pub(crate) fn of(settings: &NodeSettings, disk: &dyn Disk, has_archive: bool) ->
     for key in ["mode", "plain_channels"] {
         add(&format!("encryption.{key}"), &value(&added.encryption, key));
     }
-    let is_unsynced = has_archive && archive.storage.file_sync_level == 0;
-    Safety {
-        settings: text,
-        has_stopped_syncing: is_unsynced && has_synced(settings, disk),
-    }
+    text
 }
 
 fn value(section: &impl Settings, key: &str) -> String {
     section.get(key).expect("the section has this key")
 }
 
-fn synced_file(settings: &NodeSettings) -> PathBuf {
-    settings.cluster.context.dir.join(SYNCED_FILE)
-}
-
-fn has_synced(settings: &NodeSettings, disk: &dyn Disk) -> bool {
-    disk.read_at(&synced_file(settings), 0, &mut []).is_ok()
-}
-
-/// Records that a member syncs its commits, or warns if it did so before and no longer does.
-pub(crate) fn check_sync_level(settings: &NodeSettings, disk: &mut dyn Disk) {
-    let (path, level) = (
-        synced_file(settings),
-        settings.archive.storage.file_sync_level,
-    );
-    match (level, has_synced(settings, disk)) {
-        (0, true) => tracing::warn!(
-            "this member has synced its commits before, but {SYNC_LEVEL} is now 0, so a power \
-             failure can lose them. Set it to 1, or delete {} if the change is intended",
-            path.display()
-        ),
-        (1.., false) => {
-            let text = SYNCED_TEXT.as_bytes();
-            // A member must be able to start on a full disk.
-            if let Err(error) = disk.create(&path, text, text.len() as u64) {
-                tracing::warn!("{} cannot be written: {error}", path.display());
-            }
-        }
-        (0, false) | (1.., true) => {}
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use taranis_runtime::io::MemoryDisk;
-
     use super::*;
 
     fn member(more: &[(&str, &str)]) -> NodeSettings {
@@ -128,7 +82,7 @@ mod tests {
     }
 
     fn reported(more: &[(&str, &str)]) -> String {
-        of(&member(more), &MemoryDisk::default(), true).settings
+        of(&member(more), true)
     }
 
     #[test]
@@ -157,12 +111,12 @@ mod tests {
         let one = [
             ("cluster.leader_heartbeat_timeout", "3s"),
             ("cluster.users", "/home/zoë/users"),
-            ("archive.record_checksum", "CRC-32C"),
         ];
         let other = [
             ("cluster.leader_heartbeat_timeout", "3000ms"),
             ("cluster.users", "users"),
             ("archive.record_checksum", "CRC-32C"),
+            ("archive.catalog_file_sync_level", "1"),
             ("integrity.checksums", "true"),
             (
                 "cluster.members",
@@ -175,20 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_remembers_that_it_has_synced_until_the_file_is_deleted() {
-        let mut disk = MemoryDisk::default();
-        disk.create_directory("/cluster".as_ref()).unwrap();
-        let has_stopped = |disk: &mut MemoryDisk, level| {
-            let settings = member(&[(SYNC_LEVEL, level)]);
-            check_sync_level(&settings, disk);
-            of(&settings, disk, true).has_stopped_syncing
-        };
-        let found = ["0", "2", "1", "0", "0", "1"].map(|level| has_stopped(&mut disk, level));
-        assert_eq!(found, [false, false, false, true, true, false]);
-        let with_other_archive = of(&member(&[]), &disk, false);
-        assert!(!with_other_archive.has_stopped_syncing);
-        assert!(!with_other_archive.settings.contains("archive."));
-        disk.remove("/cluster/synced.txt".as_ref()).unwrap();
-        assert!(!has_stopped(&mut disk, "0"));
+    fn the_settings_of_an_archive_in_another_process_are_not_reported() {
+        assert!(!of(&member(&[]), false).contains("archive."));
     }
 }

@@ -125,7 +125,7 @@ pub(super) fn serve(
     );
     let plan = ThreadPlan {
         name: Server::NAME.to_owned(),
-        core: usize::try_from(process.chores_core).ok().map(Core),
+        core: usize::try_from(process.helper_core).ok().map(Core),
         idle: IdleStrategy::Sleeping { park_ns: PAUSE_NS },
     };
     // Start the thread through `Runners`, because a plain thread would inherit the CPU affinity of

@@ -183,7 +183,7 @@ impl Running {
             ending: None,
             unclean: Arc::default(),
             backends: Backends::choose(process.io.0)?
-                .asking(if process.ask_first {
+                .asking(if process.poll_readiness {
                     Asking::First
                 } else {
                     Asking::Never

@@ -21,8 +21,8 @@ macro_rules! added_sections {
         impl AddedSections {
             pub(super) const NAMES: &[&str] = &[$(stringify!($section)),*];
 
-            pub(super) fn write_toml(&self, text: &mut String) {
-                $(toml_text::section(stringify!($section), &self.$section, text);)*
+            pub(super) fn write_toml(&self, is_chosen: &dyn Fn(&'static str, &'static str) -> bool, text: &mut String) {
+                $(toml_text::section(stringify!($section), &self.$section, is_chosen, text);)*
             }
 
             pub(super) fn take_toml(&mut self, file: &mut TomlFile<'_>) {

@@ -6,15 +6,13 @@ use taranis_runtime::{
     settings,
 };
 
-use super::NodeSettings;
-
 settings! {
     /// How an archive detects damage in its recordings.
     pub struct IntegritySettings {
         /// Whether the archive keeps a checksum for each sector that it records, and verifies it
-        /// before use. If empty, the archive of a cluster member or a backup does, and no other.
-        pub checksums: Option<bool> = "", env "TARANIS_INTEGRITY_CHECKSUMS",
-            allowed "true, false, or nothing";
+        /// before use.
+        pub checksums: bool = "true" via empty_as_true, env "TARANIS_INTEGRITY_CHECKSUMS",
+            allowed "true or false";
         /// The time between the starts of two scrubs, which reread all recordings. With 0, only
         /// `taranis cluster scrub` starts one.
         pub scrub_interval: Nanos = "86400s", env "TARANIS_INTEGRITY_SCRUB_INTERVAL",
@@ -25,16 +23,17 @@ settings! {
     }
 }
 
+/// The files that `--print-config` has written up to 0.1.6 hold an empty value.
+fn empty_as_true(text: &str) -> &str {
+    if text.is_empty() { "true" } else { text }
+}
+
 impl IntegritySettings {
     /// Returns how a node's archive scrubs, if it has checksums.
-    pub(crate) fn scrub(&self, node: &NodeSettings) -> Option<ScrubSettings> {
-        let is_clustered =
-            node.cluster.context.members.is_some() || !node.backup.consensus_endpoints.is_empty();
-        self.checksums
-            .unwrap_or(is_clustered)
-            .then_some(ScrubSettings {
-                interval_ns: self.scrub_interval.0,
-                rate: self.scrub_rate.0,
-            })
+    pub(crate) fn scrub(&self) -> Option<ScrubSettings> {
+        self.checksums.then_some(ScrubSettings {
+            interval_ns: self.scrub_interval.0,
+            rate: self.scrub_rate.0,
+        })
     }
 }

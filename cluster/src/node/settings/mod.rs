@@ -4,22 +4,19 @@ pub(super) mod added_sections;
 pub(super) mod aeron_forms;
 pub(super) mod archive;
 pub(super) mod cluster;
-pub(super) mod cluster_section;
 pub(crate) mod config_dir;
 pub(crate) mod cores;
 pub(super) mod flag;
 mod integrity;
 mod origins;
 pub(super) mod process;
-pub(crate) mod process_section;
 pub(crate) mod production;
 pub(super) mod properties;
-pub(super) mod renamed;
 mod setters;
 #[cfg(test)]
 mod tests;
 pub(super) mod threading_mode;
-pub(crate) mod toml_text;
+mod toml_text;
 mod tuning;
 pub(super) mod variables;
 
@@ -29,7 +26,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use taranis_archive::{conductor::ArchiveSettings, context::WriteMode};
+use taranis_archive::conductor::ArchiveSettings;
 use taranis_runtime::{
     config::{
         ConfigError, Settings, TomlFile, apply_env, nearest, system_environment, system_variables,
@@ -42,22 +39,15 @@ use super::{
     checks::listeners::{look_up, own_member, source_towards},
     error::NodeError,
 };
-use crate::{
-    backup::BackupContext, client::ClusterContext, consensus::exactly_once::CallerSettings,
-    module::ModuleContext,
-};
+use crate::{backup::BackupContext, client::ClusterContext, module::ModuleContext};
 use added_sections::AddedSections;
 use aeron_forms::with_normalised_values;
 use archive::ArchiveSection;
 use cluster::ClusterSettings;
-use cluster_section::ClusterSection;
-use cores::CoreSettings;
 use flag::{Flag, take};
 use origins::Origins;
 use process::Process;
-use process_section::ProcessSection;
 use properties::is_properties_file;
-use renamed::{BothNames, duplicate_keys, preferring_current_variables};
 use threading_mode::ThreadingMode;
 use variables::unused_variables;
 
@@ -92,8 +82,6 @@ pub struct NodeSettings {
     /// The `[backup]` section: the cluster backup.
     pub backup: BackupContext,
     pub(crate) added: AddedSections,
-    pub(crate) callers: CallerSettings,
-    pub(crate) cores: CoreSettings,
     pub(crate) app_version_validator: crate::consensus::versions::Validator,
     origins: Origins,
     /// The directory of the first settings file.
@@ -110,8 +98,6 @@ impl PartialEq for NodeSettings {
             && self.cluster == other.cluster
             && self.backup == other.backup
             && self.added == other.added
-            && self.callers == other.callers
-            && self.cores == other.cores
             && self.app_version_validator == other.app_version_validator
     }
 }
@@ -130,23 +116,6 @@ pub enum ProcessRole {
 }
 
 impl NodeSettings {
-    /// Returns whether a file, a variable or a flag has set a key of `[driver]`.
-    pub(super) fn has_driver_key(&self, key: &'static str) -> bool {
-        self.origins.has(DRIVER, key)
-    }
-
-    /// Returns whether a file, a variable, a flag or code has chosen `driver.mtu_length`.
-    pub(super) fn has_chosen_mtu(&self) -> bool {
-        self.has_driver_key("mtu_length")
-            || self.driver.mtu_length != DriverSettings::default().mtu_length
-    }
-
-    /// Returns whether a file, a variable, a flag or code has chosen `archive.write_mode`.
-    pub(super) fn has_chosen_write_mode(&self) -> bool {
-        self.origins.has(ARCHIVE, "write_mode")
-            || self.archive.storage.write_mode != WriteMode::Buffered
-    }
-
     /// Loads the application's `defaults`, each in the form `section.key=value`, and overrides them
     /// with environment variables. It logs a warning for each Aeron or Taranis variable that
     /// matches no setting.
@@ -275,7 +244,7 @@ impl NodeSettings {
                 }
             }
         }
-        match self.cores.resolve_here(&self.process) {
+        match self.process.resolve_here() {
             Ok(threading) if faults.is_empty() => return threading.check_cores(),
             Ok(_) => {}
             Err(of_cores) => faults.extend(of_cores),
@@ -353,13 +322,24 @@ impl NodeSettings {
     /// Formats all settings as a TOML file. A comment describes each setting and its allowed
     /// values.
     pub fn to_toml(&self) -> String {
+        self.toml_with(&|_, _| true)
+    }
+
+    /// Like [`Self::to_toml`], but comments out the settings that no file, variable or flag has
+    /// given, so that the file pins no default.
+    #[cfg(feature = "main")]
+    pub(crate) fn chosen_as_toml(&self) -> String {
+        self.toml_with(&|section, key| self.origins.has(section, key))
+    }
+
+    fn toml_with(&self, is_chosen: &dyn Fn(&'static str, &'static str) -> bool) -> String {
         let mut text = String::new();
-        toml_text::section(PROCESS, &ProcessSection::of(self), &mut text);
-        toml_text::section(DRIVER, &self.driver, &mut text);
-        toml_text::section(ARCHIVE, &self.archive, &mut text);
-        toml_text::section(CLUSTER, &ClusterSection::of(self), &mut text);
-        toml_text::section(BACKUP, &self.backup, &mut text);
-        self.added.write_toml(&mut text);
+        toml_text::section(PROCESS, &self.process, is_chosen, &mut text);
+        toml_text::section(DRIVER, &self.driver, is_chosen, &mut text);
+        toml_text::section(ARCHIVE, &self.archive, is_chosen, &mut text);
+        toml_text::section(CLUSTER, &self.cluster, is_chosen, &mut text);
+        toml_text::section(BACKUP, &self.backup, is_chosen, &mut text);
+        self.added.write_toml(is_chosen, &mut text);
         text
     }
 
@@ -372,7 +352,7 @@ impl NodeSettings {
     /// Returns the threading mode as it appears in the labels of the driver's counters.
     pub(super) fn threading_label(&self) -> &'static str {
         match self.process.threading_mode {
-            _ if self.cores.pins_data_path() => ThreadingMode::Shared.aeron_name(),
+            _ if self.process.pins_data_path() => ThreadingMode::Shared.aeron_name(),
             ThreadingMode::Shared if self.is_invoker => "INVOKER",
             mode => mode.aeron_name(),
         }
@@ -428,40 +408,39 @@ impl NodeSettings {
             Ok(file) => file,
             Err(error) => return vec![error],
         };
-        ProcessSection::change(self, |both| file.take(PROCESS, both));
+        file.take(PROCESS, &mut self.process);
         file.take(DRIVER, &mut self.driver);
         file.take(ARCHIVE, &mut self.archive);
-        ClusterSection::change(self, |both| file.take(CLUSTER, both));
+        file.take(CLUSTER, &mut self.cluster);
         file.take(BACKUP, &mut self.backup);
         self.added.take_toml(&mut file);
         config_dir::expand(self.paths_mut(), path);
         (self.config_dir).get_or_insert_with(|| config_dir::directory_of(path));
         self.origins.take_file(path, &file);
-        let duplicates = duplicate_keys(path, file.taken());
-        [file.finish(), duplicates].concat()
+        file.finish()
     }
 
     pub(super) fn take_env(
         &mut self,
         lookup: impl Fn(&str) -> Option<String> + Copy,
     ) -> Vec<ConfigError> {
-        let lookup = preferring_current_variables(variables::by_any_name(lookup));
+        let lookup = variables::by_any_name(lookup);
         let mode = lookup("AERON_THREADING_MODE");
         self.is_invoker = mode.is_some_and(|mode| mode.trim().eq_ignore_ascii_case("INVOKER"));
         let origins = &mut self.origins;
-        origins.take_env::<BothNames<ProcessSection>>(PROCESS, lookup);
+        origins.take_env::<Process>(PROCESS, lookup);
         origins.take_env::<DriverSettings>(DRIVER, lookup);
         origins.take_env::<ArchiveSection>(ARCHIVE, lookup);
-        origins.take_env::<BothNames<ClusterSection>>(CLUSTER, lookup);
+        origins.take_env::<ClusterSettings>(CLUSTER, lookup);
         origins.take_env::<BackupContext>(BACKUP, lookup);
-        let normalised = with_normalised_values::<BothNames<ProcessSection>>(lookup);
-        let mut faults = ProcessSection::change(self, |both| apply_env(both, normalised));
+        let normalised = with_normalised_values::<Process>(lookup);
+        let mut faults = apply_env(&mut self.process, normalised);
         faults.extend(apply_env(
             &mut self.driver,
             with_normalised_values::<DriverSettings>(lookup),
         ));
         faults.extend(apply_env(&mut self.archive, lookup));
-        faults.extend(ClusterSection::change(self, |both| apply_env(both, lookup)));
+        faults.extend(apply_env(&mut self.cluster, lookup));
         faults.extend(apply_env(&mut self.backup, lookup));
         faults.extend(self.added.take_env(&mut self.origins, lookup));
         faults
@@ -469,10 +448,10 @@ impl NodeSettings {
 
     fn take_flag(&mut self, flag: &Flag) -> Result<(), ConfigError> {
         let (section, key) = match flag.section.as_str() {
-            PROCESS => (PROCESS, ProcessSection::change(self, |it| take(it, flag))?),
+            PROCESS => (PROCESS, take(&mut self.process, flag)?),
             DRIVER => (DRIVER, take(&mut self.driver, flag)?),
             ARCHIVE => (ARCHIVE, take(&mut self.archive, flag)?),
-            CLUSTER => (CLUSTER, ClusterSection::change(self, |it| take(it, flag))?),
+            CLUSTER => (CLUSTER, take(&mut self.cluster, flag)?),
             BACKUP => (BACKUP, take(&mut self.backup, flag)?),
             section => self
                 .added

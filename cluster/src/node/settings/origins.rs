@@ -47,6 +47,7 @@ impl Origins {
             .insert((section, key), flag.spelling().to_owned());
     }
 
+    #[cfg(any(test, feature = "main"))]
     pub(crate) fn has(&self, section: &'static str, key: &'static str) -> bool {
         self.places.contains_key(&(section, key))
     }

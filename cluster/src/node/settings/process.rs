@@ -177,7 +177,7 @@ settings! {
             allowed "-1 to 255" if |core: &i32| (-1..=255).contains(core);
         /// The CPU core of the threads for blocking operations, in the modes that have them. -1:
         /// not pinned.
-        pub chores_core: i32 = "-1", env "AERON_DRIVER_NATIVE_RESOURCE_AGENT_CPU_AFFINITY",
+        pub helper_core: i32 = "-1", env "AERON_DRIVER_NATIVE_RESOURCE_AGENT_CPU_AFFINITY",
             allowed "-1 to 255" if |core: &i32| (-1..=255).contains(core);
         /// The CPU core of the archive's thread, even if the consensus module and the service share
         /// it. -1: not pinned.
@@ -198,11 +198,11 @@ settings! {
         /// Whether idle threads with the `backoff` strategy park until another thread wakes them
         /// with work. If false, they poll for work, at first continuously and then every
         /// millisecond.
-        pub bells: bool = "true", env "TARANIS_BELLS", allowed "true or false";
+        pub wakers: bool = "true", env "TARANIS_WAKERS", allowed "true or false";
         /// Whether clients of other users and in other containers can also wake the driver. They
         /// use a named pipe in the driver's directory, on which programs that copy the directory
         /// may hang.
-        pub named_bell: bool = "false", env "TARANIS_NAMED_BELL", allowed "true or false";
+        pub named_waker: bool = "false", env "TARANIS_NAMED_WAKER", allowed "true or false";
         /// The number of extra threads for the driver's hostname lookups. This many slow lookups
         /// can be in progress without delaying other lookups.
         pub spare_resolvers: u8 = "4", env "TARANIS_SPARE_RESOLVERS", allowed "0 to 16" if |count: &u8| *count <= 16;
@@ -219,22 +219,31 @@ settings! {
         pub io: Io = "auto", env "TARANIS_IO", allowed "auto, io_uring or plain";
         /// Whether a thread polls the kernel for readable sockets and receives only from those. If
         /// false, it tries every socket in every duty cycle.
-        pub ask_first: bool = "true", env "TARANIS_ASK_FIRST", allowed "true or false";
+        pub poll_readiness: bool = "true", env "TARANIS_POLL_READINESS", allowed "true or false";
         /// The endpoint on which a process with a driver serves `/metrics`, `/livez` and `/readyz`,
         /// over HTTP and without authentication. Empty: disabled.
         pub metrics_endpoint: Option<String> = "", env "TARANIS_METRICS_ENDPOINT",
             allowed "host:port with a port from 1 to 65535, or empty" if |at: &Option<String>| at.as_deref().is_none_or(is_endpoint);
+        /// The CPU core of one spinning thread that runs the driver, the archive, the consensus
+        /// module and the services, whatever `threading_mode` is. Blocking operations stay on the
+        /// other cores. -1: the threading mode applies.
+        pub data_path_core: i32 = "-1", env "TARANIS_DATA_PATH_CORE",
+            allowed "-1 to 8191" if |core: &i32| (-1..=8_191).contains(core);
+        /// Whether each `*_core` setting is an index into the process's cpuset, from 0, instead of
+        /// the kernel's number for a core. `AERON_DRIVER_CPUSET_AFFINITY` also sets it.
+        pub cpuset_offsets: bool = "false", env "AERON_THREAD_AFFINITY_USE_CPUSET_OFFSETS",
+            allowed "true or false";
     }
 }
 
 impl Process {
-    /// Returns the thread layout that these settings describe. It does not reflect
-    /// `process.data_path_core` and `process.cpuset_offsets`, which this struct lacks.
+    /// Returns the thread layout that these settings describe, without `data_path_core` and
+    /// `cpuset_offsets`.
     ///
     /// # Errors
     /// Fails if there is no layout with the threading mode's name.
     pub fn layout(&self) -> Result<Layout, ConfigError> {
-        self.layout_on(&cores_for(self, false))
+        self.layout_on(&cores_for(self))
     }
 
     /// Returns the thread layout for a process that may use the given cores.
@@ -271,13 +280,13 @@ impl Process {
         pinned.map(Core).collect()
     }
 
-    /// Returns each setting that names a core, with its current key.
+    /// Returns each setting that names a core, with its key.
     pub(super) const fn cores_mut(&mut self) -> [(&'static str, &mut i32); 9] {
         [
             ("conductor_core", &mut self.conductor_core),
             ("sender_core", &mut self.sender_core),
             ("receiver_core", &mut self.receiver_core),
-            ("helper_core", &mut self.chores_core),
+            ("helper_core", &mut self.helper_core),
             ("archive_core", &mut self.archive_core),
             ("recorder_core", &mut self.recorder_core),
             ("replayer_core", &mut self.replayer_core),
@@ -361,7 +370,7 @@ impl Process {
                 thread.idle = tuned(self.receiver_idle_strategy, self.receiver_idle_args);
                 self.receiver_core
             }
-            (false, false, false) if HELPERS.into_iter().any(has) => self.chores_core,
+            (false, false, false) if HELPERS.into_iter().any(has) => self.helper_core,
             (false, false, false) if has("archive-*") => {
                 thread.idle = self.archive_idle_strategy;
                 self.archive_core
@@ -458,7 +467,7 @@ mod tests {
             ("conductor_core", "1"),
             ("sender_core", "2"),
             ("receiver_core", "3"),
-            ("chores_core", "4"),
+            ("helper_core", "4"),
             ("archive_core", "5"),
             ("consensus_core", "6"),
             ("service_core", "7"),

@@ -12,7 +12,6 @@ use std::{
 
 use taranis_runtime::config::ConfigError;
 
-use super::renamed::other_variable;
 use crate::node::error::NodeError;
 
 /// A set of Aeron properties, keyed by the equivalent environment variable. For example,
@@ -116,13 +115,7 @@ impl Properties {
             _ => name.to_ascii_uppercase().replace('.', "_"),
         };
         let (value, place) = (value.to_owned(), format!("{origin}{name}"));
-        let property = Property { value, place };
-        // If the setting has been renamed, store the property under its other variable name too, so
-        // that it overrides earlier properties and the environment under either name.
-        if let Some(other) = other_variable(&variable) {
-            self.0.insert(other.to_owned(), property.clone());
-        }
-        self.0.insert(variable, property);
+        self.0.insert(variable, Property { value, place });
     }
 }
 

@@ -30,7 +30,7 @@ fn later_layers_win() {
     assert_eq!(driver.max_resend, 5);
     assert_eq!(driver.ipc_mtu_length, Bytes(4096));
     assert_eq!(driver.term_buffer_length, Bytes(2 << 20));
-    assert_eq!(driver.mtu_length, Bytes(1024));
+    assert_eq!(driver.mtu(), Bytes(1024));
     assert_eq!(settings.aeron_dir(), Path::new("/dev/shm/aeron-me"));
 }
 
@@ -112,7 +112,7 @@ fn the_archive_channels_of_a_member_use_its_address_from_the_member_list() {
 fn contradictions_are_named_by_where_their_settings_came_from() {
     let fresh = FreshDir::on_disk("node-contradictions");
     let file = fresh.join("node.toml");
-    let text = "[archive]\nfile_sync_level = 2\nlocal_control_channel = \"aeron:udp?endpoint=a:1\"\n\
+    let text = "[archive]\ncatalog_file_sync_level = 0\nlocal_control_channel = \"aeron:udp?endpoint=a:1\"\n\
                     [cluster]\nmember_id = 0\nmembers = \"0,a:1,a:2,a:3,a:0,a:5\"\n";
     fs::write(&file, text).unwrap();
     let lookup = |name: &str| {
@@ -126,7 +126,7 @@ fn contradictions_are_named_by_where_their_settings_came_from() {
             complaints(&settings, ProcessRole::Node),
             [
                 "AERON_CLIENT_LIVENESS_TIMEOUT: driver.publication_unblock_timeout must be longer than client_liveness_timeout: 15s is not longer than 20s".to_owned(),
-                format!("{name}:2: archive.catalog_file_sync_level=0 is invalid; expected file_sync_level=2 or more"),
+                format!("{name}:2: archive.catalog_file_sync_level=0 is invalid; expected file_sync_level=1 or more"),
                 format!("{name}:3: archive.local_control_channel=`aeron:udp?endpoint=a:1` is invalid; expected an IPC channel"),
                 format!("--set cluster.member_id and {name}:6: cluster.member_id=`9` is invalid; expected the id of one of members: 0"),
             ]
@@ -188,10 +188,10 @@ fn every_fault_is_named_by_the_spelling_the_user_used() {
 #[test]
 fn every_setting_can_be_set_from_code() {
     let released = [
-        (PROCESS, ProcessSection::rows()),
+        (PROCESS, Process::rows()),
         (DRIVER, DriverSettings::rows()),
         (ARCHIVE, ArchiveSection::rows()),
-        (CLUSTER, ClusterSection::rows()),
+        (CLUSTER, ClusterSettings::rows()),
         (BACKUP, BackupContext::rows()),
     ];
     let all = [&released[..], &added_sections::added_section_rows()].concat();
@@ -204,6 +204,25 @@ fn every_setting_can_be_set_from_code() {
                 .unwrap();
             assert!(settings.origins.has(section, row.key), "{}", row.key);
         }
+    }
+}
+
+#[test]
+fn writing_the_drivers_defaults_changes_nothing_that_a_node_chooses() {
+    let chosen = |settings: &NodeSettings| {
+        let mut driver = crate::node::checks::mtu::driver_settings(settings);
+        crate::node::low_latency::widen(&mut driver, settings);
+        driver
+    };
+    let mut settings = NodeSettings::default();
+    settings.set("tuning.low_latency", "true").unwrap();
+    settings.set("encryption.mode", "require").unwrap();
+    let unset = chosen(&settings);
+    assert_ne!(unset, DriverSettings::default());
+    for row in DriverSettings::rows() {
+        let name = format!("driver.{}", row.key);
+        settings.set(&name, row.default).unwrap();
+        assert_eq!(chosen(&settings), unset, "{name}");
     }
 }
 

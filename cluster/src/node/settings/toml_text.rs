@@ -4,42 +4,25 @@ use std::fmt::Write as _;
 
 use taranis_runtime::config::{Row, Settings};
 
-use super::{NodeSettings, renamed::with_current_names};
-
 /// The width at which comments are wrapped.
 const WIDTH: usize = 110;
-/// The keys of `[driver]` whose values a node chooses itself, unless the user has set them.
-const AUTOMATIC: [&str; 4] = [
-    "mtu_length",
-    "rcv_initial_window_length",
-    "socket_so_rcvbuf",
-    "socket_so_sndbuf",
-];
-
-/// Formats settings that were read from files, variables and flags. The automatic values are
-/// commented out, because reading them back would turn them into the user's choice.
-pub fn to_reusable_toml(settings: &NodeSettings) -> String {
-    let unset = AUTOMATIC
-        .into_iter()
-        .filter(|key| !settings.has_driver_key(key))
-        .chain((!settings.has_chosen_write_mode()).then_some("write_mode"));
-    unset.fold(settings.to_toml(), |text, key| {
-        let comment =
-            format!("\n# While this is not set, the node may choose another value.\n# {key} = ");
-        text.replacen(&format!("\n{key} = "), &comment, 1)
-    })
-}
 
 /// Appends a section to `text`. Each setting is preceded by a comment with its description, its
-/// allowed values and its environment variable.
-pub(crate) fn section<S: Settings>(name: &str, settings: &S, text: &mut String) {
+/// allowed values and its environment variable. It is commented out unless `is_chosen` returns true
+/// for its section and its key.
+pub(super) fn section<S: Settings>(
+    name: &'static str,
+    settings: &S,
+    is_chosen: &dyn Fn(&'static str, &'static str) -> bool,
+    text: &mut String,
+) {
     // Writing into a string can't fail.
     let _ = writeln!(text, "[{name}]");
     for row in S::rows() {
-        let current = with_current_names(row);
-        comment(&current, text);
+        comment(row, text);
+        let mark = if is_chosen(name, row.key) { "" } else { "# " };
         let value = settings.get(row.key).unwrap_or_default();
-        let _ = writeln!(text, "{} = {}\n", current.key, value_of(&value));
+        let _ = writeln!(text, "{mark}{} = {}\n", row.key, value_of(&value));
     }
 }
 

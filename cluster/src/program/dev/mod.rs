@@ -114,7 +114,7 @@ impl Dev {
     /// Fails if `--set` would make all nodes spin on one core. The nodes report any other mistake.
     fn refuse_shared_core(&self) -> Result<(), NodeError> {
         let flags: Vec<_> = self.set.iter().filter_map(|it| it.parse().ok()).collect();
-        if NodeSettings::read(&[], |_| None, &flags).is_ok_and(|it| it.cores.pins_data_path()) {
+        if NodeSettings::read(&[], |_| None, &flags).is_ok_and(|it| it.process.pins_data_path()) {
             return Err(NodeError::contradiction(format!(
                 "--set process.data_path_core would make {NODES} nodes spin on one core; use --dir, and \
                  give each node a core of its own in its file there"

@@ -35,8 +35,8 @@ impl PageCache {
                 if durability == Durability::Taken {
                     tracing::warn!(
                         "{}: a loss of unsynced data cannot be detected here: {cause}. This member \
-                         treats every crash as a power failure, unless archive.file_sync_level \
-                         is 1 or 2",
+                         treats every crash as a power failure, unless its process runs the archive \
+                         with archive.file_sync_level 1 or 2",
                         directory.display()
                     );
                 }

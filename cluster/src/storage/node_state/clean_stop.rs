@@ -22,7 +22,7 @@ use taranis_runtime::io::{Disk, Durability};
 use super::{
     OURS_AT, PageCache, cache_of,
     checksum::{Finding, check},
-    decode, encode_ours, sector_with,
+    decode, encode_ours, sector_with, with_sync_flag,
 };
 use crate::{
     consensus::election::NodeStateEntry,
@@ -148,6 +148,9 @@ impl CleanStop {
         if cache != cache_of(&state) {
             return Err(NotClean::WriteBack);
         }
+        // From now on only the record vouches for the member, because another program may run next.
+        let unflagged = with_sync_flag(&state, Durability::Taken, None);
+        disk.write_at(node_state, 0, &unflagged)?;
         for path in &files {
             if let Err(error) = disk.sync(path)
                 && error.kind() != io::ErrorKind::NotFound

@@ -82,12 +82,10 @@ fn disk(term: i64, entry: NodeStateEntry) -> MemoryDisk {
         log_position: 2,
     };
     let path = Path::new(DIRECTORY).join(FILE_NAME);
-    disk.create(
-        &path,
-        &encode(&candidate, Some(&entry), PageCache::UNNAMED),
-        0,
-    )
-    .unwrap();
+    let mut file = encode(&candidate, Some(&entry), PageCache::UNNAMED);
+    let sector = with_sync_flag(&file, Durability::OnDisk, None);
+    file[..SECTOR].copy_from_slice(&sector);
+    disk.create(&path, &file, 0).unwrap();
     disk
 }
 

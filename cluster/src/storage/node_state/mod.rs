@@ -9,7 +9,8 @@
 //!
 //! The Taranis entry holds the `impaired` flag (the member may have lost votes or log data), the
 //! first term written under the strict rules, a known commit position, and any log truncation in
-//! progress.
+//! progress. A second flag says that the run which wrote the entry syncs its log and its votes. Older
+//! releases clear that flag at every start.
 //!
 //! The page cache id changes whenever unsynced data may have been lost. Aeron stops reading at the
 //! footer, so it never sees the entries that Taranis adds after it.
@@ -64,7 +65,9 @@ const OURS_LENGTH: usize = 40;
 const BOOT_AT: usize = OURS_AT + HEADER_LENGTH + OURS_LENGTH;
 const CACHE_AT: usize = BOOT_AT + HEADER_LENGTH + ID_LENGTH;
 const ID_LENGTH: usize = 16;
+const FLAGS_AT: usize = OURS_AT + HEADER_LENGTH;
 const IMPAIRED: i32 = 1;
+const SYNCED: u8 = 2;
 
 /// The error returned when `node-state.dat` cannot be opened.
 #[derive(Debug, thiserror::Error)]
@@ -98,6 +101,8 @@ struct Candidate {
 pub(crate) struct NodeState {
     writer: FileWriter<(Ticket, PendingWrite)>,
     durability: Durability,
+    /// The durability of the log's writes in this run.
+    log_durability: Durability,
     /// The format in which a missing file is created.
     format: Format,
     /// The format of the file at startup.
@@ -117,6 +122,13 @@ pub(crate) struct NodeState {
     recovered: Option<(TermProposed, NodeStateEntry)>,
 }
 
+/// The durability of a member's writes in one run.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Levels {
+    pub(crate) votes: Durability,
+    pub(crate) log: Durability,
+}
+
 /// What a pending write stores. When the write completes, the election receives this value as proof
 /// that it is in the file.
 #[derive(Clone, Copy, Debug)]
@@ -130,15 +142,17 @@ impl NodeState {
     /// because its absence shows that the node is impaired, meaning that it may have lost its
     /// state. Call [`repair`] first, because this writes a new checksum.
     ///
-    /// A node that does not sync its writes is also impaired unless `cache` is the page cache that
-    /// it used before, or its last stop was clean. It may have lost votes and log data that other
-    /// members rely on. In the `Roster` format, this file is synced whatever the `durability` of
-    /// the log, and a static file is left as it is until [`Self::raise_format`].
+    /// A node whose last run is not known to have synced its writes is also impaired, unless `cache`
+    /// is the page cache of that run, or its stop was clean. It may have lost votes and log data that
+    /// other members rely on. If this run syncs the log, that must be on disk already.
+    ///
+    /// In the `Roster` format, this file is synced whatever the level of the votes, and a
+    /// static file is left as it is until [`Self::raise_format`].
     pub(crate) fn open_as(
         format: Format,
         disk: &mut dyn Disk,
         directory: &Path,
-        durability: Durability,
+        levels: Levels,
         (cache, last_stop): (PageCache, LastStop),
     ) -> Result<Self, NodeStateError> {
         let path = directory.join(FILE_NAME);
@@ -155,10 +169,10 @@ impl NodeState {
         let mut read = file.as_deref().map(decode).transpose().map_err(bad)?;
         let format_found = file.as_deref().and_then(|it| Format::of(i32_at(it, 0)?));
         let finding = file.as_deref().map(|file| check(disk, directory, file));
-        let log_durability = durability;
+        let has_other_writer = finding == Some(Finding::OtherWriter);
         let durability = match (format, format_found) {
             (Format::Static, Some(Format::Roster)) => return Err(bad((0, NEEDS_ROSTER))),
-            (Format::Static, _) => log_durability,
+            (Format::Static, _) => levels.votes,
             (Format::Roster, _) => Durability::OnDisk,
         };
         let mut lost = None;
@@ -168,7 +182,8 @@ impl NodeState {
         let file = file.filter(|file| matches!(entry_at(file, FOOTER_AT), Ok((FOOTER, _))));
         if let (Some(mut file), Some((_, entry))) = (file, &mut read) {
             let stored = cache_of(&file);
-            let is_synced = log_durability == Durability::OnDisk || last_stop == LastStop::Clean;
+            let was_synced = entry.is_some() && file[FLAGS_AT] & SYNCED != 0;
+            let is_synced = was_synced && !has_other_writer || last_stop == LastStop::Clean;
             if !is_synced && !cache.is_trusted_after(stored, directory) {
                 lost = Some(stored.into_lost());
                 entry.get_or_insert(NodeStateEntry::ABSENT).impaired = true;
@@ -176,16 +191,18 @@ impl NodeState {
             // Write the `impaired` flag and the page cache id together. A crash between two writes
             // would leave a node that wrongly trusts its data.
             let ours = encode_ours(entry.as_ref(), lost.unwrap_or(cache));
-            let sector = sector.insert(sector_with(&file, OURS_AT, &ours));
+            let written = sector_with(&file, OURS_AT, &ours);
+            let sector = sector.insert(with_sync_flag(&written, levels.log, lost));
             file.resize(file.len().max(SECTOR), 0);
             file[..SECTOR].copy_from_slice(sector);
             match durability {
                 // A new checksum would hide another writer from the next start, if this one fails.
                 _ if format_found != Some(format) => {}
-                Durability::Taken => disk.write_at(&path, 0, sector).map_err(io)?,
+                Durability::Taken if !was_synced => disk.write_at(&path, 0, sector).map_err(io)?,
                 // Rewrite and sync the whole file. A killed process may have left unsynced data in
-                // it, which this process is about to rely on.
-                Durability::OnDisk => write_again(disk, &path, &file).map_err(io)?,
+                // it, which this process is about to rely on, and the flag of a synced run must not
+                // outlive a power failure in an unsynced one.
+                _ => write_again(disk, &path, &file).map_err(io)?,
             }
         }
         let recovered = read.map(|(candidate, entry)| {
@@ -196,9 +213,10 @@ impl NodeState {
         Ok(Self {
             writer: FileWriter::new(directory.to_path_buf(), FILE_NAME),
             durability,
+            log_durability: levels.log,
             format,
             format_found,
-            has_other_writer: finding == Some(Finding::OtherWriter),
+            has_other_writer,
             candidate,
             entry,
             cache,
@@ -216,7 +234,11 @@ impl NodeState {
         cache: PageCache,
     ) -> Result<Self, NodeStateError> {
         let before = (cache, LastStop::Unknown);
-        Self::open_as(Format::Static, disk, directory, durability, before)
+        let levels = Levels {
+            votes: durability,
+            log: durability,
+        };
+        Self::open_as(Format::Static, disk, directory, levels, before)
     }
 
     /// Returns the state that was read at startup, or `None` if there was no file.
@@ -284,7 +306,8 @@ impl NodeState {
     /// missing.
     fn step(&mut self, at: usize, bytes: Vec<u8>, durability: Durability) -> Step {
         if let Some(sector) = &mut self.sector {
-            *sector = sector_with(sector, at, &bytes);
+            let written = sector_with(sector, at, &bytes);
+            *sector = with_sync_flag(&written, self.log_durability, self.lost);
             return Step::Write {
                 at: 0,
                 bytes: sector.clone(),
@@ -294,6 +317,7 @@ impl NodeState {
         let cache = self.lost.unwrap_or(self.cache);
         let mut image = encode(&self.candidate, self.entry.as_ref(), cache);
         let sector = sector_with(&image, 0, &self.format.version().to_le_bytes());
+        let sector = with_sync_flag(&sector, self.log_durability, self.lost);
         image[..SECTOR].copy_from_slice(self.sector.insert(sector));
         Step::Replace { image }
     }
@@ -365,6 +389,18 @@ fn encode_ours(entry: Option<&NodeStateEntry>, cache: PageCache) -> Vec<u8> {
         }
     }
     bytes
+}
+
+/// Returns the sector with the flag which says that the log and the votes survive a power failure. That
+/// does not hold while the node recovers from data that may be `lost`.
+fn with_sync_flag(sector: &[u8], log: Durability, lost: Option<PageCache>) -> Vec<u8> {
+    let has_entry = matches!(entry_at(sector, OURS_AT), Ok((TARANIS_ENTRY, _)));
+    let flags = match log {
+        _ if !has_entry => sector[FLAGS_AT],
+        Durability::OnDisk if lost.is_none() => sector[FLAGS_AT] | SYNCED,
+        _ => sector[FLAGS_AT] & !SYNCED,
+    };
+    sector_with(sector, FLAGS_AT, &[flags])
 }
 
 /// Returns the page cache identity stored in the file. Older releases store only the boot id, and

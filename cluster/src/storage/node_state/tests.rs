@@ -154,8 +154,10 @@ fn a_node_that_does_not_sync_is_impaired_after_a_reboot() {
     let (taken, forced) = (Durability::Taken, Durability::OnDisk);
     assert!(!open(CACHE, taken), "an older release stores no id");
     assert!(!open(CACHE, taken));
-    assert!(!open(cache(8, 80), forced), "nothing is lost");
-    assert!(open(cache(9, 90), taken));
+    assert!(!open(CACHE, forced));
+    assert!(!open(cache(7, 71), forced), "nothing is lost");
+    assert!(!open(cache(8, 80), taken), "the last run has synced");
+    assert!(open(cache(9, 90), forced), "the last run has not synced");
     assert!(open(cache(9, 90), taken), "until it has recovered");
 }
 
@@ -206,17 +208,46 @@ fn a_node_without_evidence_is_impaired_at_every_start_unless_it_syncs() {
             hidden,
             Durability::Taken
         ));
-        assert!(!starts_impaired(
-            &mut whole_node(stored),
-            hidden,
-            Durability::OnDisk
-        ));
+    }
+    let mut synced = whole_node(CACHE);
+    for cache in [CACHE, hidden, hidden] {
+        assert!(!starts_impaired(&mut synced, cache, Durability::OnDisk));
     }
     assert!(starts_impaired(
         &mut whole_node(hidden),
         CACHE,
         Durability::Taken
     ));
+}
+
+#[test]
+fn a_run_of_another_program_voids_the_flag_of_a_synced_run() {
+    // An older release writes the flags again at its start, and Aeron votes.
+    let changes = [
+        (FLAGS_AT, vec![0; 8]),
+        (CANDIDATE_AT, vec![10, 0, 0, 0, 0, 0, 0, 0, 1]),
+    ];
+    for (at, bytes) in changes {
+        let mut disk = whole_node(CACHE);
+        assert!(!starts_impaired(&mut disk, CACHE, Durability::OnDisk));
+        let path = Path::new("/cluster").join(FILE_NAME);
+        disk.write_at(&path, at as u64, &bytes).unwrap();
+        assert!(starts_impaired(&mut disk, cache(8, 80), Durability::OnDisk));
+    }
+}
+
+#[test]
+fn the_log_of_an_archive_in_another_process_counts_as_unsynced() {
+    let mut disk = whole_node(CACHE);
+    for (cache, is_impaired) in [(CACHE, false), (cache(8, 80), true)] {
+        let levels = Levels {
+            votes: Durability::OnDisk,
+            log: Durability::Taken,
+        };
+        let (directory, before) = (Path::new("/cluster"), (cache, LastStop::Unknown));
+        let state = NodeState::open_as(Format::Static, &mut disk, directory, levels, before);
+        assert_eq!(state.unwrap().may_have_lost_data(), is_impaired);
+    }
 }
 
 #[test]

@@ -102,8 +102,21 @@ fn members_at(count: usize, endpoint: fn(u8, u16) -> String) -> Members {
     Members::new(members.collect()).expect("ids count up, and the endpoints have ports")
 }
 
-/// Returns the settings of a member with the given threading mode.
+/// Returns the settings of a member that neither syncs nor has frame checksums, so that a power failure
+/// leaves the most for recovery to do. Plans and scenes turn them on.
 pub(crate) fn node(
+    members: &Members,
+    member: usize,
+    threading_mode: ThreadingMode,
+) -> NodeSettings {
+    let mut settings = node_with_default_storage(members, member, threading_mode);
+    let storage = &mut settings.archive.storage;
+    (storage.file_sync_level, storage.record_checksum) = (0, None);
+    settings
+}
+
+/// Returns the settings of a member with the given threading mode.
+pub(crate) fn node_with_default_storage(
     members: &Members,
     member: usize,
     threading_mode: ThreadingMode,

@@ -89,7 +89,7 @@ impl OwnDriver {
         settings.driver.dir_delete_on_shutdown = !dir.exists();
         // These variables are meant for a node, which may have the port and the core.
         settings.process.metrics_endpoint = None;
-        settings.cores.data_path_core = -1;
+        settings.process.data_path_core = -1;
         let mut builder = NodeBuilder::without_signals();
         match builder.add_driver(&settings) {
             Err(NodeError::InUse { .. }) => return Ok(None),

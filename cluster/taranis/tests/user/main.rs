@@ -13,7 +13,6 @@ mod ledger;
 mod programs;
 mod reconnecting;
 mod released_paths;
-mod renamed_settings;
 mod reservations;
 mod services;
 mod settings_page;

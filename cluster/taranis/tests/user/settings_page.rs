@@ -8,10 +8,7 @@ use taranis::{
     cluster::{ClusterContext, ServiceContext, backup::BackupContext},
     config::{Row, Settings, system_environment},
     driver::DriverSettings,
-    node::{
-        ArchiveSection, NodeSettings, added_section_rows, cluster_section_rows,
-        process_section_rows, with_current_names,
-    },
+    node::{ArchiveSection, ClusterSettings, NodeSettings, Process, added_section_rows},
 };
 
 const REGENERATE: &str = "UPDATE_DOCS=1 cargo test --workspace --test user settings_page";
@@ -35,22 +32,12 @@ These keys are fields of Rust structs, for programs that use a client or a servi
 directly. They cannot be set in a TOML file.
 ";
 
-const FORMER_NAMES: &str = "
-## Former names
-
-These settings were renamed. Their former keys, variables and properties [still
-work](configuration.md#renamed-settings), and the fields of the Rust structs keep the former keys.
-
-| Key | Former key | Former variable |
-|---|---|---|
-";
-
 fn sections() -> Vec<(&'static str, &'static [Row])> {
     let public = vec![
-        ("process", process_section_rows()),
+        ("process", Process::rows()),
         ("driver", DriverSettings::rows()),
         ("archive", ArchiveSection::rows()),
-        ("cluster", cluster_section_rows()),
+        ("cluster", ClusterSettings::rows()),
         ("backup", BackupContext::rows()),
     ];
     [public, added_section_rows()].concat()
@@ -82,7 +69,7 @@ fn code(text: Option<&str>) -> String {
 fn write_table(page: &mut String, heading: &str, rows: &[Row]) {
     writeln!(page, "\n{heading}\n").unwrap();
     *page += "| Key | Default | Allowed values | Variable | Description |\n|---|---|---|---|---|\n";
-    for row in rows.iter().map(with_current_names) {
+    for row in rows {
         let default = match row.default {
             "" => "empty".to_owned(),
             default => code(Some(default)),
@@ -113,21 +100,6 @@ fn generate() -> String {
     ] {
         write_table(&mut page, &format!("### `{name}`"), rows);
     }
-    page += FORMER_NAMES;
-    for (section, rows) in sections() {
-        for row in rows {
-            let current = with_current_names(row);
-            let variable = code(row.env.filter(|_| row.env != current.env));
-            let (key, former) = (current.key, row.key);
-            if key != former {
-                writeln!(
-                    page,
-                    "| `{section}.{key}` | `{section}.{former}` | {variable} |"
-                )
-                .unwrap();
-            }
-        }
-    }
     page
 }
 
@@ -151,7 +123,7 @@ fn the_page_has_every_key_that_a_node_prints() {
     let printed = toml.lines().filter(|line| !line.starts_with('#'));
     let printed = printed.filter_map(|line| Some(line.split_once(" = ")?.0));
     let rows = sections().into_iter().flat_map(|(_, rows)| rows);
-    let listed: Vec<_> = rows.map(|row| with_current_names(row).key).collect();
+    let listed: Vec<_> = rows.map(|row| row.key).collect();
     assert_eq!(listed, printed.collect::<Vec<_>>());
 }
 

@@ -11,8 +11,8 @@ use super::{Finding, Host, Status, channel_size};
 pub(super) fn socket_buffers(host: &Host, settings: &NodeSettings) -> Finding {
     let driver = &settings.driver;
     let wanted = [
-        ("rmem_max", driver.socket_so_rcvbuf.0, keys::SO_RCVBUF),
-        ("wmem_max", driver.socket_so_sndbuf.0, keys::SO_SNDBUF),
+        ("rmem_max", driver.receive_buffer().0, keys::SO_RCVBUF),
+        ("wmem_max", driver.send_buffer().0, keys::SO_SNDBUF),
     ];
     let (mut found, mut changes) = (Vec::new(), Vec::new());
     for (name, default, key) in wanted {

@@ -151,7 +151,7 @@ impl CallerBinding {
         };
         let (callers, ids) = (&sessions.callers, &mut sessions.ids);
         let mut half = || ids.draw_token().unwrap_or_default();
-        let (principal, max) = (session.encoded_principal(), callers.settings.max_callers);
+        let (principal, max) = (session.encoded_principal(), callers.max_callers);
         let judged = match rules {
             Rules::Strict => callers
                 .table

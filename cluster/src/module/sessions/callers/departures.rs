@@ -29,7 +29,7 @@ impl Departures {
         if self.next_visit_ns > Some(now_ns) || !callers.gone.is_empty() {
             return;
         }
-        let timeout_ns = callers.settings.caller_timeout.0;
+        let timeout_ns = callers.timeout_ns;
         self.next_visit_ns = Some(now_ns.saturating_add(timeout_ns / VISITS));
         let table = &callers.table;
         let is_closed = |session: i64| open.get(session).is_none();

@@ -18,14 +18,15 @@ pub(crate) use binding::CallerBinding;
 
 use crate::consensus::{
     codecs::callers::{Bind, CallerEntry, CallerSnapshot},
-    exactly_once::{CallerSettings, Change, Table, TornEntry},
+    exactly_once::{Change, Table, TornEntry},
 };
 
 /// The table of callers, and the requests of clients that the leader has yet to act on.
 #[derive(Debug, Default)]
 pub(crate) struct Callers {
     pub(super) table: Table,
-    settings: CallerSettings,
+    max_callers: usize,
+    timeout_ns: i64,
     /// The latest `Bind` of each session, oldest first.
     binds: IdMap<Bind>,
     /// The closed sessions whose callers are to be forgotten.
@@ -33,8 +34,8 @@ pub(crate) struct Callers {
 }
 
 impl Callers {
-    pub(in crate::module) fn configure(&mut self, settings: CallerSettings) {
-        self.settings = settings;
+    pub(in crate::module) fn configure(&mut self, context: &crate::module::ModuleContext) {
+        (self.max_callers, self.timeout_ns) = (context.max_callers, context.caller_timeout.0);
     }
 
     /// See [`Table::torn_entry`].

@@ -10,7 +10,6 @@ use taranis_runtime::{
     idle::IdleStrategy,
     layout::{Layout, ThreadSpec},
     pin::{self, Core},
-    settings,
 };
 
 use super::{
@@ -26,21 +25,6 @@ use crate::node::{
 
 /// The name of the thread that runs the data path.
 const THREAD: &str = "data-path";
-
-settings! {
-    /// The keys of `[process]` that the public [`Process`] lacks.
-    pub struct CoreSettings {
-        /// The CPU core of one spinning thread that runs the driver, the archive, the consensus
-        /// module and the services, whatever `threading_mode` is. Blocking operations stay on the
-        /// other cores. -1: the threading mode applies.
-        pub data_path_core: i32 = "-1", env "TARANIS_DATA_PATH_CORE",
-            allowed "-1 to 8191" if |core: &i32| (-1..=8_191).contains(core);
-        /// Whether each `*_core` setting is an index into the process's cpuset, from 0, instead of
-        /// the kernel's number for a core. `AERON_DRIVER_CPUSET_AFFINITY` also sets it.
-        pub cpuset_offsets: bool = "false", env "AERON_THREAD_AFFINITY_USE_CPUSET_OFFSETS",
-            allowed "true or false";
-    }
-}
 
 /// The settings of a process's threads, with the kernel's numbers for all cores.
 #[derive(Debug)]
@@ -62,40 +46,34 @@ pub(in crate::node) fn follows_data_path_core(role: &str) -> bool {
 /// # Errors
 /// [`NodeError::Settings`] if the settings for cores contradict each other or the cores.
 pub fn thread_layout(settings: &NodeSettings, cores: &[Core]) -> Result<Layout, NodeError> {
-    let threading = settings.cores.resolve(&settings.process, cores, cores);
+    let threading = settings.process.resolve(cores, cores);
     threading.map_err(NodeError::Settings)?.layout(cores)
 }
 
 /// Returns the threading mode, or the core that takes its place, for a message at start-up.
 pub fn describe_threads(settings: &NodeSettings) -> String {
-    let threading = settings.cores.resolve_here(&settings.process).ok();
+    let threading = settings.process.resolve_here().ok();
     match threading.and_then(|it| it.data_path) {
         Some(core) => format!("data path on core {}", core.0),
         None => settings.process.threading_mode.show(),
     }
 }
 
-impl CoreSettings {
+impl Process {
     pub(crate) const fn pins_data_path(&self) -> bool {
         self.data_path_core >= 0
     }
 
     /// Calls [`Self::resolve`] for the threads that the calling thread starts.
-    pub(crate) fn resolve_here(&self, process: &Process) -> Result<Threading, Vec<ConfigError>> {
-        let cpuset = cores_for(process, self.pins_data_path());
-        self.resolve(process, &cpuset, &inherited_cores())
+    pub(crate) fn resolve_here(&self) -> Result<Threading, Vec<ConfigError>> {
+        self.resolve(&cores_for(self), &inherited_cores())
     }
 
     /// Translates offsets into cores, and checks the data path's core. `cpuset` is sorted, and
     /// `inherited` is the affinity mask of the threads that are not pinned.
-    fn resolve(
-        &self,
-        given: &Process,
-        cpuset: &[Core],
-        inherited: &[Core],
-    ) -> Result<Threading, Vec<ConfigError>> {
-        let (mut process, mut data_path_core) = (given.clone(), self.data_path_core);
-        let mut faults = self.contradictions(given);
+    fn resolve(&self, cpuset: &[Core], inherited: &[Core]) -> Result<Threading, Vec<ConfigError>> {
+        let (mut process, mut data_path_core) = (self.clone(), self.data_path_core);
+        let mut faults = self.contradictions();
         if self.cpuset_offsets {
             let own = ("data_path_core", &mut data_path_core);
             for (key, value) in process.cores_mut().into_iter().chain([own]) {
@@ -123,13 +101,13 @@ impl CoreSettings {
     }
 
     /// Returns a message for each other setting that `data_path_core` contradicts.
-    fn contradictions(&self, process: &Process) -> Vec<String> {
+    fn contradictions(&self) -> Vec<String> {
         if !self.pins_data_path() {
             return Vec::new();
         }
         let own = format!("process.data_path_core=`{}`", self.data_path_core);
         let mut faults = Vec::new();
-        for (key, core) in process.clone().cores_mut() {
+        for (key, core) in self.clone().cores_mut() {
             let has_own_thread = ["helper_core", "replayer_core"].contains(&key);
             if has_own_thread && *core == self.data_path_core {
                 faults.push(format!(
@@ -143,18 +121,18 @@ impl CoreSettings {
             }
         }
         for (thread, idle) in [
-            ("conductor", process.conductor_idle_strategy),
-            ("sender", process.sender_idle_strategy),
-            ("receiver", process.receiver_idle_strategy),
-            ("sharednetwork", process.sharednetwork_idle_strategy),
-            ("shared", process.shared_idle_strategy),
-            ("archive", process.archive_idle_strategy),
+            ("conductor", self.conductor_idle_strategy),
+            ("sender", self.sender_idle_strategy),
+            ("receiver", self.receiver_idle_strategy),
+            ("sharednetwork", self.sharednetwork_idle_strategy),
+            ("shared", self.shared_idle_strategy),
+            ("archive", self.archive_idle_strategy),
             (
                 "recorder",
-                (process.recorder_idle_strategy).unwrap_or(IdleStrategy::BACKOFF),
+                (self.recorder_idle_strategy).unwrap_or(IdleStrategy::BACKOFF),
             ),
-            ("consensus", process.consensus_idle_strategy),
-            ("service", process.service_idle_strategy),
+            ("consensus", self.consensus_idle_strategy),
+            ("service", self.service_idle_strategy),
         ] {
             // `backoff` is the default, so it does not show that the user wants a pause.
             if matches!(idle, IdleStrategy::Yielding | IdleStrategy::Sleeping { .. }) {
@@ -201,9 +179,9 @@ impl CoreSettings {
 
 /// Returns the cores among which a process's threads are placed. The cpuset matters only if one of them is pinned.
 /// Finding it takes `sched_setaffinity`, which a hardened unit may forbid.
-pub(super) fn cores_for(process: &Process, pins_data_path: bool) -> Vec<Core> {
+pub(super) fn cores_for(process: &Process) -> Vec<Core> {
     let mut process = process.clone();
-    if pins_data_path || process.cores_mut().iter().any(|(_, core)| **core >= 0) {
+    if process.pins_data_path() || process.cores_mut().iter().any(|(_, core)| **core >= 0) {
         pin::allowed_cores().to_vec()
     } else {
         inherited_cores()
@@ -244,7 +222,7 @@ impl Threading {
 
     /// Returns the cores that this process's threads may be placed on.
     pub(crate) fn cores(&self) -> Vec<Core> {
-        cores_for(&self.process, self.data_path.is_some())
+        cores_for(&self.process)
     }
 
     /// Assigns agents to threads. A pinned thread must use one of `cores`.

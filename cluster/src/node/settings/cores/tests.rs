@@ -19,7 +19,7 @@ fn load(flags: &str) -> NodeSettings {
 
 fn resolve(flags: &str, cpuset: &[Core], inherited: &[Core]) -> Result<Threading, String> {
     let settings = load(flags);
-    let resolved = settings.cores.resolve(&settings.process, cpuset, inherited);
+    let resolved = settings.process.resolve(cpuset, inherited);
     resolved.map_err(|faults| NodeError::Settings(faults).to_string())
 }
 
@@ -93,7 +93,7 @@ fn a_dedicated_archive_keeps_only_the_thread_of_its_replayer() {
 
 #[test]
 fn offsets_apply_to_every_setting_for_a_core() {
-    let rows = super::super::process_section::process_section_rows().iter();
+    let rows = <Process as taranis_runtime::config::Settings>::rows().iter();
     let keys: Vec<_> = rows.filter(|row| row.key.ends_with("_core")).collect();
     assert_eq!(keys.len(), 10);
     for key in keys.iter().map(|row| row.key) {
@@ -123,7 +123,7 @@ fn offsets_are_turned_on_by_either_of_aerons_variables() {
     ] {
         let lookup = |variable: &str| (variable == name).then(|| "true".to_owned());
         let settings = NodeSettings::read(&[], lookup, &[]).unwrap();
-        assert!(settings.cores.cpuset_offsets, "{name}");
+        assert!(settings.process.cpuset_offsets, "{name}");
         assert_eq!(unused_variables(vec![name.to_owned()]).unwrap(), []);
     }
 }
@@ -206,7 +206,7 @@ fn the_keys_are_printed_and_read_back_and_an_error_names_its_line() {
     let (file, text) = (fresh.join("node.toml"), settings.to_toml());
     std::fs::write(&file, &text).unwrap();
     let read = NodeSettings::read(&[file], |_| None, &[]).unwrap();
-    assert_eq!(read.cores, settings.cores);
+    assert_eq!(read.process, settings.process);
     assert_ne!(read, NodeSettings::default());
     let line = text.lines().position(|it| it == "data_path_core = 8191");
     let place = format!("node.toml:{}", line.unwrap() + 1);

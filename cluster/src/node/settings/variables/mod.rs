@@ -9,8 +9,8 @@ use taranis_runtime::config::{ConfigError, Row, Settings, nearest};
 use taranis_transport::driver::DriverSettings;
 
 use super::{
-    added_sections::added_section_rows, archive::ArchiveSection, cluster_section::ClusterSection,
-    process_section::ProcessSection, renamed::RenamedSection,
+    added_sections::added_section_rows, archive::ArchiveSection, cluster::ClusterSettings,
+    process::Process,
 };
 use crate::{backup::BackupContext, node::error::NodeError};
 
@@ -98,23 +98,12 @@ pub fn unused_variables(names: Vec<String>) -> Result<Vec<UnusedVariable>, NodeE
     Ok(judged.collect())
 }
 
-/// Returns the names of the unused variables, except those that can be ignored safely.
-///
-/// # Errors
-/// As [`unused_variables`].
-#[deprecated(note = "`unused_variables` also suggests corrections")]
-pub fn ignored_variables(names: Vec<String>) -> Result<Vec<String>, NodeError> {
-    let unused = unused_variables(names)?.into_iter();
-    let missed = unused.filter(|variable| !variable.is_needless);
-    Ok(missed.map(|variable| variable.name).collect())
-}
-
 fn rows() -> impl Iterator<Item = &'static Row> {
     [
-        ProcessSection::rows_of_both_names(),
+        Process::rows(),
         DriverSettings::rows(),
         ArchiveSection::rows(),
-        ClusterSection::rows_of_both_names(),
+        ClusterSettings::rows(),
         BackupContext::rows(),
     ]
     .into_iter()

@@ -185,7 +185,7 @@ impl<'p> Nodes<'p> {
     /// Sets what every driver of the run needs.
     pub(super) fn fit_network(&self, settings: &mut NodeSettings) {
         if self.plan.has(Feature::SmallMtu) {
-            settings.driver.mtu_length = configs::SMALL_MTU;
+            settings.driver.mtu_length = Some(configs::SMALL_MTU);
         }
         if let Some(encrypted) = &self.encrypted {
             encrypted.require(settings);

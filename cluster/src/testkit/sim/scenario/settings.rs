@@ -45,7 +45,7 @@ pub(super) fn disk_faults(plan: &Plan, node: usize) -> DiskFaults {
     if purges && plan.shape.sync_level == 0 || faults.writeback_ns == 5_000_000_000 {
         faults.writeback_ns = WRITEBACK_NS;
     }
-    // Other plans end with a power cut too, and keep the default of no frame checksums.
+    // Other plans end with a power cut too, and have no frame checksums.
     if !plan.has_fault(&[Kind::PowerCut, Kind::Remount]) {
         faults.torn_ppm = 0;
     }
@@ -98,7 +98,7 @@ pub(super) fn member(
         settings.added.membership.mode = Mode::Roster;
     }
     if plan.bug == Some(Bug::UnverifiedDisks) || plan.has(Feature::LateChecksums) && !is_turned_on {
-        settings.added.integrity.checksums = Some(false);
+        settings.added.integrity.checksums = false;
     }
     let cluster = &mut settings.cluster.context;
     if has(Feature::Purges, Feature::LatePurges) && !plan.has(Feature::Production) {
@@ -110,7 +110,7 @@ pub(super) fn member(
         };
     }
     if plan.has(Feature::ImpatientPurges) {
-        cluster.purge_patience = Nanos(50_000_000);
+        cluster.purge_wait_timeout = Nanos(50_000_000);
     }
     if plan.has(Feature::AutomaticSnapshots) {
         cluster.snapshot_log_length = Bytes(64 << 10);
@@ -175,8 +175,7 @@ fn with_shape(plan: &Plan, members: &Members, node: usize) -> NodeSettings {
     let mut settings = configs::node(members, node, shape.threading_mode);
     let storage = &mut settings.archive.storage;
     storage.segment_file_length = shape.segment_length;
-    (storage.file_sync_level, storage.catalog_file_sync_level) =
-        (shape.sync_level, shape.sync_level);
+    storage.file_sync_level = shape.sync_level;
     storage.record_checksum = checksum(plan, node);
     let cluster = &mut settings.cluster.context;
     cluster.log_channel = log_channel(plan);

@@ -215,7 +215,7 @@ fn an_idle_suspended_or_busy_cluster_raises_no_alarm() {
 #[test]
 fn a_leader_says_for_which_member_it_does_not_purge_and_stays_healthy() {
     let mut stage =
-        Stage::with_settings(|it| it.cluster.context.purge_patience = Nanos(600_000_000_000));
+        Stage::with_settings(|it| it.cluster.context.purge_wait_timeout = Nanos(600_000_000_000));
     let leader = stage.start_all();
     let (member, others) = ((leader + 1) % 3, [leader, (leader + 2) % 3]);
     stage.terminate(member);

@@ -5,7 +5,7 @@ use super::{health::limit_datagrams, *};
 const SMALL: usize = 1_184;
 
 fn lower(settings: &mut NodeSettings) {
-    settings.driver.mtu_length = Bytes(SMALL as u64);
+    settings.driver.mtu_length = Some(Bytes(SMALL as u64));
 }
 
 #[test]

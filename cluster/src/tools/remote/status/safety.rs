@@ -21,7 +21,6 @@ struct Member {
     is_voter: bool,
     /// The settings that it has reported. Other releases report fewer or more.
     settings: BTreeMap<String, String>,
-    has_stopped_syncing: bool,
     /// The reason why it cannot commit, if it has reported one.
     obstacle: Option<Cause>,
 }
@@ -39,7 +38,6 @@ impl Member {
             settings: pairs
                 .map(|(name, value)| (printable(name), printable(value)))
                 .collect(),
-            has_stopped_syncing: report.is_some_and(|it| it.has_stopped_syncing == Some(true)),
             obstacle: problem.and_then(Problem::cause),
         }
     }
@@ -80,8 +78,7 @@ impl Safety {
             return String::new();
         };
         let differences = member.settings.keys().filter_map(|it| self.difference(it));
-        let all: Vec<_> = stopped([member]).into_iter().chain(differences).collect();
-        all.join("; ")
+        differences.collect::<Vec<_>>().join("; ")
     }
 
     /// Returns a line about syncing, and one for each warning.
@@ -90,8 +87,7 @@ impl Safety {
         names.sort_unstable();
         names.dedup();
         let differences = names.into_iter().filter_map(|it| self.difference(it));
-        let warnings = stopped(&self.0).into_iter().chain(differences);
-        let lines: String = warnings.map(|it| format!("warning: {it}\n")).collect();
+        let lines: String = differences.map(|it| format!("warning: {it}\n")).collect();
         format!("\n{}\n{lines}", self.syncing())
     }
 
@@ -136,10 +132,4 @@ impl Safety {
         let values: Vec<_> = values.collect();
         (values.len() > 1).then(|| format!("{name} differs: {}", values.join(" and ")))
     }
-}
-
-/// Returns the warning about those of the members that have stopped syncing.
-fn stopped<'a>(members: impl IntoIterator<Item = &'a Member>) -> Option<String> {
-    let members = named(members.into_iter().filter(|it| it.has_stopped_syncing))?;
-    Some(format!("{members} stopped syncing commits at a restart"))
 }

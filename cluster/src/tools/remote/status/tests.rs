@@ -56,7 +56,7 @@ fn report<'a>(member_id: i32, election: Code, peers: &'a [Peer<'a>]) -> Report<'
         scrub_requests: None,
         scrub_requests_done: None,
         scrub_age_ms: None,
-        has_stopped_syncing: None,
+        reserved: None,
         service_lag: 0,
         free_bytes: None,
         members: peers.into(),
@@ -174,7 +174,7 @@ fn a_gap_in_the_output_makes_the_cluster_unhealthy_only_while_a_member_may_fill_
 fn a_report_of_the_previous_release_has_no_problems() {
     let mut current = report(0, Code::Closed, &[]);
     let newest = Report {
-        has_stopped_syncing: Some(true),
+        reserved: Some(true),
         settings: "a=b\n",
         ..current
     };
@@ -266,15 +266,14 @@ fn a_setting_is_compared_among_the_members_that_report_it() {
 }
 
 #[test]
-fn a_learner_that_has_stopped_syncing_is_a_warning_but_commits_stay_synced() {
+fn a_learner_that_does_not_sync_is_a_warning_but_commits_stay_synced() {
     let members = [(0, MemberRole::Voter, "1"), (1, MemberRole::Learner, "0")];
     let texts = members.map(|(.., level)| format!("archive.file_sync_level={level}"));
-    let sightings = members.map(|(id, roster_role, level)| Sighting {
+    let sightings = members.map(|(id, roster_role, _)| Sighting {
         id,
         endpoint: "h:1",
         roster_role,
         report: Some(Report {
-            has_stopped_syncing: Some(level == "0"),
             settings: &texts[id as usize],
             ..report(id, Code::Closed, &[])
         }),
@@ -282,17 +281,11 @@ fn a_learner_that_has_stopped_syncing_is_a_warning_but_commits_stay_synced() {
         problem: None,
     });
     let status = ClusterStatus::of(sightings.into());
-    let (stopped, differs) = (
-        "member 1 stopped syncing commits at a restart",
-        "archive.file_sync_level differs: 0 on member 1 and 1 on member 0",
-    );
-    let end = format!("\ncommits are synced to disk\nwarning: {stopped}\nwarning: {differs}\n");
+    let differs = "archive.file_sync_level differs: 0 on member 1 and 1 on member 0";
+    let end = format!("\ncommits are synced to disk\nwarning: {differs}\n");
     assert!(status.to_text().ends_with(&end), "{}", status.to_text());
     assert_eq!(status.safety.warnings_of(0), differs);
-    assert_eq!(
-        status.safety.warnings_of(1),
-        format!("{stopped}; {differs}")
-    );
+    assert_eq!(status.safety.warnings_of(1), differs);
 }
 
 #[test]

@@ -108,7 +108,7 @@ where
     Q: Send + 'static,
 {
     let mut client = ClusterClient::new(cluster.client_context()).ok();
-    let ((errors, error), mut gateway) = (mpsc::channel(), None);
+    let ((errors, error), mut gateway, mut has_failed) = (mpsc::channel(), None, false);
     cluster.start_client(move |aeron, now| {
         if let Some(client) = client.take() {
             let options = QueryOptions::default().with_member(member);
@@ -119,6 +119,9 @@ where
         let ended = gateway.poll(now, |(), outcome| assert!(outcome.is_ok()))?;
         if let Err(error) = gateway.poll_query(now) {
             errors.send(error)?;
+            has_failed = true;
+        }
+        if has_failed && gateway.next_number() == Some(1) {
             gateway.send((), now)?;
         }
         Ok(ended > 0)

@@ -67,8 +67,8 @@ pub(super) fn socket_options(
             .map_or(default.0 as usize, |bytes| bytes.max(0) as usize))
     };
     Ok(SocketOptions {
-        send_buffer_bytes: size(keys::SO_SNDBUF, settings.socket_so_sndbuf)?,
-        receive_buffer_bytes: size(keys::SO_RCVBUF, settings.socket_so_rcvbuf)?,
+        send_buffer_bytes: size(keys::SO_SNDBUF, settings.send_buffer())?,
+        receive_buffer_bytes: size(keys::SO_RCVBUF, settings.receive_buffer())?,
         ..SocketOptions::UNICAST
     })
 }

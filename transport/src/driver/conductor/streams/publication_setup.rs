@@ -96,7 +96,7 @@ pub(super) fn sender_settings(
         role: role_of(params),
         timestamp: channel.uri.timestamp_offset(keys::CHANNEL_SND_TS_OFFSET)?,
         flow_control: flow_control(settings, channel)?,
-        initial_window: length(settings.rcv_initial_window_length),
+        initial_window: length(settings.initial_window()),
         ttl: channel.ttl,
         // Signal end of stream as late as Aeron does, because its archive needs that time to
         // record the end of a replication, but before the publication stops lingering.

@@ -28,7 +28,7 @@ fn replace(client: &Puppet, stage: &Stage, closes: bool) {
 
 #[test]
 fn a_closed_client_frees_its_place_at_once_and_a_vanished_one_keeps_it() {
-    let (mut stage, client, _) = started(|it| it.callers.max_callers = 1);
+    let (mut stage, client, _) = started(|it| it.cluster.context.max_callers = 1);
     client.ask(&mut stage, 1, 1);
     replace(&client, &stage, true);
     client.ask(&mut stage, 2, 2);
@@ -40,7 +40,7 @@ fn a_closed_client_frees_its_place_at_once_and_a_vanished_one_keeps_it() {
 fn a_request_of_a_forgotten_client_expires_and_the_next_one_works() {
     let (mut stage, client, _) = started(|it| {
         it.cluster.context.session_timeout = Nanos(500_000_000);
-        it.callers.caller_timeout = Nanos(1_000_000_000);
+        it.cluster.context.caller_timeout = Nanos(1_000_000_000);
     });
     client.ask(&mut stage, 1, 1);
     // A client that has a session is never forgotten.

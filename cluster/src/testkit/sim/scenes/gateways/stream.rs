@@ -137,8 +137,8 @@ fn a_member_that_lacks_the_beginning_sends_an_early_consumer_to_another() {
 #[test]
 fn a_cluster_that_is_restored_from_a_backup_has_the_whole_stream() {
     let mut exchange = Exchange::start(|stage| {
-        stage.set = |settings| settings.driver.mtu_length = SMALL_MTU;
-        stage.set_client = |settings| settings.driver.mtu_length = SMALL_MTU;
+        stage.set = |settings| settings.driver.mtu_length = Some(SMALL_MTU);
+        stage.set_client = |settings| settings.driver.mtu_length = Some(SMALL_MTU);
         stage.lose(|it| it.bytes.len() > SMALL_DATAGRAM && it.from.ip() != it.to.ip());
     });
     // The second backup extends the copy of the first.

@@ -84,7 +84,7 @@ fn a_resumed_gateway_continues_after_the_count_and_its_former_process_is_shut_ou
 fn a_gateway_that_the_cluster_has_forgotten_ends_and_sends_nothing_again() {
     let mut exchange = Exchange::with_settings(|it| {
         it.cluster.context.session_timeout = Nanos(500_000_000);
-        it.callers.caller_timeout = Nanos(1_000_000_000);
+        it.cluster.context.caller_timeout = Nanos(1_000_000_000);
     });
     exchange.trade(10, 0);
     let client = exchange.stage.client.host;

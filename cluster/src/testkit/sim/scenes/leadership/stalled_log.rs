@@ -36,7 +36,7 @@ fn a_leader_that_waits_for_followers_does_not_blame_its_service() {
     let mut stage = Stage::new(1);
     // With a larger window the sender would get out of reach, and a catch-up would bring the log.
     stage.set =
-        |settings| settings.driver.rcv_initial_window_length = Bytes(TERM_LENGTH as u64 / 4);
+        |settings| settings.driver.rcv_initial_window_length = Some(Bytes(TERM_LENGTH as u64 / 4));
     let leader = stage.start_all();
     let unsent = stage.start_streamer();
     unsent.add(EARLIER);

@@ -4,7 +4,7 @@ use super::*;
 use crate::storage::node_state::CleanStop;
 
 /// Does what a node does after its agents have closed.
-fn record_stop(stage: &mut Stage, member: usize) {
+pub(super) fn record_stop(stage: &mut Stage, member: usize) {
     let host = stage.host(member);
     let place = stage.simulation.place("stop", host);
     let clean_stop = CleanStop::of(&data("cluster"), Some(&data("archive")));
@@ -12,7 +12,7 @@ fn record_stop(stage: &mut Stage, member: usize) {
 }
 
 /// Cuts the power, starts the member, and returns whether it trusts its data.
-fn is_whole_after_power_cut(stage: &mut Stage, member: usize) -> bool {
+pub(super) fn is_whole_after_power_cut(stage: &mut Stage, member: usize) -> bool {
     stage.cut_power(member);
     stage.start(member);
     let host = stage.host(member);

@@ -13,6 +13,7 @@ pub(super) mod responses;
 mod retention;
 mod seeds;
 mod small_files;
+mod sync_levels;
 mod terms;
 mod torn_log;
 mod unfinished_snapshots;

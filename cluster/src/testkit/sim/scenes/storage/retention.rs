@@ -8,7 +8,7 @@ const INSTALL: &str = "its snapshot is copied";
 /// Starts a cluster. Returns its fixture, a follower, and the other members with the leader first.
 fn start() -> (Stage, usize, [usize; 2]) {
     let mut stage =
-        Stage::with_settings(|it| it.cluster.context.purge_patience = Nanos(600_000_000_000));
+        Stage::with_settings(|it| it.cluster.context.purge_wait_timeout = Nanos(600_000_000_000));
     stage.pieces = 20;
     let leader = stage.start_all();
     (stage, (leader + 1) % 3, [leader, (leader + 2) % 3])

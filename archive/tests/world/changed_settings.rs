@@ -1,0 +1,134 @@
+//! Recovery judges a run of the archive by the settings that the run had (07 §9.2).
+
+use std::{fs, path::Path};
+
+use taranis_archive::{catalog::Catalog, client::RecordingReader};
+use taranis_runtime::{
+    __private::SimAction,
+    config::Settings as _,
+    sim::{DiskFaults, Settings},
+    testing::FreshDir,
+};
+
+use crate::world::{MS, World};
+
+impl World {
+    /// Changes a setting for the archive's next start.
+    fn set(&mut self, key: &str, value: &str) {
+        self.storage.set(key, value).unwrap();
+    }
+
+    /// Records 50 KiB after the start of the recording has reached the disk, and returns their end.
+    fn record_without_write_back(&mut self) -> i64 {
+        self.set_disk_faults(DiskFaults {
+            writeback_ns: 30_000 * MS,
+            ..DiskFaults::default()
+        });
+        let (mut publication, ..) = self.record();
+        self.fill(&mut publication, &[992]);
+        self.until_recorded(0, publication.position());
+        SimAction::WriteBack(self.host).apply(&mut self.simulation);
+        self.fill(&mut publication, &[992; 50]);
+        self.until_recorded(0, publication.position());
+        publication.position()
+    }
+}
+
+#[test]
+fn a_higher_sync_level_does_not_vouch_for_the_run_before_it() {
+    let mut world = World::at_sync_level(0);
+    let end = world.record_without_write_back();
+    world.set("file_sync_level", "1");
+    world.lose_power();
+    let stop = world.stop();
+    assert!(stop < end && world.recovered[0].is_uncertain, "{stop}");
+    world.replay_to(stop).unwrap();
+}
+
+#[test]
+fn a_lower_sync_level_casts_no_doubt_on_the_run_before_it() {
+    let mut world = World::at_sync_level(1);
+    let end = world.record_without_write_back();
+    world.set("file_sync_level", "0");
+    world.lose_power();
+    assert_eq!(world.stop(), end);
+    assert!(!world.recovered[0].is_uncertain);
+}
+
+#[test]
+fn a_run_at_level_0_is_not_taken_for_the_synced_run_before_it() {
+    let mut world = World::at_sync_level(1);
+    world.kill_archive_after(0);
+    world.set("file_sync_level", "0");
+    world.start_archive();
+    world.record_without_write_back();
+    world.set("file_sync_level", "1");
+    world.lose_power();
+    assert!(world.recovered[0].is_uncertain);
+}
+
+#[test]
+fn an_archive_that_begins_to_sync_first_syncs_what_it_finds_in_the_page_cache() {
+    for has_checksums in [true, false] {
+        let mut world = World::at_sync_level(0).with_checksums(has_checksums);
+        let end = world.record_without_write_back();
+        world.kill_archive_after(0);
+        // The position is not saved, so no cut syncs the segment.
+        world.progress_file().zero(64, 64).unwrap();
+        world.set("file_sync_level", "1");
+        world.start_archive();
+        world.lose_power();
+        assert_eq!(world.stop(), end);
+        world.replay_to(end).unwrap();
+    }
+}
+
+#[test]
+fn a_torn_frame_is_found_by_the_checksum_that_its_run_had() {
+    let mut world = World::with(Settings::seeded(1), |it| {
+        it.set("record_checksum", "CRC-32C").unwrap();
+    });
+    let (mut publication, ..) = world.record();
+    let ends = world.fill(&mut publication, &[992; 3]);
+    world.until_recorded(0, ends[2]);
+    world.kill_archive_after(0);
+    let mut segment = world.read(&world.archive_file("0-0.rec"));
+    segment[ends[2] as usize - 512..][..512].fill(0);
+    world.put_file(Path::new("0-0.rec"), &segment);
+    SimAction::WriteBack(world.host).apply(&mut world.simulation);
+    world.set("record_checksum", "");
+    world.lose_power();
+    assert_eq!(world.stop(), ends[1]);
+}
+
+/// The only frame of the second session has a checksum on one side, and another session id on the other.
+#[test]
+fn a_reader_passes_a_single_frame_before_the_first_checksum() {
+    let mut world = World::new(1).with_checksums(true);
+    let mut stop = world.append(None, &[992; 2]);
+    stop = world.append(Some(stop), &[992]);
+    world.set("record_checksum", "CRC-32C");
+    let mut world = world.with_checksums(true);
+    world.append(Some(stop), &[992; 2]);
+    let copy = FreshDir::on_disk("changed-checksum");
+    let read = |world: &mut World| {
+        world.run_for(100 * MS);
+        for name in ["0-0.rec", "0-0.sum", "archive.catalog"] {
+            fs::write(copy.join(name), world.read(&world.archive_file(name))).unwrap();
+        }
+        let catalog = fs::read(copy.join("archive.catalog")).unwrap();
+        let catalog = Catalog::decode(&catalog, None).unwrap();
+        let descriptor = catalog.get(0).unwrap().descriptor();
+        let mut reader = RecordingReader::open(copy.path(), descriptor, 0).unwrap();
+        let mut count = 0;
+        while reader
+            .poll_fragments(1, |_| count += 1)
+            .is_ok_and(|it| it > 0)
+        {}
+        count
+    };
+    assert_eq!(read(&mut world), 5);
+    // The first frame with a checksum looks the same once it is damaged.
+    world.flip("0-0.rec", stop as u64 + 100);
+    assert_eq!(read(&mut world), 3);
+}
