@@ -2,8 +2,6 @@
 
 SBE_TOOL=uk.co.real-logic:sbe-tool:1.38.1
 AGRONA=org.agrona:agrona:2.6.0
-# The last release whose Helm chart has static members.
-STATIC_CHART=7131d61c
 
 # Installs Debian packages for the commands that are missing. Each argument is COMMAND:PACKAGE.
 require_commands() {
@@ -74,7 +72,7 @@ export_encryption() {
 
 # Prints the folder with the sources of commit $1 or of the latest release, and unpacks them if needed.
 released_sources() {
-    local commit=${1:-${TARANIS_RELEASED:-ea0d1aaf}}
+    local commit=${1:-${TARANIS_RELEASED:-aca669ba}}
     local folder=$PWD/target/released/$commit
     if [[ ! -d $folder ]]; then
         git cat-file -e "$commit^{commit}" ||

@@ -21,11 +21,6 @@ SHIPPED = Path("cluster/deploy/monitoring")
 TIMEOUT_S = 90
 # A proxy in the environment must not get the requests for the loopback address.
 HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-# The released names that no type or help text can make acceptable to promtool.
-DEPRECATED = re.compile(
-    r"aeron_\w+_in_ns metric names should not contain abbreviated units"
-    r"|aeron_counter metric name should not include type 'counter'"
-)
 SELECTOR = re.compile(r"\b(?:up|aeron_\w+|taranis_\w+)\b(?:\{[^}]*\})?")
 
 
@@ -136,14 +131,11 @@ def lint(text):
 
 def check_metrics(site):
     for target in site.targets:
-        current = get(target, "/metrics?deprecated=false")
-        status, complaints = lint(current)
-        if status or complaints or " untyped\n" in current:
+        text = get(target, "/metrics")
+        status, complaints = lint(text)
+        if status or complaints or " untyped\n" in text:
             sys.exit(f"{target} has an untyped metric, or promtool complains: {complaints}")
-        _, complaints = lint(get(target, "/metrics"))
-        if unexpected := [line for line in complaints if not DEPRECATED.fullmatch(line)]:
-            sys.exit(f"promtool complains about more than deprecated names: {unexpected}")
-    print(f"promtool accepts all {current.count('# TYPE ')} current metrics.")
+    print(f"promtool accepts all {text.count('# TYPE ')} metrics.")
 
 
 def check_dashboard(site):

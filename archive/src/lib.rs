@@ -23,7 +23,6 @@ pub mod catalog;
 pub mod checksum;
 pub mod client;
 pub mod codecs;
-mod compat;
 pub mod conductor;
 pub mod context;
 #[cfg_attr(not(clippy), doc(hidden))]

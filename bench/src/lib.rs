@@ -18,7 +18,6 @@ mod aeron_wire;
 mod affinity;
 mod chart;
 mod compare;
-mod compat;
 mod error;
 mod floor;
 mod hgrm;

@@ -79,7 +79,6 @@ mod archive_ops;
 pub mod backup;
 pub mod client;
 pub mod command_line;
-mod compat;
 mod consensus;
 pub mod module;
 pub mod node;
@@ -123,8 +122,6 @@ pub use testkit::replay;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub use testkit::sim;
 pub use testkit::testing;
-
-pub use compat::root::*;
 
 /// Connects a client with one call, which starts a media driver if none runs.
 pub mod connection {

@@ -1,7 +1,6 @@
 //! The `Agent` trait, for non-blocking components that do their work in duty cycles, and the result
 //! and error types of a duty cycle.
 
-pub use crate::compat::agent::*;
 use std::{error::Error, fmt};
 
 use crate::{cycle::Cycle, halt::__private::Cause, scheduler::Probe};
@@ -64,38 +63,6 @@ pub trait Agent: Send {
     fn __state(&self) -> Option<&dyn std::any::Any> {
         None
     }
-
-    // These methods belong to the released interface. The runtime calls them, so that an agent may
-    // override either them or `profile`.
-    #[doc(hidden)]
-    fn may_idle(&self) -> bool {
-        self.profile().has(AgentProfile::MAY_IDLE)
-    }
-
-    #[doc(hidden)]
-    fn may_be_held_up(&self) -> bool {
-        self.profile().has(AgentProfile::MAY_BE_HELD_UP) || self.may_idle()
-    }
-
-    #[doc(hidden)]
-    fn may_be_left(&self) -> bool {
-        self.profile().has(AgentProfile::MAY_BE_LEFT)
-    }
-
-    #[doc(hidden)]
-    fn only_serves(&self) -> bool {
-        self.profile().has(AgentProfile::ONLY_SERVES)
-    }
-
-    #[doc(hidden)]
-    fn sends_for_others(&self) -> bool {
-        self.profile().has(AgentProfile::SENDS_FOR_OTHERS)
-    }
-
-    #[doc(hidden)]
-    fn keeps_house(&self) -> bool {
-        self.profile().has(AgentProfile::KEEPS_HOUSE)
-    }
 }
 
 /// The properties of an agent that decide when it runs, and how its thread waits and stops.
@@ -112,7 +79,7 @@ impl AgentProfile {
     /// The agent runs callbacks that may idle, that is, wait inside the duty cycle, for example on
     /// back pressure. It needs [`Cycle::run_peers`], and is never run nested in another agent's
     /// duty cycle. This implies [`Self::MAY_BE_HELD_UP`].
-    pub const MAY_IDLE: Self = Self(1);
+    pub const MAY_IDLE: Self = Self(1).and(Self::MAY_BE_HELD_UP);
     /// An application callback or a disk can block the agent's duty cycle indefinitely. During such
     /// a stall, another thread updates this thread's heartbeats ([`crate::heartbeat`]), and
     /// shutdown waits only for a limited time.
@@ -133,17 +100,6 @@ impl AgentProfile {
     /// thread that runs a whole node, it runs after the cycle's messages have been sent.
     pub const KEEPS_HOUSE: Self = Self(1 << 5);
 
-    /// Returns the profile of any agent. An agent that wraps another passes this on.
-    pub fn of(agent: &dyn Agent) -> Self {
-        Self::default()
-            .and(Self::MAY_IDLE.only_if(agent.may_idle()))
-            .and(Self::MAY_BE_HELD_UP.only_if(agent.may_be_held_up()))
-            .and(Self::MAY_BE_LEFT.only_if(agent.may_be_left()))
-            .and(Self::ONLY_SERVES.only_if(agent.only_serves()))
-            .and(Self::SENDS_FOR_OTHERS.only_if(agent.sends_for_others()))
-            .and(Self::KEEPS_HOUSE.only_if(agent.keeps_house()))
-    }
-
     /// Returns the properties of both profiles.
     #[must_use]
     pub const fn and(self, other: Self) -> Self {
@@ -154,8 +110,9 @@ impl AgentProfile {
         if holds { self } else { Self(0) }
     }
 
-    pub(crate) const fn has(self, property: Self) -> bool {
-        self.0 & property.0 != 0
+    /// Returns whether this profile has all properties of `other`.
+    pub const fn has(self, other: Self) -> bool {
+        self.0 & other.0 == other.0
     }
 }
 

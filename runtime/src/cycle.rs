@@ -36,12 +36,6 @@ pub struct Cycle<'a> {
     pub waker_registry: &'a WakerRegistry,
     /// The handle for registering heartbeats that must continue while this thread is stalled.
     pub heartbeats: &'a Heartbeats,
-    #[doc(hidden)]
-    #[deprecated(note = "use `waker_registry`")]
-    pub household: &'a WakerRegistry,
-    #[doc(hidden)]
-    #[deprecated(note = "use `heartbeats`")]
-    pub pulse: &'a Heartbeats,
     pub(crate) depth: Depth,
     pub(crate) peers: Option<&'a mut dyn PeerRunner>,
 }

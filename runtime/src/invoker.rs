@@ -1,6 +1,5 @@
 //! The `Invoker`, which runs a set of agents on one thread, in a loop that the caller drives.
 
-pub use crate::compat::invoker::*;
 use std::{
     io, mem,
     os::fd::{AsFd as _, BorrowedFd},
@@ -10,7 +9,7 @@ use std::{
 };
 
 use crate::{
-    agent::{Agent, Fault},
+    agent::{Agent, AgentProfile, Fault},
     cycle::Rng,
     group::{AgentGroup, LONGEST_NS, ParkCheck, TurnTimes, Turns},
     halt::Halt,
@@ -367,7 +366,10 @@ impl Invoker {
     /// are not needed for an orderly shutdown.
     pub(crate) fn may_be_left(&self) -> bool {
         match &self.state {
-            State::Unbound(unbound) => unbound.agents.iter().all(|agent| agent.may_be_left()),
+            State::Unbound(unbound) => unbound
+                .agents
+                .iter()
+                .all(|agent| agent.profile().has(AgentProfile::MAY_BE_LEFT)),
             State::Bound(_) | State::Ended => false,
         }
     }

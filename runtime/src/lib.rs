@@ -45,7 +45,6 @@ pub mod agent;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod bus_error;
 pub mod clock;
-mod compat;
 pub mod config;
 pub mod cycle;
 mod group;
@@ -73,10 +72,5 @@ pub mod sim;
 pub mod testing;
 mod thread_bound;
 #[cfg_attr(not(clippy), doc(hidden))]
-#[cfg_attr(not(test), deprecated(note = "Taranis does not use this module"))]
-pub mod timer_wheel;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod user;
 pub mod wakers;
-
-pub use compat::root::*;

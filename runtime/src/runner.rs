@@ -10,7 +10,6 @@ use std::{
     time::Duration,
 };
 
-pub use crate::compat::runner::*;
 use crate::{
     clock::Now,
     halt::{Halt, HaltReason},

@@ -19,7 +19,6 @@ pub mod client;
 pub mod cnc;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod command;
-mod compat;
 mod counter_types;
 pub mod counters;
 pub mod driver;

@@ -298,7 +298,7 @@ mod tests {
     use std::{fs, sync::mpsc};
 
     use taranis_runtime::{
-        agent::{Agent, Fault, Turn},
+        agent::{Agent, Fault, WorkStatus},
         cycle::Rng,
         halt::Halt,
         invoker::Invoker,
@@ -326,7 +326,7 @@ mod tests {
             "reading"
         }
 
-        fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+        fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
             for completion in cycle.mail.take_completions() {
                 self.0.ended(completion);
             }
@@ -334,7 +334,7 @@ mod tests {
                 let found = read.map(|()| self.0.first_damage());
                 self.1.send(found.map_err(|it| it.errno)).unwrap();
             }
-            Ok(Turn::Worked(1))
+            Ok(WorkStatus::Worked(1))
         }
     }
 

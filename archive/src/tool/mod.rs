@@ -15,7 +15,6 @@ mod segments;
 mod tidy;
 mod verify;
 
-pub use crate::compat::tool::*;
 pub use dump::RecordedFrame;
 pub use marks::{LoggedError, MarkInfo};
 pub use tidy::CleanupSummary;

@@ -5,7 +5,7 @@ use std::cell::Cell;
 
 use taranis_archive::conductor::ArchiveThreadingMode;
 use taranis_runtime::{
-    agent::{Agent, Fault, WorkStatus},
+    agent::{Agent, AgentProfile, Fault, WorkStatus},
     cycle::Cycle,
     scheduler::{Depth, Probe},
     sim::Settings,
@@ -56,8 +56,8 @@ impl Agent for Counted {
         self.0.on_close(cycle);
     }
 
-    fn may_be_held_up(&self) -> bool {
-        self.0.may_be_held_up()
+    fn profile(&self) -> AgentProfile {
+        self.0.profile()
     }
 }
 

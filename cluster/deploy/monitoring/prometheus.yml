@@ -9,7 +9,5 @@ rule_files:
 
 scrape_configs:
   - job_name: taranis
-    params:
-      deprecated: ["false"]
     static_configs:
       - targets: ["node-0:9404", "node-1:9404", "node-2:9404"]

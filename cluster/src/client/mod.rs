@@ -45,7 +45,6 @@ pub(crate) mod typed;
 mod waiting;
 
 #[doc(hidden)]
-pub use crate::compat::client::*;
 pub use crate::consensus::{codecs::callers::CallerId, output::Cursor};
 pub use admin::AdminResponse;
 pub use aeron_cluster::AeronCluster;

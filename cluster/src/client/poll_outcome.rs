@@ -12,10 +12,9 @@ use super::{
     },
 };
 use crate::consensus::codecs::{
-    EventCode,
+    EgressMessage, EventCode,
     resumption::AnswersPending,
     session::SessionMessage,
-    streams::ToClient,
     transfer::{HandingOver, Invitation},
 };
 
@@ -63,34 +62,34 @@ impl PollOutcome {
         }
         let image_id = message.header.session_id;
         let decoded = match SessionMessage::decode_usual(message.payload) {
-            Some(usual) => Ok(ToClient::SessionMessage(usual)),
-            None => ToClient::decode(message.payload),
+            Some(usual) => Ok(EgressMessage::SessionMessage(usual)),
+            None => EgressMessage::decode(message.payload),
         };
         match decoded {
-            Ok(ToClient::NewLeaderEvent(_))
+            Ok(EgressMessage::NewLeaderEvent(_))
                 if self.defers_new_leader && image_id != known.image_id =>
             {
                 self.has_deferred = true;
                 return Action::Abort;
             }
-            Ok(ToClient::ResumeToken(token))
+            Ok(EgressMessage::ResumeToken(token))
                 if token.cluster_session_id == known.cluster_session_id =>
             {
                 resumption.on_message(token);
             }
-            Ok(ToClient::Unknown(_)) => {
+            Ok(EgressMessage::Unknown(_)) => {
                 let taken =
                     numbering.map(|(it, queue)| it.on_message(message.payload, known, queue));
                 self.malformed = taken.and_then(Result::err).or(self.malformed);
             }
             // An exactly-once session reports its new leader once it knows what was lost.
-            Ok(egress @ ToClient::NewLeaderEvent(_)) if numbering.is_some() => {
+            Ok(egress @ EgressMessage::NewLeaderEvent(_)) if numbering.is_some() => {
                 dispatch(&egress, (known, image_id), self, &mut |_, _| {});
             }
             Ok(egress) => {
                 let (mine, tag) = (known.cluster_session_id, message.header.reserved_value);
                 match (&egress, numbering) {
-                    (ToClient::SessionMessage(it), Some((numbering, queue)))
+                    (EgressMessage::SessionMessage(it), Some((numbering, queue)))
                         if it.header.cluster_session_id == mine =>
                     {
                         if numbering.is_overtaken(it.header.leadership_term_id) {
@@ -99,7 +98,7 @@ impl PollOutcome {
                         numbering.on_response(tag, queue);
                         numbering.on_reply(tag, Ok(it.payload));
                     }
-                    (ToClient::SessionEvent(it), Some((numbering, _)))
+                    (EgressMessage::SessionEvent(it), Some((numbering, _)))
                         if it.cluster_session_id == mine && it.code == EventCode::Error =>
                     {
                         numbering.on_reply(tag, Err(it.detail));
@@ -118,19 +117,19 @@ impl PollOutcome {
 /// sessions that share the egress stream are skipped. So are close and new leader events of an
 /// earlier term, because the images of different leaders are read in any order.
 fn dispatch(
-    decoded: &ToClient<'_>,
+    decoded: &EgressMessage<'_>,
     (known, image_id): (&SessionInfo, i32),
     poll_outcome: &mut PollOutcome,
     handler: &mut impl FnMut(i64, Egress<'_>),
 ) {
     let (mine, term) = (known.cluster_session_id, known.leadership_term_id);
     match decoded {
-        ToClient::SessionMessage(message) if message.header.cluster_session_id == mine => {
+        EgressMessage::SessionMessage(message) if message.header.cluster_session_id == mine => {
             let (timestamp, payload) = (message.header.timestamp, message.payload);
             let egress = Egress::Message { timestamp, payload };
             handler(message.header.leadership_term_id, egress);
         }
-        ToClient::SessionEvent(event) if event.cluster_session_id == mine => {
+        EgressMessage::SessionEvent(event) if event.cluster_session_id == mine => {
             if event.code == EventCode::Closed {
                 if event.leadership_term_id < term {
                     return;
@@ -144,7 +143,7 @@ fn dispatch(
             };
             handler(event.leadership_term_id, egress);
         }
-        ToClient::NewLeaderEvent(event)
+        EgressMessage::NewLeaderEvent(event)
             if event.cluster_session_id == mine && event.leadership_term_id >= term =>
         {
             poll_outcome.change = Some(Change::NewLeader(NewLeader {
@@ -159,29 +158,29 @@ fn dispatch(
             };
             handler(event.leadership_term_id, egress);
         }
-        ToClient::AdminResponse(response) if response.cluster_session_id == mine => {
+        EgressMessage::AdminResponse(response) if response.cluster_session_id == mine => {
             poll_outcome.change = Some(Change::Admin(AdminResponse::of(response)));
         }
-        ToClient::HandingOver(word)
+        EgressMessage::HandingOver(word)
             if word.cluster_session_id == mine && word.leadership_term_id == term =>
         {
             poll_outcome.change = Some(Change::HandingOver(*word));
         }
-        ToClient::AnswersPending(pending) if pending.cluster_session_id == mine => {
+        EgressMessage::AnswersPending(pending) if pending.cluster_session_id == mine => {
             poll_outcome.change = Some(Change::AnswersPending(*pending));
         }
-        ToClient::Invitation(invitation) if invitation.cluster_session_id == mine => {
+        EgressMessage::Invitation(invitation) if invitation.cluster_session_id == mine => {
             poll_outcome.change = Some(Change::Invitation(*invitation));
         }
-        ToClient::SessionMessage(_)
-        | ToClient::SessionEvent(_)
-        | ToClient::NewLeaderEvent(_)
-        | ToClient::Challenge(_)
-        | ToClient::AdminResponse(_)
-        | ToClient::HandingOver(_)
-        | ToClient::AnswersPending(_)
-        | ToClient::Invitation(_)
-        | ToClient::ResumeToken(_)
-        | ToClient::Unknown(_) => {}
+        EgressMessage::SessionMessage(_)
+        | EgressMessage::SessionEvent(_)
+        | EgressMessage::NewLeaderEvent(_)
+        | EgressMessage::Challenge(_)
+        | EgressMessage::AdminResponse(_)
+        | EgressMessage::HandingOver(_)
+        | EgressMessage::AnswersPending(_)
+        | EgressMessage::Invitation(_)
+        | EgressMessage::ResumeToken(_)
+        | EgressMessage::Unknown(_) => {}
     }
 }

@@ -11,7 +11,6 @@ mod output;
 mod progress;
 mod result_file;
 
-pub use crate::compat::command_line::*;
 pub(crate) use columns::columns;
 pub use figures::{bytes, grouped, time};
 pub use flags::number;

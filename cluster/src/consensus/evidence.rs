@@ -1,8 +1,6 @@
 //! A member's progress as a leader or candidate sees it (`FollowerProgress`). It is the member's
 //! whole latest report, including the term, rather than only a log position (spec 09 §19.4 C).
 
-pub use crate::compat::evidence::*;
-
 /// The type of message that carried a progress report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {

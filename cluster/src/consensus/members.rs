@@ -55,13 +55,6 @@ impl Members {
         Self::checked(members).ok()
     }
 
-    /// Parses Aeron's format, `0,ingress,consensus,log,catchup,archive|1,…`. Returns `None` for
-    /// invalid text. Use [`FromStr`] to get the reason.
-    #[deprecated(note = "a slip becomes `None`; `text.parse::<Members>()` says what is wrong")]
-    pub fn parse(text: &str) -> Option<Self> {
-        text.parse().ok()
-    }
-
     fn checked(members: Vec<Member>) -> Result<Self, BadMembers> {
         if members.is_empty() {
             return Err(BadMembers("the member list is empty".to_owned()));

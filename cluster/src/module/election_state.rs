@@ -9,7 +9,7 @@ use crate::{
     consensus::{
         election::{
             Closed, Common, Deadlines, Effect, Effects, ExecutorInput, Following, Image, Leading,
-            Packet, Recovered, Settings, StartOptions, State, StepInputs, step_any,
+            Packet, Recovered, Settings, State, StepInputs, step,
         },
         recorded::Recorded,
     },
@@ -43,14 +43,9 @@ struct Observed {
 }
 
 impl Election {
-    pub(crate) fn start(
-        settings: Settings,
-        recovered: Recovered,
-        options: StartOptions,
-        now_ns: i64,
-    ) -> Self {
+    pub(crate) fn start(settings: Settings, recovered: Recovered, now_ns: i64) -> Self {
         let append = recovered.append;
-        let (common, state) = Common::start_with(&settings, recovered, options, now_ns);
+        let (common, state) = Common::start(&settings, recovered, now_ns);
         Self {
             effects: Effects::with_room_for(settings.members.len()),
             settings,
@@ -239,13 +234,13 @@ impl Election {
         let held = log.is_held().then_some(facts.applied);
         if held != self.common.held {
             let held = ExecutorInput::Held(held);
-            state = step_any(state, &mut self.common, &facts, held, &mut self.effects);
+            state = step(state, &mut self.common, &facts, held, &mut self.effects);
         }
         if matches!(&state, State::FollowerCatchup(it) if it.is_connecting != log.is_connecting()) {
             let change = ExecutorInput::Connecting(log.is_connecting());
-            state = step_any(state, &mut self.common, &facts, change, &mut self.effects);
+            state = step(state, &mut self.common, &facts, change, &mut self.effects);
         }
-        self.state = step_any(state, &mut self.common, &facts, input, &mut self.effects);
+        self.state = step(state, &mut self.common, &facts, input, &mut self.effects);
         self.deadlines = self.ticked.filter(|_| !self.is_brief).and_then(|_| {
             Deadlines::after_tick(&self.state, &self.common, &self.settings, self.ticked_ns)
         });

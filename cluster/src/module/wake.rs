@@ -3,7 +3,7 @@
 use taranis_runtime::{
     __private::{RunningClock, Schedule, wake_others},
     clock::Now,
-    io::{Wake, desk::TICK_NS},
+    io::{Wake, queues::TICK_NS},
 };
 
 use super::context::ModuleContext;

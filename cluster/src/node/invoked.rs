@@ -232,12 +232,11 @@ pub(super) fn is_on_data_path(role: &str) -> bool {
     DATA_PATH.iter().any(|entry| matches_role(entry, role))
 }
 
-/// Returns whether a layout entry, which may end in `*`, matches a role. `passwords` includes
-/// `keys`, because released programs name that agent so.
+/// Returns whether a layout entry, which may end in `*`, matches a role.
 fn matches_role(entry: &str, role: &str) -> bool {
     match entry.strip_suffix('*') {
         Some(beginning) => role.starts_with(beginning),
-        None => role == entry || (entry, role) == ("passwords", "keys"),
+        None => role == entry,
     }
 }
 
@@ -264,11 +263,5 @@ mod tests {
             let taken: Vec<_> = taken.iter().map(|(role, _)| *role).collect();
             assert_eq!(taken, expected);
         }
-    }
-
-    #[test]
-    fn the_released_role_of_the_handshake_agent_still_takes_it() {
-        let mut agents: Agents = vec![("keys", Box::new(BlockingWorker::new().0))];
-        assert_eq!(take(&mut agents, &["passwords"]).unwrap().len(), 1);
     }
 }

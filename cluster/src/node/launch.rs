@@ -1,7 +1,10 @@
 //! The methods with which an application decides where and how a node's agents run, and starts them.
 
 use taranis_runtime::{
-    __private::pinned_core, agent::Agent, mem::mark_file::MarkAgent, scheduler::Scheduler,
+    __private::pinned_core,
+    agent::{Agent, AgentProfile},
+    mem::mark_file::MarkAgent,
+    scheduler::Scheduler,
 };
 use taranis_transport::client::Aeron;
 
@@ -206,7 +209,7 @@ impl NodeBuilder {
     /// Returns whether application code or disk I/O may stall any agent's thread.
     pub(super) fn may_be_held_up(&self) -> bool {
         let mut agents = self.agents.iter();
-        agents.any(|(_, agent)| agent.may_be_held_up())
+        agents.any(|(_, agent)| agent.profile().has(AgentProfile::MAY_BE_HELD_UP))
     }
 }
 

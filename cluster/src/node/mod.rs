@@ -44,7 +44,6 @@ mod stat;
 mod supervisor;
 mod wakers;
 
-pub use crate::compat::node::*;
 pub use crate::consensus::members::{BadMembers, Member, Members};
 pub(crate) use agents::archive_client;
 pub use application::{AgentThread, MemberStatus};

@@ -166,7 +166,7 @@ impl PendingChange {
             correlation_id,
             via_member_id: None,
             is_accepted: self.is_accepted,
-            first_version: Some(self.first_version),
+            first_version: self.first_version,
             changes: &self.text,
         }
     }
@@ -235,22 +235,10 @@ impl PendingChange {
 
 #[cfg(test)]
 mod tests {
-    use taranis_runtime::sbe::{Decode as _, Message as _};
-
     use super::*;
 
     fn removal_of(id: i32) -> PendingChange {
         PendingChange::new(&MemberChanges::new().remove(id), 0..3, 100).unwrap()
-    }
-
-    #[test]
-    fn a_request_of_an_older_release_has_no_first_version() {
-        let mut bytes = removal_of(2).request(7).to_vec();
-        // The header has the block length and the version, and the field ends the block.
-        bytes.drain(24..32);
-        (bytes[0], bytes[6]) = (16, 16);
-        let old = ChangeRequest::decode(&bytes).unwrap();
-        assert_eq!((old.first_version, old.changes), (None, "remove 2"));
     }
 
     #[test]

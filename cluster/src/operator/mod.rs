@@ -33,7 +33,6 @@ use std::{path::Path, thread, time::Duration};
 use taranis_runtime::{clock::Now, mem::counters::CountersReader};
 use taranis_transport::counters::type_id;
 
-pub use crate::compat::operator::*;
 pub use crate::tools::stopped_member::StoppedMember;
 use crate::{command_line::Progress, consensus::election::Code, module::MemberRole};
 pub(crate) use activation::{ACTIVATE, PendingActivation};

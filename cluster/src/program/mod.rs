@@ -171,9 +171,8 @@ fn failed(part: &str, error: ServiceError) -> NodeError {
 mod tests {
     use super::*;
 
-    /// The flags of `node` and `dev` are in the list of the command `taranis`.
     #[test]
-    fn the_released_commands_and_the_flags_of_replay_are_accepted() {
+    fn the_commands_and_the_flags_of_replay_are_accepted() {
         for line in [
             "program --log-level info node",
             "program dev",

@@ -113,8 +113,6 @@ pub use taranis_cluster::command_line;
 pub use taranis_cluster::node;
 #[cfg(feature = "cluster")]
 pub use taranis_cluster::{replay, testing};
-#[doc(hidden)]
-pub use taranis_runtime::invoker::Cycled;
 pub use taranis_runtime::{
     self as runtime,
     clock::Now,

@@ -276,7 +276,7 @@ fn an_archive_becomes_ready_and_a_node_without_its_module_does_not() {
 }
 
 #[test]
-fn every_metric_has_help_and_a_type_and_deprecated_names_stay() {
+fn every_metric_has_help_and_a_type_and_follows_the_naming_rules() {
     let served = Served::start("driver", &[]);
     let mut client = served.process.client();
     // The driver acts on counters of its own types, so only the other types are added.
@@ -288,37 +288,22 @@ fn every_metric_has_help_and_a_type_and_deprecated_names_stay() {
         .map(|id| client.add_counter(id, b"", "made").unwrap())
         .inspect(|counter| counter.set(1_500_000_000))
         .collect();
-    let (all, current) = (
-        served.get("/metrics").1,
-        served.get("/metrics?deprecated=false").1,
-    );
-    for (old, new, value) in [
-        ("aeron_counter", "aeron_custom_value", "1500000000"),
-        (
-            "aeron_cluster_election_count",
-            "aeron_cluster_election_total",
-            "1500000000",
-        ),
-        (
-            "aeron_cluster_max_cycle_time_in_ns",
-            "aeron_cluster_max_cycle_time_seconds",
-            "1.5",
-        ),
+    let metrics = served.get("/metrics").1;
+    for (name, value) in [
+        ("aeron_custom_value", "1500000000"),
+        ("aeron_cluster_election_total", "1500000000"),
+        ("aeron_cluster_max_cycle_time_seconds", "1.5"),
     ] {
-        let has = |text: &str, name: &str, value: &str| {
-            let (begin, end) = (format!("{name}{{id="), format!("\"made\"}} {value}"));
-            text.lines()
-                .any(|it| it.starts_with(&begin) && it.ends_with(&end))
-        };
+        let (begin, end) = (format!("{name}{{id="), format!("\"made\"}} {value}"));
+        let mut lines = metrics.lines();
         assert!(
-            has(&all, old, "1500000000") && has(&all, new, value),
-            "{old}"
+            lines.any(|it| it.starts_with(&begin) && it.ends_with(&end)),
+            "{name}"
         );
-        assert!(!current.contains(old) && has(&current, new, value), "{new}");
     }
-    for line in current.lines().filter(|line| !line.starts_with('#')) {
+    for line in metrics.lines().filter(|line| !line.starts_with('#')) {
         let name = line.split(['{', ' ']).next().unwrap();
-        let (_, help) = current.split_once(&format!("# HELP {name} ")).unwrap();
+        let (_, help) = metrics.split_once(&format!("# HELP {name} ")).unwrap();
         let kind = if name.ends_with("_total") {
             "counter"
         } else {
@@ -326,17 +311,14 @@ fn every_metric_has_help_and_a_type_and_deprecated_names_stay() {
         };
         assert!(help.starts_with(char::is_uppercase), "{name}");
         assert_eq!(help.lines().nth(1), Some(&*format!("# TYPE {name} {kind}")));
-        assert!(!name.ends_with("_count") && !name.contains("_ns"), "{name}");
+        assert!(
+            !name.ends_with("_count") && !name.ends_with("_counter"),
+            "{name}"
+        );
+        assert!(!name.contains("_ns"), "{name}");
     }
-    let printed = |flag| {
-        look(
-            served.process.dir(),
-            &format!("stat --type 1234 --prometheus{flag}"),
-        )
-        .1
-    };
-    assert!(printed("").contains("\naeron_counter{"));
-    assert!(!printed(" --no-deprecated").contains("aeron_counter"));
+    let (_, printed) = look(served.process.dir(), "stat --type 1234 --prometheus");
+    assert!(printed.contains("\naeron_custom_value{"), "{printed}");
 }
 
 #[test]
@@ -350,11 +332,6 @@ fn a_bad_http_request_gets_a_response_that_says_what_is_expected() {
             "GET /healthz HTTP/1.1\r\n\r\n",
             404,
             "expected /metrics, /livez or /readyz\n",
-        ),
-        (
-            "GET /metrics?deprecated=no HTTP/1.1\r\n\r\n",
-            400,
-            "deprecated=`no` is invalid; expected true or false\n",
         ),
         (
             "\x16\x03\x01",

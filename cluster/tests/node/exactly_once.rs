@@ -104,7 +104,7 @@ impl ExactBidder {
     }
 
     /// Replaces the client's media driver, which loses its session and all unread answers.
-    pub(crate) fn lose_driver(self, test: &str) -> Self {
+    fn lose_driver(self, test: &str) -> Self {
         self.client.aeron().close();
         Self::on_new_driver(test, self.cluster_client)
     }

@@ -7,12 +7,9 @@ use std::{
     process::Command,
 };
 
-use taranis_cluster::client::ClusterError;
-
 use crate::{
     bidder::Bidder,
-    exactly_once::ExactBidder,
-    harness::{LONG_TIMEOUTS, Nodes},
+    harness::Nodes,
     identity::await_identity,
     restart::restart_all,
     snapshots::{run_admin_command, taken},
@@ -21,14 +18,6 @@ use crate::{
 
 /// The environment variable that holds the path of the latest released `taranis` binary.
 const RELEASED_BINARY: &str = "TARANIS_RELEASED_BINARY";
-/// The same for `41ccdf84`.
-const PREVIOUS_BINARY: &str = "TARANIS_PREVIOUS_BINARY";
-/// The same for `957d1fb2`.
-const EARLIER_BINARY: &str = "TARANIS_EARLIER_BINARY";
-/// The same for `7131d61c`, which has no service versions.
-const FORMER_BINARY: &str = "TARANIS_FORMER_BINARY";
-/// The same for `bb080b1`, which has no roster and no exactly-once requests.
-const OLDEST_BINARY: &str = "TARANIS_OLDEST_BINARY";
 /// The number of bids that the cluster must answer in each phase of the upgrade.
 const BIDS_PER_PHASE: usize = 400;
 const SIZES: (usize, usize) = (32, 288);
@@ -37,24 +26,16 @@ const ALL: [usize; 3] = [0, 1, 2];
 const RECOVERY: &str = "starts from a snapshot";
 
 pub(crate) fn released_binary() -> PathBuf {
-    binary_in(RELEASED_BINARY)
-}
-
-pub(crate) fn former_binary() -> PathBuf {
-    binary_in(FORMER_BINARY)
-}
-
-pub(crate) fn oldest_binary() -> PathBuf {
-    binary_in(OLDEST_BINARY)
-}
-
-fn binary_in(variable: &str) -> PathBuf {
-    let Some(path) = env::var_os(variable) else {
-        panic!("{variable} is not set; `.ci/run upgrade` builds that binary and sets it");
+    let Some(path) = env::var_os(RELEASED_BINARY) else {
+        panic!("{RELEASED_BINARY} is not set; `.ci/run upgrade` builds that binary and sets it");
     };
     let binary = fs::canonicalize(&path)
-        .unwrap_or_else(|error| panic!("{variable}={}: {error}", path.display()));
-    assert_ne!(binary, current_binary(), "{variable} is the current build");
+        .unwrap_or_else(|error| panic!("{RELEASED_BINARY}={}: {error}", path.display()));
+    assert_ne!(
+        binary,
+        current_binary(),
+        "{RELEASED_BINARY} is the current build"
+    );
     binary
 }
 
@@ -129,38 +110,11 @@ fn upgrade(nodes: &mut Nodes, bidder: &Bidder, id: usize, released: &Path) {
     });
 }
 
+/// Follows the procedure in `docs/upgrading.md`: one member at a time, and the leader last.
 #[test]
 #[ignore = "needs TARANIS_RELEASED_BINARY; `.ci/run full` builds that binary and runs this test"]
 fn a_rolling_upgrade_from_the_released_build_loses_no_bid() {
-    upgrade_under_load("node-upgrade", released_binary());
-}
-
-#[test]
-#[ignore = "needs TARANIS_PREVIOUS_BINARY; `.ci/run full` builds that binary and runs this test"]
-fn a_rolling_upgrade_that_skips_a_release_loses_no_bid() {
-    upgrade_under_load("node-upgrade-previous", binary_in(PREVIOUS_BINARY));
-}
-
-#[test]
-#[ignore = "needs TARANIS_EARLIER_BINARY; `.ci/run full` builds that binary and runs this test"]
-fn a_rolling_upgrade_that_skips_two_releases_loses_no_bid() {
-    upgrade_under_load("node-upgrade-earlier", binary_in(EARLIER_BINARY));
-}
-
-#[test]
-#[ignore = "needs TARANIS_FORMER_BINARY; `.ci/run full` builds that binary and runs this test"]
-fn a_rolling_upgrade_that_skips_three_releases_loses_no_bid() {
-    upgrade_under_load("node-upgrade-former", former_binary());
-}
-
-#[test]
-#[ignore = "needs TARANIS_OLDEST_BINARY; `.ci/run full` builds that binary and runs this test"]
-fn a_rolling_upgrade_from_a_release_without_an_identity_loses_no_bid() {
-    upgrade_under_load("node-upgrade-oldest", oldest_binary());
-}
-
-/// Follows the procedure in `docs/upgrading.md`: one member at a time, and the leader last.
-fn upgrade_under_load(test: &str, released: PathBuf) {
+    let (test, released) = ("node-upgrade", released_binary());
     let current = current_binary();
     let mut nodes = Nodes::configure(test, None, 3, &[]);
     for id in ALL {
@@ -197,54 +151,5 @@ fn upgrade_under_load(test: &str, released: PathBuf) {
     bidder.hold_and_compare(&nodes);
     let (bids, sessions) = (bidder.answered(), bidder.sessions());
     println!("the cluster answered {bids} bids over {sessions} sessions");
-    restart_all(&mut nodes);
-}
-
-/// Members of `bb080b1` skip the entries about callers, and write snapshots without them.
-#[test]
-#[ignore = "needs TARANIS_OLDEST_BINARY; `.ci/run full` builds that binary and runs this test"]
-fn no_exactly_once_bid_is_applied_twice_during_a_rolling_upgrade() {
-    let released = oldest_binary();
-    let mut nodes = Nodes::configure("node-upgrade-once", None, 3, &LONG_TIMEOUTS);
-    nodes.start_node(0);
-    start_released(&mut nodes, 1, &released);
-    start_released(&mut nodes, 2, &released);
-    make_leader(&nodes, 0);
-    let mut bidder = ExactBidder::start("node-upgrade-once", &nodes);
-    assert_eq!(bidder.ask(1).unwrap().number, 1);
-
-    // A released leader cannot say what became of a bid, so the bid is not sent to it.
-    assert_eq!(bidder.lose_answer(&nodes, 2), 2);
-    make_leader(&nodes, 1);
-    let error = bidder.outcome().unwrap_err();
-    let is_open = matches!(
-        error,
-        ClusterError::ExactlyOnceUnavailable {
-            may_be_applied: true,
-            ..
-        }
-    );
-    assert!(is_open, "{error}");
-    make_leader(&nodes, 0);
-    assert_eq!(bidder.ask(3).unwrap().number, 3);
-
-    // A member that starts from the released build's snapshot does not know the caller.
-    assert_eq!(bidder.lose_answer(&nodes, 4), 4);
-    let mut bidder = bidder.lose_driver("node-upgrade-once-again");
-    take_snapshot_on_all(&nodes);
-    nodes.terminate(2);
-    nodes.start_node(2);
-    make_leader(&nodes, 2);
-    let error = bidder.outcome().unwrap_err();
-    assert!(matches!(error, ClusterError::Expired), "{error}");
-    assert_eq!(bidder.ask(5).unwrap().number, 5);
-    let auctions = nodes.await_bids(5);
-    assert_eq!(auctions, [auctions[0]; 3]);
-    for id in ALL {
-        assert!(!nodes.log(id).contains("differ"), "{}", nodes.log(id));
-    }
-    // The upgrade ends here. The old build has no version counter, which the restart compares.
-    nodes.terminate(1);
-    nodes.start_node(1);
     restart_all(&mut nodes);
 }

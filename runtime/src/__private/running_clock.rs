@@ -8,7 +8,7 @@
 //! The one interval that does count has two purposes. The member's own heartbeat is due at once,
 //! and a member that stalls in every duty cycle still reaches each timeout.
 
-use crate::{clock::Now, io::desk::TICK_NS};
+use crate::{clock::Now, io::queues::TICK_NS};
 
 /// A monotonic clock that stands still while its member is paused.
 #[derive(Debug)]

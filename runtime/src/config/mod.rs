@@ -12,7 +12,6 @@ mod quantity;
 mod table;
 mod toml_file;
 
-pub use crate::compat::config::*;
 pub use env::{apply_env, system_environment, system_variables};
 pub use nearest::nearest;
 pub use quantity::{BadQuantity, Bytes, Nanos, parse_bytes, parse_duration};

@@ -185,11 +185,18 @@ impl AgentGroup {
         scheduler: Box<dyn Scheduler>,
         clock: CycleClock,
     ) -> Self {
-        let is_whole_node = agents.iter().any(|agent| agent.sends_for_others())
-            && agents.iter().any(|agent| agent.may_idle());
+        let any_has = |property| agents.iter().any(|agent| agent.profile().has(property));
+        let is_whole_node =
+            any_has(AgentProfile::SENDS_FOR_OTHERS) && any_has(AgentProfile::MAY_IDLE);
         let lateness: Vec<_> = agents
             .iter()
-            .map(|agent| (agent.keeps_house(), agent.sends_for_others()))
+            .map(|agent| agent.profile())
+            .map(|it| {
+                (
+                    it.has(AgentProfile::KEEPS_HOUSE),
+                    it.has(AgentProfile::SENDS_FOR_OTHERS),
+                )
+            })
             .collect();
         let mut slots = Vec::with_capacity(agents.len());
         for (at, agent) in agents.into_iter().enumerate() {
@@ -557,7 +564,7 @@ impl Slot {
         );
         Self {
             at: slot,
-            profile: AgentProfile::of(&*agent),
+            profile: agent.profile(),
             agent: Some(agent),
             queues: Some(Box::new(queues)),
             life: Lifecycle::New,

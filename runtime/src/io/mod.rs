@@ -49,7 +49,6 @@ pub mod ticket;
 pub mod uring;
 pub(crate) mod watches;
 
-pub use crate::compat::io::*;
 pub use backend::{Asking, Backend, IoWork};
 pub use blocking::{BlockingOp, BlockingOpCounter, BlockingOps, BlockingWorker, Entry, Opening};
 pub use choose::{BackendChoice, Backends};

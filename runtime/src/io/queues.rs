@@ -57,10 +57,6 @@ impl IoQueues {
         now: Now,
         peers: Option<&'a mut dyn PeerRunner>,
     ) -> Cycle<'a> {
-        #[expect(
-            deprecated,
-            reason = "the former names of two fields are still filled in"
-        )]
         Cycle {
             now,
             mail: &mut self.mail,
@@ -72,8 +68,6 @@ impl IoQueues {
             wake: &mut self.wake,
             waker_registry: &self.waker_registry,
             heartbeats: &self.heartbeats,
-            household: &self.waker_registry,
-            pulse: &self.heartbeats,
             depth: Depth::Thorough,
             peers,
         }

@@ -3,7 +3,6 @@
 use std::{
     fmt,
     os::fd::{AsFd, AsRawFd as _, RawFd},
-    panic::{RefUnwindSafe, UnwindSafe},
     sync::Arc,
 };
 
@@ -14,10 +13,6 @@ pub(crate) struct Watch {
     pub(crate) ticket: Ticket,
     pub(super) descriptor: Arc<dyn AsFd + Send + Sync>,
 }
-
-// `NetOut` has been released with these traits. A watch only reads the descriptor's number.
-impl UnwindSafe for Watch {}
-impl RefUnwindSafe for Watch {}
 
 /// A queued change to the descriptors that a backend watches.
 #[derive(Debug)]

@@ -55,7 +55,6 @@ mod span;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod word;
 
-pub use crate::compat::names::*;
 pub use names::{FileRegions, Pages, RegionMapper, RegionSource};
 pub use region::{OutOfRegion, Region, Span};
 pub use word::{Word32, Word64};

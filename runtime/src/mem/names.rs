@@ -4,7 +4,6 @@
 //! may block, so an agent requests that as a blocking operation (`BlockingOp`). Start-up code may
 //! do both directly. The simulator maps the same paths to heap blocks.
 
-pub use crate::compat::names::*;
 use std::{
     fmt,
     fs::{self, OpenOptions},

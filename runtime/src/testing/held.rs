@@ -1,7 +1,6 @@
 //! Test doubles for an I/O backend. They hold queued operations so that a test can complete them
 //! late, out of order, partially or never.
 
-pub use crate::compat::held::*;
 use std::{net::SocketAddr, os::fd::OwnedFd};
 
 use crate::{

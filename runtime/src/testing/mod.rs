@@ -24,7 +24,6 @@ pub mod sealed;
 pub mod skip;
 pub mod waiting;
 
-pub use crate::compat::waiting::*;
 pub use alloc::{CountingAllocator, allocations};
 pub use dir::FreshDir;
 #[doc(hidden)]
@@ -32,6 +31,4 @@ pub use duty_cycles::CountingScheduler;
 #[cfg(target_os = "linux")]
 pub use instructions::instructions;
 pub use ports::free_ports;
-#[expect(deprecated, reason = "it is released API")]
-pub use waiting::turn;
 pub use waiting::{TIMEOUT, until, wait_for};

@@ -3,13 +3,10 @@
 
 #![expect(
     clippy::disallowed_methods,
-    clippy::disallowed_types,
-    reason = "tests wait in real time for other threads and processes, and share a lock"
+    reason = "tests wait in real time for other threads and processes"
 )]
 
-pub use crate::compat::waiting::*;
 use std::{
-    sync::{Mutex, MutexGuard, PoisonError},
     thread,
     time::{Duration, Instant},
 };
@@ -31,13 +28,6 @@ pub fn until<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
         assert!(Instant::now() < deadline, "timed out waiting: {what}");
         thread::sleep(POLL_INTERVAL);
     }
-}
-
-/// Takes a lock that all tests of this process share, until the guard is dropped.
-#[deprecated(note = "tests run side by side; use `--test-threads` to limit how many")]
-pub fn turn() -> MutexGuard<'static, ()> {
-    static TURN: Mutex<()> = Mutex::new(());
-    TURN.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Waits until the condition holds.

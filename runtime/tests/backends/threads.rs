@@ -12,7 +12,7 @@ use std::{
 use crossbeam_channel::{Receiver, Sender, bounded, unbounded};
 use taranis_runtime::{
     __private::reserve_cores,
-    agent::{Agent, Fault, WorkStatus},
+    agent::{Agent, AgentProfile, Fault, WorkStatus},
     clock::Now,
     cycle::{Cycle, Rng},
     halt::{Halt, HaltReason},
@@ -320,8 +320,8 @@ impl Agent for BlockedAgent {
         Ok(WorkStatus::Worked(0))
     }
 
-    fn may_be_left(&self) -> bool {
-        true
+    fn profile(&self) -> AgentProfile {
+        AgentProfile::MAY_BE_LEFT
     }
 }
 
@@ -511,16 +511,13 @@ impl Agent for NamedAgent {
         Ok(WorkStatus::Worked(0))
     }
 
-    fn may_idle(&self) -> bool {
-        self.0 == "service"
-    }
-
-    fn sends_for_others(&self) -> bool {
-        self.0 == "sender"
-    }
-
-    fn keeps_house(&self) -> bool {
-        self.0 == "client"
+    fn profile(&self) -> AgentProfile {
+        match self.0 {
+            "service" => AgentProfile::MAY_IDLE,
+            "sender" => AgentProfile::SENDS_FOR_OTHERS,
+            "client" => AgentProfile::KEEPS_HOUSE,
+            _ => AgentProfile::default(),
+        }
     }
 }
 
@@ -563,12 +560,12 @@ impl Agent for RequestingAgent {
         Ok(WorkStatus::Worked(1))
     }
 
-    fn may_idle(&self) -> bool {
-        self.is_whole_node
-    }
-
-    fn sends_for_others(&self) -> bool {
-        true
+    fn profile(&self) -> AgentProfile {
+        if self.is_whole_node {
+            AgentProfile::SENDS_FOR_OTHERS.and(AgentProfile::MAY_IDLE)
+        } else {
+            AgentProfile::SENDS_FOR_OTHERS
+        }
     }
 }
 

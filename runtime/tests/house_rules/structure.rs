@@ -257,7 +257,7 @@ fn first_names(text: &str) -> Vec<&str> {
 }
 
 /// Returns what the file `name` in `cluster/src` uses of later layers. Its tests may use anything.
-/// So may a `pub use`, which only keeps a released path.
+/// So may a `pub use`, which only gives an item its public path.
 fn uses_of_later_layers(name: &str, text: &str) -> Vec<String> {
     let Some((layer, rest)) = name.split_once('/').filter(|it| it.0 != "bin") else {
         return Vec::new();

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use taranis_runtime::{
-    agent::{Agent, Fault, WorkStatus},
+    agent::{Agent, AgentProfile, Fault, WorkStatus},
     cycle::Cycle,
     invoker::Invoker,
     io::{BlockingOp, SocketOptions},
@@ -47,8 +47,12 @@ where
         (self.turn)(cycle)
     }
 
-    fn may_idle(&self) -> bool {
-        self.may_idle
+    fn profile(&self) -> AgentProfile {
+        if self.may_idle {
+            AgentProfile::MAY_IDLE
+        } else {
+            AgentProfile::default()
+        }
     }
 }
 

@@ -41,7 +41,6 @@ mod status;
 mod subscription;
 mod waiting;
 
-pub use crate::compat::client::*;
 #[doc(hidden)]
 pub use adding::{Adding, RetriedRequest};
 pub use aeron::{Aeron, Connect};

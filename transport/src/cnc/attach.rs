@@ -17,7 +17,6 @@ use super::{
     layout::{self, Lengths, LengthsRefused},
     version::SemanticVersion,
 };
-pub use crate::compat::attach::*;
 
 const NS_PER_MS: i64 = 1_000_000;
 /// The retry interval while the file does not exist.

@@ -12,7 +12,6 @@ use super::{
     Cnc,
     layout::{self, Lengths},
 };
-pub use crate::compat::create::*;
 
 /// A CnC file that the driver has created. Clients cannot attach until [`NewCnc::ready`] is called.
 ///

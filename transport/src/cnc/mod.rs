@@ -15,7 +15,6 @@ pub(crate) mod notifications;
 pub(crate) mod presence;
 mod version;
 
-pub use crate::compat::{attach::*, create::*};
 use taranis_runtime::mem::{OutOfRegion, Region, Word64};
 
 pub use attach::{Attach, AttachError, CncProbe, probe_cnc};

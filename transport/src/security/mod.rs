@@ -20,7 +20,6 @@ mod passwords;
 mod secret;
 pub(crate) mod users;
 
-pub use crate::compat::security::*;
 pub use access_control::AccessControl;
 pub use authenticator::{Authenticator, PRINCIPAL_MAX, Verdict};
 pub use authorisation::AuthorisationService;

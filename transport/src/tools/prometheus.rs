@@ -1,7 +1,6 @@
 //! The export of counters in the Prometheus text format, version 0.0.4.
 //!
-//! A counter's metric name is derived from its type. Some released names break Prometheus' naming
-//! rules. They are deprecated, and each has a replacement that follows the rules.
+//! A counter's metric name is derived from its type, and follows Prometheus' naming rules.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -18,28 +17,11 @@ use super::{
 };
 use crate::counters::{COUNTER_DESCRIPTIONS, COUNTER_TYPES, SystemCounter, type_id};
 
-/// The deprecated name of the counters whose type is not one of Aeron's.
-const OTHER: &str = "aeron_counter";
+/// The name of the counters whose type is not one of Aeron's.
+const OTHER: &str = "aeron_custom_value";
 
 /// The names and values of a series' labels.
 pub type Labels = Vec<(&'static str, String)>;
-
-/// Formats all counters in `sample`, plus the `aeron_up` gauge, with the deprecated names.
-pub fn text(sample: &Sample) -> String {
-    let mut metrics = Metrics::default();
-    metrics.add_counters(sample, Names::All);
-    metrics.into_text()
-}
-
-/// The choice of metric names.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Names {
-    /// The current and the deprecated names.
-    All,
-    /// Only the names that follow Prometheus' naming rules.
-    Current,
-}
 
 /// The value of one series. It also determines the metric's type.
 #[derive(Clone, Debug)]
@@ -51,8 +33,6 @@ pub enum Value {
     Nanos(i64),
     /// A count that only grows. The metric's name gets the suffix `_total`.
     Total(i64),
-    /// A value without a type.
-    Untyped(i64),
     /// A histogram.
     Histogram {
         /// The sum of all observations.
@@ -93,31 +73,15 @@ impl Metrics {
     }
 
     /// Adds all counters in `sample`, and the `aeron_up` gauge.
-    pub fn add_counters(&mut self, sample: &Sample, names: Names) {
+    pub fn add_counters(&mut self, sample: &Sample) {
         let up = Value::Gauge((sample.life == Life::Alive).into());
         let help = "Whether the driver's heartbeat is recent.";
         self.add("aeron_up", help, Labels::new(), up);
         for counter in &sample.counters {
-            self.add_counter(counter, names);
+            let (name, help, labels) = describe(counter);
+            let (name, value) = conventional(name, counter.value);
+            self.add(&name, &help, labels, value);
         }
-    }
-
-    fn add_counter(&mut self, counter: &Reading, names: Names) {
-        let (name, help, labels) = describe(counter);
-        let Some((current, value)) = replacement(&name, counter.value) else {
-            // Prometheus allows the type `counter` only for names that end with `_total`.
-            return self.add(&name, &help, labels, Value::Gauge(counter.value));
-        };
-        if names == Names::All {
-            // Only histograms, summaries and untyped metrics may have the suffix `_count`.
-            let (suffix, value) = match value {
-                Value::Total(count) => ("_total", Value::Untyped(count)),
-                _ => ("", Value::Gauge(counter.value)),
-            };
-            let help = format!("{help} Deprecated: use {current}{suffix}.");
-            self.add(&name, &help, labels.clone(), value);
-        }
-        self.add(&current, &help, labels, value);
     }
 
     /// Formats the metrics.
@@ -147,14 +111,13 @@ impl Value {
         match self {
             Self::Gauge(_) | Self::Nanos(_) => MetricType::Gauge,
             Self::Total(_) | Self::TotalNanos(_) => MetricType::Counter,
-            Self::Untyped(_) => MetricType::Unknown,
             Self::Histogram { .. } => MetricType::Histogram,
         }
     }
 
     fn encode(&self, mut to: MetricEncoder<'_>) -> fmt::Result {
         match self {
-            Self::Gauge(value) | Self::Untyped(value) => to.encode_gauge(value),
+            Self::Gauge(value) => to.encode_gauge(value),
             Self::Nanos(ns) => to.encode_gauge(&(*ns as f64 / 1e9)),
             Self::Total(count) => {
                 to.encode_counter::<NoLabelSet, u64, u64>(&u64::try_from(*count).unwrap_or(0), None)
@@ -170,21 +133,21 @@ impl Value {
     }
 }
 
-/// Returns the name and the value that replace a deprecated name.
-fn replacement(name: &str, value: i64) -> Option<(String, Value)> {
+/// Returns a name and a value in the form that Prometheus' naming rules require.
+fn conventional(name: String, value: i64) -> (String, Value) {
     if let Some(stem) = name.strip_suffix("_in_ns") {
-        Some((format!("{stem}_seconds"), Value::Nanos(value)))
+        (format!("{stem}_seconds"), Value::Nanos(value))
     } else if let Some(stem) = name.strip_suffix("_count") {
-        Some((stem.to_owned(), Value::Total(value)))
-    } else if name == OTHER {
-        Some(("aeron_custom_value".to_owned(), Value::Gauge(value)))
+        (stem.to_owned(), Value::Total(value))
+    } else if let Some(stem) = name.strip_suffix("_counter") {
+        (format!("{stem}_value"), Value::Gauge(value))
     } else {
-        let stem = name.strip_suffix("_counter")?;
-        Some((format!("{stem}_value"), Value::Gauge(value)))
+        // Prometheus allows the type `counter` only for names that end with `_total`.
+        (name, Value::Gauge(value))
     }
 }
 
-/// Returns a counter's released metric name, its help text and its labels. The name comes from the
+/// Returns a counter's name in Aeron's words, its help text and its labels. The name comes from the
 /// counter's type, because counter labels contain versions and thresholds.
 fn describe(counter: &Reading) -> (String, String, Labels) {
     let Reading { id, type_id, .. } = *counter;

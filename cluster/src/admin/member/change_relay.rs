@@ -23,7 +23,7 @@ struct Request {
     title: String,
     correlation_id: Option<i64>,
     /// The fields `is_accepted` and `first_version` of a repetition that waits to be passed on.
-    unsent: Option<(bool, Option<i64>)>,
+    unsent: Option<(bool, i64)>,
     answer: Option<(ChangeVerdict, Vec<u8>)>,
     owes_answer: bool,
 }

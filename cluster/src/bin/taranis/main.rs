@@ -28,8 +28,6 @@ mod loss;
 mod manual;
 mod messages;
 mod node;
-#[cfg(test)]
-mod released;
 mod sim;
 mod stat;
 mod streams;

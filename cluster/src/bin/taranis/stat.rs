@@ -18,7 +18,6 @@ use taranis_transport::{
     cnc::CNC_FILE,
     loss_report::LOSS_REPORT_FILE,
     tools::{
-        prometheus::Names,
         sample::{Life, Reading, Sample},
         stat::{self, StatError},
     },
@@ -46,9 +45,6 @@ pub(crate) struct Stat {
     /// Print the output in the Prometheus text format.
     #[arg(long, conflicts_with_all = ["json", "watch"])]
     prometheus: bool,
-    /// Leave out the deprecated metric names, which break Prometheus' naming rules.
-    #[arg(long, requires = "prometheus")]
-    no_deprecated: bool,
 }
 
 impl Stat {
@@ -56,12 +52,7 @@ impl Stat {
         self.look.show(&|stat, mut sample| {
             sample.counters.retain(|counter| self.wants(counter));
             if self.prometheus {
-                let names = if self.no_deprecated {
-                    Names::Current
-                } else {
-                    Names::All
-                };
-                metrics_of(sample, names).into_text()
+                metrics_of(sample).into_text()
             } else if self.look.json {
                 crate::json::table(&table(sample.counters))
             } else {

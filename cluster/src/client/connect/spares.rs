@@ -3,12 +3,10 @@
 
 use std::collections::VecDeque;
 
-use taranis_runtime::sbe::{Decode as _, Message as _};
+use taranis_runtime::sbe::Message as _;
 use taranis_transport::client::ExclusivePublication;
 
-use crate::consensus::codecs::{
-    EgressMessage, EventCode, ingress::SessionCloseRequest, resumption::ResumeToken,
-};
+use crate::consensus::codecs::{EgressMessage, EventCode, ingress::SessionCloseRequest};
 
 /// The other sessions of a connect request that was sent more than once.
 #[derive(Debug)]
@@ -47,13 +45,12 @@ impl Spares {
                 true
             }
             // A leader that has inherited the session closes it only for the owner of its token.
-            Ok(EgressMessage::Unknown(_)) => match ResumeToken::decode(message) {
-                Ok(token) if self.session_ids.contains(&token.cluster_session_id) => {
-                    self.unsent.extend(token.token.map(|_| token.to_vec()));
-                    true
-                }
-                _ => false,
-            },
+            Ok(EgressMessage::ResumeToken(token))
+                if self.session_ids.contains(&token.cluster_session_id) =>
+            {
+                self.unsent.extend(token.token.map(|_| token.to_vec()));
+                true
+            }
             _ => false,
         }
     }

@@ -6,15 +6,7 @@ use std::fmt;
 
 use taranis_runtime::sbe::{self, Field, Malformed, Reader, TooSmall, Writer};
 
-use super::{
-    CLUSTER,
-    backup::{
-        AddPassiveMember, BackupQuery, BackupResponse, ClusterMembersChange, HeartbeatRequest,
-        HeartbeatResponse, JoinCluster, SnapshotRecordingQuery, SnapshotRecordings,
-        StandbySnapshot,
-    },
-    ingress::ChallengeResponse,
-};
+use super::CLUSTER;
 use crate::consensus::election::{self, Proven};
 
 /// A term or position that its sender must have persisted before sending it (09 §19.4 P, F). It can
@@ -203,34 +195,5 @@ sbe::messages! {
         leadership_term_id: i64,
         log_position: i64,
         member_id: i32,
-    }
-}
-
-sbe::dispatch! {
-    schema CLUSTER;
-    /// A message on the consensus stream, which members, backup nodes and standby nodes use
-    /// (08 §1.8).
-    pub enum ConsensusMessage<'a> {
-        CanvassPosition,
-        RequestVote,
-        Vote,
-        NewLeadershipTerm,
-        AppendPosition,
-        CommitPosition,
-        CatchupPosition<'a>,
-        StopCatchup,
-        TerminationPosition,
-        TerminationAck,
-        BackupQuery<'a>,
-        BackupResponse<'a>,
-        HeartbeatRequest<'a>,
-        HeartbeatResponse,
-        StandbySnapshot<'a>,
-        ChallengeResponse<'a>,
-        AddPassiveMember<'a>,
-        ClusterMembersChange<'a>,
-        SnapshotRecordingQuery,
-        SnapshotRecordings<'a>,
-        JoinCluster,
     }
 }

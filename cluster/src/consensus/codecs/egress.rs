@@ -2,7 +2,6 @@
 
 use taranis_runtime::sbe;
 
-use super::session::SessionMessage;
 use super::{AdminRequestType, AdminResponseCode, CLUSTER, EventCode};
 
 sbe::messages! {
@@ -49,17 +48,5 @@ sbe::messages! {
         ;
         message: &'a str,
         payload: &'a [u8],
-    }
-}
-
-sbe::dispatch! {
-    schema CLUSTER;
-    /// A message on the egress stream, from the cluster to a client (08 §1.3).
-    pub enum EgressMessage<'a> {
-        SessionMessage<'a>,
-        SessionEvent<'a>,
-        NewLeaderEvent<'a>,
-        Challenge<'a>,
-        AdminResponse<'a>,
     }
 }

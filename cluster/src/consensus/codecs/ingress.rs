@@ -2,7 +2,6 @@
 
 use taranis_runtime::sbe;
 
-use super::session::SessionMessage;
 use super::{AdminRequestType, CLUSTER};
 
 sbe::messages! {
@@ -48,18 +47,5 @@ sbe::messages! {
         request_type: Option<AdminRequestType>,
         ;
         payload: &'a [u8],
-    }
-}
-
-sbe::dispatch! {
-    schema CLUSTER;
-    /// A message on the ingress stream, from a client to the cluster (08 §1.3).
-    pub enum IngressMessage<'a> {
-        SessionMessage<'a>,
-        SessionConnectRequest<'a>,
-        SessionCloseRequest,
-        SessionKeepAlive,
-        ChallengeResponse<'a>,
-        AdminRequest<'a>,
     }
 }

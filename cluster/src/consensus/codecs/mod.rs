@@ -4,11 +4,11 @@
 //! | Module | Stream or file | Enum of its messages |
 //! |---|---|---|
 //! | `session` | The header before every application message | |
-//! | `ingress` | Client to cluster | `IngressMessage` |
-//! | `egress` | Cluster to client | `EgressMessage` |
+//! | `ingress` | Client to cluster | |
+//! | `egress` | Cluster to client | |
 //! | `log` | The replicated log | `LogEvent` |
 //! | `service` | Services to the consensus module, and back | `ModuleControl`, `ServiceControl` |
-//! | `consensus`, `backup` | Between members, and with backup and standby nodes | `ConsensusMessage` |
+//! | `consensus`, `backup` | Between members, and with backup and standby nodes | |
 //! | `digest` | Services to the consensus module, and between members (Taranis only) | |
 //! | `transfer` | Leadership transfer, between members and to clients (Taranis only) | |
 //! | `repair` | The repair of damaged data, between members (Taranis only) | |
@@ -17,7 +17,7 @@
 //! | `identity` | Cluster identity, between members (Taranis only) | |
 //! | `roster` | Membership changes, between members and with tools (Taranis only) | |
 //! | `query`, `read_index` | Queries and their answers; the read index, between members (Taranis only) | |
-//! | `streams` | What Taranis reads on the consensus, ingress and egress streams, its own messages included | `PeerMessage`, `FromClient`, `ToClient` |
+//! | `streams` | What Taranis reads on the consensus, ingress and egress streams, its own messages included | `ConsensusMessage`, `IngressMessage`, `EgressMessage` |
 //! | `snapshot` | Snapshots | `SnapshotRecord` |
 //! | `mark`, `node_state` | Mark files, `node-state.dat` | |
 //!
@@ -62,16 +62,10 @@ pub mod service;
 pub mod session;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod snapshot;
-pub(crate) mod streams;
+mod streams;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod transfer;
 
-#[cfg_attr(not(clippy), doc(hidden))]
-pub use consensus::ConsensusMessage;
-#[cfg_attr(not(clippy), doc(hidden))]
-pub use egress::EgressMessage;
-#[cfg_attr(not(clippy), doc(hidden))]
-pub use ingress::IngressMessage;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub use log::LogEvent;
 pub use log::NewLeadershipTermEvent;
@@ -81,6 +75,8 @@ pub use service::{ModuleControl, ServiceControl};
 pub use session::{SessionMessage, SessionMessageHeader};
 #[cfg_attr(not(clippy), doc(hidden))]
 pub use snapshot::SnapshotRecord;
+#[cfg_attr(not(clippy), doc(hidden))]
+pub use streams::{ConsensusMessage, EgressMessage, IngressMessage};
 
 /// The SBE schema of the cluster's streams and snapshots. One message,
 /// `ServiceTerminationPosition`, is written with version 17 instead.

@@ -37,7 +37,7 @@ sbe::messages! {
         /// Whether an earlier answer to this request was `Accepted`.
         is_accepted: bool,
         /// The roster's version when the request began, or 0 to ask the leader for it.
-        first_version: Option<i64> = since 17 or None,
+        first_version: i64,
         ;
         /// One change on each line.
         changes: &'a str,

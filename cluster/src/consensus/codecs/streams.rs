@@ -1,14 +1,15 @@
 //! The messages that Taranis reads on each stream: Aeron's, and its own, which Aeron ignores
 //! (08 §1.1).
-//!
-//! The public enums, such as [`ConsensusMessage`](super::ConsensusMessage), list only Aeron's
-//! messages and cannot grow. Add a new message here.
 
 use taranis_runtime::sbe;
 
 use super::{
     CLUSTER, SessionMessage,
-    backup::{BackupQuery, BackupResponse, HeartbeatRequest, StandbySnapshot},
+    backup::{
+        AddPassiveMember, BackupQuery, BackupResponse, ClusterMembersChange, HeartbeatRequest,
+        HeartbeatResponse, JoinCluster, SnapshotRecordingQuery, SnapshotRecordings,
+        StandbySnapshot,
+    },
     callers::Bind,
     consensus::{
         AppendPosition, CanvassPosition, CatchupPosition, CommitPosition, NewLeadershipTerm,
@@ -41,8 +42,8 @@ use crate::consensus::{
 
 sbe::dispatch! {
     schema CLUSTER;
-    /// A message to a member on the consensus stream, from a member, a backup or a standby node.
-    pub enum PeerMessage<'a> {
+    /// A message on the consensus stream, which members, backups and standby nodes use (08 §1.8).
+    pub enum ConsensusMessage<'a> {
         CanvassPosition,
         RequestVote,
         Vote,
@@ -56,8 +57,14 @@ sbe::dispatch! {
         BackupQuery<'a>,
         BackupResponse<'a>,
         HeartbeatRequest<'a>,
+        HeartbeatResponse,
         StandbySnapshot<'a>,
         ChallengeResponse<'a>,
+        AddPassiveMember<'a>,
+        ClusterMembersChange<'a>,
+        SnapshotRecordingQuery,
+        SnapshotRecordings<'a>,
+        JoinCluster,
         ServiceDigest,
         GetReady,
         Introduction<'a>,
@@ -96,7 +103,7 @@ sbe::dispatch! {
 sbe::dispatch! {
     schema CLUSTER;
     /// A message from a client on the ingress stream.
-    pub enum FromClient<'a> {
+    pub enum IngressMessage<'a> {
         SessionMessage<'a>,
         SessionConnectRequest<'a>,
         SessionCloseRequest,
@@ -112,7 +119,7 @@ sbe::dispatch! {
 sbe::dispatch! {
     schema CLUSTER;
     /// A message to a client on the egress stream.
-    pub enum ToClient<'a> {
+    pub enum EgressMessage<'a> {
         SessionMessage<'a>,
         SessionEvent<'a>,
         NewLeaderEvent<'a>,
@@ -151,7 +158,10 @@ mod tests {
             Introduction::TEMPLATE_ID,
         ];
         for id in between_members {
-            assert!(is_truncated(&PeerMessage::decode(&truncated(id))), "{id}");
+            assert!(
+                is_truncated(&ConsensusMessage::decode(&truncated(id))),
+                "{id}"
+            );
         }
         let to_clients = [
             HandingOver::TEMPLATE_ID,
@@ -160,23 +170,26 @@ mod tests {
             ResumeToken::TEMPLATE_ID,
         ];
         for id in to_clients {
-            assert!(is_truncated(&ToClient::decode(&truncated(id))), "{id}");
+            assert!(is_truncated(&EgressMessage::decode(&truncated(id))), "{id}");
         }
         let token = truncated(ResumeToken::TEMPLATE_ID);
-        assert!(is_truncated(&FromClient::decode(&token)));
+        assert!(is_truncated(&IngressMessage::decode(&token)));
     }
 
     #[test]
     fn a_message_of_a_later_release_is_unknown() {
         let bytes = truncated(1_999);
         assert!(matches!(
-            PeerMessage::decode(&bytes),
-            Ok(PeerMessage::Unknown(_))
+            ConsensusMessage::decode(&bytes),
+            Ok(ConsensusMessage::Unknown(_))
         ));
         assert!(matches!(
-            FromClient::decode(&bytes),
-            Ok(FromClient::Unknown(_))
+            IngressMessage::decode(&bytes),
+            Ok(IngressMessage::Unknown(_))
         ));
-        assert!(matches!(ToClient::decode(&bytes), Ok(ToClient::Unknown(_))));
+        assert!(matches!(
+            EgressMessage::decode(&bytes),
+            Ok(EgressMessage::Unknown(_))
+        ));
     }
 }

@@ -4,7 +4,6 @@
 use super::{
     commit_pacing::CommitPacing,
     effect::{NodeStateEntry, Ticket},
-    executor_input::StartOptions,
     facts::Settings,
     impaired::Impaired,
     message::RequestVote,
@@ -44,6 +43,8 @@ pub struct Recovered {
     /// The position from which the log may be damaged, because the machine lost power before that
     /// data was synced.
     pub doubtful_from: Option<i64>,
+    /// The term of the snapshot from which an operator has restarted the log (09 §19.4 S 5).
+    pub seed_term: Option<i64>,
 }
 
 /// This node's view of one member. The member's reported log position is kept separately, in a
@@ -218,22 +219,12 @@ impl Common {
     /// settings are read.
     #[must_use]
     pub fn start(settings: &Settings, recovered: Recovered, now_ns: i64) -> (Self, State) {
-        Self::start_with(settings, recovered, StartOptions::default(), now_ns)
-    }
-
-    /// Like [`Self::start`], with the options that the public types lack.
-    pub(crate) fn start_with(
-        settings: &Settings,
-        recovered: Recovered,
-        options: StartOptions,
-        now_ns: i64,
-    ) -> (Self, State) {
         let own = settings
             .members
             .iter()
             .position(|&id| id == settings.member_id);
         let own = own.expect("the member id in the settings must be one of the members");
-        let impaired = Impaired::diagnose(settings, &recovered, options.compares_tail, now_ns);
+        let impaired = Impaired::diagnose(settings, &recovered, now_ns);
         let on_disk = recovered.node_state.map(|(_, entry)| entry);
         let mut entry = on_disk.unwrap_or(NodeStateEntry::ABSENT);
         entry.impaired = impaired.is_some();
@@ -288,8 +279,8 @@ impl Common {
             // The snapshot may lie beyond the end of a log that has lost data. Only data that is
             // still in the log counts as committed.
             commit: recovered.snapshot.min(recovered.append.position()),
-            seed_term: options.seed_term,
-            first_source: options.first_source,
+            seed_term: recovered.seed_term,
+            first_source: settings.first_source,
             install: Install::Required,
             notified: 0,
             impaired,
@@ -300,7 +291,7 @@ impl Common {
             deferred_vote_request: None,
             called: None,
             term_event_end: None,
-            commit_pacing: options.commit_pacing,
+            commit_pacing: settings.commit_pacing,
             gracefully_closed_leader: None,
             suspicion: None,
             abdicated: None,

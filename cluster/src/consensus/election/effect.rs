@@ -10,7 +10,7 @@ use super::{
 };
 use crate::consensus::{quorum::Committed, term_history::Change};
 
-/// The id of an effect whose completion is returned as [`super::Input::Done`].
+/// The id of an effect whose completion is returned as `ExecutorInput::Done`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ticket(pub(crate) u32);
 
@@ -122,7 +122,7 @@ pub enum Fatal {
 }
 
 /// An action for the consensus module to perform. An effect that has a ticket (a completion id) is
-/// completed with [`super::Input::Done`].
+/// completed with `ExecutorInput::Done`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// Sets the election state counter with release ordering, and logs `OLD -> NEW reason`.

@@ -1,30 +1,14 @@
-//! The inputs of a step as the executor (the consensus module, which performs the effects) gives them,
-//! and the options with which it starts the election. The public [`Input`](super::Input) and
-//! [`Recovered`](super::Recovered) cannot grow.
+//! The inputs of a step, which come from the executor (the consensus module, which performs the
+//! effects).
 
-use super::{
-    commit_pacing::CommitPacing, effect::Ticket, packet::Packet, restore::FirstSource,
-    step::Outcome, voters::RosterInput,
-};
+use super::{effect::Ticket, packet::Packet, step::Outcome, voters::RosterInput};
 use crate::consensus::{
     lateness::{Lateness, Resignation},
     roster::RosterVersion,
     term_history::TermEvent,
 };
 
-/// The options of [`Common::start_with`](super::Common::start_with).
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct StartOptions {
-    /// The term of the snapshot from which an operator has restarted the log (09 §19.4 S 5).
-    pub(crate) seed_term: Option<i64>,
-    /// Whether a doubtful tail is compared with other copies. It is then cut off only after
-    /// [`ExecutorInput::TailUnconfirmed`].
-    pub(crate) compares_tail: bool,
-    pub(crate) commit_pacing: CommitPacing,
-    pub(crate) first_source: FirstSource,
-}
-
-/// Any input to an election step.
+/// An input to an election step.
 #[derive(Clone, Debug)]
 pub(crate) enum ExecutorInput {
     /// A duty cycle.

@@ -1,6 +1,7 @@
 //! The read-only context of an election step: the settings, the time, and the positions of the
 //! local log and its recording.
 
+use super::{commit_pacing::CommitPacing, restore::FirstSource};
 use crate::consensus::{recorded::Recorded, rules::Rules};
 
 /// The election's settings, which are fixed for the life of a node. Durations are in nanoseconds.
@@ -36,6 +37,11 @@ pub struct Settings {
     pub live_join_window: i64,
     /// The application version, which is sent in `NewLeadershipTerm`.
     pub app_version: i32,
+    /// Whether a doubtful tail is compared with other copies. It is then cut off only after
+    /// `ExecutorInput::TailUnconfirmed`.
+    pub(crate) compares_tail: bool,
+    pub(crate) commit_pacing: CommitPacing,
+    pub(crate) first_source: FirstSource,
 }
 
 impl Settings {
@@ -57,6 +63,9 @@ impl Settings {
             election_status_interval_ns: 100_000_000,
             live_join_window: 16 * 1024 * 1024,
             app_version: 1,
+            compares_tail: false,
+            commit_pacing: CommitPacing::default(),
+            first_source: FirstSource::default(),
         }
     }
 

@@ -45,7 +45,6 @@ impl Impaired {
     pub(crate) fn diagnose(
         settings: &Settings,
         recovered: &Recovered,
-        compares_tail: bool,
         now_ns: i64,
     ) -> Option<Self> {
         if !settings.rules.ours() || settings.bootstrap {
@@ -75,7 +74,7 @@ impl Impaired {
         is_impaired.then_some(Self {
             term_history_above_log: above,
             doubtful_from: recovered.doubtful_from,
-            keeps_tail: compares_tail,
+            keeps_tail: settings.compares_tail,
             ..Self::since(now_ns)
         })
     }
@@ -339,6 +338,7 @@ mod tests {
             snapshot,
             snapshot_term: 0,
             doubtful_from,
+            seed_term: None,
         };
         Common::start(&Settings::new(0, vec![0, 1, 2]), recovered, 0)
     }

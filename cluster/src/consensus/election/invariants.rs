@@ -145,6 +145,7 @@ mod tests {
             snapshot: 256,
             snapshot_term: 0,
             doubtful_from: None,
+            seed_term: None,
         };
         let (mut common, _) = Common::start(&settings, recovered, 0);
         common.impaired = None;

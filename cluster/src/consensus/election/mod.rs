@@ -20,7 +20,7 @@
 //! | `lead.rs` `announce.rs` | The leader's states up to its first append, and its announcements |
 //! | `follow.rs` `copy.rs` `restore.rs` `rejoin.rs` `established.rs` | The follower's response to a leader, its states up to the live log, and normal operation |
 //! | `commit_pacing.rs` `deadlines.rs` | When an established leader sends its commit position, and when `CLOSED` needs a tick |
-//! | `executor_input.rs` | The inputs and start options that are not public |
+//! | `executor_input.rs` | The inputs of a step |
 //! | `transfer.rs` | Leadership transfer |
 //! | `voters.rs` | Voters and learners, and the arrival of a new roster (§19.4 K) |
 //! | `pause.rs` | A leader that resumes after a pause |
@@ -62,7 +62,6 @@ mod transfer;
 mod turn;
 mod voters;
 
-pub use crate::compat::election::*;
 pub(crate) use commit_pacing::CommitPacing;
 pub use common::{Common, Recovered};
 pub(crate) use deadlines::Deadlines;
@@ -70,7 +69,7 @@ pub use edges::Code;
 pub use effect::{
     Effect, Effects, Fatal, NodeStateEntry, Report, Role, Source, Ticket, To, Truncation,
 };
-pub(crate) use executor_input::{ExecutorInput, StartOptions};
+pub(crate) use executor_input::ExecutorInput;
 pub use facts::{Image, Settings, StepInputs};
 pub use message::{
     APPEND_POSITION_FLAG_CATCHUP, AppendPosition, CanvassPosition, CatchupPosition, CommitPosition,
@@ -86,5 +85,5 @@ pub use state::{
     LeaderReplay, Leading, Nominate, State, Subscribing,
 };
 pub use step::Outcome;
-pub(crate) use step::step_any;
+pub(crate) use step::step;
 pub(crate) use voters::RosterInput;

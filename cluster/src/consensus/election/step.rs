@@ -84,7 +84,7 @@ impl StepContext<'_> {
 /// Processes one input, adds its effects to `out`, and returns the next state.
 ///
 /// This does no I/O and reads no clock. It allocates only when the term history grows.
-pub(crate) fn step_any(
+pub(crate) fn step(
     state: State,
     common: &mut Common,
     facts: &StepInputs<'_>,

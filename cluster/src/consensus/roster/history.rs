@@ -42,15 +42,14 @@ fn requested(roster: &Roster, id: i32) -> Option<(&Member, Wanted)> {
 
 impl History {
     /// Returns the answer to a request that must not be judged against the leader's `roster`. The
-    /// leader must call this for every request. Tools of older releases send no `first_version`.
+    /// leader must call this for every request.
     pub(crate) fn intercept(
         &mut self,
         changes: &[Change],
-        first_version: Option<i64>,
+        first_version: i64,
         roster: &Roster,
     ) -> Option<Answer> {
         self.record(roster);
-        let first_version = first_version?;
         if first_version == UNKNOWN_VERSION {
             let version = roster.stamp.version;
             return Some(Answer::Later(format!("{VERSION_PREFIX}{version}")));

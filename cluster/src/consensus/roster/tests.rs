@@ -164,7 +164,7 @@ fn a_request_is_read_as_it_was_written() {
 fn a_leader_that_has_forgotten_a_change_refuses_the_requests_from_before_it() {
     let (mut history, mut roster) = (History::default(), roster());
     let request = [Change::Remove(3)];
-    let first = history.intercept(&request, Some(UNKNOWN_VERSION), &roster);
+    let first = history.intercept(&request, UNKNOWN_VERSION, &roster);
     assert!(matches!(first, Some(Answer::Later(text)) if first_version_in(&text) == Some(1)));
     let mut refused_from = None;
     for id in 10..100 {
@@ -173,11 +173,9 @@ fn a_leader_that_has_forgotten_a_change_refuses_the_requests_from_before_it() {
             .entries
             .push(Entry::added(member(id), Wanted::Learner));
         roster.stamp.version += 1;
-        // A tool of an older release is never intercepted.
-        assert_eq!(history.intercept(&request, None, &roster), None);
-        let is_refused = history.intercept(&request, Some(1), &roster).is_some();
+        let is_refused = history.intercept(&request, 1, &roster).is_some();
         refused_from = refused_from.or_else(|| is_refused.then_some(id));
     }
     assert_eq!(refused_from, Some(74));
-    assert_eq!(history.intercept(&request, Some(80), &roster), None);
+    assert_eq!(history.intercept(&request, 80, &roster), None);
 }

@@ -25,7 +25,7 @@ pub(crate) struct Request {
     correlation_id: i64,
     via_member_id: Option<i32>,
     is_accepted: bool,
-    first_version: Option<i64>,
+    first_version: i64,
     changes: String,
 }
 

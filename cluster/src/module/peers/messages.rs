@@ -6,7 +6,7 @@ use super::backups::Proof;
 use crate::{
     archive_ops::offer::BackupInfo,
     consensus::{
-        codecs::{consensus, roster::RosterMessage, streams::PeerMessage},
+        codecs::{ConsensusMessage, consensus, roster::RosterMessage},
         election::{self, Packet},
         evidence::Rank,
         identity::Trailer,
@@ -93,30 +93,30 @@ const fn encode_term(m: &election::NewLeadershipTerm) -> consensus::NewLeadershi
 
 /// Whether this is a message that backup and standby nodes send. Such a message has no cluster
 /// identity trailer, but may end with credentials that look like one.
-pub(super) const fn is_query(message: &PeerMessage<'_>) -> bool {
+pub(super) const fn is_query(message: &ConsensusMessage<'_>) -> bool {
     matches!(
         message,
-        PeerMessage::BackupQuery(_)
-            | PeerMessage::HeartbeatRequest(_)
-            | PeerMessage::StandbySnapshot(_)
-            | PeerMessage::ChallengeResponse(_)
+        ConsensusMessage::BackupQuery(_)
+            | ConsensusMessage::HeartbeatRequest(_)
+            | ConsensusMessage::StandbySnapshot(_)
+            | ConsensusMessage::ChallengeResponse(_)
     )
 }
 
 /// Parses a `Hello` or a `Roster`, which any node may send. Returns `None` for other messages.
 pub(super) fn roster_event(
-    message: &PeerMessage<'_>,
+    message: &ConsensusMessage<'_>,
     trailer: Option<Trailer>,
 ) -> Option<Result<RosterEvent, String>> {
     match message {
-        PeerMessage::Hello(hello) => {
+        ConsensusMessage::Hello(hello) => {
             let (sender, identity) = (trailer?.sender?, trailer?.identity);
             let committed = hello.committed_term.zip(hello.committed_position);
             let committed = committed.map(|(term, position)| Rank { term, position });
             let event = |it| RosterEvent::Hello(it, sender, identity, committed);
             Some(roster::member_of(hello.member).map(event))
         }
-        &PeerMessage::RosterMessage(RosterMessage {
+        &ConsensusMessage::RosterMessage(RosterMessage {
             is_settled,
             roster,
             awaited,
@@ -135,11 +135,11 @@ pub(super) fn roster_event(
 
 /// Converts a message for the components.
 pub(super) fn event_of(
-    message: PeerMessage<'_>,
+    message: ConsensusMessage<'_>,
     encoded: &[u8],
     sender: Option<i32>,
 ) -> Option<Event> {
-    use {PeerMessage as M, TerminationMessage as T};
+    use {ConsensusMessage as M, TerminationMessage as T};
     Some(match message {
         M::TerminationPosition(wanted) => Event::Termination(T::Wanted(wanted)),
         M::TerminationAck(ack) => Event::Termination(T::Reached(ack)),
@@ -195,6 +195,12 @@ pub(super) fn event_of(
         | M::CommitPosition(_)
         | M::CatchupPosition(_)
         | M::StopCatchup(_)
+        | M::HeartbeatResponse(_)
+        | M::AddPassiveMember(_)
+        | M::ClusterMembersChange(_)
+        | M::SnapshotRecordingQuery(_)
+        | M::SnapshotRecordings(_)
+        | M::JoinCluster(_)
         | M::Introduction(_)
         | M::Hello(_)
         | M::RosterMessage(_)
@@ -205,27 +211,27 @@ pub(super) fn event_of(
 /// Converts a message for the election. Returns `None` for other messages, such as those of backup
 /// and standby nodes.
 pub(super) fn from_member(
-    message: &PeerMessage<'_>,
+    message: &ConsensusMessage<'_>,
     stamp: Option<RosterVersion>,
 ) -> Option<FromMember> {
     use election as e;
     let mut catchup_endpoint = None;
     let packet = match message {
-        PeerMessage::CanvassPosition(m) => Packet::CanvassPosition(e::CanvassPosition {
+        ConsensusMessage::CanvassPosition(m) => Packet::CanvassPosition(e::CanvassPosition {
             log_leadership_term_id: m.log_leadership_term_id,
             log_position: m.log_position,
             leadership_term_id: m.leadership_term_id,
             follower_member_id: m.follower_member_id,
             protocol_version: m.protocol_version,
         }),
-        PeerMessage::RequestVote(m) => Packet::RequestVote(e::RequestVote {
+        ConsensusMessage::RequestVote(m) => Packet::RequestVote(e::RequestVote {
             log_leadership_term_id: m.log_leadership_term_id,
             log_position: m.log_position,
             candidate_term_id: m.candidate_term_id.get(),
             candidate_member_id: m.candidate_member_id,
             protocol_version: m.protocol_version,
         }),
-        PeerMessage::Vote(m) => Packet::Vote(e::Vote {
+        ConsensusMessage::Vote(m) => Packet::Vote(e::Vote {
             candidate_term_id: m.candidate_term_id.get(),
             log_leadership_term_id: m.log_leadership_term_id,
             log_position: m.log_position,
@@ -233,19 +239,19 @@ pub(super) fn from_member(
             follower_member_id: m.follower_member_id,
             vote: m.vote,
         }),
-        PeerMessage::NewLeadershipTerm(m) => Packet::NewLeadershipTerm(decode_term(m)),
-        PeerMessage::AppendPosition(m) => Packet::AppendPosition(e::AppendPosition {
+        ConsensusMessage::NewLeadershipTerm(m) => Packet::NewLeadershipTerm(decode_term(m)),
+        ConsensusMessage::AppendPosition(m) => Packet::AppendPosition(e::AppendPosition {
             leadership_term_id: m.leadership_term_id.get(),
             log_position: m.log_position.get(),
             follower_member_id: m.follower_member_id,
             flags: if m.flags == u8::MAX { 0 } else { m.flags },
         }),
-        PeerMessage::CommitPosition(m) => Packet::CommitPosition(e::CommitPosition {
+        ConsensusMessage::CommitPosition(m) => Packet::CommitPosition(e::CommitPosition {
             leadership_term_id: m.leadership_term_id,
             log_position: m.log_position,
             leader_member_id: m.leader_member_id,
         }),
-        PeerMessage::CatchupPosition(m) => {
+        ConsensusMessage::CatchupPosition(m) => {
             catchup_endpoint = Some(m.catchup_endpoint.to_owned());
             Packet::CatchupPosition(e::CatchupPosition {
                 leadership_term_id: m.leadership_term_id,
@@ -253,7 +259,7 @@ pub(super) fn from_member(
                 follower_member_id: m.follower_member_id,
             })
         }
-        PeerMessage::StopCatchup(m) => Packet::StopCatchup(e::StopCatchup {
+        ConsensusMessage::StopCatchup(m) => Packet::StopCatchup(e::StopCatchup {
             leadership_term_id: m.leadership_term_id,
             follower_member_id: m.follower_member_id,
         }),

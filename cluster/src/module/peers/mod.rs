@@ -28,7 +28,7 @@ use crate::{
     client::{PROTOCOL_VERSION, following_name},
     consensus::codecs::backup::BackupQuery,
     consensus::{
-        codecs::streams::PeerMessage,
+        codecs::ConsensusMessage,
         election::{self, To},
         identity::{Identity, Trailer},
         members::{Member, Members},
@@ -293,9 +293,9 @@ impl Peers {
         let mut queries = Vec::new();
         let own_id = self.identity.trailer().member_id;
         let count = self.subscription.poll(FRAGMENT_LIMIT, |fragment| {
-            let decoded = PeerMessage::decode(fragment.payload);
+            let decoded = ConsensusMessage::decode(fragment.payload);
             let introduction = match &decoded {
-                Ok(PeerMessage::Introduction(introduction)) => Some(introduction),
+                Ok(ConsensusMessage::Introduction(introduction)) => Some(introduction),
                 _ => None,
             };
             let is_query = decoded.as_ref().is_ok_and(is_query);

@@ -155,7 +155,7 @@ impl LogRepair {
 
     /// Has the archive read and verify what a member asks for, before the position `verified`.
     pub(super) fn on_query(&self, query: &LogQuery, verified: i64, needs: &mut RepairNeeds<'_>) {
-        // An empty query looks for members of an earlier release, which answer it with position 0.
+        // Release 0.1.6 sends empty queries, and takes a member that answers one to ignore its comparison.
         if query.member_id < 0 || query.length == 0 {
             return;
         }

@@ -367,12 +367,7 @@ impl Component for Repair {
         match event {
             Event::Elected { .. } => self.validation.on_elected(needs),
             Event::LogQuery(query) => self.log.on_query(query, self.verified(), needs),
-            Event::LogBytes(supplied) => {
-                if let Some(tail) = &mut self.tail {
-                    tail.on_log_bytes(supplied, needs.now.mono_ns);
-                }
-                self.log.on_bytes(supplied, needs);
-            }
+            Event::LogBytes(supplied) => self.log.on_bytes(supplied, needs),
             Event::Tail(TailMessage::Query(query)) => self.tail_supply.on_query(query, needs),
             Event::Tail(TailMessage::Answer(answer)) => {
                 if let (Some(tail), None) = (&mut self.tail, &self.cut) {

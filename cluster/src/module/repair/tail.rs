@@ -19,7 +19,7 @@ use taranis_archive::__private::{Damage, Request, SECTOR};
 use taranis_transport::log::Shape;
 
 use super::{
-    RepairNeeds, Supplied,
+    RepairNeeds,
     cut::Cut,
     frames::Frames,
     log::BLOCK,
@@ -29,7 +29,7 @@ use super::{
 };
 use crate::{
     archive_ops::link::LogShape,
-    consensus::{codecs::repair::LogQuery, election::To, rules::Rules},
+    consensus::{election::To, rules::Rules},
     module::{error::ModuleError, monitoring::alarm::STALL_NS, tasks::EVENT_LENGTH},
 };
 
@@ -42,8 +42,6 @@ pub(super) struct TailCheck {
     own: Own,
     peers: BTreeMap<i32, Peer>,
     query_due_ns: i64,
-    /// When a member of an earlier release, which ignores the comparison, has last answered.
-    earlier_release_ns: Option<i64>,
     /// Since when enough members for an election have been present.
     quorum_ns: Option<i64>,
     /// Since when another copy has differed at the position, and whether that has been reported.
@@ -97,7 +95,6 @@ impl TailCheck {
             own: Own::Unread,
             peers: BTreeMap::new(),
             query_due_ns: i64::MIN,
-            earlier_release_ns: None,
             quorum_ns: None,
             dispute: None,
             unconfirmed: 0,
@@ -201,23 +198,13 @@ impl TailCheck {
             }
             return;
         };
-        let (format, member_id) = (self.rest.format, needs.own.id);
+        let format = self.rest.format;
         let range = position..needs.term_end(position).min(position + length);
         let Some(query) = query_of(range, format, needs).filter(|_| now_ns >= self.query_due_ns)
         else {
             return;
         };
         needs.outbox.send(To::All, &query);
-        // Only an earlier release answers an empty query.
-        if self.query_due_ns > i64::MIN {
-            let query = LogQuery {
-                position,
-                length: 0,
-                format,
-                member_id,
-            };
-            needs.outbox.send(To::All, &query);
-        }
         self.query_due_ns = now_ns + INTERVAL_NS;
     }
 
@@ -231,12 +218,6 @@ impl TailCheck {
         if is_current && !is_early {
             self.advance(if bytes.is_empty() { end } else { position });
             self.own = Own::Read { position, bytes };
-        }
-    }
-
-    pub(super) fn on_log_bytes(&mut self, supplied: &Supplied, now_ns: i64) {
-        if supplied.position == 0 && supplied.bytes.is_empty() {
-            self.earlier_release_ns = Some(now_ns);
         }
     }
 
@@ -371,7 +352,7 @@ impl TailCheck {
                     }
                     Some(Finding::Differs) => None,
                     None if waited_ns < STALL_NS => None,
-                    None if self.may_ignore_queries(id, needs) => {
+                    None if Self::may_ignore_queries(id, needs) => {
                         Some((end, remedy.max(Remedy::Cut)))
                     }
                     None => Some((end, remedy)),
@@ -379,11 +360,10 @@ impl TailCheck {
             })
     }
 
-    /// Returns whether a member is heard, and may run Java or a release that does not compare logs.
-    fn may_ignore_queries(&self, id: i32, needs: &RepairNeeds<'_>) -> bool {
+    /// Returns whether a member is heard, and may run Java, which does not compare logs.
+    fn may_ignore_queries(id: i32, needs: &RepairNeeds<'_>) -> bool {
         let since_ns = needs.now.mono_ns - STALL_NS;
-        (needs.context.rules == Rules::Mixed || self.earlier_release_ns > Some(since_ns))
-            && needs.election.common().is_heard_since(id, since_ns)
+        needs.context.rules == Rules::Mixed && needs.election.common().is_heard_since(id, since_ns)
     }
 
     /// Returns whether the members that are present have a leader, or could elect one with this
@@ -392,7 +372,7 @@ impl TailCheck {
         let (common, since_ns) = (needs.election.common(), needs.now.mono_ns - STALL_NS);
         let peer = |id: i32| self.peers.get(&id).filter(|it| it.answered_ns > since_ns);
         let is_heard = |id: i32| common.is_heard_since(id, since_ns);
-        let is_present = |id: i32| peer(id).is_some() || self.may_ignore_queries(id, needs);
+        let is_present = |id: i32| peer(id).is_some() || Self::may_ignore_queries(id, needs);
         let leads = |id: &i32| {
             let mut peers = common.other_ids().filter_map(peer);
             common.claims_to_lead(*id) && is_heard(*id) && peer(*id).is_none()

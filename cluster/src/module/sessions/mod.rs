@@ -47,7 +47,6 @@ mod transfer;
 mod tests;
 pub(super) mod upkeep;
 
-pub use crate::compat::sessions::*;
 pub(crate) use backups::node_request::{NodeRequest, RequestKind};
 pub(crate) use callers::CallerBinding;
 pub use fault::SessionFault;

@@ -19,8 +19,8 @@ use crate::{
     client::PROTOCOL_VERSION,
     consensus::{
         codecs::{
-            CloseReason, EventCode, SessionMessage, SessionMessageHeader,
-            ingress::SessionConnectRequest, resumption, streams::FromClient,
+            CloseReason, EventCode, IngressMessage, SessionMessage, SessionMessageHeader,
+            ingress::SessionConnectRequest, resumption,
         },
         dropped,
         exactly_once::Change,
@@ -75,8 +75,8 @@ impl Sessions {
         let taken = IngressPosition::from(&fragment.header);
         let is_leader = matches!(role, SessionRole::Leader(_));
         let decoded = match SessionMessage::decode_usual(fragment.payload) {
-            Some(message) => Ok(FromClient::SessionMessage(message)),
-            None => FromClient::decode(fragment.payload),
+            Some(message) => Ok(IngressMessage::SessionMessage(message)),
+            None => IngressMessage::decode(fragment.payload),
         };
         let message = match decoded {
             Ok(message) => message,
@@ -86,20 +86,20 @@ impl Sessions {
             }
         };
         match (message, role) {
-            (FromClient::SessionMessage(message), SessionRole::Leader(log)) => {
+            (IngressMessage::SessionMessage(message), SessionRole::Leader(log)) => {
                 log.set_arrival(fragment.header.reserved_value);
                 let action = self.on_message(&message, (image, taken), (log, time));
                 return self.note_hold(action, message.header.cluster_session_id, time);
             }
-            (FromClient::SessionConnectRequest(request), _) => {
+            (IngressMessage::SessionConnectRequest(request), _) => {
                 self.on_connect(&request, image, (is_leader, time));
             }
-            (FromClient::Query(query), _) => {
+            (IngressMessage::Query(query), _) => {
                 let action =
                     (self.queries).on_query(&mut self.open, &query, image, is_leader, time);
                 return self.note_hold(action, query.cluster_session_id, time);
             }
-            (FromClient::SessionKeepAlive(sign), SessionRole::Leader(log))
+            (IngressMessage::SessionKeepAlive(sign), SessionRole::Leader(log))
                 if sign.leadership_term_id == log.leadership_term_id() =>
             {
                 if let Some(session) =
@@ -110,7 +110,7 @@ impl Sessions {
                     session.taken = taken;
                 }
             }
-            (FromClient::SessionCloseRequest(request), SessionRole::Leader(log))
+            (IngressMessage::SessionCloseRequest(request), SessionRole::Leader(log))
                 if request.leadership_term_id == log.leadership_term_id() =>
             {
                 let id = request.cluster_session_id;
@@ -122,7 +122,7 @@ impl Sessions {
                     self.upkeep.append_close(id, open, messenger, log, time);
                 }
             }
-            (FromClient::AdminRequest(request), SessionRole::Leader(log))
+            (IngressMessage::AdminRequest(request), SessionRole::Leader(log))
                 if request.leadership_term_id == log.leadership_term_id() =>
             {
                 if self
@@ -134,15 +134,15 @@ impl Sessions {
                         .on_request(&request, &self.open, &mut self.authentication);
                 }
             }
-            (FromClient::ChallengeResponse(response), SessionRole::Leader(_)) => {
+            (IngressMessage::ChallengeResponse(response), SessionRole::Leader(_)) => {
                 let (requests, image) = (self.connecting.iter_mut(), Some(image.correlation_id()));
                 self.authentication
                     .on_challenge_response(requests, image, &response, time);
             }
-            (FromClient::ResumeToken(token), SessionRole::Leader(_)) => {
+            (IngressMessage::ResumeToken(token), SessionRole::Leader(_)) => {
                 self.open.on_token(&token, image.correlation_id());
             }
-            (FromClient::Bind(bind), SessionRole::Leader(log))
+            (IngressMessage::Bind(bind), SessionRole::Leader(log))
                 if bind.leadership_term_id == log.leadership_term_id() =>
             {
                 let id = bind.cluster_session_id;
@@ -153,14 +153,14 @@ impl Sessions {
             // Ignore messages for another term, leader-only messages on a follower, and unknown
             // messages from newer clients.
             (
-                FromClient::SessionMessage(_)
-                | FromClient::SessionKeepAlive(_)
-                | FromClient::SessionCloseRequest(_)
-                | FromClient::AdminRequest(_)
-                | FromClient::ChallengeResponse(_)
-                | FromClient::ResumeToken(_)
-                | FromClient::Bind(_)
-                | FromClient::Unknown(_),
+                IngressMessage::SessionMessage(_)
+                | IngressMessage::SessionKeepAlive(_)
+                | IngressMessage::SessionCloseRequest(_)
+                | IngressMessage::AdminRequest(_)
+                | IngressMessage::ChallengeResponse(_)
+                | IngressMessage::ResumeToken(_)
+                | IngressMessage::Bind(_)
+                | IngressMessage::Unknown(_),
                 _,
             ) => {}
         }

@@ -82,10 +82,7 @@ impl Component for Snapshots {
             Err(error) => {
                 let has_failed = matches!(error, ModuleError::SnapshotFailed { .. });
                 let is_left_out = has_failed && log_position < self.superseded_before;
-                // The container of an earlier release fails a snapshot when it joins another log.
-                let is_abandoned = matches!(error, ModuleError::SnapshotGivenUp { .. })
-                    || has_failed && !is_left_out && taking.is_carried_over();
-                if is_abandoned {
+                if matches!(error, ModuleError::SnapshotGivenUp { .. }) {
                     let took_ns = taking.waited_ns(needs);
                     (self.retake).on_abandoned(log_position, took_ns, needs.now.mono_ns);
                 }

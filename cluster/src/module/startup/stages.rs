@@ -32,7 +32,7 @@ use crate::{
         recording::LogRecording,
     },
     consensus::{
-        election::{CommitPacing, NodeStateEntry, Recovered, StartOptions},
+        election::{CommitPacing, NodeStateEntry, Recovered, Settings},
         exactly_once::CallerSettings,
         members::Members,
         proposed::TermProposed,
@@ -493,6 +493,7 @@ impl Starting {
             snapshot_term: snapshot.map_or(-1, |newest| newest.leadership_term_id),
             doubtful_from: (recovering.log)
                 .and_then(|log| self.repair.on_log(log, files.may_have_lost_data())),
+            seed_term: files.log.seed_term(),
         };
         let mut sessions = Sessions::new(self.session_settings(), self.aeron.clone());
         sessions.protect_streams(&self.context, self.archive.context(), &self.members);
@@ -513,9 +514,7 @@ impl Starting {
                 "starts from a snapshot"
             );
         }
-        let settings = self
-            .context
-            .election(&self.members, self.live_join_window()?);
+        let settings = self.election_settings(&files, &recovering.services)?;
         let start = files.membership.take();
         let joins_only = start.as_ref().and_then(|(_, settings)| settings.identity);
         let can_grow = ChannelUri::parse(&self.context.log_channel)?.is_udp();
@@ -526,11 +525,10 @@ impl Starting {
             options.past = files.identity.past();
             Box::new(Membership::new(options, stored, now.mono_ns))
         });
-        let options = self.start_options(&files, &recovering.services, settings.live_join_window);
         let all = Resources {
             bound: Committed::from_leader(log.applied(), recording.recorded()),
             notices: Notices::new(settings.member_id, &settings.members, now.mono_ns),
-            election: Election::start(settings, recovered, options, now.mono_ns),
+            election: Election::start(settings, recovered, now.mono_ns),
             aeron: self.aeron.clone(),
             context: self.context.clone(),
             own: own.clone(),
@@ -566,15 +564,14 @@ impl Starting {
         )))
     }
 
-    fn start_options(
+    fn election_settings(
         &self,
         files: &ModuleFiles,
         services: &Services,
-        join_window: i64,
-    ) -> StartOptions {
+    ) -> Result<Settings, ModuleError> {
         let (context, supported) = (&self.context, services.reports().supported());
-        StartOptions {
-            seed_term: files.log.seed_term(),
+        let join_window = self.live_join_window()?;
+        Ok(Settings {
             compares_tail: self.repair.has_checksums(),
             // A window has at most half a term, and the join window a quarter.
             commit_pacing: CommitPacing::within(context.commit_position_interval.0)
@@ -585,7 +582,8 @@ impl Starting {
                 &self.single_read,
                 supported,
             ),
-        }
+            ..context.election(&self.members, join_window)
+        })
     }
 
     fn log_at(&self, snapshot: Option<&LoadedSnapshot>) -> Log {

@@ -224,6 +224,6 @@ impl<A: Agent> Agent for Watched<A> {
     }
 
     fn profile(&self) -> AgentProfile {
-        AgentProfile::of(&self.0).and(AgentProfile::MAY_BE_HELD_UP)
+        self.0.profile().and(AgentProfile::MAY_BE_HELD_UP)
     }
 }

@@ -25,16 +25,16 @@ const REQUEST_MAX: usize = 8_192;
 const HEADERS_MAX: usize = 100;
 
 pub(super) const OK: &str = "200 OK";
-pub(super) const BAD_REQUEST: &str = "400 Bad Request";
 pub(super) const NOT_FOUND: &str = "404 Not Found";
 pub(super) const UNAVAILABLE: &str = "503 Service Unavailable";
+const BAD_REQUEST: &str = "400 Bad Request";
 const NOT_ALLOWED: &str = "405 Method Not Allowed";
 const TOO_LARGE: &str = "431 Request Header Fields Too Large";
 
 /// The status line and the plain text of a response.
 pub(super) type Response = (&'static str, String);
-/// The function that answers a `GET` of a path with a query.
-pub(super) type Handler = Box<dyn Fn(&str, &str, Now) -> Response + Send>;
+/// The function that answers a `GET` of a path. A query is ignored.
+pub(super) type Handler = Box<dyn Fn(&str, Now) -> Response + Send>;
 
 pub(super) struct Server {
     listener: TcpListener,
@@ -135,8 +135,8 @@ fn respond(bytes: &[u8], handler: &Handler, now: Now) -> Option<String> {
         ),
         Ok(Status::Complete(_)) if matches!(request.method, Some("GET" | "HEAD")) => {
             let target = request.path.unwrap_or_default();
-            let (path, query) = target.split_once('?').unwrap_or((target, ""));
-            handler(path, query, now)
+            let (path, _) = target.split_once('?').unwrap_or((target, ""));
+            handler(path, now)
         }
         Ok(Status::Complete(_)) => (NOT_ALLOWED, "expected GET or HEAD\n".to_owned()),
     };

@@ -29,14 +29,14 @@ use taranis_runtime::{
     runner::{Runners, ThreadPlan},
 };
 use taranis_transport::tools::{
-    prometheus::{Labels, Metrics, Names, Value},
+    prometheus::{Labels, Metrics, Value},
     sample::Sample,
     stat::Stat,
 };
 
 use self::{
     agents::AgentTable,
-    http::{BAD_REQUEST, NOT_FOUND, OK, Response, Server, UNAVAILABLE},
+    http::{NOT_FOUND, OK, Response, Server, UNAVAILABLE},
 };
 use super::{
     error::NodeError,
@@ -111,7 +111,7 @@ pub(super) fn serve(
         components: components.to_vec(),
         agents: agents.clone(),
     };
-    let handler = Box::new(move |path: &str, query: &str, now| endpoints.get(path, query, now));
+    let handler = Box::new(move |path: &str, now| endpoints.get(path, now));
     let server = Server::bind(endpoint, handler).map_err(refused)?;
     let halt = Halt::new();
     let backend = Backends::choose(BackendChoice::Plain)?.maker(names, None)?;
@@ -137,13 +137,13 @@ pub(super) fn serve(
 }
 
 /// Returns the metrics that follow from a driver's counters alone.
-pub fn metrics_of(mut sample: Sample, names: Names) -> Metrics {
+pub fn metrics_of(mut sample: Sample) -> Metrics {
     let mut metrics = Metrics::default();
     hide_session_ids(&mut sample);
     archive::add(&mut metrics, &sample);
     cluster::add(&mut metrics, &sample);
     sample.counters.retain(|it| !cluster::is_statistic(it));
-    metrics.add_counters(&sample, names);
+    metrics.add_counters(&sample);
     metrics
 }
 
@@ -155,13 +155,10 @@ struct Endpoints {
 }
 
 impl Endpoints {
-    fn get(&self, path: &str, query: &str, now: Now) -> Response {
+    fn get(&self, path: &str, now: Now) -> Response {
         let sample = || self.stat.sample(now);
         match path {
-            "/metrics" => match names(query) {
-                Ok(names) => (OK, self.metrics(sample(), names)),
-                Err(complaint) => (BAD_REQUEST, complaint),
-            },
+            "/metrics" => (OK, self.metrics(sample())),
             "/livez" => verdict("live", probes::why_not_live(&sample()).as_slice()),
             "/readyz" => verdict("ready", &probes::why_not_ready(&sample(), &self.components)),
             _ => (
@@ -171,9 +168,9 @@ impl Endpoints {
         }
     }
 
-    fn metrics(&self, sample: Sample, names: Names) -> String {
+    fn metrics(&self, sample: Sample) -> String {
         let is_ready = probes::why_not_ready(&sample, &self.components).is_empty();
-        let mut metrics = metrics_of(sample, names);
+        let mut metrics = metrics_of(sample);
         let (help, ready) = ("Whether /readyz succeeds.", Value::Gauge(is_ready.into()));
         metrics.add("taranis_ready", help, Labels::new(), ready);
         self.agents.add_to(&mut metrics);
@@ -182,19 +179,6 @@ impl Endpoints {
             add_disk(&mut metrics, component.section, &component.directory);
         }
         metrics.into_text()
-    }
-}
-
-/// Returns the names that a query asks for. Other parameters are ignored.
-fn names(query: &str) -> Result<Names, String> {
-    let mut parameters = query.split('&');
-    match parameters.find_map(|it| it.strip_prefix("deprecated=")) {
-        None | Some("true") => Ok(Names::All),
-        Some("false") => Ok(Names::Current),
-        Some(other) => Err(format!(
-            "deprecated=`{}` is invalid; expected true or false\n",
-            other.escape_debug()
-        )),
     }
 }
 

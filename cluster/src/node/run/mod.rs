@@ -15,7 +15,7 @@ use taranis_runtime::{
         allow_brief_cycles, inherited_cores, keep_off_cores_during, pinned_core, reserve_cores,
         share_turn_times,
     },
-    agent::{Agent, Fault, FaultClass},
+    agent::{Agent, AgentProfile, Fault, FaultClass},
     clock::Now,
     cycle::Rng,
     halt::{
@@ -376,7 +376,9 @@ impl Running {
             self.times.add(
                 role,
                 thread,
-                agent.only_serves() || HELPERS.contains(role) || *role == event_log::ROLE,
+                agent.profile().has(AgentProfile::ONLY_SERVES)
+                    || HELPERS.contains(role)
+                    || *role == event_log::ROLE,
             )
         };
         let times = agents.iter().map(row).collect();

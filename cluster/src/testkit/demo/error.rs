@@ -25,14 +25,14 @@ pub enum DemoError {
         why: String,
     },
     /// A node exited unexpectedly.
-    #[error("node {member} exited unexpectedly ({status}); its last output was:\n{said}")]
+    #[error("node {member} exited unexpectedly ({status}); its last output was:\n{output}")]
     NodeEnded {
         /// The node's member id.
         member: usize,
         /// The node's exit status.
         status: String,
         /// The last lines of the node's output.
-        said: String,
+        output: String,
     },
     /// A step of the demo timed out.
     #[error("timed out after {seconds} s waiting for {waiting_for}\n{seen}")]

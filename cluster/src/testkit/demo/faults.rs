@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     command_line::grouped,
-    operator::{self, Order},
+    operator::{self, AdminCommand},
 };
 
 /// The timeout for a snapshot. It must be shorter than the driver timeout, because this process's
@@ -127,7 +127,7 @@ impl Load<'_> {
     pub(super) fn take_snapshot(&mut self) -> Result<(), DemoError> {
         let aeron_dir = self.supervisor.aeron_dir(self.leader());
         let node = operator::Member::find(aeron_dir, None)?;
-        let outcome = node.order(Order::Snapshot, SNAPSHOT_TIMEOUT)?;
+        let outcome = node.order(AdminCommand::Snapshot, SNAPSHOT_TIMEOUT)?;
         self.supervisor.print_event(&outcome)
     }
 }

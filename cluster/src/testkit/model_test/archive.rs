@@ -6,7 +6,7 @@ use super::{
     member::{LogSubscription, ModelMember},
     world::World,
 };
-use crate::consensus::election::{Input, Outcome, Ticket};
+use crate::consensus::election::{ExecutorInput, Outcome, Ticket};
 
 /// An archive operation that extends a member's log in the background: a replication, or the
 /// recording of a log stream that the member no longer reads.
@@ -143,7 +143,7 @@ impl World {
         if let Some((life, ticket)) = copy.requested_by
             && life == self.members[index].life
         {
-            self.step(index, Input::Done(ticket, outcome));
+            self.step(index, ExecutorInput::Done(ticket, outcome));
         }
     }
 
@@ -226,7 +226,7 @@ impl World {
                 Outcome::Failed
             };
             self.members[index].disk.has_recording |= reading.joined;
-            self.step(index, Input::Done(ticket, outcome));
+            self.step(index, ExecutorInput::Done(ticket, outcome));
             return;
         }
         let replays = reading.catchup && replays;

@@ -221,6 +221,7 @@ impl Disk {
             snapshot: newest.map_or(0, |snapshot| snapshot.position),
             snapshot_term: newest.map_or(-1, |snapshot| snapshot.state.term),
             doubtful_from: None,
+            seed_term: None,
         }
     }
 

@@ -14,7 +14,7 @@ use super::{
 use crate::consensus::{
     election::{
         Closed, Common, Effect, Effects, ExecutorInput, Image, Outcome, Settings, Source, State,
-        StepInputs, Ticket, step_any,
+        StepInputs, Ticket, step,
     },
     identity::Identity,
 };
@@ -166,7 +166,7 @@ impl ModelMember {
             image,
         };
         let state = std::mem::replace(&mut process.state, State::FollowerBallot);
-        process.state = step_any(state, &mut process.common, &facts, input, out);
+        process.state = step(state, &mut process.common, &facts, input, out);
     }
 
     /// Performs a blocking operation. Returns the ticket that identifies the request and the

@@ -12,7 +12,7 @@ use super::{
     world::World,
 };
 use crate::consensus::{
-    election::{Input, Outcome, Ticket},
+    election::{ExecutorInput, Outcome, Ticket},
     term_history::PlannedHistory,
 };
 
@@ -58,7 +58,7 @@ impl Purges {
         let start = member.disk.log.start;
         if start > before {
             world.note(index, &format!("purges its log up to {start}"));
-            world.step(index, Input::Purged(start));
+            world.step(index, ExecutorInput::Purged(start));
         }
     }
 
@@ -131,7 +131,10 @@ impl SnapshotInstall {
             if let Some(process) = &mut world.members[index].process {
                 process.restoring = None;
             }
-            world.step(index, Input::Done(restoring.ticket, Outcome::Failed));
+            world.step(
+                index,
+                ExecutorInput::Done(restoring.ticket, Outcome::Failed),
+            );
             return;
         };
         world.note(index, &format!("has the snapshot @{}", disk.log.end()));

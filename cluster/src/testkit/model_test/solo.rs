@@ -28,8 +28,8 @@ use super::{
 use crate::consensus::{
     election::{
         APPEND_POSITION_FLAG_CATCHUP, AppendPosition, CanvassPosition, CatchupPosition,
-        CommitPosition, Effect, Effects, ExecutorInput, Input, NewLeadershipTerm, NodeStateEntry,
-        Outcome, RequestVote, Settings, State, StopCatchup, Ticket, Truncation, Vote,
+        CommitPosition, Effect, Effects, ExecutorInput, NewLeadershipTerm, NodeStateEntry, Outcome,
+        Packet, RequestVote, Settings, State, StopCatchup, Ticket, Truncation, Vote,
     },
     rules::{PROTOCOL_JAVA, PROTOCOL_TARANIS, Rules},
     term_history::TermEvent,
@@ -105,14 +105,14 @@ impl SingleCoreRunner {
             "start" => self.start(words),
             "tick" => {
                 self.now_ms += words.number().unwrap_or(0);
-                self.input(Input::Tick);
+                self.input(ExecutorInput::Tick);
                 Ok(())
             }
             "run" => {
                 let until = self.now_ms + words.number::<i64>()?;
                 while self.now_ms < until {
                     self.now_ms += 50;
-                    self.input(Input::Tick);
+                    self.input(ExecutorInput::Tick);
                 }
                 Ok(())
             }
@@ -138,7 +138,7 @@ impl SingleCoreRunner {
             }
             "failed" => {
                 let ticket = self.replication_ticket().or_else(|_| self.join_ticket())?;
-                self.input(Input::Done(ticket, Outcome::Failed));
+                self.input(ExecutorInput::Done(ticket, Outcome::Failed));
                 Ok(())
             }
             "closed" => {
@@ -152,16 +152,16 @@ impl SingleCoreRunner {
                 Ok(())
             }
             "recording-stopped" => {
-                self.input(Input::RecordingStopped);
+                self.input(ExecutorInput::RecordingStopped);
                 Ok(())
             }
             "purged" => {
-                self.input(Input::Purged(words.number()?));
+                self.input(ExecutorInput::Purged(words.number()?));
                 Ok(())
             }
             "hand-over" => {
                 let (to, log_position) = (words.value("to")?, self.member.disk.log.end());
-                self.input(Input::HandOver { to, log_position });
+                self.input(ExecutorInput::HandOver { to, log_position });
                 Ok(())
             }
             "hold" => {
@@ -184,7 +184,7 @@ impl SingleCoreRunner {
                     .member
                     .perform(&effect, 7)
                     .ok_or("that operation has no completion")?;
-                self.input(Input::Done(ticket, Outcome::Failed));
+                self.input(ExecutorInput::Done(ticket, Outcome::Failed));
                 Ok(())
             }
             verb => self.message(verb, words),
@@ -217,9 +217,9 @@ impl SingleCoreRunner {
     fn start(&mut self, words: &mut Words<'_>) -> Parsed<()> {
         self.member.start(self.now_ms * 1_000_000);
         self.process()?.applied = words.value_or("applied", 0)?;
-        self.input(Input::Tick);
+        self.input(ExecutorInput::Tick);
         while matches!(self.process()?.state, State::Init(_)) && self.blocking_ops.is_empty() {
-            self.input(Input::Tick);
+            self.input(ExecutorInput::Tick);
         }
         Ok(())
     }
@@ -248,7 +248,10 @@ impl SingleCoreRunner {
             .as_mut()
             .ok_or("nothing is joining")?;
         reading.joined = true;
-        self.input(Input::Done(ticket, Outcome::Joined { recording_id: 0 }));
+        self.input(ExecutorInput::Done(
+            ticket,
+            Outcome::Joined { recording_id: 0 },
+        ));
         Ok(())
     }
 
@@ -261,11 +264,14 @@ impl SingleCoreRunner {
         let (ticket, to) = self.replication.ok_or("no replication is running")?;
         if !self.member.disk.has_recording {
             self.member.disk.has_recording = true;
-            self.input(Input::Done(ticket, Outcome::Joined { recording_id: 0 }));
+            self.input(ExecutorInput::Done(
+                ticket,
+                Outcome::Joined { recording_id: 0 },
+            ));
         }
         let term = self.member.disk.term_history.last_term();
         self.member.disk.extend(term, to);
-        self.input(Input::Done(ticket, Outcome::Replicated));
+        self.input(ExecutorInput::Done(ticket, Outcome::Replicated));
         Ok(())
     }
 
@@ -293,7 +299,7 @@ impl SingleCoreRunner {
                 } else {
                     PROTOCOL_TARANIS
                 };
-                self.input(Input::CanvassPosition(&CanvassPosition {
+                self.receive(Packet::CanvassPosition(CanvassPosition {
                     log_leadership_term_id: term,
                     log_position: position,
                     leadership_term_id: words.value_or("promise", term)?,
@@ -301,14 +307,14 @@ impl SingleCoreRunner {
                     protocol_version,
                 }));
             }
-            "request" => self.input(Input::RequestVote(&RequestVote {
+            "request" => self.receive(Packet::RequestVote(RequestVote {
                 log_leadership_term_id: term,
                 log_position: position,
                 candidate_term_id: words.value_or("cand", 0)?,
                 candidate_member_id: from,
                 protocol_version: PROTOCOL_TARANIS,
             })),
-            "vote" => self.input(Input::Vote(&Vote {
+            "vote" => self.receive(Packet::Vote(Vote {
                 candidate_term_id: words.value_or("cand", 0)?,
                 log_leadership_term_id: term,
                 log_position: position,
@@ -329,7 +335,7 @@ impl SingleCoreRunner {
                     follower_member_id: from,
                     flags,
                 };
-                self.input(Input::AppendPosition(&message));
+                self.receive(Packet::AppendPosition(message));
             }
             "commit" => {
                 let message = CommitPosition {
@@ -337,7 +343,7 @@ impl SingleCoreRunner {
                     log_position: position,
                     leader_member_id: from,
                 };
-                self.input(Input::CommitPosition(&message));
+                self.receive(Packet::CommitPosition(message));
             }
             "catchup" => {
                 let message = CatchupPosition {
@@ -345,13 +351,13 @@ impl SingleCoreRunner {
                     log_position: position,
                     follower_member_id: from,
                 };
-                self.input(Input::CatchupPosition(&message));
+                self.receive(Packet::CatchupPosition(message));
             }
-            "stop-catchup" => self.input(Input::StopCatchup(&StopCatchup {
+            "stop-catchup" => self.receive(Packet::StopCatchup(StopCatchup {
                 leadership_term_id: term,
                 follower_member_id: own,
             })),
-            "event" => self.input(Input::TermEvent(TermEvent {
+            "event" => self.input(ExecutorInput::TermEvent(TermEvent {
                 term,
                 base: position,
             })),
@@ -387,13 +393,17 @@ impl SingleCoreRunner {
             message.next_leadership_term_id = -1;
             message.next_term_base_log_position = -1;
         }
-        self.input(Input::NewLeadershipTerm(&message));
+        self.receive(Packet::NewLeadershipTerm(message));
         Ok(())
     }
 
-    fn input(&mut self, input: impl Into<ExecutorInput>) {
+    fn receive(&mut self, packet: Packet) {
+        self.input(ExecutorInput::Message(packet));
+    }
+
+    fn input(&mut self, input: ExecutorInput) {
         self.member
-            .step(self.now_ms * 1_000_000, 0, input.into(), &mut self.effects);
+            .step(self.now_ms * 1_000_000, 0, input, &mut self.effects);
         let pending: Vec<Effect> = self.effects.drain().collect();
         for effect in pending {
             self.show(&effect);
@@ -477,14 +487,14 @@ impl SingleCoreRunner {
             self.member
                 .disk
                 .extend(leadership_term_id, base + TERM_EVENT_LENGTH);
-            self.input(Input::Done(ticket, Outcome::Done));
+            self.input(ExecutorInput::Done(ticket, Outcome::Done));
         } else if let Effect::Replay { ticket, to, .. } = *effect {
             if let Some(process) = &mut self.member.process {
                 process.applied = to;
             }
-            self.input(Input::Done(ticket, Outcome::Done));
+            self.input(ExecutorInput::Done(ticket, Outcome::Done));
         } else if let Some((ticket, outcome)) = self.member.perform(effect, 7) {
-            self.input(Input::Done(ticket, outcome));
+            self.input(ExecutorInput::Done(ticket, outcome));
         }
     }
 }

@@ -2,7 +2,7 @@
 //! (spec 09 §19.4).
 
 use super::world::World;
-use crate::consensus::election::Input;
+use crate::consensus::election::ExecutorInput;
 
 /// The number of rounds after which a leader abandons a transfer and resumes appending.
 const TIMEOUT: u64 = 10;
@@ -49,7 +49,7 @@ impl LeadershipTransfer {
             .handing_over
             .take_if(|it| !leads || round >= it.until);
         if let Some(Self { to, .. }) = process.handing_over {
-            world.step(index, Input::HandOver { to, log_position });
+            world.step(index, ExecutorInput::HandOver { to, log_position });
         }
     }
 }

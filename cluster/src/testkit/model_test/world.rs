@@ -18,8 +18,8 @@ use super::{
 };
 use crate::consensus::{
     election::{
-        Closed, Code, Effect, Effects, ExecutorInput, Input, Outcome, Packet, Reason, Settings,
-        State, Ticket, To,
+        Closed, Code, Effect, Effects, ExecutorInput, Outcome, Packet, Reason, Settings, State,
+        Ticket, To,
     },
     rules::Rules,
     term_history::TermEvent,
@@ -198,7 +198,7 @@ impl World {
             self.write_snapshots(index);
             self.purges.work(self, index);
             SnapshotInstall::work(self, index);
-            self.step(index, Input::Tick);
+            self.step(index, ExecutorInput::Tick);
             Rosters::work(self, index);
             LeadershipTransfer::work(self, index);
             self.append_as_leader(index);
@@ -217,11 +217,11 @@ impl World {
         self.due = due;
     }
 
-    pub(crate) fn step(&mut self, index: usize, input: impl Into<ExecutorInput>) {
+    pub(crate) fn step(&mut self, index: usize, input: ExecutorInput) {
         let now_ns = self.now_ns();
         let random = self.rng.next();
         let mut effects = std::mem::take(&mut self.effects);
-        self.members[index].step(now_ns, random, input.into(), &mut effects);
+        self.members[index].step(now_ns, random, input, &mut effects);
         self.pending_effects.clear();
         self.pending_effects.extend(effects.drain());
         self.effects = effects;
@@ -426,7 +426,7 @@ impl World {
                     process.replay = Some(LogReplay { ticket, to });
                 }
             } else if let Some(ticket) = self.refused(index, &blocking_op.effect) {
-                self.step(index, Input::Done(ticket, Outcome::Failed));
+                self.step(index, ExecutorInput::Done(ticket, Outcome::Failed));
             } else {
                 self.subscribe(index, &blocking_op.effect);
                 self.complete(index, &blocking_op.effect);
@@ -471,7 +471,7 @@ impl World {
         {
             self.send(index, *to, Packet::new(&message));
         }
-        self.step(index, Input::Done(ticket, outcome));
+        self.step(index, ExecutorInput::Done(ticket, outcome));
     }
 
     fn append_event(&mut self, index: usize, ticket: Ticket, term: i64, base: i64) {
@@ -480,7 +480,7 @@ impl World {
             let end = base + TERM_EVENT_LENGTH;
             self.step(index, ExecutorInput::TermEventAppended { ticket, end });
         } else {
-            self.step(index, Input::Done(ticket, Outcome::Failed));
+            self.step(index, ExecutorInput::Done(ticket, Outcome::Failed));
         }
     }
 
@@ -562,7 +562,7 @@ impl World {
         } else {
             Outcome::Done
         };
-        self.step(index, Input::Done(ticket, outcome));
+        self.step(index, ExecutorInput::Done(ticket, outcome));
     }
 
     /// Lets a follower that has joined the log apply what is committed.
@@ -603,7 +603,7 @@ impl World {
             let requested = self.history.committed(id, log, block.end, term, services);
             process.requested_snapshot = requested.or(process.requested_snapshot);
             if let Some(event) = block.event {
-                self.step(index, Input::TermEvent(event));
+                self.step(index, ExecutorInput::TermEvent(event));
             }
         }
         true

@@ -146,6 +146,6 @@ impl Agent for Delayed {
     }
 
     fn profile(&self) -> AgentProfile {
-        AgentProfile::of(&*self.agent)
+        self.agent.profile()
     }
 }

@@ -38,7 +38,6 @@ mod scenes;
 mod stray;
 mod workloads;
 
-pub use crate::compat::sim::*;
 pub use bug::Bug;
 pub use error::SimError;
 pub use options::Options;

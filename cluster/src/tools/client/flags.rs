@@ -8,7 +8,6 @@ use std::{
 
 use crate::{
     admin::parse_endpoint,
-    client::Endpoints,
     node::{NodeError, NodeSettings},
 };
 use clap::Args;
@@ -27,8 +26,6 @@ pub struct ClusterFlags {
     /// The ingress endpoint of any member, or of several. Default: AERON_CLUSTER_INGRESS_ENDPOINTS.
     #[arg(long, value_name = "[ID=]HOST:PORT,…", value_delimiter = ',', value_parser = Endpoint::parse)]
     endpoints: Vec<Endpoint>,
-    #[arg(long, hide = true, conflicts_with = "endpoints")]
-    ingress_endpoints: Option<Endpoints>,
     /// The user to log in as. The password is asked for on the terminal. Default: NAME:PASSWORD in
     /// TARANIS_ADMIN_CREDENTIALS for `taranis cluster`, and in TARANIS_CLUSTER_CREDENTIALS for
     /// the other commands.
@@ -82,8 +79,7 @@ impl ClusterFlags {
         let show =
             |it: &Endpoint| it.id.map(|id| format!("{id}=")).unwrap_or_default() + &it.address;
         let entries: Vec<_> = self.endpoints.iter().map(show).collect();
-        let given = (!entries.is_empty()).then(|| entries.join(","));
-        given.or_else(|| self.ingress_endpoints.as_ref().map(Endpoints::to_string))
+        (!entries.is_empty()).then(|| entries.join(","))
     }
 
     pub const fn has_user(&self) -> bool {

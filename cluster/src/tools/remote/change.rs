@@ -59,7 +59,7 @@ impl Remote {
                     challenge: report.challenge,
                     command_id,
                     is_accepted: pending.is_accepted(),
-                    first_version: Some(pending.first_version()),
+                    first_version: pending.first_version(),
                     changes: pending.text(),
                 });
                 if command.is_some_and(|it| link.send(&it.to_vec())) {

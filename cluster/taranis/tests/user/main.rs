@@ -12,7 +12,6 @@ mod large_states;
 mod ledger;
 mod programs;
 mod reconnecting;
-mod released_paths;
 mod renamed_settings;
 mod reservations;
 mod services;

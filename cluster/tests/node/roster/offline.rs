@@ -6,11 +6,7 @@ use serde_json::Value;
 
 use super::{Cluster, ROSTER, rows, run};
 use crate::{
-    backup_node::BackupNode,
-    harness::LONG_TIMEOUTS,
-    identity::await_identity,
-    restart::restart_all,
-    upgrade::{oldest_binary, start_released},
+    backup_node::BackupNode, harness::LONG_TIMEOUTS, identity::await_identity, restart::restart_all,
 };
 
 /// Returns the files of a node that offline commands write.
@@ -262,67 +258,4 @@ fn init_config_writes_settings_with_which_a_cluster_is_founded() {
         2,
         "{roster}"
     );
-}
-
-#[test]
-#[ignore = "needs TARANIS_OLDEST_BINARY; `.ci/run full` builds that binary and runs this test"]
-fn a_release_without_rosters_prevents_a_roster_and_refuses_its_files() {
-    const BOTH: [usize; 2] = [0, 1];
-    let released = oldest_binary();
-    let mut cluster = Cluster::configure("roster-released", None, 3, &BOTH, &LONG_TIMEOUTS);
-    let start_old = |cluster: &mut Cluster, id: usize| {
-        let config = fs::read_to_string(cluster.nodes.config(id)).unwrap();
-        fs::write(
-            cluster.nodes.config(id),
-            config.split("[admin]").next().unwrap(),
-        )
-        .unwrap();
-        start_released(&mut cluster.nodes, id, &released);
-    };
-    let upgrade = |cluster: &mut Cluster, id: usize| {
-        cluster.nodes.kill(id);
-        cluster.set(id, &BOTH, ROSTER);
-        cluster.nodes.start_node(id);
-    };
-    for id in BOTH {
-        start_old(&mut cluster, id);
-    }
-    cluster.bid(0, 5);
-    cluster.await_bids(1, 5);
-    cluster.expect(cluster.local(0, "add #2"), 1, "or an older release");
-    let silent = cluster.remote(&[0], "add #2 --timeout 1");
-    cluster.expect(silent, 1, "older releases do not answer");
-
-    upgrade(&mut cluster, 1);
-    cluster.nodes.until("the new build leads", || {
-        let leader = cluster.nodes.await_leader();
-        if leader == 0 {
-            run(&mut cluster.local(0, "transfer --to 1"));
-        }
-        (leader == 1).then_some(())
-    });
-    cluster.eventually(
-        cluster.local(1, "add #2"),
-        1,
-        "member 0 runs Java or an older release",
-    );
-    upgrade(&mut cluster, 0);
-    cluster.await_roles(&BOTH, &[]);
-    restart_all(&mut cluster.nodes);
-
-    cluster.nodes.kill(0);
-    cluster.nodes.kill(1);
-    start_old(&mut cluster, 0);
-    let log = cluster.nodes.await_end(0);
-    assert!(
-        log.lines().last().unwrap().contains("node-state.dat"),
-        "{log}"
-    );
-    for id in BOTH {
-        cluster.expect(cluster.offline(id, "static"), 0, "is static");
-        start_old(&mut cluster, id);
-    }
-    cluster.bid(0, 5);
-    cluster.await_bids(1, 11);
-    restart_all(&mut cluster.nodes);
 }

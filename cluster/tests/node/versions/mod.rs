@@ -23,7 +23,7 @@ use crate::{
     remote::{ANN, Users, await_status, has, run, tool},
     restart::restart_all,
     snapshots::{run_admin_command, take_snapshot},
-    upgrade::{former_binary, released_binary, start_released},
+    upgrade::{released_binary, start_released},
     with_java_members::{forget_marks, program, start_java},
 };
 
@@ -427,15 +427,5 @@ fn the_release_refuses_an_activation_and_a_later_snapshot() {
         let mark = nodes.cluster_dir(0).join("cluster-mark-service-0.dat");
         fs::remove_file(mark).unwrap();
         start_released(nodes, 0, &released);
-    });
-}
-
-/// The release `7131d61c` knows no service versions.
-#[test]
-#[ignore = "needs TARANIS_FORMER_BINARY"]
-fn the_former_release_refuses_an_activation_and_a_later_snapshot() {
-    let former = former_binary();
-    assert_refused_by("versions-former", "incompatible", |nodes| {
-        start_released(nodes, 0, &former);
     });
 }

@@ -1,10 +1,7 @@
 //! The encryption of one agent. It seals the frames that the agent sends, opens those that it
 //! receives, and passes everything else to the handshakes.
 
-use std::{
-    net::SocketAddr,
-    panic::{RefUnwindSafe, UnwindSafe},
-};
+use std::net::SocketAddr;
 
 use taranis_runtime::{
     config::Setting as _,
@@ -59,11 +56,6 @@ pub(crate) struct Links {
     check_ns: i64,
     needs: Vec<(Route, Need)>,
 }
-
-// `Sender` and `Receiver` were released with these traits, which the handshake library's trait
-// objects lack. A panic cannot make a link repeat a nonce, because its counter advances first.
-impl UnwindSafe for Links {}
-impl RefUnwindSafe for Links {}
 
 impl Links {
     /// The length of a buffer that holds any datagram, or any run of received ones.

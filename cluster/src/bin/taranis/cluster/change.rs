@@ -21,7 +21,7 @@ const FORMS: &str = "A member is given as in cluster.members, ID,INGRESS,CONSENS
 
 /// The flags that say through which member a request is sent.
 #[derive(Debug, Args)]
-#[command(group(ArgGroup::new("target").args(["dir", "endpoints", "ingress_endpoints"])))]
+#[command(group(ArgGroup::new("target").args(["dir", "endpoints"])))]
 struct Via {
     #[command(flatten)]
     local: Members,

@@ -24,7 +24,7 @@ pub(super) struct CommandTarget {
 
 /// The flags of subcommands that send an admin command to the leader, locally or over the network.
 #[derive(Debug, Args)]
-#[command(group(ArgGroup::new("target").args(["dir", "endpoints", "ingress_endpoints"])))]
+#[command(group(ArgGroup::new("target").args(["dir", "endpoints"])))]
 pub(super) struct LeaderTarget {
     #[command(flatten)]
     local: CommandTarget,

@@ -12,7 +12,7 @@ use super::{NodeFlags, look::show, remote::RemoteFlags};
 
 /// The flags of `taranis cluster scrub`.
 #[derive(Debug, Args)]
-#[command(group(ArgGroup::new("target").args(["dir", "endpoints", "ingress_endpoints"])))]
+#[command(group(ArgGroup::new("target").args(["dir", "endpoints"])))]
 #[command(mut_arg("timeout", |it| it.default_value("86400")))]
 pub(super) struct Scrub {
     /// With --endpoints, scrub only this member. Default: all members.

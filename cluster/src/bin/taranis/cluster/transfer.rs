@@ -12,7 +12,7 @@ use super::{look::Members, remote::RemoteFlags};
 
 /// The flags of `taranis cluster transfer`.
 #[derive(Debug, Args)]
-#[command(group(ArgGroup::new("target").args(["dir", "endpoints", "ingress_endpoints"])))]
+#[command(group(ArgGroup::new("target").args(["dir", "endpoints"])))]
 pub(super) struct Transfer {
     /// The id of the new leader. Default: any member that has the whole log.
     #[arg(long, value_name = "ID")]

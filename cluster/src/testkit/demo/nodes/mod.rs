@@ -186,7 +186,7 @@ impl DemoNode {
         DemoError::NodeEnded {
             member,
             status: status.to_string(),
-            said: self.last_lines(),
+            output: self.last_lines(),
         }
     }
 

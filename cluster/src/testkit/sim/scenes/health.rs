@@ -1,6 +1,6 @@
 //! What `taranis health`, the metrics and the log say about a cluster that cannot commit or purge.
 
-use taranis_transport::tools::{prometheus::Names, sample::Sample, stat::Stat};
+use taranis_transport::tools::{sample::Sample, stat::Stat};
 
 use super::*;
 use crate::{node::metrics_of, operator::Condition};
@@ -23,7 +23,7 @@ pub(super) fn condition(stage: &Stage, member: usize) -> Condition {
 
 /// Returns the causes whose series of the problem metric are 1.
 pub(super) fn causes(stage: &Stage, member: usize) -> Vec<String> {
-    let text = metrics_of(sample(stage, member), Names::Current).into_text();
+    let text = metrics_of(sample(stage, member)).into_text();
     let raised = |line: &&str| line.starts_with("taranis_cluster_problem{") && line.ends_with(" 1");
     let cause = |line: &str| Some(line.split_once("cause=\"")?.1.split_once('"')?.0.to_owned());
     text.lines().filter(raised).filter_map(cause).collect()

@@ -288,7 +288,7 @@ impl Agent for Metered {
     }
 
     fn profile(&self) -> AgentProfile {
-        AgentProfile::of(&*self.0)
+        self.0.profile()
     }
 }
 
