@@ -75,17 +75,33 @@ fn replay(archive: &mut Archive<'_>, (id, stream_id, messages, end): (i64, i32, 
 
 #[test]
 fn an_archive_of_the_first_release_is_opened_whole() {
+    assert_opens_whole(FIRST, &RECORDINGS);
+}
+
+/// The directory of a `taranis archive` of the unchanged commit `aca669ba`. It had that release's defaults, but
+/// for short segments, so nothing was synced and nothing has a checksum. The second recording was active when the
+/// archive was killed. It had a made-up boot id, so every machine sees the data as after a reboot.
+const FORMAT_7: &[u8] = include_bytes!("../kept/0.1.6-aca669ba.archive");
+
+#[test]
+fn an_archive_with_the_defaults_of_aca669ba_is_opened_whole() {
+    assert_opens_whole(FORMAT_7, &[(0, 21, 50, 374_368), (1, 22, 40, 296_128)]);
+}
+
+fn assert_opens_whole(packed: &[u8], recordings: &[(i64, i32, usize, i64)]) {
     let (disk, shm) = (FreshDir::on_disk("kept"), FreshDir::in_shm("kept"));
-    let storage = unpack(FIRST, &disk, Bytes(256 << 10));
+    let storage = unpack(packed, &disk, Bytes(256 << 10));
     let _driver = run_driver(shm.path(), DriverSettings::default());
     let settings = (storage, ArchiveSettings::default());
     let _archive = run_archive(shm.path(), settings, plain());
     let mut client = client(shm.path());
     let mut archive = Archive::connect(&mut client, context()).unwrap();
-    let expected = RECORDINGS.map(|(id, stream_id, _, end)| (id, stream_id, end));
-    assert_eq!(listed(&mut archive), expected);
-    for recording in RECORDINGS {
-        replay(&mut archive, recording);
+    let expected = recordings
+        .iter()
+        .map(|&(id, stream_id, _, end)| (id, stream_id, end));
+    assert_eq!(listed(&mut archive), expected.collect::<Vec<_>>());
+    for recording in recordings {
+        replay(&mut archive, *recording);
     }
 }
 

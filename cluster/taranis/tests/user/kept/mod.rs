@@ -1,5 +1,7 @@
-//! Checks that the directories of a typed service in the formats 5 and 6 still open whole.
+//! Checks that the directories of a typed service in the formats 5 to 7 still open whole.
 
+mod members;
+mod plain;
 mod production;
 mod service;
 mod transcript;
@@ -126,6 +128,13 @@ fn lines_of(project: &Project, command: &str, label: &str) -> Vec<String> {
     labelled.map(|(_, rest)| rest.to_owned()).collect()
 }
 
+fn assert_no_complaint(log: &str) {
+    // The record of a clean stop is valid only for the original files, and not for a copy.
+    let mut lines = log.lines().filter(|it| !it.contains("clean-stop.dat"));
+    let is_complaint = |line: &str| line.contains("differ") || line.contains("damaged");
+    assert!(!lines.any(is_complaint), "{log}");
+}
+
 /// A member answers no query if its state differs from the digests that the release has stored.
 #[test]
 fn members_of_a_typed_service_continue_with_the_directories_of_41ccdf84() {
@@ -151,10 +160,6 @@ fn members_of_a_typed_service_continue_with_the_directories_of_41ccdf84() {
     assert_eq!(lines_of(&project, "states", "state "), states);
     assert!(project.stop_dev());
     for member in 0..3 {
-        let log = project.read(&format!("data/node-{member}.log"));
-        // The record of a clean stop is valid only for the original files, and not for a copy.
-        let mut lines = log.lines().filter(|it| !it.contains("clean-stop.dat"));
-        let is_complaint = |line: &str| line.contains("differ") || line.contains("damaged");
-        assert!(!lines.any(is_complaint), "{log}");
+        assert_no_complaint(&project.read(&format!("data/node-{member}.log")));
     }
 }

@@ -1,0 +1,38 @@
+//! Checks that a cluster with the plain settings of release 0.1.6 continues with today's defaults.
+
+use taranis::runtime::testing::kept;
+
+use super::{
+    assert_replays,
+    members::{Members, assert_continues, states},
+};
+use crate::dev_cluster::Project;
+
+/// The files `node-0.toml` to `node-2.toml` and their directories in format 7, written by the unchanged commit
+/// `aca669ba`.
+///
+/// `init-config` wrote the settings for three loopback addresses, so the log was not synced, and its frames have
+/// no checksums. The members did the same as those of the production directories.
+const FORMAT_7: &[u8] = include_bytes!("../../../../tests/kept/0.1.6-aca669ba-plain.cluster");
+/// The transcript of that log, as the released libraries have computed it.
+const TRANSCRIPT: &str = include_str!("../../../../tests/kept/0.1.6-aca669ba-plain.txt");
+
+#[test]
+fn the_log_and_each_snapshot_of_aca669ba_replay_to_the_same_digests_and_output() {
+    assert_replays("kept-7-plain", FORMAT_7, 2, TRANSCRIPT);
+}
+
+#[test]
+fn members_continue_with_the_plain_directories_of_aca669ba() {
+    let mut project = Project::new("kept");
+    kept::unpack(FORMAT_7, project.disk.path()).unwrap();
+    let flags = |id, _: &str| format!("--config node-{id}.toml");
+    let members = Members::start(&mut project, flags);
+    assert_continues(&project, TRANSCRIPT);
+    let before = states(&project);
+    drop(members);
+
+    // The log after the last snapshot now has entries of both releases.
+    let _members = Members::start(&mut project, flags);
+    assert_eq!(states(&project), before);
+}
