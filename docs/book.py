@@ -1,6 +1,6 @@
 """An mdBook preprocessor for pages that are written to be read in the repository.
 
-The README becomes the first page of the site. The site does not contain the source code, so a link
+The README and the changelog become pages of the site. It does not contain the source code, so a link
 to a source file or directory becomes text that gives its path in the repository. A placeholder such
 as <id> is escaped, because a browser would take it for an HTML tag and hide it.
 """
@@ -12,6 +12,8 @@ import sys
 from pathlib import Path
 
 REPOSITORY = Path(__file__).resolve().parent.parent
+# The pages of the site that come from files outside docs/.
+ROOT_PAGES = {"README.md": "index.md", "CHANGELOG.md": "changelog.md"}
 # Code is matched first, so that text in it is never changed.
 SYNTAX = re.compile(
     r"""
@@ -37,8 +39,8 @@ def adapt_page(markdown, source, page):
         if not (REPOSITORY / path).exists():
             # The link check reports it.
             return match[0]
-        if path == "README.md" or path.startswith("docs/"):
-            target = "index.md" if path == "README.md" else path.removeprefix("docs/")
+        if path in ROOT_PAGES or path.startswith("docs/"):
+            target = ROOT_PAGES.get(path, path.removeprefix("docs/"))
             target = posixpath.relpath(target, posixpath.dirname(page) or ".")
             return f"[{match['text']}]({target}{match['anchor'] or ''})"
         if f"/{path}".endswith("/" + match["text"].strip("`/")):
@@ -51,9 +53,9 @@ def adapt_page(markdown, source, page):
 def adapt(items):
     for chapter in (item["Chapter"] for item in items if "Chapter" in item):
         if chapter["path"] is None:
-            # The only entry of SUMMARY.md without a file stands for the README.
-            source = "README.md"
-            chapter["path"] = chapter["source_path"] = "index.md"
+            # The entries of SUMMARY.md without a file stand for the changelog and the README.
+            source = "CHANGELOG.md" if chapter["name"] == "Changelog" else "README.md"
+            chapter["path"] = chapter["source_path"] = ROOT_PAGES[source]
             chapter["content"] = (REPOSITORY / source).read_text(encoding="utf-8")
         else:
             source = "docs/" + chapter["source_path"]
