@@ -283,7 +283,7 @@ def serves(client, nodes, number):
     """Checks that the cluster answers a bid, and that the auction has all earlier ones."""
     members = [it.split(",") for it in nodes[0].spec.env["AERON_CLUSTER_MEMBERS"].split("|")]
     endpoints = ",".join(f"{member[0]}={member[1]}" for member in members)
-    done = client.execute(["taranis", "request", "--ingress-endpoints", endpoints, "--hex", BID])
+    done = client.execute(["taranis", "request", "--endpoints", endpoints, "--hex", BID])
     expect(done.returncode == 0, f"a request is answered: {done.stderr}")
     found = int.from_bytes(bytes.fromhex(done.stdout)[32:40], "little")
     expect(found == number, f"the answer is that to bid {number}, not {found}")

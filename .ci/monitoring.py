@@ -189,7 +189,7 @@ def main(stack):
     (leader,) = until("a member leads", lambda: site.query("taranis_cluster_leader == 1"))
     leader = int(leader["metric"]["member_id"])
     driver = f"--dir={site.shm / str(leader)}"
-    bids = ["auction", "bid", driver, "--bids=1000000000", f"--ingress-endpoints={site.ingress}"]
+    bids = ["auction", "bid", driver, "--bids=1000000000", f"--endpoints={site.ingress}"]
     site.start("load", TARANIS, *bids, stdout=subprocess.DEVNULL)
     subprocess.run([TARANIS, "cluster", "snapshot", driver], check=True)
     check_dashboard(site)

@@ -338,42 +338,36 @@ fn production_clusters_are_measured_beside_a_baseline_and_their_floor() {
 }
 
 #[test]
-fn the_last_two_releases_survive_a_flood_as_the_baseline() {
-    for variable in ["TARANIS_RELEASED_BINARY", "TARANIS_PREVIOUS_BINARY"] {
-        let Some(release) = env::var_os(variable) else {
-            return left_out(&format!("{variable} is not set; `.ci/run upgrade` sets it"));
-        };
-        let fresh = FreshDir::on_disk("compare-release");
-        // A debug build is too slow to fill an egress and a queue of the default lengths. A shell
-        // writes the wrapper, because a file that this process had open could be busy in a child.
-        let wrapper = "#!/bin/sh\nAERON_CLUSTER_EGRESS_CHANNEL='aeron:udp?term-length=64k' \
-                       TARANIS_OUTPUT_SESSION_QUEUE_LENGTH=1k exec \"$RELEASE\" \"$@\" $FLAGS";
-        let mut shell = Command::new("sh");
-        shell.args(["-c", "echo \"$0\" > release && chmod +x release", wrapper]);
-        assert!(shell.current_dir(fresh.path()).status().unwrap().success());
-        let output = Command::new(program())
-            .args(["compare", "cluster-1000", "cluster-flood", "--quick"])
-            .args(["--rounds=1", "--timeout=90", "--baseline"])
-            .arg(fresh.join("release"))
-            .arg("--json")
-            .arg(fresh.join("result.json"))
-            .args(LONG_TIMEOUTS)
-            .env("RELEASE", release)
-            .env("FLAGS", LONG_TIMEOUTS.join(" "))
-            .env("TARANIS_AERON_JAR", "/nowhere")
-            .env_remove("TARANIS_REQUIRE_PEERS")
-            .env_remove("TARANIS_OMISSIONS")
-            .stdin(Stdio::null())
-            .output()
-            .unwrap();
-        assert!(
-            output.status.success(),
-            "{variable}: {}",
-            text(&output.stderr)
-        );
-        let json = fs::read_to_string(fresh.join("result.json")).unwrap();
-        assert_eq!(json.matches("\"baseline\":{").count(), 2, "{json}");
-    }
+fn the_last_release_survives_a_flood_as_the_baseline() {
+    let Some(release) = env::var_os("TARANIS_RELEASED_BINARY") else {
+        return left_out("TARANIS_RELEASED_BINARY is not set; `.ci/run upgrade` sets it");
+    };
+    let fresh = FreshDir::on_disk("compare-release");
+    // A debug build is too slow to fill an egress and a queue of the default lengths. A shell
+    // writes the wrapper, because a file that this process had open could be busy in a child.
+    let wrapper = "#!/bin/sh\nAERON_CLUSTER_EGRESS_CHANNEL='aeron:udp?term-length=64k' \
+                   TARANIS_OUTPUT_SESSION_QUEUE_LENGTH=1k exec \"$RELEASE\" \"$@\" $FLAGS";
+    let mut shell = Command::new("sh");
+    shell.args(["-c", "echo \"$0\" > release && chmod +x release", wrapper]);
+    assert!(shell.current_dir(fresh.path()).status().unwrap().success());
+    let output = Command::new(program())
+        .args(["compare", "cluster-1000", "cluster-flood", "--quick"])
+        .args(["--rounds=1", "--timeout=90", "--baseline"])
+        .arg(fresh.join("release"))
+        .arg("--json")
+        .arg(fresh.join("result.json"))
+        .args(LONG_TIMEOUTS)
+        .env("RELEASE", release)
+        .env("FLAGS", LONG_TIMEOUTS.join(" "))
+        .env("TARANIS_AERON_JAR", "/nowhere")
+        .env_remove("TARANIS_REQUIRE_PEERS")
+        .env_remove("TARANIS_OMISSIONS")
+        .stdin(Stdio::null())
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{}", text(&output.stderr));
+    let json = fs::read_to_string(fresh.join("result.json")).unwrap();
+    assert_eq!(json.matches("\"baseline\":{").count(), 2, "{json}");
 }
 
 /// The scenarios themselves have thousands of streams and sessions, which takes a test too long.

@@ -259,7 +259,7 @@ fn requests_are_answered_one_by_one_with_and_without_a_driver() {
     let members = format!("cluster.members=0,{ingress}{}", ",127.0.0.1:0".repeat(4));
     let arguments = ["--config", &config(&disk), "--set", &members];
     let node = DriverProcess::start_command("bin-request", "node", &arguments);
-    let request = ["request", "--ingress-endpoints", &format!("0={ingress}")];
+    let request = ["request", "--endpoints", &format!("0={ingress}")];
     let bid = |id, price| {
         Bid {
             id,

@@ -94,7 +94,7 @@ fn check_leader(leader: &Served, ingress: &str, dead: usize) {
         leader.value(&format!("taranis_cluster_member_{name}{labels}"))
     };
     let start_ms = Now::read().epoch_ms();
-    let bids = format!("auction bid --bids 20 --ingress-endpoints {ingress}");
+    let bids = format!("auction bid --bids 20 --endpoints {ingress}");
     assert_eq!(look(leader.process.dir(), &bids).0, 0);
     wait_for("the dead member lags", || {
         of_dead("lag_bytes") >= Some(20.0 * 64.0) && of_dead("silence_seconds") >= Some(0.5)

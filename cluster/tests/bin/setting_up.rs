@@ -272,12 +272,7 @@ fn a_local_cluster_works_as_printed_survives_a_kill_and_ends_with_ctrl_c() {
         let line = format!("request --endpoints 127.0.0.1:{port} --query bids");
         assert_eq!(run(&line), "5\n");
     }
-    assert!(
-        !run(&format!(
-            "cluster status --ingress-endpoints 0=127.0.0.1:{port}"
-        ))
-        .contains("LEARNER")
-    );
+    assert!(!run(&format!("cluster status --endpoints 0=127.0.0.1:{port}")).contains("LEARNER"));
     assert!(run("cluster status").contains("LEADER"));
     let line = format!(
         "cd '{}'; taranis cluster recording-log --config node-0.toml",

@@ -65,7 +65,7 @@ impl<'a> Shard<'a> {
 
     /// Sends a bid, and checks its number in the auction.
     fn bid(&self, number: usize) {
-        let line = format!("auction bid --ingress-endpoints 0=127.0.0.1:{}", self.port);
+        let line = format!("auction bid --endpoints 0=127.0.0.1:{}", self.port);
         let (_, shown) = look(self.driver.dir(), &line);
         assert!(shown.starts_with(&format!("bid {number}: ")), "{shown}");
     }

@@ -222,10 +222,7 @@ fn nodes_come_and_go_on(dir: &str) {
             assert_eq!(running.0.try_wait().unwrap(), None);
             (look(dir, "health --expect leader").0 == 0).then_some(())
         });
-        let (status, printed) = look(
-            dir,
-            &format!("auction bid --ingress-endpoints 0=127.0.0.1:{port}"),
-        );
+        let (status, printed) = look(dir, &format!("auction bid --endpoints 0=127.0.0.1:{port}"));
         assert!(
             status == 0 && printed.starts_with(&format!("bid {number}: ")),
             "{printed}"

@@ -15,12 +15,7 @@ fn bid(nodes: &Nodes, flags: &str) -> Peer {
     let mut command = nodes.client_command();
     command
         .env("AERON_CLUSTER_MESSAGE_TIMEOUT", "1min")
-        .args([
-            "auction",
-            "bid",
-            "--ingress-endpoints",
-            &nodes.ingress_endpoints,
-        ])
+        .args(["auction", "bid", "--endpoints", &nodes.ingress_endpoints])
         .args(flags.split(' '))
         .arg("--dir")
         .arg(nodes.driver_dir(0));

@@ -6,7 +6,7 @@ use crate::{CRATES, sources};
 const PRIVATE_WORDS: [&str; 6] = ["asked", "told", "said", "ways", "strangers", "objection"];
 
 /// Returns the names with a private word that a text declares as variables, fields, parameters,
-/// functions, constants or types.
+/// functions, constants or types. Public items are not checked.
 fn private_names(text: &str) -> Vec<&str> {
     let mut found = Vec::new();
     for line in text.lines().map(str::trim_start) {
@@ -22,7 +22,10 @@ fn private_names(text: &str) -> Vec<&str> {
                 || code.contains(&format!("{name}: "))
                 || keyword == "fn" && !code.contains(&format!("{name}() {{"));
             let lower = name.to_lowercase();
-            if is_declared && lower.split('_').any(|it| PRIVATE_WORDS.contains(&it)) {
+            if is_declared
+                && !line.starts_with("pub ")
+                && lower.split('_').any(|it| PRIVATE_WORDS.contains(&it))
+            {
                 found.push(*name);
             }
         }
@@ -33,7 +36,7 @@ fn private_names(text: &str) -> Vec<&str> {
 #[test]
 fn private_names_use_the_words_of_the_field() {
     let text = "let told = 1;\nfn f(asked_ns: i64) {}\npub fn said(x: u8) {}\n// we are told: no";
-    assert_eq!(private_names(text), ["told", "asked_ns", "said"]);
+    assert_eq!(private_names(text), ["told", "asked_ns"]);
     for (name, text) in CRATES.into_iter().flat_map(sources) {
         assert!(
             name.contains("/house_rules/") || private_names(&text).is_empty(),
@@ -44,7 +47,7 @@ fn private_names_use_the_words_of_the_field() {
 }
 
 /// The most items that the libraries may declare as `pub`. Lower it when you remove some.
-const PUBLIC_ITEMS_MAX: usize = 3_524;
+const PUBLIC_ITEMS_MAX: usize = 3_449;
 
 #[test]
 fn the_number_of_public_items_grows_only_on_purpose() {

@@ -23,7 +23,7 @@ fn a_member_of_the_library_serves_clients_and_the_remote_tool_under_require() {
     let mut request = nodes.client_command();
     end_with_this_thread(&mut request);
     request.args(["request", "--query", "bids", "--timeout", "20"]);
-    request.args(["--ingress-endpoints", &nodes.ingress_endpoints]);
+    request.args(["--endpoints", &nodes.ingress_endpoints]);
     request.envs([
         ("AERON_DIR", keys.path("no-driver")),
         ("TARANIS_ENCRYPTION", "require".into()),

@@ -218,7 +218,7 @@ impl Site {
             (ran.status == Some(0) || ran.text.contains("to itself")).then_some(())
         });
         self.succeed(&format!(
-            "taranis request --ingress-endpoints {id}={endpoint} --hex {BID}"
+            "taranis request --endpoints {id}={endpoint} --hex {BID}"
         ));
         self.succeed(&format!("taranis cluster snapshot --endpoints {endpoint}"));
     }

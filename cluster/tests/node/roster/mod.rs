@@ -189,7 +189,7 @@ impl Cluster {
         end_with_this_thread(&mut command);
         let endpoints = format!("{via}={}", self.ingress(via));
         command.args(["auction", "bid", "--bids", &count.to_string()]);
-        command.args(["--ingress-endpoints", &endpoints]);
+        command.args(["--endpoints", &endpoints]);
         command.arg("--dir").arg(self.nodes.driver_dir(via));
         command.env("AERON_CLUSTER_MESSAGE_TIMEOUT", "1min");
         self.expect(command, 0, "");
