@@ -12,7 +12,6 @@ mod large_states;
 mod ledger;
 mod programs;
 mod reconnecting;
-mod released_paths;
 mod reservations;
 mod services;
 mod settings_page;
