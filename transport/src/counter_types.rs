@@ -182,6 +182,8 @@ counter_types! {
     LINK_DATAGRAMS = 908, "link-datagrams";
     /// The number of datagrams for one encrypted link that were repeated or not authentic.
     LINK_FAILURES = 909, "link-failures";
+    /// The sign that a driver stays on the loopback interface, or that its encryption is explicitly off.
+    PLAIN_TRAFFIC = 910, "Plain traffic";
     /// An entry of a lookup table that resolves hostnames in place of DNS.
     NAME_ENTRY = 2001, "NameEntry";
 }

@@ -3,7 +3,7 @@
 use taranis_runtime::{clock::Now, cycle::Rng};
 use taranis_transport::{
     client::{Aeron, ExclusivePublication, ImageHandlers, RetriedRequest, Subscription},
-    security::CredentialsSupplier,
+    security::{CredentialsSupplier, channel_for_credentials},
     uri::{ChannelUri, keys},
 };
 
@@ -234,7 +234,10 @@ impl Connect {
             } => {
                 let stream_id = self.context.control_stream_id;
                 let add = || -> Result<_, ArchiveError> {
-                    let channel = channels.request_answered_on(&subscription)?;
+                    let mut channel = channels.request_answered_on(&subscription)?;
+                    if self.supplier.is_some() || !self.credentials.is_empty() {
+                        channel = channel_for_credentials(aeron, &channel)?;
+                    }
                     Ok(aeron.async_add_exclusive_publication(&channel, stream_id)?)
                 };
                 match request.poll(add)? {

@@ -479,6 +479,9 @@ impl Session {
         replication: &Replication<'_>,
         options: &ReplicationOptions<'_>,
     ) -> Result<i64, ArchiveError> {
+        if !options.encoded_credentials.is_empty() {
+            self.check_may_carry_credentials()?;
+        }
         ask!(
             self,
             "replicate request",

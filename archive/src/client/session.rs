@@ -3,8 +3,9 @@
 
 use taranis_runtime::sbe::Message;
 use taranis_transport::{
-    client::{Aeron, ExclusivePublication, Refused, Subscription},
+    client::{Aeron, ClientError, ExclusivePublication, Refused, Subscription},
     log::Action,
+    security::channel_for_credentials,
 };
 
 use super::{error::ArchiveError, subscriptions::RecordingSubscription};
@@ -116,6 +117,15 @@ impl Response {
 }
 
 impl Session {
+    /// Fails unless the requests' channel is safe for credentials as it is.
+    pub(super) fn check_may_carry_credentials(&self) -> Result<(), ClientError> {
+        let channel = self.publication.channel().to_owned();
+        match channel_for_credentials(&self.aeron, &channel)? == channel {
+            true => Ok(()),
+            false => Err(ClientError::PlainCredentials { channel }),
+        }
+    }
+
     pub(super) fn new(
         publication: ExclusivePublication,
         subscription: Subscription,

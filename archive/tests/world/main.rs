@@ -6,6 +6,7 @@
 mod ahead;
 mod changed_settings;
 mod compacting;
+mod credentials;
 mod cutting;
 mod dedicated;
 mod extending;

@@ -5,7 +5,7 @@ use std::mem;
 use taranis_runtime::{cycle::Rng, sbe::Message as _};
 use taranis_transport::{
     client::{Adding, Aeron, ExclusivePublication, Subscription},
-    security::CredentialsSupplier,
+    security::{CredentialsSupplier, channel_for_credentials},
     uri::{ChannelUri, keys},
 };
 
@@ -243,6 +243,10 @@ impl Sources {
         let mut supplier = contexts.credentials.as_ref().map(Credentials::supplier);
         let supplied = supplier.as_mut().map(|it| it.encoded_credentials());
         let set = contexts.backup.credentials.as_bytes();
+        let mut channel = channel.to_string();
+        if supplier.is_some() || !set.is_empty() {
+            channel = channel_for_credentials(aeron, &channel)?;
+        }
         let query = BackupQuery {
             correlation_id: aeron.next_correlation_id(),
             response_stream_id: stream_id,
@@ -261,7 +265,7 @@ impl Sources {
             endpoint,
             since_ns: ctx.now_ns,
             publication: Adding::Pending(
-                aeron.async_add_exclusive_publication(&channel.to_string(), stream_id)?,
+                aeron.async_add_exclusive_publication(&channel, stream_id)?,
             ),
             correlation_id: query.correlation_id,
             unsent: Some([query.to_vec(), progress.to_vec()].concat()),

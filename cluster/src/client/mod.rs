@@ -37,6 +37,7 @@ mod machine;
 mod non_blocking;
 mod pending_ingress;
 mod poll_outcome;
+mod protection;
 mod queries;
 mod requester;
 mod session;

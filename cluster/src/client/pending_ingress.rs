@@ -8,12 +8,14 @@ use super::{
     endpoints::{Endpoints, following_name},
     error::ClusterError,
     local::ipc_ingress,
+    protection::protect,
 };
 
 /// An ingress publication to one member. Adding it is retried after temporary errors.
 #[derive(Debug)]
 pub(crate) struct PendingIngress {
     pub(super) member_id: i32,
+    pub(super) has_credentials: bool,
     follows_name: bool,
     state: State,
 }
@@ -31,6 +33,7 @@ impl PendingIngress {
     pub(super) const fn to(member_id: i32) -> Self {
         Self {
             member_id,
+            has_credentials: false,
             follows_name: false,
             state: State::Adding(RetriedRequest::unsent()),
         }
@@ -61,6 +64,7 @@ impl PendingIngress {
             }
             let local = ipc_ingress(&context.ingress_channel, self.member_id);
             let (channel, stream_id) = local.unwrap_or((channel, context.ingress_stream_id));
+            let channel = protect(aeron, channel, self.has_credentials)?;
             let add = || aeron.async_add_exclusive_publication(&channel, stream_id);
             return match request.send(add) {
                 Err(error) if !error.is_temporary() => Err(error.into()),

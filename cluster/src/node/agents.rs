@@ -22,7 +22,10 @@ use taranis_transport::{
     __private::SendHold,
     client::{Aeron, ClientConductor, Context},
     cnc::DriverHeartbeat,
-    driver::{MediaDriver, TerminationRule, TerminationValidator},
+    driver::{
+        MediaDriver, TerminationRule, TerminationValidator,
+        encryption::{EncryptionMode, PlainTraffic, PlainTrafficChoice},
+    },
     security::AccessControl,
 };
 
@@ -91,7 +94,7 @@ pub(crate) fn driver(
     settings: &NodeSettings,
     environment: &mut Environment,
     halt: Halt,
-) -> Result<(Agents, DriverHeartbeat, SendHold), NodeError> {
+) -> Result<(Agents, DriverHeartbeat, SendHold, PlainTrafficChoice), NodeError> {
     let encryption = super::encryption::load(settings, environment)?;
     let mut driver_settings = mtu::driver_settings(settings);
     if environment.network != Network::Simulated {
@@ -123,6 +126,10 @@ pub(crate) fn driver(
     let driver_heartbeat = driver.conductor.driver_heartbeat();
     let events = driver.conductor.take_event_log();
     let send_hold = SendHold::of(&driver.sender);
+    let plain_traffic = PlainTrafficChoice::of(&driver.conductor);
+    if is_encryption_off(settings) {
+        plain_traffic.choose(PlainTraffic::Anywhere);
+    }
     let mut agents: Agents = vec![
         ("conductor", Box::new(driver.conductor)),
         ("sender", Box::new(driver.sender)),
@@ -135,7 +142,11 @@ pub(crate) fn driver(
         let writer = EventWriter::open(events, &settings.process)?;
         agents.push((event_log::ROLE, Box::new(writer)));
     }
-    Ok((agents, driver_heartbeat, send_hold))
+    Ok((agents, driver_heartbeat, send_hold, plain_traffic))
+}
+
+fn is_encryption_off(settings: &NodeSettings) -> bool {
+    settings.added.encryption.mode == Some(EncryptionMode::Off)
 }
 
 /// Builds an archive's agents and repairs its catalog. The archive uses the driver that the
@@ -351,6 +362,7 @@ pub(crate) fn archive_client(settings: &NodeSettings) -> ArchiveContext {
 pub(crate) fn client_context(settings: &NodeSettings, name: &str) -> Context {
     Context {
         client_name: name.to_owned(),
+        plain_credentials: is_encryption_off(settings),
         ..Context::new(settings.aeron_dir())
     }
 }

@@ -29,7 +29,7 @@ use taranis_transport::{
 use super::{
     agents::{self, Agents, Connected, MODULE_ROLE, client_context, service_roles},
     application::{OwnMember, Placements},
-    checks::shared_driver::DriverClaims,
+    checks::{Part, shared_driver::DriverClaims},
     directories::{LockedDirectory, Role, hold},
     encryption::check_driver,
     environment::{Environment, Network},
@@ -221,9 +221,10 @@ impl NodeBuilder {
             self.wakers = Some(EarlyWakers::new(&settings.process, &directory));
         }
 
-        let (made, driver_heartbeat, send_hold) =
+        let (made, driver_heartbeat, send_hold, plain_traffic) =
             agents::driver(settings, &mut self.environment, self.halt.clone())?;
         (self.driver_heartbeat, self.send_hold) = (Some(driver_heartbeat), Some(send_hold));
+        self.security.plain_traffic = plain_traffic;
         self.agents.extend(made);
         if self.environment.network != Network::Simulated {
             self.add(
@@ -246,6 +247,8 @@ impl NodeBuilder {
     /// [`NodeError::Archive`] if the archive cannot be opened.
     pub fn add_archive(&mut self, settings: &NodeSettings) -> Result<(), NodeError> {
         self.use_driver(settings)?;
+        self.security
+            .admit(Part::Archive, settings, &self.environment)?;
         Role::Archive.check(&*self.environment.disk, &settings.archive.storage.dir)?;
         let before = self.hold("archive.dir", &settings.archive.storage.dir, LOCK_FILE_NAME)?;
         self.claims.add_archive(settings, &self.environment)?;
@@ -317,7 +320,7 @@ impl NodeBuilder {
     /// decides which clients may open a session, and which may request a snapshot.
     ///
     /// All members must make the same decisions. An authenticator that is set here takes precedence
-    /// over the file in `cluster.users`.
+    /// over the file in `cluster.users`. On a network without encryption, the archive needs one too.
     ///
     /// ```no_run
     /// # use taranis_cluster::node::NodeBuilder;
@@ -399,6 +402,8 @@ impl NodeBuilder {
         service: Option<Box<dyn ClusteredService>>,
     ) -> Result<(), NodeError> {
         self.use_driver(settings)?;
+        self.security
+            .admit(Part::Member, settings, &self.environment)?;
         let before = self.hold_cluster_dir(settings)?;
         self.claims.add_member(settings, &self.environment)?;
         self.components.push(Component::member(settings));
@@ -454,6 +459,8 @@ impl NodeBuilder {
     /// if a member uses or has used the directory.
     pub fn add_backup(&mut self, settings: &NodeSettings) -> Result<(), NodeError> {
         self.use_driver(settings)?;
+        self.security
+            .admit(Part::Backup, settings, &self.environment)?;
         let before = self.hold_cluster_dir(settings)?;
         self.add_flushes();
         self.claims.add_backup(settings, &self.environment)?;

@@ -9,7 +9,7 @@ use taranis_transport::{
     security::{AccessControl, Authenticator, Verdict},
 };
 
-use super::{NodeBuilder, NodeSettings, environment::Environment};
+use super::{NodeBuilder, NodeSettings, checks::Part, environment::Environment};
 
 /// Opening an archive with many recordings can take longer than the driver timeout. A client
 /// that connects afterwards must still find the driver's heartbeat recent.
@@ -75,6 +75,36 @@ fn the_admin_agent_does_not_refuse_settings_that_work_without_it() {
     settings.cluster.context.ingress_stream_id = 7;
     settings.added.admin.stream_id = 7;
     assert_eq!(count_agents(&settings, none()), None);
+}
+
+/// Nothing runs here, so nothing is bound or sent.
+#[test]
+fn a_member_that_authenticates_is_refused_if_its_archive_is_open_to_a_network() {
+    let fresh = FreshDir::on_disk("parts-open-archive");
+    let refusal = |host: &str, more: &[(&str, &str)]| {
+        let mut settings = NodeSettings::default().with_data_dir(fresh.path());
+        let members = format!("0{}", format!(",{host}:0").repeat(5));
+        let given = [("cluster.members", &*members), ("encryption.mode", "off")];
+        for (name, value) in given.iter().chain(more) {
+            settings.set(name, value).unwrap();
+        }
+        let mut builder = NodeBuilder::without_signals();
+        builder.set_cluster_access_control(AccessControl {
+            authenticator: Some(Box::new(RejectsAll)),
+            ..AccessControl::default()
+        });
+        let admitted = (builder.security).admit(Part::Member, &settings, &builder.environment);
+        admitted.err().map(|it| it.to_string())
+    };
+    assert!(refusal("192.0.2.1", &[]).is_some_and(|it| it.contains("archive.users is not set")));
+    assert!(refusal("127.0.0.1", &[("cluster.users", "users")]).is_some());
+    assert_eq!(refusal("127.0.0.1", &[]), None);
+    for more in [
+        ("archive.credentials", "node:secret"),
+        ("encryption.mode", "require"),
+    ] {
+        assert_eq!(refusal("192.0.2.1", &[more]), None);
+    }
 }
 
 /// Connects a client to a driver that has not been started yet, and starts the driver with or without

@@ -26,9 +26,10 @@ settings! {
     /// The encryption and mutual authentication of the UDP traffic between drivers.
     pub struct EncryptionSection {
         /// Whether the driver encrypts its UDP channels. `prefer` also sends and accepts plain
-        /// traffic, and is meant only for the change between the other two.
-        pub mode: EncryptionMode = "off", env "TARANIS_ENCRYPTION",
-            allowed "off, prefer or require";
+        /// traffic, and is meant only for the change between the other two. If empty, it is `require`
+        /// with keys. Without keys, a member, a backup or an archive then uses only loopback addresses.
+        pub mode: Option<EncryptionMode> = "", env "TARANIS_ENCRYPTION",
+            allowed "off, prefer, require or empty";
         /// The file with this driver's private key, from `taranis keys new`.
         pub key: Option<PathBuf> = "", env "TARANIS_ENCRYPTION_KEY", allowed "a path";
         /// The file of trusted drivers, with one line from `taranis keys show` for each key.
@@ -52,8 +53,19 @@ settings! {
 }
 
 impl EncryptionSection {
+    /// Returns the mode that the user has chosen, by its name or by giving keys.
+    pub(crate) fn chosen_mode(&self) -> Option<EncryptionMode> {
+        let has_keys = self.key.is_some() || self.trusted.is_some();
+        (self.mode).or_else(|| has_keys.then_some(EncryptionMode::Require))
+    }
+
+    /// Returns the mode in which the driver runs.
+    pub(crate) fn mode(&self) -> EncryptionMode {
+        self.chosen_mode().unwrap_or(EncryptionMode::Off)
+    }
+
     pub(super) fn take(&mut self, settings: EncryptionSettings) {
-        (self.mode, self.cipher) = (settings.mode, settings.cipher);
+        (self.mode, self.cipher) = (Some(settings.mode), settings.cipher);
         (self.key, self.trusted) = (Some(settings.key), Some(settings.trusted));
         (self.peers, self.plain_channels) = (settings.peers, settings.plain_channels);
     }
@@ -72,7 +84,7 @@ pub(super) fn open_ingress(settings: &mut NodeSettings) {
     let section = &settings.added.encryption;
     let channel = &mut settings.cluster.context.ingress_channel;
     let peers = format!("{},{}", members(section).show(), section.clients.show());
-    if section.mode != EncryptionMode::Off
+    if section.mode() != EncryptionMode::Off
         && let Ok(mut uri) = ChannelUri::parse(channel)
         && uri.is_udp()
         && !uri.contains(keys::PEERS)
@@ -131,7 +143,7 @@ fn is_only_a_clients(key: &PrivateKey, section: &EncryptionSection) -> bool {
 /// Returns the settings of the driver's encryption, unless that is off.
 pub(crate) fn of_driver(node: &NodeSettings) -> Result<Option<EncryptionSettings>, NodeError> {
     let section = &node.added.encryption;
-    if section.mode == EncryptionMode::Off {
+    if section.mode() == EncryptionMode::Off {
         warn_of_unused_keys(section);
         return Ok(None);
     }
@@ -152,7 +164,7 @@ pub(crate) fn of_driver(node: &NodeSettings) -> Result<Option<EncryptionSettings
         return Err(NodeError::Settings(faults.collect()));
     };
     let mut settings = EncryptionSettings::new(key, trusted);
-    (settings.mode, settings.cipher) = (section.mode, section.cipher);
+    (settings.mode, settings.cipher) = (section.mode(), section.cipher);
     settings.plain_channels = section.plain_channels;
     settings.peers = default_peers(node);
     Ok(Some(settings))
@@ -172,7 +184,7 @@ fn warn_of_unused_keys(section: &EncryptionSection) {
     if section.key.is_some() || section.trusted.is_some() {
         tracing::warn!(
             "encryption.key and encryption.trusted have no effect, because encryption.mode is \
-             off; set it to require to encrypt the traffic"
+             off; remove that setting to encrypt the traffic"
         );
     }
 }
@@ -185,7 +197,7 @@ pub(super) fn check_driver(
 ) -> Result<(), NodeError> {
     let section = &settings.added.encryption;
     let is_own = builder.driver_directory.is_some();
-    if section.mode == EncryptionMode::Off {
+    if section.mode() == EncryptionMode::Off {
         if !is_own {
             warn_of_unused_keys(section);
         }
@@ -207,7 +219,7 @@ pub(super) fn check_driver(
 pub fn check_driver_against_variables(directory: &Path) -> Result<(), NodeError> {
     let mut section = EncryptionSection::default();
     NodeError::refuse_any(apply_env(&mut section, system_environment))?;
-    if section.mode == EncryptionMode::Off {
+    if section.mode() == EncryptionMode::Off {
         warn_of_unused_keys(&section);
         return Ok(());
     }
@@ -247,9 +259,9 @@ fn compare(
     announced: Option<Announcement>,
     directory: &Path,
 ) -> Result<(), NodeError> {
-    let (mode, directory) = (section.mode.show(), directory.display());
+    let (mode, directory) = (section.mode().show(), directory.display());
     let shortfall = match announced {
-        None => "has encryption.mode=off".to_owned(),
+        None => "has no encryption".to_owned(),
         Some(Announcement { mode: None, .. }) => {
             tracing::warn!(
                 "the driver in {directory} has encryption, but is too old to report its settings; \
@@ -257,7 +269,7 @@ fn compare(
             );
             return Ok(());
         }
-        Some(it) if it.mode != Some(section.mode) && it.mode == Some(EncryptionMode::Prefer) => {
+        Some(it) if it.mode != Some(section.mode()) && it.mode == Some(EncryptionMode::Prefer) => {
             "has encryption.mode=prefer".to_owned()
         }
         Some(it) if it.admits_everybody && !peers.is_everybody() => format!(
@@ -273,7 +285,7 @@ fn compare(
         "encryption.mode is {mode}, but the driver in {directory} {shortfall}; start that driver \
          with the same encryption settings"
     );
-    if section.mode == EncryptionMode::Require {
+    if section.mode() == EncryptionMode::Require {
         return Err(NodeError::contradiction(text));
     }
     tracing::warn!("{text}");

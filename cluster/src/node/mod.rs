@@ -45,7 +45,7 @@ mod supervisor;
 mod wakers;
 
 pub use crate::consensus::members::{BadMembers, Member, Members};
-pub(crate) use agents::archive_client;
+pub(crate) use agents::{archive_client, client_context};
 pub use application::{AgentThread, MemberStatus};
 pub use builder::NodeBuilder;
 pub(crate) use encryption::{encrypt_for_members, of_driver as encryption_of_driver};

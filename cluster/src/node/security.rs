@@ -2,14 +2,22 @@
 
 use std::{io::ErrorKind, path::Path};
 
-use taranis_transport::security::{
-    AccessControl, Authenticator, PasswordQueue, PasswordWorker, UserAuthenticator, Users,
+use taranis_transport::{
+    driver::encryption::{PlainTraffic, PlainTrafficChoice},
+    security::{
+        AccessControl, Authenticator, PasswordQueue, PasswordWorker, UserAuthenticator, Users,
+    },
 };
 
 use super::{
     agents::{Agents, CredentialOverrides},
-    environment::Environment,
+    checks::{
+        Part,
+        open_archive::{self, Logins},
+    },
+    environment::{Environment, Network},
     error::NodeError,
+    settings::NodeSettings,
 };
 
 /// What the application has set, and the authenticators for the users files of the settings.
@@ -19,12 +27,49 @@ pub(crate) struct Security {
     pub(super) archive: AccessControl,
     pub(super) cluster: AccessControl,
     pub(super) credentials: CredentialOverrides,
+    /// The choice for the driver in this process, if there is one.
+    pub(super) plain_traffic: PlainTrafficChoice,
+    /// Whether the archive in this process authenticates its clients, once it has been added.
+    has_archive_login: Option<bool>,
     /// The queue of the password verification worker. It is created when the first users file is
     /// loaded.
     passwords: Option<PasswordQueue>,
 }
 
 impl Security {
+    /// Prepares for a component that is about to be added. Unless the settings choose a mode of encryption,
+    /// the driver in this process then stays on the loopback interface.
+    pub(super) fn admit(
+        &mut self,
+        part: Part,
+        settings: &NodeSettings,
+        environment: &Environment,
+    ) -> Result<(), NodeError> {
+        if settings.added.encryption.chosen_mode().is_none() {
+            self.plain_traffic.choose(PlainTraffic::Loopback);
+        }
+        if environment.network == Network::Simulated {
+            return Ok(());
+        }
+        let access = &settings.archive.access;
+        if part == Part::Archive {
+            self.has_archive_login =
+                Some(self.archive.authenticator.is_some() || access.users.is_some());
+        }
+        // An archive in another process admits a component without credentials only if it admits anybody.
+        let has_credentials =
+            self.credentials.to_archives.is_some() || !access.credentials.as_bytes().is_empty();
+        let logins = Logins {
+            at_archive: self.has_archive_login.unwrap_or(has_credentials),
+            by_application: match part {
+                Part::Archive => false,
+                Part::Member => self.cluster.authenticator.is_some(),
+                Part::Backup => self.credentials.to_members.is_some(),
+            },
+        };
+        open_archive::check(&settings.filled(), logins)
+    }
+
     /// Returns an authenticator for the users in `file`, if there is one. The first file adds the
     /// password verification worker to `agents`.
     pub(super) fn users(

@@ -11,14 +11,15 @@ use taranis_runtime::{
     mem::{RegionMapper, error_log::ErrorLogReader},
 };
 use taranis_transport::{
-    client::{Aeron, Client, Context, Handlers},
+    client::{Aeron, Client, Handlers},
     cnc::{CNC_FILE, CncProbe, probe_cnc},
     driver::encryption::EncryptionSettings,
 };
 
 use super::remote::{link::printable, random};
 use crate::node::{
-    NodeBuilder, NodeError, NodeSettings, Running, ThreadingMode, encrypt_for_members,
+    NodeBuilder, NodeError, NodeSettings, Running, ThreadingMode, client_context,
+    encrypt_for_members,
 };
 
 /// The name of the driver's own directory, inside the private one.
@@ -64,7 +65,7 @@ impl PrivateDriver {
         add(&mut builder, &settings)?;
         let running = builder.run(&settings.process)?;
         Ok(Self {
-            client: Client::launch(Context::new(settings.aeron_dir()), Handlers::default())?,
+            client: Client::launch(client_context(&settings, ""), Handlers::default())?,
             running,
             directory,
         })

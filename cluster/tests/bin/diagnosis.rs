@@ -32,7 +32,7 @@ fn the_doctor_checks_this_host_against_the_settings_and_leaves_nothing_behind() 
     let log = "--set=cluster.log_channel=aeron:udp?term-length=64k";
     let node = ["--config", &config, "--dir", dir.to_str().unwrap(), log];
     let (status, found) = doctor(&node);
-    assert_eq!((status, found.len()), (0, 26), "{found:?}");
+    assert_eq!((status, found.len()), (0, 28), "{found:?}");
     for row in found.values() {
         assert_eq!(row["status"] == "ok", row["advice"].is_null(), "{row}");
     }
@@ -111,7 +111,8 @@ fn a_bundle_of_a_live_or_dead_node_has_its_state_and_no_secrets() {
     let disk = FreshDir::on_disk("bin-bundle");
     let (config, users) = (config(&disk), disk.join("users"));
     fs::write(&users, format!("ann:{HASH}\n")).unwrap();
-    let secret = "[archive]\ncredentials = \"node:planted-in-file\"\n";
+    let secret =
+        "[archive]\ncontrol_channel_enabled = false\ncredentials = \"node:planted-in-file\"\n";
     let toml = fs::read_to_string(&config)
         .unwrap()
         .replace("[archive]\n", secret);

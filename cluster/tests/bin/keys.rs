@@ -122,7 +122,7 @@ fn a_process_that_requires_encryption_refuses_a_running_driver_with_weaker_setti
     let ([key, trusted], config) = (own_key(&files), config(&files));
     let require = "--set=encryption.mode=require";
     for (mode, words) in [
-        ("off", "has encryption.mode=off"),
+        ("off", "has no encryption"),
         ("prefer", "has encryption.mode=prefer"),
         ("require", "admits every trusted driver"),
     ] {
@@ -140,10 +140,29 @@ fn a_process_that_requires_encryption_refuses_a_running_driver_with_weaker_setti
 }
 
 #[test]
-fn keys_without_a_mode_are_reported() {
+fn keys_without_a_mode_require_encryption() {
     let files = FreshDir::in_shm("keys-no-mode");
     let [key, trusted] = own_key(&files);
-    let mut driver = DriverProcess::start("keys-no-mode-driver", &[&key, &trusted]);
+    let dir = format!("--dir={}", files.join("driver").display());
+    assert_refused(&["driver", &dir, &key], "encryption.trusted is not set");
+    assert_refused(&["driver", &dir, &trusted], "encryption.key is not set");
+    let publish = |driver: &DriverProcess| {
+        let mut command = taranis(&["pub", "aeron:ipc", "--timeout=1", "--dir", driver.dir()]);
+        command.env("TARANIS_ENCRYPTION_KEY", files.join("ann"));
+        text(&command.output().unwrap().stderr)
+    };
+    let plain = DriverProcess::start("keys-no-mode-plain", &[]);
+    assert!(publish(&plain).contains("encryption.mode is require"));
+    let encrypted = DriverProcess::start("keys-no-mode-driver", &[&key, &trusted]);
+    assert!(!publish(&encrypted).contains("encryption.mode"));
+}
+
+#[test]
+fn keys_are_reported_if_encryption_is_off() {
+    let files = FreshDir::in_shm("keys-off");
+    let [key, trusted] = own_key(&files);
+    let flags = ["--set=encryption.mode=off", &key, &trusted];
+    let mut driver = DriverProcess::start("keys-off-driver", &flags);
     driver.signal("TERM");
     let (_, _, log) = driver.ended();
     assert!(log.contains("encryption.mode is off"), "{log}");
@@ -178,7 +197,7 @@ fn files_that_grant_access_are_refused_if_anybody_may_write_them() {
     let node = ["node", "--config", &config, "--dir", dir.to_str().unwrap()];
     let users = format!("--set=cluster.users={}", path.display());
     for flags in [
-        &[&*users][..],
+        &[&*users, "--set=archive.control_channel_enabled=false"][..],
         &["--set=encryption.mode=require", &key, &trusted],
     ] {
         assert_refused(&[&node, flags].concat(), "its mode 0666 lets any user");

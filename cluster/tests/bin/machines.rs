@@ -44,10 +44,10 @@ echo ready
 "#;
 
 /// The output of the commands that a script has run with `show NAME COMMAND…`.
-struct Shown(String);
+pub(crate) struct Shown(String);
 
 impl Shown {
-    fn by(script: &str) -> Option<Self> {
+    pub(crate) fn by(script: &str) -> Option<Self> {
         let mut command = Command::new("timeout");
         end_with_this_thread(&mut command);
         command
@@ -72,14 +72,14 @@ impl Shown {
         Some(Self(printed))
     }
 
-    fn of(&self, name: &str) -> &str {
+    pub(crate) fn of(&self, name: &str) -> &str {
         let mut sections = self.0.split("=== ");
         let found = sections.find_map(|it| it.strip_prefix(name)?.strip_prefix('\n'));
         found.unwrap()
     }
 
     #[track_caller]
-    fn assert(&self, name: &str, parts: &[&str]) {
+    pub(crate) fn assert(&self, name: &str, parts: &[&str]) {
         let output = self.of(name);
         let has_all = parts.iter().all(|it| output.contains(it));
         assert!(has_all, "{name} lacks one of {parts:?}:\n{}", self.0);

@@ -10,6 +10,8 @@ mod demo;
 mod diagnosis;
 mod documents;
 mod driver;
+#[cfg(feature = "encryption")]
+mod exposure;
 mod harness;
 mod java_modules;
 #[cfg(feature = "encryption")]

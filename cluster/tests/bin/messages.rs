@@ -315,7 +315,10 @@ fn requests_and_bids_log_in_with_the_flags_of_the_admin_commands() {
     let hash = "$2y$04$aIEZqjCT4k.SKjGG5o4EIepZ/3XZPdkygEcbsFsoXxIfRzPig0GYG";
     std::fs::write(&users, format!("ann:{hash}\n")).unwrap();
     let users = format!("cluster.users={}", users.display());
-    let arguments = ["--config", &config, "--set", &members, "--set", &users];
+    let closed = "--set=archive.control_channel_enabled=false";
+    let arguments = [
+        "--config", &config, "--set", &members, "--set", &users, closed,
+    ];
     let node = DriverProcess::start_command("bin-request-user", "node", &arguments);
     for (text, status) in [("secret\r\n", 0), ("wrong\n", 1)] {
         std::fs::write(&password, text).unwrap();

@@ -32,6 +32,9 @@ pub(crate) const LONG_TIMEOUTS: [(&str, &str); 2] = [
 /// The default threading mode. Other tests use `AUTO`, which saves a small machine most wake-ups.
 pub(crate) const DEDICATED: (&str, &str) = ("process", "threading_mode = \"DEDICATED\"");
 
+/// The first line of the settings of a node whose addresses are not on the loopback interface.
+pub(crate) const UNENCRYPTED: &str = "encryption.mode = \"off\"\n";
+
 /// The state of one node's auction, read from its counters of types 1201 to 1203.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Auction {
@@ -125,7 +128,9 @@ impl Nodes {
             let driver_dir = shm.join(format!("driver{id}"));
             let config = disk.join(format!("node{id}.toml"));
             let text = config_text(id, &members.join("|"), (&driver_dir, disk.path()), more);
-            fs::write(&config, text).unwrap();
+            let is_on_network = hosts.is_some() || more.iter().any(|(_, it)| it.contains("=224."));
+            let first = if is_on_network { UNENCRYPTED } else { "" };
+            fs::write(&config, format!("{first}{text}")).unwrap();
             Node {
                 process: LocalNode::new(config.with_extension("log")),
                 config,
@@ -176,11 +181,12 @@ impl Nodes {
     /// Returns a command that runs `taranis` on a host.
     pub(crate) fn command(&self, host: usize) -> Command {
         let taranis = env!("CARGO_BIN_EXE_taranis");
-        let hosts = self.hosts.as_ref();
-        hosts.map_or_else(
-            || Command::new(taranis),
-            |hosts| hosts.command(host, taranis),
-        )
+        let Some(hosts) = &self.hosts else {
+            return Command::new(taranis);
+        };
+        let mut command = hosts.command(host, taranis);
+        command.env("TARANIS_ENCRYPTION", "off");
+        command
     }
 
     /// Returns the hosts of nodes that run in network namespaces.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use taranis_runtime::{
     clock::Now,
+    config::{Setting as _, system_environment},
     mem::{RegionMapper, counters::CountersReader},
     wakers::RemoteWaker,
 };
@@ -24,6 +25,7 @@ use crate::{
     cnc::presence::Presence,
     cnc::{Attach, SemanticVersion},
     counters::{KEY_LENGTH, LABEL_MAX, SystemCounter, type_id},
+    driver::encryption::EncryptionMode,
 };
 
 /// The first control protocol version that supports requests for a session id.
@@ -47,8 +49,11 @@ impl Connect {
     ///
     /// # Errors
     /// [`ClientError::Config`] if the settings are invalid.
-    pub fn new(context: Context, handlers: Handlers, now: Now) -> Result<Self, ClientError> {
+    pub fn new(mut context: Context, handlers: Handlers, now: Now) -> Result<Self, ClientError> {
         context.check()?;
+        let mode = system_environment("TARANIS_ENCRYPTION");
+        context.plain_credentials |=
+            mode.and_then(|it| EncryptionMode::parse(&it)) == Some(EncryptionMode::Off);
         Ok(Self {
             attach: Attach::new(
                 context.cnc_path(),
@@ -328,6 +333,10 @@ impl Aeron {
         if let Some(alarm) = self.link().alarm.get() {
             alarm.wake_if_new_events();
         }
+    }
+
+    pub(crate) fn allows_plain_credentials(&self) -> bool {
+        self.link().plain_credentials
     }
 
     #[inline]

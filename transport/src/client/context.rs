@@ -92,6 +92,9 @@ settings! {
         /// Whether to touch every page of a log buffer when it is mapped, to avoid page faults on
         /// the data path.
         pub pre_touch_mapped_memory: bool = "false", env "AERON_CLIENT_PRE_TOUCH_MAPPED_MEMORY", allowed "true or false";
+        /// Whether credentials may go to other machines through a driver without encryption, such as
+        /// Aeron's. `TARANIS_ENCRYPTION=off` allows that too.
+        pub plain_credentials: bool = "false", env none, allowed "true or false";
     }
 }
 

@@ -132,6 +132,16 @@ pub enum ClientError {
         /// The rule that the value must satisfy.
         rule: &'static str,
     },
+    /// Credentials were not sent, because the channel is neither encrypted nor local.
+    #[error(
+        "ERROR - credentials are not sent unencrypted to {channel}, which may be another machine; give the \
+         media driver keys (--key, or encryption.key and encryption.trusted), or set encryption.mode = \"off\" \
+         (TARANIS_ENCRYPTION=off) on a network that you trust"
+    )]
+    PlainCredentials {
+        /// The channel that would have carried them.
+        channel: String,
+    },
     /// The conductor's thread could not be started.
     #[error("ERROR - cannot start the client conductor's thread: {0}")]
     Thread(#[source] io::Error),

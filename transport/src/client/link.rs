@@ -42,6 +42,7 @@ pub(crate) struct Link {
     pub(super) event_tail: Word64,
     /// Wakes the conductor. It is set only if the conductor sleeps on a dedicated thread.
     pub(super) alarm: OnceLock<Arc<ConductorWaker>>,
+    pub(super) plain_credentials: bool,
     requests: Sender<Request>,
 }
 
@@ -52,6 +53,7 @@ impl Link {
         counters: CountersReader,
         remote_waker: Option<Arc<RemoteWaker>>,
         event_tail: Word64,
+        plain_credentials: bool,
     ) -> (Arc<Self>, Receiver<Request>) {
         let (requests, receiver) = bounded(REQUESTS_MAX);
         let link = Self {
@@ -62,6 +64,7 @@ impl Link {
             remote_waker,
             event_tail,
             alarm: OnceLock::new(),
+            plain_credentials,
             requests,
         };
         (Arc::new(link), receiver)

@@ -408,7 +408,7 @@ mod tests {
         let cnc = cnc.cnc().clone();
         let (values, metadata) = (cnc.counters_values(), cnc.counters_metadata());
         let counters = CountersReader::open(values.clone(), metadata.clone()).unwrap();
-        Link::new(1, cnc, counters, None, Word64::alone(0)).0
+        Link::new(1, cnc, counters, None, Word64::alone(0), false).0
     }
 
     fn image() -> ImageInfo {

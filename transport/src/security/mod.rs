@@ -15,6 +15,7 @@
 mod access_control;
 mod authenticator;
 mod authorisation;
+mod channels;
 mod credentials;
 mod passwords;
 mod secret;
@@ -23,6 +24,7 @@ pub(crate) mod users;
 pub use access_control::AccessControl;
 pub use authenticator::{Authenticator, PRINCIPAL_MAX, Verdict};
 pub use authorisation::AuthorisationService;
+pub use channels::{channel_for_credentials, is_loopback_endpoint};
 pub use credentials::CredentialsSupplier;
 pub use passwords::{PasswordQueue, PasswordWorker, UserAuthenticator};
 pub use secret::Secret;

@@ -21,6 +21,7 @@ pub(crate) struct Contacts {
     contacted: Vec<Contact>,
     /// The second endpoints of members that may be reachable at either.
     alternatives: Endpoints,
+    pub(super) has_credentials: bool,
 }
 
 #[derive(Debug)]
@@ -106,6 +107,7 @@ impl Contacts {
             } else {
                 endpoints
             };
+            sought.has_credentials = self.has_credentials;
             match sought.advance(aeron, (context, endpoints)) {
                 Err(error) if sought.is_refused() && left > 1 => {
                     left -= 1;

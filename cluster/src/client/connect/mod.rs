@@ -255,6 +255,8 @@ impl Connect {
             self.contacts.ask_again(&self.endpoints);
         }
         if now.mono_ns >= self.paused_until_ns {
+            self.contacts.has_credentials =
+                self.credentials.is_some() || !self.context.credentials.as_bytes().is_empty();
             self.contacts
                 .advance(aeron, (&self.context, &self.endpoints))?;
         }

@@ -14,6 +14,7 @@ use taranis_transport::{
     uri::{ChannelUri, Host, HostPort, keys},
 };
 
+use super::Part;
 use crate::{
     consensus::members::Member,
     node::{error::advised, settings::NodeSettings},
@@ -31,6 +32,15 @@ pub(crate) struct Listener {
     pub(super) endpoint: String,
     /// The setting and its value, as an error message names them.
     pub(crate) setting: String,
+}
+
+/// Returns the endpoints of a component.
+pub(super) fn of(part: Part, settings: &NodeSettings) -> Vec<Listener> {
+    match part {
+        Part::Archive => of_archive(settings),
+        Part::Member => of_module(settings),
+        Part::Backup => of_backup(settings),
+    }
 }
 
 /// Returns the endpoints of the archive.
@@ -104,8 +114,46 @@ pub(crate) fn of_module(settings: &NodeSettings) -> Vec<Listener> {
     all.into_iter().flatten().collect()
 }
 
+/// Returns the further endpoints that a member may bind, as a leader or once it has other members.
+pub(super) fn of_module_on_demand(settings: &NodeSettings) -> Vec<Listener> {
+    let context = &settings.cluster.context;
+    let Some(own) = own_member(settings) else {
+        return Vec::new();
+    };
+    let is_ipc = ChannelUri::parse(&context.ingress_channel).is_ok_and(|it| it.is_ipc());
+    let has_admin_socket = is_ipc && settings.added.admin.enabled;
+    let entry = [
+        ("ingress", has_admin_socket.then_some(&own.ingress)),
+        ("log", Some(&own.log)),
+        ("catchup", Some(&own.catchup)),
+        ("archive response", own.archive_response.as_ref()),
+        ("egress response", own.egress_response.as_ref()),
+    ];
+    let entry = (entry.into_iter()).filter_map(|(name, at)| Some(in_members(own, name, at?)));
+    let channels = [
+        ("cluster.ingress_channel", &context.ingress_channel),
+        ("cluster.egress_channel", &context.egress_channel),
+        ("cluster.consensus_channel", &context.consensus_channel),
+        ("cluster.log_channel", &context.log_channel),
+        ("cluster.replication_channel", &context.replication_channel),
+    ];
+    let channels = channels.into_iter().flat_map(|(setting, channel)| {
+        [keys::ENDPOINT, keys::CONTROL].map(|key| in_channel(setting, channel, key))
+    });
+    entry.chain(channels.flatten()).collect()
+}
+
+/// Returns the endpoint of the driver's name gossip.
+pub(super) fn of_resolver(settings: &NodeSettings) -> Option<Listener> {
+    let at = settings.driver.resolver_interface.as_ref()?;
+    Some(Listener {
+        endpoint: at.clone(),
+        setting: format!("driver.resolver_interface=`{at}`"),
+    })
+}
+
 /// Returns the endpoints of the cluster backup.
-pub(crate) fn of_backup(settings: &NodeSettings) -> Vec<Listener> {
+fn of_backup(settings: &NodeSettings) -> Vec<Listener> {
     let endpoints = [
         ("endpoint", &settings.backup.endpoint),
         ("catchup_endpoint", &settings.backup.catchup_endpoint),

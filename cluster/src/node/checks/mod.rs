@@ -7,6 +7,7 @@
 mod cgroup;
 pub(super) mod channels;
 pub(crate) mod example;
+mod exposure;
 pub(crate) mod file_systems;
 pub(crate) mod finding;
 pub(crate) mod host;
@@ -14,6 +15,7 @@ pub(crate) mod limits;
 pub(crate) mod listeners;
 pub(super) mod mtu;
 mod network;
+pub(super) mod open_archive;
 pub(crate) mod own_node;
 pub(crate) mod safety;
 pub(super) mod session_capacity;
@@ -52,16 +54,20 @@ enum When {
     Once,
     /// When it loads its settings.
     Loading,
+    /// When its builder, which knows the application's authenticators, adds a component.
+    Adding,
 }
 
 type Check = fn(&Subject<'_>) -> Finding;
 
 const EACH: When = When::Before(&[Archive, Member, Backup]);
-const CHECKS: [(&str, When, Check); 13] = [
+const CHECKS: [(&str, When, Check); 15] = [
     ("settings", When::Loading, contradictions),
     ("channels", EACH, network::channels),
     ("names", EACH, network::names),
     ("addresses", EACH, network::addresses),
+    ("encryption", EACH, exposure::encryption),
+    ("archive-users", When::Adding, open_archive::of_settings),
     ("ports", EACH, network::ports),
     ("mtu", When::Before(&[Member]), network::mtu),
     ("directories", EACH, file_systems::directories),

@@ -27,7 +27,7 @@ const IPV6_HEADERS: u64 = 48;
 const ALIGNMENT: u64 = 32;
 
 fn is_encrypted(settings: &NodeSettings) -> bool {
-    settings.added.encryption.mode != EncryptionMode::Off
+    settings.added.encryption.mode() != EncryptionMode::Off
 }
 
 /// Returns the settings with which the driver runs.
@@ -174,7 +174,7 @@ mod tests {
         let mtu = |mode, configured| {
             let mut settings = NodeSettings::default();
             (settings.added.encryption.mode, settings.driver.mtu_length) =
-                (mode, Option::map(configured, Bytes));
+                (Some(mode), Option::map(configured, Bytes));
             driver_settings(&settings).mtu().0
         };
         assert!(mtu(EncryptionMode::Require, None) + SEAL + IPV6_HEADERS <= 1_450);
@@ -182,7 +182,7 @@ mod tests {
         assert_eq!(mtu(EncryptionMode::Off, None), 1_408);
         let lookup = |name: &str| (name == "AERON_MTU_LENGTH").then(|| "1408".to_owned());
         let mut given = NodeSettings::load(&[], lookup, &[]).unwrap();
-        given.added.encryption.mode = EncryptionMode::Require;
+        given.added.encryption.mode = Some(EncryptionMode::Require);
         assert_eq!(driver_settings(&given).mtu().0, 1_408);
     }
 

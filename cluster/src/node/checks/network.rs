@@ -34,11 +34,7 @@ pub(super) struct Endpoints(Vec<(Listener, io::Result<Option<SocketAddr>>)>);
 
 impl Endpoints {
     pub(super) fn of(settings: &NodeSettings, parts: &[Part]) -> Self {
-        let all = parts.iter().flat_map(|part| match part {
-            Part::Archive => listeners::of_archive(settings),
-            Part::Member => listeners::of_module(settings),
-            Part::Backup => listeners::of_backup(settings),
-        });
+        let all = parts.iter().flat_map(|part| listeners::of(*part, settings));
         let resolved = all.map(|it| {
             let address = address_of(&it.endpoint, &settings.driver);
             (it, address)

@@ -58,9 +58,11 @@ pub(crate) fn of(settings: &NodeSettings, has_archive: bool) -> String {
     }
     add("cluster.users", is_set(&settings.cluster.parts.users));
     add("membership.mode", &added.membership.mode.show());
-    for key in ["mode", "plain_channels"] {
-        add(&format!("encryption.{key}"), &value(&added.encryption, key));
-    }
+    add("encryption.mode", &added.encryption.mode().show());
+    add(
+        "encryption.plain_channels",
+        &added.encryption.plain_channels.show(),
+    );
     text
 }
 

@@ -6,7 +6,7 @@ use taranis_runtime::{
     config::{Bytes, Nanos},
     sim::Settings,
 };
-use taranis_transport::cnc::Lengths;
+use taranis_transport::{cnc::Lengths, driver::encryption::EncryptionMode};
 
 use crate::{
     client::ClusterContext,
@@ -176,6 +176,7 @@ pub(crate) fn driver() -> NodeSettings {
 
 fn with_small_driver(mut settings: NodeSettings) -> NodeSettings {
     settings.process.threading_mode = ThreadingMode::OneCore;
+    settings.added.encryption.mode = Some(EncryptionMode::Off);
     settings.driver.dir = Some(AERON_DIR.into());
     settings.driver.counters_buffer_length = Bytes(1 << 20);
     settings.driver.term_buffer_length = TERM;

@@ -3,7 +3,10 @@
 use std::{collections::VecDeque, net::SocketAddr};
 
 use taranis_runtime::sbe::{Decode as _, Message as _};
-use taranis_transport::client::{Aeron, ClientError, ExclusivePublication, RetriedRequest};
+use taranis_transport::{
+    client::{Aeron, ClientError, ExclusivePublication, RetriedRequest},
+    security::channel_for_credentials,
+};
 
 use super::{RemoteContext, random, replies::Replies};
 use crate::{
@@ -158,13 +161,7 @@ impl Link {
 
     fn connect(&mut self, aeron: &Aeron, context: &RemoteContext, now_ns: i64) {
         let send = || {
-            // Another member may answer at a stale address of this one.
-            let mut channel = channel_to(&self.endpoint) + "|follow-name=true";
-            // A member answers to the address that the query came from.
-            let host = context.reply_endpoint.map(|endpoint| endpoint.ip());
-            if let Some(host) = host.filter(|host| !host.is_unspecified()) {
-                channel += &format!("|control={}", SocketAddr::new(host, 0));
-            }
+            let channel = channel_of(aeron, context, &self.endpoint)?;
             aeron.async_add_exclusive_publication(&channel, context.stream_id)
         };
         match self.request.poll(send) {
@@ -175,6 +172,25 @@ impl Link {
                 (self.request, self.next_ns) = (RetriedRequest::unsent(), now_ns + RETRY_NS);
             }
         }
+    }
+}
+
+/// Returns the channel for the queries to a member's endpoint.
+pub(super) fn channel_of(
+    aeron: &Aeron,
+    context: &RemoteContext,
+    endpoint: &str,
+) -> Result<String, ClientError> {
+    // Another member may answer at a stale address of this one.
+    let mut channel = channel_to(endpoint) + "|follow-name=true";
+    // A member answers to the address that the query came from.
+    let host = context.reply_endpoint.map(|endpoint| endpoint.ip());
+    if let Some(host) = host.filter(|host| !host.is_unspecified()) {
+        channel += &format!("|control={}", SocketAddr::new(host, 0));
+    }
+    match context.credentials.as_bytes() {
+        [] => Ok(channel),
+        _ => channel_for_credentials(aeron, &channel),
     }
 }
 

@@ -7,7 +7,7 @@ use taranis_transport::client::ClientError;
 
 use super::{
     RemoteContext,
-    link::{Link, printable},
+    link::{Link, channel_of, printable},
     parse_endpoint,
     replies::Replies,
     status::{ClusterStatus, Sighting},
@@ -53,8 +53,12 @@ pub(super) struct Links {
 
 impl Links {
     pub(super) fn open(context: RemoteContext) -> Result<Self, NodeError> {
+        let driver = PrivateDriver::start(context.encryption.as_ref())?;
+        for endpoint in &context.endpoints {
+            channel_of(driver.aeron(), &context, endpoint)?;
+        }
         Ok(Self {
-            driver: PrivateDriver::start(context.encryption.as_ref())?,
+            driver,
             links: context.endpoints.iter().map(|it| Link::new(it)).collect(),
             context,
             members: Vec::new(),

@@ -88,6 +88,7 @@ impl Exchange {
         if at < DRIVER {
             command.envs([
                 ("AERON_CLUSTER_MEMBERS", &*members),
+                ("TARANIS_ENCRYPTION", "off"),
                 ("AERON_CLUSTER_MEMBER_ID", &at.to_string()),
                 ("AERON_CLUSTER_DIR", &format!("{at}/cluster")),
                 ("AERON_ARCHIVE_DIR", &format!("{at}/archive")),

@@ -1,6 +1,7 @@
 //! Tests of clusters of real processes whose drivers encrypt their traffic.
 
 mod capture;
+mod from_release;
 mod library;
 mod turning_on;
 

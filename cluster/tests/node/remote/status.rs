@@ -160,7 +160,11 @@ fn the_admin_agent_is_not_run_while_it_has_no_requests() {
 fn the_status_needs_a_password_if_clients_need_one() {
     let users = Users::new("remote-private");
     let clients = users.setting("clients");
-    let mut nodes = Nodes::configure("remote-private", None, 1, &[("cluster", &clients)]);
+    let more = [
+        ("cluster", &*clients),
+        ("archive", "control_channel_enabled = false"),
+    ];
+    let mut nodes = Nodes::configure("remote-private", None, 1, &more);
     start_with(&mut nodes, 0, &users.setting("admins"));
     nodes.await_first_leader();
     for (credentials, why) in [("", "needs a user"), ("node:guess", "password is wrong")] {

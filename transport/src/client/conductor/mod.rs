@@ -151,7 +151,14 @@ impl ClientConductor {
         let client_id = cnc.next_correlation_id();
         let find = |names| RemoteWaker::find(names, &context.aeron_dir, client_id);
         let remote_waker = names.and_then(find).map(Arc::new);
-        let (link, requests) = Link::new(client_id, cnc, counters, remote_waker, events.tail());
+        let (link, requests) = Link::new(
+            client_id,
+            cnc,
+            counters,
+            remote_waker,
+            events.tail(),
+            context.plain_credentials,
+        );
         let mut listeners = CounterListeners::default();
         if let Some(listener) = handlers.counters.take() {
             listeners.add(NULL_ID, listener);

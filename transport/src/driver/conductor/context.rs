@@ -12,7 +12,7 @@ use taranis_runtime::{
 use super::{
     commands::reply::{Refusal, Reply},
     counters::DriverCounters,
-    endpoints::{ports::Ports, protection::Policy},
+    endpoints::{confinement::Confinement, ports::Ports, protection::Policy},
     storage::{LogStore, NewLog},
     streams::{prefaults::Prefaults, visits::Visits},
 };
@@ -29,6 +29,7 @@ use crate::{
 pub(crate) struct Context {
     pub(crate) settings: DriverSettings,
     pub(crate) policy: Policy,
+    pub(crate) confinement: Confinement,
     pub(crate) now: Now,
     pub(crate) rng: Rng,
     pub(crate) counters: DriverCounters,

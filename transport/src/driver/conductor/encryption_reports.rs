@@ -11,7 +11,7 @@ use super::{
 use crate::{
     counters::{COUNTER_TYPES, type_id},
     driver::encryption::{
-        Counters, EncryptionSettings, LinkCounts, Report, announcement::Announcement,
+        Counters, Encryption, LinkCounts, PlainTraffic, Report, announcement::Announcement,
     },
 };
 
@@ -38,9 +38,9 @@ impl EncryptionReports {
     /// Allocates the driver's counters of encryption. Returns them and the queue for the agents.
     pub(super) fn new(
         context: &mut Context,
-        settings: &EncryptionSettings,
+        encryption: &Encryption,
     ) -> Result<(Self, (Counters, Sender<Report>)), Refusal> {
-        let key = Announcement::key(settings);
+        let key = Announcement::key(encryption);
         let sockets = allocate(context, (type_id::ENCRYPTED_SOCKETS, 0), &key, "")?;
         let mut add = |kind| allocate(context, (kind, 0), &[], "").map(|counter| counter.word);
         let counters = Counters {
@@ -116,6 +116,15 @@ impl EncryptionReports {
             true
         });
     }
+}
+
+/// Allocates the counter which tells clients that they may send credentials without encryption.
+pub(super) fn announce_plain(context: &mut Context, traffic: PlainTraffic) -> Result<(), Refusal> {
+    let text = match traffic {
+        PlainTraffic::Loopback => "on loopback only",
+        PlainTraffic::Anywhere => "encryption.mode is off",
+    };
+    allocate(context, (type_id::PLAIN_TRAFFIC, 0), &[], text).map(drop)
 }
 
 /// Allocates a counter whose label is that of its type, followed by `text` if there is any.

@@ -37,13 +37,13 @@ use self::{
     completions::Completions,
     context::Context,
     dispatch::Components,
-    encryption_reports::EncryptionReports,
-    endpoints::protection::Policy,
+    encryption_reports::{EncryptionReports, announce_plain},
+    endpoints::{confinement::Confinement, protection::Policy},
     wake_slots::WakeSlots,
 };
 use super::{
     delegates::{FromReceiver, FromSender},
-    encryption::{Encryption, KeyWorker, Links},
+    encryption::{Encryption, KeyWorker, Links, PlainTraffic, PlainTrafficChoice},
     event_log::EventLogReader,
     stall::{self, StallTracker},
 };
@@ -69,6 +69,7 @@ pub struct DriverConductor {
     wake_slots: WakeSlots,
     parts: ConductorParts,
     encryption: Option<EncryptionReports>,
+    pub(super) plain_traffic: PlainTrafficChoice,
     next_heartbeat_ns: i64,
 }
 
@@ -100,6 +101,7 @@ impl DriverConductor {
             wake_slots: WakeSlots::default(),
             parts,
             encryption: None,
+            plain_traffic: PlainTrafficChoice::default(),
             next_heartbeat_ns: i64::MIN,
         }
     }
@@ -127,7 +129,7 @@ impl DriverConductor {
         encryption: Encryption,
     ) -> Result<(KeyWorker, [Box<Links>; 2]), Refusal> {
         let context = &mut self.context;
-        let (reports, for_agents) = EncryptionReports::new(context, encryption.settings())?;
+        let (reports, for_agents) = EncryptionReports::new(context, &encryption)?;
         self.encryption = Some(reports);
         context.policy = Policy::new(encryption.settings().clone());
         let silence_ns = context.settings.image_liveness_timeout.0;
@@ -239,7 +241,14 @@ impl Agent for DriverConductor {
 
     fn on_start(&mut self, cycle: &mut Cycle<'_>) -> Result<(), Fault> {
         self.parts.stall.start(cycle.now.mono_ns);
-        Ok(())
+        let context = &mut self.context;
+        let Some(traffic) = self.plain_traffic.get().filter(|_| context.policy.is_off()) else {
+            return Ok(());
+        };
+        if traffic == PlainTraffic::Loopback {
+            context.confinement = Confinement::Loopback;
+        }
+        announce_plain(context, traffic).map_err(|refusal| Fault::stop(refusal.text().to_owned()))
     }
 
     fn has_work(&mut self, probe: Probe) -> bool {

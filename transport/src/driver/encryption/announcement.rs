@@ -3,12 +3,13 @@
 
 use taranis_runtime::mem::counters::CountersReader;
 
-use super::settings::{EncryptionMode, EncryptionSettings};
+use super::{settings::EncryptionMode, setup::Encryption};
 use crate::counters::type_id;
 
 /// The encryption settings of a running driver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct Announcement {
     /// The driver's mode, or `None` if the driver has encryption but is too old to announce how.
     pub mode: Option<EncryptionMode>,
@@ -16,15 +17,19 @@ pub struct Announcement {
     pub admits_everybody: bool,
     /// Whether a channel may turn encryption off.
     pub plain_channels: bool,
+    /// Whether the trust file had the group `members` when the driver started.
+    pub has_members: bool,
 }
 
 impl Announcement {
-    /// Returns the counter's key for a driver with these settings.
-    pub(crate) fn key(settings: &EncryptionSettings) -> [u8; 3] {
+    /// Returns the counter's key for a driver with this encryption.
+    pub(crate) fn key(encryption: &Encryption) -> [u8; 4] {
+        let settings = encryption.settings();
         [
             1 + u8::from(settings.mode == EncryptionMode::Require),
             settings.peers.is_everybody().into(),
             settings.plain_channels.into(),
+            encryption.has_group("members").into(),
         ]
     }
 
@@ -32,7 +37,7 @@ impl Announcement {
     pub fn read(counters: &CountersReader) -> Option<Self> {
         let mut all = counters.iter();
         let counter = all.find(|it| it.type_id() == type_id::ENCRYPTED_SOCKETS)?;
-        let [mode, admits_everybody, plain_channels, ..] = counter.key();
+        let [mode, admits_everybody, plain_channels, has_members, ..] = counter.key();
         Some(Self {
             mode: match mode {
                 1 => Some(EncryptionMode::Prefer),
@@ -41,6 +46,7 @@ impl Announcement {
             },
             admits_everybody: admits_everybody != 0,
             plain_channels: plain_channels != 0,
+            has_members: has_members != 0,
         })
     }
 }

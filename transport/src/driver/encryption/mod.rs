@@ -29,6 +29,7 @@ mod keys;
 mod link;
 mod links;
 mod outlet;
+mod plain;
 mod pool;
 #[cfg_attr(not(feature = "encryption"), path = "no_primitives.rs")]
 mod primitives;
@@ -54,6 +55,7 @@ pub(crate) use self::{
 pub use self::{
     handshakes::worker::KeyWorker,
     keys::{KeyError, PrivateKey},
+    plain::{PlainTraffic, PlainTrafficChoice},
     settings::{Cipher, EncryptionMode, EncryptionSettings, Peers},
     setup::Encryption,
 };

@@ -87,6 +87,10 @@ impl Encryption {
         &self.settings
     }
 
+    pub(super) fn has_group(&self, group: &str) -> bool {
+        self.files.trust().has_group(group)
+    }
+
     /// Creates the worker, and the links of the sender, of the receiver and of name gossip. A link
     /// is forgotten after `silence_ns`.
     pub(in crate::driver) fn start(

@@ -1,6 +1,7 @@
 //! The lookup of the channel endpoint that a channel would share, and the limits that send and
 //! receive endpoints have in common (spec 03 §6.5, 04 §2.8).
 
+pub(crate) mod confinement;
 pub(super) mod interfaces;
 pub(crate) mod ports;
 pub(crate) mod protection;

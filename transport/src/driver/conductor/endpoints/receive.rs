@@ -151,7 +151,7 @@ impl ReceiveEndpoints {
         endpoint: &ChannelUri,
     ) -> Result<BlockingOp, Refusal> {
         sockets::check_sockets("receiver", self.sockets, channel)?;
-        let (settings, local) = (&context.settings, channel.remote_data);
+        let (settings, local) = (&context.settings, context.confinement.of_receiver(channel)?);
         let options = sockets::socket_options(settings, endpoint)?;
         if channel.is_multicast() {
             return Ok(sockets::bind_in_group(settings, channel, local, options));

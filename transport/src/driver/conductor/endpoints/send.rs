@@ -163,6 +163,7 @@ impl SendEndpoints {
     ) -> Result<BlockingOp, Refusal> {
         sockets::check_sockets("sender", self.table.len(), channel)?;
         let options = sockets::socket_options(&context.settings, &channel.uri)?;
+        let local = context.confinement.of_sender(channel)?;
         if channel.is_multicast() {
             let group = channel.remote_control;
             return Ok(sockets::bind_in_group(
@@ -173,9 +174,9 @@ impl SendEndpoints {
             ));
         }
         let local = if channel.has_explicit_control() {
-            context.ports.assign(channel.local_control, Side::Sender)?
+            context.ports.assign(local, Side::Sender)?
         } else {
-            channel.local_control
+            local
         };
         Ok(BlockingOp::Bind {
             local,
@@ -365,6 +366,9 @@ impl SendEndpoints {
         context
             .policy
             .check_send_destination(&existing.channel, channel)?;
+        if let Some(address) = address {
+            context.confinement.check(address.ip(), channel)?;
+        }
         let Some(place) = PeerAddress::of(&channel.uri, Key::Endpoint, address, now_ns) else {
             let text = format!("a destination needs an endpoint: channel={}", channel.uri);
             return Err(Refusal::invalid(text));

@@ -155,6 +155,9 @@ impl Names {
         let Some(ip) = preferred(all) else {
             return self.on_lost(context, peers, host, UNANSWERED);
         };
+        if let Some(rule) = context.confinement.broken_rule(ip) {
+            return self.on_lost(context, peers, host, rule);
+        }
         let (now_ns, mut moved) = (context.now_ns(), Vec::new());
         self.rebinding.on_found(peers, host, all, now_ns);
         self.each_named(peers, host, |owner, peer| {

@@ -57,6 +57,11 @@ impl Trust {
         Ok(next)
     }
 
+    pub(crate) fn has_group(&self, group: &str) -> bool {
+        let mut groups = self.by_key.values().flat_map(|it| &it.groups);
+        groups.any(|it| it == group)
+    }
+
     fn add(&mut self, line: &str, previous: &Self) -> Result<(), String> {
         if first_word(line).0 == PRIVATE_MARK {
             return Err("it holds a private key".to_owned());

@@ -66,7 +66,7 @@ fn start_released() -> RosterStage {
         let id = settings.cluster.context.member_id;
         let encryption = &mut settings.added.encryption;
         if cfg!(feature = "encryption") {
-            encryption.mode = EncryptionMode::Require;
+            encryption.mode = Some(EncryptionMode::Require);
             encryption.key = Some(format!("/keys/node-{id}.key").into());
             encryption.trusted = Some("/keys/trusted".into());
         }
