@@ -113,32 +113,58 @@ def finish(release, script):
     expect(script.returncode == 0, "the restart succeeds")
 
 
-def upgrade_released(release, chart):
-    run(f"helm install {release} {chart}")
-    # A server-side apply cannot remove the default settings of a rolling update.
-    flags = "--server-side=false"
+def keys(release: str) -> dict[str, str]:
+    return json.loads(run(f"kubectl get secret {release}-generated-keys -o json").stdout)["data"]
+
+
+def upgrade_released(release: str) -> None:
+    run(f"helm install {release} {RELEASED}")
     settle(release, 3)
-    had_roster = "TARANIS_MEMBERSHIP_MODE" in variables(release)
-    if not had_roster:
-        is_refused(release, f"{flags} --set members=1", "has static members")
+    for flags in "", "--reuse-values", "--set production=true", "--set encryption.secretName=keys":
+        is_refused(release, flags, "runs without encryption")
     before = uids(release)
     down.add(f"{release}-0")
     pods(release)
-    run(f"helm upgrade {release} {CHART} {flags} --reuse-values --set podAnnotations.new=yes")
-    if not had_roster:
-        is_refused(release, f"{flags} --set members=5", "has static members")
-        expect("initContainers" not in template(release), "an upgrade founds no cluster")
-        expect("TARANIS_CLUSTER_SNAPSHOTS_KEPT" not in variables(release), "the log stays")
+    notes = run(f"helm upgrade {release} {CHART} --reuse-values --set encryption.mode=prefer").stdout
+    expect("encryption.mode=require" in notes, f"it names the next step: {notes}")
+    first_keys = keys(release)
 
     script, log = restart(release)
     until("the script waits", lambda: pods(release) and f"Waiting for {release}-0" in log())
     until("the pod is back", lambda: len(pods(release)) == 3)
     kept = {name for name, uid in uids(release).items() if before[name] == uid}
     expect(kept == before.keys() - down, f"only the pod that is down is replaced: {kept}")
+    is_refused(release, "--reuse-values --set encryption.mode=require", "runs without encryption")
     down.clear()
     finish(release, script)
     expect(not uids(release).items() & before.items(), "all pods are replaced")
+    run(f"helm upgrade {release} {CHART} --reuse-values --set encryption.mode=require")
+    expect(keys(release) == first_keys, "the keys stay")
     print(f"{release}: the released chart is upgraded, and no healthy pod goes while one is down.")
+
+
+def upgrade_released_without_encryption(release: str) -> None:
+    """The release has static members, and has kept its whole log."""
+    run(f"helm install {release} {RELEASED} --set env.TARANIS_MEMBERSHIP_MODE=static")
+    run(f"kubectl set env statefulset/{release} TARANIS_CLUSTER_SNAPSHOTS_KEPT-")
+    settle(release, 3)
+    is_refused(release, "--set encryption.mode=off,members=5", "has static members")
+    run(f"helm upgrade {release} {CHART} --set encryption.mode=off")
+    found = variables(release)
+    expect(found["TARANIS_ENCRYPTION"] == "off" and "TARANIS_ENCRYPTION_KEY" not in found, "it is off")
+    expect("TARANIS_CLUSTER_SNAPSHOTS_KEPT" not in found, "the log stays")
+    print(f"{release}: the released chart is upgraded, and stays unencrypted if it is told to.")
+
+
+def upgrade_released_production(release: str) -> None:
+    run(f"helm install {release} {RELEASED} --set production=true,encryption.secretName=keys")
+    settle(release, 3)
+    is_refused(release, "--reset-values", "has the keys of the Secret keys")
+    is_refused(release, "--reuse-values --set env.TARANIS_ENCRYPTION=off", "requires encryption")
+    before = variables(release)
+    run(f"helm upgrade {release} {CHART} --reuse-values")
+    expect(variables(release) == before, "its settings stay, so that even an old image syncs")
+    print(f"{release}: the released chart for production is upgraded in one step.")
 
 
 def scale(release):
@@ -155,40 +181,31 @@ def scale(release):
 
 
 def install(release):
-    run(f"helm install {release} {CHART} --set encryption.secretName=keys")
+    run(f"helm install {release} {CHART}")
     settle(release, 3)
     first, before = template(release), uids(release)
-    expect("initContainers" in first, "a new release founds a cluster")
+    first_keys = keys(release)
+    expect(variables(release)["TARANIS_ENCRYPTION"] == "require", "a new release encrypts")
+    expect(first["initContainers"][-1]["name"] == "init", "a new release founds a cluster")
     expect("TARANIS_CLUSTER_SNAPSHOTS_KEPT" in variables(release), "a new release purges")
     expect("AERON_CLUSTER_LEADER_HEARTBEAT_TIMEOUT" in variables(release), "it fails over in a second")
     expect("AERON_CLUSTER_EGRESS_CHANNEL" in variables(release), "it bounds a session's memory")
     expect("TARANIS_OUTPUT_RETENTION_PERCENT" in variables(release), "its output fits its volume")
-    run(f"helm upgrade {release} {CHART} --set encryption.secretName=keys")
+    run(f"helm upgrade {release} {CHART}")
     expect(template(release) == first, "an upgrade with the same values changes nothing")
+    is_refused(release, "--set encryption.mode=off", "requires encryption")
+    rendered = WORK / "rendered.yaml"
+    rendered.write_text(run(f"helm template {release} {CHART} --show-only templates/keys.yaml").stdout)
+    expect("immutable" in run(f"kubectl apply -f {rendered}", False).stderr, "new keys are refused")
+    expect(keys(release) == first_keys, "the keys stay")
     finish(release, restart(release, "--all")[0])
     expect(not uids(release).items() & before.items(), "all pods are replaced")
     print(f"{release}: it is installed and restarted.")
 
 
-def production(release):
-    level, keys = "AERON_ARCHIVE_FILE_SYNC_LEVEL", "--set encryption.secretName=keys"
-    notes = run(f"helm upgrade {release} {CHART} {keys}").stdout
-    expect(level not in variables(release) and "do not sync" in notes, f"it warns: {notes}")
-    is_refused(release, "--set production=true", "needs encryption.secretName")
-    notes = run(f"helm upgrade {release} {CHART} {keys} --set production=true").stdout
-    expect(variables(release)[level] == "1" and "do not sync" not in notes, f"it syncs: {notes}")
-    for flags in keys, "--reset-values", "--reuse-values --set production=false":
-        is_refused(release, flags, "would stop syncing")
-    run(f"helm upgrade {release} {CHART} --reuse-values --set image.tag=next")
-    expect(variables(release)[level] == "1", "an upgrade of the image keeps the sync level")
-    run(f"helm upgrade {release} {CHART} {keys} --set env.{level}=0")
-    expect(variables(release)[level] == "0", "an explicit level is accepted")
-    print(f"{release}: it syncs commits with `production`, and stops only if it is told to.")
-
-
 start_control_plane()
-upgrade_released("taranis-old", Path(sys.argv[3], CHART))
+upgrade_released("taranis-old")
 scale("taranis-old")
-upgrade_released("taranis-last", RELEASED)
+upgrade_released_without_encryption("taranis-plain")
+upgrade_released_production("taranis-production")
 install("taranis-new")
-production("taranis-new")

@@ -1,10 +1,11 @@
 """Runs the rendered Compose file and Helm chart without a container engine.
 
 `.ci/deployment` starts this in new network, mount and process namespaces. Each container gets a
-network namespace on one bridge, and a root directory that has the binary, its libraries and no
-shell. An /etc/hosts file stands in for DNS.
+network namespace on one bridge, and a root directory that has the binary and its libraries.
+Only a container that runs a script has a shell. An /etc/hosts file stands in for DNS.
 """
 
+import base64
 import http.client
 import itertools
 import json
@@ -23,6 +24,8 @@ BINARY, WORK = Path(sys.argv[1]), Path(sys.argv[2])
 # The bridge and the containers have addresses of the ranges that are reserved for documentation.
 SUBNET, SUBNET6 = "192.0.2", "2001:db8:"
 TIMEOUT = 90
+# A client has as little shared memory as a container has by default.
+CLIENT_SHM = "64m"
 NUMBERS = itertools.count(2)
 ROOTS = itertools.count()
 # With bid 1, customer 7 offers 100. The answer ends with the bid's number in the auction.
@@ -45,8 +48,14 @@ class Spec:
     probes: dict = field(default_factory=dict)
     # The source and the mode of each file of a Secret, by its path in the container.
     secrets: dict = field(default_factory=dict)
-    # The commands of the init containers.
+    # The name of each volume that other containers have too, by its path in this container.
+    shared: dict[str, str] = field(default_factory=dict)
+    # The containers that must complete first.
+    helpers: list["Spec"] = field(default_factory=list)
+    # The commands of the init containers that have the same variables and volumes as this one.
     before: list = field(default_factory=list)
+    # A container from which a client can use this member.
+    client: "Spec | None" = None
 
 
 def run(command):
@@ -84,25 +93,35 @@ def read_image():
 IMAGE = read_image()
 
 
+def compose_spec(name: str, service: dict) -> Spec:
+    build = Path(service["build"]["context"], service["build"]["dockerfile"])
+    expect(build.samefile("cluster/deploy/Containerfile"), f"{name} builds the container file")
+    units = {"h": 3600, "m": 60, "s": 1}
+    grace = re.findall(r"(\d+)([hms])", service.get("stop_grace_period", ""))
+    return Spec(
+        name=name,
+        hostname=name,
+        command=(service.get("entrypoint") or IMAGE["ENTRYPOINT"]) + (service.get("command") or IMAGE["CMD"]),
+        env=service.get("environment", {}),
+        user=IMAGE["USER"],
+        shm=service.get("shm_size", CLIENT_SHM),
+        volume=IMAGE["VOLUME"],
+        grace=sum(int(count) * units[unit] for count, unit in grace),
+        shared={it["target"]: f"compose-{it['source']}" for it in service["volumes"]},
+    )
+
+
 def compose_specs():
-    for name, service in json.loads((WORK / "compose.json").read_text())["services"].items():
-        build = Path(service["build"]["context"], service["build"]["dockerfile"])
-        expect(build.samefile("cluster/deploy/Containerfile"), f"{name} builds the container file")
-        [volume] = service["volumes"]
-        expect(volume["source"] == name, f"{name} has a volume of its own")
+    services = json.loads((WORK / "compose.json").read_text())["services"]
+    for name in filter(lambda it: it.startswith("node-"), services):
+        service, spec = services[name], compose_spec(name, services[name])
+        expect(spec.shared[spec.volume] == f"compose-{name}", f"{name} has a volume of its own")
         expect(service["restart"] in ("always", "unless-stopped"), f"{name} starts after a reboot")
-        units = {"h": 3600, "m": 60, "s": 1}
-        grace = re.findall(r"(\d+)([hms])", service["stop_grace_period"])
-        yield Spec(
-            name=name,
-            hostname=name,
-            command=IMAGE["ENTRYPOINT"] + (service.get("command") or IMAGE["CMD"]),
-            env=service["environment"],
-            user=IMAGE["USER"],
-            shm=service["shm_size"],
-            volume=volume["target"],
-            grace=sum(int(count) * units[unit] for count, unit in grace),
-        )
+        for helper, wait in service["depends_on"].items():
+            expect(wait["condition"] == "service_completed_successfully", f"{name} waits for {helper}")
+            spec.helpers.append(compose_spec(helper, services[helper]))
+        spec.client = compose_spec("client", services["client"])
+        yield spec
 
 
 def expand(text, env):
@@ -111,19 +130,56 @@ def expand(text, env):
 
 def secret_files(container, volumes, env):
     """Yields the path, the source and the mode of each file of a Secret that a container sees."""
-    secrets = {it["name"]: it["secret"] for it in volumes}
+    secrets = {it["name"]: it["secret"] for it in volumes if "secret" in it}
     for mount in filter(lambda it: it["name"] in secrets, container["volumeMounts"]):
         secret, path = secrets[mount["name"]], mount["mountPath"]
         if "subPathExpr" in mount:
             files = {path: expand(mount["subPathExpr"], env)}
-        else:
+        elif "items" in secret:
             files = {f"{path}/{it['path']}": it["key"] for it in secret["items"]}
+        else:
+            files = {f"{path}/{it.name}": it.name for it in (WORK / secret["secretName"]).iterdir()}
         for path, key in files.items():
             yield path, (f"{secret['secretName']}/{key}", secret["defaultMode"])
 
 
+def empty_dirs(container: dict, volumes: list[dict], pod: str) -> dict[str, str]:
+    names = [it["name"] for it in volumes if "emptyDir" in it]
+    mounts = filter(lambda it: it["name"] in names, container["volumeMounts"])
+    return {it["mountPath"]: f"{pod}-{it['name']}" for it in mounts}
+
+
+def store_secret(secret: dict) -> None:
+    """Keeps the first version of a Secret, as the chart does if it can look that up."""
+    directory = WORK / secret["metadata"]["name"]
+    if not directory.exists():
+        directory.mkdir()
+        for name, content in secret["data"].items():
+            (directory / name).write_bytes(base64.b64decode(content))
+
+
+def client_in_pod(member: Spec) -> Spec:
+    """Returns a client with the variables and the files that the chart's notes name."""
+    spec = Spec(f"{member.name}-client", "client", [], {}, member.user, CLIENT_SHM, member.volume, 0)
+    if member.secrets:
+        trusted = member.env["TARANIS_ENCRYPTION_TRUSTED"]
+        secret = Path(member.secrets[member.env["TARANIS_ENCRYPTION_KEY"]][0]).parent
+        spec.secrets = {path: it for path, it in member.secrets.items() if path == trusted}
+        spec.secrets["/client.key"] = (f"{secret}/client.key", 0o440)
+        spec.shared = member.shared
+        spec.env = {
+            "TARANIS_ENCRYPTION": member.env["TARANIS_ENCRYPTION"],
+            "TARANIS_ENCRYPTION_PEERS": "members",
+            "TARANIS_ENCRYPTION_KEY": "/client.key",
+            "TARANIS_ENCRYPTION_TRUSTED": trusted,
+        }
+    return spec
+
+
 def chart_specs(file):
     objects = {it["kind"]: it for it in yaml.safe_load_all((WORK / file).read_text())}
+    if "Secret" in objects:
+        store_secret(objects["Secret"])
     name, namespace = (objects["StatefulSet"]["metadata"][key] for key in ("name", "namespace"))
     members, service = objects["StatefulSet"]["spec"], objects["Service"]["spec"]
     budget, pod = objects["PodDisruptionBudget"]["spec"], members["template"]["spec"]
@@ -142,7 +198,9 @@ def chart_specs(file):
     expect(shm["emptyDir"]["medium"] == "Memory", "/dev/shm is in memory")
     ports = {it["name"]: it["containerPort"] for it in container["ports"]}
     gets = {it: container[f"{it}Probe"]["httpGet"] for it in ("startup", "liveness", "readiness")}
-    inits = pod.get("initContainers", [])
+    inits = [it for it in pod["initContainers"] if "env" in it]
+    helpers = [it for it in pod["initContainers"] if "env" not in it]
+    expect(pod["initContainers"] == helpers + inits, "the helpers come first")
     for key in "env", "volumeMounts":
         expect(all(it[key] == container[key] for it in inits), f"all containers have one {key}")
     expect(pod["securityContext"]["fsGroup"] == IMAGE["USER"], "volumes have the user's group")
@@ -153,7 +211,7 @@ def chart_specs(file):
             value = it.get("value") or fields[it["valueFrom"]["fieldRef"]["fieldPath"]]
             # A value may refer to the variables before it.
             env[it["name"]] = expand(value, env)
-        yield Spec(
+        spec = Spec(
             name=f"{name}-{ordinal}",
             hostname=f"{name}-{ordinal}.{members['serviceName']}.{namespace}.svc.cluster.local",
             command=container.get("command", IMAGE["ENTRYPOINT"]) + container["args"],
@@ -164,19 +222,28 @@ def chart_specs(file):
             grace=pod["terminationGracePeriodSeconds"],
             probes={probe: (ports[get["port"]], get["path"]) for probe, get in gets.items()},
             secrets=dict(secret_files(container, keys, env)),
+            shared=empty_dirs(container, keys, f"{name}-{ordinal}"),
             before=[it["command"] + it["args"] for it in inits],
         )
+        for it in helpers:
+            helper = Spec(it["name"], "", it["command"] + it["args"], {}, spec.user, "", spec.volume, 0)
+            helper.secrets = dict(secret_files(it, keys, {}))
+            helper.shared = empty_dirs(it, keys, spec.name)
+            spec.helpers.append(helper)
+        spec.client = client_in_pod(spec)
+        yield spec
 
 
 class Container:
     def __init__(self, spec):
-        # Several clusters have the same names, because each is upgraded to the same chart.
+        # Helpers and clients are created more than once.
         self.spec, self.root = spec, WORK / f"{spec.name}.{next(ROOTS)}"
         self.log = WORK / f"{self.root.name}.log"
         self.process = self.address = self.address6 = self.network = None
-        needed = subprocess.run(["ldd", BINARY], capture_output=True, text=True).stdout
-        libraries = [(it, it) for it in re.findall(r"/\S+", needed) if it != str(BINARY)]
-        for source, target in IMAGE["COPY"] + libraries + [("/dev/urandom", "/dev/urandom")]:
+        shell = [("/bin/sh", "/usr/local/bin/sh")] if spec.command[:1] == ["sh"] else []
+        needed = subprocess.run(["ldd", BINARY, "/bin/sh"], capture_output=True, text=True).stdout
+        others = set(re.findall(r"\s(/\S+) \(", needed)) | {"/dev/urandom", "/dev/null"}
+        for source, target in IMAGE["COPY"] + shell + [(it, it) for it in others]:
             self.path(target).parent.mkdir(parents=True, exist_ok=True)
             self.path(target).touch()
             source = BINARY if source.endswith("/bin/taranis") else source
@@ -184,19 +251,29 @@ class Container:
         for directory in "/proc", "/dev/shm", spec.volume:
             self.path(directory).mkdir(parents=True)
         self.path("/etc/nsswitch.conf").write_text("hosts: files\n")
-        for target, (source, mode) in spec.secrets.items():
-            self.path(target).parent.mkdir(parents=True, exist_ok=True)
-            shutil.copy(WORK / source, self.path(target))
-            os.chown(self.path(target), 0, spec.user)
-            self.path(target).chmod(mode)
         os.chown(self.path(spec.volume), spec.user, spec.user)
         run(f"mount -t proc proc {self.path('/proc')}")
 
     def path(self, inside):
         return self.root / inside.lstrip("/")
 
+    def mount_volumes(self) -> None:
+        user = self.spec.user
+        for target, (source, mode) in self.spec.secrets.items():
+            self.path(target).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(WORK / source, self.path(target))
+            os.chown(self.path(target), 0, user)
+            self.path(target).chmod(mode)
+        for target, name in self.spec.shared.items():
+            volume = WORK / "volumes" / name
+            for directory in volume, self.path(target):
+                directory.mkdir(parents=True, exist_ok=True)
+            os.chown(volume, user, user)
+            run(f"mount --bind {volume} {self.path(target)}")
+
     def create(self):
         """Gives the container a new address and new shared memory. Only its own name resolves."""
+        self.mount_volumes()
         number = next(NUMBERS)
         self.address, self.network = f"{SUBNET}.{number}", f"host{number}"
         self.address6 = f"{SUBNET6}:{number}"
@@ -225,6 +302,10 @@ class Container:
     def start(self):
         self.create()
         with self.log.open("a") as log:
+            for helper in map(Container, self.spec.helpers):
+                helper.mount_volumes()
+                helper.network = self.network
+                subprocess.run(**helper.inside(helper.spec.command), stdout=log, stderr=log, check=True)
             for command in self.spec.before:
                 subprocess.run(**self.inside(command), stdout=log, stderr=log, check=True)
             command = self.inside(self.spec.command)
@@ -283,24 +364,15 @@ def serves(client, nodes, number):
     """Checks that the cluster answers a bid, and that the auction has all earlier ones."""
     members = [it.split(",") for it in nodes[0].spec.env["AERON_CLUSTER_MEMBERS"].split("|")]
     endpoints = ",".join(f"{member[0]}={member[1]}" for member in members)
-    done = client.execute(["taranis", "request", "--endpoints", endpoints, "--hex", BID])
+    flags = [] if "AERON_CLUSTER_INGRESS_ENDPOINTS" in client.spec.env else ["--endpoints", endpoints]
+    done = client.execute(["taranis", "request", *flags, "--hex", BID])
     expect(done.returncode == 0, f"a request is answered: {done.stderr}")
     found = int.from_bytes(bytes.fromhex(done.stdout)[32:40], "little")
     expect(found == number, f"the answer is that to bid {number}, not {found}")
 
 
 def client_of(nodes):
-    first = nodes[0].spec
-    # The client has as little shared memory as a container has by default.
-    spec = Spec(f"{first.name}-client", "client", [], {}, first.user, "64m", first.volume, 0)
-    if first.secrets:
-        spec.secrets = {f"/keys/{it}": (f"keys/{it}", 0o440) for it in ("client.key", "trusted")}
-        spec.env = {
-            "TARANIS_ENCRYPTION": "require",
-            "TARANIS_ENCRYPTION_KEY": "/keys/client.key",
-            "TARANIS_ENCRYPTION_TRUSTED": "/keys/trusted",
-        }
-    client = Container(spec)
+    client = Container(nodes[0].spec.client)
     client.create()
     return client
 
@@ -319,6 +391,15 @@ def await_ready(nodes):
     until("all pods are ready", lambda: all(it.probe("readiness") == 200 for it in nodes))
 
 
+def expect_encryption(nodes: list[Container], leader: Container) -> None:
+    for number, node in enumerate(nodes):
+        expect(node.spec.env["TARANIS_ENCRYPTION"] == "require", f"{node.spec.name} requires encryption")
+        others = [it for it, _ in node.spec.secrets.values() if not it.endswith(f"/node-{number}.key")]
+        expect(not any(it.endswith(".key") for it in others), f"a pod has only its own key: {others}")
+    links = leader.execute(["taranis", "keys", "links"]).stdout
+    expect(len(set(re.findall(r"node-\d+", links))) >= len(nodes) - 1, f"links are up: {links}")
+
+
 def exercise(nodes):
     client = client_of(nodes)
     for node in nodes:
@@ -333,12 +414,7 @@ def exercise(nodes):
     wrong += wrong_probes(nodes, are_ready=True)
     serves(client, nodes, 1)
     print("  The members have found each other by late names, and serve a client.")
-    if client.spec.secrets:
-        for number, node in enumerate(nodes):
-            keys = [source for source, _ in node.spec.secrets.values() if source.endswith(".key")]
-            expect(keys == [f"keys/node-{number}.key"], f"a pod has only its own key: {keys}")
-        links = leader.execute(["taranis", "keys", "links"]).stdout
-        expect(len(set(re.findall(r"node-\d+", links))) >= len(nodes) - 1, f"links are up: {links}")
+    expect_encryption(nodes, leader)
 
     others = [it for it in nodes if it is not leader]
     leader.stop()
@@ -377,21 +453,25 @@ def exercise_production(nodes):
 
 
 def upgrade_and_scale(nodes):
-    """Takes the released chart's pods to this chart, then to five members, and back to three."""
+    """Takes the released chart's pods to this chart and to encryption, then to five members, and back to three."""
     client = client_of(nodes)
     for node in nodes:
         node.start()
     publish(nodes, client)
     await_ready(nodes)
     serves(client, nodes, 1)
-    for node, spec in zip(nodes, chart_specs("upgraded.yaml")):
-        node.stop()
-        node.spec = spec
-        node.start()
+    for number, mode in (2, "prefer"), (3, "require"):
+        for node, spec in zip(nodes, chart_specs(f"{mode}.yaml")):
+            node.stop()
+            node.spec = spec
+            node.start()
+            publish(nodes, client)
+            await_ready(nodes)
+        client = client_of(nodes)
         publish(nodes, client)
-        await_ready(nodes)
-    serves(client, nodes, 2)
-    print("  The pods were replaced one at a time, and have kept their data.")
+        serves(client, nodes, number)
+    expect_encryption(nodes, await_leader(nodes))
+    print("  The pods were replaced one at a time, twice. They have kept their data, and encrypt.")
 
     added = [Container(spec) for spec in list(chart_specs("grown.yaml"))[3:]]
     nodes += added
@@ -401,12 +481,12 @@ def upgrade_and_scale(nodes):
     members = [f"{number},{nodes[number].spec.hostname}" for number in (3, 4)]
     change(nodes[0], "add", "--voter", *members)
     await_ready(nodes)
-    serves(client, nodes, 3)
+    serves(client, nodes, 4)
     change(nodes[0], "remove", "3", "4")
     for node in added:
         expect(node.process.wait(TIMEOUT) == 0, f"{node.spec.name} exits after its removal")
     await_ready(nodes[:3])
-    serves(client, nodes[:3], 4)
+    serves(client, nodes[:3], 5)
     print("  The cluster has grown to five members and shrunk to three, with all bids.")
     for node in nodes[:3]:
         node.stop()
@@ -432,7 +512,6 @@ def main():
         ("Helm chart", chart_specs("chart.yaml"), exercise),
         ("Helm chart for production", chart_specs("production.yaml"), exercise_production),
         ("Released Helm chart", chart_specs("released.yaml"), upgrade_and_scale),
-        ("Helm chart with static members", chart_specs("static.yaml"), upgrade_and_scale),
     ):
         print(f"{title}:", flush=True)
         nodes = [Container(spec) for spec in specs]

@@ -239,7 +239,7 @@ fn compare(flags: Compare) -> Result<ExitCode, BenchError> {
     let signals = Signals::take_over().map_err(BenchError::system("signal handlers"))?;
     let json = flags.json.as_deref().map(prepare).transpose()?;
     if let Some(folder) = &flags.svg {
-        std::fs::create_dir_all(folder)
+        taranis_runtime::io::permissions::create_directories(folder)
             .map_err(BenchError::system(folder.display().to_string()))?;
     }
     let options = CompareOptions {

@@ -2,6 +2,7 @@
 
 use std::{
     env,
+    os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
     thread,
     time::Duration,
@@ -9,7 +10,8 @@ use std::{
 
 use taranis_cluster::node::{NodeBuilder, NodeSettings, Running, ThreadingMode};
 use taranis_runtime::{
-    config::Nanos, halt::HaltReason, idle::IdleStrategy, signals::Signals, testing::free_ports,
+    config::Nanos, halt::HaltReason, idle::IdleStrategy, io::permissions::DIRECTORY_MODE,
+    signals::Signals, testing::free_ports,
 };
 use taranis_transport::client::{Client, Context, ExclusivePublication, Handlers, Subscription};
 use tempfile::TempDir;
@@ -269,7 +271,9 @@ impl ScratchDir {
     }
 
     pub(crate) fn make_in(parent: &Path) -> Result<Self, BenchError> {
-        let made = TempDir::with_prefix_in("taranis-bench-", parent);
+        let mut builder = tempfile::Builder::new();
+        builder.permissions(PermissionsExt::from_mode(DIRECTORY_MODE));
+        let made = builder.prefix("taranis-bench-").tempdir_in(parent);
         made.map(Self)
             .map_err(BenchError::system(parent.display().to_string()))
     }

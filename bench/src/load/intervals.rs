@@ -12,7 +12,7 @@ use std::{
 };
 
 use hdrhistogram::serialization::{V2DeflateSerializer, interval_log::IntervalLogWriterBuilder};
-use taranis_runtime::clock::Now;
+use taranis_runtime::{clock::Now, io::permissions::open_or_create};
 
 use super::interval_log::VERDICT;
 use crate::{error::BenchError, measured::Trips};
@@ -52,9 +52,11 @@ impl Intervals {
             .map(|it| it.display().to_string())
             .unwrap_or_default();
         let mut options = fs::OpenOptions::new();
-        options.write(true).create(true).truncate(true);
+        options.write(true).truncate(true);
         let file: Box<dyn Write + Send> = match log {
-            Some(path) => Box::new(options.open(path).map_err(BenchError::system(&name))?),
+            Some(path) => {
+                Box::new(open_or_create(&options, &path).map_err(BenchError::system(&name))?)
+            }
             None => Box::new(io::sink()),
         };
         let ((full, arriving), (returning, emptied)) = (mpsc::channel(), mpsc::channel());

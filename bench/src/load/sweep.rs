@@ -2,12 +2,14 @@
 
 use std::{
     fmt::Write as _,
-    fs,
     path::{Path, PathBuf},
 };
 
 use taranis_cluster::command_line::{ResultFile, grouped, time};
-use taranis_runtime::pin::{self, Core};
+use taranis_runtime::{
+    io::permissions::create_directories,
+    pin::{self, Core},
+};
 
 use super::{
     RateResult, Recorder, Schedule, charts, interval_log, intervals::Intervals, step::Step,
@@ -66,7 +68,7 @@ impl Sweep {
     /// Fails if the folder cannot be created or written to.
     pub fn with_folder(folder: impl Into<PathBuf>) -> Result<Self, BenchError> {
         let folder = folder.into();
-        fs::create_dir_all(&folder).map_err(BenchError::system(folder.display().to_string()))?;
+        create_directories(&folder).map_err(BenchError::system(folder.display().to_string()))?;
         prepare(&folder.join(CHARTS[0]))?;
         Ok(Self {
             folder: Some(folder),

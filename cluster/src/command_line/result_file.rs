@@ -7,6 +7,8 @@ use std::{
     process,
 };
 
+use taranis_runtime::io::permissions::write_file;
+
 /// An output file that is checked for writability before the work begins, and replaced only when
 /// the result is ready. A failed run leaves an earlier result unchanged.
 #[derive(Debug)]
@@ -41,7 +43,7 @@ impl ResultFile {
         let mut name = target.file_name().unwrap_or_default().to_owned();
         name.push(format!(".{}.part", process::id()));
         let draft = target.with_file_name(name);
-        fs::write(&draft, "")?;
+        write_file(&draft, "")?;
         Ok(Self {
             target,
             draft: Some(draft),
@@ -54,9 +56,9 @@ impl ResultFile {
     /// Fails if writing or renaming the file fails.
     pub fn write(mut self, text: &str) -> io::Result<()> {
         let Some(draft) = &self.draft else {
-            return fs::write(&self.target, text);
+            return write_file(&self.target, text);
         };
-        fs::write(draft, text)?;
+        write_file(draft, text)?;
         fs::rename(draft, &self.target)?;
         self.draft = None;
         Ok(())

@@ -5,9 +5,10 @@ use std::{io, path::Path, thread, time::Duration};
 use taranis_archive::catalog;
 use taranis_runtime::{
     clock::Now,
-    io::Disk,
+    io::{Disk, permissions::close_directory},
     mem::dir_lock::{DirectoryLock, LockError, Owner, Predecessors},
 };
+use taranis_transport::driver::directory::FOLDERS;
 
 use super::{
     environment::Environment,
@@ -79,14 +80,20 @@ pub(super) fn unusable(key: &str, directory: &Path, cause: &io::Error) -> NodeEr
     NodeError::system(format!("{key}=`{}`", directory.display()), cause)
 }
 
-/// Locks a directory in the real file system. It retries for up to a second, because the lock of a
-/// killed process is released only after the kernel has cleaned up.
+/// Locks a directory in the real file system, and closes it to other users. It retries for up to a
+/// second, because the lock of a killed process is released only after the kernel has cleaned up.
 pub(super) fn lock(directory: &Path, name: &str, me: Owner) -> Result<LockedDirectory, NodeError> {
     let deadline_ns = Now::read().mono_ns + LOCK_RELEASE_TIMEOUT_NS;
     let mut locked = DirectoryLock::acquire_named(directory, name, me);
     while matches!(locked, Err(LockError::Held { .. })) && Now::read().mono_ns < deadline_ns {
         thread::park_timeout(POLL_INTERVAL);
         locked = DirectoryLock::acquire_named(directory, name, me);
+    }
+    if matches!(locked, Ok(_) | Err(LockError::Unsupported { .. }))
+        && let Err(error) = close_directory(directory, &FOLDERS)
+    {
+        let directory = directory.display();
+        tracing::warn!("{directory} stays open to other users, unlike new files in it: {error}");
     }
     match locked {
         Ok(lock) => Ok(LockedDirectory {

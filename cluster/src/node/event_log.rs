@@ -61,7 +61,8 @@ impl EventWriter {
 }
 
 fn append_to(path: &Path) -> io::Result<Box<dyn Write + Send>> {
-    let file = taranis_runtime::__private::open_or_create(OpenOptions::new().append(true), path)?;
+    let file =
+        taranis_runtime::io::permissions::open_or_create(OpenOptions::new().append(true), path)?;
     Ok(Box::new(file))
 }
 

@@ -8,9 +8,11 @@ use std::{
 };
 
 use taranis_runtime::{
-    __private::explain,
     clock::Now,
-    io::OsDisk,
+    io::{
+        OsDisk,
+        permissions::{create_new, without_others},
+    },
     mem::{
         dir_lock::{DirectoryLock, LockError, Owner},
         mark_file::layout::{PID, START_TIMESTAMP},
@@ -180,18 +182,14 @@ impl StoppedNode {
     }
 
     /// Replaces a file atomically and durably: it syncs the data, renames the file, and syncs the
-    /// directory. The file keeps the owner and permissions of `like`, even if root runs this.
+    /// directory. The file keeps the owner of `like` even if root runs this, and the access of its group.
     fn replace(&self, path: &Path, bytes: &[u8], like: &Metadata) -> io::Result<()> {
         let draft = self.dir.join(FILE_NAME).with_extension("log.tmp");
         match fs::remove_file(&draft) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
         }
-        let mut file = OpenOptions::new()
-            .write(true)
-            .create_new(true)
-            .open(&draft)
-            .map_err(|error| explain(&self.dir, error))?;
+        let mut file = create_new(OpenOptions::new().write(true), &draft)?;
         if file.metadata()?.uid() != like.uid() {
             fchown(&file, Some(like.uid()), Some(like.gid())).map_err(|error| {
                 let _ = fs::remove_file(&draft);
@@ -200,7 +198,7 @@ impl StoppedNode {
                 io::Error::new(error.kind(), text)
             })?;
         }
-        file.set_permissions(like.permissions())?;
+        file.set_permissions(without_others(like))?;
         file.write_all(bytes)?;
         file.sync_all()?;
         fs::rename(&draft, path)?;

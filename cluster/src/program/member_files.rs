@@ -9,10 +9,16 @@ use std::{
 
 use crate::{
     command_line::number,
-    node::{Member, Members, NodeError},
+    node::{Member, Members, NodeError, settings::config_dir::CONFIG_DIR},
 };
-use taranis_runtime::{__private::explain, io::OsSecrets};
-use taranis_transport::security::Secret;
+use taranis_runtime::{
+    __private::explain,
+    io::{
+        OsSecrets, SecretSource as _,
+        permissions::{create_directories, create_new},
+    },
+};
+use taranis_transport::{__private::users_line, security::Secret};
 
 /// The number of consecutive ports that a member has.
 pub const PORTS_PER_MEMBER: u16 = 4;
@@ -161,7 +167,7 @@ pub fn name(id: i32) -> String {
 pub fn heading(id: i32) -> String {
     format!(
         "# Member {id} of a Taranis cluster. `taranis node --print-config` explains every setting.\n\
-         # Relative paths begin in the node's working directory.\n"
+         # {CONFIG_DIR} is the directory of this file.\n"
     )
 }
 
@@ -178,14 +184,14 @@ threading_mode = "AUTO"
 dir = "/dev/shm/aeron-{id}"
 
 [archive]
-dir = "node-{id}/archive"
+dir = "{CONFIG_DIR}/node-{id}/archive"
 
 [output]
 # A service's output stream keeps at most this much of the archive's volume.
 retention_percent = 20
 
 [cluster]
-dir = "node-{id}/cluster"
+dir = "{CONFIG_DIR}/node-{id}/cluster"
 member_id = {id}
 # Followers elect another leader after this much silence. Raise it on a slow or lossy network.
 leader_heartbeat_timeout = "1s"
@@ -197,6 +203,16 @@ members = """\
     {entries}"""
 "#
     )
+}
+
+/// Draws a password for a user. Returns it, and the user's line for a file of users.
+pub fn draw_password(user: &str) -> Result<(String, String), NodeError> {
+    let (mut random, source) = ([0; 16], Path::new("getrandom"));
+    (OsSecrets::new().fill_random(&mut random)).map_err(system(source))?;
+    let password = format!("{:032x}", u128::from_le_bytes(random));
+    let line = users_line(user, &password);
+    let line = line.ok_or_else(|| system(source)(io::Error::other("it gave no salt")))?;
+    Ok((password, line))
 }
 
 /// A file to write for a new cluster.
@@ -220,7 +236,7 @@ pub fn settings_files(members: &Members, more: impl Fn(i32) -> String) -> Vec<Ne
 /// Writes files into `dir`, and returns their paths. If any of them exists or cannot be written, it
 /// leaves the directory's files as they were.
 pub fn write_all(files: &[NewFile], dir: &Path) -> Result<Vec<PathBuf>, NodeError> {
-    fs::create_dir_all(dir).map_err(system(dir))?;
+    create_directories(dir).map_err(system(dir))?;
     let mut written = Vec::new();
     for new in files {
         let (path, bytes) = (dir.join(&new.name), new.text.as_bytes());
@@ -228,8 +244,7 @@ pub fn write_all(files: &[NewFile], dir: &Path) -> Result<Vec<PathBuf>, NodeErro
             let created = OsSecrets::new().create_private(&path, bytes);
             created.map(|()| written.push(path.clone()))
         } else {
-            let mut options = fs::OpenOptions::new();
-            let file = options.write(true).create_new(true).open(&path);
+            let file = create_new(fs::OpenOptions::new().write(true), &path);
             file.and_then(|mut file| {
                 written.push(path.clone());
                 file.write_all(bytes)

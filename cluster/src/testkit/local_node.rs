@@ -12,6 +12,7 @@ use std::{
 use taranis_runtime::{
     clock::Now,
     config::system_variables,
+    io::permissions::open_or_create,
     mem::{RegionMapper, counters::CountersReader},
     signals::{end_with_this_thread, terminate},
 };
@@ -111,9 +112,7 @@ impl LocalNode {
     }
 
     fn open_log(&self) -> io::Result<Stdio> {
-        let mut options = fs::OpenOptions::new();
-        let file = options.create(true).append(true).open(&self.log);
-        file.map(Stdio::from)
+        open_or_create(fs::OpenOptions::new().append(true), &self.log).map(Stdio::from)
     }
 }
 

@@ -11,3 +11,4 @@ pub(crate) mod restore;
 mod roster_files;
 pub(crate) mod scrub;
 pub(crate) mod stopped_member;
+pub(crate) mod temporary;

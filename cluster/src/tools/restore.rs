@@ -20,7 +20,10 @@ use taranis_archive::{
 };
 use taranis_runtime::{
     __private::{copy_sparse, explain},
-    io::{Disk as _, OsDisk},
+    io::{
+        Disk as _, OsDisk,
+        permissions::{without_others, write_file},
+    },
     mem::dir_lock::LOCK_FILE_NAME,
 };
 use taranis_transport::tools::{date, stat::grouped};
@@ -228,13 +231,18 @@ impl<'a> Restore<'a> {
     pub fn write(&self) -> Result<String, NodeError> {
         let into = self.into;
         let draft = into.join("incomplete");
+        let is_missing = |it: &&Path| !it.as_os_str().is_empty() && !it.exists();
+        let new_directories: Vec<_> = into.ancestors().take_while(is_missing).collect();
         let written = self.write_draft(&draft).and_then(|identity| {
-            give_to_owner_of(&self.settings.archive.storage.dir, &draft.join("archive"))?;
-            give_to_owner_of(&self.settings.cluster.context.dir, &draft.join("cluster"))?;
+            let (archive, cluster) = (draft.join("archive"), draft.join("cluster"));
+            give_to_owner_of(&self.settings.archive.storage.dir, &with_files(archive)?)?;
+            give_to_owner_of(&self.settings.cluster.context.dir, &with_files(cluster)?)?;
             // A node refuses an archive without its cluster directory, so that comes last.
             for name in ["archive", "cluster"] {
                 fs::rename(draft.join(name), into.join(name)).map_err(of_file(into))?;
             }
+            // The service could not enter them otherwise.
+            give_to_owner_of(&self.settings.cluster.context.dir, &new_directories)?;
             sync(into).map_err(of_file(into))?;
             Ok(identity)
         });
@@ -284,7 +292,7 @@ impl<'a> Restore<'a> {
         files.extend(mark.and_then(|it| Some((mark_name(0) + ".dat", without_history(&it)?))));
         for (name, bytes) in files {
             let path = cluster_dir.join(name);
-            let written = fs::write(&path, bytes).and_then(|()| sync(&path));
+            let written = write_file(&path, bytes).and_then(|()| sync(&path));
             written.map_err(of_file(&path))?;
         }
         let identity = Identity::drawn(draw()?.get());
@@ -422,7 +430,7 @@ fn copy_archive(from: &Path, to: &Path) -> Result<(), OperatorError> {
             copy_sparse(path, &target)
         } else {
             fs::copy(path, &target)
-                .map(drop)
+                .and_then(|_| fs::set_permissions(&target, without_others(&target.metadata()?)))
                 .map_err(|error| explain(path, error))
         };
         match copied.and_then(|()| sync(&target)) {
@@ -446,31 +454,35 @@ fn copy_archive(from: &Path, to: &Path) -> Result<(), OperatorError> {
     Ok(())
 }
 
-/// Gives a directory that root has written, and its files, to the owner of its source, so that the
-/// same service can start on it.
-fn give_to_owner_of(source: &Path, directory: &Path) -> Result<(), OperatorError> {
+/// Returns the files of a directory, and then the directory itself.
+fn with_files(directory: PathBuf) -> Result<Vec<PathBuf>, OperatorError> {
+    let listed: io::Result<Vec<_>> =
+        fs::read_dir(&directory).and_then(|files| files.map(|it| Ok(it?.path())).collect());
+    let mut paths = listed.map_err(of_file(&directory))?;
+    paths.push(directory);
+    Ok(paths)
+}
+
+/// Gives what root has written to the owner of its source, so that the same service can start on it.
+fn give_to_owner_of(source: &Path, paths: &[impl AsRef<Path>]) -> Result<(), OperatorError> {
     let owner = fs::metadata(source).map_err(of_file(source))?;
     let is_root = fs::metadata("/proc/self").is_ok_and(|it| it.uid() == 0);
-    let give = |path: &Path| -> io::Result<()> {
-        // Root's files may have been given to the owner of the target directory.
-        if is_root && owner.uid() != 0 {
-            lchown(path, Some(owner.uid()), Some(owner.gid()))?;
-        }
-        Ok(())
-    };
-    let given = fs::read_dir(directory).and_then(|mut files| {
-        files.try_for_each(|file| give(&file?.path()))?;
-        give(directory)
-    });
-    match given {
-        // Root may lack this capability in a container.
-        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-            let source = source.display();
-            tracing::warn!("the copy of {source} cannot be given to its owner: {error}");
-            Ok(())
-        }
-        given => given.map_err(of_file(directory)),
+    if !is_root || owner.uid() == 0 {
+        return Ok(());
     }
+    for path in paths.iter().map(AsRef::as_ref) {
+        // Root's files may have been given to the owner of the target directory.
+        match lchown(path, Some(owner.uid()), Some(owner.gid())) {
+            // Root may lack this capability in a container.
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                let source = source.display();
+                tracing::warn!("the copy of {source} cannot be given to its owner: {error}");
+                break;
+            }
+            given => given.map_err(of_file(path))?,
+        }
+    }
+    Ok(())
 }
 
 fn sync(path: &Path) -> io::Result<()> {

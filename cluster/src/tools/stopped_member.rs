@@ -9,7 +9,7 @@ use std::{
 
 use taranis_archive::secret_rng::system_key;
 use taranis_runtime::{
-    io::{Disk as _, OsDisk},
+    io::{Disk as _, OsDisk, permissions::write_file},
     mem::dir_lock::{DirectoryLock, LOCK_FILE_NAME},
 };
 use taranis_transport::tools::stat::grouped;
@@ -135,7 +135,7 @@ impl<'a> StoppedMember<'a> {
         // The other members show whether the former cluster is gone. A lone node cannot tell. The file is
         // written in place, because it must keep its owner, and a torn one still prevents a founding.
         let proposal = identity_files::record_proposing(identity);
-        if this.members.len() == 1 || fs::write(&record, proposal).is_err() {
+        if this.members.len() == 1 || write_file(&record, proposal).is_err() {
             return Ok(format!(
                 "member {id} has been a member of a cluster, and waits for that one. To found a \
                  new, empty cluster instead, delete {} before you start it",

@@ -443,3 +443,21 @@ fn a_new_member_gets_a_directory_like_the_others_with_its_own_key() {
     );
     assert!(site.disk.join("data/node-1/cluster").exists());
 }
+
+#[test]
+fn an_insecure_cluster_has_no_keys_and_its_scripts_and_new_members_work_without_them() {
+    let (site, [first, second, _]) = (Site::new("production-insecure"), hosts(7));
+    site.run(&format!(
+        "{INIT} --insecure --hosts {first} --data-dir \"$PWD/data\" --into prod"
+    ));
+    let _first = site.start("0", "taranis node --config prod/node-0");
+    site.await_output("prod/client/run taranis auction bid", "bid 1: ");
+    let add =
+        format!("prod/admin/run taranis cluster add 1,{second} --like prod/node-0 --into prod");
+    site.await_output(&add, "The directory of member 1 is prod/node-1.\nThen copy");
+    assert_eq!(site.run("find prod -name '*.key' -o -name trusted"), "");
+    for file in ["node-0/node.toml", "backup/backup.toml", "node-1/node.toml"] {
+        let settings = site.run(&format!("cat prod/{file}"));
+        assert!(settings.contains("\nmode = \"off\"\n"), "{settings}");
+    }
+}

@@ -114,6 +114,63 @@ fn an_encrypted_cluster_with_a_roster_starts_and_serves_as_printed() {
     });
 }
 
+#[cfg(feature = "encryption")]
+#[test]
+fn members_beyond_loopback_get_keys_unless_they_are_to_be_insecure() {
+    let disk = FreshDir::on_disk("bin-init-keys");
+    let cases = [
+        ("--hosts 10.0.0.1,10.0.0.2", Some("require")),
+        ("--hosts a", Some("require")),
+        ("--hosts 2001:db8::1 --roster", Some("require")),
+        ("--hosts localhost --encrypt", Some("require")),
+        ("--hosts 10.0.0.1 --insecure", Some("off")),
+        ("--hosts 127.0.0.1,::1,localhost", None),
+    ];
+    for (number, (flags, mode)) in cases.into_iter().enumerate() {
+        let into = disk.join(number.to_string());
+        let line = format!(
+            "taranis cluster init-config {flags} --into '{}'",
+            into.display()
+        );
+        let printed = pasted(&line, disk.path());
+        let settings = fs::read_to_string(into.join("node-0.toml")).unwrap();
+        let section = settings.split_once("[encryption]").map(|it| it.1);
+        assert_eq!(section.and_then(|it| it.split('"').nth(1)), mode, "{flags}");
+        for name in ["node-0.key", "client.key", "trusted"] {
+            assert_eq!(into.join(name).exists(), mode == Some("require"), "{flags}");
+        }
+        let (_, additions) = printed.split_once("--production would add ").unwrap();
+        assert_eq!(additions.contains("encryption"), mode.is_none(), "{flags}");
+        assert_eq!(additions.contains("roster"), !flags.contains("roster"));
+    }
+}
+
+#[cfg(feature = "encryption")]
+#[test]
+fn a_member_finds_its_data_and_its_files_from_any_working_directory() {
+    let disk = FreshDir::on_disk("bin-init-anywhere");
+    let (shm, port) = (FreshDir::in_shm("bin-init-anywhere"), port_block(0));
+    let within = |dir: &str, line: &str| format!("cd '{}'; {line}", disk.join(dir).display());
+    let init =
+        "taranis cluster init-config --encrypt --admins admins --hosts 127.0.0.8 --into site";
+    let printed = pasted(&within(".", &format!("{init} --port {port}")), shm.path());
+    let request = printed.lines().find(|it| it.contains(" request ")).unwrap();
+    let admin = taranis_transport::__private::users_line("ann", "secret").unwrap();
+    fs::write(disk.join("site/admins"), admin).unwrap();
+    for (dir, number) in [
+        ("first", "0100000000000000\n"),
+        ("second", "0200000000000000\n"),
+    ] {
+        fs::create_dir(disk.join(dir)).unwrap();
+        let line = "export AERON_IPC_TERM_BUFFER_LENGTH=1m; exec taranis node --config ../site/node-0.toml";
+        let mut node = shell(&within(dir, line), &shm.join(dir));
+        let _node = Killed(node.stdout(Stdio::null()).spawn().unwrap());
+        let answer = pasted(&within("site", request), &shm.join("none"));
+        assert!(answer.ends_with(number), "{answer}");
+        assert_eq!(fs::read_dir(disk.join(dir)).unwrap().count(), 0);
+    }
+}
+
 #[test]
 fn init_config_overwrites_nothing_and_refuses_hosts_that_cannot_work() {
     let disk = FreshDir::on_disk("bin-init-refused");
@@ -126,13 +183,14 @@ fn init_config_overwrites_nothing_and_refuses_hosts_that_cannot_work() {
     ];
     for (flags, complaint) in [
         (
-            "--hosts a,b,c",
+            "--hosts a,b,c --insecure",
             "node-2.toml exists, so nothing was written",
         ),
         (
             "--hosts a,b:9002",
             "'b:9002' for '--hosts <HOST,…>': expected a hostname",
         ),
+        ("--hosts a --insecure --encrypt", "cannot be used with"),
         ("--hosts a,,b", "expected a hostname"),
         ("--hosts a\"", "expected a hostname"),
         ("--hosts 10.0.0.256", "expected a hostname"),
@@ -161,7 +219,7 @@ fn init_config_overwrites_nothing_and_refuses_hosts_that_cannot_work() {
         "mine"
     );
     assert!(
-        output(&[&init[..], &["--hosts", "2001:db8::1"]].concat())
+        output(&[&init[..], &["--hosts", "2001:db8::1", "--insecure"]].concat())
             .status
             .success()
     );
@@ -256,6 +314,8 @@ fn a_local_cluster_works_as_printed_survives_a_kill_and_ends_with_ctrl_c() {
     let stdout = pasted(&format!("{export}; taranis auction bid"), disk.path());
     assert!(stdout.starts_with("bid 5: "), "{stdout}");
 
+    let password = fs::read_to_string(disk.join("my cluster/password")).unwrap();
+    assert_eq!(password.trim().len(), 32);
     assert!(dev.paste(" cluster transfer ").ends_with(" leads\n"));
     dev.paste(" cluster demote ");
     assert!(dev.paste(" cluster status ").contains("LEARNER"));

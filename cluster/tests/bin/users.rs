@@ -10,7 +10,7 @@ use std::{
 use taranis_cluster::replay::RecordedLog;
 use taranis_runtime::{
     signals::end_with_this_thread,
-    testing::{FreshDir, skip::left_out},
+    testing::{FreshDir, free_ports, skip::left_out},
 };
 use taranis_transport::tools::date;
 
@@ -63,11 +63,11 @@ impl Host {
         Some(host)
     }
 
-    /// Returns a command with the umask of the systemd unit. Root opens the program, because the
+    /// Returns a command whose umask closes nothing. Root opens the program, because the
     /// build directory may be closed to others.
-    fn command(&self, User(uid, gid): User, line: &str) -> Command {
+    fn command_with(&self, User(uid, gid): User, groups: &str, line: &str) -> Command {
         let script = format!(
-            "umask 007; exec 9<\"$0\"; exec setpriv --reuid={uid} --regid={gid} --clear-groups \
+            "umask 0; exec 9<\"$0\"; exec setpriv --reuid={uid} --regid={gid} {groups} \
              --pdeathsig=keep /proc/self/fd/9 \"$@\""
         );
         let (usual, mut command) = (taranis(&[]), Command::new("/bin/sh"));
@@ -77,10 +77,14 @@ impl Host {
             .envs((usual.get_envs()).filter_map(|(name, value)| Some((name, value?))))
             .args(["-c", &script])
             .arg(usual.get_program())
-            .args(line.split(' '))
+            .args(line.split_whitespace())
             .current_dir(self.0.path())
             .stdin(Stdio::null());
         command
+    }
+
+    fn command(&self, user: User, line: &str) -> Command {
+        self.command_with(user, "--clear-groups", line)
     }
 
     /// Returns whether a command has succeeded, and all of its output.
@@ -103,9 +107,13 @@ impl Host {
         assert!(!printed.contains("damaged"), "{line}: {printed}");
     }
 
-    /// Starts the member, and waits until it leads.
     fn start(&self, user: User) -> Process {
-        let mut command = self.command(user, "node --config node.toml");
+        self.start_with(user, "")
+    }
+
+    /// Starts the member with further flags, and waits until it leads.
+    fn start_with(&self, user: User, flags: &str) -> Process {
+        let mut command = self.command(user, &format!("node --config node.toml {flags}"));
         let mut node = Process(command.stdout(Stdio::null()).spawn().unwrap());
         until("the member leads", || {
             assert!(node.0.try_wait().unwrap().is_none(), "it has ended");
@@ -137,6 +145,128 @@ fn assert_belongs_to_service(directory: &Path) {
             "{path:?}"
         );
     }
+}
+
+fn set_mode(path: &Path, mode: u32) {
+    fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
+}
+
+fn mode_of(path: &Path) -> u32 {
+    fs::symlink_metadata(path).unwrap().mode() & 0o7777
+}
+
+/// Returns the paths below `directory` that other users may use.
+fn open_below(directory: &Path) -> Vec<PathBuf> {
+    // A running driver may remove a file meanwhile.
+    let is_open =
+        |path: &PathBuf| fs::symlink_metadata(path).is_ok_and(|it| it.mode() & 0o007 != 0);
+    let below = tree(directory).into_iter().filter(|it| it != directory);
+    below.filter(is_open).collect()
+}
+
+#[test]
+fn nothing_that_a_node_or_a_command_creates_is_open_to_other_users() {
+    let Some(host) = Host::new("bin-users-closed") else {
+        return;
+    };
+    let state = host.0.join("state");
+    let flags = "--set process.named_waker=true --set driver.event_log=admin \
+                 --set process.event_log_filename=state/events";
+    let node = host.start_with(SERVICE, flags);
+    for line in [
+        "cluster snapshot --aeron-dir state/driver",
+        "debug-bundle --config node.toml --output state/bundle.tar",
+        "cluster init-config --hosts 127.0.0.1 --into state/new/site",
+    ] {
+        host.succeeds(SERVICE, line);
+    }
+    assert_eq!(open_below(&state), Vec::<PathBuf>::new());
+    assert_eq!(mode_of(&state.join("archive/0-0.rec")), 0o660);
+    host.shut_down(SERVICE, node);
+
+    // Copies and replacements do not inherit the access of other users.
+    for path in tree(&state).iter().filter(|it| it.is_file()) {
+        set_mode(path, 0o666);
+    }
+    let log = RecordedLog::open(state.join("cluster"), state.join("archive")).unwrap();
+    let position = log.snapshots()[0];
+    fs::create_dir(state.join("out")).unwrap();
+    chown(state.join("out"), Some(SERVICE.0), Some(SERVICE.1)).unwrap();
+    for line in [
+        format!(
+            "cluster restore --config node.toml --to {position} --into state/out/a/b --accept-loss"
+        ),
+        "cluster show-snapshot --config node.toml --extract state/out/snapshot".to_owned(),
+        "cluster seed --config node.toml".to_owned(),
+    ] {
+        host.succeeds(SERVICE, &line);
+    }
+    assert_eq!(open_below(&state.join("out")), Vec::<PathBuf>::new());
+    assert_eq!(mode_of(&state.join("cluster/recording.log")), 0o660);
+}
+
+#[test]
+fn a_node_closes_its_own_directories_and_runs_in_those_that_are_not() {
+    let Some(host) = Host::new("bin-users-closing") else {
+        return;
+    };
+    let state = host.0.join("state");
+    let directories = ["driver", "archive", "cluster"].map(|it| state.join(it));
+    let run_with = |modes: [u32; 3]| {
+        for (directory, mode) in directories.iter().zip(modes) {
+            set_mode(directory, mode);
+        }
+        host.shut_down(SERVICE, host.start(SERVICE));
+        directories.each_ref().map(|it| mode_of(it))
+    };
+    set_mode(&state, 0o755);
+    host.shut_down(SERVICE, host.start(SERVICE));
+    assert_eq!(run_with([0o755, 0o775, 0o2757]), [0o750, 0o770, 0o2750]);
+    assert_eq!(mode_of(&state), 0o755);
+
+    // The first is like /dev/shm, the second like /var/lib, and the third belongs to another user.
+    fs::create_dir(directories[1].join("of-another-program")).unwrap();
+    set_mode(&directories[1].join("of-another-program"), 0o755);
+    chown(&directories[2], Some(IN_GROUP.0), None).unwrap();
+    assert_eq!(run_with([0o1777, 0o755, 0o775]), [0o1777, 0o755, 0o775]);
+}
+
+#[test]
+fn what_a_member_of_the_group_adds_to_a_directory_of_the_service_has_that_group() {
+    let Some(host) = Host::new("bin-users-group") else {
+        return;
+    };
+    set_mode(&host.0.join("state"), 0o770);
+    let groups = format!("--groups={}", SERVICE.1);
+    let line = "cluster init-config --hosts 127.0.0.1 --into state/site";
+    let done = host.command_with(OUTSIDER, &groups, line).output().unwrap();
+    assert!(done.status.success(), "{}", text(&done.stderr));
+    host.succeeds(
+        SERVICE,
+        "node --config state/site/node-0.toml --print-config",
+    );
+}
+
+#[test]
+fn the_private_driver_of_a_client_is_closed_to_other_users() {
+    let Some(host) = Host::new("bin-users-client") else {
+        return;
+    };
+    // No other test has this user, and nothing answers at the endpoint.
+    let user = User(54_324, 54_324);
+    let line = format!("request --endpoints 127.0.0.1:{} hello", free_ports(1)[0]);
+    let client = Process(host.command(user, &line).spawn().unwrap());
+    let private = until("the client has a driver", || {
+        let entries = ["/dev/shm", "/tmp"].map(fs::read_dir);
+        let mut entries = entries.into_iter().flatten().flatten().flatten();
+        let is_own = |it: &fs::DirEntry| it.metadata().is_ok_and(|it| it.uid() == user.0);
+        let found = entries.find(|it| is_own(it) && it.path().join("driver/cnc.dat").exists());
+        found.map(|it| it.path())
+    });
+    let (mode, open) = (mode_of(&private), open_below(&private));
+    drop(client);
+    fs::remove_dir_all(&private).unwrap();
+    assert_eq!((mode, open), (0o770, Vec::new()));
 }
 
 #[test]
@@ -205,7 +335,8 @@ fn a_running_driver_that_may_only_be_read_is_not_taken_over() {
         return;
     };
     let _node = host.start(SERVICE);
-    // Aeron's drivers hold no lock, so only the heartbeat protects them.
+    // Aeron's drivers hold no lock, so only the heartbeat protects them. The second attempt finds the
+    // first in the lock file.
     let driver = host.0.join("state/driver");
     fs::remove_file(driver.join("taranis.lock")).unwrap();
     for (mode, complaint) in [(0o640, "active media driver"), (0o600, "Permission denied")] {
@@ -252,8 +383,8 @@ fn the_service_starts_on_what_root_has_run_and_restored_in_little_space() {
         .into_iter()
         .map(|it| it.metadata().unwrap().blocks());
     assert!(blocks.sum::<u64>() * 512 < SEGMENT_LENGTH);
+    assert_belongs_to_service(&restored);
     for name in ["archive", "cluster"] {
-        assert_belongs_to_service(&restored.join(name));
         fs::remove_dir_all(state.join(name)).unwrap();
         fs::rename(restored.join(name), state.join(name)).unwrap();
     }
@@ -268,9 +399,6 @@ fn what_root_writes_belongs_to_the_service_wherever_its_directories_are() {
     for (mode_of_parent, owner) in [(0o1777, SERVICE.0), (0o755, ROOT.0)] {
         let Some(host) = Host::new("bin-users-anywhere") else {
             return;
-        };
-        let set_mode = |path: &Path, mode| {
-            fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
         };
         set_mode(host.0.path(), mode_of_parent);
         let node = host.start(SERVICE);
@@ -312,8 +440,7 @@ fn what_root_writes_belongs_to_the_service_wherever_its_directories_are() {
             host.succeeds(ROOT, &format!("{command} --config node.toml"));
             check(command);
         }
-        // Root's umask has closed its driver's files, which it does not give away in a public place.
-        set_mode(&host.0.join("state/driver/cnc.dat"), 0o664);
+        // In a public place, the service cannot even read the CnC file that root has left.
         drop(host.start(SERVICE));
     }
 }

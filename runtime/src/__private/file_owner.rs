@@ -1,24 +1,31 @@
-//! Creates files so that what root adds to another user's directory belongs to that user.
+//! Creates files that are closed to other users, but not to the user of their directory.
 //!
-//! A service could otherwise not start after root has run a tool, or the node itself, on its
-//! directories. Every file in a node's directories is created here.
+//! What root adds to another user's directory belongs to that user, and what a member of the
+//! directory's group adds has that group. A service could otherwise not start after somebody else has
+//! run a tool, or the node itself, on its directories. Every file in a node's directories is created here.
 
 use std::{
     ffi::{CString, OsStr},
-    fs::{self, OpenOptions},
+    fs::{self, DirBuilder, OpenOptions},
     io, mem,
     os::{
         fd::AsRawFd as _,
         unix::{
             ffi::OsStrExt as _,
-            fs::{MetadataExt as _, OpenOptionsExt as _, fchown},
+            fs::{
+                DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _,
+                fchown,
+            },
         },
     },
     path::Path,
 };
 
 use super::file_refusals::{directory_of, explaining, explaining_entry};
-use crate::mem::dir_lock::LOCK_FILE_NAME;
+use crate::{
+    io::permissions::{DIRECTORY_MODE, FILE_MODE},
+    mem::dir_lock::LOCK_FILE_NAME,
+};
 
 #[expect(
     clippy::disallowed_types,
@@ -27,8 +34,11 @@ use crate::mem::dir_lock::LOCK_FILE_NAME;
 type File = fs::File;
 
 /// Creates a file that does not exist yet.
-pub(crate) fn create_new(options: &OpenOptions, path: &Path) -> io::Result<File> {
-    let file = options.clone().create_new(true).open(path);
+///
+/// # Errors
+/// Returns the underlying I/O error.
+pub fn create_new(options: &OpenOptions, path: &Path) -> io::Result<File> {
+    let file = options.clone().mode(FILE_MODE).create_new(true).open(path);
     let file = file.map_err(explaining_entry(path))?;
     hand_over(&file, path);
     Ok(file)
@@ -36,10 +46,10 @@ pub(crate) fn create_new(options: &OpenOptions, path: &Path) -> io::Result<File>
 
 /// Like [`create_new`], for a file that grants access, such as a key or a driver's shared memory. It stays
 /// root's in a directory that anybody could have made.
-pub(crate) fn create_guarded(options: &OpenOptions, path: &Path) -> io::Result<File> {
-    let file = options.clone().create_new(true).open(path);
+pub(crate) fn create_guarded(options: &OpenOptions, mode: u32, path: &Path) -> io::Result<File> {
+    let file = options.clone().mode(mode).create_new(true).open(path);
     let file = file.map_err(explaining_entry(path))?;
-    if is_root_in_foreign_directory(path) && is_provided(directory_of(path)) {
+    if is_in_foreign_directory(path) && is_provided(directory_of(path)) {
         hand_over(&file, path);
     }
     Ok(file)
@@ -51,33 +61,41 @@ pub(crate) fn create_guarded(options: &OpenOptions, path: &Path) -> io::Result<F
 /// Returns the underlying I/O error.
 pub fn open_or_create(options: &OpenOptions, path: &Path) -> io::Result<File> {
     // Only a file that is known to be new may be given away, because its name could be a link.
-    if is_root_in_foreign_directory(path)
+    if is_in_foreign_directory(path)
         && let Ok(file) = create_new(options, path)
     {
         return Ok(file);
     }
-    let file = options.clone().create(true).truncate(false).open(path);
+    let file = options.clone().mode(FILE_MODE).create(true).open(path);
     file.map_err(explaining(path))
 }
 
 /// Creates a directory and its missing parents.
-pub(crate) fn create_directories(path: &Path) -> io::Result<()> {
+///
+/// # Errors
+/// Returns the underlying I/O error.
+pub fn create_directories(path: &Path) -> io::Result<()> {
+    let mut builder = DirBuilder::new();
+    builder.mode(DIRECTORY_MODE);
     let is_missing = |it: &&Path| !it.as_os_str().is_empty() && !it.exists();
     let missing: Vec<_> = path.ancestors().take_while(is_missing).collect();
     if missing.is_empty() {
         // This fails if the path is no directory.
-        return fs::create_dir_all(path);
+        return builder.recursive(true).create(path);
     }
     for directory in missing.into_iter().rev() {
-        match fs::create_dir(directory) {
+        match builder.create(directory) {
             // Another process was quicker, or the name is `..`.
             Err(_) if directory.is_dir() => continue,
             made => made.map_err(explaining_entry(directory))?,
         }
-        if is_root_in_foreign_directory(directory)
+        if is_in_foreign_directory(directory)
             && let Ok(opened) = open_directory(directory, libc::O_NOFOLLOW)
         {
             hand_over(&opened, directory);
+            if own_user() != 0 {
+                pass_group_on(&opened);
+            }
         }
     }
     Ok(())
@@ -89,10 +107,14 @@ fn open_directory(path: &Path, flags: i32) -> io::Result<File> {
     options.open(path)
 }
 
-fn is_root_in_foreign_directory(path: &Path) -> bool {
+fn own_user() -> u32 {
     // SAFETY: no memory is passed.
-    let is_root = unsafe { libc::geteuid() } == 0;
-    is_root && open_directory(directory_of(path), 0).is_ok_and(|it| user_of(&it).is_some())
+    unsafe { libc::geteuid() }
+}
+
+fn is_in_foreign_directory(path: &Path) -> bool {
+    let directory = open_directory(directory_of(path), 0);
+    directory.is_ok_and(|it| user_of(&it).is_some_and(|(user, _)| user != own_user()))
 }
 
 /// Returns the user and the group that a directory is for, unless that user is root. A volume often belongs
@@ -110,16 +132,23 @@ fn user_of(directory: &File) -> Option<(u32, u32)> {
     (lock.st_uid != 0).then_some((lock.st_uid, lock.st_gid))
 }
 
-/// Gives a file that root has just created to the user of its directory. After a failure the file stays
-/// root's, which a later refusal explains.
+/// Gives a new file to the group of its directory, and root's file to the directory's user too. After a
+/// failure the file stays as it is, which a later refusal explains.
 fn hand_over(file: &File, path: &Path) {
     // The path may have led elsewhere when the file was created.
-    if is_root_in_foreign_directory(path)
+    if is_in_foreign_directory(path)
         && let Ok(directory) = open_directory(directory_of(path), 0)
         && holds(&directory, path, file)
         && let Some((user, group)) = user_of(&directory)
     {
-        let _ = fchown(file, Some(user), Some(group));
+        let _ = fchown(file, (own_user() == 0).then_some(user), Some(group));
+    }
+}
+
+/// Lets new entries inherit the group of a directory that stays its creator's. It may fail like [`hand_over`].
+fn pass_group_on(directory: &File) {
+    if let Ok(found) = directory.metadata() {
+        let _ = directory.set_permissions(fs::Permissions::from_mode(found.mode() | libc::S_ISGID));
     }
 }
 
@@ -161,7 +190,7 @@ fn entry(directory: &File, name: &OsStr) -> Option<libc::stat> {
 
 #[cfg(all(test, not(miri)))]
 mod tests {
-    use std::os::unix::fs::{PermissionsExt as _, chown, symlink};
+    use std::os::unix::fs::{chown, symlink};
 
     use super::*;
     use crate::testing::{FreshDir, skip::left_out};
@@ -198,7 +227,7 @@ mod tests {
             open_or_create(&options, &paths[3]).unwrap();
             assert_eq!(paths.map(|it| owner(&it).0), [uid; 4], "{directory:?}");
             for guarded in ["cnc.dat", "a/b/log"].map(|name| directory.join(name)) {
-                create_guarded(&options, &guarded).unwrap();
+                create_guarded(&options, FILE_MODE, &guarded).unwrap();
                 assert_eq!(owner(&guarded).0, of_guarded, "{guarded:?}");
             }
         }

@@ -26,7 +26,6 @@ pub use cycle_time::{CycleStatus, CycleTime};
 #[cfg(feature = "__decimal")]
 pub use decimal::make_zero_negative;
 pub use file_damage::FileDamage;
-pub use file_owner::open_or_create;
 pub use file_pacing::{allocate, evict, write_back, write_on_helper};
 pub use file_refusals::{explain, explain_private};
 pub use memory::{cache_lines, free_in_background, lock_memory, locked_memory_limit, reserve_heap};

@@ -7,9 +7,9 @@ use std::{
 };
 
 use super::{file_owner::create_new, file_refusals::explaining};
-use crate::io::ranges_with_data;
+use crate::io::{permissions::without_others, ranges_with_data};
 
-/// Copies a file and its permissions to a new one, which has holes wherever the source has never
+/// Copies a file to a new one, which is closed to other users and has holes wherever the source has never
 /// been written. Written zeros stay written, so that recovery does not take them for lost data.
 ///
 /// # Errors
@@ -19,7 +19,7 @@ pub fn copy_sparse(from: &Path, to: &Path) -> io::Result<()> {
     let mut source = source.map_err(explaining(from))?;
     let (ranges, found) = (ranges_with_data(&source, 0)?, source.metadata()?);
     let mut target = create_new(OpenOptions::new().write(true), to)?;
-    target.set_permissions(found.permissions())?;
+    target.set_permissions(without_others(&found))?;
     target.set_len(found.len())?;
     for range in ranges {
         source.seek(SeekFrom::Start(range.start))?;

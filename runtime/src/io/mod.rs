@@ -31,6 +31,7 @@ mod flushes;
 pub mod net;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod open_files;
+pub mod permissions;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod plain;
 mod probes;
@@ -60,6 +61,7 @@ pub(crate) use probes::data_ranges::ranges_with_data;
 pub use probes::interfaces::InterfaceAddress;
 #[doc(hidden)]
 pub use probes::interfaces::list as list_interfaces;
+pub use probes::statx::creation_time_ns;
 pub use queues::{IoQueues, Wake};
 pub use secrets::{OsSecrets, SecretSource};
 pub use setup::{Disk, MemoryDisk, OsDisk};

@@ -57,7 +57,7 @@ impl OsSecrets {
     /// [`io::ErrorKind::AlreadyExists`] if the file exists, or else the underlying I/O error.
     pub fn create_private(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
         let mut options = OpenOptions::new();
-        let mut file = create_guarded(options.write(true).mode(0o600), path)?;
+        let mut file = create_guarded(options.write(true), 0o600, path)?;
         let written = file.write_all(bytes).and_then(|()| file.sync_all());
         written.inspect_err(|_| {
             // A failure to remove the file must not hide the original error.

@@ -9,7 +9,7 @@ use std::{
     io, iter,
     os::{
         fd::{AsRawFd, OwnedFd},
-        unix::fs::{FileExt, MetadataExt, OpenOptionsExt},
+        unix::fs::{FileExt, MetadataExt},
     },
     path::{Path, PathBuf},
 };
@@ -114,7 +114,7 @@ impl DirectoryLock {
         };
         for _ in 0..MAX_TRIES {
             let mut options = OpenOptions::new();
-            options.read(true).write(true).mode(0o666);
+            options.read(true).write(true);
             let file = open_or_create(&options, &path).map_err(failed)?;
             if let Err(source) = lock(file.as_raw_fd()) {
                 let holder = read(&file).map_err(failed)?.iter().next();

@@ -8,7 +8,6 @@ use std::{
     fmt,
     fs::{self, OpenOptions},
     io,
-    os::unix::fs::OpenOptionsExt,
     path::Path,
     sync::Arc,
 };
@@ -25,6 +24,7 @@ use crate::{
         file_refusals::{explaining, explaining_entry},
     },
     io::blocking::unlink,
+    io::permissions::FILE_MODE,
 };
 
 /// A provider of shared-memory files: the real file system, or a simulated one.
@@ -162,7 +162,9 @@ impl RegionSource for FileRegions {
 
     fn create(&self, path: &Path, len: usize, pages: Pages) -> io::Result<Region> {
         replace(path, |staging| {
-            create_at(staging, len, pages, file_owner::create_guarded)
+            create_at(staging, len, pages, |options, path| {
+                file_owner::create_guarded(options, FILE_MODE, path)
+            })
         })
     }
 
@@ -254,7 +256,7 @@ type Create = fn(&OpenOptions, &Path) -> io::Result<File>;
 
 fn create_new(path: &Path, create: Create) -> io::Result<File> {
     unlink(path)?;
-    create(OpenOptions::new().read(true).write(true).mode(0o666), path)
+    create(OpenOptions::new().read(true).write(true), path)
 }
 
 pub(super) fn open_copy(path: &Path) -> io::Result<Region> {

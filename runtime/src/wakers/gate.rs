@@ -36,7 +36,10 @@ use std::{
     sync::atomic::{AtomicBool, Ordering, fence},
 };
 
-use crate::mem::{FileRegions, Pages, Region, RegionMapper, RegionSource, Word64};
+use crate::{
+    io::permissions::FILE_MODE,
+    mem::{FileRegions, Pages, Region, RegionMapper, RegionSource, Word64},
+};
 
 /// The files in a driver's directory through which clients wake the driver. Code that removes the
 /// driver's files must remove these too.
@@ -322,7 +325,7 @@ impl Pipe {
     fn named(path: &Path) -> io::Result<Self> {
         let name = std::ffi::CString::new(path.as_os_str().as_bytes())?;
         // SAFETY: the name is NUL-terminated and outlives the call.
-        if unsafe { libc::mkfifo(name.as_ptr(), 0o666) } != 0 {
+        if unsafe { libc::mkfifo(name.as_ptr(), FILE_MODE) } != 0 {
             return Err(io::Error::last_os_error());
         }
         Self::open(path)

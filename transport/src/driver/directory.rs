@@ -12,7 +12,7 @@ use std::{
 use taranis_runtime::{
     __private::{AGENT_TIMES_FILE, explain},
     clock::Now,
-    io::{Disk, OsDisk},
+    io::{Disk, OsDisk, creation_time_ns},
     mem::{
         RegionMapper,
         dir_lock::{LOCK_FILE_NAME, Predecessors},
@@ -152,6 +152,7 @@ impl Takeover {
             }
             Ok(CncProbe::Unversioned | CncProbe::Short | CncProbe::Missing) => None,
             Err(_) if self.deletes => None,
+            Err(error) if error.is_denied() && self.was_created_under_lock(&path) => None,
             Err(error) => return Err(error.into()),
         };
         prepare(&self.directory, disk)?;
@@ -189,6 +190,14 @@ impl Takeover {
         self.dead.iter().any(|owner| {
             i64::from(owner.pid) == cnc.pid() && owner.start_ms <= cnc.start_epoch_ms()
         })
+    }
+
+    /// Like [`Self::is_of_dead`], for a CnC file that cannot be read, such as one that root has left.
+    /// Aeron's drivers delete the lock file when they start, so theirs is older than the present one.
+    fn was_created_under_lock(&self, cnc: &Path) -> bool {
+        let lock_ns = creation_time_ns(&self.directory.join(LOCK_FILE_NAME));
+        let times_ns = lock_ns.zip(creation_time_ns(cnc));
+        self.dead.iter().next().is_some() && times_ns.is_some_and(|(lock, cnc)| lock <= cnc)
     }
 }
 

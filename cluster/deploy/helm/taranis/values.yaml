@@ -3,9 +3,8 @@
 # with Helm: a rollback skips the chart's checks, and can delete the pods of a majority.
 members: 3
 
-# The profile of `taranis cluster init-config --production`: commits that are synced to disk, checksums,
-# 100 sessions, a heartbeat timeout of 3 s, an hourly snapshot, and a log that is purged. It needs
-# encryption.secretName. `env` overrides each of its settings.
+# The profile of `taranis cluster init-config --production`: 100 sessions, a heartbeat timeout of 3 s,
+# an hourly snapshot, and a log that is purged. `env` overrides each of its settings.
 production: false
 
 # Build the image from cluster/deploy/Containerfile, and push it where your cluster can pull it.
@@ -19,7 +18,8 @@ imagePullSecrets: []
 # The arguments of the image's entry point. All settings are passed as variables, so the image may
 # also be a program of your own that loads its settings with NodeSettings::from_env.
 args: [node]
-# The image whose `taranis` command founds a new cluster. Empty: the image above.
+# The image with `taranis` and `sh` that founds a new cluster and writes the trust file. Empty: the
+# image above.
 initImage: ""
 
 # Further settings, by their variables. They override those of the chart. For example:
@@ -33,11 +33,13 @@ env: {}
 # Sources of further variables, such as a Secret with TARANIS_ARCHIVE_CREDENTIALS.
 envFrom: []
 
-# Encryption between the drivers. It is off unless a Secret is named.
+# Encryption between the drivers.
 encryption:
-  # A Secret with the trust file `trusted`, and with node-0.key, node-1.key and so on.
+  # A Secret with the trust file `trusted`, and with node-0.key, node-1.key and so on. Empty: the chart
+  # generates the keys. Name one if your tool uses `helm template`, which cannot keep generated keys.
   secretName: ""
-  # `prefer` is only for turning encryption on or off in a running cluster.
+  # `prefer` is only for turning encryption on or off in a running cluster. With "off", which needs
+  # its quotation marks in YAML, every pod that reaches the members can read, change and delete their data.
   mode: require
 
 # The volume of each member's archive and cluster directories.

@@ -1,14 +1,8 @@
-//! The settings that `taranis cluster init-config --production` writes. The simulator runs them too.
+//! The settings that `taranis cluster init-config --production` writes, apart from the section
+//! `[encryption]`. The simulator runs them too.
 
 use super::config_dir::CONFIG_DIR;
 use crate::node::Members;
-
-/// The settings with which members and backups survive a power failure.
-const DURABLE: &str = "\
-# Data counts as recorded only once it is on the disk, and a checksum reveals a torn write.
-file_sync_level = 1
-catalog_file_sync_level = 1
-record_checksum = \"CRC-32C\"";
 
 /// What differs between the nodes of production clusters.
 #[derive(Clone, Copy, Debug)]
@@ -26,7 +20,6 @@ impl ProductionNode<'_> {
     /// `core` has any further lines of `[process]`.
     pub fn member_settings(&self, id: usize, driver: &str, core: &str) -> String {
         let (data, metrics) = (self.data_dir, self.metrics_port);
-        let encryption = encryption(&format!("node-{id}"));
         let entries = self.members.to_string().replace('|', "|\\\n    ");
         format!(
             r#"# Member {id} of a Taranis cluster. `taranis node --print-config` explains every setting.
@@ -41,7 +34,6 @@ dir = "/dev/shm/aeron-{driver}"
 
 [archive]
 dir = "{data}/archive"
-{DURABLE}
 
 [output]
 # A service's output stream keeps at most this much of the archive's volume.
@@ -72,14 +64,13 @@ founder = 0
 
 [admin]
 users = "{CONFIG_DIR}/admins"
-
-{encryption}"#
+"#
         )
     }
 
     /// Returns the settings file of a backup node.
     pub fn backup_settings(&self) -> String {
-        let (data, metrics, encryption) = (self.data_dir, self.metrics_port, encryption("backup"));
+        let (data, metrics) = (self.data_dir, self.metrics_port);
         let endpoints: Vec<_> = self.members.iter().map(|it| &*it.consensus).collect();
         let endpoints = endpoints.join(",");
         format!(
@@ -95,7 +86,6 @@ dir = "/dev/shm/aeron-taranis-backup"
 
 [archive]
 dir = "{data}/archive"
-{DURABLE}
 
 [output]
 retention_percent = 20
@@ -110,15 +100,7 @@ endpoint = "0.0.0.0:0"
 # The backup looks for a new snapshot this often. The log before the kept ones is deleted.
 interval = "1min"
 snapshots_kept = 6
-
-{encryption}"#
+"#
         )
     }
-}
-
-fn encryption(name: &str) -> String {
-    format!(
-        "[encryption]\nmode = \"require\"\nkey = \"{CONFIG_DIR}/{name}.key\"\n\
-         trusted = \"{CONFIG_DIR}/trusted\"\n"
-    )
 }

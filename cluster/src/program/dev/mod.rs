@@ -17,6 +17,7 @@ use crate::{
     node::{Members, NodeError, NodeSettings},
     operator::StoppedMember,
     testkit::demo::ports::{PORTS_NAME, free_ports},
+    tools::temporary::temporary_directory,
 };
 use clap::Args;
 use taranis_runtime::{mem::space::free_bytes, signals::Signals};
@@ -31,9 +32,8 @@ use taranis_transport::security::Secret;
 
 const NODES: u16 = 3;
 /// The settings that let admin and membership commands be tried.
-const ADMINISTRATION: &str = "\n[membership]\nmode = \"roster\"\n\n[admin]\nusers = \"admins\"\n";
-/// The user `dev` with the password `dev`. The cluster listens only on the loopback address.
-const ADMINS: &str = "dev:$2b$04$TaranisDevClusterSalteCnI20/BO95eT62L.vV95KwmGczkmvCC\n";
+const ADMINISTRATION: &str =
+    "\n[membership]\nmode = \"roster\"\n\n[admin]\nusers = \"$CONFIG_DIR/admins\"\n";
 const PASSWORD_FILE: &str = "password";
 /// The free shared memory below which the drivers use the temporary directory instead.
 const SHM_NEEDED: u64 = 512 << 20;
@@ -147,16 +147,16 @@ impl Dev {
         };
         let members = member_files::members(&hosts, &ports)?;
         let mut files = member_files::settings_files(&members, |_| ADMINISTRATION.to_owned());
+        let (password, admins) = member_files::draw_password("dev")?;
         files.extend(
-            [("admins", ADMINS), (PASSWORD_FILE, "dev\n")].map(|(name, text)| NewFile {
+            [("admins", admins), (PASSWORD_FILE, password + "\n")].map(|(name, text)| NewFile {
                 name: name.to_owned(),
-                text: Secret(text.to_owned()),
+                text: Secret(text),
                 is_private: true,
             }),
         );
         member_files::write_all(&files, root)?;
-        let founder = NodeSettings::load(&[first], |_| None, &[])?;
-        StoppedMember::init(&founder.with_data_dir(root.join("node-0")))?;
+        StoppedMember::init(&NodeSettings::load(&[first], |_| None, &[])?)?;
         Ok(members)
     }
 
@@ -251,5 +251,5 @@ fn watch(
 }
 
 fn fresh_in(parent: &Path) -> Result<TempDir, NodeError> {
-    TempDir::with_prefix_in("taranis-dev-", parent).map_err(system(parent))
+    temporary_directory("taranis-dev-", parent).map_err(system(parent))
 }

@@ -23,7 +23,10 @@ use taranis_transport::{
 };
 use tempfile::TempDir;
 
-use crate::node::{NodeBuilder, NodeError, NodeSettings, Running};
+use crate::{
+    node::{NodeBuilder, NodeError, NodeSettings, Running},
+    tools::temporary::temporary_directory,
+};
 
 /// The settings of a driver in this process, which variables override. Its log buffers fit into a
 /// container's shared memory, and it notices the end of a stream soon.
@@ -76,8 +79,8 @@ impl OwnDriver {
     ) -> Result<Option<Self>, NodeError> {
         let mut private = None;
         if !is_shared {
-            let made = TempDir::with_prefix_in(PREFIX, "/dev/shm")
-                .or_else(|_| TempDir::with_prefix(PREFIX));
+            let made = temporary_directory(PREFIX, Path::new("/dev/shm"))
+                .or_else(|_| temporary_directory(PREFIX, &std::env::temp_dir()));
             let made = made.map_err(|cause| NodeError::system("/dev/shm", cause))?;
             remove_abandoned(made.path());
             *dir = private.insert(made).path().join(DRIVER);

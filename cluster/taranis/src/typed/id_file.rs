@@ -22,6 +22,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use taranis_runtime::io::permissions::{create_new, without_others};
+
 use crate::cluster::{CallerId, ClusterError};
 
 /// What an id file says.
@@ -201,18 +203,18 @@ fn error_of(path: &Path, what: impl Display) -> ClusterError {
     ClusterError::Setup(describe(path, what).into())
 }
 
-/// Replaces a file in such a way that a crash leaves either the old or the new one, and keeps its permissions.
-/// Returns the new file. The caller syncs the directory.
+/// Replaces a file in such a way that a crash leaves either the old or the new one. Its owner and its group
+/// keep their access. Returns the new file. The caller syncs the directory.
 fn replace(path: &Path, text: &str) -> io::Result<File> {
     let mut staging = path.as_os_str().to_owned();
     staging.push(".new");
     // A crash may have left one.
     let _ = fs::remove_file(&staging);
-    let mut file = (OpenOptions::new().append(true).create_new(true)).open(&staging)?;
+    let mut file = create_new(OpenOptions::new().append(true), staging.as_ref())?;
     if let Ok(old) = fs::metadata(path) {
         // Only root may give a file away.
         let _ = fchown(&file, Some(old.uid()), Some(old.gid()));
-        file.set_permissions(old.permissions())?;
+        file.set_permissions(without_others(&old))?;
     }
     file.write_all(text.as_bytes())?;
     file.sync_all()?;
@@ -282,6 +284,22 @@ mod tests {
         file.end(5);
         assert_eq!(Record::read(&path).unwrap().unwrap().ended_after, Some(5));
         assert_eq!(fs::metadata(&path).unwrap().mode() & 0o777, 0o400);
+    }
+
+    #[test]
+    fn a_new_or_replaced_file_is_closed_to_other_users() {
+        let dir = FreshDir::on_disk("id-file-closed");
+        let path = dir.join("id");
+        let mode_after_start = || {
+            IdFile::read(path.clone())
+                .unwrap()
+                .begin(id("1"), 0)
+                .unwrap();
+            fs::metadata(&path).unwrap().mode() & 0o777
+        };
+        assert_eq!(mode_after_start() & 0o007, 0);
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o664)).unwrap();
+        assert_eq!(mode_after_start(), 0o660);
     }
 
     #[test]

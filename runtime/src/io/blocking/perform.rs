@@ -74,7 +74,7 @@ pub(crate) fn perform(blocking_op: BlockingOp) -> Outcome {
 
 fn open_file(path: &Path, access: FileAccess, opening: Opening) -> io::Result<FileToken> {
     let mut options = OpenOptions::new();
-    options.read(true).write(true).mode(0o666);
+    options.read(true).write(true);
     if access == FileAccess::Direct {
         options.custom_flags(libc::O_DIRECT);
     }

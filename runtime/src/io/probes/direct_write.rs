@@ -14,7 +14,7 @@ use crate::{__private::file_refusals::explaining, io::files::FileAccess};
 pub(crate) fn try_in(directory: &Path) -> io::Result<()> {
     let path = directory.join(format!(".taranis-direct-{:016x}", fastrand::u64(..)));
     let mut options = OpenOptions::new();
-    options.write(true).create_new(true);
+    options.write(true).create_new(true).mode(0o600);
     let opened = options.custom_flags(libc::O_DIRECT).open(&path);
     // A file system without direct I/O reports that only after it has created the file.
     let _ = fs::remove_file(&path);

@@ -1,8 +1,16 @@
-//! What only `statx` tells about an open file. It is called directly, because the `libc` crate does
+//! What only `statx` tells about a file. It is called directly, because the `libc` crate does
 //! not declare it for musl.
 
-use std::os::fd::AsRawFd;
+use std::{
+    ffi::{CStr, CString},
+    os::{
+        fd::{AsRawFd, RawFd},
+        unix::ffi::OsStrExt as _,
+    },
+    path::Path,
+};
 
+const STATX_BTIME: u32 = 0x800;
 const STATX_DIOALIGN: u32 = 0x2000;
 const STATX_MNT_ID_UNIQUE: u32 = 0x4000;
 
@@ -10,7 +18,10 @@ const STATX_MNT_ID_UNIQUE: u32 = 0x4000;
 #[repr(C)]
 struct Status {
     mask: u32,
-    before: [u32; 35],
+    before: [u32; 19],
+    birth_seconds: i64,
+    birth_ns: u32,
+    between: [u32; 13],
     mount_id: u64,
     direct_memory_alignment: u32,
     direct_offset_alignment: u32,
@@ -30,23 +41,38 @@ pub(crate) fn direct_alignments(file: &impl AsRawFd) -> (u32, u32) {
     })
 }
 
+/// Returns when a file was created, if its file system tells. The file need not be readable.
+pub fn creation_time_ns(path: &Path) -> Option<i64> {
+    let path = CString::new(path.as_os_str().as_bytes()).ok()?;
+    let status = status_at(libc::AT_FDCWD, &path, STATX_BTIME)?;
+    let whole_ns = status.birth_seconds.checked_mul(1_000_000_000)?;
+    whole_ns.checked_add(status.birth_ns.into())
+}
+
 fn status(file: &impl AsRawFd, field: u32) -> Option<Status> {
+    status_at(file.as_raw_fd(), c"", field)
+}
+
+fn status_at(start: RawFd, path: &CStr, field: u32) -> Option<Status> {
     const { assert!(size_of::<Status>() == 256) };
     let mut status = Status {
         mask: 0,
-        before: [0; 35],
+        before: [0; 19],
+        birth_seconds: 0,
+        birth_ns: 0,
+        between: [0; 13],
         mount_id: 0,
         direct_memory_alignment: 0,
         direct_offset_alignment: 0,
         after: [0; 12],
     };
-    // SAFETY: the descriptor is open, the path ends with a zero byte, and the buffer has the size
+    // SAFETY: the path ends with a zero byte, and the buffer has the size
     // and alignment of `struct statx`.
     let result = unsafe {
         libc::syscall(
             libc::SYS_statx,
-            file.as_raw_fd(),
-            c"".as_ptr(),
+            start,
+            path.as_ptr(),
             libc::AT_EMPTY_PATH,
             field,
             &raw mut status,

@@ -4,29 +4,30 @@
   "AERON_DIR" "/dev/shm/aeron-taranis"
   "AERON_ARCHIVE_DIR" "/var/lib/taranis/archive"
   "AERON_CLUSTER_DIR" "/var/lib/taranis/cluster"
+  "AERON_CLUSTER_EGRESS_CHANNEL" "aeron:udp?term-length=1m"
+  "AERON_CLUSTER_LEADER_HEARTBEAT_TIMEOUT" "1s"
   "AERON_CLUSTER_MEMBERS" (include "taranis.members" .)
   "AERON_THREADING_MODE" "AUTO"
+  "TARANIS_ENCRYPTION" .Values.encryption.mode
   "TARANIS_MEMBERSHIP_MODE" "roster"
   "TARANIS_METRICS_ENDPOINT" "[::]:9404"
 }}
-{{- /* An upgrade does not begin to delete the log or the output of a release that has kept all of it,
-and it leaves the timeout and the egress alone. */}}
+{{- /* An upgrade does not begin to delete the log or the output of a release that has kept all of it. */}}
 {{- $live := include "taranis.live" . }}
-{{- range $name, $value := dict "AERON_CLUSTER_EGRESS_CHANNEL" "aeron:udp?term-length=1m" "AERON_CLUSTER_LEADER_HEARTBEAT_TIMEOUT" "1s" "TARANIS_CLUSTER_SNAPSHOTS_KEPT" "2" "TARANIS_CLUSTER_SNAPSHOT_LOG_LENGTH" "1g" "TARANIS_OUTPUT_RETENTION_PERCENT" "20" }}
+{{- range $name, $value := dict "TARANIS_CLUSTER_SNAPSHOTS_KEPT" "2" "TARANIS_CLUSTER_SNAPSHOT_LOG_LENGTH" "1g" "TARANIS_OUTPUT_RETENTION_PERCENT" "20" }}
 {{- if or (eq $live "{}") (contains (printf "\"name\":%q" $name) $live) }}
 {{- $_ := set $env $name $value }}
 {{- end }}
 {{- end }}
-{{- if .Values.production }}
-{{- if not .Values.encryption.secretName }}
-{{- fail "production needs encryption.secretName, a Secret with the members' keys and the trust file." }}
+{{- /* A release that names these defaults keeps them, because its image may be older than 0.2.0. */}}
+{{- range $name, $value := dict "AERON_ARCHIVE_FILE_SYNC_LEVEL" "1" "AERON_ARCHIVE_CATALOG_FILE_SYNC_LEVEL" "1" "AERON_ARCHIVE_RECORD_CHECKSUM" "CRC-32C" }}
+{{- if contains (toJson (dict "name" $name "value" $value)) $live }}
+{{- $_ := set $env $name $value }}
 {{- end }}
+{{- end }}
+{{- if .Values.production }}
 {{- /* The snapshots' distance is shorter than that of init-config, so that the log fits the default volume. */}}
 {{- $env = merge (dict
-  "AERON_ARCHIVE_FILE_SYNC_LEVEL" "1"
-  "AERON_ARCHIVE_CATALOG_FILE_SYNC_LEVEL" "1"
-  "AERON_ARCHIVE_RECORD_CHECKSUM" "CRC-32C"
-  "AERON_CLUSTER_EGRESS_CHANNEL" "aeron:udp?term-length=1m"
   "AERON_CLUSTER_LEADER_HEARTBEAT_TIMEOUT" "3s"
   "AERON_CLUSTER_MAX_CONCURRENT_SESSIONS" "100"
   "TARANIS_CLUSTER_SNAPSHOTS_KEPT" "2"
@@ -35,8 +36,7 @@ and it leaves the timeout and the egress alone. */}}
   "TARANIS_OUTPUT_RETENTION_PERCENT" "20"
 ) $env }}
 {{- end }}
-{{- if .Values.encryption.secretName }}
-{{- $_ := set $env "TARANIS_ENCRYPTION" .Values.encryption.mode }}
+{{- if include "taranis.secretName" . }}
 {{- $_ := set $env "TARANIS_ENCRYPTION_KEY" "/etc/taranis/node.key" }}
 {{- $_ := set $env "TARANIS_ENCRYPTION_TRUSTED" "/etc/taranis/keys/trusted" }}
 {{- end }}
@@ -46,9 +46,21 @@ and it leaves the timeout and the egress alone. */}}
 {{- toJson $env }}
 {{- end -}}
 
-{{/* What the node's container and the init container have in common. */}}
-{{- define "taranis.container" -}}
+{{/* What all containers have in common. */}}
+{{- define "taranis.limits" -}}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities:
+    drop: [ALL]
+resources:
+  {{- toYaml .Values.resources | nindent 2 }}
+{{- end -}}
+
+{{/* What the node's container and the one that founds the cluster have in common. */}}
+{{- define "taranis.container" -}}
+{{ include "taranis.limits" . }}
 env:
   - name: AERON_CLUSTER_MEMBER_ID
     valueFrom:
@@ -62,17 +74,10 @@ env:
 envFrom:
   {{- toYaml . | nindent 2 }}
 {{- end }}
-securityContext:
-  allowPrivilegeEscalation: false
-  readOnlyRootFilesystem: true
-  capabilities:
-    drop: [ALL]
-resources:
-  {{- toYaml .Values.resources | nindent 2 }}
 volumeMounts:
   - { name: data, mountPath: /var/lib/taranis }
   - { name: shared-memory, mountPath: /dev/shm }
-  {{- if .Values.encryption.secretName }}
+  {{- if include "taranis.secretName" . }}
   # A container sees only its own key. Unlike the trust file, that does not follow the Secret.
   - name: keys
     mountPath: /etc/taranis/node.key

@@ -28,17 +28,3 @@
 {{- end }}
 {{- end }}
 {{- end -}}
-
-{{/* Refuses an upgrade that would end the syncing of commits only because a value was left out. */}}
-{{- define "taranis.checkSyncLevel" -}}
-{{- $name := "AERON_ARCHIVE_FILE_SYNC_LEVEL" }}
-{{- if not (get (include "taranis.env" . | fromJson) $name) }}
-{{- range dig "spec" "template" "spec" "containers" list (include "taranis.live" . | fromJson) }}
-{{- range .env }}
-{{- if and (eq .name $name) (has .value (list "1" "2")) }}
-{{- fail (printf "This upgrade would stop syncing commits to disk. Keep the release's values with --reuse-values, or set env.%s to 0." $name) }}
-{{- end }}
-{{- end }}
-{{- end }}
-{{- end }}
-{{- end -}}

@@ -1,8 +1,8 @@
-{{- $live := include "taranis.live" . | fromJson }}
 {{- $env := include "taranis.env" . | fromJson }}
 {{- $hasRoster := eq (lower $env.TARANIS_MEMBERSHIP_MODE) "roster" }}
+{{- $generatesKeys := include "taranis.generatesKeys" . }}
 {{- include "taranis.checkMembers" . }}
-{{- include "taranis.checkSyncLevel" . }}
+{{- include "taranis.checkEncryption" . }}
 {{- $image := printf "%s:%s" .Values.image.repository (include "taranis.text" (.Values.image.tag | default .Chart.AppVersion)) }}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -20,7 +20,6 @@ spec:
   # disruption budget. cluster/deploy/helm/restart replaces the pods instead.
   updateStrategy:
     type: OnDelete
-    rollingUpdate: null
   selector:
     matchLabels:
       {{- include "taranis.selector" . | nindent 6 }}
@@ -71,9 +70,21 @@ spec:
                   matchLabels:
                     {{- include "taranis.selector" . | nindent 20 }}
         {{- end }}
-      {{- /* A release that was installed without this container has its cluster already. */}}
-      {{- if and $hasRoster (or (not $live) $live.spec.template.spec.initContainers) }}
+      {{- if or $generatesKeys $hasRoster }}
       initContainers:
+      {{- end }}
+      {{- if $generatesKeys }}
+        # Helm cannot compute public keys. Only this container sees the other members' private ones.
+        - name: trust
+          image: {{ .Values.initImage | default $image | quote }}
+          command: [sh, -ec]
+          args: ['umask 027; for key in /keys/*.key; do taranis keys show "$key"; done > /trust/trusted']
+          {{- include "taranis.limits" . | nindent 10 }}
+          volumeMounts:
+            - { name: keys, mountPath: /keys, readOnly: true }
+            - { name: trusted, mountPath: /trust }
+      {{- end }}
+      {{- if $hasRoster }}
         # This does nothing except on the first pod's empty volume. Even there, the node founds no
         # cluster while another member has data.
         - name: init
@@ -107,7 +118,7 @@ spec:
             httpGet: { path: /readyz, port: metrics }
             # A new pod can follow the leader while others still have its old address. It must not
             # count as a member before their DNS caches have expired and they have looked again.
-            initialDelaySeconds: {{ add (.Values.dnsCacheSeconds | default 30) 10 }}
+            initialDelaySeconds: {{ add .Values.dnsCacheSeconds 10 }}
             periodSeconds: 2
             timeoutSeconds: 2
       volumes:
@@ -115,15 +126,19 @@ spec:
           emptyDir:
             medium: Memory
             sizeLimit: {{ .Values.sharedMemory }}
-        {{- with .Values.encryption.secretName }}
+        {{- with include "taranis.secretName" . }}
         # The mode is 0440. The files belong to root and to the pod's fsGroup.
         - name: keys
           secret: { secretName: {{ . | quote }}, defaultMode: 288 }
         - name: trusted
+          {{- if $generatesKeys }}
+          emptyDir: {}
+          {{- else }}
           secret:
             secretName: {{ . | quote }}
             defaultMode: 288
             items: [{ key: trusted, path: trusted }]
+          {{- end }}
         {{- end }}
   volumeClaimTemplates:
     - metadata:

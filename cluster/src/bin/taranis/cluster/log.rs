@@ -20,7 +20,7 @@ use taranis_cluster::{
     operator::{Cell, OperatorError},
     replay::{Event, EventKind, RecordedLog, ReplayError},
 };
-use taranis_runtime::clock::Now;
+use taranis_runtime::{clock::Now, io::permissions::create_new};
 use taranis_transport::tools::date;
 
 use super::{files::WithArchive, look::show};
@@ -386,7 +386,7 @@ impl ShowSnapshot {
 }
 
 fn extract(log: &RecordedLog, path: &Path) -> Result<(), Failure> {
-    let file = OpenOptions::new().write(true).create_new(true).open(path)?;
+    let file = create_new(OpenOptions::new().write(true), path)?;
     let (mut out, mut written) = (BufWriter::new(file), Ok(()));
     visit_service_pieces(log, |piece| {
         if written.is_ok() {

@@ -27,10 +27,14 @@ pub(super) struct Model {
 }
 
 impl Model {
-    /// Returns the directory of a settings file, if the file has its key there.
+    /// Returns the directory of a settings file, if the member has that directory to itself.
     pub(super) fn of(settings: &Path) -> Option<Self> {
         let dir = path::absolute(settings).ok()?.parent()?.to_owned();
-        has_key_in_config_dir(settings).then(|| Self {
+        let name = settings.file_name()?.to_string_lossy();
+        // Files such as node-0.toml share their directory, and a member without encryption has no key.
+        let is_own = (has_key_in_config_dir(settings) && !name.starts_with("node-"))
+            || (name == NODE_FILE && dir.join(PROGRAM_FILE).exists());
+        is_own.then(|| Self {
             settings: settings.to_owned(),
             dir,
         })
@@ -49,12 +53,14 @@ impl Model {
             if describes(&into.join(&name), member) {
                 continue;
             }
-            let key = keys::generate(&name, "members")?;
-            trust_lines += &format!("{}\n", key.trust_line());
             let mut files = self.shared_files(&node)?;
             let heading = format!("# Member {id}. {CONFIG_DIR} is the directory of this file.\n");
             files.push((NODE_FILE.to_owned(), Secret(heading + &node.sections())));
-            files.push((key_name(id), key.file_text()));
+            if node.key_path().is_some() {
+                let key = keys::generate(&name, "members")?;
+                trust_lines += &format!("{}\n", key.trust_line());
+                files.push((key_name(id), key.file_text()));
+            }
             directories.push(Directory { name, files });
         }
         if let Some(name) = trust_file.as_deref().filter(|_| !directories.is_empty()) {
@@ -152,15 +158,16 @@ fn own_file(node: &NewNode<'_>, section: &str, key: &str) -> Option<String> {
 
 fn instructions(node: &NewNode<'_>, member: &Member, dir: &Path) -> String {
     let (id, host) = (member.id, host_of(member));
-    format!(
-        "The directory of member {id} is {}.\n\
-         Add its key to the trust file of every member, backup, client and admin. This prints the \
-         line:\n  taranis keys show {}\n{}\
-         Then copy the directory to {host}, and start it like the other members.",
-        quoted(dir),
-        quoted(&dir.join(key_name(id))),
-        node.doubts()
-    )
+    let mut text = format!("The directory of member {id} is {}.\n", quoted(dir));
+    if node.key_path().is_some() {
+        text += &format!(
+            "Add its key to the trust file of every member, backup, client and admin. This prints \
+             the line:\n  taranis keys show {}\n",
+            quoted(&dir.join(key_name(id)))
+        );
+    }
+    text + &node.doubts()
+        + &format!("Then copy the directory to {host}, and start it like the other members.")
 }
 
 #[cfg(test)]

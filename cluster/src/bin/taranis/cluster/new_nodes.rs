@@ -52,8 +52,9 @@ impl NewNodes {
             return model.copy_for(new, dir);
         }
         let (mut files, mut notes) = (Vec::new(), Vec::new());
+        let config_dir = config_dir_in(like);
         for member in new {
-            let node = NewNode::like(like, member, new, None)?;
+            let node = NewNode::like(like, member, new, config_dir.as_deref())?;
             let path = dir.join(member_files::name(member.id));
             // A repeated command keeps the files, which may have been edited or copied.
             if !describes(&path, member) {
@@ -65,6 +66,13 @@ impl NewNodes {
         notes.iter().for_each(|note| CLI.note(note));
         Ok(())
     }
+}
+
+/// Returns the directory of a settings file, if a path in the file begins with `CONFIG_DIR`.
+fn config_dir_in(file: &Path) -> Option<PathBuf> {
+    let dir = std::path::absolute(file).ok()?.parent()?.to_owned();
+    let text = fs::read_to_string(file).ok()?;
+    text.contains(&format!("{CONFIG_DIR}/")).then_some(dir)
 }
 
 fn read(path: &Path, flags: &[Flag]) -> Result<NodeSettings, NodeError> {
@@ -169,9 +177,9 @@ impl<'a> NewNode<'a> {
     }
 
     /// Returns the path under which the node reads its key, if it uses encryption.
-    fn key_path(&self) -> Option<&str> {
-        self.value("encryption", "mode")?;
-        self.value("encryption", "key")
+    pub(super) fn key_path(&self) -> Option<&str> {
+        let is_off = self.value("encryption", "mode") == Some("off");
+        self.value("encryption", "key").filter(|_| !is_off)
     }
 
     /// Returns the settings as TOML.
@@ -221,11 +229,12 @@ impl<'a> NewNode<'a> {
         for users in ["admin", "cluster", "archive"].map(|it| self.value(it, "users")) {
             needed.extend(users.filter(|it| !needed.contains(it)));
         }
+        let beside = format!("{CONFIG_DIR}/");
         text + &self.doubts()
             + &format!(
                 "The node needs these files on {host}: {}. Start it on empty directories:\n  \
              taranis node --config {settings}    # on {host}",
-                needed.join(", ")
+                needed.join(", ").replace(&beside, "")
             )
     }
 
@@ -381,6 +390,31 @@ mod tests {
         let elsewhere = flags.prepare(&[parse_member("4,d").unwrap()]);
         assert!(elsewhere.unwrap_err().to_string().contains("exists"));
         assert_eq!(fs::read(dir.join("node-4.key")).unwrap(), key);
+    }
+
+    #[test]
+    #[cfg(feature = "encryption")]
+    fn paths_beside_the_settings_of_a_model_stay_beside_those_of_the_new_node() {
+        let (dir, into) = (
+            FreshDir::on_disk("new-beside"),
+            FreshDir::on_disk("new-into"),
+        );
+        let model = MODEL.replace("/data/", "$CONFIG_DIR/");
+        let model = model.replace("/etc/taranis/", "$CONFIG_DIR/");
+        fs::write(dir.join("node-1.toml"), model).unwrap();
+        let flags = NewNodes {
+            like: Some(dir.join("node-1.toml")),
+            into: Some(into.path().to_owned()),
+        };
+        flags.prepare(&[parse_member("4,d").unwrap()]).unwrap();
+        let text = fs::read_to_string(into.join("node-4.toml")).unwrap();
+        for path in [
+            "\"$CONFIG_DIR/node-4/node-10\"",
+            "\"$CONFIG_DIR/node-4.key\"",
+        ] {
+            assert!(text.contains(path), "{text}");
+        }
+        assert!(into.join("node-4.key").exists());
     }
 
     #[test]

@@ -10,7 +10,7 @@ use taranis_cluster::{
         NodeSettings,
     },
 };
-use taranis_runtime::{__private::locked_memory_limit, clock::Now};
+use taranis_runtime::{__private::locked_memory_limit, clock::Now, io::permissions::create_new};
 
 use super::{Finding, Host, OwnNode, Status};
 
@@ -97,10 +97,7 @@ pub(super) fn fsync(host: &Host, settings: &NodeSettings) -> Finding {
 /// Returns the times of appending a page to a file and syncing it. There is at least one.
 fn measure(directory: &Path) -> io::Result<Vec<u64>> {
     let path = directory.join(format!(".taranis-doctor-{}", process::id()));
-    let file = fs::OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .open(&path)?;
+    let file = create_new(fs::OpenOptions::new().write(true), &path)?;
     // Unlink the file at once, so that an interrupted run leaves nothing behind.
     fs::remove_file(&path)?;
     let (page, start_ns, mut times_ns) = ([0x5a; 4_096], Now::read().mono_ns, Vec::new());

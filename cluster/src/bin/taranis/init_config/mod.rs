@@ -2,10 +2,13 @@
 
 pub(crate) mod production;
 
-use std::{path::PathBuf, process::ExitCode};
+use std::{
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
 
 use clap::Args;
-use taranis_cluster::__private::refused;
+use taranis_cluster::__private::{CONFIG_DIR, refused};
 use taranis_cluster::{
     command_line::number,
     node::{Members, NodeError},
@@ -24,14 +27,21 @@ const ROSTER: &str = "
 # Once the cluster has changed, cluster.members only needs this node's own entry to be current.
 mode = \"roster\"
 ";
-/// The variables with which a command uses the client's key that `--encrypt` writes.
+/// The settings that `--insecure` adds.
+const INSECURE: &str = "
+[encryption]
+# Anyone who reaches this node's ports can read, change and delete its data.
+mode = \"off\"
+";
+/// The variables with which a command uses the client's key.
 const CLIENT_VARIABLES: &str = "TARANIS_ENCRYPTION=require TARANIS_ENCRYPTION_KEY=client.key \
     TARANIS_ENCRYPTION_TRUSTED=trusted TARANIS_ENCRYPTION_PEERS=members ";
 
 /// Write the settings of each member of a new cluster.
 ///
-/// The files are node-0.toml, node-1.toml and so on. With --production, each member gets a directory
-/// instead. No file is ever overwritten.
+/// The files are node-0.toml, node-1.toml and so on, and each member keeps its data beside its file.
+/// Unless all hosts are loopback addresses, it also writes a key for each member and for one client.
+/// With --production, each member gets a directory instead. No file is ever overwritten.
 #[derive(Debug, Args)]
 #[command(
     after_help = "Example: taranis cluster init-config --production --hosts 10.0.0.1,10.0.0.2,10.0.0.3"
@@ -52,17 +62,21 @@ pub(crate) struct InitConfig {
     /// Give the cluster a roster, so that its members can change while it runs.
     #[arg(long)]
     roster: bool,
-    /// Require encryption. This also writes a key for each member and for one client, and a trust
-    /// file.
+    /// Write keys and require encryption even if all hosts are loopback addresses.
     #[arg(long)]
     encrypt: bool,
+    /// Write no keys, and turn encryption off, as Aeron's own drivers need. Anyone who reaches the
+    /// members can then read, change and delete their data.
+    #[arg(long, conflicts_with = "encrypt")]
+    insecure: bool,
     /// Accept commands from other machines, from the users in this file on each member. You create
-    /// the file with htpasswd. With --production, the file is copied, in place of a generated admin.
+    /// the file with htpasswd. A relative path begins in the directory of the member's settings. With
+    /// --production, the file is copied, in place of a generated admin.
     #[arg(long, value_name = "FILE", value_parser = parse_path)]
     admins: Option<String>,
     /// Write a complete directory for each member, for a backup, for a client and for an admin.
-    /// The cluster has synced commits, checksums, encryption, a roster, snapshots, log retention,
-    /// metrics and remote administration.
+    /// The cluster has encryption, a roster, snapshots, log retention, metrics and remote
+    /// administration.
     #[arg(long)]
     production: bool,
     /// The absolute path of your service's program on the members' machines. Default: the example
@@ -106,7 +120,7 @@ pub(crate) fn parse_program(text: &str) -> Result<String, &'static str> {
 impl InitConfig {
     pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
         if let Some(loopback) = self.hosts.iter().find(|host| host.is_loopback())
-            && !self.hosts.iter().all(Host::is_loopback)
+            && !self.is_local()
         {
             return Err(refused(format!(
                 "--hosts: the other hosts cannot reach `{}`; expected that machine's address",
@@ -131,6 +145,12 @@ impl InitConfig {
         } else {
             self.write_files(&members)?;
         }
+        if self.insecure && !self.is_local() {
+            CLI.note(
+                "note: without encryption, anyone who reaches the members can read, change and \
+                 delete their data",
+            );
+        }
         if members.len().is_multiple_of(2) {
             let count = members.len();
             CLI.note(&format!(
@@ -139,6 +159,26 @@ impl InitConfig {
             ));
         }
         Ok(ExitCode::SUCCESS)
+    }
+
+    /// Returns whether no other machine can reach the members.
+    fn is_local(&self) -> bool {
+        self.hosts.iter().all(Host::is_loopback)
+    }
+
+    fn has_keys(&self) -> bool {
+        !self.insecure && (self.encrypt || self.production || !self.is_local())
+    }
+
+    /// Returns the section `[encryption]` of the node `name`, unless it needs none.
+    fn encryption_section(&self, name: &str) -> String {
+        if self.has_keys() {
+            return format!(
+                "\n[encryption]\nmode = \"require\"\nkey = \"{CONFIG_DIR}/{name}.key\"\n\
+                 trusted = \"{CONFIG_DIR}/trusted\"\n"
+            );
+        }
+        if self.insecure { INSECURE } else { "" }.to_owned()
     }
 
     /// Refuses to make two members spin on one core. Only the user knows which other cores are free.
@@ -163,12 +203,12 @@ impl InitConfig {
         for Secret(text) in files.iter_mut().map(|file| &mut file.text) {
             *text = text.replacen("[process]\n", &process, 1);
         }
-        if self.encrypt {
+        if self.has_keys() {
             files.extend(key_files(members)?);
         }
         let mut paths = member_files::write_all(&files, &self.into)?;
-        if self.encrypt {
-            // The settings name the keys relative to the working directory.
+        if self.has_keys() {
+            // The commands are meant for the directory that has the copies.
             paths = files.iter().map(|file| PathBuf::from(&file.name)).collect();
         }
         Ok(CLI.print(&self.instructions(members, &paths))?)
@@ -186,19 +226,15 @@ impl InitConfig {
     fn sections(&self, id: i32) -> String {
         let mut text = if self.roster { ROSTER } else { "" }.to_owned();
         if let Some(admins) = &self.admins {
-            text += &format!("\n[admin]\nusers = \"{admins}\"\n");
+            let users = Path::new(CONFIG_DIR).join(admins);
+            text += &format!("\n[admin]\nusers = \"{}\"\n", users.display());
         }
-        if self.encrypt {
-            text += &format!(
-                "\n[encryption]\nmode = \"require\"\nkey = \"node-{id}.key\"\ntrusted = \"trusted\"\n"
-            );
-        }
-        text
+        text + &self.encryption_section(&format!("node-{id}"))
     }
 
     /// Returns the next steps. `files` begins with the members' settings files.
     fn instructions(&self, members: &Members, files: &[PathBuf]) -> String {
-        let (mut text, variables, client) = match self.encrypt {
+        let (mut text, variables, client) = match self.has_keys() {
             true => (
                 "Copy node-N.toml, node-N.key and trusted into a directory on host N. Keep the \
                  keys secret.\nIn that directory, "
@@ -213,8 +249,13 @@ impl InitConfig {
             ),
         };
         if let Some(admins) = &self.admins {
+            let place = if admins.starts_with('/') {
+                ""
+            } else {
+                " beside its settings"
+            };
             text = format!(
-                "Each member needs the file {admins}. Create it with `htpasswd -B -c FILE NAME`.\n\
+                "Each member needs the file {admins}{place}. Create it with `htpasswd -B -c FILE NAME`.\n\
                  {text}"
             );
         }
@@ -234,10 +275,26 @@ impl InitConfig {
         }
         text + &format!(
             "Then send the example auction a bid, from {client}:\n  \
-             {variables}taranis request --endpoints '{}' --hex {}\n",
+             {variables}taranis request --endpoints '{}' --hex {}\n\
+             Each member keeps its data in node-N beside its settings. Its log grows without a limit.\n\
+             --production would add {}.\n",
             members.ingress_endpoints(),
-            crate::messages::EXAMPLE_BID
+            crate::messages::EXAMPLE_BID,
+            self.additions_of_production()
         )
+    }
+
+    fn additions_of_production(&self) -> String {
+        let additions = [
+            ("regular snapshots", true),
+            ("log retention", true),
+            ("encryption", !self.has_keys() && !self.insecure),
+            ("a roster", !self.roster),
+            ("remote administration", self.admins.is_none()),
+            ("metrics", true),
+        ];
+        let missing: Vec<_> = additions.iter().filter(|it| it.1).map(|it| it.0).collect();
+        format!("{} and a backup", missing.join(", "))
     }
 }
 

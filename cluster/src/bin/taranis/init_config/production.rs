@@ -11,16 +11,13 @@ use taranis_cluster::{
     admin::CREDENTIALS_VARIABLE,
     node::{Members, NodeError},
 };
-use taranis_runtime::io::{OsSecrets, SecretSource as _};
-use taranis_transport::{
-    __private::users_line,
-    security::{Secret, Users},
-};
+use taranis_runtime::io::permissions::create_directories;
+use taranis_transport::security::{Secret, Users};
 
 use super::InitConfig;
 use crate::{
     CLI, keys,
-    member_files::{self, Host, NewFile, quoted, system},
+    member_files::{self, NewFile, quoted, system},
 };
 
 /// The only directory in which the package's units may write.
@@ -32,7 +29,7 @@ const SCRIPT: &str = "run";
 /// The distance from `--port` to the first member's metrics port. The backup has the one before.
 const METRICS_OFFSET: usize = 402;
 
-/// The directory of one machine or user, which has one private key.
+/// The directory of one machine or user, which has at most one private key.
 pub(crate) struct Directory {
     pub(crate) name: String,
     /// The name and the text of each file.
@@ -48,7 +45,7 @@ impl Directory {
 /// Writes new directories that only their owner may read. If any of them exists or cannot be
 /// written, it leaves none behind, so that the keys of two runs are never mixed.
 pub(crate) fn write_directories(directories: &[Directory], into: &Path) -> Result<(), NodeError> {
-    fs::create_dir_all(into).map_err(system(into))?;
+    create_directories(into).map_err(system(into))?;
     let mut created = Vec::new();
     let written = directories.iter().try_for_each(|directory| {
         let path = into.join(&directory.name);
@@ -107,39 +104,43 @@ impl Production<'_> {
 
     /// Returns whether several members run on this machine, which only a trial does.
     fn is_trial(&self) -> bool {
-        self.flags.hosts.len() > 1 && self.flags.hosts.iter().all(Host::is_loopback)
+        self.flags.hosts.len() > 1 && self.flags.is_local()
     }
 
     fn directories(&self) -> Result<Vec<Directory>, NodeError> {
         let (admins, credentials) = self.admins()?;
         let (mut all, mut trusted) = (Vec::new(), String::new());
-        let mut with_key = |name: &str, group| {
-            let key = keys::generate(name, group)?;
-            trusted += &(key.trust_line() + "\n");
-            Ok::<_, NodeError>(Directory {
-                name: name.to_owned(),
-                files: vec![(format!("{name}.key"), key.file_text())],
-            })
+        let mut directory = |name: &str, group| {
+            let mut files = Vec::new();
+            if self.flags.has_keys() {
+                let key = keys::generate(name, group)?;
+                trusted += &(key.trust_line() + "\n");
+                files.push((format!("{name}.key"), key.file_text()));
+            }
+            let name = name.to_owned();
+            Ok::<_, NodeError>(Directory { name, files })
         };
         for id in 0..self.members.len() {
-            let mut member = with_key(&format!("node-{id}"), "members")?;
+            let mut member = directory(&format!("node-{id}"), "members")?;
             member.add(NODE_FILE, self.member_settings(id)?);
             member.add("admins", admins.clone());
             member.add(PROGRAM_FILE, self.program_file());
             all.push(member);
         }
-        let mut backup = with_key("backup", "members")?;
+        let mut backup = directory("backup", "members")?;
         backup.add(BACKUP_FILE, self.backup_settings()?);
-        let mut client = with_key("client", "clients")?;
+        let mut client = directory("client", "clients")?;
         client.add(SCRIPT, self.script("client", false));
-        let mut admin = with_key("admin", "clients")?;
+        let mut admin = directory("admin", "clients")?;
         admin.add(SCRIPT, self.script("admin", credentials.is_some()));
         if let Some(credentials) = credentials {
             admin.add("credentials", credentials);
         }
         all.extend([backup, client, admin]);
-        all.iter_mut()
-            .for_each(|it| it.add("trusted", trusted.clone()));
+        if self.flags.has_keys() {
+            all.iter_mut()
+                .for_each(|it| it.add("trusted", trusted.clone()));
+        }
         Ok(all)
     }
 
@@ -157,11 +158,7 @@ impl Production<'_> {
             Users::parse(text.as_bytes()).map_err(|error| invalid(error.to_string()))?;
             return Ok((text, None));
         }
-        let (mut random, source) = ([0; 16], Path::new("getrandom"));
-        (OsSecrets::new().fill_random(&mut random)).map_err(system(source))?;
-        let password = format!("{:032x}", u128::from_le_bytes(random));
-        let line = users_line("admin", &password);
-        let line = line.ok_or_else(|| system(source)(std::io::Error::other("it gave no salt")))?;
+        let (password, line) = member_files::draw_password("admin")?;
         Ok((line, Some(format!("admin:{password}\n"))))
     }
 
@@ -205,7 +202,8 @@ impl Production<'_> {
             data_dir,
             metrics_port,
         };
-        Ok(node.member_settings(id, &driver, &self.flags.data_path_line()))
+        let settings = node.member_settings(id, &driver, &self.flags.data_path_line());
+        Ok(settings + &self.flags.encryption_section(&name))
     }
 
     fn backup_settings(&self) -> Result<String, NodeError> {
@@ -216,7 +214,7 @@ impl Production<'_> {
             data_dir,
             metrics_port,
         };
-        Ok(node.backup_settings())
+        Ok(node.backup_settings() + &self.flags.encryption_section("backup"))
     }
 
     fn program_file(&self) -> String {
@@ -240,6 +238,14 @@ impl Production<'_> {
             ),
             false => String::new(),
         };
+        let encryption = match self.flags.has_keys() {
+            true => format!(
+                "export TARANIS_ENCRYPTION=require TARANIS_ENCRYPTION_PEERS=members\n\
+                 export TARANIS_ENCRYPTION_KEY=\"$dir/{name}.key\" \
+                 TARANIS_ENCRYPTION_TRUSTED=\"$dir/trusted\""
+            ),
+            false => "export TARANIS_ENCRYPTION=off".to_owned(),
+        };
         format!(
             r#"#!/bin/sh
 # Runs a command with the cluster's endpoints and the files in this directory.
@@ -247,8 +253,7 @@ impl Production<'_> {
 dir=$(readlink -f -- "$0") || exit
 dir=${{dir%/*}}
 export AERON_CLUSTER_INGRESS_ENDPOINTS='{endpoints}'
-export TARANIS_ENCRYPTION=require TARANIS_ENCRYPTION_PEERS=members
-export TARANIS_ENCRYPTION_KEY="$dir/{name}.key" TARANIS_ENCRYPTION_TRUSTED="$dir/trusted"
+{encryption}
 {credentials}exec "$@"
 "#
         )
@@ -263,9 +268,15 @@ export TARANIS_ENCRYPTION_KEY="$dir/{name}.key" TARANIS_ENCRYPTION_TRUSTED="$dir
         let count = self.members.len();
         let in_state_dir = Path::new(&self.data_dir("")).starts_with(STATE_DIR);
         let suits_unit = in_state_dir && (0..count).all(|id| self.neighbours(id).len() == 1);
+        let keys = match self.flags.has_keys() {
+            true => {
+                " Each has its own private key.\nKeep a copy of them in a safe place, because a \
+                     backup node stores no keys."
+            }
+            false => "",
+        };
         let mut text = format!(
-            "Wrote a directory for each member, and `backup`, `client` and `admin`. Each has its own \
-             private key.\nKeep a copy of them in a safe place, because a backup node stores no keys.\n\n{}",
+            "Wrote a directory for each member, and `backup`, `client` and `admin`.{keys}\n\n{}",
             match suits_unit {
                 true => self.start_with_units(),
                 false => self.start_by_hand(),
@@ -322,7 +333,7 @@ export TARANIS_ENCRYPTION_KEY="$dir/{name}.key" TARANIS_ENCRYPTION_TRUSTED="$dir
     }
 
     fn start_by_hand(&self) -> String {
-        let is_local = self.flags.hosts.iter().all(Host::is_loopback);
+        let is_local = self.flags.is_local();
         let place = |name: &str| {
             if is_local {
                 self.path(name)

@@ -5,10 +5,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use taranis_runtime::mem::space::free_bytes;
+use taranis_runtime::{io::permissions::create_directories, mem::space::free_bytes};
 use tempfile::TempDir;
 
-use crate::testkit::demo::error::DemoError;
+use crate::{testkit::demo::error::DemoError, tools::temporary::temporary_directory};
 
 /// The shared memory that the Aeron directories of three nodes and a client may need.
 const SHM_NEEDED: u64 = 512 << 20;
@@ -32,7 +32,7 @@ impl Directories {
         let failed = |dir: &Path| DemoError::system(dir.display().to_string());
         let mut temporary = Vec::new();
         let mut fresh_in = |parent: &Path| {
-            let made = TempDir::with_prefix_in("taranis-demo-", parent).map_err(failed(parent))?;
+            let made = temporary_directory("taranis-demo-", parent).map_err(failed(parent))?;
             let path = made.path().to_owned();
             temporary.push(made);
             Ok::<_, DemoError>(path)
@@ -41,7 +41,7 @@ impl Directories {
             Some(dir) if fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some()) => {
                 return Err(DemoError::NotEmpty(dir.to_owned()));
             }
-            Some(dir) => fs::create_dir_all(dir)
+            Some(dir) => create_directories(dir)
                 .map(|()| dir.to_owned())
                 .map_err(failed(dir))?,
             None => fresh_in(&env::temp_dir())?,

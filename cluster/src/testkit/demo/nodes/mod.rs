@@ -12,7 +12,10 @@ use std::{
     process::{Command, ExitStatus},
 };
 
-use taranis_runtime::clock::Now;
+use taranis_runtime::{
+    clock::Now,
+    io::permissions::{create_directories, write_file},
+};
 
 use super::error::DemoError;
 use crate::testkit::local_node::LocalNode;
@@ -51,10 +54,10 @@ impl Nodes {
 
     /// Adds a node without starting it, and writes `config` to `node.toml` in its directory.
     pub(super) fn add(&mut self, directory: &Path, config: &str) -> Result<(), DemoError> {
-        fs::create_dir_all(directory)
+        create_directories(directory)
             .map_err(DemoError::system(directory.display().to_string()))?;
         let path = directory.join("node.toml");
-        fs::write(&path, config).map_err(DemoError::system(path.display().to_string()))?;
+        write_file(&path, config).map_err(DemoError::system(path.display().to_string()))?;
         self.nodes.push(DemoNode {
             config: path,
             process: LocalNode::new(directory.join("output.log")),

@@ -3,6 +3,7 @@
 use std::{fs, io::ErrorKind, path::PathBuf};
 
 use taranis_cluster::node::{__private::OwnNode, NodeError};
+use taranis_runtime::io::permissions::write_file;
 
 use super::unit::Unit;
 use crate::member_files::system;
@@ -32,7 +33,7 @@ impl PendingRestart {
     }
 
     pub(super) fn note(&self) -> Result<(), NodeError> {
-        fs::write(&self.path, &self.process).map_err(system(&self.path))
+        write_file(&self.path, &self.process).map_err(system(&self.path))
     }
 
     pub(super) fn clear(&self) -> Result<(), NodeError> {
