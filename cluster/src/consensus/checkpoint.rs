@@ -16,6 +16,10 @@ pub(crate) const WHOLE_STATE: i32 = HASH_FACTOR;
 /// The same for the hash that ignores the sign of a decimal zero.
 pub(crate) const NORMAL_STATE: i32 = 2 * HASH_FACTOR;
 
+/// The version of a state digest that covers only the output stream. A later build can therefore add
+/// a `digest` function without a difference.
+pub(crate) const STREAM_ONLY: u16 = u16::MAX;
+
 sbe::messages! {
     schema CLUSTER;
 
@@ -70,6 +74,11 @@ impl Checkpoint {
     /// Returns whether this is the digest of a typed service's whole state, which has no output.
     pub(crate) const fn is_of_whole_state(&self) -> bool {
         self.service_id >= WHOLE_STATE
+    }
+
+    /// Returns whether this has a digest of the service's own state.
+    pub(crate) const fn covers_state(&self) -> bool {
+        self.state.is_some() && self.digest_version != STREAM_ONLY
     }
 
     /// Returns whether this checkpoint covers the same interval as `earlier`, and more of it.

@@ -3,13 +3,23 @@
 
 use taranis_runtime::config::Setting;
 
+/// What the comparisons of a member's services mean for elections.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fitness {
+    Fit,
+    /// Its state is not compared, and another voter's is. It lets the others stand first.
+    Unchecked,
+    /// Its services differ. It gives up any candidacy or leadership, and does not stand.
+    Unfit,
+}
+
 /// The kinds of divergence that stop a member. Divergence is always reported, whatever the policy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum StopDiverged {
     /// The member keeps running.
     Never,
-    /// The member stops if its service's state digest differs. Differing output does not stop it,
-    /// because output may legitimately contain the local time or the member's name.
+    /// The member stops if its service's state digest differs. Differing output stops it only if the
+    /// service has no digest, because output may legitimately contain the local time or the member's name.
     #[default]
     State,
     /// The member stops if its service's state or output differs.

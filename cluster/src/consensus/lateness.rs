@@ -50,10 +50,12 @@ sbe::messages! {
     }
 
     /// A member's phase and wall clock, which it sends to all others when its phase changes, and at intervals.
-    MemberState = 1085, block 16 {
+    MemberState = 1085 version 17, block 20 {
         epoch_ns: i64,
         member_id: i32,
         phase: i32,
+        /// Whether one of its services leaves out the digests of its state.
+        is_unchecked: bool = since 17 or false,
     }
 }
 
@@ -64,11 +66,13 @@ pub(crate) enum Obstacle {
     Behind = 1,
     /// Its clock is ahead of the others'.
     ClockAhead = 2,
+    /// Its state is not compared with the others', and another member's is.
+    Unchecked = 3,
 }
 
 impl Obstacle {
     pub(crate) fn from_code(code: i64) -> Option<Self> {
-        let mut all = [Self::Behind, Self::ClockAhead].into_iter();
+        let mut all = [Self::Behind, Self::ClockAhead, Self::Unchecked].into_iter();
         all.find(|it| *it as i64 == code)
     }
 
@@ -80,6 +84,12 @@ impl Obstacle {
             (Self::ClockAhead, Some(_)) => "that member's clock is ahead of the others'",
             (Self::ClockAhead, None) => {
                 "the clock of the possible successor is ahead of the others'"
+            }
+            (Self::Unchecked, Some(_)) => {
+                "that member's state is not checked; `taranis cluster status` says why"
+            }
+            (Self::Unchecked, None) => {
+                "the state of the possible successor is not checked; `taranis cluster status` says why"
             }
         }
     }

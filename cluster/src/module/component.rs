@@ -21,7 +21,7 @@ use super::{
     monitoring::{counters::ModuleCounters, notices::Notices},
     peers::{Peers, states::MemberStates},
     repair::RepairStart,
-    services::{Services, history::ReplayComparison, replays::Replays, requests::ServiceRequests},
+    services::{Services, history::Comparisons, replays::Replays, requests::ServiceRequests},
     sessions::Sessions,
     snapshot::install::NoteFile,
     timers::cluster_clock::ClusterClock,
@@ -82,7 +82,7 @@ resources! {
     leader_log: LeaderLog,
     log: Log,
     replays: Replays,
-    comparison: ReplayComparison,
+    comparison: Comparisons,
     faults: Faults,
     /// The current time. Its monotonic part excludes the member's own pauses, so it falls behind
     /// the system's clock and must not be compared with another agent's time. Its epoch part is

@@ -151,6 +151,7 @@ macro_rules! components {
 components! {
     // A member must not go on to lead after a checkpoint that differs.
     history: super::services::history::History,
+    fitness: super::services::fitness::FitnessWatch,
     tasks: super::tasks::RunningTasks,
     history_check: super::startup::term_history_check::HistoryCheck,
     catchups: super::tasks::Catchups,

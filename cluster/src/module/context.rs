@@ -162,8 +162,9 @@ settings! {
         pub snapshot_timeout: Nanos = "600s", env "TARANIS_CLUSTER_SNAPSHOT_TIMEOUT",
             allowed "a duration from 1s" if |v: &Nanos| v.0 >= 1_000_000_000;
         /// When a member stops because its services diverge from the majority's: `never`, `state`
-        /// (if their state differs) or `always` (also if only their output differs). It also
-        /// decides which differences in a replay keep a member from serving. All are reported.
+        /// (if their state differs, or their output if they have no digest) or `always` (also if only
+        /// their output differs). It also decides which differences keep a member from serving after a
+        /// replay, or without a majority. All are reported.
         pub stop_diverged: StopDiverged = "state", env "TARANIS_CLUSTER_STOP_DIVERGED", allowed "never, state or always";
         /// The number of snapshots that a member keeps, together with the log from the oldest of
         /// them. 0 keeps all snapshots and the whole log.

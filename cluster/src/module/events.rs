@@ -143,6 +143,8 @@ pub(crate) enum Event {
     ServiceStalled,
     /// This leader is to stop voting, and so must transfer its leadership.
     Demoted { successor: i32 },
+    /// This leader's state is not checked, and that of another voter is.
+    Unchecked { successor: i32 },
     /// This member expects to become leader.
     SuccessionBegan,
     /// This member has not become leader in time.

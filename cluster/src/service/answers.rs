@@ -42,6 +42,7 @@ pub(crate) struct DigestInterval {
     pub(super) sent: i64,
     pub(super) digest: u64,
     pub(super) has_responses: bool,
+    pub(super) has_role_changed: bool,
 }
 
 /// The destination of a service's output.
@@ -66,6 +67,10 @@ impl OutputDigest {
     /// Returns the interval so far.
     pub(super) const fn interval(&self) -> DigestInterval {
         self.stretch
+    }
+
+    pub(super) const fn on_role_change(&mut self) {
+        self.stretch.has_role_changed = true;
     }
 
     /// Makes the next event begin an interval. After a snapshot, that gives the same intervals to a

@@ -222,8 +222,8 @@ pub trait ClusteredService: Send {
     ///
     /// Members compare digests about once per second of cluster time, and report a member that
     /// differs from the majority. They also keep them, and compare every later replay of the log with
-    /// them. The service's output is compared even without a state digest. The result must depend
-    /// only on the log, and the call must be fast. A result of `None` is not compared.
+    /// them. The result must depend only on the log, and the call must be fast. Without a digest, the
+    /// service's output stands for its state: a member whose output differs does not serve.
     ///
     /// The output includes the responses of followers, which are never transmitted. A service that
     /// responds only while it leads does not count as diverged.

@@ -21,7 +21,7 @@ use crate::consensus::{
     checkpoint::{Checkpoint, CheckpointQuery},
     codecs::{
         ServiceControl, SessionMessageHeader,
-        digest::ServiceDigest,
+        digest::{EndReads, ServiceDigest},
         query::Query,
         repair::{KeepSnapshot, NewestSnapshot},
         service::{CloseSession, JoinLog, ServiceAck, recording_of},
@@ -33,7 +33,7 @@ use crate::consensus::{
 
 /// The size of the encoding buffer. A [`ServiceAck`] is the longest fixed-length message to the
 /// consensus module.
-const MESSAGE_MAX: usize = 64;
+const MESSAGE_MAX: usize = 72;
 /// The maximum length in bytes of a failure cause that is sent to the consensus module.
 const CAUSE_MAX: usize = 1_000;
 
@@ -254,7 +254,7 @@ impl ModuleProxy {
         let mut bytes = [0; MESSAGE_MAX];
         let length = message
             .encode(&mut bytes)
-            .expect("acks and requests have at most 64 bytes");
+            .expect("acks, digests and requests have at most 72 bytes");
         self.offer(&[bytes.split_at(length).0, behind])
     }
 
@@ -282,6 +282,7 @@ pub(crate) enum ControlCommand {
     OutputSource(Source),
     NewestSnapshot(NewestSnapshot),
     KeepSnapshot(KeepSnapshot),
+    EndReads,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -326,6 +327,10 @@ impl ControlAdapter {
         let polled = self.0.controlled_poll(1, |message| {
             if let Ok(query) = Query::decode(message.payload) {
                 queries.on_message(&query);
+                return Action::Continue;
+            }
+            if EndReads::decode(message.payload).is_ok() {
+                command = Ok(Some(ControlCommand::EndReads));
                 return Action::Continue;
             }
             command = ServiceControl::decode(message.payload)

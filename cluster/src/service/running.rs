@@ -302,6 +302,10 @@ impl Running {
             ControlCommand::OutputSource(source) => self.publisher.on_source(source),
             ControlCommand::NewestSnapshot(it) => self.snapshots.leave_out_before(it.log_position),
             ControlCommand::KeepSnapshot(it) => self.snapshots.keep(it.log_position),
+            ControlCommand::EndReads => {
+                self.queries.clear();
+                self.publisher.end_feeds();
+            }
             ControlCommand::Checkpoint(query) => {
                 let own = self.state.context().service_id;
                 self.safeguards.on_query(&query, own);
@@ -508,6 +512,7 @@ impl Running {
         if !self.state.set_role(role) {
             return Ok(());
         }
+        self.state.digest().on_role_change();
         let changed = self
             .state
             .call_without_sending(cycle, "on_role_change", |cluster| {

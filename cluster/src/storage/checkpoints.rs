@@ -2,7 +2,8 @@
 //! first applied those entries (08 §2.9).
 //!
 //! The file is a ring of 64-byte slots, and the newest checkpoint replaces the oldest. Writes are not
-//! synced, and a slot that is lost or damaged only leaves its part of the log unchecked.
+//! synced, and a slot that is lost or damaged only leaves its part of the log unchecked. A slot may also
+//! note a dispute with the other members, and is then synced.
 //!
 //! ```text
 //!   0 Checkpoint, with its message header     56 sequence number (u32)     60 CRC-32 (u32)
@@ -20,7 +21,7 @@ use super::{
     file_writer::{AsyncFile, FileWriter, Step, WriteFailed},
     whole_file,
 };
-use crate::consensus::checkpoint::{Checkpoint, NO_RANGE};
+use crate::consensus::checkpoint::{Checkpoint, NO_RANGE, NORMAL_STATE, WHOLE_STATE};
 
 pub(crate) const FILE_NAME: &str = "checkpoints.dat";
 /// The number of slots. A service fills one per second of cluster time in which the log grows.
@@ -39,6 +40,9 @@ const ACCEPTANCE: Checkpoint = Checkpoint {
     digest_version: 0,
     has_responses: 0,
 };
+
+/// The service id of a slot that notes a dispute. Its timestamp names the series.
+const DISPUTE: i32 = -2;
 
 /// A service's id, and a checkpoint's [place](Checkpoint::place).
 type Key = (i32, (i64, i64));
@@ -109,7 +113,7 @@ impl CheckpointFile {
                 None if slot.iter().all(|byte| *byte == 0) => {}
                 None => {
                     is_damaged = true;
-                    file.write(index, vec![0; SLOT_LENGTH]);
+                    file.clear(index);
                 }
             }
         }
@@ -129,7 +133,7 @@ impl CheckpointFile {
         if std::mem::take(&mut self.is_accepted)
             && self.by_slot.get(&0) == Some(&key_of(&ACCEPTANCE))
         {
-            self.write(0, vec![0; SLOT_LENGTH]);
+            self.clear(0);
         }
     }
 
@@ -140,8 +144,51 @@ impl CheckpointFile {
 
     /// Returns a service's first checkpoint at or after a place.
     pub(crate) fn first_from(&self, service_id: i32, place: (i64, i64)) -> Option<&Checkpoint> {
+        self.all_from(service_id, place).next()
+    }
+
+    fn all_from(&self, service_id: i32, place: (i64, i64)) -> impl Iterator<Item = &Checkpoint> {
         let later = (service_id, place)..=(service_id, (i64::MAX, i64::MAX));
-        self.by_place.range(later).next().map(|(_, it)| &it.1)
+        self.by_place.range(later).map(|(_, it)| &it.1)
+    }
+
+    /// Returns whether a replay that has come to a checkpoint has yet to meet a digest of that service's state.
+    pub(crate) fn has_state_after(&self, own: &Checkpoint) -> bool {
+        let series = [0, WHOLE_STATE, NORMAL_STATE].map(|it| own.service_id + it);
+        let mut later = (series.into_iter()).flat_map(|it| self.all_from(it, own.place()));
+        later.any(|it| it.covers_state() && key_of(it) != key_of(own))
+    }
+
+    /// Returns the series in which no majority has agreed with this member, each with the log position.
+    pub(crate) fn disputes(&self) -> impl Iterator<Item = (i32, i64)> {
+        let all = self.all_from(DISPUTE, (i64::MIN, i64::MIN));
+        all.filter_map(|it| Some((it.timestamp.try_into().ok()?, it.position)))
+    }
+
+    /// Notes a dispute, unless its series has one.
+    pub(crate) fn add_dispute(&mut self, series: i32, position: i64) {
+        if self.disputes().any(|(known, _)| known == series) {
+            return;
+        }
+        let dispute = Checkpoint {
+            position,
+            timestamp: series.into(),
+            service_id: DISPUTE,
+            ..ACCEPTANCE
+        };
+        self.store(self.next_sequence, dispute, Durability::OnDisk);
+    }
+
+    /// Forgets the disputes in the series that `is_open` rejects.
+    pub(crate) fn retain_disputes(&mut self, is_open: impl Fn(i32) -> bool) {
+        let settled: Vec<_> = self.disputes().filter(|it| !is_open(it.0)).collect();
+        for (series, position) in settled {
+            let key = (DISPUTE, (series.into(), position));
+            if let Some((sequence, _)) = self.by_place.remove(&key) {
+                self.by_slot.remove(&(sequence % SLOTS));
+                self.clear(sequence % SLOTS);
+            }
+        }
     }
 
     /// Stores a checkpoint if it is its service's newest. It replaces one that it extends.
@@ -153,9 +200,13 @@ impl CheckpointFile {
         let extended = newest.filter(|newest| checkpoint.extends(newest));
         let extended = extended.and_then(|it| self.by_place.get(&key_of(&it)));
         let sequence = extended.map_or(self.next_sequence, |it| it.0);
+        self.store(sequence, checkpoint, Durability::Taken);
+    }
+
+    fn store(&mut self, sequence: u32, checkpoint: Checkpoint, durability: Durability) {
         self.next_sequence = self.next_sequence.max(sequence.wrapping_add(1));
         self.insert(sequence, checkpoint);
-        self.write(sequence % SLOTS, encode(sequence, &checkpoint));
+        self.write(sequence % SLOTS, encode(sequence, &checkpoint), durability);
     }
 
     fn insert(&mut self, sequence: u32, checkpoint: Checkpoint) {
@@ -166,7 +217,11 @@ impl CheckpointFile {
         self.by_place.insert(key, (sequence, checkpoint));
     }
 
-    fn write(&mut self, slot: u32, bytes: Vec<u8>) {
+    fn clear(&mut self, slot: u32) {
+        self.write(slot, vec![0; SLOT_LENGTH], Durability::Taken);
+    }
+
+    fn write(&mut self, slot: u32, bytes: Vec<u8>, durability: Durability) {
         let Some(writer) = &mut self.writer else {
             return;
         };
@@ -176,7 +231,7 @@ impl CheckpointFile {
         let step = Step::Write {
             at: u64::from(slot) * SLOT_LENGTH as u64,
             bytes,
-            durability: Durability::Taken,
+            durability,
         };
         writer.stage([step], None);
     }

@@ -11,7 +11,7 @@ sbe::messages! {
     /// A digest of a service's output and state for the log range between the events at
     /// `from_position` and `to_position`. The service sends it to its consensus module, which
     /// forwards it to the other members.
-    ServiceDigest = 1001, block 48 {
+    ServiceDigest = 1001 version 17, block 60 {
         from_position: i64,
         to_position: i64,
         /// The number of outputs in the range: messages to clients, messages to the cluster, and
@@ -25,6 +25,18 @@ sbe::messages! {
         /// The id of the service, plus 16 times the number of the hash, plus 256 times the version of its
         /// `digest` function. Digests of different hashes or versions are thus never compared.
         service_id: i32,
+        /// Whether the outputs include a response to a client. Earlier releases do not say.
+        has_responses: Option<bool> = since 17 or None,
+        /// Whether the service takes digests of its state, in this series or in another.
+        has_digest: Option<bool> = since 17 or None,
+        /// Whether it should take them, and leaves them out.
+        is_left_out: bool = since 17 or false,
+    }
+
+    /// A consensus module's notice to its services that they differ. They drop their waiting queries, and
+    /// send their consumers nothing more.
+    EndReads = 1066, block 4 {
+        member_id: i32,
     }
 }
 

@@ -13,6 +13,7 @@ use super::{
     voters::Roles,
 };
 use crate::consensus::{
+    diverged::Fitness,
     evidence::{FollowerProgress, Rank},
     proposed::TermProposed,
     recorded::Recorded,
@@ -189,8 +190,8 @@ pub struct Common {
     /// The time before which this node does not become a candidate, because it has transferred
     /// leadership or its messages went unanswered.
     pub(crate) yields_until_ns: Option<i64>,
-    /// When this node learned that its services replay the log differently. It must not lead.
-    pub(crate) diverged_ns: Option<i64>,
+    /// What the comparisons of this node's services allow.
+    pub(crate) fitness: Fitness,
     /// The applied position, while its state is still being captured for a snapshot.
     pub(crate) held: Option<i64>,
     /// The last term in which a member has refused this node its vote.
@@ -296,7 +297,7 @@ impl Common {
             suspicion: None,
             abdicated: None,
             yields_until_ns: None,
-            diverged_ns: None,
+            fitness: Fitness::Fit,
             held: None,
             refused_term: None,
             leader_update_ns: None,
@@ -432,6 +433,11 @@ impl Common {
             .find(|member| member.id == id)
             .and_then(|one| one.heard_ns);
         heard_ns.is_some_and(|at_ns| at_ns >= since_ns)
+    }
+
+    /// Returns whether this node's services differ, so that it must not lead.
+    pub(crate) fn is_unfit(&self) -> bool {
+        self.fitness == Fitness::Unfit
     }
 
     /// Returns whether the member at this index has said that it is behind with its work.

@@ -59,9 +59,8 @@ pub(crate) enum ExecutorInput {
     TailUnconfirmed,
     /// The archive has refused a truncation, because no frame begins at its position.
     TruncationRefused,
-    /// The member's services have replayed the log differently. It gives up any candidacy or
-    /// leadership, and never stands again (09 §19.4 Y 3).
-    Diverged,
+    /// What the comparisons of the member's services now allow (09 §19.4 Y 3, Y 13).
+    Fitness(crate::consensus::diverged::Fitness),
     /// A member, which may be this one, says whether it is behind with its work (09 §19.4 L 2).
     Lateness(Lateness),
     /// A leader, which may be this member, steps down without a successor (09 §19.4 L 4).

@@ -153,7 +153,7 @@ impl StepContext<'_> {
     /// candidate must also have the committed data of the learners (K 13). A disqualified node never
     /// elects itself (U 3).
     pub(crate) fn may_elect(&self, candidate: usize, rank: Rank) -> bool {
-        if self.common.diverged_ns.is_some() && candidate == self.common.own {
+        if self.common.is_unfit() && candidate == self.common.own {
             return false;
         }
         let Some(impaired) = &self.common.impaired else {

@@ -6,15 +6,23 @@
 use std::cmp::Reverse;
 
 use super::{message::CanvassPosition, state::Nominate, turn::StepContext};
+use crate::consensus::diverged::Fitness;
 
-/// Returns how long to wait before becoming a candidate.
+/// Returns how long to wait before becoming a candidate. An unchecked member waits until all others have had their
+/// turn. It stands then, because it may be the only one whose log is long enough (09 §19.4 Y 13).
+pub(crate) fn nomination_delay(turn: &StepContext<'_>) -> i64 {
+    let yields = turn.common.fitness == Fitness::Unchecked;
+    delay_by_rank(turn) + i64::from(yields) * turn.facts.settings.election_timeout_ns
+}
+
+/// Returns the delay that follows from the member's log and id.
 ///
 /// Aeron's delay is uniform in `[0, electionTimeout / 2)`. Under the strict rules, for Taranis-only
 /// clusters (09 §19.4 M), members become candidates in order, best log first. The best one draws
 /// its delay from the first tenth of that range, or does not wait if it knows the position of every
 /// member except a silent leader. The rest of the range is divided into one slot for each later
 /// member.
-pub(crate) fn nomination_delay(turn: &StepContext<'_>) -> i64 {
+fn delay_by_rank(turn: &StepContext<'_>) -> i64 {
     let half = turn.facts.settings.election_timeout_ns / 2;
     let first = turn.facts.settings.election_timeout_ns / 20;
     if !turn.majority_wins() {

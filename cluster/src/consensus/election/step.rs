@@ -139,9 +139,9 @@ fn transition(mut state: State, turn: &mut StepContext<'_>, input: ExecutorInput
             }
         }
         Input::TruncationRefused => init::abandon_truncation(&mut state, common),
-        Input::Diverged => {
-            common.diverged_ns = Some(facts.now_ns);
-            if state.stands_or_leads() {
+        Input::Fitness(fitness) => {
+            common.fitness = fitness;
+            if common.is_unfit() && state.stands_or_leads() {
                 return turn.enter_init(state.code(), Reason::Failed);
             }
         }

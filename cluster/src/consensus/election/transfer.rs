@@ -155,7 +155,7 @@ impl TransferVote {
     /// voter's.
     fn holds(&self, common: &Common, own: Rank) -> bool {
         let is_unspent = self.term > common.promise && self.term > common.candidate_term;
-        is_unspent && own >= self.rank && common.impaired.is_none() && common.diverged_ns.is_none()
+        is_unspent && own >= self.rank && common.impaired.is_none() && !common.is_unfit()
     }
 }
 

@@ -14,7 +14,7 @@ use taranis_transport::{
     uri::UriError,
 };
 
-use self::text::{REMEDIES, ids, of_file, whom};
+use self::text::{DISPUTE_REMEDIES, REMEDIES, ids, of_file, whom};
 use crate::{
     archive_ops::snapshot::SnapshotError, consensus::election::Fatal,
     storage::file_writer::WriteFailed,
@@ -185,6 +185,22 @@ pub enum ModuleError {
         /// Two of the differing digests.
         digests: (i64, i64),
     },
+    /// No majority of the voters agrees with a service of this member.
+    #[error(
+        "this member does not lead, answer queries or take snapshots, because no majority agrees with the {} of its \
+         service {service_id} before log position {log_position}. {DISPUTE_REMEDIES}{}",
+        if *is_of_state { "state" } else { "output" },
+        if *is_of_state { "" } else { ". If the output may differ between members, as a local time does, implement digest()" }
+    )]
+    #[non_exhaustive]
+    ServiceDisputed {
+        /// The id of the service.
+        service_id: i32,
+        /// The end of the log range that was compared.
+        log_position: i64,
+        /// Whether the state differs. Otherwise the output does, and there is no digest of the state.
+        is_of_state: bool,
+    },
     /// A service has replayed the log differently than when its entries were first applied.
     #[error(
         "this build treats the old log differently: the {what} of service {service_id} between log positions {from} and {to} is not what {whose} \
@@ -208,7 +224,7 @@ pub enum ModuleError {
     },
     /// A snapshot was not taken, because it would hold a state that differs from the history.
     #[error(
-        "no snapshot is taken at log position {log_position}: this build treats the old log differently"
+        "no snapshot is taken at log position {log_position}: a service differs from the history or from other members"
     )]
     #[non_exhaustive]
     SnapshotWithheld {

@@ -6,9 +6,16 @@ use std::path::Path;
 pub(super) const REMEDIES: &str = "Keep the directories. If this build is new, run the former one \
     again, and put new logic behind a service version. If you have just rolled back a wrong build, \
     stop this member and run `taranis cluster accept-history` on it, or replace its disk if that \
-    build has taken a snapshot. If only digest() has changed, raise digest_version(). If the \
+    build has taken a snapshot. If only digest() has changed, raise digest_version(). If only \
+    the output differs and may do so, implement digest() and accept the difference once. If the \
     build is the same, the service is not deterministic. To accept the difference, stop all \
     members and run `taranis cluster accept-history` on each";
+
+/// What to do about members that disagree.
+pub(super) const DISPUTE_REMEDIES: &str = "Keep the directories. Start any member that is down, \
+    because this one serves again once a majority has its state. Otherwise run one deterministic \
+    build on all members: stop each that differs, run `taranis cluster accept-history` on it, and \
+    start it. Replace its disk instead if it has taken a snapshot of a wrong state";
 
 /// Prefixes the cause with the file's path, unless it already begins with the path.
 pub(super) fn of_file(path: &Path, cause: &dyn std::error::Error) -> String {

@@ -57,7 +57,7 @@ fn wanted(toggle: i64) -> Option<Option<i32>> {
 needs! {
     struct TransfersNeeds;
     mut: peers, sessions, control, faults, outbox;
-    ref: own, services, leader_log, log, now, counters, election, member_states;
+    ref: own, services, leader_log, log, now, counters, election, member_states, comparison;
 }
 
 /// The component that transfers this member's leadership.
@@ -150,7 +150,7 @@ impl Component for Transfers {
         let leads = needs.election.leads();
         match event {
             Event::ServiceStalled => self.begin(None, needs),
-            &Event::Demoted { successor }
+            &(Event::Demoted { successor } | Event::Unchecked { successor })
                 if leads
                     && self.0.is_none()
                     && needs.transfer_refusal(Some(successor)).is_none() =>
@@ -311,7 +311,10 @@ impl TransfersNeeds<'_> {
     /// Returns why member `to` should not lead, or why none of the eligible members should.
     fn obstacle(&self, to: Option<i32>) -> Option<Obstacle> {
         let any = || self.eligible().max_by_key(|id| self.is_fit(*id));
-        self.member_states.obstacle_of(to.or_else(any)?)
+        let id = to.or_else(any)?;
+        // This leader can stay, so it counts among the checked members.
+        let is_worse = self.member_states.is_unchecked(id) && !self.comparison.is_unchecked();
+        (self.member_states.obstacle_of(id)).or_else(|| is_worse.then_some(Obstacle::Unchecked))
     }
 
     /// Returns the fit member with the highest log position, if the election could otherwise choose an unfit one.

@@ -3,7 +3,7 @@
 //! The status, the probes, the metrics, `install` and the member itself all call [`Phase::of`], with
 //! the values of the member's counters. A counter that a Java member or an earlier release lacks is 0.
 
-use super::problem::{Cause, Problem};
+use super::problem::Problem;
 use crate::{consensus::election::Code, module::monitoring::counters::ModuleState};
 
 /// The value of the services' lag while they load a snapshot.
@@ -63,7 +63,7 @@ impl Phase {
             ModuleState::Snapshot,
         ];
         let history = Problem::of(signs.history_problem).filter(|it| it.withholds_readiness());
-        let differs = history.is_some_and(|it| it.cause() == Some(Cause::HistoryDiffers));
+        let differs = history.is_some_and(Problem::is_disqualifying);
         let has_role = signs.election == Code::Closed as i64
             && RUNS.iter().any(|it| *it as i64 == signs.state);
         let lags = [signs.follower_lag, signs.service_lag, signs.awaited_output];
@@ -98,7 +98,7 @@ impl Phase {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::{super::problem::Cause, *};
 
     #[test]
     fn a_member_serves_only_if_no_sign_says_otherwise_and_is_stalled_only_with_a_problem() {

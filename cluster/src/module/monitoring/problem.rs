@@ -83,10 +83,12 @@ pub(crate) enum Cause {
     /// The same for a difference that is only reported.
     ReplayDiffers = 81,
     ReplayUnchecked = 82,
+    /// The log position by which no majority has agreed with the member. It may not lead or serve.
+    MembersDiffer = 83,
 }
 
 /// Each cause, with its area and its label in the metrics.
-pub(crate) const CAUSES: [(Cause, Area, &str); 24] = {
+pub(crate) const CAUSES: [(Cause, Area, &str); 25] = {
     use {Area::*, Cause::*};
     [
         (MajoritySilent, Commits, "majority_silent"),
@@ -113,6 +115,7 @@ pub(crate) const CAUSES: [(Cause, Area, &str); 24] = {
         (HistoryDiffers, History, "history_differs"),
         (ReplayDiffers, History, "replay_differs"),
         (ReplayUnchecked, History, "replay_unchecked"),
+        (MembersDiffer, History, "members_differ"),
     ]
 };
 
@@ -169,6 +172,14 @@ impl Problem {
     /// Returns whether this problem of [`Area::History`] keeps its member from being ready.
     pub(crate) fn withholds_readiness(self) -> bool {
         self.cause() != Some(Cause::ReplayDiffers)
+    }
+
+    /// Returns whether this is a difference that keeps its member from leading and serving.
+    pub(crate) fn is_disqualifying(self) -> bool {
+        matches!(
+            self.cause(),
+            Some(Cause::HistoryDiffers | Cause::MembersDiffer)
+        )
     }
 
     /// Returns the cause, if this release knows it.
@@ -288,6 +299,11 @@ impl fmt::Display for Problem {
                 f,
                 "the replay has differed from the recorded history before position {detail}; see \
                  `taranis cluster errors`"
+            ),
+            Cause::MembersDiffer => write!(
+                f,
+                "a service has differed from other members' before position {detail}, and no \
+                 majority agrees with it; see `taranis cluster errors` for the remedies"
             ),
             Cause::ReplayUnchecked => {
                 f.write_str("the replay is still being compared with the recorded history")

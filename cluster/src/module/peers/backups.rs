@@ -36,7 +36,7 @@ use crate::{
 needs! {
     struct BackupQueriesNeeds;
     mut: sessions, peers, outbox;
-    ref: aeron, context, members, recording, log, now, recording_log, control, election;
+    ref: aeron, context, members, recording, log, now, recording_log, control, election, comparison;
 }
 
 /// The component that answers the requests of members, backup nodes and standby nodes.
@@ -76,7 +76,7 @@ impl Component for BackupQueries {
 
     /// Advances the requests of backup and standby nodes. They are answered only outside elections,
     /// and once the log has a term. Unlike Aeron's, a suspended member answers too, so that a backup
-    /// can tell it from one that is cut off.
+    /// can tell it from one that is cut off. An unfit member does not, because its snapshot may be wrong.
     fn poll(&mut self, needs: &mut BackupQueriesNeeds<'_>) -> Result<usize, ModuleError> {
         let here = needs.view();
         let is_paused = matches!(
@@ -84,7 +84,7 @@ impl Component for BackupQueries {
             ModuleState::Suspended | ModuleState::Snapshot
         );
         let is_settled = needs.election.is_closed() && (needs.control.is_active() || is_paused);
-        if !is_settled || here.term_history.last().is_none() {
+        if !is_settled || needs.comparison.is_unfit() || here.term_history.last().is_none() {
             return Ok(0);
         }
         let (trailer, time) = (needs.peers.identity.trailer(), needs.log.time(*needs.now));
@@ -111,6 +111,7 @@ impl Component for BackupQueries {
         match event {
             Event::NodeRequest(request) => {
                 match (member_at(needs.members, request), &request.request_kind) {
+                    (Some(_), RequestKind::Backup { .. }) if needs.comparison.is_unfit() => {}
                     (Some(member), RequestKind::Backup { up_to, .. }) => {
                         answer_member(member, request.correlation_id, *up_to, needs)?;
                     }

@@ -33,6 +33,9 @@ struct Heard {
     phase: Option<Phase>,
     /// Its wall clock, less this system's monotonic clock. A delay of the message makes that too low.
     offset_ns: i64,
+    is_voter: bool,
+    /// Whether one of its services leaves out the digests of its state.
+    is_unchecked: bool,
 }
 
 /// What this member knows about the phases and the clocks of the others. Java members and earlier releases
@@ -53,6 +56,9 @@ impl MemberStates {
     pub(crate) fn obstacles(&self) -> impl Iterator<Item = (i32, Obstacle)> {
         self.heard.iter().filter_map(|it| {
             let obstacle = match it.phase? {
+                Phase::Serving if it.is_unchecked && self.checked_successor().is_some() => {
+                    Some(Obstacle::Unchecked)
+                }
                 Phase::Serving => self.lead_ns(it.offset_ns).map(|_| Obstacle::ClockAhead),
                 _ => Some(Obstacle::Behind),
             };
@@ -62,6 +68,26 @@ impl MemberStates {
 
     pub(crate) fn obstacle_of(&self, member_id: i32) -> Option<Obstacle> {
         (self.obstacles()).find_map(|(id, obstacle)| (id == member_id).then_some(obstacle))
+    }
+
+    pub(crate) fn is_unchecked(&self, member_id: i32) -> bool {
+        (self.heard.iter()).any(|it| it.id == member_id && it.is_unchecked)
+    }
+
+    /// Returns whether another voter has recently said that its state is checked.
+    pub(crate) fn knows_checked_voter(&self) -> bool {
+        self.checked_voters().any(|it| it.phase.is_some())
+    }
+
+    /// Returns such a voter that is also fit to lead.
+    pub(crate) fn checked_successor(&self) -> Option<i32> {
+        let is_fit =
+            |it: &&Heard| it.phase == Some(Phase::Serving) && self.lead_ns(it.offset_ns).is_none();
+        self.checked_voters().find(is_fit).map(|it| it.id)
+    }
+
+    fn checked_voters(&self) -> impl Iterator<Item = &Heard> {
+        (self.heard.iter()).filter(|it| it.is_voter && !it.is_unchecked)
     }
 
     fn compare(&mut self, own_ns: i64) {
@@ -96,14 +122,14 @@ impl MemberStates {
 needs! {
     struct StateExchangeNeeds;
     mut: member_states, cluster_clock, outbox;
-    ref: own, members, now, counters, election;
+    ref: own, members, now, counters, election, comparison;
 }
 
 /// The component that sends this member's state, keeps the others', and reports a wrong clock.
 #[derive(Debug)]
 pub(crate) struct StateExchange {
-    /// The phase and the election state at the last message, and its time.
-    sent: Option<((Phase, Code), i64)>,
+    /// The phase, the election state and whether this member was unchecked at the last message, and its time.
+    sent: Option<((Phase, Code, bool), i64)>,
     /// The time since which this member's clock has differed from the others'.
     differs_ns: Option<i64>,
     alarm: Alarm,
@@ -163,7 +189,7 @@ impl Component for StateExchange {
         {
             // A member that has just started needs the others' clocks before it can win an election.
             if state.phase != Phase::Serving as i32 {
-                self.sent.take_if(|((own, _), _)| *own == Phase::Serving);
+                self.sent.take_if(|((own, ..), _)| *own == Phase::Serving);
             }
             let heard = &mut needs.member_states.heard;
             heard.retain(|it| it.id != state.member_id);
@@ -173,6 +199,8 @@ impl Component for StateExchange {
                 phase: Phase::from_code(state.phase),
                 offset_ns: (state.epoch_ns.max(0))
                     .saturating_sub(needs.cluster_clock.system().mono_ns),
+                is_voter: needs.members.is_voter(state.member_id),
+                is_unchecked: state.is_unchecked,
             });
             compare_clocks_of(needs.member_states, needs.cluster_clock);
         }
@@ -195,7 +223,8 @@ impl StateExchange {
     /// an election repeats it. A leader thus knows the phase of a member by the time that member follows.
     fn send(&mut self, needs: &mut StateExchangeNeeds<'_>) {
         let (phase, now_ns) = (needs.counters.phase(), needs.now.mono_ns);
-        let shown = (phase, needs.election.state().code());
+        let is_unchecked = needs.comparison.is_unchecked();
+        let shown = (phase, needs.election.state().code(), is_unchecked);
         let interval_ns = match phase {
             Phase::Serving => INTERVAL_NS,
             _ => INTERVAL_NS.min(needs.election.settings().leader_heartbeat_interval_ns),
@@ -211,6 +240,7 @@ impl StateExchange {
             epoch_ns: needs.cluster_clock.system().epoch_ns,
             member_id: needs.own.id,
             phase: phase as i32,
+            is_unchecked,
         };
         needs.outbox.publish(Event::SendState(state));
     }

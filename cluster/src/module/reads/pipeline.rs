@@ -53,7 +53,7 @@ impl Pipeline {
 
     pub(super) fn due(&self, needs: &ReadsNeeds<'_>) -> Due {
         if !self.ready.is_empty() {
-            // The queries wait while the member's replay is being checked.
+            // The queries wait while the member's replay is being checked, or a vote is open.
             let is_held = !needs.comparison.allows_queries();
             return if is_held { Due::Pending } else { Due::Busy };
         }

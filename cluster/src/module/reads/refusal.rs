@@ -9,7 +9,10 @@ use crate::{
         output::SERVICE_ID_OFFSET,
         rules::Rules,
     },
-    module::sessions::Batch,
+    module::{
+        monitoring::problem::{Cause, Problem},
+        sessions::Batch,
+    },
     service::typed::{NO_SERVICE, TYPES_QUERY},
 };
 
@@ -40,10 +43,12 @@ pub(super) fn reason(batch: &Batch, needs: &ReadsNeeds<'_>) -> Option<(AnswerCod
         let detail = "the cluster has a Java member; queries need Taranis on all members";
         return Some((AnswerCode::Unsupported, detail.to_owned()));
     }
-    if needs.comparison.disqualified_from().is_some() {
-        let detail = format!(
-            "member {member} answers no queries, because its build treats the old log differently"
-        );
+    if needs.comparison.is_unfit() {
+        let why = match needs.comparison.problem().and_then(Problem::cause) {
+            Some(Cause::MembersDiffer) => "its service differs from other members'",
+            _ => "its build treats the old log differently",
+        };
+        let detail = format!("member {member} answers no queries, because {why}");
         return Some((AnswerCode::Undeliverable, detail));
     }
     let client = usize::try_from(service_id).ok();

@@ -5,6 +5,7 @@ pub(super) mod appends;
 pub(super) mod awaited;
 pub(super) mod closings;
 pub(super) mod digests;
+pub(super) mod fitness;
 pub(super) mod history;
 mod readers;
 pub(super) mod replays;

@@ -229,7 +229,7 @@ impl Snapshots {
         };
         let is_ready = needs.election.is_closed()
             && needs.services.least_position(needs.log.applied()) >= Some(abandoned)
-            && needs.comparison.disqualified_from().is_none();
+            && !needs.comparison.is_unfit();
         if !is_ready || !self.retake.take_request(needs.now.mono_ns) {
             return;
         }

@@ -125,7 +125,7 @@ impl PendingSnapshot {
         needs: &mut SnapshotsNeeds<'_>,
         is_replay: bool,
     ) -> Result<SnapshotProgress, ModuleError> {
-        if needs.comparison.disqualified_from().is_some() {
+        if needs.comparison.is_unfit() {
             let log_position = self.at.log_position;
             return Err(ModuleError::SnapshotWithheld { log_position });
         }

@@ -60,7 +60,7 @@ use crate::{
         },
         peers::{self, Peers, states::MemberStates},
         services::{
-            self, Services, history::ReplayComparison, replays::Replays, requests::ServiceRequests,
+            self, Services, history::Comparisons, replays::Replays, requests::ServiceRequests,
         },
         sessions::{SessionSettings, Sessions},
         snapshot::{self, LoadedSnapshot, SnapshotLoader},
@@ -540,7 +540,7 @@ impl Starting {
             leader_log: LeaderLog::default(),
             log,
             replays: Replays::default(),
-            comparison: ReplayComparison::new(self.context.stop_diverged),
+            comparison: Comparisons::new(self.context.stop_diverged),
             faults: Faults::default(),
             now,
             cluster_clock: ClusterClock::new(now),

@@ -7,7 +7,7 @@ use std::{
 };
 
 use crate::{
-    module::monitoring::problem::{Area, Cause, Problem},
+    module::monitoring::problem::{Area, Problem},
     node::NodeError,
     operator::Condition,
     testkit::local_node::LocalNode,
@@ -102,8 +102,7 @@ impl NodeProcess {
     fn differs(&self) -> bool {
         self.sample().is_some_and(|sample| {
             let problems = sample.of_type(Area::History.type_id());
-            let mut causes = problems.filter_map(|it| Problem::of(it.value)?.cause());
-            causes.any(|it| it == Cause::HistoryDiffers)
+            (problems.filter_map(|it| Problem::of(it.value))).any(Problem::is_disqualifying)
         })
     }
 

@@ -141,6 +141,11 @@ impl Publisher {
         self.feeds.on_query(head, entry, now_ns);
     }
 
+    /// Sends the consumers nothing more, until they ask again.
+    pub(super) fn end_feeds(&mut self) {
+        self.feeds = Feeds::default();
+    }
+
     /// Takes the consensus module's description of another member's archive.
     pub(super) fn on_source(&mut self, source: Source) {
         if let Some(recorder) = &mut self.recorder {

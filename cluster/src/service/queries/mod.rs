@@ -79,6 +79,13 @@ impl Queries {
         self.waiting.is_empty()
     }
 
+    /// Drops the queries that wait. Their clients ask again.
+    pub(super) fn clear(&mut self) {
+        for batch in self.waiting.drain(..) {
+            self.pool.give_back(batch.entries);
+        }
+    }
+
     /// Queues a message from the control stream, unless it is for another service.
     pub(super) fn on_message(&mut self, message: &query::Query<'_>) {
         if ![self.service_id, self.service_id + SERVICE_ID_OFFSET].contains(&message.service_id) {

@@ -19,16 +19,14 @@ use super::{
 };
 use crate::{
     consensus::{
-        checkpoint::{Checkpoint, CheckpointQuery, NO_RANGE, NORMAL_STATE, WHOLE_STATE},
+        checkpoint::{
+            Checkpoint, CheckpointQuery, NO_RANGE, NORMAL_STATE, STREAM_ONLY, WHOLE_STATE,
+        },
         codecs::digest::{DIGEST_VERSION_FACTOR, ServiceDigest},
         output::{Cursor, mix},
     },
     storage::mark::ClusterMark,
 };
-
-/// The version of a state digest that covers only the output stream. A later build can therefore add
-/// a `digest` function without a difference.
-const STREAM_ONLY: u16 = u16::MAX;
 
 const SIGNED_ZERO: &str = "only an earlier release has stored a digest at its end, which depends on the sign \
     of a decimal zero, and this state has a negative one";
@@ -40,7 +38,11 @@ pub(crate) struct Safeguards {
     last_digest: StateDigest,
     /// Whether the service's `digest` has panicked in this process.
     has_digest_panicked: bool,
+    /// Whether its last call has returned a digest.
+    has_own_digest: bool,
     whole: StateDigests,
+    /// Whether the digests of a typed service's whole state are left out.
+    is_whole_left_out: bool,
     /// The place and the series of the newest stored digest of the whole state.
     newest_whole: Option<((i64, i64), i32)>,
     records: TypeRecords,
@@ -62,7 +64,9 @@ impl Safeguards {
             checkpoints: CheckpointSchedule::new(recovery.log_position, recovery.has_snapshot()),
             last_digest: StateDigest::default(),
             has_digest_panicked: false,
+            has_own_digest: false,
             whole: StateDigests::new(recovery.log_position),
+            is_whole_left_out: false,
             newest_whole: None,
             records: TypeRecords::default(),
             unrecorded_since: None,
@@ -218,7 +222,8 @@ impl Safeguards {
         let second = time_unit.of_nanos(1_000_000_000);
         let seconds = [standing.time, time].map(|it| it.div_euclid(second));
         let is_due = self.checkpoints.is_digest_due(seconds);
-        if let Some(typed) = service.__typed(standing.version) {
+        let typed = service.__typed(standing.version);
+        if let Some(typed) = typed {
             let place = self.place(state, service);
             let digest = self.whole.on_second(seconds, place, typed, state.helper());
             self.on_whole_digest(state, digest);
@@ -239,14 +244,26 @@ impl Safeguards {
         let digest = digest.unwrap_or_else(|| take(self, state));
         let version = i32::from(digest.version).saturating_mul(DIGEST_VERSION_FACTOR);
         let service_id = state.context().service_id.saturating_add(version);
+        let (has_digest, is_left_out) = match typed {
+            Some(_) => (!self.is_whole_left_out, self.is_whole_left_out),
+            None => (self.has_own_digest, self.has_digest_panicked),
+        };
         state.module().send_digest(&ServiceDigest {
             from_position,
             to_position: log_position,
-            sent: stretch.sent,
+            // A service may respond only while it leads, so this interval's output would match nobody's.
+            sent: if stretch.has_role_changed {
+                0
+            } else {
+                stretch.sent
+            },
             answers: stretch.digest.cast_signed(),
             state: digest.value,
             member_id: standing.member_id.unwrap_or(-1),
             service_id,
+            has_responses: Some(stretch.has_responses),
+            has_digest: Some(has_digest),
+            is_left_out,
         });
     }
 
@@ -281,16 +298,21 @@ impl Safeguards {
         let Some((place, hashing)) = digest else {
             return;
         };
+        self.is_whole_left_out = hashing.is_err() || self.whole.is_paused();
         let hash = match hashing {
             Ok(hash) => hash,
-            Err(verdict) => return self.omissions.show(state, "the state", &verdict),
+            Err(verdict) => {
+                self.send_whole_digest(state, NORMAL_STATE, place, None);
+                return self.omissions.show(state, "the state", &verdict);
+            }
         };
         self.omissions.show(state, "the state", &Verdict::Equal);
         // A member without a first digest has no version in common with one that has it, so only this compares
         // their output streams.
-        send_whole_digest(state, NORMAL_STATE, place, mix(hash.value, place.stream));
+        let with_stream = mix(hash.value, place.stream);
+        self.send_whole_digest(state, NORMAL_STATE, place, Some(with_stream));
         if hash.is_as_released {
-            send_whole_digest(state, WHOLE_STATE, place, hash.value);
+            self.send_whole_digest(state, WHOLE_STATE, place, Some(hash.value));
         } else if self.newest_whole == Some(((place.timestamp, place.position), WHOLE_STATE)) {
             let verdict = Verdict::not_checked(SIGNED_ZERO);
             self.omissions.show(state, "the replay", &verdict);
@@ -323,6 +345,7 @@ impl Safeguards {
             }
         }
         let (end, (own, version)) = (state.output_cursor(), digest.unwrap_or_default());
+        self.has_own_digest = own.is_some();
         let (value, version) = match own {
             own if end == Cursor::START => (own, version),
             Some(own) => (Some(mix(own, end.hash.cast_unsigned())), version),
@@ -332,30 +355,43 @@ impl Safeguards {
         self.last_digest = StateDigest { value, version };
         self.last_digest
     }
-}
 
-/// Sends the digest as a checkpoint, and for the members' vote.
-fn send_whole_digest(state: &mut ServiceState, series: i32, place: Place, value: u64) {
-    let service_id = state.context().service_id.saturating_add(series);
-    let member_id = state.standing().member_id.unwrap_or(-1);
-    state.module().queue_checkpoint(Checkpoint {
-        from_position: NO_RANGE,
-        position: place.position,
-        timestamp: place.timestamp,
-        output: 0,
-        state: Some(value.cast_signed()),
-        service_id,
-        digest_version: place.digest_version,
-        has_responses: 0,
-    });
-    let version = i32::from(place.digest_version).saturating_mul(DIGEST_VERSION_FACTOR);
-    state.module().send_digest(&ServiceDigest {
-        from_position: place.position,
-        to_position: place.position,
-        sent: 0,
-        answers: 0,
-        state: Some(value.cast_signed()),
-        member_id,
-        service_id: service_id.saturating_add(version),
-    });
+    /// Sends the digest as a checkpoint, and for the members' vote. Without a value, it only tells the consensus
+    /// module that the digest is left out.
+    fn send_whole_digest(
+        &self,
+        state: &mut ServiceState,
+        series: i32,
+        place: Place,
+        value: Option<u64>,
+    ) {
+        let service_id = state.context().service_id.saturating_add(series);
+        let member_id = state.standing().member_id.unwrap_or(-1);
+        let value = value.map(u64::cast_signed);
+        if value.is_some() {
+            state.module().queue_checkpoint(Checkpoint {
+                from_position: NO_RANGE,
+                position: place.position,
+                timestamp: place.timestamp,
+                output: 0,
+                state: value,
+                service_id,
+                digest_version: place.digest_version,
+                has_responses: 0,
+            });
+        }
+        let version = i32::from(place.digest_version).saturating_mul(DIGEST_VERSION_FACTOR);
+        state.module().send_digest(&ServiceDigest {
+            from_position: place.position,
+            to_position: place.position,
+            sent: 0,
+            answers: 0,
+            state: value,
+            member_id,
+            service_id: service_id.saturating_add(version),
+            has_responses: Some(false),
+            has_digest: Some(!self.is_whole_left_out),
+            is_left_out: self.is_whole_left_out,
+        });
+    }
 }

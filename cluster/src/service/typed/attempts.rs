@@ -2,7 +2,7 @@
 //!
 //! A lack of memory or stack aborts the process, and no code runs afterwards. The next process would repeat that
 //! work in its replay. It therefore takes a note that is still there for the cause, and leaves that work out.
-//! A process that was killed during the work leaves the same note.
+//! A process that was killed during the work leaves the same note, so digests are left out only after a second one.
 
 use taranis_runtime::mem::Region;
 

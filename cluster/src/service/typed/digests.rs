@@ -8,7 +8,7 @@
 //! | at the position of the newest stored digest | this start does so. The log waits for the result. |
 //!
 //! A digest must not harm the service. One that needs a clone is left out, with the reason, while the last clone
-//! was too slow, and for some time after a process has died in such a digest.
+//! was too slow, and for some time after two processes in a row have died in such a digest.
 
 use super::{Hashing, Helper, Job, TypedService, Verdict};
 
@@ -22,12 +22,14 @@ const PAUSES_PER_CLONE: i64 = 500;
 /// it has a higher limit.
 const SLOW_CLONES_NS: i64 = SECOND_NS / 4;
 const SLOW_CLONE_NS: i64 = SECOND_NS;
-/// How long digests are left out after a process has died in one. Each further death in a row quadruples it.
+/// One death during a digest may have been a kill or a power failure. This many in a row blame the digest.
+const DEATHS_MIN: u32 = 2;
+/// How long digests are left out after those deaths. Each further one in a row quadruples it.
 const AFTER_DEATH_NS: i64 = 600 * SECOND_NS;
-const DEATHS_MAX: u32 = 5;
+const DEATHS_MAX: u32 = 6;
 const TOO_SLOW: &str = "a clone of the state pauses the service for over 250 ms; keep a large state in \
     persistent collections, such as imbl's. Each snapshot measures that again";
-const HAS_DIED: &str = "an earlier process has died during a digest, perhaps for lack of memory; \
+const HAS_DIED: &str = "earlier processes have died during digests, perhaps for lack of memory; \
     digests resume later";
 /// How long the log must stand still before its last event gets a digest.
 const IDLE_NS: i64 = 100_000_000;
@@ -176,6 +178,11 @@ impl StateDigests {
         Some((place, service.hash(usize::MAX)?))
     }
 
+    /// Returns whether earlier deaths leave out the next digests, even if the requested one is taken.
+    pub(in crate::service) fn is_paused(&self) -> bool {
+        self.length > SMALL_STATE && self.resumes_ns.is_some_and(|it| self.now_ns < it)
+    }
+
     /// Notes that the state at this position needs no digest.
     pub(in crate::service) fn skip(&mut self, position: i64) {
         (self.begun, self.running) = (position, None);
@@ -207,7 +214,7 @@ impl StateDigests {
     fn obstacle(&mut self, is_awaited: bool, helper: &Helper) -> Option<&'static str> {
         let attempts = helper.attempts();
         let deaths = u32::try_from(attempts.fatal_digests()).unwrap_or(DEATHS_MAX);
-        if let Some(further) = deaths.min(DEATHS_MAX).checked_sub(1) {
+        if let Some(further) = deaths.min(DEATHS_MAX).checked_sub(DEATHS_MIN) {
             let pause_ns = AFTER_DEATH_NS.saturating_mul(4_i64.pow(further));
             let end_ns = self.now_ns.saturating_add(pause_ns);
             let is_too_early = self.now_ns < *self.resumes_ns.get_or_insert(end_ns);
@@ -256,6 +263,8 @@ impl StateDigests {
     reason = "an overflow is a failed test"
 )]
 mod tests {
+    use taranis_runtime::mem::Region;
+
     use super::{
         super::{Attempts, Exchange, MessageKind, StateHash, Work},
         *,
@@ -428,14 +437,39 @@ mod tests {
         }
     }
 
+    fn die_in_digest(notes: Option<&Region>, is_repetition: bool) {
+        let (mut attempts, _) = Attempts::noted_in(notes.cloned());
+        std::mem::forget((attempts.begin_digest(is_repetition), attempts));
+    }
+
+    fn restart(notes: Option<&Region>) -> Helper {
+        let mut helper = Helper::new(Attempts::noted_in(notes.cloned()).0);
+        helper.work_inline();
+        helper
+    }
+
     #[test]
-    fn each_death_in_a_digest_postpones_the_next_one_for_longer() {
-        let notes = Some(taranis_runtime::mem::Region::heap(32));
-        let start = || Attempts::noted_in(notes.clone()).0;
+    fn one_death_in_a_digest_leaves_nothing_out() {
+        for is_repetition in [false, true] {
+            let notes = Some(Region::heap(32));
+            // A digest that ends resets the count, so the deaths are not in a row.
+            for _ in 0..3 {
+                die_in_digest(notes.as_ref(), is_repetition);
+                let (mut digests, mut helper) = (StateDigests::new(0), restart(notes.as_ref()));
+                digests.request(1);
+                assert_eq!(clones(&mut digests, &mut helper, 1), Ok(()));
+                assert_eq!(clones(&mut digests, &mut helper, 2), Ok(()));
+            }
+        }
+    }
+
+    #[test]
+    fn each_further_death_in_a_digest_postpones_the_next_one_for_longer() {
+        let notes = Some(Region::heap(32));
+        die_in_digest(notes.as_ref(), false);
         for pause in [600, 2_400, 9_600, 38_400, 153_600, 153_600] {
-            let mut attempts = start();
-            std::mem::forget((attempts.begin_digest(false), attempts));
-            let (mut digests, helper) = (StateDigests::new(0), Helper::new(start()));
+            die_in_digest(notes.as_ref(), false);
+            let (mut digests, helper) = (StateDigests::new(0), restart(notes.as_ref()));
             let obstacles = [0, pause - 1, pause].map(|second| {
                 digests.now_ns = second * SECOND_NS;
                 digests.obstacle(false, &helper)
@@ -445,15 +479,12 @@ mod tests {
     }
 
     #[test]
-    fn a_replay_is_compared_after_a_death_unless_that_comparison_was_the_cause() {
+    fn a_replay_is_compared_after_two_deaths_unless_that_comparison_was_the_cause() {
         for was_repetition in [false, true] {
-            let notes = Some(taranis_runtime::mem::Region::heap(32));
-            let start = || Attempts::noted_in(notes.clone()).0;
-            let mut attempts = start();
-            std::mem::forget((attempts.begin_digest(was_repetition), attempts));
+            let notes = Some(Region::heap(32));
+            (0..2).for_each(|_| die_in_digest(notes.as_ref(), was_repetition));
             for _ in 0..2 {
-                let (mut digests, mut helper) = (StateDigests::new(0), Helper::new(start()));
-                helper.work_inline();
+                let (mut digests, mut helper) = (StateDigests::new(0), restart(notes.as_ref()));
                 digests.request(1);
                 assert_eq!(
                     clones(&mut digests, &mut helper, 1).is_err(),
@@ -461,7 +492,7 @@ mod tests {
                 );
                 let later = clones(&mut digests, &mut helper, 2);
                 assert!(later.is_err_and(|it| it.ends_with(HAS_DIED)));
-                assert_eq!(helper.attempts().fatal_digests(), 1);
+                assert_eq!(helper.attempts().fatal_digests(), 2);
             }
         }
     }

@@ -98,7 +98,7 @@ impl GivingWay {
     /// up sends nothing.
     fn tell_others(&mut self, waits: &Waits, needs: &mut CommitWatchNeeds<'_>) {
         let (election, now_ns) = (needs.election, needs.now.mono_ns);
-        let is_late = waits.is_late(now_ns) || election.common().diverged_ns.is_some();
+        let is_late = waits.is_late(now_ns) || election.common().is_unfit();
         let interval_ns = election.settings().leader_heartbeat_interval_ns;
         let is_due = match self.announced_ns {
             Some(said_ns) => !is_late || now_ns - said_ns >= interval_ns,

@@ -4,12 +4,11 @@
 
 use std::collections::BTreeMap;
 
-use super::{Difference, DigestKind, Digests};
+use super::{Difference, DigestKind, Digests, Round, round::Outcome};
 use crate::{
     consensus::{
-        checkpoint::HASH_FACTOR,
+        checkpoint::{HASH_FACTOR, WHOLE_STATE},
         codecs::digest::{DIGEST_VERSION_FACTOR, ServiceDigest},
-        diverged::StopDiverged,
         election::To,
     },
     module::{
@@ -18,12 +17,13 @@ use crate::{
         error::ModuleError,
         events::Event,
     },
+    storage::file_writer::AsyncFile as _,
 };
 
 needs! {
     struct DigestExchangeNeeds;
-    mut: services, peers, faults, comparison;
-    ref: context, own, members, counters;
+    mut: services, peers, faults, comparison, checkpoints;
+    ref: context, own, members, counters, now;
 }
 
 /// The component that exchanges and compares the services' digests.
@@ -31,8 +31,21 @@ needs! {
 pub(crate) struct DigestExchange {
     /// By service and hash. A digest that takes long must not lose its round to those of every second.
     series: BTreeMap<i32, Digests>,
+    /// The earliest end of a round's wait for further digests.
+    deadline_ns: Option<i64>,
+    judge: Judge,
+}
+
+/// Acts on the rounds that change.
+#[derive(Debug, Default)]
+struct Judge {
+    voters: Vec<i32>,
     /// For each service, the log position at which its state was last compared.
     compared: [i64; SERVICES_MAX],
+    /// The differences already reported, as member id, service id and kind.
+    reported: Vec<(Option<i32>, i32, DigestKind)>,
+    /// The difference for which this member stops, once it has stored the dispute.
+    fatal: Option<Difference>,
 }
 
 impl Component for DigestExchange {
@@ -40,7 +53,10 @@ impl Component for DigestExchange {
 
     #[inline]
     fn due(&self, needs: &DigestExchangeNeeds<'_>) -> Due {
-        Due::busy_if(needs.services.reports().has_digests())
+        if needs.services.reports().has_digests() || self.judge.fatal.is_some() {
+            return Due::Busy;
+        }
+        self.deadline_ns.map_or(Due::Idle, Due::By)
     }
 
     /// Sends the local services' digests to the other members.
@@ -48,7 +64,9 @@ impl Component for DigestExchange {
         let mut work = 0;
         while let Some(digest) = needs.services.reports_mut().next_digest() {
             work += 1;
-            if !needs.comparison.votes() {
+            (needs.comparison).set_unchecked(digest.service_id % HASH_FACTOR, digest.is_left_out);
+            let is_of_whole = digest.service_id % DIGEST_VERSION_FACTOR >= WHOLE_STATE;
+            if !needs.comparison.compares() || is_of_whole && digest.state.is_none() {
                 continue;
             }
             let digest = ServiceDigest {
@@ -57,11 +75,24 @@ impl Component for DigestExchange {
                 sent: digest.sent * i64::from(needs.comparison.votes_on_output()),
                 ..digest
             };
-            if needs.context.rules.ours() {
-                // Under Aeron's rules the other members may run Aeron, which would drop the digest.
+            // Under Aeron's rules the other members may run Aeron, which would drop the digest.
+            if needs.context.rules.ours() && needs.comparison.votes() {
                 needs.peers.send_message(To::All, &digest)?;
             }
             self.compare(digest, needs);
+        }
+        let now_ns = needs.now.mono_ns;
+        if self.deadline_ns.is_some_and(|ns| ns <= now_ns) {
+            for digests in self.series.values_mut() {
+                while let Some(round) = digests.next_overdue(now_ns) {
+                    self.judge.on_round(round, needs);
+                    work += 1;
+                }
+            }
+            self.review_waits(needs);
+        }
+        if let Some(difference) = self.judge.fatal.take_if(|_| needs.checkpoints.is_idle()) {
+            needs.faults.report(error(&difference, true));
         }
         Ok(work)
     }
@@ -86,31 +117,91 @@ impl Component for DigestExchange {
 
 impl DigestExchange {
     fn compare(&mut self, digest: ServiceDigest, needs: &mut DigestExchangeNeeds<'_>) {
+        let (members, voters) = (needs.members, &mut self.judge.voters);
+        let ids = members.all().iter().map(|it| it.id);
+        voters.clear();
+        voters.extend(ids.filter(|id| members.is_voter(*id)));
         let series = self.series.entry(digest.service_id % DIGEST_VERSION_FACTOR);
-        let digests = series.or_default();
-        for difference in digests.take(digest, needs.members.all().len()) {
-            needs.counters.on_difference();
-            let ends = match needs.context.stop_diverged {
-                StopDiverged::Never => false,
-                StopDiverged::State => difference.what == DigestKind::State,
-                StopDiverged::Always => true,
-            };
-            let is_own = difference.member_id == Some(needs.own.id);
+        if let Some(round) = series.or_default().add(digest, voters, needs.now.mono_ns) {
+            self.judge.on_round(round, needs);
+            self.review_waits(needs);
+        }
+    }
+
+    /// Notes until when rounds wait for digests, and whether this member's clients must wait too.
+    fn review_waits(&mut self, needs: &mut DigestExchangeNeeds<'_>) {
+        let waiting = || self.series.values().flat_map(Digests::waiting);
+        let is_split =
+            |round| matches!(self.judge.outcome(round, needs), Some((Outcome::Split, _)));
+        let is_split = waiting().any(is_split);
+        self.deadline_ns = waiting().filter_map(Round::deadline_ns).min();
+        needs.comparison.set_split(is_split);
+    }
+}
+
+impl Judge {
+    fn outcome(
+        &self,
+        round: &Round,
+        needs: &DigestExchangeNeeds<'_>,
+    ) -> Option<(Outcome, DigestKind)> {
+        round.outcome(needs.own.id, &self.voters, needs.context.stop_diverged)
+    }
+
+    fn on_round(&mut self, round: &Round, needs: &mut DigestExchangeNeeds<'_>) {
+        let (service_id, (_, position)) = round.key;
+        let (series, own_id) = (service_id % DIGEST_VERSION_FACTOR, needs.own.id);
+        let outcome = self.outcome(round, needs);
+        // A member that is unfit already goes on recording the log.
+        let was_fit = !needs.comparison.is_unfit();
+        for difference in round.differences(&self.voters) {
+            let is_own = difference.member_id == Some(own_id);
             if is_own && difference.what == DigestKind::State {
                 needs.comparison.on_outvoted();
             }
-            let stops = ends && is_own;
-            needs.faults.report(error(&difference, stops));
+            if is_own && was_fit && outcome == Some((Outcome::Outvoted, difference.what)) {
+                needs.counters.on_difference();
+                self.fatal = Some(difference);
+            } else {
+                self.report_once(&difference, needs);
+            }
         }
-        let service = usize::try_from(digest.service_id % HASH_FACTOR).ok();
-        if digests.has_compared(&digest, needs.own.id)
-            && let Some(position) = service.and_then(|it| self.compared.get_mut(it))
+        match outcome {
+            Some((Outcome::Disputed | Outcome::Outvoted, kind)) => {
+                needs.comparison.on_dispute(series, position);
+                needs.checkpoints.add_dispute(series, position);
+                if was_fit {
+                    needs.faults.report(ModuleError::ServiceDisputed {
+                        service_id: service_id % HASH_FACTOR,
+                        log_position: position,
+                        is_of_state: kind == DigestKind::State,
+                    });
+                }
+            }
+            Some((same @ (Outcome::SameOutput | Outcome::SameState), _)) => {
+                (needs.comparison).on_agreement(series, position, same == Outcome::SameState);
+                (needs.checkpoints).retain_disputes(|it| needs.comparison.is_disputed(it));
+            }
+            Some((Outcome::Split, _)) | None => {}
+        }
+        let service = usize::try_from(service_id % HASH_FACTOR).ok();
+        if round.compares_state_of(own_id)
+            && let Some(compared) = service.and_then(|it| self.compared.get_mut(it))
         {
-            *position = digest.to_position.max(*position);
+            *compared = position.max(*compared);
             let of_services = self.compared.iter().take(needs.context.service_count);
             needs
                 .counters
                 .set_compared(of_services.copied().min().unwrap_or(0));
+        }
+    }
+
+    fn report_once(&mut self, difference: &Difference, needs: &mut DigestExchangeNeeds<'_>) {
+        let name = (difference.member_id, difference.service_id, difference.what);
+        if !self.reported.contains(&name) {
+            self.reported.push(name);
+            needs.counters.on_difference();
+            needs.faults.report(error(difference, false));
         }
     }
 }

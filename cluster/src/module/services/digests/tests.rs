@@ -1,6 +1,10 @@
-use super::*;
+use super::{
+    round::{Outcome, WAIT_NS},
+    *,
+};
+use crate::consensus::diverged::StopDiverged;
 
-const MEMBERS: usize = 3;
+const VOTERS: [i32; 3] = [0, 1, 2];
 
 fn service_digest(member_id: i32, answers: i64) -> ServiceDigest {
     ServiceDigest {
@@ -11,16 +15,106 @@ fn service_digest(member_id: i32, answers: i64) -> ServiceDigest {
         state: None,
         member_id,
         service_id: 1,
+        has_responses: Some(true),
+        has_digest: Some(false),
+        is_left_out: false,
     }
 }
 
+/// Adds digests of one round, and returns the differences after the last one that has changed it.
 fn take(digests: &mut Digests, all: &[ServiceDigest]) -> Vec<Difference> {
-    let each = all.iter().map(|digest| digests.take(*digest, MEMBERS));
-    each.flatten().collect()
+    let each =
+        (all.iter()).filter_map(|it| Some(digests.add(*it, &VOTERS, 0)?.differences(&VOTERS)));
+    each.fold(Vec::new(), |_, later| later)
+}
+
+/// Returns the outcomes for the members that send these digests, at once and after the wait.
+fn outcomes(voters: &[i32], all: &[ServiceDigest]) -> [Vec<Option<Outcome>>; 2] {
+    let mut digests = Digests::default();
+    for digest in all {
+        digests.add(*digest, voters, 0);
+    }
+    [WAIT_NS - 1, WAIT_NS].map(|now_ns| {
+        digests.next_overdue(now_ns);
+        let outcome = |id| digests.rounds[0].outcome(id, voters, StopDiverged::State);
+        all.iter()
+            .map(|it| Some(outcome(it.member_id)?.0))
+            .collect()
+    })
+}
+
+/// Returns the digests of members 0, 1 and so on.
+fn with_answers(answers: &[i64]) -> Vec<ServiceDigest> {
+    let all = (0..).zip(answers);
+    all.map(|(id, it)| service_digest(id, *it)).collect()
 }
 
 #[test]
-fn a_member_that_differs_from_the_majority_is_reported_once() {
+fn after_the_wait_only_the_voters_that_have_sent_a_digest_count() {
+    use Outcome::*;
+    let five = [0, 1, 2, 3, 4];
+    for (voters, answers, at_once, later) in [
+        (&five[..3], &[5, 9][..], &[Split; 2][..], &[Disputed; 2][..]),
+        (&five[..2], &[5, 9], &[Disputed; 2], &[Disputed; 2]),
+        (&five[..4], &[5, 9, 5, 9], &[Disputed; 4], &[Disputed; 4]),
+        (
+            &five,
+            &[5, 9, 5],
+            &[Split; 3],
+            &[SameOutput, Disputed, SameOutput],
+        ),
+    ] {
+        let expected = [at_once, later].map(|it| it.iter().copied().map(Some).collect::<Vec<_>>());
+        assert_eq!(outcomes(voters, &with_answers(answers)), expected);
+    }
+}
+
+#[test]
+fn learners_neither_outvote_nor_hold_up_a_voter() {
+    let [at_once, _] = outcomes(&[0], &with_answers(&[5, 9, 9]));
+    let outvoted = Some(Outcome::Outvoted);
+    assert_eq!(at_once, [None, outvoted, outvoted]);
+    let [at_once, later] = outcomes(&[0, 7, 8], &with_answers(&[5, 9]));
+    assert_eq!(at_once, [None, Some(Outcome::Split)]);
+    assert_eq!(later, [None, Some(Outcome::Disputed)]);
+}
+
+#[test]
+fn output_decides_only_if_no_digest_could_show_an_equal_state() {
+    let (with, without, unknown) = (Some(true), Some(false), None);
+    for (own, others, decides) in [
+        (with, with, false),
+        (with, unknown, false),
+        (with, without, true),
+        (without, with, true),
+        (without, unknown, true),
+        (unknown, unknown, false),
+    ] {
+        let mut all = with_answers(&[9, 5, 5]);
+        for (digest, has_digest) in all.iter_mut().zip([own, others, others]) {
+            digest.has_digest = has_digest;
+        }
+        let expected = decides.then_some(Outcome::Outvoted);
+        assert_eq!(
+            outcomes(&VOTERS, &all)[0][0],
+            expected,
+            "{own:?} {others:?}"
+        );
+    }
+}
+
+/// Such followers do not say that their output is only timers.
+#[test]
+fn followers_of_an_earlier_release_do_not_outvote_a_leader_that_alone_responds() {
+    let mut all = with_answers(&[9, 5, 5]);
+    for follower in &mut all[1..] {
+        (follower.has_responses, follower.has_digest, follower.sent) = (None, None, 3);
+    }
+    assert_eq!(outcomes(&VOTERS, &all)[0][0], None);
+}
+
+#[test]
+fn a_member_that_differs_from_the_majority_is_found_in_any_order() {
     for order in [[0, 1, 2], [2, 1, 0], [1, 2, 0]] {
         let mut digests = Digests::default();
         let values = [5, 9, 5];
@@ -33,11 +127,6 @@ fn a_member_that_differs_from_the_majority_is_reported_once() {
             digests: (9, 5),
         };
         assert_eq!(take(&mut digests, &all), [expected]);
-        let later = all.map(|digest| ServiceDigest {
-            to_position: 8_192,
-            ..digest
-        });
-        assert_eq!(take(&mut digests, &later), []);
     }
 }
 
@@ -72,14 +161,16 @@ fn no_member_is_blamed_if_all_digests_differ() {
 #[test]
 fn two_differing_members_are_reported_if_the_third_sends_no_digest() {
     let mut digests = Digests::default();
-    let mut found = Vec::new();
-    for stretch in 0..20 {
-        let all = [0, 1].map(|member| ServiceDigest {
-            to_position: 4_096 + stretch,
-            ..service_digest(member, member.into())
-        });
-        found.extend(take(&mut digests, &all));
+    assert_eq!(take(&mut digests, &with_answers(&[0, 1])), []);
+    // The rounds of a member that catches up do not displace this one.
+    for to_position in 0..1_000 {
+        let digest = ServiceDigest {
+            to_position,
+            ..service_digest(0, 5)
+        };
+        digests.add(digest, &VOTERS, 0);
     }
+    let found = digests.next_overdue(WAIT_NS).unwrap().differences(&VOTERS);
     let found: Vec<_> = found.iter().map(|it| (it.member_id, it.log.1)).collect();
     assert_eq!(found, [(None, 4_096)]);
 }
@@ -120,7 +211,7 @@ fn the_number_of_incomplete_digest_rounds_is_bounded() {
             to_position,
             ..service_digest(1, 5)
         };
-        digests.take(digest, MEMBERS);
+        digests.add(digest, &VOTERS, 0);
     }
     assert_eq!(digests.rounds.len(), ROUNDS_MAX);
 }

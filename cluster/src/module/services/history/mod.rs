@@ -14,21 +14,19 @@ mod questions;
 
 use taranis_runtime::sbe::{Decode as _, Message as _};
 
-pub(crate) use self::comparison::ReplayComparison;
+pub(crate) use self::comparison::Comparisons;
 use self::questions::Questions;
-use super::digests::DigestKind;
 use crate::{
     consensus::{
         checkpoint::{
             Checkpoint, CheckpointAnswer, CheckpointQuery, HASH_FACTOR, NORMAL_STATE, WHOLE_STATE,
         },
-        election::{ExecutorInput, To},
+        election::To,
     },
     module::{
         component::{Component, Create, Due, needs},
         error::ModuleError,
         events::Event,
-        monitoring::{alarm::Alarm, problem::Area},
         tasks::EVENT_LENGTH,
     },
 };
@@ -71,6 +69,8 @@ struct Progress {
     agreed: i64,
     /// The timestamp and the position of its last checkpoint that is dealt with.
     reached: (i64, i64),
+    /// Whether its output has differed.
+    has_other_output: bool,
 }
 
 /// The component that stores and compares checkpoints.
@@ -84,7 +84,6 @@ pub(crate) struct History {
     comparison_end: Option<(i64, i64)>,
     asks_leader: bool,
     questions: Questions,
-    alarm: Alarm,
 }
 
 impl Create for History {
@@ -107,14 +106,17 @@ impl Create for History {
             service_id,
             agreed: start,
             reached: (i64::MIN, i64::MIN),
+            has_other_output: false,
         };
+        for (series, position) in needs.checkpoints.disputes() {
+            needs.comparison.on_dispute(series, position);
+        }
         Self {
             services: ids.into_iter().map(progress).collect(),
             start,
             comparison_end: None,
             asks_leader: needs.context.rules.ours(),
             questions: Questions::default(),
-            alarm: Alarm::new(Area::History, needs.own.id),
         }
     }
 }
@@ -124,7 +126,7 @@ impl Component for History {
 
     #[inline]
     fn due(&self, needs: &HistoryNeeds<'_>) -> Due {
-        if needs.services.reports().has_checkpoints() || needs.must_step_down() {
+        if needs.services.reports().has_checkpoints() {
             Due::Busy
         } else if self.questions.is_empty() || needs.election.following().is_none() {
             Due::Idle
@@ -146,9 +148,6 @@ impl Component for History {
                 self.stop_asking(needs);
             }
         }
-        if needs.must_step_down() {
-            needs.outbox.submit(ExecutorInput::Diverged);
-        }
         self.review(needs);
         Ok(work)
     }
@@ -164,8 +163,7 @@ impl Component for History {
                 // A leader has no other leader to ask, and a new log has no history.
                 if leader == needs.own.id || comparison_end.1 <= EVENT_LENGTH {
                     self.stop_asking(needs);
-                    needs.comparison.complete();
-                    needs.checkpoints.end_acceptance();
+                    self.complete(needs);
                 }
             }
             Event::History(HistoryMessage::Query(query)) => needs.answer(&query),
@@ -215,6 +213,12 @@ impl History {
         whose: &'static str,
         needs: &mut HistoryNeeds<'_>,
     ) {
+        // A service sends the digest of its whole state before the checkpoint at the same position.
+        let is_whole_equal = self.services.iter().any(|it| {
+            it.service_id >= WHOLE_STATE
+                && it.service_id % HASH_FACTOR == own.service_id
+                && it.agreed >= own.position
+        });
         let mut services = self.services.iter_mut();
         let Some(service) = services.find(|it| it.service_id == own.service_id) else {
             return;
@@ -225,23 +229,32 @@ impl History {
         }
         service.reached = own.place();
         if let Some(agreement) = recorded.and_then(|recorded| own.compare(&recorded)) {
-            let was_eligible = needs.comparison.disqualified_from().is_none();
+            let was_fit = !needs.comparison.is_unfit();
             match agreement.state {
                 Some(true) => service.agreed = own.position,
-                Some(false) => needs.report(DigestKind::State, service.agreed, &own, whose),
+                Some(false) => needs.report(true, service.agreed, &own, whose),
                 None => {}
+            }
+            let is_equal = agreement.state == Some(true) && own.covers_state();
+            if is_equal {
+                (needs.comparison).on_equal_state(own.service_id, own.position);
             }
             // An operator can accept other output than the leader's, but no other state.
             let is_excused = needs.comparison.has_left_history() || needs.checkpoints.is_accepted();
             if agreement.output == Some(false) && !is_excused {
-                needs.report(DigestKind::Answers, own.from_position, &own, whose);
+                // Once an equal state has shown it to be harmless, a service's other output is no news.
+                let is_first = !std::mem::replace(&mut service.has_other_output, true);
+                if is_first && !is_equal && !is_whole_equal {
+                    let awaits_digest = needs.checkpoints.has_state_after(&own);
+                    (needs.comparison).on_other_output(own.service_id, own.position, awaits_digest);
+                }
+                needs.report(false, own.from_position, &own, whose);
             }
-            if was_eligible && needs.comparison.disqualified_from().is_some() {
-                needs.outbox.submit(ExecutorInput::Diverged);
+            if was_fit && needs.comparison.is_unfit() {
                 needs.invalidate_snapshots_after(service.agreed, self.start);
             }
         }
-        if !needs.comparison.has_left_history() {
+        if needs.comparison.extends_history() {
             needs.checkpoints.add(own);
         }
     }
@@ -254,7 +267,18 @@ impl History {
         }
     }
 
-    /// Ends the comparison if all services have passed its end, and publishes the result.
+    /// Ends the comparison. Other output that no digest has excused counts from now on.
+    fn complete(&mut self, needs: &mut HistoryNeeds<'_>) {
+        let was_fit = !needs.comparison.is_unfit();
+        self.asks_leader = false;
+        needs.comparison.complete();
+        needs.checkpoints.end_acceptance();
+        if was_fit && needs.comparison.is_unfit() {
+            needs.invalidate_snapshots_after(self.start, self.start);
+        }
+    }
+
+    /// Ends the comparison if all services have passed its end.
     fn review(&mut self, needs: &mut HistoryNeeds<'_>) {
         if let Some((timestamp, position)) = self.comparison_end
             && !needs.comparison.is_complete()
@@ -268,25 +292,13 @@ impl History {
                 .iter()
                 .filter(|it| it.service_id < WHOLE_STATE);
             if awaited.all(has_passed) {
-                self.asks_leader = false;
-                needs.comparison.complete();
-                needs.checkpoints.end_acceptance();
+                self.complete(needs);
             }
         }
-        // An election says enough about a member that is still starting.
-        let is_shown =
-            self.comparison_end.is_some() || needs.comparison.disqualified_from().is_some();
-        let problem = needs.comparison.problem().filter(|_| is_shown);
-        self.alarm.publish(problem, needs.counters);
     }
 }
 
 impl HistoryNeeds<'_> {
-    #[inline]
-    fn must_step_down(&self) -> bool {
-        self.comparison.disqualified_from().is_some() && self.election.state().stands_or_leads()
-    }
-
     fn answer(&mut self, query: &CheckpointQuery) {
         if !self.election.leads() || self.members.get(query.member_id).is_none() {
             return;
@@ -301,8 +313,7 @@ impl HistoryNeeds<'_> {
         self.outbox.send(To::Member(query.member_id), &answer);
     }
 
-    fn report(&mut self, kind: DigestKind, from: i64, own: &Checkpoint, whose: &'static str) {
-        let is_of_state = kind == DigestKind::State;
+    fn report(&mut self, is_of_state: bool, from: i64, own: &Checkpoint, whose: &'static str) {
         if self.comparison.on_difference(is_of_state, own.position) {
             self.counters.on_difference();
             self.faults.report(ModuleError::HistoryDiffers {
@@ -311,7 +322,7 @@ impl HistoryNeeds<'_> {
                 to: own.position,
                 what: if is_of_state { "state" } else { "output" },
                 whose,
-                is_unfit: self.comparison.disqualified_from().is_some(),
+                is_unfit: self.comparison.is_unfit(),
             });
         }
     }

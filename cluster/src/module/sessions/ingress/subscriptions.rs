@@ -26,7 +26,8 @@ const BACKOFF: RetryBackoff = RetryBackoff::new(100_000_000, 5_000_000_000);
 needs! {
     struct ClientIngressNeeds;
     mut: leader_log, sessions, notices, faults;
-    ref: aeron, context, own, local_stream_id, services, log, now, control, counters, election;
+    ref: aeron, context, own, local_stream_id, services, log, now, control, counters, election,
+        comparison;
 }
 
 /// The component that receives the clients' messages.
@@ -49,10 +50,12 @@ enum Stream {
 }
 
 impl ClientIngressNeeds<'_> {
-    /// A follower polls the ingress too, to redirect clients to the leader.
+    /// A follower polls the ingress too, to redirect clients to the leader. A leader takes no requests while
+    /// it is open whether its services have diverged.
     #[inline]
     fn may_poll(&self) -> bool {
-        self.election.is_closed() && (self.control.admits_clients() || !self.election.leads())
+        let admits = self.control.admits_clients() && !self.comparison.is_split();
+        self.election.is_closed() && (admits || !self.election.leads())
     }
 
     /// Returns an IPC subscription that has yet to be added, with its stream id. An elected leader listens

@@ -15,10 +15,7 @@ use crate::{
     consensus::{election::Code, output::Gap, versions::Supported},
     module::{
         MemberRole,
-        monitoring::{
-            phase::Phase,
-            problem::{Cause, Problem},
-        },
+        monitoring::{phase::Phase, problem::Problem},
     },
     operator::{self, Cell, OperatorError, Table, ago, integrity::Integrity, size},
 };
@@ -550,7 +547,7 @@ fn health_of(report: &Report<'_>, leader: Option<i32>, target: Option<i64>) -> H
     let stall = Problem::of(report.commit_problem).map(|it| it.to_string());
     let history = Problem::of(report.history_problem).filter(|it| it.withholds_readiness());
     match election {
-        _ if history.is_some_and(|it| it.cause() == Some(Cause::HistoryDiffers)) => {
+        _ if history.is_some_and(Problem::is_disqualifying) => {
             return Health::new(
                 "differs",
                 &history.map(|it| it.to_string()).unwrap_or_default(),

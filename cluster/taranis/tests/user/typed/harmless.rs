@@ -231,7 +231,7 @@ fn a_snapshot_that_has_ended_the_process_is_left_out_by_every_later_one() {
 }
 
 #[test]
-fn digests_are_left_out_after_one_has_ended_the_process_and_the_status_says_so() {
+fn digests_are_left_out_after_two_have_ended_the_process_and_the_status_says_so() {
     let (project, place) = (
         Project::new("typed::harmless"),
         Fixture::new("typed-fatal-clone"),
@@ -239,10 +239,12 @@ fn digests_are_left_out_after_one_has_ended_the_process_and_the_status_says_so()
     let first = Process::start(&project, &place, "first.log");
     set_cost(&place, Cost::FatalClone);
     first.await_death(|| {});
-    for log in ["second.log", "third.log"] {
+    // One death may have been a kill, so the next process tries again.
+    Process::spawn(&project, &place, 0, "second.log").await_death(|| {});
+    for log in ["third.log", "fourth.log"] {
         let _process = Process::start(&project, &place, log);
         set_cost(&place, Cost::FatalClone);
-        let text = "the state of service 0: not checked, because an earlier process has died";
+        let text = "the state of service 0: not checked, because earlier processes have died";
         await_status(&place, &format!("member 0, {text}"), true);
         assert_eq!(project.read(log).matches(text).count(), 1);
     }

@@ -220,6 +220,36 @@ fn start_with_a_diverging_follower() -> (Exchange, [usize; 2]) {
 }
 
 #[test]
+fn a_member_that_differs_sends_its_consumer_nothing_more() {
+    // The leader goes on whatever it finds, as one of release 0.1.6 does without a majority.
+    let (mut exchange, [leader, third]) = start_with_a_diverging_follower();
+    let differing = ALL.iter().sum::<usize>() - leader - third;
+    exchange.stage.set = |_| {};
+    exchange.stage.service = |_| diverging();
+    exchange.stage.restart(differing);
+    exchange.stage.settle();
+    exchange.stage.kill(third);
+    (exchange.gateway).consume(Cursor::START, Some(differing as i32));
+    let trade = |exchange: &mut Exchange| {
+        exchange.allow(1, 0);
+        exchange.stage.run_for(20 * MS);
+        exchange.gateway.report().fills
+    };
+    let has_found = |it: &Exchange| !causes(&it.stage, differing).is_empty();
+    for _ in 0..400 {
+        if !has_found(&exchange) {
+            trade(&mut exchange);
+        }
+    }
+    assert!(has_found(&exchange));
+    let last = trade(&mut exchange);
+    assert!(last.is_some());
+    for _ in 0..100 {
+        assert_eq!(trade(&mut exchange), last);
+    }
+}
+
+#[test]
 fn a_member_that_differs_supplies_neither_sectors_nor_a_gap() {
     let (mut exchange, [leader, third]) = start_with_a_diverging_follower();
     for _ in 0..4 {

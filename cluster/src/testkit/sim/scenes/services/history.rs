@@ -22,6 +22,8 @@ struct Build {
     step: u64,
     /// The delay of its timers, which is its only output.
     pace_ms: i64,
+    /// Its state has a digest from this number of timers on.
+    digest_from: u64,
     digest_version: u16,
     versions: RangeInclusive<u16>,
     fired: u64,
@@ -32,6 +34,7 @@ const OLD: Build = Build {
     ticks: 10,
     step: 0,
     pace_ms: PACE_MS,
+    digest_from: 0,
     digest_version: 0,
     versions: 1..=1,
     fired: 0,
@@ -86,7 +89,7 @@ impl ClusteredService for Build {
     }
 
     fn digest(&self) -> Option<u64> {
-        Some(self.total << self.digest_version)
+        (self.fired >= self.digest_from).then_some(self.total << self.digest_version)
     }
 
     fn digest_version(&self) -> u16 {
@@ -319,6 +322,62 @@ fn the_policy_decides_whether_a_difference_keeps_a_member_from_leading() {
         let may_lead = expected == Cause::ReplayDiffers;
         assert_eq!(scene.cluster.leader().is_some(), may_lead);
     }
+}
+
+const fn without_digest(build: Build) -> Build {
+    Build {
+        digest_from: u64::MAX,
+        ..build
+    }
+}
+
+#[test]
+fn other_output_keeps_a_member_from_serving_unless_a_digest_shows_an_equal_state() {
+    let slower = || paced(PACE_MS + 1);
+    let renumbered = Build {
+        digest_version: 1,
+        ..slower()
+    };
+    for (old, new) in [
+        (without_digest(OLD), without_digest(slower())),
+        (without_digest(OLD), slower()),
+        (OLD, without_digest(slower())),
+        (OLD, renumbered),
+    ] {
+        let mut scene = Scene::start(1, &old, |_| {});
+        scene.replay(0, &new, Some(Cause::HistoryDiffers));
+        scene.assert_no_leader();
+        // The replay has added nothing to the history.
+        scene.replay(0, &old, None);
+        scene.accept(0);
+        scene.replay(0, &new, None);
+        scene.roles();
+    }
+}
+
+#[test]
+fn a_digest_after_the_other_output_shows_an_equal_state_too() {
+    let old = Build {
+        ticks: 200,
+        digest_from: 190,
+        ..OLD
+    };
+    let mut scene = Scene::start(1, &old, |_| {});
+    scene.cluster.run_for(5 * SECOND_NS);
+    let pace_ms = PACE_MS + 1;
+    scene.replay(0, &Build { pace_ms, ..old }, Some(Cause::ReplayDiffers));
+    assert!(scene.cluster.leader().is_some());
+}
+
+#[test]
+fn a_new_disk_without_a_digest_does_not_serve_if_its_output_is_not_the_leaders() {
+    let mut scene = Scene::start(3, &without_digest(OLD), |_| {});
+    let [leader, member, _] = scene.roles();
+    scene.cluster.kill(member, 0);
+    scene.cluster.wipe(member);
+    let slower = without_digest(paced(PACE_MS + 1));
+    scene.replay(member, &slower, Some(Cause::HistoryDiffers));
+    assert_eq!(scene.roles()[0], leader);
 }
 
 #[test]

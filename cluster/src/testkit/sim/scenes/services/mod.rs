@@ -3,6 +3,7 @@
 mod asking_services;
 mod callbacks;
 mod catching_up;
+mod disagreement;
 mod floods;
 mod history;
 mod odd_service;
@@ -10,6 +11,7 @@ mod several_services;
 mod slow_services;
 mod stopped_services;
 mod timer_workload;
+mod unchecked;
 
 use std::iter;
 
