@@ -243,11 +243,23 @@ fn a_segment_that_is_truncated_before_or_during_a_read_is_an_error() {
     assert_eq!(reader.position(), TERM);
 
     let mut reader = recorded.open(START).unwrap();
-    let polled = reader.poll(1, |message| {
+    let polled = reader.poll_fragments(1, |message| {
         recorded.truncate(0);
         assert_eq!(std::hint::black_box(message.payload)[0], 0);
     });
     assert!(polled.is_err() && reader.position() == START);
+}
+
+#[test]
+fn a_message_does_not_change_if_its_segment_is_truncated_while_its_handler_runs() {
+    let recorded = Recorded::plain();
+    let mut reader = recorded.open(START).unwrap();
+    let polled = reader.poll(1, |message| {
+        recorded.truncate(0);
+        assert_eq!(std::hint::black_box(message.payload), [1]);
+    });
+    assert_eq!(polled.unwrap(), 1);
+    assert!(reader.poll(1, |_| panic!("the file is empty")).is_err());
 }
 
 #[test]

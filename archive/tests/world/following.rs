@@ -195,6 +195,29 @@ fn a_persistent_reader_that_is_dropped_from_the_live_stream_misses_nothing() {
 }
 
 #[test]
+fn a_message_of_a_persistent_subscription_does_not_change_while_its_handler_is_blocked() {
+    let mut world = World::new(1);
+    let mut stream = Stream::recorded(&mut world, IMPATIENT);
+    let context = context("aeron:ipc?tether=false", "aeron:ipc");
+    let mut reader = PersistentSubscription::new(&world.aeron, context).unwrap();
+    stream.follow_with(&mut world, &mut reader);
+    stream.send(&mut world, 8);
+    let mut is_overtaken = false;
+    while !is_overtaken {
+        let polled = reader.poll(world.host_view().1, 1, |one| {
+            // A longer message is reassembled, and is a copy for that reason.
+            if one.payload.len() <= 1_376 {
+                stream.send(&mut world, 300);
+                is_overtaken = true;
+            }
+            stream.take(std::hint::black_box(one));
+        });
+        assert!(polled.unwrap() == 1 || stream.read < stream.sent);
+    }
+    stream.follow_with(&mut world, &mut reader);
+}
+
+#[test]
 fn a_persistent_subscription_starts_at_the_given_position_or_at_the_live_stream() {
     let mut world = World::new(1);
     let mut stream = Stream::recorded(&mut world, CAST);

@@ -17,8 +17,8 @@ use super::{
     pending::Pending,
 };
 use crate::log::{
-    Action, Block, Fragment, Frames, ImageAssembler, Latch, LogBuffer, Origin, Reader, Shape,
-    Status, Tails,
+    Action, Block, Fragment, Frames, ImageAssembler, Latch, LogBuffer, Origin, PayloadCopy, Reader,
+    Shape, Status, Tails,
 };
 
 /// A callback for an image that becomes available or unavailable. It runs on the conductor's thread
@@ -47,16 +47,22 @@ impl fmt::Debug for ImageHandlers {
 
 /// One image of a subscription, owned by the thread that polls it.
 ///
-/// [`Image::poll`] and [`Image::controlled_poll`] deliver reassembled messages. The fragment and
-/// block methods deliver frames as they are stored in the log buffer. Reading ([`Image::frames`],
-/// [`Image::block`]) is separate from advancing the position ([`Image::commit`]), so that several
-/// blocks can be in flight. Do not mix these styles on one image.
+/// [`Image::poll`] and [`Image::controlled_poll`] deliver reassembled messages. Each is a copy, which
+/// cannot change while the handler has it. The fragment and block methods deliver frames in place.
+/// Reading ([`Image::frames`], [`Image::block`]) is separate from advancing the position
+/// ([`Image::commit`]), so that several blocks can be in flight. Do not mix these styles on one image.
 ///
 /// If the driver has stopped waiting for the image, the next read closes it, even before the client's
 /// conductor has heard of that. A poll in progress delivers nothing that has been overwritten before its turn.
+///
+/// # Reading in place
+/// Bytes in the log buffer change under their handler if the driver stops waiting for the image meanwhile.
+/// It does so if the process is stopped for longer than the client liveness timeout, if another thread
+/// closes the client or the subscription, or if an untethered subscriber falls behind.
 #[derive(Debug)]
 pub struct Image {
     reader: Reader,
+    copy: Box<PayloadCopy>,
     assembler: ImageAssembler,
     info: ImageInfo,
     /// The publisher's tail counters, if the image reads the publisher's own log buffer (IPC and
@@ -68,6 +74,7 @@ impl Image {
     pub(super) fn new(reader: Reader, info: ImageInfo, tails: Option<Tails>) -> Self {
         Self {
             reader,
+            copy: Box::new(PayloadCopy::for_mtu(info.mtu_length())),
             assembler: ImageAssembler::default(),
             info,
             tails,
@@ -121,8 +128,9 @@ impl Image {
     /// If the handler panics, its message counts as consumed.
     #[inline]
     pub fn poll(&mut self, fragment_limit: usize, mut handler: impl FnMut(Fragment<'_>)) -> usize {
-        self.reader.poll(fragment_limit, |fragment| {
-            self.assembler.on_fragment(fragment, &mut handler);
+        self.controlled_poll(fragment_limit, |message| {
+            handler(message);
+            Action::Continue
         })
     }
 
@@ -146,16 +154,38 @@ impl Image {
         fragment_limit: usize,
         mut handler: impl FnMut(Fragment<'_>) -> Action,
     ) -> usize {
-        let Self {
-            reader, assembler, ..
-        } = self;
-        reader.bounded_controlled_poll(limit_position, fragment_limit, |fragment| {
+        let (copy, assembler) = (&mut self.copy, &mut self.assembler);
+        (self.reader).poll_copies(copy, limit_position, fragment_limit, |fragment| {
             assembler.on_controlled_fragment(fragment, &mut handler)
         })
     }
 
-    /// Passes fragments to the handler without reassembly. A message longer than one frame arrives
-    /// in several fragments, marked by their begin and end flags.
+    /// Like [`Image::bounded_controlled_poll`], but passes a copy of each fragment without reassembly. It
+    /// is for a caller with its own [`ImageAssembler`], whose messages may continue in another image.
+    #[inline]
+    pub fn bounded_controlled_poll_copies(
+        &mut self,
+        limit_position: i64,
+        fragment_limit: usize,
+        handler: impl FnMut(Fragment<'_>) -> Action,
+    ) -> usize {
+        (self.reader).poll_copies(&mut self.copy, limit_position, fragment_limit, handler)
+    }
+
+    /// Like [`Image::controlled_poll`], but a message of one frame stays in place.
+    #[inline]
+    pub(super) fn controlled_poll_in_place(
+        &mut self,
+        fragment_limit: usize,
+        mut handler: impl FnMut(Fragment<'_>) -> Action,
+    ) -> usize {
+        self.reader.controlled_poll(fragment_limit, |fragment| {
+            (self.assembler).on_controlled_fragment(fragment, &mut handler)
+        })
+    }
+
+    /// Passes fragments to the handler [in place](Image#reading-in-place), without reassembly. A message
+    /// longer than one frame arrives in several fragments, marked by their begin and end flags.
     #[inline]
     pub fn poll_fragments(
         &mut self,
@@ -200,21 +230,22 @@ impl Image {
             .bounded_controlled_poll(limit_position, fragment_limit, handler)
     }
 
-    /// Passes one block of complete frames, including their headers, to the handler and advances
-    /// past it. Returns the block's length in bytes.
+    /// Passes one block of complete frames, including their headers, to the handler
+    /// [in place](Image#reading-in-place), and advances past it. Returns the block's length in bytes.
     #[inline]
     pub fn block_poll(&mut self, limit_bytes: usize, handler: impl FnOnce(&Block<'_>)) -> usize {
         self.reader.block_poll(limit_bytes, handler)
     }
 
-    /// Returns an iterator over the fragments from the current position, without consuming them.
+    /// Returns an iterator over the fragments from the current position, without consuming them. They are
+    /// [in place](Image#reading-in-place).
     #[inline]
     pub fn frames(&self) -> Frames<'_> {
         self.reader.frames()
     }
 
     /// Returns a block of complete frames that starts at `position` and is at most `limit_bytes`
-    /// long, without consuming it.
+    /// long, without consuming it. It is [in place](Image#reading-in-place).
     #[inline]
     pub fn block(&self, position: i64, limit_bytes: usize) -> Option<Block<'_>> {
         self.reader.block(position, limit_bytes)

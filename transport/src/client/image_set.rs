@@ -88,7 +88,9 @@ impl ImageSet {
     /// Passes whole messages to `handler`, and returns the number of fragments read. It reads at
     /// most `limit` fragments, and at most `share` from one image before the others have a turn.
     /// An aborted message ends the poll, and the next poll begins with the following image.
-    pub fn poll(
+    ///
+    /// A message of one frame is passed [in place](Image#reading-in-place).
+    pub fn poll_in_place(
         &mut self,
         limit: usize,
         share: usize,
@@ -103,7 +105,7 @@ impl ImageSet {
                 .entries
                 .get_mut(id)
                 .map_or(0, |Entry { image, info, .. }| {
-                    image.controlled_poll(share.min(limit - taken), |message| {
+                    image.controlled_poll_in_place(share.min(limit - taken), |message| {
                         let action = handler(info, message);
                         is_aborted = action == Action::Abort;
                         action

@@ -97,6 +97,8 @@ impl Subscription {
     /// Reads at most `fragment_limit` fragments across all images and passes complete messages to
     /// the handler. Each call starts with the next image, in round-robin order. Returns the number
     /// of fragments read.
+    ///
+    /// Each message is a copy, which cannot change while the handler has it.
     #[inline]
     pub fn poll(&mut self, fragment_limit: usize, mut handler: impl FnMut(Fragment<'_>)) -> usize {
         self.poll_round_robin(fragment_limit, |image, limit| {
@@ -117,8 +119,8 @@ impl Subscription {
         })
     }
 
-    /// Passes fragments to the handler without reassembly. A message longer than one frame arrives
-    /// in several fragments, marked by their begin and end flags.
+    /// Passes fragments to the handler [in place](Image#reading-in-place), without reassembly. A message
+    /// longer than one frame arrives in several fragments, marked by their begin and end flags.
     #[inline]
     pub fn poll_fragments(
         &mut self,
@@ -143,8 +145,9 @@ impl Subscription {
         })
     }
 
-    /// Passes one block of complete frames from each image to the handler, each at most
-    /// `limit_bytes` long. Returns their total length in bytes.
+    /// Passes one block of complete frames from each image to the handler
+    /// [in place](Image#reading-in-place), each at most `limit_bytes` long.
+    /// Returns their total length in bytes.
     #[inline]
     pub fn block_poll(&mut self, limit_bytes: usize, mut handler: impl FnMut(&Block<'_>)) -> usize {
         self.refresh();
@@ -185,7 +188,7 @@ impl Subscription {
 
     /// Moves an image out of the subscription, so that another agent can read it. The image still
     /// belongs to the subscription in the driver and closes with it. If the subscription is dropped
-    /// while another thread is in the image's fragment handler, the message being read may be
+    /// while another thread is in the image's fragment handler, a fragment that it reads in place may be
     /// overwritten.
     pub fn take_image(&mut self, correlation_id: i64) -> Option<Image> {
         let mut images = self.images().iter();

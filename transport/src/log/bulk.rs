@@ -1,7 +1,7 @@
-//! Bulk operations on a term: copying received data in, and zeroing consumed data. See `term` for
-//! the access rules.
+//! Bulk operations on a term: copying received data in, copying a payload out, and zeroing consumed
+//! data. See `term` for the access rules.
 //!
-//! Both operations overwrite frame words (the 32 bits at every multiple of 32 bytes, where a frame
+//! Copying in and zeroing overwrite frame words (the 32 bits at every multiple of 32 bytes, where a frame
 //! length can be) that other threads may be reading. Where the processor allows it, they behave
 //! like a sequence of atomic word stores. Elsewhere, and under Miri, they work in stripes: an
 //! atomic store for the frame word, then plain writes up to the next one.
@@ -12,14 +12,14 @@
 )]
 
 use std::{
-    ptr, slice,
+    fmt, ptr, slice,
     sync::atomic::{AtomicI32, Ordering},
 };
 
 use taranis_runtime::mem::bulk;
 
 use super::{
-    frame::{FRAME_ALIGNMENT, HeaderWords, frame_length, reserved_value},
+    frame::{FRAME_ALIGNMENT, HEADER_LENGTH, HeaderWords, frame_length, reserved_value},
     term::{Term, Terms},
 };
 
@@ -195,5 +195,63 @@ impl<'a> Term<'a> {
         // 8-byte boundary. Frame words are only ever accessed as these atomics, and only the caller
         // accesses the other words meanwhile.
         unsafe { slice::from_raw_parts(self.frame(offset).cast::<AtomicI32>(), length / WORD) }
+    }
+}
+
+/// The unit of a copy. It gives the payload the alignment that it has in a term.
+#[derive(Clone, Copy)]
+#[repr(C, align(32))]
+struct Stripe([u8; STRIPE]);
+
+/// A reader's private copy of one payload, which no other thread or process can change.
+pub(crate) struct PayloadCopy(Vec<Stripe>);
+
+impl PayloadCopy {
+    /// Creates a buffer that need not grow for frames of up to `mtu` bytes.
+    pub(crate) fn for_mtu(mtu: i32) -> Self {
+        let mut copy = Self(Vec::new());
+        copy.grow(usize::try_from(mtu).unwrap_or(0) / STRIPE);
+        copy
+    }
+
+    /// Copies the payload of the frame at `offset`. The result is garbage if the frame is overwritten
+    /// meanwhile, which the caller must rule out afterwards.
+    ///
+    /// # Safety
+    /// `frame_length` must be the clamped length that [`Term::committed`] returned for that frame.
+    #[inline]
+    pub(super) unsafe fn take(&mut self, term: Term<'_>, offset: i32, frame_length: i32) -> &[u8] {
+        let length = (frame_length - HEADER_LENGTH) as usize;
+        let stripes = length.div_ceil(STRIPE);
+        if stripes > self.0.len() {
+            self.grow(stripes);
+        }
+        let into = self.0.as_mut_ptr().cast::<u8>();
+        // SAFETY: the caller guarantees that the frame lies within the term, and so does its alignment
+        // padding. The buffer has as many stripes, all of them initialised.
+        unsafe {
+            let from = term.frame(offset).add(HEADER_LENGTH as usize);
+            if (1..=2).contains(&stripes) {
+                // A call of `memcpy` would cost more than the copy.
+                for at in [0, stripes - 1] {
+                    let stripe = from.cast::<[u8; STRIPE]>().add(at).read();
+                    into.cast::<[u8; STRIPE]>().add(at).write(stripe);
+                }
+            } else {
+                ptr::copy_nonoverlapping(from, into, length);
+            }
+            slice::from_raw_parts(into, length)
+        }
+    }
+
+    #[cold]
+    fn grow(&mut self, stripes: usize) {
+        self.0.resize(stripes, Stripe([0; STRIPE]));
+    }
+}
+
+impl fmt::Debug for PayloadCopy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "PayloadCopy({} bytes)", self.0.len() * STRIPE)
     }
 }

@@ -95,8 +95,8 @@ impl Header {
 
 /// A data frame or a reassembled message, as passed to a handler.
 ///
-/// The payload borrows the term buffer, or the assembler for a reassembled message. It is valid
-/// until the handler returns or the reader's position advances.
+/// The payload of a message is the image's own copy. The fragment and block methods lend the term buffer
+/// itself. Either is valid until the handler returns or the reader's position advances.
 #[derive(Clone, Copy, Debug)]
 pub struct Fragment<'a> {
     /// The frame's header.

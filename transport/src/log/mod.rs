@@ -64,8 +64,7 @@
 //! - A publisher stalls *inside* a claim for longer than the unblock timeout and then continues,
 //!   after its frame has been turned into padding.
 //! - An untethered subscriber falls so far behind that the driver no longer waits for it. It gets
-//!   no further frame (see [`read`]), but the one in its handler's hands can be overwritten. Handlers
-//!   of such streams must copy the data first and validate it afterwards.
+//!   no further frame (see [`read`]), but the one that it reads in place can be overwritten.
 //! - The driver stops waiting for a subscriber whose handler is still reading. This happens if
 //!   another thread closes the client or drops the subscription that the image was taken from, or
 //!   if the process was paused for longer than the client liveness timeout.
@@ -76,6 +75,9 @@
 //! - The caller of [`Cleaner::clean`] or [`Inserter::insert`] passes a position that it is not
 //!   entitled to, or a log is attached to twice for the same role. Only the client and the driver
 //!   could do this, because no other code can obtain a [`LogBuffer`] except through [`testing`].
+//!
+//! An image's `poll` therefore lends its handler a copy. After copying a frame, it checks that the driver
+//! still waits for the reader and that the frame is still in its place, as the reader of a seqlock does.
 
 #![expect(
     unsafe_code,
@@ -118,6 +120,7 @@ pub use append::tail::Tails;
 pub use assemble::{Assembler, ImageAssembler};
 pub use block::Block;
 pub use buffer::LogBuffer;
+pub(crate) use bulk::PayloadCopy;
 pub use claim::{Claim, Refused};
 pub use clean::Cleaner;
 pub use frame::{Fragment, Header, PendingFrame};

@@ -6,12 +6,16 @@
 //! ends before such a frame, so that the position covers exactly what was delivered. The read that
 //! begins at it closes the reader.
 
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{Ordering, fence},
+};
 
 use taranis_runtime::{mem::Word64, wakers::RemoteWaker};
 
 use super::{
     block::Block,
+    bulk::PayloadCopy,
     frame::{self, FRAME_ALIGNMENT, Fragment, Header, HeaderWords, TYPE_PAD, aligned, halves},
     latch::Latch,
     position::SubscriberPosition,
@@ -152,26 +156,37 @@ impl Reader {
         limit: usize,
         mut handler: impl FnMut(Fragment<'_>) -> Action,
     ) -> usize {
-        let mut progress = Progress::new(self, limit_position);
-        let mut count = 0;
-        while count < limit {
-            let Some(fragment) = progress.frames.next() else {
-                break;
-            };
-            let begin = fragment.header.term_offset;
-            count += 1;
-            match handler(fragment) {
-                Action::Continue => {}
-                Action::Commit => progress.store(),
-                Action::Break => break,
-                Action::Abort => {
-                    progress.frames.offset = begin;
-                    count -= 1;
-                    break;
-                }
+        Progress::new(self, limit_position).poll(limit, |fragment, _| handler(fragment))
+    }
+
+    /// Like [`Reader::bounded_controlled_poll`], but lends the handler a copy of each payload. The poll
+    /// ends before a frame that may have been overwritten while it was copied.
+    #[inline]
+    pub(crate) fn poll_copies(
+        &mut self,
+        copy: &mut PayloadCopy,
+        limit_position: i64,
+        limit: usize,
+        mut handler: impl FnMut(Fragment<'_>) -> Action,
+    ) -> usize {
+        let reported = self.reported.as_ref();
+        Progress::new(self, limit_position).poll(limit, |Fragment { header, .. }, term| {
+            let offset = header.term_offset;
+            // SAFETY: the header has the length that `committed` has returned for this frame.
+            let payload = unsafe { copy.take(term, offset, header.frame_length) };
+            // The loads below must follow those of the copy.
+            fence(Ordering::Acquire);
+            // The driver frees the counter before it cleans. An untethered reader keeps its counter, and
+            // only the frame's header shows that it has been overtaken.
+            let is_intact = reported.is_none_or(|it| it.is_awaited(header.position))
+                && term.frame_word(offset) > 0
+                && term.term_id(offset) == header.term_id;
+            if is_intact {
+                handler(Fragment { header, payload })
+            } else {
+                Action::Abort
             }
-        }
-        count
+        })
     }
 
     /// Passes one block of complete frames, at most `limit` bytes long, to the handler (see
@@ -334,6 +349,34 @@ impl<'a> Progress<'a> {
             begin,
             frames: Frames::new(&reader.terms, &reader.closed, begin, limit_position),
         }
+    }
+
+    /// Passes at most `limit` fragments to the handler, each with its term, and returns their number.
+    #[inline]
+    fn poll(
+        mut self,
+        limit: usize,
+        mut handler: impl FnMut(Fragment<'_>, Term<'_>) -> Action,
+    ) -> usize {
+        let mut count = 0;
+        while count < limit {
+            let Some(fragment) = self.frames.next() else {
+                break;
+            };
+            let begin = fragment.header.term_offset;
+            count += 1;
+            match handler(fragment, self.frames.term) {
+                Action::Continue => {}
+                Action::Commit => self.store(),
+                Action::Break => break,
+                Action::Abort => {
+                    self.frames.offset = begin;
+                    count -= 1;
+                    break;
+                }
+            }
+        }
+        count
     }
 
     /// Stores the position if it has advanced. The handler's slices are no longer alive at this

@@ -208,7 +208,7 @@ impl<'a> Term<'a> {
 
     /// Loads the term id. It is Relaxed for the same reason as [`Term::kind`].
     #[inline]
-    fn term_id(self, offset: i32) -> i32 {
+    pub(super) fn term_id(self, offset: i32) -> i32 {
         halves(self.field64(offset, STREAM_TERM_AT).load(Ordering::Relaxed)).1
     }
 

@@ -1,6 +1,8 @@
 //! Tests of a client whose thread returns to a driver that has freed its counters. The client's conductor is
 //! on that thread, so it has not heard of it yet.
 
+use std::hint::black_box;
+
 use taranis_runtime::mem::counters::OwnedCounter;
 use taranis_transport::{
     client::{
@@ -8,7 +10,7 @@ use taranis_transport::{
         Subscription,
     },
     counters::type_id,
-    log::Action,
+    log::{Action, Fragment},
 };
 
 use crate::scripted_driver::ScriptedDriver;
@@ -25,27 +27,31 @@ struct Stream {
 }
 
 impl Stream {
-    /// Returns a stream of four messages, and its image, which has read two of them.
-    fn half_read() -> (Self, Image) {
+    fn start() -> Self {
         let mut driver = ScriptedDriver::start();
         let (aeron, mut conductor) = driver.connect(Handlers::default());
         let adding = aeron.async_add_subscription(CHANNEL, 7, ImageHandlers::default());
-        let mut subscription = driver.complete(&mut conductor, adding.unwrap()).unwrap();
+        let subscription = driver.complete(&mut conductor, adding.unwrap()).unwrap();
         let adding = aeron.async_add_exclusive_publication(CHANNEL, 7);
-        let mut publication = driver.complete(&mut conductor, adding.unwrap()).unwrap();
-        for number in 0..4 {
-            publication.offer(&[number]).unwrap();
-        }
-        let image = subscription.take_image(publication.registration_id());
-        let mut image = image.unwrap();
-        assert_eq!(image.poll(2, |_| {}), 2);
-        let stream = Self {
+        let publication = driver.complete(&mut conductor, adding.unwrap()).unwrap();
+        Self {
             driver,
             aeron,
             conductor,
             publication,
             subscription,
-        };
+        }
+    }
+
+    /// Returns a stream of four messages, and its image, which has read two of them.
+    fn half_read() -> (Self, Image) {
+        let mut stream = Self::start();
+        for number in 0..4 {
+            stream.publication.offer(&[number]).unwrap();
+        }
+        let image_id = stream.publication.registration_id();
+        let mut image = stream.subscription.take_image(image_id).unwrap();
+        assert_eq!(image.poll(2, |_| {}), 2);
         (stream, image)
     }
 
@@ -103,6 +109,70 @@ fn a_handler_that_returns_late_stores_nothing_and_its_messages_count_as_read() {
     image.poll(1, |_| next = Some(stream.reuse(id, 9_000, 9_001)));
     assert!(image.is_closed());
     assert_eq!((image.position(), next.unwrap().get()), (3 * FRAME, 0));
+}
+
+type Handler<'a> = &'a mut dyn FnMut(Fragment<'_>);
+
+fn continuing(handler: Handler<'_>) -> impl FnMut(Fragment<'_>) -> Action {
+    |message| {
+        handler(message);
+        Action::Continue
+    }
+}
+
+/// Every poll that delivers messages.
+const POLLS: [fn(&mut Subscription, Handler<'_>) -> usize; 5] = [
+    |it, handler| it.poll(10, handler),
+    |it, handler| it.controlled_poll(10, continuing(handler)),
+    |it, handler| it.images()[0].poll(10, handler),
+    |it, handler| it.images()[0].controlled_poll(10, continuing(handler)),
+    |it, handler| it.images()[0].bounded_controlled_poll(i64::MAX, 10, continuing(handler)),
+];
+
+#[test]
+fn a_message_does_not_change_while_its_handler_is_stopped_and_its_term_is_reused() {
+    for (way, poll) in POLLS.into_iter().enumerate() {
+        for length in [1, 32, 33, 64, 65, 1_376, 1_377, 5_000] {
+            let mut stream = Stream::start();
+            let sent: Vec<_> = (0..length).map(|it| it as u8 | 1).collect();
+            stream.publication.offer(&sent).unwrap();
+            let log = stream.driver.log(stream.publication.registration_id());
+            let mut count = 0;
+            poll(&mut stream.subscription, &mut |message| {
+                log.region().write(0, &[0; 8_192]).unwrap();
+                assert!(black_box(message.payload) == sent, "{way}: {length} bytes");
+                count += 1;
+            });
+            assert_eq!(count, 1);
+        }
+    }
+}
+
+/// The driver zeroes a frame's length last, so a frame can look intact while its payload is cleaned.
+#[test]
+fn a_poll_delivers_nothing_more_once_the_driver_has_stopped_waiting_for_it() {
+    for (way, poll) in POLLS.into_iter().enumerate() {
+        let mut stream = Stream::start();
+        for message in [b"one", b"two"] {
+            stream.publication.offer(message).unwrap();
+        }
+        let log = stream.driver.log(stream.publication.registration_id());
+        let image = stream.subscription.images()[0].info().clone();
+        let mut seen = Vec::new();
+        let count = poll(&mut stream.subscription, &mut |message| {
+            if seen.is_empty() {
+                let id = image.subscriber_position_id();
+                stream.driver.counters.free(0, id).unwrap();
+                log.region().write(FRAME as usize + 32, &[0; 32]).unwrap();
+            }
+            seen.push(message.payload.to_vec());
+        });
+        assert_eq!(seen, [b"one"], "{way}");
+        assert_eq!(
+            (count, image.position(), image.is_closed()),
+            (1, FRAME, true)
+        );
+    }
 }
 
 #[test]

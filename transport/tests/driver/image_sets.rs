@@ -27,7 +27,7 @@ fn read(turns: &mut SteppedDriver, set: &mut ImageSet, count: usize) -> Vec<u8> 
     while read.len() < count {
         turns.turn();
         if set.has_data() {
-            set.poll(count, 1, |_, message| {
+            set.poll_in_place(count, 1, |_, message| {
                 read.push(message.payload[0]);
                 Action::Continue
             });

@@ -249,7 +249,7 @@ impl PersistentSubscription {
         // Track the position here, because the image's own position freezes when the image is
         // closed, which may happen during this poll.
         let (mut taken_to, mut differs) = (None, false);
-        let taken = image.bounded_controlled_poll_fragments(
+        let taken = image.bounded_controlled_poll_copies(
             limit.unwrap_or(i64::MAX),
             fragment_limit,
             |fragment| {
@@ -263,7 +263,6 @@ impl PersistentSubscription {
                     taken_to = Some(header.position);
                     return Action::Continue;
                 }
-                // An untethered reader's fragment may be overwritten while the handler runs.
                 let begin = header.frame_position();
                 self.trail
                     .push(begin, header.term_id, header.flags, payload);

@@ -1,5 +1,10 @@
 //! Validates the frames of a mapped segment file, including their checksums (06 §3.2).
 
+use std::{
+    hint::black_box,
+    sync::atomic::{Ordering, fence},
+};
+
 use taranis_runtime::bus_error::ReadMapping;
 use taranis_transport::log::{Fragment, Header, frame::aligned};
 
@@ -95,6 +100,26 @@ impl Segment {
             mark: header.session_id,
             summed,
         })
+    }
+
+    /// Copies a fragment of this segment. Fails if its frame has been erased meanwhile.
+    #[inline]
+    pub(super) fn copy<'b>(
+        &self,
+        Fragment { header, payload }: Fragment<'_>,
+        buffer: &'b mut Vec<u8>,
+    ) -> Result<Fragment<'b>, String> {
+        payload.clone_into(buffer);
+        // The length must be loaded again, and after the payload.
+        fence(Ordering::Acquire);
+        let offset = (header.frame_position() - self.base) as usize;
+        let rest = black_box(self.mapping.bytes()).get(offset..);
+        let length = rest.and_then(<[u8]>::first_chunk).copied();
+        if length != Some(header.frame_length.to_le_bytes()) || self.mapping.has_faulted() {
+            return Err(UNREADABLE.to_owned());
+        }
+        let payload = buffer;
+        Ok(Fragment { header, payload })
     }
 
     #[cold]

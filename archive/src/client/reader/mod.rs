@@ -18,8 +18,8 @@ use crate::{
 
 /// A reader of a recording's segment files, for a program on the archive's machine.
 ///
-/// It replaces a replay. The archive, the driver and the kernel copy nothing, because a handler's
-/// payload points into the page cache. It needs only read access to the directory of a Taranis or
+/// It replaces a replay. The archive, the driver and the kernel copy nothing, because it reads the page
+/// cache. It needs only read access to the directory of a Taranis or
 /// Aeron archive, which need not be running. Its polls work like those of an `Image`.
 ///
 /// ```no_run
@@ -36,7 +36,8 @@ use crate::{
 ///
 /// # Changes to the recording
 /// The archive does not know of the reader, so it may truncate or purge the recording meanwhile. A
-/// poll then fails, but a fragment that is delivered during the change may contain zeros.
+/// poll then fails. A message is a copy, which cannot change. The fragment methods lend the page cache
+/// itself, so a fragment that is delivered during the change may contain zeros.
 ///
 /// An access to a truncated mapping raises SIGBUS. The first reader of a process installs a handler
 /// that turns this into an error, and passes any other SIGBUS to the previous handler.
@@ -47,6 +48,8 @@ use crate::{
 #[derive(Debug)]
 pub struct RecordingReader {
     cursor: Cursor,
+    /// The payload of the fragment that is being delivered.
+    copy: Vec<u8>,
     assembler: ImageAssembler,
 }
 
@@ -90,6 +93,7 @@ impl RecordingReader {
                 verifier: Verifier::detecting(recording.session_id),
                 recording,
             },
+            copy: Vec::new(),
             assembler: ImageAssembler::default(),
         })
     }
@@ -188,14 +192,14 @@ impl RecordingReader {
         fragment_limit: usize,
         mut handler: impl FnMut(Fragment<'_>) -> Action,
     ) -> Result<usize, ReadError> {
-        let Self { cursor, assembler } = self;
-        cursor.poll(limit_position, fragment_limit, |fragment| {
+        let (copy, assembler) = (Some(&mut self.copy), &mut self.assembler);
+        (self.cursor).poll(limit_position, fragment_limit, copy, |fragment| {
             assembler.on_controlled_fragment(fragment, &mut handler)
         })
     }
 
-    /// Passes fragments to the handler without reassembly. A message longer than one frame arrives
-    /// in several fragments, marked by their begin and end flags.
+    /// Passes fragments to the handler in place, without reassembly. A message longer than one frame
+    /// arrives in several fragments, marked by their begin and end flags.
     ///
     /// # Errors
     /// As [`Self::poll`].
@@ -221,7 +225,7 @@ impl RecordingReader {
         fragment_limit: usize,
         handler: impl FnMut(Fragment<'_>) -> Action,
     ) -> Result<usize, ReadError> {
-        self.cursor.poll(i64::MAX, fragment_limit, handler)
+        self.cursor.poll(i64::MAX, fragment_limit, None, handler)
     }
 }
 
@@ -233,11 +237,13 @@ impl Cursor {
         }
     }
 
+    /// Delivers fragments in place, unless there is a buffer to `copy` them to.
     #[inline]
     fn poll(
         &mut self,
         limit_position: i64,
         fragment_limit: usize,
+        copy: Option<&mut Vec<u8>>,
         handler: impl FnMut(Fragment<'_>) -> Action,
     ) -> Result<usize, ReadError> {
         self.read_live_position();
@@ -250,7 +256,13 @@ impl Cursor {
             Some(segment) if self.position < segment.end => segment,
             _ => self.open_segment()?,
         };
-        let read = self.read(&segment, end.min(segment.end), fragment_limit, handler);
+        let read = self.read(
+            &segment,
+            end.min(segment.end),
+            fragment_limit,
+            copy,
+            handler,
+        );
         let count = read.map_err(|problem| self.damaged(problem))?;
         self.segment = Some(segment);
         Ok(count)
@@ -263,6 +275,7 @@ impl Cursor {
         segment: &Segment,
         end: i64,
         fragment_limit: usize,
+        mut copy: Option<&mut Vec<u8>>,
         mut handler: impl FnMut(Fragment<'_>) -> Action,
     ) -> Result<usize, String> {
         let mut count = 0;
@@ -276,9 +289,13 @@ impl Cursor {
             if !self.verifier.is_as_expected(&frame) {
                 frame = self.explain(segment)?;
             }
+            let fragment = match &mut copy {
+                Some(buffer) => segment.copy(frame.fragment, buffer)?,
+                None => frame.fragment,
+            };
             // As with an image, the fragment counts as consumed if the handler panics.
-            self.position = frame.fragment.header.position;
-            let action = handler(frame.fragment);
+            self.position = fragment.header.position;
+            let action = handler(fragment);
             if segment.mapping.has_faulted() {
                 self.position = begin;
                 return Err(UNREADABLE.to_owned());

@@ -213,7 +213,7 @@ impl SnapshotReplay {
         let piece = &mut self.piece;
         loop {
             let mut is_there = false;
-            let polled = image.controlled_poll_fragments(1, |fragment| {
+            let polled = image.bounded_controlled_poll_copies(i64::MAX, 1, |fragment| {
                 assembler.on_controlled_fragment(fragment, |whole| {
                     piece.clear();
                     piece.extend_from_slice(whole.payload);

@@ -291,7 +291,7 @@ impl JoinedLog {
             return Err(ContainerError::LogMoved { begin, expected });
         }
         let limit = committed.position().min(self.max_position);
-        let polled = (self.image).bounded_controlled_poll_fragments(limit, fragment_limit, |it| {
+        let polled = (self.image).bounded_controlled_poll_copies(limit, fragment_limit, |it| {
             assembler.on_controlled_fragment(it, &mut handler)
         });
         self.read_to = self.image.position();
@@ -305,6 +305,37 @@ mod tests {
 
     use super::*;
     use crate::testkit::test_driver::{CYCLES_MAX, TestDriver};
+
+    #[test]
+    fn an_entry_does_not_change_under_a_callback_for_which_the_driver_has_stopped_waiting() {
+        let dir = FreshDir::in_shm("log-overtaken");
+        let (mut driver, aeron) = TestDriver::start(&dir);
+        let channel = "aeron:ipc?term-length=64k";
+        let [mut own, mut other, unused] = [1, 1, 2].map(|stream_id| {
+            let adding = aeron.async_add_subscription(channel, stream_id, ImageHandlers::default());
+            driver.wait(adding.unwrap())
+        });
+        let publication = driver.wait(aeron.async_add_publication(channel, 1).unwrap());
+        let mut offer_up_to = |end, entry: &[u8]| {
+            let has_reached = (0..CYCLES_MAX).any(|_| {
+                driver.turn();
+                other.poll(10, |_| {});
+                publication.offer(entry).is_ok_and(|it| it >= end)
+            });
+            assert!(has_reached);
+        };
+        offer_up_to(0, b"entry");
+        let image = own.take_image_by_session_id(publication.session_id());
+        let mut log = JoinedLog::live(image.unwrap(), Box::new(unused), i64::MAX);
+        let (committed, mut assembler) = (Committed::read_by_service(64), Default::default());
+        let polled = log.poll(committed, 1, &mut assembler, |entry| {
+            own.close();
+            offer_up_to(4 * 65_536, &[7; 8_000]);
+            assert_eq!(std::hint::black_box(entry.payload), b"entry");
+            Action::Continue
+        });
+        assert_eq!(polled.unwrap(), 1);
+    }
 
     #[test]
     fn an_entry_that_does_not_begin_where_the_last_one_ended_is_refused() {

@@ -143,6 +143,6 @@ impl Ingress {
         limit: usize,
         handler: impl FnMut(&ImageInfo, Fragment<'_>) -> Action,
     ) -> usize {
-        self.images.poll(limit, SHARE, handler)
+        self.images.poll_in_place(limit, SHARE, handler)
     }
 }
