@@ -145,8 +145,7 @@ impl Load {
             pauses: Vec::new(),
         };
         let mut ended = Ok(());
-        plan.with_session(false, |requester, connection| {
-            let session = requester.session();
+        plan.with_session(|session, connection| {
             let mut sender = Sender::new(session, connection, workload, idle, timeout, cli);
             ended = self.prepare(&mut sender).and_then(|()| {
                 let mut schedules = schedules.into_iter();

@@ -6,11 +6,15 @@ use taranis_transport::client::Refused;
 
 use super::session::ClusterSession;
 use crate::consensus::codecs::{
-    AdminRequestType, AdminResponseCode, egress, ingress::AdminRequest,
+    AdminRequestType, AdminResponseCode, egress, ingress::AdminRequest, query::PROBE,
 };
 
 /// The maximum number of queued responses. When the queue is full, the oldest is dropped.
 const RESPONSES_MAX: usize = 64;
+/// The correlation id of the probe to the leader of term 0. See [`PROBE`].
+const FIRST_PROBE_ID: i64 = i64::MIN / 2;
+/// The number of correlation ids from `FIRST_PROBE_ID` that are reserved for probes.
+const PROBE_IDS: i64 = 1 << 40;
 
 /// The cluster's response to an admin request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,8 +70,29 @@ impl ClusterSession {
         self.admin_responses.pop_front()
     }
 
+    /// Sends the leader the request to which only Aeron responds, and returns whether it was sent. Such a
+    /// leader ignores queries and bindings.
+    #[cold]
+    pub(super) fn probe(&mut self, now: Now) -> bool {
+        let request = AdminRequest {
+            leadership_term_id: self.leadership_term_id(),
+            cluster_session_id: self.cluster_session_id(),
+            correlation_id: FIRST_PROBE_ID.wrapping_add(self.leadership_term_id()),
+            request_type: None,
+            payload: PROBE,
+        };
+        self.send_control(&request, now).is_ok()
+    }
+
+    /// Queues a response for the application, unless it is that to a probe.
     pub(super) fn keep_admin_response(&mut self, response: AdminResponse) {
-        if self.queries.on_admin_response(&response) {
+        let probed_term = response.correlation_id.wrapping_sub(FIRST_PROBE_ID);
+        if (0..PROBE_IDS).contains(&probed_term) {
+            self.queries.on_aeron_leader(probed_term);
+            let is_current = probed_term == self.leadership_term_id();
+            if let Some(numbering) = self.numbering.as_mut().filter(|_| is_current) {
+                numbering.waive();
+            }
             return;
         }
         if self.admin_responses.len() == RESPONSES_MAX {

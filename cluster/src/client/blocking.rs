@@ -26,7 +26,8 @@ const DRIVER_CHECK_NS: i64 = 100_000_000;
 /// The blocking cluster client, which wraps a [`ClusterClient`] and has its options. By default, it
 /// reconnects after a session timeout, a restart of the cluster, and a restart of its media driver.
 ///
-/// It reconnects only inside its calls, and reports each new session as a [`Reconnection`].
+/// It reconnects only inside its calls, and reports each new session as a [`Reconnection`]. Dropping it closes
+/// its session.
 ///
 /// ```no_run
 /// use taranis_cluster::client::{ClusterContext, BlockingClient};
@@ -123,13 +124,13 @@ impl BlockingClient {
 
     /// Sends a request and waits for its response, which is matched as in [`ClusterClient::poll`].
     ///
-    /// While it waits, the call keeps the session alive, and resends the request to each new leader
-    /// and on each new session, which [`Self::take_reconnection`] then reports. The service may
-    /// therefore receive it twice, unless the client is [exactly-once](ClusterClient::exactly_once).
+    /// While it waits, the call keeps the session alive, follows each new leader, and opens a new session if
+    /// needed, which [`Self::take_reconnection`] then reports. The request is
+    /// [never applied twice](ClusterClient::begin).
     ///
     /// # Errors
-    /// Fails if the request is too long, the cluster reports that it cannot answer,
-    /// `request_timeout` passes, or the cluster rejects the credentials.
+    /// Fails if the request is too long, its response or its outcome is lost, the cluster reports that it
+    /// cannot answer, `request_timeout` passes, or the cluster rejects the credentials.
     pub fn request(&mut self, request: &[u8]) -> Result<&[u8], ClusterError> {
         self.await_answer(request, None)
     }
@@ -283,7 +284,7 @@ impl BlockingClient {
 
     /// Closes the session and the Aeron client.
     pub fn close(self) {
-        self.inner.close(Now::read());
+        drop(self);
     }
 
     fn await_answer(
@@ -365,5 +366,11 @@ impl BlockingClient {
             }
         }
         Ok(())
+    }
+}
+
+impl Drop for BlockingClient {
+    fn drop(&mut self) {
+        self.inner.machine.close(Now::read());
     }
 }

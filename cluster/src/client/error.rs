@@ -127,7 +127,7 @@ pub enum ClusterError {
         /// The endpoints that the client knows.
         endpoints: String,
     },
-    /// The cluster has forgotten this exactly-once client, so it is unknown whether the pending
+    /// The cluster has forgotten this client, so it is unknown whether the pending
     /// request or an unconfirmed offer was applied. Neither is sent again. The next request works as
     /// usual, but a client with a window has ended.
     #[error(
@@ -135,10 +135,17 @@ pub enum ClusterError {
          unconfirmed messages may have been applied, and are not sent again"
     )]
     Expired,
-    /// An exactly-once request was applied, but its response is lost. The service is Aeron's, or it
+    /// A request was applied once, but its response is lost. The service is Aeron's, or it
     /// did not respond while it handled the request, or the response was too long to be kept.
     #[error("the request was applied once, but its response is lost")]
     AppliedUnanswered,
+    /// The leader or the session was lost before the response arrived, and the cluster cannot tell whether
+    /// the request was applied. A member runs Aeron, its rules are not strict, or it has too many callers.
+    #[error(
+        "the leader or the session was lost before the response, and this cluster cannot tell whether the \
+         request was applied; it is not sent again"
+    )]
+    OutcomeUnknown,
     /// The leader does not accept exactly-once requests. The client keeps asking it.
     #[error(
         "exactly-once requests are not available: {why}{}",
@@ -151,7 +158,7 @@ pub enum ClusterError {
         /// Whether the pending request was sent to an earlier leader. If not, it was not applied.
         may_be_applied: bool,
     },
-    /// The cluster has lost messages of this exactly-once client that it had confirmed, for example
+    /// The cluster has lost messages of this client that it had confirmed, for example
     /// because it was restored from a backup. A pending request has ended without being applied.
     /// A client with a window has ended.
     #[error(

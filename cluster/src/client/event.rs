@@ -50,32 +50,7 @@ pub enum ClientEvent<'a> {
     },
 }
 
-impl<'a> ClientEvent<'a> {
-    /// Returns the event as a session reports it. A reconnection is no event of a session.
-    pub(super) const fn egress(self) -> Option<Egress<'a>> {
-        Some(match self {
-            Self::Message { timestamp, payload } => Egress::Message { timestamp, payload },
-            Self::Session {
-                correlation_id,
-                code,
-                detail,
-            } => Egress::Session {
-                correlation_id,
-                code,
-                detail,
-            },
-            Self::NewLeader {
-                leadership_term_id,
-                leader_member_id,
-                ..
-            } => Egress::NewLeader {
-                leadership_term_id,
-                leader_member_id,
-            },
-            Self::Reconnected(_) | Self::ResponsesLost { .. } => return None,
-        })
-    }
-
+impl ClientEvent<'_> {
     /// Returns whether messages that were offered before this event, and that the service has not
     /// responded to, may have been lost.
     pub fn may_have_lost(&self) -> bool {
@@ -108,7 +83,7 @@ pub struct Reconnection {
     /// resend them.
     pub offered: u64,
     /// Whether a request was sent on the old session and is now sent again, so that the service may
-    /// apply it twice.
+    /// apply it twice. Only an [at-least-once](super::ClusterClient::at_least_once) client does that.
     pub resends_request: bool,
 }
 

@@ -8,21 +8,22 @@
 //! ```
 //!
 //! Start with [`ClusterClient`]. It never blocks, so an agent can poll it in its duty cycle. It
-//! takes credentials, exactly-once requests and the reconnection as options. [`BlockingClient`]
+//! takes credentials, a window and the reconnection as options. [`BlockingClient`]
 //! wraps it in calls that wait. Both replace a [`ClusterSession`] that has ended.
 //!
+//! No client sends a request of unknown fate again, unless it is [asked to](ClusterClient::at_least_once).
+//! A Taranis cluster tells it what became of the request, so that it is applied exactly once.
+//!
 //! A successful offer does not mean that the message is committed. A message that has no response
-//! when the leader changes may be lost. A request is resent automatically, so it may be applied
-//! twice, unless the client is [exactly-once](ClusterClient::exactly_once). An application that
-//! calls `offer` must resend the message itself, except after a leadership transfer with
-//! [`ClusterContext::carry_over`] set, or if the client [has a window](ClusterClient::with_window).
+//! when the leader changes may be lost. An application that calls `offer` must resend the message itself,
+//! except after a leadership transfer with [`ClusterContext::carry_over`] set, or if the client
+//! [has a window](ClusterClient::with_window).
 //!
 //! A [query](BlockingClient::query) reads a service's state without writing to the log. A
 //! [`Consumer`] reads its output stream.
 
 mod absence;
 mod admin;
-mod aeron_cluster;
 mod backlog;
 mod blocking;
 mod connect;
@@ -39,7 +40,6 @@ mod pending_ingress;
 mod poll_outcome;
 mod protection;
 mod queries;
-mod requester;
 mod session;
 mod texts;
 pub(crate) mod typed;
@@ -48,7 +48,6 @@ mod waiting;
 #[doc(hidden)]
 pub use crate::consensus::{codecs::callers::CallerId, output::Cursor};
 pub use admin::AdminResponse;
-pub use aeron_cluster::AeronCluster;
 pub use blocking::BlockingClient;
 pub use connect::Connect;
 pub(crate) use connect::PROTOCOL_VERSION;
@@ -62,6 +61,5 @@ pub use error::ClusterError;
 pub(crate) use error::REJECTED;
 pub use event::{ClientEvent, Reconnection};
 pub use non_blocking::ClusterClient;
-pub use queries::{Level, Querier, Queries, QueryAnswer, QueryOptions};
-pub use requester::Requester;
+pub use queries::{Level, Queries, QueryAnswer, QueryOptions};
 pub use session::{ClusterSession, State};

@@ -29,7 +29,7 @@ use crate::{archive_ops::login::Credentials, consensus::codecs::callers::CallerI
 /// # use taranis_cluster::client::{ClusterClient, ClusterContext, ClusterError};
 /// # use taranis_runtime::clock::Now;
 /// # fn ask(aeron: &taranis_transport::client::Aeron) -> Result<(), ClusterError> {
-/// let mut client = ClusterClient::new(ClusterContext::new("0=localhost:9002"))?.exactly_once();
+/// let mut client = ClusterClient::new(ClusterContext::new("0=localhost:9002"))?;
 /// client.begin(b"add 1", Now::read());
 /// while client.poll(aeron, Now::read(), |event| println!("{event:?}"))?.is_none() {
 ///     // … the loop's other work
@@ -45,6 +45,13 @@ pub struct ClusterClient {
     absence: Absence,
 }
 
+/// Continues a session that [`Connect`](super::Connect) has opened.
+impl From<ClusterSession> for ClusterClient {
+    fn from(session: ClusterSession) -> Self {
+        Self::with_machine(Machine::of(session))
+    }
+}
+
 impl ClusterClient {
     /// Creates a client, which connects when it is polled.
     ///
@@ -52,12 +59,17 @@ impl ClusterClient {
     /// Fails if a channel or the endpoints cannot be parsed, or are required but not set.
     pub fn new(context: ClusterContext) -> Result<Self, ClusterError> {
         let endpoints = context.ingress_endpoints.parse()?;
-        Ok(Self {
-            querier: Querier::new(&context),
-            machine: Machine::new(context.concluded(&endpoints)?),
+        let machine = Machine::new(context.concluded(&endpoints)?);
+        Ok(Self::with_machine(machine))
+    }
+
+    fn with_machine(machine: Machine) -> Self {
+        Self {
+            querier: Querier::new(machine.context()),
+            machine,
             waiter: Waiter::default(),
             absence: Absence::default(),
-        })
+        }
     }
 
     /// Authenticates each session with these credentials, which also answer challenges.
@@ -76,26 +88,26 @@ impl ClusterClient {
         self
     }
 
-    /// Makes sure that no request that begins from now on is applied twice, whatever happens to the
-    /// leader, the session or the media driver.
+    /// Sends nothing to a leader that cannot tell what became of a [request](Self::begin). Polls then fail
+    /// with [`ClusterError::ExactlyOnceUnavailable`], and no request ends with
+    /// [`ClusterError::OutcomeUnknown`].
     ///
-    /// The client then sends a request again only after the cluster has confirmed that it was not
-    /// applied. If it was applied, the cluster repeats the lost response.
-    ///
-    /// Plain offers are not sent again, but [`ClientEvent::may_have_lost`] becomes exact. They are
-    /// back pressured until a poll has received the leader's consent, at first and after each
-    /// change of leader or session.
-    ///
-    /// The members must run Taranis with `cluster.rules = "strict"`. The service may be Aeron's.
-    ///
-    /// | A request ends with | It was applied |
-    /// |---|---|
-    /// | Its response, or [`ClusterError::AppliedUnanswered`] | once |
-    /// | [`ClusterError::NotTaken`] | never |
-    /// | Any other error | at most once |
+    /// The client becomes a caller at once, and not with its first request. Plain offers are not sent
+    /// again, but [`ClientEvent::may_have_lost`] is exact from the start.
     #[must_use]
     pub fn exactly_once(mut self) -> Self {
         self.machine.set_exactly_once();
+        self
+    }
+
+    /// Sends an unanswered request again to each new leader and on each new session, without asking what
+    /// became of it. **It may then be applied twice**, so this is for a service that detects duplicates.
+    /// Call it before the first request.
+    ///
+    /// It has no effect on a typed client, or together with [`Self::exactly_once`] or a window.
+    #[must_use]
+    pub const fn at_least_once(mut self) -> Self {
+        self.machine.set_resends(true);
         self
     }
 
@@ -162,8 +174,20 @@ impl ClusterClient {
     }
 
     /// Starts a request, which the next poll sends. A request that is still pending is abandoned.
-    /// Until it is answered or times out, it is resent to each new leader and on each new session,
-    /// so it may be applied twice, unless you use [`Self::exactly_once`].
+    ///
+    /// It is never applied twice, whatever happens to the leader, the session or the media driver. From the
+    /// first request on, the cluster counts the client's messages. After a loss, the client sends the request
+    /// again only if it was not applied, and otherwise the cluster repeats the response. Offers are back
+    /// pressured until a poll has received the count, at first and after each change of leader or session.
+    ///
+    /// That needs members that run Taranis with `cluster.rules = "strict"`, and a free place among their
+    /// callers. Otherwise such a loss ends the request with [`ClusterError::OutcomeUnknown`].
+    ///
+    /// | A request ends with | It was applied |
+    /// |---|---|
+    /// | Its response, or [`ClusterError::AppliedUnanswered`] | once |
+    /// | [`ClusterError::NotTaken`] | never |
+    /// | Any other error | at most once |
     pub fn begin(&mut self, request: &[u8], now: Now) {
         self.machine.begin(request, now);
     }
@@ -176,8 +200,8 @@ impl ClusterClient {
     ///
     /// # Errors
     /// [`ClusterError::Unanswered`] (a timeout), [`ClusterError::Unanswerable`] (the cluster cannot
-    /// answer) and [`ClusterError::NotTaken`] (too long) end the request. Connecting fails if the
-    /// cluster rejects the credentials or the media driver refuses a channel. Its timeout, a full
+    /// answer), [`ClusterError::NotTaken`] (too long) and the others of [`Self::begin`] end the request.
+    /// Connecting fails if the cluster rejects the credentials or the media driver refuses a channel. Its timeout, a full
     /// cluster and a closed Aeron client are not errors, and neither is an unknown hostname once the
     /// client has had a session. A wait of over 5 s is logged as a warning. The client may be polled again
     /// after any error.
@@ -229,8 +253,9 @@ impl ClusterClient {
         Ok(self.advance_query(now)?.then(|| self.query_answer()))
     }
 
-    /// Closes the session, if there is one.
-    pub fn close(self, now: Now) {
+    /// Closes the session, if there is one. A client that is dropped instead keeps its session and its place
+    /// among the callers until their timeouts.
+    pub fn close(mut self, now: Now) {
         self.machine.close(now);
     }
 
@@ -251,7 +276,7 @@ impl ClusterClient {
         let has_session = self.machine.session().is_some();
         (self.absence).on_poll(has_session, self.machine.context(), now);
         let mut relay = EventRelay::to(&mut handler);
-        let worked = (self.machine).work(Some(aeron), now, matcher, |it| relay.on_egress(it));
+        let worked = (self.machine).work(aeron, now, matcher, |it| relay.on_egress(it));
         relay.finish(
             self.machine
                 .latest_session()

@@ -23,8 +23,9 @@ impl Replies {
 }
 
 /// Has the client's sessions declare the version of its types, so that the cluster can refuse it once it no
-/// longer matches.
+/// longer matches. A client with types never sends a request of unknown fate again.
 pub fn declare_version(client: &mut ClusterClient, version: u16) {
+    client.machine.set_resends(false);
     let channel = client.machine.egress_channel_mut();
     // The client has parsed the channel before, and a number is a valid value.
     if let Ok(mut uri) = ChannelUri::parse(channel)

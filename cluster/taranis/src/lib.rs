@@ -41,12 +41,12 @@
 //! | Keep many requests in flight, and send queries beside them | `typed::Gateway` | No |
 //! | Read the events that the service publishes, and resume from a cursor | `typed::Consumer` | Unless it is polled |
 //!
-//! A request from `typed::Client::connect` or from a `typed::Gateway` is applied exactly once, even if
+//! A request from a `typed::Client` or from a `typed::Gateway` is applied exactly once, even if
 //! the leader fails.
 //!
 //! The untyped clients take bytes. Use them if the service has its own encoding, or is written in Java.
-//! They resend a request to a new leader, so it can be applied twice unless you choose
-//! `cluster::ClusterClient::exactly_once`. That option and queries need Taranis members.
+//! Their requests are applied exactly once too. With Java members, which answer no queries either, a
+//! request that loses its leader ends with an error.
 //!
 //! | You want to | Client | Blocks |
 //! |---|---|---|

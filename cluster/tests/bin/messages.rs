@@ -257,7 +257,8 @@ fn requests_are_answered_one_by_one_with_and_without_a_driver() {
     let (disk, ports) = (FreshDir::on_disk("bin-request"), free_ports(1));
     let ingress = format!("127.0.0.1:{}", ports[0]);
     let members = format!("cluster.members=0,{ingress}{}", ",127.0.0.1:0".repeat(4));
-    let arguments = ["--config", &config(&disk), "--set", &members];
+    let (config, callers) = (config(&disk), "cluster.max_callers=1");
+    let arguments = ["--config", &config, "--set", &members, "--set", callers];
     let node = DriverProcess::start_command("bin-request", "node", &arguments);
     let request = ["request", "--endpoints", &format!("0={ingress}")];
     let bid = |id, price| {
@@ -301,9 +302,12 @@ fn requests_are_answered_one_by_one_with_and_without_a_driver() {
     assert!(text(&rejected.stderr).contains("`colour` is not a query"));
     assert_eq!(rejected.status.code(), Some(1));
 
-    let once = [&request[..], &["--raw", "--exactly-once"]].concat();
-    let answer = succeeded(finish(start(&node.dir, &once), &bid(4, 40)));
-    assert_eq!(Answer::decode(&answer).unwrap().number, 4);
+    // No earlier command has kept the only place among the callers.
+    for (id, flag) in [(4, "--exactly-once"), (5, "--at-least-once")] {
+        let once = [&request[..], &["--raw", flag]].concat();
+        let answer = succeeded(finish(start(&node.dir, &once), &bid(id, 10 * id)));
+        assert_eq!(Answer::decode(&answer).unwrap().number, id);
+    }
 }
 
 #[test]

@@ -14,7 +14,9 @@ use std::{
     time::Duration,
 };
 
-use taranis_cluster::client::{ClusterContext, ClusterError, ClusterSession, Connect, Egress};
+use taranis_cluster::client::{
+    BlockingClient, ClusterClient, ClusterContext, ClusterError, ClusterSession, Connect, Egress,
+};
 use taranis_runtime::{
     clock::Now, config::Nanos, cycle::Rng, signals::end_with_this_thread, testing::FreshDir,
 };
@@ -101,6 +103,12 @@ pub(crate) fn context(ingress_endpoints: &str) -> ClusterContext {
         new_leader_timeout: Some(Nanos(4_000_000_000)),
         ..ClusterContext::default()
     }
+}
+
+/// Opens the only session of a blocking client.
+pub(crate) fn connect(client: Client, context: ClusterContext) -> BlockingClient {
+    let cluster = ClusterClient::new(context).unwrap().without_reconnection();
+    BlockingClient::with_client(client, cluster).unwrap()
 }
 
 /// The state shared between the bidding thread and the test.

@@ -4,7 +4,7 @@
 use std::{path::Path, thread};
 
 use taranis_cluster::{
-    client::{Connect, Requester},
+    client::{ClusterClient, Connect},
     node::{Invoked, NodeBuilder, NodeSettings},
 };
 use taranis_runtime::{
@@ -13,7 +13,7 @@ use taranis_runtime::{
     io::{Disk as _, IoWork, OsDisk},
     testing::{CountingScheduler, FreshDir, skip::say},
 };
-use taranis_transport::client::{Client, Context, Handlers};
+use taranis_transport::client::{Aeron, Client, Context, Handlers};
 
 use crate::{
     auction::Auction,
@@ -60,14 +60,19 @@ fn turn_until<T>(members: &mut [Invoked], mut there: impl FnMut() -> Option<T>) 
     }
 }
 
-fn place_bid(members: &mut [Invoked], requester: &mut Requester, id: i64) {
+fn place_bid(members: &mut [Invoked], aeron: &Aeron, cluster: &mut ClusterClient, id: i64) {
     let bid = Bid {
         id,
         customer_id: 1,
         price: id,
     };
-    requester.begin(&bid.encode(32), Now::read());
-    turn_until(members, || requester.poll(Now::read()).unwrap().map(|_| ()));
+    cluster.begin(&bid.encode(32), Now::read());
+    turn_until(members, || {
+        cluster
+            .poll(aeron, Now::read(), |_| {})
+            .unwrap()
+            .map(|_| ())
+    });
 }
 
 /// Returns the total datagrams, system calls, io_uring entries, duty cycles and empty duty cycles of all members so far.
@@ -107,11 +112,11 @@ fn a_bid_costs_three_members_five_datagrams() {
     let session = turn_until(&mut members, || {
         connect.poll(client.aeron(), Now::read()).unwrap()
     });
-    let mut requester = Requester::from(session);
+    let mut cluster = ClusterClient::from(session);
     let mut costs = [const { Vec::new() }; 5];
     for id in 0..BIDS {
         let before = spent(&members[..3], &scheduler);
-        place_bid(&mut members, &mut requester, id);
+        place_bid(&mut members, client.aeron(), &mut cluster, id);
         for (at, after) in spent(&members[..3], &scheduler).into_iter().enumerate() {
             costs[at].push(after - before[at]);
         }
@@ -146,12 +151,14 @@ fn a_synced_bid_is_one_direct_write_on_the_ring_unless_a_setting_forbids_that() 
         let mut members = vec![invoked(&nodes, 0, CountingScheduler::default())];
         let client = client_beside(&mut members, &dir.join("driver"));
         let mut connect = Connect::new(context(&nodes.ingress_endpoints), Now::read()).unwrap();
-        let mut requester = Requester::from(turn_until(&mut members, || {
+        let mut cluster = ClusterClient::from(turn_until(&mut members, || {
             connect.poll(client.aeron(), Now::read()).unwrap()
         }));
+        // The first request is preceded by the client's binding.
+        place_bid(&mut members, client.aeron(), &mut cluster, BIDS);
         let before = members[0].io_work().unwrap().1.ring_direct_writes;
         for id in 0..BIDS {
-            place_bid(&mut members, &mut requester, id);
+            place_bid(&mut members, client.aeron(), &mut cluster, id);
         }
         let (backend, work) = members[0].io_work().unwrap();
         let writes = (work.ring_direct_writes - before).cast_signed();

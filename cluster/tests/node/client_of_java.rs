@@ -3,7 +3,10 @@
 use std::time::{Duration, Instant};
 
 use taranis_cluster::{
-    client::{AeronCluster, ClusterContext, ClusterError, Egress, State},
+    client::{
+        BlockingClient, ClientEvent, ClusterClient, ClusterContext, ClusterError, ClusterSession,
+        Connect, State,
+    },
     codecs::AdminResponseCode,
 };
 use taranis_runtime::{
@@ -15,6 +18,8 @@ use taranis_transport::{
     client::{Client, Context, Handlers},
     security::{CredentialsSupplier, Secret},
 };
+
+use crate::bidder::connect;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const MESSAGES: usize = 10_000;
@@ -57,6 +62,21 @@ impl JavaCluster {
     }
 }
 
+/// Makes one attempt to open a session.
+fn open(
+    client: &Client,
+    context: ClusterContext,
+    login: Option<FixedCredentials>,
+) -> Result<ClusterSession, ClusterError> {
+    let mut attempt = Connect::new(context, Now::read())?;
+    if let Some(login) = login {
+        attempt = attempt.with_credentials(Box::new(login));
+    }
+    until("the attempt ends", || {
+        attempt.poll(client.aeron(), Now::read()).transpose()
+    })
+}
+
 fn message(number: usize) -> Vec<u8> {
     let mut message = number.to_le_bytes().to_vec();
     message.resize(32 + number % 257, number as u8);
@@ -68,13 +88,14 @@ fn an_exactly_once_request_is_not_sent_to_a_java_leader() {
     let Some(java) = JavaCluster::start("cluster-client-once") else {
         return;
     };
-    let mut client = java.client();
+    let client = java.client();
     let context = ClusterContext {
         request_timeout: Nanos(300_000_000),
         ..java.context()
     };
-    let cluster = AeronCluster::connect(&mut client, context).unwrap();
-    let error = cluster.exactly_once().request(&message(1)).unwrap_err();
+    let cluster = ClusterClient::from(open(&client, context, None).unwrap()).exactly_once();
+    let mut cluster = BlockingClient::with_client(client, cluster).unwrap();
+    let error = cluster.request(&message(1)).unwrap_err();
     let is_unsent = matches!(
         error,
         ClusterError::ExactlyOnceUnavailable {
@@ -93,14 +114,13 @@ fn a_java_cluster_answers_every_message_in_order() {
     let Some(java) = JavaCluster::start("cluster-client") else {
         return;
     };
-    let mut client = java.client();
-    let mut cluster = AeronCluster::connect(&mut client, java.context()).unwrap();
-    assert_eq!(cluster.session().leader_member_id(), 0);
-    assert_eq!(cluster.session().state(), State::Connected);
+    let mut cluster = connect(java.client(), java.context());
+    assert_eq!(cluster.session().unwrap().leader_member_id(), 0);
+    assert_eq!(cluster.session().unwrap().state(), State::Connected);
 
     let (mut answered, mut bytes) = (0, 0);
-    let mut take = |egress: Egress<'_>| {
-        if let Egress::Message { payload, .. } = egress {
+    let mut take = |event: ClientEvent<'_>| {
+        if let ClientEvent::Message { payload, .. } = event {
             assert_eq!(payload, message(answered), "answer {answered}");
             answered += 1;
             bytes += payload.len();
@@ -109,15 +129,15 @@ fn a_java_cluster_answers_every_message_in_order() {
     };
     for number in 0..MESSAGES {
         cluster
-            .offer(&message(number), |egress| {
-                take(egress);
+            .offer(&message(number), |event| {
+                take(event);
             })
             .unwrap();
     }
     let deadline = Instant::now() + TIMEOUT;
     let mut seen = 0;
     while seen < MESSAGES {
-        cluster.poll(|egress| seen = take(egress)).unwrap();
+        cluster.poll(|event| seen = take(event)).unwrap();
         assert!(Instant::now() < deadline, "{seen} of {MESSAGES} answers");
     }
     println!(
@@ -135,6 +155,7 @@ fn a_java_cluster_answers_every_message_in_order() {
     // By default, Aeron authorises no client to request a snapshot.
     while cluster
         .session()
+        .unwrap()
         .send_admin_request_to_take_a_snapshot(7, Now::read())
         .is_err()
     {
@@ -142,7 +163,7 @@ fn a_java_cluster_answers_every_message_in_order() {
     }
     let response = until("the admin request is answered", || {
         cluster.poll(|_| {}).unwrap();
-        cluster.session().take_admin_response()
+        cluster.session().unwrap().take_admin_response()
     });
     assert_eq!(
         (response.correlation_id, response.code),
@@ -173,7 +194,7 @@ fn a_java_cluster_accepts_correct_credentials_and_rejects_wrong_ones() {
     let Some(java) = JavaCluster::start_with("cluster-login", &["guarded"]) else {
         return;
     };
-    let mut client = java.client();
+    let client = java.client();
     for (login, is_known) in [
         (FixedCredentials("ann:secret", ""), true),
         (FixedCredentials("ann:guess", ""), false),
@@ -181,10 +202,10 @@ fn a_java_cluster_accepts_correct_credentials_and_rejects_wrong_ones() {
         (FixedCredentials("bob", "eve:"), false),
     ] {
         let name = format!("{} {}", login.0, login.1);
-        match AeronCluster::connect_with(&mut client, java.context(), Box::new(login)) {
-            Ok(cluster) => {
+        match open(&client, java.context(), Some(login)) {
+            Ok(session) => {
                 assert!(is_known, "{name}");
-                cluster.close();
+                session.close(Now::read());
             }
             Err(error) => {
                 let refused = "the cluster refused the session: session failed authentication";
@@ -196,9 +217,9 @@ fn a_java_cluster_accepts_correct_credentials_and_rejects_wrong_ones() {
         credentials: Secret(credentials.to_owned()),
         ..java.context()
     };
-    let cluster = AeronCluster::connect(&mut client, context("ann:secret")).unwrap();
-    cluster.close();
-    let challenged = AeronCluster::connect(&mut client, context("bob")).err();
+    let session = open(&client, context("ann:secret"), None).unwrap();
+    session.close(Now::read());
+    let challenged = open(&client, context("bob"), None).err();
     assert!(matches!(challenged, Some(ClusterError::Challenged)));
 }
 
@@ -208,18 +229,21 @@ fn a_cluster_that_dies_is_noticed_and_ends_the_session() {
     let Some(java) = JavaCluster::start("cluster-dies") else {
         return;
     };
-    let mut client = java.client();
+    let client = java.client();
     let context = ClusterContext {
         new_leader_timeout: Some(Nanos(500_000_000)),
         ..java.context()
     };
-    let mut cluster = AeronCluster::connect(&mut client, context).unwrap();
+    let mut cluster = connect(client, context);
     java.peer.kill().unwrap();
     let deadline = Instant::now() + TIMEOUT;
     let error = loop {
         assert!(Instant::now() < deadline, "the session still lives");
         // Ignore the offer's result: `poll` reports the end of the session.
-        let _ = cluster.session().offer(b"anybody there?", Now::read());
+        let _ = cluster
+            .session()
+            .unwrap()
+            .offer(b"anybody there?", Now::read());
         if let Err(error) = cluster.poll(|_| {}) {
             break error;
         }
@@ -235,7 +259,7 @@ fn a_cluster_that_is_not_there_times_out_and_says_at_which_step() {
     let Some(java) = JavaCluster::start("cluster-absent") else {
         return;
     };
-    let mut client = java.client();
+    let client = java.client();
     let context = ClusterContext {
         ingress_endpoints: "0=127.0.0.1:9".to_owned(),
         message_timeout: Nanos(300_000_000),
@@ -243,7 +267,7 @@ fn a_cluster_that_is_not_there_times_out_and_says_at_which_step() {
     };
     // A driver that has just started may need the whole timeout for the first step.
     let error = until("an attempt gets its egress subscription", || {
-        let error = AeronCluster::connect(&mut client, context.clone()).err();
+        let error = open(&client, context.clone(), None).err();
         Some(error.unwrap().to_string())
             .filter(|it| !it.ends_with("while adding the egress subscription"))
     });

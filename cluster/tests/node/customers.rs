@@ -1,11 +1,11 @@
 //! Tests of the example auction service with several clients, each of which numbers its own bids.
 
-use taranis_cluster::client::{AeronCluster, ClusterContext};
+use taranis_cluster::client::ClusterContext;
 use taranis_runtime::testing::peer::Peer;
 
 use crate::{
     bid::{Answer, Bid},
-    bidder::{ClientDriver, context},
+    bidder::{ClientDriver, connect, context},
     harness::{Nodes, TIMEOUT},
     with_a_java_client::await_line,
 };
@@ -63,7 +63,7 @@ fn a_request_outlives_its_leader_and_its_bid_counts_once() {
         request_timeout: TIMEOUT.into(),
         ..context(&nodes.ingress_endpoints)
     };
-    let mut cluster = AeronCluster::with_client(driver.client(), context).unwrap();
+    let mut cluster = connect(driver.client(), context);
     let mut number_of = |id| {
         let bid = Bid {
             id,

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, env, error::Error, path::Path, thread};
 
 use taranis_cluster::{
-    client::{AeronCluster, ClusterContext},
+    client::{BlockingClient, ClusterClient, ClusterContext},
     node::{Flag, Invoked, NodeBuilder, NodeError, NodeSettings, Process},
     operator::{AdminCommand, Member, OperatorError},
     service::{ClientSession, Cluster, ClusteredService, ServiceError},
@@ -47,16 +47,15 @@ impl ClusteredService for Dictionary {
     }
 }
 
-/// Sends each definition or lookup in turn, and returns the responses. A request that is unanswered
-/// when the leader changes is resent.
+/// Sends each definition or lookup in turn, and returns the responses.
 fn ask(
     aeron_dir: &str,
     ingress_endpoints: &str,
     words: &[&str],
 ) -> Result<Vec<String>, Box<dyn Error>> {
     let client = Client::launch(Context::new(aeron_dir), Handlers::default())?;
-    let mut cluster =
-        AeronCluster::with_client(client, ClusterContext::new(ingress_endpoints).with_env()?)?;
+    let context = ClusterContext::new(ingress_endpoints).with_env()?;
+    let mut cluster = BlockingClient::with_client(client, ClusterClient::new(context)?)?;
     let mut answers = Vec::new();
     for word in words {
         let answer = cluster.request(word.as_bytes())?;

@@ -1,10 +1,15 @@
 //! Tests of exactly-once requests against node processes (09 §19.4 O).
 
-use std::{thread, time::Duration};
+use std::{
+    io::{BufRead as _, BufReader, Write as _},
+    process::Stdio,
+    thread,
+    time::Duration,
+};
 
 use taranis_cluster::client::{ClientEvent, ClusterClient, ClusterContext, ClusterError, Egress};
 use taranis_runtime::{clock::Now, testing::peer::Peer};
-use taranis_transport::client::Client;
+use taranis_transport::{client::Client, counters::type_id::COMMIT_POSITION};
 
 use crate::{
     bid::{Answer, Bid},
@@ -78,7 +83,7 @@ impl ExactBidder {
         self.outcome()
     }
 
-    /// Sends a bid, and throws its answer away before the requester sees it. Returns the bid's id,
+    /// Sends a bid, and throws its answer away before the client sees it. Returns the bid's id,
     /// which is above `first` if an election has interfered.
     pub(crate) fn lose_answer(&mut self, nodes: &Nodes, first: i64) -> i64 {
         let is_lost = |id: &i64| {
@@ -130,6 +135,46 @@ fn a_bid_whose_answer_dies_with_the_leader_is_applied_once_and_answered() {
     for id in lost + 1..50 {
         assert_eq!(bidder.ask(id).unwrap().number, id);
     }
+}
+
+/// Runs `taranis request` with a message that the auction ignores, and restarts the only member once that is
+/// committed. Returns the command's error.
+fn request_across_a_restart(test: &str, settings: &[(&str, &str)]) -> String {
+    let mut nodes = Nodes::start(test, 1, settings);
+    nodes.await_leader();
+    let (_, endpoint) = nodes.ingress_endpoints.split_once('=').unwrap();
+    let mut command = nodes.client_command();
+    command.args(["request", "--hex", "--endpoints", endpoint]);
+    command.stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
+    let mut input = child.stdin.take().unwrap();
+    writeln!(input, "{}", "01".repeat(24)).unwrap();
+    let mut responses = BufReader::new(child.stdout.take().unwrap()).lines();
+    responses.next().expect("the bid is answered").unwrap();
+
+    let before = nodes.counter(0, COMMIT_POSITION);
+    writeln!(input, "00").unwrap();
+    nodes.until("the request is committed", || {
+        (nodes.counter(0, COMMIT_POSITION) > before).then_some(())
+    });
+    nodes.kill(0);
+    nodes.start_node(0);
+    let ended = child.wait_with_output().unwrap();
+    assert_eq!(ended.status.code(), Some(1), "{ended:?}");
+    String::from_utf8(ended.stderr).unwrap()
+}
+
+#[test]
+fn the_request_command_learns_that_its_request_was_applied() {
+    let error = request_across_a_restart("node-once-command", &[]);
+    assert!(error.contains("was applied once"), "{error}");
+}
+
+#[test]
+fn the_request_command_says_so_if_the_cluster_cannot_tell_what_was_applied() {
+    let rules = [("cluster", "rules = \"aeron\"")];
+    let error = request_across_a_restart("node-once-unknown", &rules);
+    assert!(error.contains("it is not sent again"), "{error}");
 }
 
 fn java_service(nodes: &Nodes, id: usize) -> Option<Peer> {

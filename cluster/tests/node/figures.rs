@@ -14,7 +14,7 @@ use std::{
 
 use hdrhistogram::Histogram;
 use taranis_cluster::{
-    client::{AeronCluster, ClusterContext, ClusterSession, Egress},
+    client::{ClusterContext, ClusterSession, Egress},
     node::{NodeBuilder, NodeSettings},
     operator::{AdminCommand, Control, Member},
     service::{ClientSession, Cluster, ClusteredService, ServiceError, Snapshot},
@@ -22,7 +22,7 @@ use taranis_cluster::{
 use taranis_runtime::{clock::Now, testing::FreshDir};
 
 use crate::{
-    bidder::{ClientDriver, context},
+    bidder::{ClientDriver, connect, context},
     harness::{DEDICATED, LONG_TIMEOUTS, Nodes, SETTINGS, TIMEOUT},
     snapshots::taken,
 };
@@ -123,15 +123,14 @@ fn measure(test: &str, state_mib: usize, with: impl FnOnce(&Nodes, &mut ClusterS
     }
     nodes.await_first_leader();
     let driver = ClientDriver::start(test);
-    let mut client = driver.client();
     let context = ClusterContext {
         new_leader_timeout: None,
         carry_over: true,
         ..context(&nodes.ingress_endpoints)
     };
-    let mut cluster = AeronCluster::connect(&mut client, context).unwrap();
-    bid_while(cluster.session(), || thread::sleep(WARM_UP));
-    with(&nodes, cluster.session());
+    let mut cluster = connect(driver.client(), context);
+    bid_while(cluster.session().unwrap(), || thread::sleep(WARM_UP));
+    with(&nodes, cluster.session().unwrap());
 }
 
 /// Bids at a fixed rate until a bid that was due after `happening` returned is answered. Returns

@@ -1,12 +1,11 @@
 //! Tests that kill a node when the last term buffer of its log is almost full (09 §13.7, §19.4 R).
 //! Client messages are bids to the example auction service.
 
-use taranis_cluster::client::AeronCluster;
 use taranis_runtime::clock::Now;
 
 use crate::{
     bid::Bid,
-    bidder::{ClientDriver, context},
+    bidder::{ClientDriver, connect, context},
     harness::Nodes,
 };
 
@@ -23,10 +22,9 @@ const BID_MAX: i64 = 1_408;
 /// which would append another event.
 fn kill_at(nodes: &mut Nodes, end: i64) {
     let driver = ClientDriver::start("node-full-term");
-    let mut client = driver.client();
     let context = context(&nodes.ingress_endpoints);
-    let mut cluster = AeronCluster::connect(&mut client, context).unwrap();
-    let session = cluster.session();
+    let mut cluster = connect(driver.client(), context);
+    let session = cluster.session().unwrap();
     let mut length = BID_MAX / 2;
     for id in 1.. {
         let bid = Bid {

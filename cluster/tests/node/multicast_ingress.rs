@@ -7,14 +7,14 @@ use std::{
 };
 
 use taranis_cluster::{
-    client::{AeronCluster, ClusterContext},
+    client::ClusterContext,
     operator::{Control, Member},
 };
 use taranis_runtime::testing::{peer::Peer, skip::left_out};
 use taranis_transport::counters::type_id;
 
 use crate::{
-    bidder::{ClientDriver, context},
+    bidder::{ClientDriver, connect, context},
     harness::{LONG_TIMEOUTS, Nodes, TIMEOUT, free_ports},
 };
 
@@ -47,13 +47,12 @@ fn java_sessions_on_one_egress_endpoint_reach_the_current_leader_by_multicast() 
     let leader = nodes.await_first_leader();
 
     let driver = ClientDriver::start("node-multicast");
-    let mut client = driver.client();
     let context = ClusterContext {
         ingress_channel: ingress.clone(),
         ..context("")
     };
-    let mut ours = AeronCluster::connect(&mut client, context).unwrap();
-    assert_eq!(ours.session().leader_member_id(), leader as i32);
+    let mut ours = connect(driver.client(), context);
+    assert_eq!(ours.session().unwrap().leader_member_id(), leader as i32);
     ours.close();
     for id in 0..3 {
         let counters = nodes.counters(id).unwrap();

@@ -9,12 +9,12 @@ use std::{
     time::SystemTime,
 };
 
-use taranis_cluster::client::{AeronCluster, ClusterContext, ClusterError, Level};
+use taranis_cluster::client::{ClusterContext, ClusterError, Level};
 use taranis_runtime::{config::Nanos, testing::peer::Peer};
 
 use crate::{
     bid::Bid,
-    bidder::{ClientDriver, context},
+    bidder::{ClientDriver, connect, context},
     harness::{LONG_TIMEOUTS, Nodes, TIMEOUT},
     with_a_java_client::await_line,
     with_a_java_service::service_on,
@@ -35,7 +35,7 @@ fn each_member_reads_the_last_bid_before_and_after_the_leader_is_killed() {
     let mut nodes = Nodes::start("node-reads", 3, &timeout);
     let leader = nodes.await_first_leader();
     let driver = ClientDriver::start("node-reads");
-    let mut cluster = AeronCluster::with_client(driver.client(), patient(&nodes)).unwrap();
+    let mut cluster = connect(driver.client(), patient(&nodes));
     let (mut members, mut position) = (vec![0, 1, 2], 0);
     for price in 1..=40 {
         if price == 20 {
@@ -91,7 +91,7 @@ fn reads_write_to_no_file() {
     let nodes = Nodes::start("node-reads-files", 3, &settings);
     nodes.await_first_leader();
     let driver = ClientDriver::start("node-reads-files");
-    let mut cluster = AeronCluster::with_client(driver.client(), patient(&nodes)).unwrap();
+    let mut cluster = connect(driver.client(), patient(&nodes));
     // The members' start may still cause writes, but if reads did, no round would pass.
     let before = nodes.until("a round of reads leaves the files as they are", || {
         let before = written(&nodes);
@@ -145,7 +145,7 @@ fn a_query_to_a_java_service_is_unsupported() {
     java.ready(TIMEOUT).unwrap();
     nodes.await_leader();
     let driver = ClientDriver::start("node-reads-java-service");
-    let mut cluster = AeronCluster::with_client(driver.client(), patient(&nodes)).unwrap();
+    let mut cluster = connect(driver.client(), patient(&nodes));
     let error = cluster.query(b"price").unwrap_err().to_string();
     assert!(
         error.contains("unsupported: service 0 of member 0 runs in Aeron's"),

@@ -2,11 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use taranis_cluster::client::{AeronCluster, ClusterContext, State};
+use taranis_cluster::client::{ClusterContext, State};
 use taranis_runtime::{clock::Now, config::Nanos};
 
 use crate::{
-    bidder::{ClientDriver, context},
+    bidder::{ClientDriver, connect, context},
     harness::Nodes,
 };
 
@@ -19,17 +19,16 @@ fn a_client_that_does_not_poll_during_a_change_of_leader_finds_the_new_one() {
     let mut nodes = Nodes::start("node-looks-away", 3, &[]);
     let leader = nodes.await_first_leader();
     let driver = ClientDriver::start("node-looks-away");
-    let mut client = driver.client();
     let context = ClusterContext {
         // An election can take long on a busy machine.
         new_leader_timeout: Some(Nanos(60_000_000_000)),
         ..context(&nodes.ingress_endpoints)
     };
-    let mut cluster = AeronCluster::connect(&mut client, context).unwrap();
+    let mut cluster = connect(driver.client(), context);
     nodes.kill(leader);
     let deadline = Instant::now() + LONG;
     nodes.until("time passes", || (Instant::now() > deadline).then_some(()));
-    let session = cluster.session();
+    let session = cluster.session().unwrap();
     nodes.until("the client connects to the new leader", || {
         session.poll(Now::read(), |_| {}).unwrap();
         let is_there = session.state() == State::Connected;

@@ -3,12 +3,12 @@
 
 use std::{collections::BTreeSet, sync::mpsc, thread, time::Duration};
 
-use taranis_cluster::client::{AeronCluster, ClusterContext, Egress};
+use taranis_cluster::client::{BlockingClient, ClientEvent, ClusterContext};
 use taranis_runtime::{clock::Now, config::Nanos};
 
 use crate::{
     bid::{Answer, BID_LENGTH, Bid},
-    bidder::{Bidder, ClientDriver, context},
+    bidder::{Bidder, ClientDriver, connect, context},
     harness::{LONG_TIMEOUTS, Nodes, TIMEOUT},
     restart::restart_all,
 };
@@ -90,7 +90,7 @@ fn a_leader_stays_if_the_transfer_target_is_down() {
 
 /// Keeps bids in flight, without resending any, until a new leader has answered some. Calls
 /// `on_busy` once, and returns the numbers that the auction gave the answered bids.
-fn bid_across_a_new_leader(cluster: &mut AeronCluster<'_>, on_busy: impl Fn()) -> BTreeSet<i64> {
+fn bid_across_a_new_leader(cluster: &mut BlockingClient, on_busy: impl Fn()) -> BTreeSet<i64> {
     const WINDOW: usize = 200;
     let (mut numbers, mut under_way, mut enough) = (BTreeSet::new(), 0, usize::MAX);
     let (mut id, deadline) = (0, std::time::Instant::now() + TIMEOUT);
@@ -104,21 +104,21 @@ fn bid_across_a_new_leader(cluster: &mut AeronCluster<'_>, on_busy: impl Fn()) -
             customer_id: 1,
             price: id,
         };
-        let session = cluster.session();
+        let session = cluster.session().unwrap();
         if under_way < WINDOW && session.offer(&bid.encode(BID_LENGTH), Now::read()).is_ok() {
             (id, under_way) = (id + 1, under_way + 1);
             continue;
         }
-        let polled = cluster.idle_for(Duration::ZERO, |egress| match egress {
-            Egress::Message { payload, .. } => {
+        let polled = cluster.idle_for(Duration::ZERO, |event| match event {
+            ClientEvent::Message { payload, .. } => {
                 numbers.insert(Answer::decode(payload).unwrap().number);
                 under_way = under_way.saturating_sub(1);
                 if numbers.len() == SOME {
                     on_busy();
                 }
             }
-            Egress::NewLeader { .. } => (under_way, enough) = (0, numbers.len() + 5 * SOME),
-            Egress::Session { .. } => {}
+            ClientEvent::NewLeader { .. } => (under_way, enough) = (0, numbers.len() + 5 * SOME),
+            _ => {}
         });
         polled.unwrap();
     }
@@ -141,7 +141,7 @@ fn a_leader_answers_all_that_it_has_applied_before_sigterm_stops_it() {
         let (is_busy, has_become_busy) = mpsc::channel();
         let numbers = thread::scope(|scope| {
             let bidding = scope.spawn(|| {
-                let mut cluster = AeronCluster::with_client(driver.client(), context).unwrap();
+                let mut cluster = connect(driver.client(), context);
                 bid_across_a_new_leader(&mut cluster, move || is_busy.send(()).unwrap())
             });
             has_become_busy.recv().unwrap();

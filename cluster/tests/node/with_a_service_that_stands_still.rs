@@ -7,7 +7,7 @@ use std::{
 };
 
 use taranis_cluster::{
-    client::{AeronCluster, Egress},
+    client::ClientEvent,
     node::{Flag, Invoked, NodeBuilder, NodeSettings},
     operator::Member,
 };
@@ -20,7 +20,7 @@ use taranis_transport::client::{Client, Context, Handlers};
 use crate::{
     auction::Auction,
     bid::{Bid, SESSIONS_OWN},
-    bidder::context,
+    bidder::{connect, context},
     tally::{Tally, TallyCounts},
 };
 
@@ -55,11 +55,11 @@ fn run_duty_cycle(node: &mut Invoked) {
 /// Sends bids and counts the answers in `answered`. One extra increment first signals that the
 /// client has connected.
 fn bid(driver: &FreshDir, ports: &[u16], answered: &AtomicUsize) {
-    let mut client = Client::launch(Context::new(driver.join("driver")), Handlers::default());
+    let client = Client::launch(Context::new(driver.join("driver")), Handlers::default());
     let context = context(&format!("0=127.0.0.1:{}", ports[0]));
-    let mut cluster = AeronCluster::connect(client.as_mut().unwrap(), context).unwrap();
-    let count = |egress: Egress<'_>| {
-        if matches!(egress, Egress::Message { .. }) {
+    let mut cluster = connect(client.unwrap(), context);
+    let count = |event: ClientEvent<'_>| {
+        if matches!(event, ClientEvent::Message { .. }) {
             answered.fetch_add(1, Ordering::Relaxed);
         }
     };

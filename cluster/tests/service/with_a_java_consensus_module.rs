@@ -4,7 +4,7 @@
 use std::{path::PathBuf, time::Instant};
 
 use taranis_cluster::{
-    client::{AeronCluster, ClusterContext, Egress},
+    client::{BlockingClient, ClientEvent, ClusterClient, ClusterContext},
     service::{ClientSession, Cluster, ClusteredService, ServiceContext, ServiceError},
     sim::{TimerWorkload, TimerWorkloadCounters, TimerWorkloadState},
 };
@@ -131,14 +131,20 @@ fn timer_workload(observer: &Client) -> TimerWorkloadState {
     })
 }
 
+/// Opens the only session of a blocking client.
+pub(crate) fn connect(client: Client, context: ClusterContext) -> BlockingClient {
+    let cluster = ClusterClient::new(context).unwrap().without_reconnection();
+    BlockingClient::with_client(client, cluster).unwrap()
+}
+
 /// Sends the bids, and polls until all of them are answered.
 pub(crate) fn bid_for_all(
-    cluster: &mut AeronCluster<'_>,
+    cluster: &mut BlockingClient,
     bids: impl Iterator<Item = i64>,
 ) -> Vec<(Answer, usize)> {
     let mut answers = Vec::new();
-    let take = |answers: &mut Vec<(Answer, usize)>, egress: Egress<'_>| {
-        if let Egress::Message { payload, .. } = egress {
+    let take = |answers: &mut Vec<(Answer, usize)>, event: ClientEvent<'_>| {
+        if let ClientEvent::Message { payload, .. } = event {
             answers.push((Answer::decode(payload).unwrap(), payload.len()));
         }
     };
@@ -146,13 +152,13 @@ pub(crate) fn bid_for_all(
     for number in bids {
         let bytes = bid(number).encode(size(number));
         cluster
-            .offer(&bytes, |egress| take(&mut answers, egress))
+            .offer(&bytes, |event| take(&mut answers, event))
             .unwrap();
         sent += 1;
     }
     let deadline = Instant::now() + TIMEOUT;
     while answers.len() < sent {
-        cluster.poll(|egress| take(&mut answers, egress)).unwrap();
+        cluster.poll(|event| take(&mut answers, event)).unwrap();
         assert!(Instant::now() < deadline, "{} of {sent}", answers.len());
     }
     answers
@@ -164,9 +170,9 @@ fn the_auction_answers_every_bid_in_order() {
         return;
     };
     let auction = java.auction(0);
-    let mut client = java.client(0);
+    let client = java.client(0);
     let observer = java.client(0);
-    let mut cluster = AeronCluster::connect(&mut client, java.context()).unwrap();
+    let mut cluster = connect(client, java.context());
     let answers = bid_for_all(&mut cluster, 1..=BIDS);
 
     let (mut best_price, mut winner, mut all, mut bytes) = (0, -1, 0, 0);
@@ -240,8 +246,8 @@ fn a_cluster_continues_after_the_service_refuses_a_snapshot_and_stops_on_abort()
         return;
     };
     let auction = java.container(0, Box::new(WithoutSnapshots(Auction::new())));
-    let mut client = java.client(0);
-    let mut cluster = AeronCluster::connect(&mut client, java.context()).unwrap();
+    let client = java.client(0);
+    let mut cluster = connect(client, java.context());
     bid_for_all(&mut cluster, 1..=10);
     java.ask("snapshot 0");
     let fault = auction.fault();
@@ -285,8 +291,8 @@ fn the_consensus_module_ends_with_its_service() {
         return;
     };
     let auction = java.auction(0);
-    let mut client = java.client(0);
-    let mut cluster = AeronCluster::connect(&mut client, java.context()).unwrap();
+    let client = java.client(0);
+    let mut cluster = connect(client, java.context());
     bid_for_all(&mut cluster, 1..=10);
     // The module must terminate once the service stops. The service's first ack named our client,
     // and the module watches that client's heartbeat counter (08 §1.7).
@@ -300,8 +306,8 @@ fn the_service_ends_with_its_consensus_module() {
         return;
     };
     let auction = java.auction(0);
-    let mut client = java.client(0);
-    let mut cluster = AeronCluster::connect(&mut client, java.context()).unwrap();
+    let client = java.client(0);
+    let mut cluster = connect(client, java.context());
     bid_for_all(&mut cluster, 1..=10);
     // The driver, archive and module shut down in order, so the module's counters are freed before
     // the driver stops.
@@ -329,8 +335,8 @@ fn three_members_apply_the_same_bids_and_go_on_with_a_new_leader() {
     let auctions = [0, 1, 2].map(|node| java.auction(node));
     let observers = [0, 1, 2].map(|node| java.client(node));
     let ours = OurDriver::start("auction-three-client");
-    let mut client = ours.client();
-    let mut cluster = AeronCluster::connect(&mut client, java.context()).unwrap();
+    let client = ours.client();
+    let mut cluster = connect(client, java.context());
     let answers = bid_for_all(&mut cluster, 1..=BEFORE);
     assert_eq!(answers.last().unwrap().0.number, BEFORE);
     let mut all = until("all members have applied all bids", || {
@@ -341,13 +347,13 @@ fn three_members_apply_the_same_bids_and_go_on_with_a_new_leader() {
     });
     assert!(all.iter().all(|one| *one == all[0]), "{all:?}");
 
-    let leader = usize::try_from(cluster.session().leader_member_id()).unwrap();
+    let leader = usize::try_from(cluster.session().unwrap().leader_member_id()).unwrap();
     java.ask(&format!("close {leader}"));
     let deadline = Instant::now() + TIMEOUT;
     let mut is_led = false;
     while !is_led {
         cluster
-            .poll(|egress| is_led = matches!(egress, Egress::NewLeader { .. }))
+            .poll(|event| is_led = matches!(event, ClientEvent::NewLeader { .. }))
             .unwrap();
         assert!(Instant::now() < deadline, "no new leader");
     }
@@ -382,9 +388,9 @@ fn a_restarted_service_replays_the_log_and_does_not_answer_again() {
         return;
     };
     let auction = java.auction(0);
-    let mut client = java.client(0);
+    let client = java.client(0);
     let observer = java.client(0);
-    let mut cluster = AeronCluster::connect(&mut client, java.context()).unwrap();
+    let mut cluster = connect(client, java.context());
     bid_for_all(&mut cluster, 1..=BIDS);
     cluster.close();
     let before = (progress(&observer), timer_workload(&observer));
@@ -395,9 +401,9 @@ fn a_restarted_service_replays_the_log_and_does_not_answer_again() {
         return;
     };
     let auction = java.auction(0);
-    let mut client = java.client(0);
+    let client = java.client(0);
     let observer = java.client(0);
-    let mut cluster = AeronCluster::connect(&mut client, java.context()).unwrap();
+    let mut cluster = connect(client, java.context());
     let now = (progress(&observer), timer_workload(&observer));
     assert_eq!(now, before, "the state is that of before");
     let answers = bid_for_all(&mut cluster, [7, BIDS + 1].into_iter());
@@ -417,9 +423,9 @@ fn a_service_starts_from_its_snapshot_with_aerons_module() {
         return;
     };
     let auction = java.auction(0);
-    let mut client = java.client(0);
+    let client = java.client(0);
     let observer = java.client(0);
-    let mut cluster = AeronCluster::connect(&mut client, java.context()).unwrap();
+    let mut cluster = connect(client, java.context());
     bid_for_all(&mut cluster, 1..=BIDS);
     java.ask("snapshot 0");
     until("the module has a snapshot", || {
@@ -436,9 +442,9 @@ fn a_service_starts_from_its_snapshot_with_aerons_module() {
         return;
     };
     let auction = java.auction(0);
-    let mut client = java.client(0);
+    let client = java.client(0);
     let observer = java.client(0);
-    let mut cluster = AeronCluster::connect(&mut client, java.context()).unwrap();
+    let mut cluster = connect(client, java.context());
     assert_eq!(progress(&observer), before, "the state is that of before");
     let answers = bid_for_all(&mut cluster, [7, BIDS + 11].into_iter());
     let numbers: Vec<i64> = answers.iter().map(|(answer, _)| answer.number).collect();

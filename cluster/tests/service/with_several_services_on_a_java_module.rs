@@ -2,10 +2,7 @@
 
 use std::time::Duration;
 
-use taranis_cluster::{
-    client::AeronCluster,
-    service::{ClusteredService, ServiceContext},
-};
+use taranis_cluster::service::{ClusteredService, ServiceContext};
 use taranis_runtime::testing::FreshDir;
 use taranis_transport::{client::Client, counters::type_id};
 
@@ -13,7 +10,7 @@ use crate::{
     auction::Auction,
     harness::{OurContainer, TIMEOUT, until},
     tally::{Tally, TallyCounts},
-    with_a_java_consensus_module::{JavaModules, bid_for_all, counter, size},
+    with_a_java_consensus_module::{JavaModules, bid_for_all, connect, counter, size},
 };
 
 const BIDS: i64 = 5_000;
@@ -54,8 +51,8 @@ fn two_services_agree_and_each_starts_from_its_own_snapshot() {
         return;
     };
     let services = start(&java);
-    let (mut client, observer) = (java.client(0), java.client(0));
-    let mut cluster = AeronCluster::connect(&mut client, java.context()).unwrap();
+    let (client, observer) = (java.client(0), java.client(0));
+    let mut cluster = connect(client, java.context());
     bid_for_all(&mut cluster, 1..=BIDS);
     shown(&observer, BIDS);
     println!(
@@ -79,8 +76,8 @@ fn two_services_agree_and_each_starts_from_its_own_snapshot() {
         return;
     };
     let services = start(&java);
-    let (mut client, observer) = (java.client(0), java.client(0));
-    let mut cluster = AeronCluster::connect(&mut client, java.context()).unwrap();
+    let (client, observer) = (java.client(0), java.client(0));
+    let mut cluster = connect(client, java.context());
     assert_eq!(shown(&observer, BIDS + 10), before);
     bid_for_all(&mut cluster, BIDS + 11..=BIDS + 20);
     shown(&observer, BIDS + 20);

@@ -15,7 +15,7 @@ use std::{
 };
 
 use taranis_cluster::{
-    client::{ClusterContext, Connect, Egress, Requester, State},
+    client::{ClusterClient, ClusterContext, ClusterSession, Connect, Egress, State},
     node::Invoked,
 };
 use taranis_runtime::{clock::Now, config::Nanos, runner::end_waits_on_time};
@@ -74,7 +74,7 @@ impl Responses {
 
 pub(super) struct ClusterBenchmark {
     /// Only its session is used, which it makes an exactly-once one if `is_exactly_once` is set.
-    requester: Requester,
+    cluster: ClusterClient,
     is_exactly_once: bool,
     endpoints: String,
     now: Now,
@@ -112,7 +112,7 @@ pub(super) fn bidder(site: &Site, endpoints: &str) -> Result<(), BenchError> {
             Err(TryRecvError::Empty) => bidder.keep_session()?,
         }
     }
-    bidder.requester.close(Now::read());
+    bidder.cluster.close(Now::read());
     Ok(())
 }
 
@@ -145,11 +145,16 @@ fn context(endpoints: &str) -> ClusterContext {
     }
 }
 
+fn session(cluster: &mut ClusterClient) -> &mut ClusterSession {
+    let session = cluster.session();
+    session.expect("a client without reconnection keeps its session")
+}
+
 fn open_session(
     client: &Client,
     driver: &mut Invoked,
     endpoints: &str,
-) -> Result<Requester, BenchError> {
+) -> Result<ClusterClient, BenchError> {
     let mut connect = Connect::new(context(endpoints), Now::read())?;
     loop {
         let polled = invoked::until("opening a session", slice::from_mut(driver), || {
@@ -157,7 +162,7 @@ fn open_session(
         });
         // A Java cluster can be slow to start. The attempt itself ends after `TIMEOUT`.
         if !matches!(polled, Err(BenchError::Stalled { .. })) {
-            return polled.map(Requester::from);
+            return polled.map(|it| ClusterClient::from(it).without_reconnection());
         }
     }
 }
@@ -167,7 +172,7 @@ impl ClusterBenchmark {
         let mut driver = invoked::driver(site, &["driver.term_buffer_length=4m"])?;
         let client = invoked::client(site)?;
         Ok(Self {
-            requester: open_session(&client, &mut driver, endpoints)?,
+            cluster: open_session(&client, &mut driver, endpoints)?,
             is_exactly_once: false,
             endpoints: endpoints.to_owned(),
             now: Now::read(),
@@ -191,7 +196,7 @@ impl ClusterBenchmark {
     }
 
     pub(super) fn term(&mut self) -> i64 {
-        self.requester.session().leadership_term_id()
+        session(&mut self.cluster).leadership_term_id()
     }
 
     pub(super) fn open_idle_sessions(&mut self, count: usize) -> Result<(), BenchError> {
@@ -244,9 +249,9 @@ impl ClusterBenchmark {
         self.now = Now::read();
         let now = self.now;
         work += self.receive(&mut take)?;
-        if self.requester.session().state() == State::Connected
+        if session(&mut self.cluster).state() == State::Connected
             && now.mono_ns - self.last_send_ns > KEEP_ALIVE_NS
-            && self.requester.session().keep_alive(now).is_ok()
+            && session(&mut self.cluster).keep_alive(now).is_ok()
         {
             self.last_send_ns = now.mono_ns;
         }
@@ -258,7 +263,7 @@ impl ClusterBenchmark {
 
     /// Polls the session, and passes the responses and answers to `take`.
     fn receive(&mut self, mut take: impl FnMut(&[u8])) -> Result<usize, BenchError> {
-        let polled = self.requester.session().poll(self.now, |egress| {
+        let polled = session(&mut self.cluster).poll(self.now, |egress| {
             if let Egress::Message { payload, .. } = egress {
                 take(payload);
             }
@@ -267,7 +272,7 @@ impl ClusterBenchmark {
             return Ok(polled + gateways.receive(self.client.aeron(), self.now, take)?);
         }
         if let Some(reads) = &mut self.reads {
-            reads.take_answers(self.requester.session(), take)?;
+            reads.take_answers(session(&mut self.cluster), take)?;
         }
         Ok(polled)
     }
@@ -286,8 +291,8 @@ impl ClusterBenchmark {
             return is_taken;
         }
         let is_taken = match &mut self.reads {
-            Some(reads) => reads.offer(self.requester.session(), message, self.now),
-            None => self.requester.session().offer(message, self.now).is_ok(),
+            Some(reads) => reads.offer(session(&mut self.cluster), message, self.now),
+            None => session(&mut self.cluster).offer(message, self.now).is_ok(),
         };
         if is_taken {
             self.last_send_ns = self.now.mono_ns;
@@ -303,7 +308,7 @@ impl ClusterBenchmark {
             if is_exactly_once {
                 new = new.exactly_once();
             }
-            mem::replace(&mut self.requester, new).close(Now::read());
+            mem::replace(&mut self.cluster, new).close(Now::read());
         }
         Ok(())
     }
@@ -373,7 +378,7 @@ impl ClusterBenchmark {
         }
         print_line(&format!(
             "STEADY {}",
-            self.requester.session().leader_member_id()
+            session(&mut self.cluster).leader_member_id()
         ))
     }
 
@@ -403,7 +408,7 @@ impl ClusterBenchmark {
             "{problem}; {} messages were sent, {} were answered, and the session is {:?}",
             self.next,
             taken.next,
-            self.requester.session().state()
+            session(&mut self.cluster).state()
         )))
     }
 

@@ -1,6 +1,6 @@
 //! The `taranis auction` command, a client for the auction service that `taranis node` runs.
 
-use std::process::ExitCode;
+use std::{convert::identity, process::ExitCode};
 
 use clap::{Args, Subcommand};
 use taranis_cluster::{
@@ -40,13 +40,13 @@ impl Auction {
     pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
         let Self::Bid(bid) = self;
         let plan = bid.session.plan(false)?;
-        plan.with_session(false, |requester, connection| {
+        plan.with_client(identity, |client, connection| {
             let request = |request: &[u8]| {
-                requester.begin(request, Now::read());
+                client.begin(request, Now::read());
                 connection.check_signals()?;
                 connection.pause(1)?;
                 loop {
-                    match requester.poll(Now::read())? {
+                    match client.poll(connection.client.aeron(), Now::read(), |_| {})? {
                         Some(answer) => return Ok(Answer::decode(answer)),
                         None => connection.wait()?,
                     }

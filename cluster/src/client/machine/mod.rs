@@ -1,11 +1,14 @@
 //! The state machine behind every client. It opens a session, sends the pending request, and decides
 //! what follows each loss of a leader or a session.
 //!
-//! | The client | After its session has ended | The request that was in flight |
-//! |---|---|---|
-//! | does not reconnect | stays closed | ends with that error |
-//! | reconnects | opens another, and reports it at once | is sent again |
-//! | is exactly-once | opens another, and reports it once the leader has said what was applied | is sent again only if it was not applied |
+//! | The client | The request that was in flight |
+//! |---|---|
+//! | has had its messages counted | is sent again only if it was not applied |
+//! | has not, because a leader could not count them | ends with an error |
+//! | is at-least-once | is sent again |
+//!
+//! A client asks for the count with its first request, so that one which only offers or queries takes no
+//! place among the cluster's callers. It reports a new session once the leader has said what was applied.
 
 mod opener;
 mod reports;
@@ -23,7 +26,10 @@ use super::{
     event::Reconnection,
     session::{ClusterSession, numbering::Numbering, unconfirmed::Unconfirmed},
 };
-use crate::{archive_ops::login::Credentials, consensus::codecs::callers::CallerId};
+use crate::{
+    archive_ops::login::Credentials,
+    consensus::codecs::{callers::CallerId, query::is_for_queries},
+};
 
 /// A client's sessions, one after the other, and its request.
 #[derive(Debug)]
@@ -46,6 +52,9 @@ pub(super) struct Machine {
 impl Machine {
     /// Returns a client that reconnects, and has no session yet.
     pub(super) fn new(context: ClusterContext) -> Self {
+        let mut request = Request::default();
+        // The cluster takes such a session's requests as queries, which change nothing and are not counted.
+        request.resends = is_for_queries(&context.egress_channel);
         Self {
             context,
             reconnects: true,
@@ -55,17 +64,17 @@ impl Machine {
             unconfirmed: Unconfirmed::default(),
             opener: Opener::default(),
             reports: Reports::default(),
-            request: Request::default(),
+            request,
             keep_alive_ns: 0,
         }
     }
 
-    /// Returns a client that does not reconnect.
+    /// Returns a client whose first session is open.
     pub(super) fn of(session: ClusterSession) -> Self {
         let context = session.context().clone();
         Self {
-            reconnects: false,
             session: Some(Box::new(session)),
+            session_count: 1,
             ..Self::new(context)
         }
     }
@@ -78,11 +87,21 @@ impl Machine {
         self.opener.set_credentials(credentials);
     }
 
+    pub(super) const fn set_resends(&mut self, resends: bool) {
+        self.request.resends = resends;
+    }
+
     pub(super) fn set_exactly_once(&mut self) {
-        let current = self.session.as_mut().map(|it| &mut it.numbering);
-        current
-            .unwrap_or(&mut self.numbering)
-            .get_or_insert_default();
+        self.start_numbering().require();
+    }
+
+    /// Has the client's messages numbered from now on, under every leader that counts them.
+    fn start_numbering(&mut self) -> &mut Numbering {
+        let (numbering, offered) = match self.session.as_deref_mut() {
+            Some(session) => (&mut session.numbering, session.offered),
+            None => (&mut self.numbering, 0),
+        };
+        numbering.get_or_insert_with(|| Box::new(Numbering::optional(offered > 0)))
     }
 
     /// Starts again as a client with a window, which itself sends again what a transfer has lost.
@@ -111,6 +130,9 @@ impl Machine {
 
     /// Starts a request, and abandons the pending one.
     pub(super) fn begin(&mut self, request: &[u8], now: Now) {
+        if !self.request.resends {
+            self.start_numbering();
+        }
         let deadline_ns = now.mono_ns.saturating_add(self.context.request_timeout.0);
         let queue = self.session.as_mut().map(|it| &mut it.unconfirmed);
         queue.unwrap_or(&mut self.unconfirmed).set_request(request);
@@ -122,11 +144,10 @@ impl Machine {
         self.request.abandon();
     }
 
-    /// Polls the session, or opens the next one, and returns the work count. Without `aeron`, the next
-    /// session has the Aeron client of the last.
+    /// Polls the session, or opens the next one, and returns the work count.
     pub(super) fn work(
         &mut self,
-        aeron: Option<&Aeron>,
+        aeron: &Aeron,
         now: Now,
         matcher: &mut Matcher<'_>,
         handler: impl FnMut(Egress<'_>),
@@ -167,9 +188,9 @@ impl Machine {
         self.opener.take_failure()
     }
 
-    pub(super) fn close(self, now: Now) {
-        if let Some(session) = self.session {
-            session.close(now);
+    pub(super) fn close(&mut self, now: Now) {
+        if let Some(session) = &mut self.session {
+            session.send_close(now);
         }
     }
 
@@ -243,7 +264,7 @@ impl Machine {
         let polled = polled?;
         if let Some(numbering) = &mut session.numbering {
             self.request.after_poll(numbering, matcher);
-            if numbering.caller.is_bound() {
+            if numbering.is_ready() {
                 self.reports.settle(numbering.may_have_lost());
                 // Nothing may be sent before the application has seen the events of a new binding.
                 if was_unbound {
@@ -266,7 +287,7 @@ impl Machine {
     fn recover(
         &mut self,
         error: ClusterError,
-        aeron: Option<&Aeron>,
+        aeron: &Aeron,
         now: Now,
     ) -> Result<usize, ClusterError> {
         let has_had_session = self.session.is_some();
@@ -275,8 +296,6 @@ impl Machine {
             ClusterError::Closed { why } if self.reconnects || !has_had_session => {
                 match self.connect(aeron, why, now) {
                     Ok(work) => return Ok(work),
-                    // The request goes on if the application provides another Aeron client.
-                    Err(error @ ClusterError::Closed { .. }) => return Err(error),
                     Err(error) => error,
                 }
             }
@@ -296,15 +315,12 @@ impl Machine {
     /// Advances the opening of a session. The last one, if any, has ended for the reason `why`.
     fn connect(
         &mut self,
-        aeron: Option<&Aeron>,
+        aeron: &Aeron,
         why: &'static str,
         now: Now,
     ) -> Result<usize, ClusterError> {
-        let own = || Some(self.session.as_ref()?.aeron.clone()).filter(|it| !it.is_closed());
-        let aeron = aeron.cloned().or_else(own);
-        let aeron = aeron.ok_or(ClusterError::Closed { why })?;
         let old = self.session.as_deref_mut();
-        let Some(mut session) = self.opener.poll(&aeron, &self.context, old, now)? else {
+        let Some(mut session) = self.opener.poll(aeron, &self.context, old, now)? else {
             return Ok(0);
         };
         session.numbering = self.numbering.take();

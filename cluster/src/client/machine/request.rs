@@ -35,12 +35,14 @@ pub(super) struct Request {
     deadline_ns: i64,
     /// The leadership term in which the last request was sent.
     term: i64,
-    resending: Resending,
+    tracking: Tracking,
+    /// Whether a request of unknown fate is sent again.
+    pub(super) resends: bool,
     /// The number of unanswered requests in that term, including abandoned ones.
     unanswered: usize,
     answer: Vec<u8>,
     /// For a short time after a leader change, the old leader's response may still be unread. Until
-    /// this deadline, a request is therefore resent only after a poll that found the egress empty.
+    /// this deadline, a request is therefore resent or given up only after a poll that found the egress empty.
     reads_first_until_ns: Option<i64>,
 }
 
@@ -54,18 +56,19 @@ enum Stage {
     Unanswerable(String),
     AppliedUnanswered,
     Expired,
+    OutcomeUnknown,
 }
 
-/// When a request that was sent is sent again.
+/// What can be known about a request that was sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Resending {
-    /// To each new leader and on each new session. It ends at this position of the ingress.
-    Always(i64),
-    /// Only on a new session, because a leader that stepped down has reported it as committed.
-    OnNewSession,
-    /// Only once the cluster has confirmed that it was not applied.
+enum Tracking {
+    /// Nothing, once its leader or its session is lost. It ends at this position of the ingress.
+    Unnumbered(i64),
+    /// A leader that stepped down has reported it as committed.
+    Committed,
+    /// The cluster will say whether it was applied.
     #[default]
-    IfNotApplied,
+    Numbered,
 }
 
 impl Request {
@@ -77,8 +80,8 @@ impl Request {
         self.stage = Stage::Idle;
     }
 
-    /// Sends the request if it is new or may have been lost in a leader change. `polled` is the number
-    /// of fragments that the session has just read. Returns whether it was sent.
+    /// Sends the request if it is due, and handles a leader change that leaves its fate unknown. `polled` is
+    /// the number of fragments that the session has just read. Returns whether it was sent.
     #[inline]
     pub(super) fn send(
         &mut self,
@@ -88,27 +91,33 @@ impl Request {
     ) -> Result<bool, ClusterError> {
         if let Some(pending) = session.answers_pending.take()
             && pending.leadership_term_id == self.term
-            && matches!(self.resending, Resending::Always(end) if end <= pending.ingress_position)
+            && matches!(self.tracking, Tracking::Unnumbered(end) if end <= pending.ingress_position)
         {
-            self.resending = Resending::OnNewSession;
+            self.tracking = Tracking::Committed;
         }
         let term = session.leadership_term_id();
-        let is_due = match (&self.stage, self.resending) {
+        let is_due = match (&self.stage, self.tracking) {
             (Stage::ToSend, _) => session.window().is_none(),
             // Images are read in any order, so the old leader's response may still be unread.
-            (Stage::Sent, Resending::Always(_)) => {
-                self.term != term && (polled == 0 || self.reads_first_until_ns <= Some(now.mono_ns))
+            (Stage::Sent, Tracking::Unnumbered(_)) => {
+                self.term != term
+                    && (polled == 0 || self.reads_first_until_ns <= Some(now.mono_ns))
+                    && session.numbering.as_ref().is_none_or(|it| it.is_ready())
             }
             _ => false,
         };
         if !is_due {
             return Ok(false);
         }
+        if self.stage == Stage::Sent && !self.resends {
+            self.stage = Stage::OutcomeUnknown;
+            return Ok(false);
+        }
         match session.send_request(now) {
             Ok(position) => {
-                self.resending = match session.numbering {
-                    Some(_) => Resending::IfNotApplied,
-                    None => Resending::Always(position),
+                self.tracking = match &session.numbering {
+                    Some(numbering) if !numbering.is_waived() => Tracking::Numbered,
+                    _ => Tracking::Unnumbered(position),
                 };
                 self.unanswered = if self.term == term {
                     self.unanswered + 1
@@ -140,11 +149,16 @@ impl Request {
     pub(super) fn on_session_lost(&mut self) -> bool {
         // The responses to earlier requests go to the old session.
         self.forget_leader();
-        let resends = self.stage == Stage::Sent && self.resending != Resending::IfNotApplied;
-        if resends {
-            self.stage = Stage::ToSend;
+        if self.stage != Stage::Sent {
+            return false;
         }
-        resends
+        self.stage = match self.tracking {
+            Tracking::Numbered => Stage::Sent,
+            _ if self.resends => Stage::ToSend,
+            Tracking::Committed => Stage::AppliedUnanswered,
+            Tracking::Unnumbered(_) => Stage::OutcomeUnknown,
+        };
+        self.stage == Stage::ToSend
     }
 
     /// Prepares a poll of an exactly-once session. Returns whether the session waits to be bound.
@@ -155,7 +169,7 @@ impl Request {
             numbering.fate = None;
             numbering.repeated.clear();
         }
-        !numbering.caller.is_bound()
+        !numbering.is_ready()
     }
 
     /// Applies what a poll of an exactly-once session has revealed about the request.
@@ -178,6 +192,9 @@ impl Request {
         match (numbering.fate.take(), &self.stage) {
             (Some(Fate::NotApplied), Stage::Sent) => self.stage = Stage::ToSend,
             (Some(Fate::AnswerLost), Stage::Sent) => self.stage = Stage::AppliedUnanswered,
+            (Some(Fate::Unknown), Stage::Sent) if numbering.is_waived() => {
+                self.stage = Stage::OutcomeUnknown;
+            }
             (Some(Fate::Unknown), Stage::Sent) => self.stage = Stage::Expired,
             (_, Stage::Answered | Stage::Unanswerable(_) | Stage::AppliedUnanswered) => {
                 numbering.caller.on_answer();
@@ -236,6 +253,7 @@ impl Request {
             Stage::Unanswerable(detail) => Err(ClusterError::Unanswerable { detail }),
             Stage::AppliedUnanswered => Err(ClusterError::AppliedUnanswered),
             Stage::Expired => Err(ClusterError::Expired),
+            Stage::OutcomeUnknown => Err(ClusterError::OutcomeUnknown),
             Stage::ToSend | Stage::Sent if now.mono_ns > self.deadline_ns => Err(timeout()),
             stage => {
                 self.stage = stage;

@@ -1,6 +1,6 @@
 //! Queries, which read a service's state without writing to the log (09 §19.4 Q).
 //!
-//! [`Queries`] sends any number of queries and repeats none. [`Querier`] builds on it, and repeats
+//! [`Queries`] sends any number of queries and repeats none. `Querier` builds on it, and repeats
 //! one query until it is answered. Each client has a `Querier`.
 
 mod inbox;
@@ -13,20 +13,13 @@ use taranis_transport::client::ExclusivePublication;
 
 pub(super) use link::known_members;
 pub use options::{Level, QueryAnswer, QueryOptions};
-pub use querier::Querier;
+pub(super) use querier::Querier;
 
 use self::{inbox::Inbox, link::Link};
 use super::{
-    admin::AdminResponse,
     error::ClusterError,
     session::{ClusterSession, State},
 };
-use crate::consensus::codecs::{ingress::AdminRequest, query::PROBE};
-
-/// The correlation id of the probe to the leader of term 0. See [`PROBE`].
-const FIRST_PROBE_ID: i64 = i64::MIN / 2;
-/// The number of correlation ids from `FIRST_PROBE_ID` that are reserved for probes.
-const PROBE_IDS: i64 = 1 << 40;
 
 /// A session's queries. It holds nothing but the first id until a query is offered.
 #[derive(Debug)]
@@ -66,15 +59,11 @@ impl QueryState {
         })
     }
 
-    /// Returns whether this is the response to a probe, which the application must not see.
-    pub(super) fn on_admin_response(&mut self, response: &AdminResponse) -> bool {
-        let term = response.correlation_id.wrapping_sub(FIRST_PROBE_ID);
-        let is_probe = (0..PROBE_IDS).contains(&term);
-        let Some(active) = self.active.as_mut().filter(|_| is_probe) else {
-            return false;
-        };
-        active.unsupported_term = active.unsupported_term.max(term);
-        true
+    /// Notes that the leader of this term has responded to a probe, and so does not know queries.
+    pub(super) fn on_aeron_leader(&mut self, leadership_term_id: i64) {
+        if let Some(active) = &mut self.active {
+            active.unsupported_term = active.unsupported_term.max(leadership_term_id);
+        }
     }
 
     pub(super) fn has_unsent(&self) -> bool {
@@ -192,7 +181,7 @@ impl Active {
             );
             return Err(ClusterError::QueriesUnsupported { detail });
         }
-        if self.probed_term != term && probe(session, now) {
+        if self.probed_term != term && session.probe(now) {
             self.probed_term = term;
         }
         let member = options.member.filter(|member| *member != leader);
@@ -212,18 +201,4 @@ impl Active {
         self.next_id += i64::from(is_taken && repeated.is_none());
         Ok(is_taken.then_some(id))
     }
-}
-
-/// Sends the leader the request to which only a leader without queries responds. Such a leader
-/// ignores the queries themselves.
-#[cold]
-fn probe(session: &mut ClusterSession, now: Now) -> bool {
-    let request = AdminRequest {
-        leadership_term_id: session.leadership_term_id(),
-        cluster_session_id: session.cluster_session_id(),
-        correlation_id: FIRST_PROBE_ID.wrapping_add(session.leadership_term_id()),
-        request_type: None,
-        payload: PROBE,
-    };
-    session.send_control(&request, now).is_ok()
 }

@@ -9,34 +9,13 @@ use crate::client::{ClusterContext, ClusterError, ClusterSession};
 const FIRST_PATIENCE_NS: i64 = 100_000_000;
 const LONGEST_PATIENCE_NS: i64 = 1_000_000_000;
 
-/// A non-blocking form of [`AeronCluster::query`](crate::client::AeronCluster::query), for use in
-/// the application's own loop. It handles one query at a time.
+/// The pending query of a client.
 ///
 /// It repeats the query at growing intervals, after a leader change and on a new session. Within a
 /// session, a repetition has the id of the original, so a member does not run it again. It does
-/// not poll the session, so it works beside a [`Requester`](crate::client::Requester) or a
-/// [`ClusterClient`](crate::client::ClusterClient). While a query is pending, it discards the answers
-/// to the session's other queries.
-///
-/// ```no_run
-/// # use taranis_cluster::client::{ClusterContext, ClusterError, Querier, QueryOptions, Requester};
-/// # use taranis_runtime::clock::Now;
-/// # fn ask(context: &ClusterContext, requester: &mut Requester) -> Result<(), ClusterError> {
-/// let mut querier = Querier::new(context);
-/// querier.begin(QueryOptions::default(), b"price", Now::read());
-/// loop {
-///     requester.poll(Now::read())?;
-///     if let Some(answer) = querier.poll(requester.session(), Now::read())? {
-///         println!("{} bytes", answer.bytes.len());
-///         return Ok(());
-///     }
-///     // … the loop's other work
-/// }
-/// # }
-/// ```
+/// not poll the session. While a query is pending, it discards the answers to the session's other queries.
 #[derive(Debug)]
-#[cfg_attr(not(clippy), doc(hidden))]
-pub struct Querier {
+pub(in crate::client) struct Querier {
     timeout: Nanos,
     options: QueryOptions,
     query: Vec<u8>,
@@ -54,7 +33,7 @@ pub struct Querier {
 
 impl Querier {
     /// Creates a querier whose queries fail after the context's `request_timeout`.
-    pub fn new(context: &ClusterContext) -> Self {
+    pub(in crate::client) fn new(context: &ClusterContext) -> Self {
         Self {
             timeout: context.request_timeout,
             options: QueryOptions::default(),
@@ -70,24 +49,11 @@ impl Querier {
     }
 
     /// Starts a query, which the next poll sends. A query that is still pending is abandoned.
-    pub fn begin(&mut self, options: QueryOptions, query: &[u8], now: Now) {
+    pub(in crate::client) fn begin(&mut self, options: QueryOptions, query: &[u8], now: Now) {
         query.clone_into(&mut self.query);
         self.id = None;
         (self.options, self.sent_in, self.patience_ns) = (options, None, FIRST_PATIENCE_NS);
         self.deadline_ns = Some(now.mono_ns.saturating_add(self.timeout.0));
-    }
-
-    /// Advances the query, and returns the answer once it has arrived. Call it after each poll of
-    /// the session. `session` may be `None` while the client is reconnecting.
-    ///
-    /// # Errors
-    /// Fails like [`ClusterClient::poll_query`](crate::client::ClusterClient::poll_query).
-    pub fn poll<'s>(
-        &mut self,
-        session: impl Into<Option<&'s mut ClusterSession>>,
-        now: Now,
-    ) -> Result<Option<QueryAnswer<'_>>, ClusterError> {
-        Ok(self.advance(session.into(), now)?.then(|| self.answer()))
     }
 
     /// Returns whether the answer has arrived. An answer or an error ends the query.

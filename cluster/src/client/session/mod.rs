@@ -95,9 +95,9 @@ pub struct ClusterSession {
     /// leader that steps down reports which requests are committed and must not be resent.
     pub(super) answers_pending: Option<AnswersPending>,
     pub(super) admin_responses: VecDeque<AdminResponse>,
-    /// Set if this is the session of an exactly-once client.
+    /// Set once the client has the cluster count its messages.
     pub(super) numbering: Option<Box<Numbering>>,
-    /// The supplier that opened this session, with which such a client opens the next one.
+    /// The supplier that opened this session, with which a client opens the next one.
     pub(super) credentials: Unshared<Option<Box<dyn CredentialsSupplier>>>,
 }
 
@@ -168,7 +168,7 @@ impl ClusterSession {
     /// [`ClusterContext::carry_over`] preserved all messages. One poll reports at most one leader
     /// change. Inside a handler, use [`Self::poll_events`] and [`ClientEvent::may_have_lost`].
     ///
-    /// With [`exactly_once`](super::ClusterClient::exactly_once), it is true only if a
+    /// While the cluster [counts the client's messages](super::ClusterClient::begin), it is true only if a
     /// message was lost, or if the cluster has forgotten the client.
     pub fn may_have_lost(&self) -> bool {
         self.numbering
@@ -486,6 +486,10 @@ impl ClusterSession {
     /// Closes the session. The close request is sent on a best-effort basis; without it, the
     /// cluster closes the session after its session timeout.
     pub fn close(mut self, now: Now) {
+        self.send_close(now);
+    }
+
+    pub(super) fn send_close(&mut self, now: Now) {
         let _ = self.resend_offers(now);
         let message = SessionCloseRequest {
             leadership_term_id: self.opened.leadership_term_id,

@@ -1,10 +1,15 @@
 //! A session's part in exactly-once requests: it binds the session to its caller, numbers its
 //! messages, and collects what the cluster says about earlier ones (09 §19.4 O).
+//!
+//! A client that does not insist on them waives the numbering under a leader that will not count its
+//! messages. It asks again in the next term or session.
 
 use taranis_runtime::{clock::Now, sbe::Malformed};
 use taranis_transport::client::Refused;
 
-use super::{ClusterSession, SessionInfo, unconfirmed::Unconfirmed, window::Window};
+use super::{
+    ClusterSession, SessionInfo, transfer::NOT_CARRIED, unconfirmed::Unconfirmed, window::Window,
+};
 use crate::{
     client::{egress::Egress, error::ClusterError, typed::Replies},
     consensus::{
@@ -26,11 +31,18 @@ const NOT_STRICT: &str = "they need cluster.rules = \"strict\" on the members";
 
 /// The state of an exactly-once client, which passes from each of its sessions to the next.
 #[derive(Debug, Default)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "the flags are independent of each other"
+)]
 pub(crate) struct Numbering {
     pub(crate) caller: Caller,
+    need: Need,
+    /// Whether the current leader has been sent an offer without a number, and no binding has followed.
+    has_unnumbered_offers: bool,
     /// The length of the longest message that the log accepts.
     max_length: usize,
-    /// When the current leader was first asked to bind, unless it has responded since.
+    /// When the current leader was first asked for a binding that is required, unless it has responded since.
     requested_ns: Option<i64>,
     ask_again_ns: Option<i64>,
     /// The term and the id of a new leader, until the application is told of it.
@@ -56,6 +68,17 @@ pub(crate) struct Numbering {
     bound_term: Option<i64>,
 }
 
+/// Whether a client needs the leader to count its messages.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Need {
+    /// It sends nothing to a leader that does not.
+    #[default]
+    Required,
+    Optional,
+    /// It is optional, and the current leader does not.
+    Waived,
+}
+
 /// An error that the next poll returns. With a window, all but `Unavailable` are final.
 #[derive(Clone, Copy, Debug)]
 enum Trouble {
@@ -75,12 +98,52 @@ impl Numbering {
         }
     }
 
+    /// Returns the state of a client that also sends to a leader that does not count its messages.
+    pub(crate) fn optional(has_offered: bool) -> Self {
+        Self {
+            need: Need::Optional,
+            has_unnumbered_offers: has_offered,
+            ..Self::default()
+        }
+    }
+
+    /// Makes the client send only to a leader that counts its messages.
+    pub(crate) const fn require(&mut self) {
+        self.need = Need::Required;
+    }
+
+    /// Goes on without numbers under the current leader, if the client may. Later messages make the count
+    /// meaningless, so what has been sent can never be settled.
+    #[cold]
+    pub(crate) fn waive(&mut self) {
+        if self.need == Need::Optional && !self.caller.is_bound() {
+            let settlement = self.caller.start_again();
+            self.has_lost |= settlement.has_lost_offers;
+            self.fate = self.fate.or(settlement.request);
+            self.need = Need::Waived;
+        }
+    }
+
+    #[inline]
+    pub(crate) fn is_waived(&self) -> bool {
+        self.need == Need::Waived
+    }
+
+    /// Returns whether messages may be sent, with or without numbers.
+    #[inline]
+    pub(crate) fn is_ready(&self) -> bool {
+        self.caller.is_bound() || self.is_waived()
+    }
+
     /// Returns the value for the timestamp in the next message's header: its number, which is
     /// negated for a request, because the session must not carry a request over.
     #[inline]
     pub(super) fn stamp(&self, length: usize, is_request: bool) -> Result<i64, Refused> {
         let (number, max) = (self.caller.next_number(), self.max_length);
-        let number = number.ok_or(Refused::BackPressured)?;
+        let Some(number) = number else {
+            let unnumbered = if is_request { NOT_CARRIED } else { 0 };
+            return (self.is_waived().then_some(unnumbered)).ok_or(Refused::BackPressured);
+        };
         if length > max {
             return Err(Refused::MessageTooLong { length, max });
         }
@@ -93,7 +156,9 @@ impl Numbering {
 
     #[inline]
     pub(super) const fn on_sent(&mut self, is_request: bool) {
-        if is_request {
+        if !self.caller.is_bound() {
+            self.has_unnumbered_offers |= !is_request;
+        } else if is_request {
             self.caller.on_request();
         } else {
             self.caller.on_offer();
@@ -113,8 +178,8 @@ impl Numbering {
     }
 
     /// Returns whether nothing waits to be reported.
-    pub(super) const fn is_settled(&self) -> bool {
-        self.caller.is_bound() && self.trouble.is_none()
+    pub(super) fn is_settled(&self) -> bool {
+        self.is_ready() && self.trouble.is_none()
     }
 
     /// Returns whether a response of this term comes too late for a window. The binding has reported
@@ -142,6 +207,7 @@ impl Numbering {
 
     /// Notes that every offer so far is either committed or queued for the next leader.
     pub(super) const fn on_offers_carried(&mut self) {
+        self.has_unnumbered_offers = false;
         if self.caller.is_bound() {
             self.caller.on_offers_carried();
         }
@@ -153,7 +219,10 @@ impl Numbering {
         self.new_leader = session.map(|it| (it.leadership_term_id, it.leader_member_id));
         // A change that follows another before it was reported is reported with it.
         self.has_lost &= !std::mem::take(&mut self.is_reported);
-        self.has_lost |= has_dropped;
+        self.has_lost |= has_dropped | std::mem::take(&mut self.has_unnumbered_offers);
+        if self.is_waived() {
+            self.need = Need::Optional;
+        }
         self.caller.unbind();
         (self.requested_ns, self.ask_again_ns, self.consent) = (None, None, None);
     }
@@ -243,7 +312,15 @@ impl Numbering {
         self.has_lost |= settlement.has_lost_offers;
         self.fate = self.fate.or(settlement.request);
         self.trouble = match bound.code {
-            BindCode::Ok => settlement.rolled_back.map(Trouble::RolledBack),
+            BindCode::Ok => {
+                // The binding is committed, and they precede it in the log.
+                self.has_unnumbered_offers = false;
+                settlement.rolled_back.map(Trouble::RolledBack)
+            }
+            BindCode::TooManyCallers | BindCode::NotStrict if self.need != Need::Required => {
+                self.waive();
+                None
+            }
             BindCode::Expired | BindCode::OtherPrincipal | BindCode::Superseded => {
                 self.ask_again_ns = None;
                 None
@@ -310,7 +387,7 @@ pub(crate) fn advance(
     let Some(numbering) = &mut session.numbering else {
         return;
     };
-    if !numbering.caller.is_bound() {
+    if !numbering.is_ready() {
         return ask(session, now);
     }
     numbering.is_reported = true;
@@ -345,6 +422,12 @@ fn ask(session: &mut ClusterSession, now: Now) {
         return;
     };
     numbering.ask_again_ns = Some(now.mono_ns.saturating_add(REPEAT_NS));
+    if numbering.need == Need::Optional {
+        // Silence proves nothing, because a binding that is granted late would close the session at the
+        // first message without a number. A probe that is refused now is sent with the next `Bind`.
+        session.probe(now);
+        return;
+    }
     let requested_ns = numbering.requested_ns.get_or_insert(now.mono_ns);
     if now.mono_ns.saturating_sub(*requested_ns) >= patience_ns {
         *requested_ns = now.mono_ns;

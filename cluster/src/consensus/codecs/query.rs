@@ -6,6 +6,7 @@
 //! entry holds an [`AnswerCode`] in one byte, and then the answer or the reason for the failure.
 
 use taranis_runtime::sbe::{self, Encode as _, Message, MessageHeader};
+use taranis_transport::uri::{ChannelUri, keys};
 
 use super::CLUSTER;
 
@@ -22,10 +23,18 @@ pub(crate) const QUERY_OVERHEAD: usize = QUERY_HEAD + LENGTH_FIELD;
 /// The bytes that a message adds to a single answer.
 pub(crate) const ANSWER_OVERHEAD: usize = ANSWER_HEAD + LENGTH_FIELD + 1;
 
-/// The payload of the `AdminRequest` without a type that a client sends with its first query to
-/// each leader. A leader that knows queries ignores it. Any other responds with an error, as it
+/// The payload of the `AdminRequest` without a type that a client sends with its first query or
+/// request to each leader. A leader that knows queries ignores it. Any other responds with an error, as it
 /// does to every request without a type.
 pub(crate) const PROBE: &[u8] = b"queries";
+/// The alias of an egress channel whose session sends only queries, as ordinary messages.
+pub(crate) const ALIAS: &str = "queries";
+
+/// Returns whether a session with this egress channel sends only queries.
+pub(crate) fn is_for_queries(channel: &str) -> bool {
+    channel.contains(ALIAS)
+        && ChannelUri::parse(channel).is_ok_and(|uri| uri.get(keys::ALIAS) == Some(ALIAS))
+}
 
 sbe::messages! {
     schema CLUSTER;

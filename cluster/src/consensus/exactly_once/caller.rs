@@ -214,7 +214,7 @@ impl Caller {
     }
 
     /// Gives up the caller's id, so that the next `Bind` asks for a new one.
-    fn start_again(&mut self) -> Settlement {
+    pub(crate) fn start_again(&mut self) -> Settlement {
         let fate = if self.is_request_applied() {
             Fate::AnswerLost
         } else {

@@ -19,13 +19,13 @@ use super::{
 use crate::{
     consensus::codecs::{
         EventCode,
-        query::{Answer, AnswerCode, Entries, Query, push_answer, push_query},
+        query::{
+            ALIAS, Answer, AnswerCode, Entries, Query, is_for_queries, push_answer, push_query,
+        },
     },
     service::buffer_pool::BufferPool,
 };
 
-/// The alias of an egress channel whose session sends only queries, as ordinary messages.
-const ALIAS: &str = "queries";
 /// The number of batches that a member holds. Beyond it, queries stay in their ingress images.
 const BATCHES_MAX: usize = 1_024;
 /// The number of batches that a follower holds for sessions that it does not know, and for how
@@ -214,12 +214,6 @@ pub(super) fn refuse(
         });
         (first_id, left) = (first_id.wrapping_add(count as i64), left - count);
     }
-}
-
-/// Returns whether a session with this egress channel sends only queries.
-pub(super) fn is_for_queries(channel: &str) -> bool {
-    channel.contains(ALIAS)
-        && ChannelUri::parse(channel).is_ok_and(|uri| uri.get(keys::ALIAS) == Some(ALIAS))
 }
 
 /// Returns `refined`, the response channel to use for the one `received`, such that both are for

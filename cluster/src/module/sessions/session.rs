@@ -102,7 +102,7 @@ impl ClusterSession {
                 channel: event.response_channel.into(),
                 stream_id: event.response_stream_id,
             },
-            is_for_queries: super::queries::is_for_queries(event.response_channel),
+            is_for_queries: crate::consensus::codecs::query::is_for_queries(event.response_channel),
             encoded_principal: event.encoded_principal.into(),
             opened_log_position: position,
             time_of_last_activity: event.timestamp,

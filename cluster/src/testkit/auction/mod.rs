@@ -8,7 +8,6 @@
 
 pub mod application;
 pub mod bid;
-pub mod bidder;
 mod query;
 mod remembered;
 pub(crate) mod rounds;

@@ -4,7 +4,8 @@ use std::error::Error;
 
 use super::bid::{Answer, Bid};
 
-/// Bids as [`run`](super::bidder::run) does. `request` sends a bid and decodes its answer.
+/// Bids `price` first and then one more than the best price, and reports each result. `request` sends a bid
+/// and decodes its answer.
 ///
 /// # Errors
 /// Fails if a request fails, or if its response is not an answer of the auction.

@@ -13,7 +13,7 @@ use taranis_runtime::{
 use taranis_transport::client::Aeron;
 
 use crate::{
-    client::{ClientEvent, ClusterClient, ClusterError, Querier, QueryOptions, State},
+    client::{ClientEvent, ClusterClient, ClusterError, QueryOptions, State},
     service::ServiceError,
 };
 
@@ -25,7 +25,7 @@ pub(super) type OwnClient = Box<dyn FnMut(&Aeron, Now) -> Result<bool, ServiceEr
 
 /// What the test tells the agent. Sessions are numbered in the order in which they were added.
 pub(super) enum Command {
-    Connect(Box<ClusterClient>, Box<Querier>),
+    Connect(Box<ClusterClient>),
     Send(usize, Vec<u8>),
     Request(usize, Vec<u8>),
     Query(usize, QueryOptions, Vec<u8>),
@@ -54,7 +54,6 @@ pub(super) struct ClientHost {
 
 struct HostedSession {
     cluster_client: Box<ClusterClient>,
-    querier: Box<Querier>,
     unsent: VecDeque<Vec<u8>>,
     term: Option<i64>,
 }
@@ -72,9 +71,8 @@ impl ClientHost {
 
     fn obey(&mut self, command: Command, now: Now) {
         match command {
-            Command::Connect(cluster_client, querier) => self.sessions.push(Some(HostedSession {
+            Command::Connect(cluster_client) => self.sessions.push(Some(HostedSession {
                 cluster_client,
-                querier,
                 unsent: VecDeque::new(),
                 term: None,
             })),
@@ -90,7 +88,7 @@ impl ClientHost {
             }
             Command::Query(index, options, query) => {
                 if let Some(session) = &mut self.sessions[index] {
-                    session.querier.begin(options, &query, now);
+                    session.cluster_client.begin_query(options, &query, now);
                 }
             }
             Command::Close(index) => {
@@ -156,15 +154,12 @@ impl HostedSession {
                 | ClusterError::Unanswerable { .. }
                 | ClusterError::AppliedUnanswered
                 | ClusterError::Expired
+                | ClusterError::OutcomeUnknown
                 | ClusterError::NotTaken(_)),
             ) => tell(News::Response(Err(error))),
             Err(error) => tell(News::Failed(error.to_string())),
         }
-        if let Some(answer) = self
-            .querier
-            .poll(self.cluster_client.session(), now)
-            .transpose()
-        {
+        if let Some(answer) = self.cluster_client.poll_query(now).transpose() {
             let answer = answer.map(|answer| answer.bytes.to_vec());
             tell(News::Response(answer));
         }

@@ -14,7 +14,7 @@ use super::{
     testbed::{STEP_NS, Setup, Testbed},
 };
 use crate::{
-    client::{ClusterClient, ClusterContext, Querier, QueryOptions, typed::declare_version},
+    client::{ClusterClient, ClusterContext, QueryOptions, typed::declare_version},
     service::ServiceError,
     service::typed::TYPES_QUERY,
 };
@@ -79,8 +79,8 @@ impl TestCluster {
         self.connect_as(|cluster_client| cluster_client)
     }
 
-    /// Connects a new client like [`Self::connect`], whose requests are applied
-    /// [exactly once](crate::client::Requester::exactly_once).
+    /// Connects a new client like [`Self::connect`], with the option
+    /// [`exactly_once`](ClusterClient::exactly_once).
     ///
     /// # Errors
     /// Fails if the client gets no session.
@@ -96,16 +96,15 @@ impl TestCluster {
         self.testbed.log(&format!("client {} connects", client.0));
         let cluster_client = ClusterClient::new(self.client_context())
             .map_err(|error| self.usage(error.to_string()))?;
-        let querier = Box::new(Querier::new(&self.testbed.client_context));
         self.testbed
             .clients
-            .command(Command::Connect(Box::new(set(cluster_client)), querier));
+            .command(Command::Connect(Box::new(set(cluster_client))));
         self.settle()?;
         Ok(client)
     }
 
     /// Sends a request, and returns the service's response once all reachable members have applied
-    /// the request. As with a real client, a request is resent if the leader changes.
+    /// the request. As with a real client, it is applied once even if the leader changes.
     ///
     /// # Errors
     /// Fails with [`FailureKind::Client`] if the service rejects the request or does not respond

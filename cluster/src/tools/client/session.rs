@@ -3,7 +3,7 @@
 use std::{fmt::Display, process::ExitCode};
 
 use crate::{
-    client::{ClusterContext, ClusterError, Connect, Requester},
+    client::{ClusterClient, ClusterContext, ClusterError, ClusterSession, Connect},
     command_line::number,
     node::NodeError,
     tools::connection::egress::egress_towards,
@@ -114,16 +114,26 @@ impl SessionPlan<'_> {
     /// Opens the session, lets `converse` use it, and closes it.
     pub fn with_session(
         &self,
-        is_exactly_once: bool,
-        converse: impl FnOnce(&mut Requester, &mut Connection) -> Result<(), NodeError>,
+        converse: impl FnOnce(&mut ClusterSession, &mut Connection) -> Result<(), NodeError>,
     ) -> Result<ExitCode, NodeError> {
         self.with_connection(|connection| {
-            let mut requester = self.connect(connection)?;
-            if is_exactly_once {
-                requester = requester.exactly_once();
-            }
-            let done = converse(&mut requester, connection);
-            requester.close(Now::read());
+            let mut session = self.connect(connection)?;
+            let done = converse(&mut session, connection);
+            session.close(Now::read());
+            done
+        })
+    }
+
+    /// Like [`Self::with_session`], with a client that has the `options` and replaces a session that ends.
+    pub fn with_client(
+        &self,
+        options: impl FnOnce(ClusterClient) -> ClusterClient,
+        converse: impl FnOnce(&mut ClusterClient, &mut Connection) -> Result<(), NodeError>,
+    ) -> Result<ExitCode, NodeError> {
+        self.with_connection(|connection| {
+            let mut client = options(self.connect(connection)?.into());
+            let done = converse(&mut client, connection);
+            client.close(Now::read());
             done
         })
     }
@@ -148,14 +158,14 @@ impl SessionPlan<'_> {
 
     /// Opens a session. It tries again after an attempt's timeout, because a request for a session
     /// is lost if it reaches a member that is about to stop.
-    fn connect(&self, connection: &mut Connection) -> Result<Requester, NodeError> {
+    fn connect(&self, connection: &mut Connection) -> Result<ClusterSession, NodeError> {
         let (context, attempts, fault) = (&self.context, &self.attempts, |error| self.fault(error));
         let (began, mut failed) = (Now::read(), 0);
         let mut attempt = Connect::new(context.clone(), began).map_err(fault)?;
         loop {
             let now = Now::read();
             match attempt.poll(connection.client.aeron(), now) {
-                Ok(Some(session)) => return Ok(session.into()),
+                Ok(Some(session)) => return Ok(session),
                 Ok(None) => connection.wait()?,
                 Err(ClusterError::Timeout { waiting_for, .. }) => {
                     let timeout_ms = (now.mono_ns - began.mono_ns) / 1_000_000;

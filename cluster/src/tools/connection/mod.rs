@@ -39,7 +39,7 @@ pub struct ClientDriver {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct ClusterConnection {
-    client: Option<BlockingClient>,
+    client: BlockingClient,
     _driver: ClientDriver,
 }
 
@@ -113,10 +113,7 @@ impl ClusterConnection {
     pub fn open_with(client: ClusterClient) -> Result<Self, ClusterError> {
         let driver = ClientDriver::find_or_start()?;
         Ok(Self {
-            client: Some(BlockingClient::connect_with(
-                driver.context.clone(),
-                client,
-            )?),
+            client: BlockingClient::connect_with(driver.context.clone(), client)?,
             _driver: driver,
         })
     }
@@ -126,20 +123,12 @@ impl Deref for ClusterConnection {
     type Target = BlockingClient;
 
     fn deref(&self) -> &BlockingClient {
-        self.client.as_ref().expect("only `drop` takes the client")
+        &self.client
     }
 }
 
 impl DerefMut for ClusterConnection {
     fn deref_mut(&mut self) -> &mut BlockingClient {
-        self.client.as_mut().expect("only `drop` takes the client")
-    }
-}
-
-impl Drop for ClusterConnection {
-    fn drop(&mut self) {
-        if let Some(client) = self.client.take() {
-            client.close();
-        }
+        &mut self.client
     }
 }

@@ -34,7 +34,9 @@ impl<S: Service> Client<S> {
         Self::connect_with(client_of(endpoints)?.exactly_once())
     }
 
-    /// Connects with the options of `client`, such as its credentials.
+    /// Connects with the options of `client`, such as its credentials. Each request is applied
+    /// [exactly once](ClusterClient::begin), as with [`Self::connect`]. A cluster that cannot tell what became of
+    /// a request is still sent it, but only once.
     ///
     /// # Errors
     /// Fails like [`ClusterConnection::open_with`].

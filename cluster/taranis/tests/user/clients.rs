@@ -7,9 +7,9 @@ use taranis::{
     archive::{Archive, ArchiveContext, Replay, ReplayFrom, ReplayLength, SourceLocation},
     client::{Context, Handlers, Refused, SharedClient},
     cluster::{
-        AeronCluster, BlockingClient, ClientEvent, ClientSession, Cluster, ClusterClient,
-        ClusterContext, ClusterError, ClusteredService, Level, Members, Query, QueryError,
-        QueryOptions, ServiceError, State,
+        BlockingClient, ClientEvent, ClientSession, Cluster, ClusterClient, ClusterContext,
+        ClusterError, ClusteredService, Connect, Level, Members, Query, QueryError, QueryOptions,
+        ServiceError, State,
     },
     node::{NodeBuilder, NodeSettings, Running, Supervisor, ThreadingMode},
     runtime::testing::{TIMEOUT, free_ports, until, wait_for},
@@ -73,13 +73,19 @@ pub fn launch(builder: NodeBuilder, settings: &NodeSettings) -> (Running, Shared
     (node, client.unwrap())
 }
 
-pub fn connect(client: &SharedClient, place: &Fixture, timeout: Duration) -> AeronCluster<'static> {
+pub fn connect(client: &SharedClient, place: &Fixture, timeout: Duration) -> BlockingClient {
     let context = ClusterContext {
         message_timeout: TIMEOUT.into(),
         request_timeout: timeout.into(),
         ..ClusterContext::new(&place.ingress)
     };
-    AeronCluster::with_client(client, context).unwrap()
+    // The session may take longer to open than a request is given.
+    let mut attempt = Connect::new(context, Now::read()).unwrap();
+    let session = until("the session is open", || {
+        attempt.poll(client.aeron(), Now::read()).unwrap()
+    });
+    let cluster = ClusterClient::from(session).without_reconnection();
+    BlockingClient::with_client(client, cluster).unwrap()
 }
 
 #[test]
@@ -125,24 +131,11 @@ fn a_query_keeps_the_messages_that_arrive_meanwhile() {
     for length in [b"1", b"2", b"3"] {
         cluster.offer(length, &mut keep).unwrap();
     }
-    let position = cluster
-        .query_with(after_three_messages(position), b"")
-        .unwrap()
-        .log_position;
-    assert!(cluster.poll(&mut keep).unwrap() > 0);
-
-    let mut released = connect(&client, &place, TIMEOUT);
-    let position = position.max(released.query(b"").unwrap().log_position);
-    for length in [b"4", b"5", b"6"] {
-        released
-            .offer(length, |_| panic!("nothing has been polled"))
-            .unwrap();
-    }
-    released
+    cluster
         .query_with(after_three_messages(position), b"")
         .unwrap();
-    released.poll_events(&mut keep).unwrap();
-    assert_eq!(lengths, [1, 2, 3, 4, 5, 6]);
+    assert!(cluster.poll(&mut keep).unwrap() > 0);
+    assert_eq!(lengths, [1, 2, 3]);
 }
 
 #[test]
@@ -185,14 +178,32 @@ fn a_request_that_is_too_long_for_the_log_is_an_error_and_the_session_goes_on() 
         request_timeout: TIMEOUT.into(),
         ..ClusterContext::new(&place.ingress)
     };
-    let mut cluster = AeronCluster::with_client(&client, context).unwrap();
-    let expected = "131041 bytes from clusterSessionId=1 is too long for the log";
-    let error = cluster
-        .request(&vec![b'0'; 131_041])
-        .unwrap_err()
-        .to_string();
-    assert!(error.contains(expected), "{error}");
-    assert_eq!(cluster.request(b"7").unwrap().len(), 7);
+    // The leader tells a caller how long a message may be, and drops that of any other client.
+    let dropped = "131041 bytes from clusterSessionId=1 is too long for the log";
+    let new = || ClusterClient::new(context.clone()).unwrap();
+    for (options, expected) in [
+        (new().at_least_once(), dropped),
+        (new(), "131041 bytes: at most 131040"),
+    ] {
+        let mut cluster = BlockingClient::with_client(&client, options).unwrap();
+        let error = cluster.request(&vec![b'0'; 131_041]).unwrap_err();
+        assert!(error.to_string().contains(expected), "{error}");
+        assert_eq!(cluster.request(b"7").unwrap().len(), 7);
+    }
+}
+
+#[test]
+fn a_blocking_client_that_is_dropped_frees_its_session_and_its_place_among_the_callers() {
+    let place = Fixture::new("user-dropped");
+    let mut settings = settings_of(&place);
+    settings.set("cluster.max_callers", "1").unwrap();
+    let builder = NodeBuilder::for_member(&settings, Lengths).unwrap();
+    let (_node, client) = launch(builder, &settings);
+    for _ in 0..3 {
+        let options = cluster_client(&place).exactly_once();
+        let mut cluster = BlockingClient::with_client(&client, options).unwrap();
+        until("the place is free", || cluster.request(b"7").ok().map(drop));
+    }
 }
 
 /// Returns how often this thread has slept. Spinning and yielding do not count.
@@ -292,14 +303,21 @@ fn an_archive_client_names_the_channel_that_it_lacks() {
 }
 
 #[test]
-fn an_offer_on_a_closed_session_says_why_it_closed() {
+fn a_client_whose_only_session_is_closed_refuses_offers_and_says_why() {
     let place = Fixture::new("user-closed");
     let (_node, client) = start(&place);
-    let mut cluster = connect(&client, &place, TIMEOUT);
+    let mut cluster = cluster_client(&place).without_reconnection();
+    let poll = |it: &mut ClusterClient| it.poll(client.aeron(), Now::read(), |_| {}).map(drop);
+    wait_for("the session is open", || {
+        poll(&mut cluster).unwrap();
+        cluster.session().is_some()
+    });
     client.aeron().close();
-    wait_for("the session closes", || cluster.poll(|_| {}).is_err());
-    assert!(matches!(cluster.session().state(), State::Closed { .. }));
-    let error = cluster.offer(b"1", |_| {}).unwrap_err().to_string();
+    wait_for("the session closes", || poll(&mut cluster).is_err());
+    let state = cluster.session().unwrap().state();
+    assert!(matches!(state, State::Closed { .. }));
+    assert_eq!(cluster.offer(b"1", Now::read()), Err(Refused::Closed));
+    let error = poll(&mut cluster).unwrap_err().to_string();
     assert!(error.contains("its Aeron client is closed"), "{error}");
 }
 
@@ -344,7 +362,8 @@ fn three_members_run_in_one_process_until_they_are_stopped() {
             credentials: "".into(),
             ..ClusterContext::new(members.ingress_endpoints())
         };
-        let mut cluster = AeronCluster::with_client(until("a driver", launch), context).unwrap();
+        let (client, options) = (until("a driver", launch), ClusterClient::new(context));
+        let mut cluster = BlockingClient::with_client(client, options.unwrap()).unwrap();
         assert_eq!(cluster.request(b"2").unwrap(), [0; 2]);
         cluster.close();
         drop(stopper);

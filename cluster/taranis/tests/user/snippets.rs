@@ -93,7 +93,7 @@ fn request_in_a_loop(context: ClusterContext) -> Result<(), Box<dyn Error>> {
 }
 
 fn request_exactly_once(context: ClusterContext) -> Result<(), Box<dyn Error>> {
-    let client = ClusterClient::new(context)?.exactly_once();
+    let client = ClusterClient::new(context)?;
     let mut cluster = BlockingClient::with_client(SharedClient::from_env()?, client)?;
     match cluster.request(b"add 1") {
         Ok(answer) => println!("applied once: {answer:?}"),

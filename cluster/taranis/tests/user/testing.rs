@@ -9,7 +9,7 @@ use taranis::{
         QueryError, QueryOptions, Rejection, Role, ServiceError, Snapshot, SnapshotReader,
         SnapshotWriter,
     },
-    testing::{Failure, FailureKind, Rng, ServiceTest},
+    testing::{Failure, FailureKind, Rng, ServiceTest, TestClient, TestCluster},
 };
 
 /// What is wrong or unusual about a [`Store`].
@@ -302,7 +302,8 @@ fn a_script_covers_rejections_timers_partitions_and_an_installed_snapshot() {
 fn a_custom_client_learns_of_possible_loss_after_a_new_leader_and_a_new_session()
 -> Result<(), Failure> {
     test_of(Quirk::None).run(|cluster| {
-        let mut cluster_client = ClusterClient::new(cluster.client_context()).unwrap();
+        let cluster_client = ClusterClient::new(cluster.client_context()).unwrap();
+        let mut cluster_client = cluster_client.at_least_once();
         let (mut has_offered, mut has_new_leader, mut has_reconnected) = (false, false, false);
         cluster.start_client(move |aeron, now| {
             has_offered = has_offered || cluster_client.offer(b"a=1", now).is_ok();
@@ -360,9 +361,15 @@ fn a_script_queries_any_member_and_learns_why_a_query_fails() {
 }
 
 #[test]
-fn an_exactly_once_client_is_answered_across_faults() {
+fn every_client_is_answered_once_across_faults() {
+    for connect in [TestCluster::connect, TestCluster::connect_exactly_once] {
+        is_answered_once_across_faults(connect);
+    }
+}
+
+fn is_answered_once_across_faults(connect: fn(&mut TestCluster) -> Result<TestClient, Failure>) {
     let tested = test_of(Quirk::None).with_seeds([1]).run(|cluster| {
-        let client = cluster.connect_exactly_once()?;
+        let client = connect(cluster)?;
         for writes in 1..=4 {
             cluster.inject_fault()?;
             assert_eq!(cluster.request(client, "key=value")?, b"stored");

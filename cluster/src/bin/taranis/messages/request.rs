@@ -5,7 +5,7 @@ use std::{ffi::OsString, process::ExitCode};
 use clap::Args;
 use taranis_cluster::{
     __private::{Connection, SessionFlags},
-    client::{ClusterError, Level, Querier, QueryOptions, Requester},
+    client::{ClusterClient, ClusterError, Level, QueryOptions},
     command_line::number,
     node::NodeError,
 };
@@ -23,8 +23,8 @@ const AUCTION_HINT: &str =
 /// Send requests to a clustered service, and print its responses.
 ///
 /// The requests are the arguments, or else the lines of standard input. The service must answer
-/// each with one message. A request is sent again after a change of leader, so it may be applied
-/// twice, unless you give --exactly-once. Without endpoints, the cluster is 0=localhost:9002.
+/// each with one message. No request is applied twice: if the cluster cannot tell what became of one
+/// after a change of leader, the command fails. Without endpoints, the cluster is 0=localhost:9002.
 ///
 /// With --query, each message is a query, which reads the service's state without a write to the
 /// log.
@@ -38,10 +38,13 @@ pub(crate) struct Request {
     messages: Vec<OsString>,
     #[command(flatten)]
     session: SessionFlags,
-    /// Never apply a request twice, and open a new session if the session ends. The members must
-    /// run Taranis.
+    /// Send nothing to a cluster that could not tell what became of a request, such as Aeron's.
     #[arg(long)]
     exactly_once: bool,
+    /// Send an unanswered request again after a change of leader or session, so that it may be applied
+    /// twice.
+    #[arg(long, conflicts_with = "exactly_once")]
+    at_least_once: bool,
     #[command(flatten)]
     query: QueryFlags,
     #[command(flatten)]
@@ -83,20 +86,16 @@ impl Request {
             .session
             .plan(self.exactly_once || self.query.member.is_some())?;
         let input = Input::open(&self.messages, self.format)?;
-        plan.with_session(self.exactly_once, |requester, connection| {
-            let querier = Querier::new(&plan.context);
-            self.converse(
-                input,
-                requester,
-                querier,
-                connection,
-                &|error| match error {
-                    ClusterError::Unanswered { .. } => {
-                        plan.fault(format!("{error}. {AUCTION_HINT}"))
-                    }
-                    _ => plan.fault(error),
-                },
-            )
+        let options = |client: ClusterClient| match (self.exactly_once, self.at_least_once) {
+            (true, _) => client.exactly_once(),
+            (_, true) => client.at_least_once(),
+            _ => client,
+        };
+        plan.with_client(options, |client, connection| {
+            self.converse(input, client, connection, &|error| match error {
+                ClusterError::Unanswered { .. } => plan.fault(format!("{error}. {AUCTION_HINT}")),
+                _ => plan.fault(error),
+            })
         })
     }
 
@@ -104,8 +103,7 @@ impl Request {
     fn converse(
         &self,
         mut input: Input,
-        requester: &mut Requester,
-        mut querier: Querier,
+        client: &mut ClusterClient,
         connection: &mut Connection,
         fault: &impl Fn(ClusterError) -> NodeError,
     ) -> Result<(), NodeError> {
@@ -117,8 +115,8 @@ impl Request {
                 match input.poll()? {
                     Next::Message(request) => {
                         match self.query.options() {
-                            Some(options) => querier.begin(options, &request, Now::read()),
-                            None => requester.begin(&request, Now::read()),
+                            Some(options) => client.begin_query(options, &request, Now::read()),
+                            None => client.begin(&request, Now::read()),
                         }
                         is_waiting = true;
                         connection.pause(1)?;
@@ -127,10 +125,11 @@ impl Request {
                     Next::End => return Ok(()),
                 }
             }
-            let response = match requester.poll(Now::read()).map_err(fault)? {
+            let polled = client.poll(connection.client.aeron(), Now::read(), |_| {});
+            let response = match polled.map_err(fault)? {
                 Some(response) => Some(response),
                 None => {
-                    let answer = querier.poll(requester.session(), Now::read());
+                    let answer = client.poll_query(Now::read());
                     answer.map_err(fault)?.map(|answer| answer.bytes)
                 }
             };

@@ -55,7 +55,8 @@ use taranis_transport::{
 use self::{
     fixtures::{
         actors::{
-            Calls, Closure, Counting, LENGTH, Link, Script, Shared, agent, asker, caller, streamer,
+            Calls, Closure, Counting, LENGTH, Link, Script, Shared, agent, asker, caller,
+            resending_client, streamer,
         },
         fixture::{Fixture, extends},
         ledger::{Ledger, Load, add_counters, mix, words},
@@ -90,7 +91,7 @@ use super::{
 use crate::{
     client::{
         ClientEvent, ClusterClient, ClusterContext, ClusterError, ClusterSession, Connect, Egress,
-        Level, QueryOptions, Requester,
+        Level, QueryOptions,
     },
     consensus::{
         codecs::{SessionMessageHeader, callers::AnswersRecord, log::NewLeadershipTermEvent},

@@ -97,11 +97,12 @@ impl TallyClient {
             client_name: "tally".to_owned(),
             ..context
         };
-        let mut cluster_client =
-            ClusterClient::new(context).expect("the simulated channels are valid");
-        if options.is_exactly_once {
-            cluster_client = cluster_client.exactly_once();
-        }
+        let cluster_client = ClusterClient::new(context).expect("the simulated channels are valid");
+        let cluster_client = if options.is_exactly_once {
+            cluster_client.exactly_once()
+        } else {
+            cluster_client.at_least_once()
+        };
         let ((allow, allowances), (tell, news)) = (channel(), channel());
         let client = Self {
             aeron,

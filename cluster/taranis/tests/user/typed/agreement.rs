@@ -268,6 +268,12 @@ fn no_message_goes_to_a_new_cluster_at_the_same_endpoints_before_a_comparison() 
     let (_node, client) = start_with(&place, Typed::<Own>::default());
     let mut gateway = new_gateway::<Own>(&client, &place);
     assert_eq!(send(&mut gateway, Order::Deposit(1)), Ok(1));
+    // A client that has not noticed the loss sends this to the old cluster, and does not send it again.
+    let text = run("request");
+    assert!(
+        text.contains(MOVED) || text.contains("not sent again"),
+        "{text}"
+    );
     for step in ["request", "request", "query", "event"] {
         let text = run(step);
         assert!(text.contains(MOVED), "{step}: {text}");

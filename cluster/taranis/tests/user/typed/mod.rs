@@ -15,6 +15,7 @@ mod matrix;
 mod members;
 mod polled_clients;
 mod released_shapes;
+mod repeats;
 mod sizes;
 mod zeros;
 

@@ -36,6 +36,40 @@ fn a_closed_client_frees_its_place_at_once_and_a_vanished_one_keeps_it() {
     expect_refusal(&client, &mut stage, "cluster.max_callers");
 }
 
+/// Gives the puppet a new client without options, and drops the old one without a word.
+fn replace_by_plain(client: &Puppet, context: ClusterContext) {
+    let new = ClusterClient::new(context).unwrap();
+    client.order(move |hand, _| hand.client = Some(new));
+}
+
+#[test]
+fn a_plain_client_without_a_place_is_served_but_sends_nothing_twice() {
+    let (mut stage, client, leader) = started(|it| it.callers.max_callers = 1);
+    client.ask(&mut stage, 1, 1);
+    replace_by_plain(&client, context(&stage));
+    client.ask(&mut stage, 2, 2);
+    stage.lose_egress();
+    client.begin_and_commit(&mut stage, Tally::request(3, false, 0));
+    stage.kill(leader);
+    stage.mend_wire();
+    let outcome = client.outcome(&mut stage);
+    let is_unknown = matches!(outcome, Err(ClusterError::OutcomeUnknown));
+    assert!(is_unknown, "{outcome:?}");
+    client.ask(&mut stage, 4, 4);
+}
+
+#[test]
+fn a_plain_client_takes_no_place_before_its_first_request() {
+    let (mut stage, client, _) = started(|it| it.callers.max_callers = 2);
+    client.ask(&mut stage, 1, 1);
+    replace_by_plain(&client, context(&stage));
+    stage.run_for(500 * MS);
+    client.offer(Tally::request(2, false, 0));
+    stage.run_for(500 * MS);
+    replace(&client, &stage, false);
+    client.ask(&mut stage, 3, 3);
+}
+
 #[test]
 fn a_request_of_a_forgotten_client_expires_and_the_next_one_works() {
     let (mut stage, client, _) = started(|it| {

@@ -7,11 +7,15 @@ use super::*;
 enum Mode {
     Plain,
     PlainOnOneSession,
+    /// It begins with a session that is already open.
+    PlainFromSession,
+    /// The cluster's rules are not strict.
+    PlainUncounted,
+    AtLeastOnce,
+    AtLeastOnceOnOneSession,
     ExactlyOnce,
     ExactlyOnceOnOneSession,
     Window,
-    Requester,
-    ExactlyOnceRequester,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -31,6 +35,7 @@ enum News {
     /// A response, with the number of messages that the service had applied.
     Answer(i64),
     ResponseLost,
+    OutcomeUnknown,
     Reconnected {
         resends_request: bool,
     },
@@ -39,7 +44,6 @@ enum News {
 
 enum Client {
     Connecting,
-    Requester(Box<Requester>),
     Current(Box<ClusterClient>),
     Closed,
 }
@@ -60,21 +64,10 @@ impl Application {
         let answered = |bytes: &[u8]| tell(News::Answer(Tally::decode(bytes).unwrap().sum));
         let reconnected = |resends_request| tell(News::Reconnected { resends_request });
         match (&mut self.client, self.mode) {
-            (Client::Connecting, mode) => {
-                let session = link.connect.poll(&link.aeron, now)?;
-                self.client = match (session.map(Requester::from), mode) {
-                    (None, _) => return Ok(()),
-                    (Some(it), Mode::Requester) => Client::Requester(Box::new(it)),
-                    (Some(it), _) => Client::Requester(Box::new(it.exactly_once())),
-                };
-            }
-            (Client::Requester(client), _) => {
-                self.unsent.take().inspect(|it| client.begin(it, now));
-                let answer = client.poll(now)?.map(<[u8]>::to_vec);
-                client
-                    .take_reconnection()
-                    .inspect(|it| reconnected(it.resends_request));
-                answer.inspect(|it| answered(it));
+            (Client::Connecting, _) => {
+                if let Some(session) = link.connect.poll(&link.aeron, now)? {
+                    self.client = Client::Current(Box::new(session.into()));
+                }
             }
             (Client::Current(client), mode) => {
                 let has_window = matches!(mode, Mode::Window);
@@ -89,8 +82,10 @@ impl Application {
                     ClientEvent::Reconnected(it) => reconnected(it.resends_request),
                     _ => {}
                 };
-                let answer = client.poll(&link.aeron, now, handler)?;
-                answer.inspect(|it| answered(it));
+                match client.poll(&link.aeron, now, handler) {
+                    Err(ClusterError::OutcomeUnknown) => tell(News::OutcomeUnknown),
+                    polled => polled?.into_iter().for_each(answered),
+                }
             }
             (Client::Closed, _) => {}
         }
@@ -102,12 +97,14 @@ fn start(stage: &mut Stage, mode: Mode) -> (Sender<i64>, Receiver<News>) {
     let (context, ids, news) = (context(stage), channel(), channel());
     let client = ClusterClient::new(context.clone()).unwrap();
     let client = match mode {
-        Mode::Plain => Some(client),
+        Mode::Plain | Mode::PlainUncounted => Some(client),
+        Mode::AtLeastOnce => Some(client.at_least_once()),
+        Mode::AtLeastOnceOnOneSession => Some(client.at_least_once().without_reconnection()),
         Mode::PlainOnOneSession => Some(client.without_reconnection()),
         Mode::ExactlyOnce => Some(client.exactly_once()),
         Mode::ExactlyOnceOnOneSession => Some(client.exactly_once().without_reconnection()),
         Mode::Window => Some(client.with_window(4)),
-        Mode::Requester | Mode::ExactlyOnceRequester => None,
+        Mode::PlainFromSession => None,
     };
     let mut application = Application {
         mode,
@@ -169,6 +166,12 @@ fn cross_with_all_losses(mode: Mode, with_session: &[News], without_session: &[N
     for loss in [LeaderDies, ClientIsCutOff, MajorityIsAway, ClusterRestarts] {
         let mut stage = stage();
         stage.set = |it| it.cluster.context.session_timeout = Nanos(1_000_000_000);
+        if matches!(mode, Mode::PlainUncounted) {
+            stage.set = |it| {
+                it.cluster.context.session_timeout = Nanos(1_000_000_000);
+                it.cluster.context.rules = Rules::Mixed;
+            };
+        }
         stage.set_client = |it| it.driver.image_liveness_timeout = Nanos(2_000_000_000);
         stage.start_all();
         let (ids, news) = start(&mut stage, mode);
@@ -187,7 +190,11 @@ fn cross_with_all_losses(mode: Mode, with_session: &[News], without_session: &[N
             LeaderDies => with_session,
             ClientIsCutOff | MajorityIsAway | ClusterRestarts => without_session,
         };
-        assert_eq!(outcome(&mut stage, &news), expected, "{mode:?} {loss:?}");
+        let mut reported = outcome(&mut stage, &news);
+        if reported.len() < expected.len() {
+            reported.push(stage.receive("the new session is reported", &news));
+        }
+        assert_eq!(reported, expected, "{mode:?} {loss:?}");
 
         let applied = match expected.last() {
             Some(News::Closed) => continue,
@@ -206,14 +213,24 @@ fn every_kind_of_client_keeps_its_promise_after_every_loss() {
     let (once, twice) = (Answer(2), Answer(3));
     let [kept, resent] = [false, true].map(|resends_request| Reconnected { resends_request });
     for (mode, with_session, without_session) in [
-        (Mode::Plain, twice, &[resent, twice][..]),
-        (Mode::PlainOnOneSession, twice, &[Closed]),
-        (Mode::Requester, twice, &[Closed]),
+        (Mode::Plain, once, &[kept, once][..]),
+        (Mode::PlainOnOneSession, once, &[Closed]),
+        (Mode::PlainFromSession, once, &[kept, once]),
+        (Mode::AtLeastOnce, twice, &[resent, twice]),
+        (Mode::AtLeastOnceOnOneSession, twice, &[Closed]),
         (Mode::ExactlyOnce, once, &[kept, once]),
         (Mode::ExactlyOnceOnOneSession, once, &[Closed]),
-        (Mode::ExactlyOnceRequester, once, &[kept, once]),
         (Mode::Window, ResponseLost, &[kept, ResponseLost]),
     ] {
         cross_with_all_losses(mode, &[with_session], without_session);
     }
+}
+
+#[test]
+fn a_request_is_not_sent_again_after_any_loss_if_the_cluster_does_not_count() {
+    let kept = News::Reconnected {
+        resends_request: false,
+    };
+    let unknown = News::OutcomeUnknown;
+    cross_with_all_losses(Mode::PlainUncounted, &[unknown], &[unknown, kept]);
 }

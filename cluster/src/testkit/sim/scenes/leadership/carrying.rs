@@ -204,7 +204,7 @@ fn nothing_is_carried_over_unless_carry_over_is_set() {
     assert_eq!(stream.doubts.get(), 1);
 }
 
-/// A `Requester` resends its request after a leader change, so the session must not send it to the
+/// This client resends its request after a leader change, so the session must not send it to the
 /// new leader as well.
 #[test]
 fn a_session_does_not_carry_over_a_request_that_is_resent() {

@@ -189,7 +189,7 @@ fn strict(counting: Counting) -> Service {
 /// A client that makes six requests. Every other one, starting with the first, is too short for the
 /// service.
 fn careless(mut link: Link, done: Shared) -> impl Agent {
-    let mut requester: Option<Requester> = None;
+    let mut client: Option<ClusterClient> = None;
     Closure("careless", move |cycle| {
         let now = cycle.now;
         if done.get() == 6 {
@@ -197,8 +197,8 @@ fn careless(mut link: Link, done: Shared) -> impl Agent {
         }
         cycle.wake.at(now.mono_ns + 200_000);
         let is_short = || done.get() % 2 == 0;
-        let requester = if let Some(requester) = &mut requester {
-            match requester.poll(now) {
+        let client = if let Some(client) = &mut client {
+            match client.poll(&link.aeron, now, |_| {}) {
                 Ok(None) => return WorkStatus::Worked(0),
                 Ok(Some(_)) => assert!(!is_short()),
                 Err(ClusterError::Unanswerable { detail }) if is_short() => {
@@ -207,13 +207,13 @@ fn careless(mut link: Link, done: Shared) -> impl Agent {
                 Err(error) => panic!("{error}"),
             }
             done.add(1);
-            requester
+            client
         } else if let Some(session) = link.connect.poll(&link.aeron, now).unwrap() {
-            requester.insert(session.into())
+            client.insert(resending_client(session))
         } else {
             return WorkStatus::Worked(0);
         };
-        requester.begin(if is_short() { &[0; 7] } else { &[0; 8] }, now);
+        client.begin(if is_short() { &[0; 7] } else { &[0; 8] }, now);
         WorkStatus::Worked(1)
     })
 }

@@ -1,6 +1,8 @@
 //! Tests of a client that reads the events of several leaders late (08 §4.5, 09 §7), and of its
 //! requests to those leaders.
 
+mod aeron_leaders;
+
 use std::iter;
 
 use taranis_runtime::{
@@ -14,7 +16,7 @@ use super::{ClusterSession, SessionInfo, State};
 use crate::{
     client::{
         context::ClusterContext, egress::Egress, endpoints::Endpoints, error::ClusterError,
-        requester::Requester,
+        non_blocking::ClusterClient,
     },
     consensus::codecs::{
         EventCode, SessionMessageHeader,
@@ -30,7 +32,7 @@ const EGRESS: i32 = 102;
 const ID: i64 = 9;
 
 struct World {
-    requester: Requester,
+    client: ClusterClient,
     aeron: Aeron,
     /// The egress publication of each scripted leader.
     leaders: Vec<ExclusivePublication>,
@@ -39,12 +41,21 @@ struct World {
 }
 
 impl World {
-    /// Creates a session in term 4, with `leaders` scripted leaders.
+    /// Creates a session in term 4, with `leaders` scripted leaders. Its client resends requests.
     fn new(test: &str, leaders: usize) -> Self {
         Self::with(test, leaders, false)
     }
 
     fn with(test: &str, leaders: usize, carry_over: bool) -> Self {
+        Self::with_options(test, leaders, carry_over, ClusterClient::at_least_once)
+    }
+
+    fn with_options(
+        test: &str,
+        leaders: usize,
+        carry_over: bool,
+        options: fn(ClusterClient) -> ClusterClient,
+    ) -> Self {
         let fresh = FreshDir::in_shm(test);
         let (mut turns, aeron) = TestDriver::start(&fresh);
         let egress = aeron.async_add_subscription(IPC, EGRESS, ImageHandlers::default());
@@ -75,12 +86,20 @@ impl World {
         let settings = (context, Endpoints::parse("").unwrap());
         let session = ClusterSession::new(aeron.clone(), settings, (ingress, egress), opened);
         Self {
-            requester: session.into(),
+            client: options(ClusterClient::from(session).without_reconnection()),
             aeron,
             leaders,
             turns,
             _fresh: fresh,
         }
+    }
+
+    fn session(&mut self) -> &mut ClusterSession {
+        self.client.session().unwrap()
+    }
+
+    fn poll_request(&mut self, now: Now) -> Result<Option<&[u8]>, ClusterError> {
+        self.client.poll(&self.aeron, now, |_| {})
     }
 
     fn say(&mut self, leader: usize, message: &impl Message) {
@@ -121,7 +140,7 @@ impl World {
         let mut term_ids = Vec::new();
         loop {
             self.turns.turn();
-            let polled = self.requester.session().poll(Now::read(), |egress| {
+            let polled = self.session().poll(Now::read(), |egress| {
                 if let Egress::NewLeader {
                     leadership_term_id, ..
                 } = egress
@@ -142,7 +161,7 @@ fn a_close_event_that_arrives_with_a_new_leader_event_is_not_lost() {
     world.lead(1, 5);
     world.close(1, 5);
     world.poll();
-    let state = world.requester.session().state();
+    let state = world.session().state();
     assert!(matches!(state, State::Closed { .. }), "{state:?}");
 }
 
@@ -159,22 +178,16 @@ fn a_session_retries_while_the_request_queue_of_the_conductor_is_full() {
     let counter = || world.aeron.async_add_counter(1_999, &[], "one of many");
     let _requests: Vec<_> = iter::from_fn(|| counter().ok()).collect();
     for _ in 0..3 {
-        world.requester.session().poll(Now::read(), |_| {}).unwrap();
+        world.session().poll(Now::read(), |_| {}).unwrap();
     }
-    assert_eq!(
-        world.requester.session().state(),
-        State::AwaitNewLeaderConnection
-    );
+    assert_eq!(world.session().state(), State::AwaitNewLeaderConnection);
     for _ in 0..CYCLES_MAX {
         world.poll();
-        if world.requester.session().state() == State::Connected {
+        if world.session().state() == State::Connected {
             return;
         }
     }
-    panic!(
-        "it never asks again: {:?}",
-        world.requester.session().state()
-    );
+    panic!("it never asks again: {:?}", world.session().state());
 }
 
 #[test]
@@ -184,7 +197,7 @@ fn the_later_of_two_new_leaders_is_followed_whatever_the_order_of_their_events()
         world.lead(first, 5);
         world.lead(second, 6);
         let term_ids = world.poll();
-        let session = world.requester.session();
+        let session = world.session();
         let followed = (session.leadership_term_id(), session.leader_member_id());
         assert_eq!(followed, (6, second as i32), "{term_ids:?}");
         assert!(term_ids.is_sorted(), "{term_ids:?}");
@@ -200,7 +213,7 @@ fn a_close_event_from_a_deposed_leader_is_ignored() {
     world.poll();
     world.close(0, 4);
     world.poll();
-    let state = world.requester.session().state();
+    let state = world.session().state();
     assert!(!matches!(state, State::Closed { .. }), "{state:?}");
 }
 
@@ -253,7 +266,7 @@ fn a_client_waits_250_ms_for_the_final_handover_notice_of_the_old_leader() {
     };
     world.say(0, &announcement);
     world.lead(1, 5);
-    let (session, mut now) = (world.requester.session(), Now::read());
+    let (session, mut now) = (world.session(), Now::read());
     for (after_ms, term) in [(0, 4), (249, 4), (2, 5)] {
         now.mono_ns += after_ms * 1_000_000;
         for _ in 0..3 {
@@ -280,7 +293,7 @@ fn the_handler_of_a_leader_change_learns_whether_messages_may_be_lost() {
         world.lead(1, 5);
         let mut loss_flags = Vec::new();
         for _ in 0..3 {
-            let session = world.requester.session();
+            let session = world.session();
             let polled =
                 session.poll_events(Now::read(), |event| loss_flags.push(event.may_have_lost()));
             polled.unwrap();
@@ -298,7 +311,10 @@ struct RequestFixture {
 
 impl RequestFixture {
     fn new(test: &str) -> Self {
-        let mut world = World::new(test, 2);
+        Self::of(World::new(test, 2))
+    }
+
+    fn of(mut world: World) -> Self {
         let ingress = world
             .aeron
             .async_add_subscription(IPC, 101, ImageHandlers::default());
@@ -311,7 +327,7 @@ impl RequestFixture {
     }
 
     fn ask(&mut self, term: i64, request: &str) {
-        self.world.requester.begin(request.as_bytes(), self.now);
+        self.world.client.begin(request.as_bytes(), self.now);
         self.await_ingress(&framed(term, request));
     }
 
@@ -336,7 +352,7 @@ impl RequestFixture {
     }
 
     fn poll(&mut self) -> Result<Option<&str>, ClusterError> {
-        let answer = self.world.requester.poll(self.now)?;
+        let answer = self.world.poll_request(self.now)?;
         Ok(answer.map(|bytes| str::from_utf8(bytes).unwrap()))
     }
 }
@@ -393,7 +409,7 @@ fn requests_go_on_under_another_leader_of_the_same_term() {
         asking.world.lead(1, 4);
         if has_timed_out {
             asking.poll().unwrap();
-            asking.world.requester.begin(b"two", asking.now);
+            asking.world.client.begin(b"two", asking.now);
         }
         let request = if has_timed_out { "two" } else { "one" };
         asking.await_ingress(&framed(4, request));
@@ -430,16 +446,18 @@ fn an_answer_is_found_among_other_messages_and_none_of_them_is_lost() {
         asking.answer(0, text);
     }
     let mut seen = Vec::new();
-    let answer = asking.world.requester.poll_matching(asking.now, |message| {
+    let is_answer = |message: &[u8]| {
         seen.extend_from_slice(message);
         message == b"ONE"
-    });
+    };
+    let World { client, aeron, .. } = &mut asking.world;
+    let answer = client.poll_matching(aeron, asking.now, is_answer, |_| {});
     assert_eq!(answer.unwrap().unwrap(), b"ONE");
     assert_eq!(seen, b"news ONE more");
 }
 
 #[test]
-fn an_idle_requester_sends_a_keep_alive_once_a_second() {
+fn an_idle_client_sends_a_keep_alive_once_a_second() {
     let mut asking = RequestFixture::new("request-alive");
     asking.ask(4, "one");
     let alive = SessionKeepAlive {
@@ -462,12 +480,12 @@ fn a_request_that_is_too_long_is_refused_and_later_ones_allocate_nothing() {
     asking.ask(4, "one");
     asking.answer(0, "ONE");
     asking.poll().unwrap();
-    asking.world.requester.begin(&[0; 9_000], asking.now);
+    asking.world.client.begin(&[0; 9_000], asking.now);
     let refused = asking.poll().unwrap_err().to_string();
     assert!(refused.contains("9000 bytes: at most 8160"), "{refused}");
     let answer = framed(4, "TWO");
     let made = allocations(|| {
-        asking.world.requester.begin(b"two", asking.now);
+        asking.world.client.begin(b"two", asking.now);
         assert_eq!(asking.poll().unwrap(), None);
         asking.world.leaders[0].offer(&answer).unwrap();
         assert_eq!(asking.poll().unwrap(), Some("TWO"));
@@ -480,10 +498,10 @@ fn a_session_whose_aeron_client_is_closed_names_the_media_driver() {
     let mut world = World::new("client-driver-gone", 1);
     world.aeron.close();
     world.turns.turn();
-    let polled = world.requester.session().poll(Now::read(), |_| {});
+    let polled = world.session().poll(Now::read(), |_| {});
     let error = polled.unwrap_err().to_string();
     assert!(error.contains("media driver"), "{error}");
-    let state = world.requester.session().state();
+    let state = world.session().state();
     assert!(matches!(state, State::Closed { .. }), "{state:?}");
 }
 
@@ -518,9 +536,9 @@ fn a_request_is_not_sent_again_while_the_old_leaders_answer_is_unread() {
         let mut ingress = world.turns.wait(ingress.unwrap());
         let turn = |world: &mut World| {
             (0..10).for_each(|_| world.turns.turn());
-            world.requester.poll(Now::read()).unwrap().is_some()
+            world.poll_request(Now::read()).unwrap().is_some()
         };
-        world.requester.begin(b"once", Now::read());
+        world.client.begin(b"once", Now::read());
         // Each poll starts at a different image, so vary the number of polls to cover both reading
         // orders.
         (0..=delay).for_each(|_| assert!(!turn(&mut world)));
@@ -550,7 +568,7 @@ fn a_request_is_not_sent_again_while_the_old_leaders_answer_is_unread() {
 fn a_session_counts_offers_and_admin_requests_but_no_requests_or_keep_alives() {
     let mut asking = RequestFixture::new("client-offered");
     asking.ask(4, "one");
-    let (session, now) = (asking.world.requester.session(), asking.now);
+    let (session, now) = (asking.world.session(), asking.now);
     session.keep_alive(now).unwrap();
     session.offer(&[0; 9_000], now).unwrap_err();
     assert_eq!(session.offered, 0);
