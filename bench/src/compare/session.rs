@@ -275,6 +275,10 @@ impl<'a> Session<'a> {
                     )?,
                     _ => contender.measure(&command, timeout, on_steady)?,
                 };
+                // A pause of the machine can outlast a quick measurement.
+                if sample.messages == 0 && !is_quick {
+                    return Err(BenchError::Failed("no message was measured".to_owned()));
+                }
                 cost.pauses = watch.and_then(PauseWatch::finish);
                 let (sample, cost) = match row.metric {
                     Metric::Cpu => sample.of_shares(cost),

@@ -23,7 +23,7 @@ use super::{
     schedule::{BURSTS, LONGEST_NS, RATES},
     sender::Sender,
     stages::{self, StageWatch, Stages},
-    step::Verdict,
+    step::NoResponse,
     workload::Workload,
 };
 use crate::{
@@ -124,7 +124,8 @@ impl Load {
     /// Measures each rate, and reports the results. It also reports them after a failure or a signal.
     ///
     /// # Errors
-    /// Fails for invalid flags, if the session ends, or if the service does not answer as it must.
+    /// Fails for invalid flags, if the session ends, if the service does not answer as it must, or if a
+    /// rate has no response.
     pub fn run(&self, cli: CliOutput) -> Result<(), BenchError> {
         let (schedules, idle) = (self.schedules()?, idle_strategy(&self.idle)?);
         let mut plan = self.session.plan(false)?;
@@ -216,13 +217,28 @@ impl Load {
             let stages = stages.finish(|why| cli.note(why));
             results.stages.push((rate, stages));
             results.pauses.push((rate, pauses));
-            if results.sweep.finish(recorder)?.step.verdict() == Verdict::AllRejected {
-                cli.note(match self.hex {
-                    true => "every request was rejected. Check that each line is a request in the service's encoding, that its version is active, and that the service has the state that it needs",
-                    false => "every request was rejected. Each line is sent as text; if the file has hexadecimal digits, add --hex",
-                });
-            }
+            let missing = results.sweep.finish(recorder)?.step.no_response();
+            sent?;
+            return missing.map_or(Ok(()), |why| Err(self.without_response(rate, why)));
         }
         sent
+    }
+
+    /// Returns the error for a rate whose figures say nothing about the service's work.
+    fn without_response(&self, rate: u64, why: NoResponse) -> BenchError {
+        let text = match why {
+            NoResponse::OnlyRejections if self.hex => {
+                "every request was rejected. Check that each line is a request in the service's \
+                 encoding, that its version is active, and that the service has the state that it needs"
+            }
+            NoResponse::OnlyRejections => {
+                "every request was rejected. Each line is sent as text; if the file has hexadecimal \
+                 digits, add --hex"
+            }
+            NoResponse::NoReply => {
+                "no request had a reply after the warm-up. Check the cluster with `taranis cluster status`"
+            }
+        };
+        BenchError::Failed(format!("--rate {rate}: {text}"))
     }
 }

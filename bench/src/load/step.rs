@@ -31,6 +31,8 @@ pub(super) struct Step {
     counts: [u64; 3],
     /// The number of replies that have arrived during the measurement.
     responses: u64,
+    /// The number of messages of the warm-up with each outcome that have got it after the warm-up.
+    late_counts: [u64; 3],
     last_response_ns: u64,
     last_send_ns: u64,
     /// For each failover, the number of messages that were sent before it, and its time.
@@ -61,6 +63,13 @@ pub(super) enum Verdict {
     },
 }
 
+/// Why a rate has measured no work of the service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum NoResponse {
+    OnlyRejections,
+    NoReply,
+}
+
 impl Step {
     pub(super) fn new(schedule: Schedule) -> Self {
         Self {
@@ -72,6 +81,7 @@ impl Step {
             settled: VecDeque::with_capacity(OVERTAKING),
             counts: [0; 3],
             responses: 0,
+            late_counts: [0; 3],
             last_response_ns: 0,
             last_send_ns: 0,
             failovers: Vec::new(),
@@ -166,6 +176,8 @@ impl Step {
         if index >= self.measured.start {
             self.counts[outcome as usize] += 1;
             record(now_ns.saturating_sub(self.schedule.due_ns(index)));
+        } else if now_ns >= self.schedule.warmup_ns {
+            self.late_counts[outcome as usize] += 1;
         }
         true
     }
@@ -227,16 +239,27 @@ impl Step {
         self.sent.max(self.measured.start)..self.measured.end
     }
 
+    /// Says why the measurement has no response, if it has none. An overloaded cluster may spend all of
+    /// it on the messages of the warm-up, so those count if no other was sent.
+    pub(super) fn no_response(&self) -> Option<NoResponse> {
+        let counts = match self.sent > self.measured.start {
+            true => self.counts,
+            false => self.late_counts,
+        };
+        match [Outcome::Answered, Outcome::Rejected].map(|it| counts[it as usize]) {
+            [0, 0] => Some(NoResponse::NoReply),
+            [0, _] => Some(NoResponse::OnlyRejections),
+            _ => None,
+        }
+    }
+
     pub(super) fn verdict(&self) -> Verdict {
         let unsent = self.measured.end - self.unsent().start;
         let lost = self.count(Outcome::Lost);
         let is_late = self.last_response_ns > self.schedule.deadline_ns();
         if !self.has_ended {
             Verdict::Incomplete
-        } else if self.count(Outcome::Answered) == 0
-            && self.count(Outcome::Rejected) > 0
-            && lost == 0
-        {
+        } else if self.no_response() == Some(NoResponse::OnlyRejections) && lost == 0 {
             Verdict::AllRejected
         } else if unsent > 0 || lost > 0 || is_late {
             let late_ns = if is_late {
@@ -474,6 +497,34 @@ mod tests {
             step.verdict().to_string(),
             "not sustained: all were rejected"
         );
+    }
+
+    #[test]
+    fn a_rate_has_a_response_only_if_one_arrives_after_the_warm_up() {
+        use NoResponse::{NoReply, OnlyRejections};
+        use Outcome::{Answered, Lost, Rejected};
+        // A message is sent every `interval_ms`, and has its reply a little after the next one is due.
+        let run = |interval_ms: u64, outcome: fn(u64) -> Outcome| {
+            let mut step = Step::new(SCHEDULE);
+            for (index, ms) in (0..).zip((0..1_100).step_by(interval_ms as usize)) {
+                step.on_sent(ms * MS);
+                step.on_reply(index, outcome(index), (ms + 11) * MS, |_| {});
+            }
+            assert!(step.try_end(9_000 * MS, MS, |_| {}));
+            step.no_response()
+        };
+        // The warm-up has ten messages.
+        assert_eq!(run(10, |it| if it == 60 { Answered } else { Lost }), None);
+        let stops_accepting = run(10, |it| if it < 10 { Answered } else { Rejected });
+        assert_eq!(stops_accepting, Some(OnlyRejections));
+        let with_a_loss = run(10, |it| if it == 60 { Lost } else { Rejected });
+        assert_eq!(with_a_loss, Some(OnlyRejections));
+        let hangs = run(10, |it| if it < 10 { Answered } else { Lost });
+        assert_eq!(hangs, Some(NoReply));
+        // Under this much back pressure, only messages of the warm-up are sent.
+        assert_eq!(run(200, |_| Answered), None);
+        assert_eq!(run(200, |_| Rejected), Some(OnlyRejections));
+        assert_eq!(run(2_000, |_| Answered), Some(NoReply));
     }
 
     #[test]

@@ -395,26 +395,21 @@ fn idle_streams_and_sessions_are_opened_before_a_measurement() {
     }
 }
 
-#[test]
-fn a_contender_that_stalls_times_out_and_the_run_goes_on() {
-    let fresh = FreshDir::on_disk("compare-stall");
-    // The stand-ins for the C driver and client never answer. A shell writes them, because a file
-    // that this process had open for writing could be busy in another test's child.
-    let write = "printf '#!/bin/sh\\necho READY; while read x; do :; done\\n' > aeronmd; \
-                 cp aeronmd aeronc; chmod +x aeronmd aeronc";
+/// Runs a comparison that must fail, and returns its tables. Shell scripts stand in for the C driver and
+/// client, and run `answer` for each command.
+fn failed_beside_a_stand_in(answer: &str, arguments: &[&str]) -> String {
+    let fresh = FreshDir::on_disk("compare-stand-in");
+    let script = format!("#!/bin/sh\necho READY; while read x; do {answer}; done");
+    // A shell writes them, because a file that this process had open for writing could be busy in
+    // another test's child.
+    let write = "echo \"$0\" > aeronmd; cp aeronmd aeronc; chmod +x aeronmd aeronc";
     let mut shell = Command::new("sh");
-    let written = shell.args(["-c", write]).current_dir(fresh.path()).status();
-    assert!(written.unwrap().success());
+    shell.args(["-c", write, &script]).current_dir(fresh.path());
+    assert!(shell.status().unwrap().success());
     let output = Command::new(program())
-        .args([
-            "compare",
-            "udp-32",
-            "ipc-32-64k",
-            "--quick",
-            "--rounds",
-            "2",
-        ])
-        .args(["--timeout", "1", "--c"])
+        .arg("compare")
+        .args(arguments)
+        .arg("--c")
         .arg(fresh.path())
         .env_remove("TARANIS_REQUIRE_PEERS")
         .env("TARANIS_AERON_JAR", "/nowhere")
@@ -423,6 +418,28 @@ fn a_contender_that_stalls_times_out_and_the_run_goes_on() {
         .unwrap();
     let tables = text(&output.stdout);
     assert_eq!(output.status.code(), Some(1), "{tables}");
+    tables
+}
+
+#[test]
+#[ignore = "long"]
+fn a_measurement_without_a_message_is_a_failure_and_no_figure() {
+    let answer = "echo STEADY; echo DONE messages=0 bytes=0 elapsed_ns=1 total=0";
+    let tables = failed_beside_a_stand_in(answer, &["ipc-32-64k", "--rounds=1"]);
+    let failure = "Failed: ipc-32-64k, C driver, C client: no message was measured";
+    assert!(tables.contains(failure), "{tables}");
+}
+
+#[test]
+fn a_contender_that_stalls_times_out_and_the_run_goes_on() {
+    let arguments = [
+        "udp-32",
+        "ipc-32-64k",
+        "--quick",
+        "--rounds=2",
+        "--timeout=1",
+    ];
+    let tables = failed_beside_a_stand_in(":", &arguments);
     for row in ["udp-32", "ipc-32-64k"] {
         let failure = format!("Failed: {row}, C driver, C client: ");
         let mut lines = tables.lines().filter(|line| line.starts_with(&failure));

@@ -187,6 +187,7 @@ fn requests_from_a_file_are_paired_by_order_and_rejections_are_counted_apart() {
         "{notes}"
     );
     assert!(notes.contains("its version is active"), "{notes}");
+    assert_eq!(output.status.code(), Some(1), "{notes}");
 
     for (kind, timeout, expected) in [
         (ANSWERED_TWICE, "--timeout=80", "no request awaited one"),
@@ -206,6 +207,24 @@ fn requests_from_a_file_are_paired_by_order_and_rejections_are_counted_apart() {
     let output = load(&fresh, &endpoint, &[&long, "--hex"]);
     assert_eq!(output.status.code(), Some(2));
     assert!(text(&output.stderr).contains("line 2 has 200016 bytes; expected at most"));
+}
+
+#[test]
+fn a_sweep_fails_at_the_first_rate_whose_requests_are_all_rejected() {
+    let fresh = FreshDir::on_disk("load-rejected");
+    let (_node, endpoint) = only_member(&fresh, taranis("node"));
+    // The probe takes the first request, and the first rate the second.
+    let file = requests(&fresh, &[&[ANSWERED; 2][..], &[REJECTED; 100]].concat());
+    let output = load(&fresh, &endpoint, &[&file, "--hex", "--rate=20,21,22"]);
+    let (table, notes) = (text(&output.stdout), text(&output.stderr));
+    assert_eq!(output.status.code(), Some(1), "{notes}{table}");
+    assert!(
+        notes.contains("--rate 21: every request was rejected"),
+        "{notes}"
+    );
+    let rows = table.lines().filter(|it| it.contains("sustained"));
+    let answered: Vec<_> = rows.map(|it| counts(it)[0]).collect();
+    assert_eq!(answered, [1, 0], "{table}");
 }
 
 #[test]
@@ -321,6 +340,7 @@ fn fail_over(name: &str, flags: &[&str]) -> Option<[u64; 3]> {
             .args(["part", "node"])
             .args(member(&fresh, id, &members.join("|")))
             .args([format!("set=archive.{own}"), format!("set=cluster.{own}")])
+            .arg("set=encryption.mode=off")
             // With the benchmark's timeouts, a pause of this machine would cause an election.
             .arg("set=cluster.leader_heartbeat_timeout=10s")
             .arg("set=cluster.startup_canvass_timeout=20s");
