@@ -252,6 +252,12 @@ fn driver(channel: Channel, idle: IdleStrategy, dir: &Path) -> NodeSettings {
     settings
 }
 
+/// Returns the folder for temporary files on a disk. That is not `/tmp` by default, which is often in memory.
+pub(crate) fn disk_folder() -> PathBuf {
+    let chosen = env::var_os("TMPDIR").filter(|it| !it.is_empty());
+    chosen.map_or_else(|| "/var/tmp".into(), PathBuf::from)
+}
+
 /// A temporary directory, by default in shared memory if available. It is removed when dropped.
 pub(crate) struct ScratchDir(TempDir);
 
@@ -265,9 +271,9 @@ impl ScratchDir {
         }
     }
 
-    /// Creates a directory in the system's temporary directory instead of shared memory.
+    /// Creates a directory in [`disk_folder`] instead of shared memory.
     pub(crate) fn on_disk() -> Result<Self, BenchError> {
-        Self::make_in(&env::temp_dir())
+        Self::make_in(&disk_folder())
     }
 
     pub(crate) fn make_in(parent: &Path) -> Result<Self, BenchError> {

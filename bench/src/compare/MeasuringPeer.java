@@ -3,10 +3,11 @@
 //
 //   driver AERON_DIR
 //   archive AERON_DIR DIR CONTROL_CHANNEL
-//   node AERON_DIR DIR MEMBER MEMBERS SYNC_LEVEL
+//   node AERON_DIR DIR MEMBER MEMBERS SYNC_LEVEL [set=archive.record_checksum=CRC-32C]
 //   client AERON_DIR
 //
-// A node runs an echo service. A client reads one command per line, which describes a measurement.
+// An archive does not sync, and has no checksums. A node runs an echo service, and ignores the other
+// settings of Taranis. A client reads one command per line, which describes a measurement.
 // It prints STEADY after the warm-up, and DONE with the results.
 
 import io.aeron.Aeron;
@@ -17,6 +18,8 @@ import io.aeron.Subscription;
 import io.aeron.archive.Archive;
 import io.aeron.archive.ArchiveThreadingMode;
 import io.aeron.archive.ArchivingMediaDriver;
+import io.aeron.archive.checksum.Checksum;
+import io.aeron.archive.checksum.Checksums;
 import io.aeron.archive.client.AeronArchive;
 import io.aeron.cluster.ClusteredMediaDriver;
 import io.aeron.cluster.ConsensusModule;
@@ -36,6 +39,7 @@ import java.io.File;
 import java.io.InputStreamReader;
 import java.nio.ByteBuffer;
 import java.nio.ByteOrder;
+import java.util.List;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeUnit;
 
@@ -56,14 +60,17 @@ public class MeasuringPeer
                 break;
             case "archive":
                 try (ArchivingMediaDriver both = ArchivingMediaDriver.launch(
-                    new MediaDriver.Context().aeronDirectoryName(args[1]), archive(args[1], args[2], args[3])))
+                    new MediaDriver.Context().aeronDirectoryName(args[1]), archive(args[1], args[2], args[3], 0, null)))
                 {
                     stay();
                 }
                 break;
             case "node":
             case "default-node":
-                node(args[1], args[2], Integer.parseInt(args[3]), args[4], Integer.parseInt(args[5]), args[0].equals("node"));
+                final boolean hasChecksum = List.of(args).contains("set=archive.record_checksum=CRC-32C");
+                node(
+                    args[1], args[2], Integer.parseInt(args[3]), args[4], Integer.parseInt(args[5]),
+                    hasChecksum ? Checksums.crc32c() : null, args[0].equals("node"));
                 break;
             case "client":
                 serve(args[1]);
@@ -82,13 +89,20 @@ public class MeasuringPeer
         }
     }
 
-    static Archive.Context archive(final String aeronDirectory, final String directory, final String controlChannel)
+    /** Each replay verifies the checksum, as a replay of Taranis verifies its sector checksums. */
+    static Archive.Context archive(
+        final String aeronDirectory, final String directory, final String controlChannel, final int syncLevel,
+        final Checksum checksum)
     {
         return new Archive.Context()
             .aeronDirectoryName(aeronDirectory)
             .archiveDir(new File(directory, "archive"))
             .controlChannel(controlChannel)
             .replicationChannel("aeron:udp?endpoint=127.0.0.1:0")
+            .fileSyncLevel(syncLevel)
+            .catalogFileSyncLevel(syncLevel)
+            .recordChecksum(checksum)
+            .replayChecksum(checksum)
             .threadingMode(ArchiveThreadingMode.SHARED);
     }
 
@@ -98,7 +112,7 @@ public class MeasuringPeer
      */
     static void node(
         final String aeronDirectory, final String directory, final int member, final String members, final int syncLevel,
-        final boolean hasShortTerms) throws Exception
+        final Checksum checksum, final boolean hasShortTerms) throws Exception
     {
         final String archiveEndpoint = members.split("\\|")[member].split(",")[5];
         final int termLength = 4 * 1024 * 1024;
@@ -108,9 +122,8 @@ public class MeasuringPeer
             .controlResponseChannel("aeron:ipc?term-length=64k");
         final File clusterDirectory = new File(directory, "cluster");
         final MediaDriver.Context driver = new MediaDriver.Context().aeronDirectoryName(aeronDirectory);
-        final Archive.Context archive = archive(aeronDirectory, directory, "aeron:udp?endpoint=" + archiveEndpoint)
-            .catalogFileSyncLevel(syncLevel)
-            .fileSyncLevel(syncLevel);
+        final Archive.Context archive = archive(
+            aeronDirectory, directory, "aeron:udp?endpoint=" + archiveEndpoint, syncLevel, checksum);
         final ConsensusModule.Context module = new ConsensusModule.Context()
             .aeronDirectoryName(aeronDirectory)
             .clusterDir(clusterDirectory)

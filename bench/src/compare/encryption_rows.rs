@@ -1,10 +1,11 @@
-//! The scenarios with encryption. Each is compared with this build without encryption. Aeron and
-//! older builds have none, so they run unencrypted.
+//! The scenarios with encryption. Each is compared with this build without encryption. Aeron has
+//! none, so it runs unencrypted.
 
 use super::rows::{
     Row,
     Stage::{Cluster, Drivers, Embedded},
 };
+use crate::part::guarantees::Guarantees::Unsynced;
 
 pub(super) const THROUGHPUT: Row = Row::new(
     "encrypted-1344",
@@ -39,7 +40,7 @@ pub(super) const ROUND_TRIP: Row = Row::new(
 pub(super) const CLUSTER_1000: Row = Row::new(
     "encrypted-cluster-1000",
     "encrypted cluster, 32 B, 1,000/s",
-    Cluster(0),
+    Cluster(Unsynced),
     "rtt rate=1000 size=32 steady_ms=2000",
 )
 .with_floor("rtt rate=1000 steady_ms=2000")
@@ -49,7 +50,7 @@ pub(super) const CLUSTER_1000: Row = Row::new(
 pub(super) const CLUSTER_FLOOD: Row = Row::new(
     "encrypted-cluster-flood",
     "encrypted cluster, 32 B, flood",
-    Cluster(0),
+    Cluster(Unsynced),
     "throughput size=32 steady_ms=1000",
 )
 .encrypted()

@@ -7,16 +7,13 @@ use super::{
     system::Entrant,
     target::{Against::The, Bound::AtLeast, Figure::Rate, Target},
 };
+use crate::part::guarantees::Guarantees::Unsynced;
 
 const FLOOD: &[Entrant] = &[reference("taranis with plain writes", WRITE_FLOOD)];
 const RESPONSES: &[Entrant] = &[reference(
     "taranis with responses only",
     "rtt access=gateway case=send rate=1000 size=32 steady_ms=2000",
 )];
-const OWN_SERVICE: Setup = Setup {
-    needs_own_service: true,
-    ..Setup::COMMON
-};
 
 pub(super) const WINDOW_FLOOD: Row = row(
     "window-flood",
@@ -34,7 +31,10 @@ pub(super) const TYPED_FLOOD: Row = row(
         "throughput access=gateway case=untyped size=32 steady_ms=1000",
     )],
 )
-.with_targets("typed", &[Target(Rate, AtLeast(0.85), The(Reference))]);
+.with_targets(
+    "typed, unsynced",
+    &[Target(Rate, AtLeast(0.85), The(Reference))],
+);
 
 pub(super) const SLOW_CLIENT: Row = row(
     "slow-client",
@@ -67,7 +67,7 @@ pub(super) const OUTPUT_CATCH_UP: Row = row(
 pub(super) const OUTPUT_CONSUMERS: Row = Row {
     setup: Setup {
         settings: &["cluster.max_sessions=200"],
-        ..OWN_SERVICE
+        ..Setup::COMMON
     },
     ..row(
         "output-consumers",
@@ -99,9 +99,9 @@ const fn row(
         [b'r', ..] => super::request_rows::WRITES_1000,
         _ => WRITE_FLOOD,
     };
-    let row = Row::new(name, title, Cluster(0), command);
-    row.with_setup(OWN_SERVICE)
-        .with_floor(plain)
-        .with_further(reference)
-        .alone()
+    let row = Row {
+        needs_own_service: true,
+        ..Row::new(name, title, Cluster(Unsynced), command)
+    };
+    row.with_floor(plain).with_further(reference).alone()
 }

@@ -16,7 +16,10 @@ use super::{
         Target,
     },
 };
-use crate::chart::Chart;
+use crate::{
+    chart::Chart,
+    part::guarantees::Guarantees::{Level2, Unsynced},
+};
 
 const PROFILE: Setup = Setup {
     settings: &["tuning.low_latency=true"],
@@ -57,7 +60,7 @@ pub(super) const STALLS: Row = Row::new(
 pub(super) const LARGE_FLOOD: Row = Row::new(
     "cluster-flood-64k",
     "cluster, 64 KiB, flood, low-latency profile",
-    Stage::Cluster(0),
+    Stage::Cluster(Unsynced),
     "throughput size=65536 steady_ms=1000",
 )
 .with_setup(PROFILE);
@@ -68,7 +71,7 @@ pub(super) const AT_10K: Row = at_rate(
     "rtt rate=10000 size=288 warmup_ms=1000 steady_ms=2000",
 )
 .with_targets(
-    "three nodes that sleep",
+    "three unsynced nodes that sleep",
     &[
         Target(P50, Below(1.0), The(Java)),
         Target(P99, Below(1.0), The(Java)),
@@ -91,7 +94,7 @@ const MINUTE: &str = "rtt rate=100000 size=288 warmup_ms=1000 steady_ms=60000";
 pub(super) const TAIL: Row = Row::new(
     "cluster-tail",
     "cluster, 288 B, 100,000/s for a minute, default terms and segments",
-    Stage::Cluster(0),
+    Stage::Cluster(Unsynced),
     MINUTE,
 )
 .with_setup(Setup {
@@ -114,7 +117,7 @@ pub(super) const TAIL: Row = Row::new(
 
 const DIRECT: Setup = Setup {
     settings: &["archive.write_mode=direct"],
-    reference: Some(&[]),
+    reference: Some(&["archive.write_mode=buffered"]),
     ..Setup::COMMON
 };
 const BUFFERED: &str = "taranis with buffered writes";
@@ -122,7 +125,7 @@ const BUFFERED: &str = "taranis with buffered writes";
 pub(super) const DIRECT_1000: Row = Row::new(
     "direct-1000",
     "cluster on disk (level 2), direct writes, 32 B, 1,000/s",
-    Stage::Cluster(2),
+    Stage::Cluster(Level2),
     WRITES_1000,
 )
 .with_setup(DIRECT)
@@ -131,23 +134,24 @@ pub(super) const DIRECT_1000: Row = Row::new(
 pub(super) const DIRECT_FLOOD: Row = Row::new(
     "direct-flood",
     "cluster on disk (level 2), direct writes, 32 B, flood",
-    Stage::Cluster(2),
+    Stage::Cluster(Level2),
     WRITE_FLOOD,
 )
 .with_setup(DIRECT)
 .with_further(&[reference(BUFFERED, WRITE_FLOOD)])
 .alone();
 
-/// Draws the p50 and the p99 of these three rows against their rates, if any of them was measured.
-pub(super) fn chart_by_rate(outcomes: &[Outcome]) -> Option<String> {
-    let rows = [(1e4, AT_10K), (1e5, AT_100K), (3e5, AT_300K)];
+pub(super) const AT_RATES: [Row; 3] = [AT_10K, AT_100K, AT_300K];
+
+/// Draws the p50 and the p99 of three rows like [`AT_RATES`] against their rates, if any of them was measured.
+pub(super) fn chart_by_rate(outcomes: &[Outcome], rows: &[Row; 3]) -> Option<String> {
     let curve = |(label, column, figure)| {
-        let point = |(rate, row): &(f64, Row)| {
+        let point = |(row, rate): (&Row, f64)| {
             let outcome = outcomes.iter().find(|it| it.row.name == row.name)?;
             let entry = outcome.entries.iter().find(|it| it.column == column)?;
-            Some((*rate, Some(entry.figure(figure)?.median as u64)))
+            Some((rate, Some(entry.figure(figure)?.median as u64)))
         };
-        let points: Vec<_> = rows.iter().filter_map(point).collect();
+        let points: Vec<_> = rows.iter().zip([1e4, 1e5, 3e5]).filter_map(point).collect();
         (!points.is_empty()).then_some((label, points))
     };
     let curves = [
@@ -168,7 +172,7 @@ pub(super) const FAILOVER: Row = failover(
     LOADED,
 )
 .with_targets(
-    "the default timeouts",
+    "unsynced; the default timeouts",
     &[Target(MostRounds, AtMost(0.3e9), Nothing)],
 );
 pub(super) const FAILOVER_NAMES: Row = failover(
@@ -190,13 +194,13 @@ pub(super) const FAILOVER_IDLE_NAMES: Row = failover(
 .with_setup(WITH_HOSTNAMES);
 
 const fn at_rate(name: &'static str, title: &'static str, command: &'static str) -> Row {
-    Row::new(name, title, Stage::Cluster(0), command)
+    Row::new(name, title, Stage::Cluster(Unsynced), command)
         .with_floor(command)
         .with_metric(Metric::Time)
 }
 
 const fn failover(name: &'static str, title: &'static str, command: &'static str) -> Row {
-    Row::new(name, title, Stage::Cluster(0), command)
+    Row::new(name, title, Stage::Cluster(Unsynced), command)
         .with_setup(DEFAULT_TIMEOUTS)
         .with_floor("rtt rate=1000 steady_ms=400")
         .with_metric(Metric::Outage)

@@ -13,7 +13,7 @@ use taranis_transport::driver::encryption::EncryptionSettings;
 use super::{
     contender::Contender,
     production::volumes::Volumes,
-    programs::{self, Programs, java},
+    programs::{self, Programs, java, java_node},
     rows::{Setup, Stage},
     system::System,
 };
@@ -22,6 +22,7 @@ use crate::{
     error::BenchError,
     part::{
         cycles_file,
+        guarantees::Guarantees::{self, Synced, Unsynced},
         ports::{ClusterEndpoints, free_endpoints},
         production::{self, write_keys},
         site::{self, Membership},
@@ -35,8 +36,8 @@ const NODES: usize = 3;
 pub(super) struct Launch<'a> {
     programs: &'a Programs,
     system: System,
-    /// The settings of the scenario, of `--set` and of encryption if the system is this build of Taranis, and
-    /// otherwise none.
+    /// The settings of encryption and of the scenario if the system is a build of Taranis, followed by those of
+    /// `--set` if it is this build.
     settings: Vec<String>,
     encryption: Option<EncryptionSettings>,
     setup: Setup,
@@ -70,8 +71,10 @@ impl<'a> Launch<'a> {
         let mut all: Vec<_> = encryption.iter().flat_map(production::encryption).collect();
         // From here on, the encrypted form differs only in its settings.
         let system = encryption.as_ref().map_or(system, |_| System::Taranis);
-        if system == System::Taranis {
+        if matches!(system, System::Taranis | System::Baseline) {
             all.extend(setup.settings.iter().copied().map(str::to_owned));
+        }
+        if system == System::Taranis {
             all.extend_from_slice(settings);
         }
         Ok(Self {
@@ -98,10 +101,13 @@ impl<'a> Launch<'a> {
     ) -> Result<Option<Contender>, BenchError> {
         self.volumes = volumes.map_or(Ok(Vec::new()), Volumes::directories)?;
         let client = match (stage, self.system) {
-            (Stage::Production(_), System::Machine) => Some(self.bare_production()),
+            (Stage::Production(_), System::Machine) => Some(self.bare_synced(&self.volumes)),
             (Stage::Production(_), _) => self.production()?,
-            (Stage::Cluster(sync_level), System::Machine) => Some(self.bare_cluster(sync_level)?),
-            (Stage::Roster | Stage::Scale, System::Machine) => Some(self.bare_cluster(0)?),
+            (Stage::Cluster(Synced), System::Machine) => {
+                Some(self.bare_synced([&self.disk; NODES]))
+            }
+            (Stage::Cluster(guarantees), System::Machine) => Some(self.bare_cluster(guarantees)?),
+            (Stage::Roster | Stage::Scale, System::Machine) => Some(self.bare_cluster(Unsynced)?),
             (Stage::Scale, _) => self.scale_client()?,
             (Stage::Roster, _) => {
                 let (aeron, disk) = (self.place.join("aeron"), self.disk.join("files"));
@@ -110,7 +116,7 @@ impl<'a> Launch<'a> {
             (Stage::Embedded, _) | (_, System::Machine) => Some(self.own_client()),
             (Stage::Drivers, _) => self.driver()?,
             (Stage::Archives, _) => self.archive()?,
-            (Stage::Cluster(sync_level), _) => self.cluster(sync_level)?,
+            (Stage::Cluster(guarantees), _) => self.cluster(guarantees)?,
             (Stage::SpinningNode, _) => self.spinning_node()?,
         };
         let Some(client) = client else {
@@ -192,7 +198,7 @@ impl<'a> Launch<'a> {
         let (c_driver, c_client) = self.programs.c(&dir).unzip();
         let (name, driver) = match self.system {
             System::Baseline => {
-                let settings = site::driver(&aeron);
+                let settings = [&site::driver(&aeron)[..], &self.settings].concat();
                 ("the driver", self.programs.baseline("driver", &settings))
             }
             System::C | System::COurClient => ("the C driver", c_driver),
@@ -214,7 +220,7 @@ impl<'a> Launch<'a> {
     fn archive(&mut self) -> Result<Option<Command>, BenchError> {
         let (aeron, dir) = (self.place.join("aeron"), self.disk.join("archive"));
         let channel = format!("aeron:udp?endpoint={}", free_endpoints(1)?.concat());
-        let settings = site::archive(&aeron, &dir, &channel);
+        let settings = [&site::archive(&aeron, &dir, &channel)[..], &self.settings].concat();
         let (aeron, dir) = (text(&aeron), text(&dir));
         let arguments = [aeron.as_str(), &dir, &channel];
         let archive = match self.system {
@@ -232,23 +238,16 @@ impl<'a> Launch<'a> {
         membership: Membership<'_>,
         more: &[String],
     ) -> Result<Option<Command>, BenchError> {
-        let (name, level) = (membership.member.to_string(), membership.sync_level);
+        let name = membership.member.to_string();
         let (aeron, dir) = (self.place.join(&name), self.disk.join(&name));
-        let settings = [&site::node(&aeron, &dir, membership), more].concat();
-        let (aeron, dir, level) = (text(&aeron), text(&dir), level.to_string());
-        let arguments = [aeron.as_str(), &dir, &name, membership.members, &level];
+        let more = [more, &self.settings].concat();
+        let all = [&site::node(&aeron, &dir, membership)[..], &more].concat();
+        let (aeron, dir, level) = (text(&aeron), text(&dir), membership.guarantees.sync_level());
+        let arguments = [aeron.as_str(), &dir, &name, membership.members, level];
         match self.system {
-            System::Taranis => {
-                let is_auction = self.programs.needs_auction() && !self.setup.needs_own_service;
-                let part = if is_auction { "auction-node" } else { "node" };
-                // The auction queues its responses, and a flood has no window that would bound them.
-                let queue = ["output.session_queue_length=256m".to_owned()];
-                let queue = if is_auction { &queue[..] } else { &[] };
-                let settings = [more, queue, &self.settings].concat();
-                Ok(Some(self.programs.own(part, &arguments, &settings)))
-            }
-            System::Baseline => Ok(self.programs.baseline_node(&settings)),
-            _ => java(&self.place, "node", &arguments),
+            System::Taranis => Ok(Some(self.programs.own("node", &arguments, &more))),
+            System::Baseline => Ok(self.programs.baseline_node(&all)),
+            _ => java_node(&self.place, &arguments, membership.guarantees),
         }
     }
 
@@ -257,7 +256,9 @@ impl<'a> Launch<'a> {
         self.own("bidder", &[&aeron, &endpoints.ingress.join(",")])
     }
 
-    fn cluster(&mut self, sync_level: u32) -> Result<Option<Command>, BenchError> {
+    fn cluster(&mut self, guarantees: Guarantees) -> Result<Option<Command>, BenchError> {
+        let is_java = self.system == System::JavaOurClient;
+        let guarantees = self.setup.java.filter(|_| is_java).unwrap_or(guarantees);
         let mut endpoints = ClusterEndpoints::of(NODES)?;
         if self.setup.has_hostnames {
             endpoints.members = endpoints.members.replace("127.0.0.1", "localhost");
@@ -266,21 +267,21 @@ impl<'a> Launch<'a> {
             let membership = Membership {
                 member,
                 members: &endpoints.members,
-                sync_level,
+                guarantees,
             };
             if !self.serve(&format!("node {member}"), self.node(membership, &[])?)? {
                 return Ok(None);
             }
         }
-        // Neither Java's members nor those of the first release answer status queries.
-        if self.system == System::Taranis {
+        // Java's members answer no status queries.
+        if !is_java {
             let ingress = endpoints.ingress.iter();
             self.awaited = ingress.filter_map(|it| parse_endpoint(it).ok()).collect();
         }
         Ok(Some(self.bidder(&endpoints)))
     }
 
-    /// Starts a member on each volume. Java's are synced, and have neither encryption nor a typed service.
+    /// Starts a member on each volume. Java's have neither encryption nor a typed service.
     fn production(&mut self) -> Result<Option<Command>, BenchError> {
         let endpoints = ClusterEndpoints::of(self.volumes.len())?;
         if matches!(self.system, System::Taranis | System::Baseline) {
@@ -294,7 +295,7 @@ impl<'a> Launch<'a> {
             let membership = Membership {
                 member,
                 members: &endpoints.members,
-                sync_level: 1,
+                guarantees: Synced,
             };
             if !self.serve(&format!("node {member}"), self.production_node(membership)?)? {
                 return Ok(None);
@@ -310,19 +311,25 @@ impl<'a> Launch<'a> {
             self.volumes[membership.member].join("data"),
         );
         let config = self.place.join(&format!("node-{name}"));
-        let mut settings = production::settings(&config, &aeron, &dir, membership)?;
-        settings.extend_from_slice(&self.settings);
-        let (aeron, dir, level) = (text(&aeron), text(&dir), membership.sync_level.to_string());
-        let arguments = [aeron.as_str(), &dir, &name, membership.members, &level];
+        let generated = production::settings(&config, &aeron, &dir, membership)?;
+        // The baseline's program may derive other checksums from the sync level.
+        let settings = [
+            &membership.guarantees.to_vec()[..],
+            &generated,
+            &self.settings,
+        ]
+        .concat();
+        let (aeron, dir, level) = (text(&aeron), text(&dir), membership.guarantees.sync_level());
+        let arguments = [aeron.as_str(), &dir, &name, membership.members, level];
         match self.system {
             System::Taranis => Ok(Some(self.programs.own("node", &arguments, &settings))),
             System::Baseline => self.programs.baseline_part("node", &arguments, &settings),
-            _ => java(&self.place, "node", &arguments),
+            _ => java_node(&self.place, &arguments, membership.guarantees),
         }
     }
 
-    fn bare_production(&self) -> Command {
-        let folders: Vec<_> = self.volumes.iter().map(|it| text(&it.join("."))).collect();
+    fn bare_synced<'f>(&self, folders: impl IntoIterator<Item = &'f ScratchDir>) -> Command {
+        let folders: Vec<_> = folders.into_iter().map(|it| text(&it.join("."))).collect();
         self.own(
             "bare-synced",
             &Vec::from_iter(folders.iter().map(String::as_str)),
@@ -335,7 +342,7 @@ impl<'a> Launch<'a> {
         let membership = Membership {
             member: 0,
             members: &endpoints.members,
-            sync_level: 0,
+            guarantees: Unsynced,
         };
         let cores: Vec<_> = pin::present_cores().into_iter().take(2).collect();
         let first = cores.first().map_or(0, |core| core.0);
@@ -353,17 +360,17 @@ impl<'a> Launch<'a> {
         Ok(Some(self.bidder(&endpoints)))
     }
 
-    fn bare_cluster(&mut self, sync_level: u32) -> Result<Command, BenchError> {
+    fn bare_cluster(&mut self, guarantees: Guarantees) -> Result<Command, BenchError> {
         let endpoints = free_endpoints(NODES + 1)?.join(",");
-        let (log, level) = (text(&self.disk.join("log")), sync_level.to_string());
+        let (log, level) = (text(&self.disk.join("log")), guarantees.sync_level());
         for member in 0..NODES {
-            let arguments = [log.as_str(), &member.to_string(), &endpoints, &level];
+            let arguments = [log.as_str(), &member.to_string(), &endpoints, level];
             let node = self.own("bare-node", &arguments);
             self.serve(&format!("node {member}"), Some(node))?;
         }
         Ok(self.own(
             "bare-bidder",
-            &[&endpoints, &text(&self.disk.join(".")), &level],
+            &[&endpoints, &text(&self.disk.join(".")), level],
         ))
     }
 }

@@ -12,6 +12,7 @@
 //! [`Comparison::run_with`] first.
 
 mod contender;
+mod default_rows;
 mod encryption_rows;
 mod gateway_rows;
 mod latency_rows;
@@ -190,7 +191,7 @@ impl Comparison {
         let failures: Vec<_> = failures.map(|it| format!("\nFailed: {it}\n")).collect();
         format!(
             "\n{}\n{}{}{}{}{}\nMedians of {} measurements each, alternating, on {}. Bold figures are Taranis divided by that column.\n\
-             Each driver has one thread. Clients yield when idle, unless they invoke drivers or members. System call counts exclude yields.\n",
+             Members and archives sync only where the work says so. Each driver has one thread. Clients yield when idle, unless they invoke drivers or members. System call counts exclude yields.\n",
             table::figures(&self.outcomes),
             table::costs(&self.outcomes),
             profile::table(&self.profiles),
@@ -207,18 +208,20 @@ impl Comparison {
         table::json(&self.outcomes, &self.settings)
     }
 
-    /// Writes an SVG latency chart into `folder` for each scenario that measured latencies, and one
+    /// Writes an SVG latency chart into `folder` for each scenario that measured latencies, and those
     /// of latency against rate.
     ///
     /// # Errors
     /// Returns [`BenchError::System`] with the path of a file that cannot be written.
     pub fn draw(&self, folder: &Path) -> Result<(), BenchError> {
         let of_row = |it: &Outcome| (it.row.name, picture::svg(it.row.title, it.curves()));
-        let by_rate = (
-            "latency-by-rate",
-            latency_rows::chart_by_rate(&self.outcomes),
-        );
-        for (name, svg) in self.outcomes.iter().map(of_row).chain([by_rate]) {
+        let by_rate = [
+            ("latency-by-rate", default_rows::AT_RATES),
+            ("unsynced-latency-by-rate", latency_rows::AT_RATES),
+        ];
+        let by_rate =
+            by_rate.map(|(name, rows)| (name, latency_rows::chart_by_rate(&self.outcomes, &rows)));
+        for (name, svg) in self.outcomes.iter().map(of_row).chain(by_rate) {
             if let Some(svg) = svg {
                 let path = folder.join(format!("{name}.svg"));
                 let written = ResultFile::prepare(&path).and_then(|file| file.write(&svg));

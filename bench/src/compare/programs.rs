@@ -12,7 +12,11 @@ use taranis_runtime::{
 };
 
 use super::{ExtraOptions, Options};
-use crate::{error::BenchError, part::SET, rig::ScratchDir};
+use crate::{
+    error::BenchError,
+    part::{SET, guarantees::Guarantees},
+    rig::ScratchDir,
+};
 
 /// The source of the Java program that runs Aeron's Java components in comparisons.
 const JAVA: &str = include_str!("MeasuringPeer.java");
@@ -20,8 +24,6 @@ const JAVA: &str = include_str!("MeasuringPeer.java");
 const CYCLE_TIMER: &str = include_str!("../../cycle-timer/timer.rs");
 /// The folder into which `bench/README.md` installs Aeron's C driver.
 const C_DRIVER: &str = "target/c-driver/bin";
-/// The flag with which `taranis node` runs the echo service.
-const ECHO: &str = "--echo";
 
 /// The locations of the executables that a comparison starts.
 pub(super) struct Programs {
@@ -29,8 +31,6 @@ pub(super) struct Programs {
     own: PathBuf,
     /// The path of an older `taranis` executable.
     baseline: Option<PathBuf>,
-    /// Whether that executable is from before `node --echo`.
-    needs_auction: bool,
     /// The folder with Aeron's C driver and client.
     c: Option<PathBuf>,
 }
@@ -48,7 +48,6 @@ impl Programs {
         Ok(Self {
             own: options.program.clone(),
             baseline: extra.baseline.clone(),
-            needs_auction: extra.baseline.as_deref().is_some_and(|it| !has_echo(it)),
             c: options.c.clone().or_else(named).or_else(installed),
         })
     }
@@ -93,18 +92,10 @@ impl Programs {
         Some(command)
     }
 
-    /// Returns whether both builds run the auction, because the baseline has no other service.
-    pub(super) const fn needs_auction(&self) -> bool {
-        self.needs_auction
-    }
-
-    /// Returns the command for a node of the older `taranis`, with the echo service if it has one.
-    ///
-    /// The releases with that service have an auction that queues its responses. A flood has no
-    /// window, so it would overflow the queue, and the cluster would close its session.
+    /// Returns the command for a node of the older `taranis`, with the echo service.
     pub(super) fn baseline_node(&self, settings: &[String]) -> Option<Command> {
         let mut command = self.baseline("node", settings)?;
-        command.args((!self.needs_auction).then_some(ECHO));
+        command.arg("--echo");
         Some(command)
     }
 
@@ -124,8 +115,12 @@ impl Programs {
 fn part_of(program: &Path, part: &str, arguments: &[&str], settings: &[String]) -> Command {
     let mut command = Command::new(program);
     command.arg("part").arg(part).args(arguments);
-    command.args(settings.iter().map(|setting| format!("{SET}{setting}")));
+    command.args(as_arguments(settings));
     command
+}
+
+fn as_arguments(settings: &[String]) -> impl Iterator<Item = String> {
+    settings.iter().map(|setting| format!("{SET}{setting}"))
 }
 
 fn check_baseline(path: &Path) -> Result<(), BenchError> {
@@ -139,13 +134,6 @@ fn check_baseline(path: &Path) -> Result<(), BenchError> {
         "--baseline {}: {problem}; expected a `taranis` binary",
         path.display()
     )))
-}
-
-fn has_echo(taranis: &Path) -> bool {
-    let mut command = Command::new(taranis);
-    let help = command.args(["node", "--help"]).stdin(Stdio::null());
-    help.output()
-        .is_ok_and(|it| String::from_utf8_lossy(&it.stdout).contains(ECHO))
 }
 
 /// Starts a process that cannot outlive the comparison.
@@ -169,6 +157,8 @@ pub(super) fn java(
         // Optimise for peak performance instead of startup time.
         "-XX:TieredStopAtLevel=4",
         "-Dagrona.disable.bounds.checks=true",
+        // Aeron's checksums need this.
+        "--add-opens=java.base/java.util.zip=ALL-UNNAMED",
         "-Daeron.threading.mode=SHARED",
         "-Daeron.pre.touch.mapped.memory=true",
     ];
@@ -178,6 +168,19 @@ pub(super) fn java(
         .chain(arguments)
         .fold(java, |java, argument| java.argument(*argument));
     Ok(java.command())
+}
+
+/// Like [`java`], for a node. It finds its checksum among the settings of `guarantees`.
+pub(super) fn java_node(
+    place: &ScratchDir,
+    arguments: &[&str],
+    guarantees: Guarantees,
+) -> Result<Option<Command>, BenchError> {
+    let mut node = java(place, "node", arguments)?;
+    if let Some(node) = &mut node {
+        node.args(as_arguments(&guarantees.to_vec()));
+    }
+    Ok(node)
 }
 
 /// Compiles the library that times duty cycles into `folder`, and returns its path.

@@ -1,11 +1,12 @@
 //! The scenarios with reads and with exactly-once requests. Each is compared with plain writes,
-//! which is also what Aeron and older builds do in these rows.
+//! which is also what Aeron does in these rows.
 
 use super::{
     outcome::Column::Reference,
     rows::{Row, Stage::Cluster},
     system::Entrant,
 };
+use crate::part::guarantees::Guarantees::Unsynced;
 
 pub(super) const WRITES_1000: &str = "rtt rate=1000 size=32 steady_ms=2000";
 pub(super) const WRITE_FLOOD: &str = "throughput size=32 steady_ms=1000";
@@ -46,7 +47,7 @@ const fn writing(command: &'static str) -> Entrant {
 
 const fn at_1000(name: &'static str, title: &'static str, command: &'static str) -> Row {
     const REFERENCE: &[Entrant] = &[writing(WRITES_1000)];
-    let row = Row::new(name, title, Cluster(0), command);
+    let row = Row::new(name, title, Cluster(Unsynced), command);
     row.for_others(WRITES_1000)
         .with_further(REFERENCE)
         .with_floor("rtt rate=1000 steady_ms=2000")
@@ -54,6 +55,6 @@ const fn at_1000(name: &'static str, title: &'static str, command: &'static str)
 
 const fn in_flood(name: &'static str, title: &'static str, command: &'static str) -> Row {
     const REFERENCE: &[Entrant] = &[writing(WRITE_FLOOD)];
-    let row = Row::new(name, title, Cluster(0), command);
+    let row = Row::new(name, title, Cluster(Unsynced), command);
     row.for_others(WRITE_FLOOD).with_further(REFERENCE)
 }

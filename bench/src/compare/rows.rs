@@ -1,7 +1,7 @@
 //! The scenarios of the comparison, one for each row of its table.
 
 use super::{
-    encryption_rows as encryption, gateway_rows as gateways, latency_rows as latency,
+    default_rows, encryption_rows as encryption, gateway_rows as gateways, latency_rows as latency,
     outcome::Column::{self, Machine, Reference},
     production::{self, Deployment},
     request_rows as requests, roster_rows as rosters, scale_rows as scale,
@@ -13,6 +13,7 @@ use super::{
         Target,
     },
 };
+use crate::part::guarantees::Guarantees::{self, Level2, Synced, Unsynced};
 
 /// A scenario, which produces one row of the comparison table.
 #[derive(Clone, Copy, Debug)]
@@ -24,8 +25,7 @@ pub(super) struct Row {
     pub(super) stage: Stage,
     /// The command for the benchmark clients. Default durations are added if it specifies none.
     pub(super) command: &'static str,
-    /// The command for the baseline and for Aeron's implementations, if they lack something that
-    /// `command` uses.
+    /// The command for Aeron's implementations, if they lack something that `command` uses.
     pub(super) others: Option<&'static str>,
     /// The command that does the same work on the bare machine, in the same layout.
     pub(super) floor: Option<&'static str>,
@@ -38,21 +38,24 @@ pub(super) struct Row {
     pub(super) metric: Metric,
     /// Whether the C and Java implementations also run this scenario.
     pub(super) has_peers: bool,
+    /// Whether the client needs the benchmark's own service, which a baseline's `taranis` lacks.
+    pub(super) needs_own_service: bool,
     /// Whether the drivers of this build require encryption. The reference is then this build
     /// without it.
     pub(super) is_encrypted: bool,
 }
 
-/// How a scenario starts this build, if not like the others of its stage.
+/// How a scenario starts its systems, if not like the others of its stage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Setup {
+    /// The further settings of this build and of the baseline.
     pub(super) settings: &'static [&'static str],
     /// The settings of the reference, if they are others.
     pub(super) reference: Option<&'static [&'static str]>,
     /// Whether the members' endpoints have hostnames instead of addresses.
     pub(super) has_hostnames: bool,
-    /// Whether the client needs the benchmark's own service, which a baseline lacks.
-    pub(super) needs_own_service: bool,
+    /// The guarantees of Java's members, if they are not those of the stage.
+    pub(super) java: Option<Guarantees>,
 }
 
 impl Setup {
@@ -60,7 +63,7 @@ impl Setup {
         settings: &[],
         reference: None,
         has_hostnames: false,
-        needs_own_service: false,
+        java: None,
     };
 
     pub(super) fn of(self, column: Column) -> Self {
@@ -81,8 +84,8 @@ pub(super) enum Stage {
     Archives,
     /// A cluster of one node, whose thread spins.
     SpinningNode,
-    /// A three-node cluster with the given archive file sync level.
-    Cluster(u32),
+    /// A three-node cluster.
+    Cluster(Guarantees),
     /// A cluster with a roster, which the client starts again for each measurement.
     Roster,
     /// A cluster at production size, which the client starts for one measurement.
@@ -130,6 +133,7 @@ impl Row {
             setup: Setup::COMMON,
             metric: Metric::Result,
             has_peers: true,
+            needs_own_service: false,
             is_encrypted: false,
         }
     }
@@ -185,6 +189,12 @@ impl Row {
     pub(super) const fn with_metric(self, metric: Metric) -> Self {
         Self { metric, ..self }
     }
+
+    /// Returns whether the scenario's members sync their logs.
+    pub(super) fn syncs(&self) -> bool {
+        matches!(self.stage, Cluster(Synced | Level2) | Stage::Production(_))
+            || self.setup.settings == Synced.settings()
+    }
 }
 
 use Stage::{Archives, Cluster, Drivers, Embedded, SpinningNode};
@@ -195,10 +205,14 @@ const NO_OTHER_SESSION: &[Entrant] = &[Entrant {
     command: "sessions spin=true size=32 steady_ms=2000",
 }];
 const SPINNING: &str = "invoked, spinning";
+const UNSYNCED_SPINNING: &str = "unsynced, invoked, spinning";
+const IN_PLACE: &str = "taranis with poll_fragments";
 
 /// Returns all scenarios.
 pub(super) fn all() -> impl Iterator<Item = &'static Row> {
-    ROWS.iter().chain(&production::rows::ROWS)
+    [&ROWS[..], &default_rows::ROWS, &production::rows::ROWS]
+        .into_iter()
+        .flatten()
 }
 
 static ROWS: [Row; 79] = [
@@ -208,6 +222,10 @@ static ROWS: [Row; 79] = [
         Drivers,
         "throughput channel=aeron:udp?endpoint=127.0.0.1:0 size=1344",
     )
+    .with_further(&[gateways::reference(
+        IN_PLACE,
+        "throughput case=in-place channel=aeron:udp?endpoint=127.0.0.1:0 size=1344",
+    )])
     .with_floor("bare-throughput size=1344 window=131072"),
     Row::new(
         "udp-1344-2m",
@@ -290,6 +308,10 @@ static ROWS: [Row; 79] = [
         Drivers,
         "throughput channel=aeron:ipc size=32",
     )
+    .with_further(&[gateways::reference(
+        IN_PLACE,
+        "throughput case=in-place channel=aeron:ipc size=32",
+    )])
     .with_floor("bare-lines size=32 window=33554432"),
     Row::new(
         "ipc-32-1m",
@@ -336,7 +358,7 @@ static ROWS: [Row; 79] = [
         "throughput size=1344",
     )
     .with_floor("bare-writes size=1344")
-    .with_targets("", &[Target(Rate, AtLeast(1.2), The(Column::Java))]),
+    .with_targets("unsynced", &[Target(Rate, AtLeast(1.2), The(Column::Java))]),
     Row::new(
         "archive-replay",
         "archive: replay, 1,344 B",
@@ -380,7 +402,7 @@ static ROWS: [Row; 79] = [
         "one-member spin=true size=32",
     )
     .with_floor("bare-one-member spin=true size=32")
-    .with_targets(SPINNING, &[Target(P50, AtMost(1.5), The(Machine))]),
+    .with_targets(UNSYNCED_SPINNING, &[Target(P50, AtMost(1.5), The(Machine))]),
     latency::MEMBER_IPC,
     latency::STALLS,
     // It adds up work that separate hosts do side by side.
@@ -399,7 +421,7 @@ static ROWS: [Row; 79] = [
         "leader-apart spin=true size=32 pause_us=30",
     )
     .with_floor("bare-leader-apart spin=true size=32 pause_us=30")
-    .with_targets(SPINNING, &[Target(P50, AtMost(1.6), The(Machine))]),
+    .with_targets(UNSYNCED_SPINNING, &[Target(P50, AtMost(1.6), The(Machine))]),
     Row::new(
         "sessions-1000",
         "three members on one thread, 1,000 open sessions",
@@ -421,14 +443,14 @@ static ROWS: [Row; 79] = [
     Row::new(
         "cluster-1000",
         "cluster, 32 B, 1,000/s",
-        Cluster(0),
+        Cluster(Unsynced),
         "rtt rate=1000 size=32 steady_ms=2000",
     )
     .with_floor("rtt rate=1000 steady_ms=2000"),
     Row::new(
         "cluster-5000",
         "cluster, 32 B, 5,000/s",
-        Cluster(0),
+        Cluster(Unsynced),
         "rtt rate=5000 size=32 steady_ms=2000",
     ),
     latency::AT_10K,
@@ -438,7 +460,7 @@ static ROWS: [Row; 79] = [
     Row::new(
         "cluster-flood",
         "cluster, 32 B, flood",
-        Cluster(0),
+        Cluster(Unsynced),
         requests::WRITE_FLOOD,
     )
     .with_floor(requests::WRITE_FLOOD),
@@ -456,7 +478,7 @@ static ROWS: [Row; 79] = [
     Row::new(
         "cluster-cpu-idle",
         "CPU of a node without messages",
-        Cluster(0),
+        Cluster(Unsynced),
         "rtt rate=1 size=32 steady_ms=3000",
     )
     .with_floor("rtt rate=1 steady_ms=1000")
@@ -464,14 +486,14 @@ static ROWS: [Row; 79] = [
     Row::new(
         "cluster-cpu-1000",
         "CPU of a node at 1,000/s",
-        Cluster(0),
+        Cluster(Unsynced),
         "rtt rate=1000 size=32 steady_ms=2000",
     )
     .with_metric(Metric::Cpu),
     Row::new(
         "cluster-outage",
         "cluster without answers after kill -9, time-out 1 s",
-        Cluster(0),
+        Cluster(Unsynced),
         "outage rate=1000 size=32 steady_ms=2000",
     )
     .with_metric(Metric::Outage),
@@ -504,17 +526,17 @@ static ROWS: [Row; 79] = [
     Row::new(
         "durable-1000",
         "cluster on disk (level 2), 32 B, 1,000/s",
-        Cluster(2),
+        Cluster(Level2),
         "rtt rate=1000 size=32 steady_ms=2000",
     )
     .with_floor("rtt rate=1000 steady_ms=2000"),
     Row::new(
         "durable-flood",
         "cluster on disk (level 2), 32 B, flood",
-        Cluster(2),
+        Cluster(Level2),
         requests::WRITE_FLOOD,
     )
     .with_floor(requests::WRITE_FLOOD),
-latency::DIRECT_1000,
-latency::DIRECT_FLOOD,
+    latency::DIRECT_1000,
+    latency::DIRECT_FLOOD,
 ];

@@ -3,7 +3,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
-    env,
     time::Duration,
 };
 
@@ -22,7 +21,15 @@ use super::{
     system::{Entrant, System},
     table,
 };
-use crate::{error::BenchError, pauses::PauseWatch, rig};
+use crate::{
+    error::BenchError,
+    part::guarantees::{
+        Guarantees::{Level2, Synced, Unsynced},
+        require_disk,
+    },
+    pauses::PauseWatch,
+    rig,
+};
 
 /// The default durations of a measurement's warm-up and steady phase.
 const DEFAULT_DURATIONS: &str = "warmup_ms=250 steady_ms=500";
@@ -35,14 +42,15 @@ const STALLS_TIME: Duration = Duration::from_secs(60);
 /// The same for a scenario at production size.
 const SCALE_TIME: Duration = Duration::from_secs(900);
 const FIRST_STREAM: i32 = 1_001;
-const STAGES: [Stage; 8] = [
+const STAGES: [Stage; 9] = [
     Stage::SpinningNode,
     Stage::Embedded,
     Stage::Drivers,
     Stage::Archives,
-    Stage::Cluster(0),
+    Stage::Cluster(Unsynced),
     Stage::Roster,
-    Stage::Cluster(2),
+    Stage::Cluster(Synced),
+    Stage::Cluster(Level2),
     Stage::Scale,
 ];
 
@@ -91,12 +99,15 @@ impl<'a> Session<'a> {
         })
     }
 
-    /// Runs all selected scenarios. It fails only if a signal interrupts it.
+    /// Runs all selected scenarios. It fails only if one that syncs has no disk, or if a signal
+    /// interrupts it.
     pub(super) fn run(mut self) -> Result<(Vec<Outcome>, Vec<Profile>), BenchError> {
+        if let Some(row) = rows::all().find(|row| row.syncs() && self.is_run(row)) {
+            require_disk(&rig::disk_folder(), row.name)?;
+        }
         let mut all = Vec::new();
         for stage in STAGES.into_iter().chain(production::rows::STAGES) {
-            let rows = rows::all().filter(|row| row.stage == stage);
-            let rows = rows.filter(|row| self.is_selected(row) || self.is_only_for_targets(row));
+            let rows = rows::all().filter(|row| row.stage == stage && self.is_run(row));
             let mut outcomes: Vec<_> = rows.map(Outcome::new).collect();
             match stage {
                 Stage::Drivers | Stage::Archives => self.side_by_side(stage, &mut outcomes)?,
@@ -117,6 +128,10 @@ impl<'a> Session<'a> {
             all.extend(outcomes);
         }
         Ok((all, self.profiles))
+    }
+
+    fn is_run(&self, row: &Row) -> bool {
+        self.is_selected(row) || self.is_only_for_targets(row)
     }
 
     fn is_selected(&self, row: &Row) -> bool {
@@ -183,10 +198,7 @@ impl<'a> Session<'a> {
         if column.is_peer() && self.is_only_for_targets(row) && !is_needed(column) {
             return Ok(());
         }
-        // Unless the baseline needs the auction, all rows have the benchmark's own service.
-        let mut setup = row.setup;
-        setup.needs_own_service &= self.programs.needs_auction();
-        let has_own_setup = setup != Setup::COMMON;
+        let has_own_setup = row.setup != Setup::COMMON;
         for entrant in system.entrants(row) {
             for pass in self.passes(row, entrant, round) {
                 if self.missing.contains(&column) || outcome.has_failed(entrant.label) {
@@ -251,7 +263,7 @@ impl<'a> Session<'a> {
             return Ok(());
         };
         if !is_quick {
-            memory::touch(&env::temp_dir(), row).map_err(BenchError::system("memory"))?;
+            memory::touch(&rig::disk_folder(), row).map_err(BenchError::system("memory"))?;
         }
         match pass {
             Pass::Measure => {

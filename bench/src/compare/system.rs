@@ -2,7 +2,7 @@
 
 use super::{
     outcome::Column,
-    rows::{Row, Setup, Stage},
+    rows::{Row, Stage},
 };
 
 /// A system under test: servers of one implementation with a client, or the bare machine.
@@ -90,11 +90,9 @@ impl System {
             }
             Self::Taranis => Some(row.command),
             Self::Encrypted => row.is_encrypted.then_some(row.command),
-            Self::Baseline if matches!(row.stage, Stage::Production(_)) => Some(row.command),
-            Self::Baseline => row
-                .others
-                .or(Some(row.command))
-                .filter(|_| row.setup == Setup::COMMON),
+            Self::Baseline => {
+                Some(row.command).filter(|_| !row.needs_own_service && !row.is_encrypted)
+            }
             Self::Machine => row.floor,
             _ => row.others.or(Some(row.command)).filter(|_| row.has_peers),
         };

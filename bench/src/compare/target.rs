@@ -247,18 +247,17 @@ mod tests {
         );
         assert!(text.contains("| p50 ≤ 1.50 × floor | 3.00 × "), "{text}");
         assert!(text.contains("; driver.mtu_length=8k |"), "{text}");
-        let alone = outcome("synced-1-20k-xfs", &[(Column::Taranis, &[1])]);
-        assert_eq!(verdict(&alone), "not measured (without baseline)");
+        let alone = outcome("cluster-10k", &[(Column::Taranis, &[1])]);
+        assert_eq!(verdict(&alone), "not measured (without Java)");
     }
 
     #[test]
     fn only_a_few_scenarios_have_a_target() {
         let with_targets = rows::all().filter(|row| !row.targets.is_empty());
-        let (synced, others): (Vec<_>, Vec<_>) =
-            (with_targets.map(|row| row.name)).partition(|name| name.starts_with("synced-"));
+        let names: Vec<_> = with_targets.map(|row| row.name).collect();
         let expected = "udp-1344-invoked udp-rtt-invoked archive-record member-ipc leader-own-core \
                         cluster-10k typed-flood failover";
-        assert_eq!((others.join(" "), synced.len()), (expected.to_owned(), 8));
+        assert_eq!(names.join(" "), expected);
     }
 
     #[test]

@@ -78,6 +78,9 @@ fn measure(site: &Site, command: &Command) -> Result<String, BenchError> {
         Program::BareOneThreadRoundTrip => bare::trips::on_one_thread(pair, plan),
         Program::BareCycles => bare::trips::empty_cycles(pair, plan),
         Program::BareGaps => gaps::on_bare_sockets(plan),
+        Program::BareOneMember if command.case == "synced" => {
+            bare::trips::one_synced_member(pair, disk, plan)
+        }
         Program::BareOneMember => bare::trips::one_member(pair, disk, plan),
         Program::BareThreeMembers => bare::cluster::on_one_thread(pair, disk, plan),
         Program::BareLeaderApart => bare::cluster::leader_apart(pair, disk, plan),
@@ -101,11 +104,14 @@ fn throughput(pair: &Pair<'_>, command: &Command, rig: &mut Rig) -> Result<Strin
     let mut message = Message::of(plan.longest());
     let put =
         move |number| taken(publication.offer(&message.write(number, 0)[..plan.size(number)]));
+    let is_in_place = command.case == "in-place";
     let take = move |taken: &mut MessageCount| {
         let mut is_ordered = true;
-        let work = subscription.poll(FRAGMENTS, |fragment| {
-            is_ordered &= taken.take(fragment.payload);
-        });
+        let mut take = |payload: &[u8]| is_ordered &= taken.take(payload);
+        let work = match is_in_place {
+            true => subscription.poll_fragments(FRAGMENTS, |fragment| take(fragment.payload)),
+            false => subscription.poll(FRAGMENTS, |message| take(message.payload)),
+        };
         taken.check(is_ordered).map(|()| work)
     };
     timed::throughput(pair, plan, put, take)

@@ -23,8 +23,10 @@ const ONE_WAY_NS: u64 = 50_000_000;
 const PAUSE: Duration = Duration::from_millis(2);
 
 /// Returns the settings of a driver whose hostname is `own`, and that is far from `other`.
-pub(super) fn settings(own: &str, other: &str) -> [String; 2] {
+pub(super) fn settings(own: &str, other: &str) -> [String; 3] {
     [
+        // Only this table shows that the names are on loopback.
+        "encryption.mode=off".to_owned(),
         "driver.name_resolver_supplier=csv_table".to_owned(),
         format!("driver.name_resolver_init_args={own},{NODES},{NODES}|{other},{RELAY},{RELAY}"),
     ]

@@ -18,6 +18,7 @@ mod client;
 mod command;
 mod gaps;
 mod gateways;
+pub(crate) mod guarantees;
 mod invoked;
 mod long_link;
 mod members;
@@ -36,6 +37,7 @@ mod timed;
 use std::io;
 
 use command::Command;
+use guarantees::Guarantees;
 use scale::store::Store;
 use site::{Membership, Site};
 use taranis_cluster::{auction::Auction, command_line::write_and_flush, service::ClusteredService};
@@ -77,7 +79,7 @@ pub fn take(part: &str, arguments: &[String]) -> Result<(), BenchError> {
             let membership = Membership {
                 member: member.parse().map_err(|_| refused())?,
                 members,
-                sync_level: sync_level.parse().map_err(|_| refused())?,
+                guarantees: Guarantees::parse(sync_level).ok_or_else(refused)?,
             };
             let service: Box<dyn ClusteredService> = match (part, more) {
                 ("node", []) => Box::new(gateways::MarkedEcho::default()),

@@ -19,7 +19,7 @@ use crate::error::BenchError;
 const ADMINS: &str = "admin:$2y$05$.....................................................\n";
 
 /// Returns the settings that turn those of [`site::node`] into the generated ones, except for
-/// encryption. The generated files go into the directory `config`.
+/// encryption and the membership's guarantees. The generated files go into the directory `config`.
 pub(crate) fn settings(
     config: &Path,
     aeron_dir: &Path,
@@ -39,7 +39,8 @@ pub(crate) fn settings(
         .and_then(|()| fs::write(config.join(NODE_FILE), text))
         .and_then(|()| fs::write(config.join("admins"), ADMINS))
         .map_err(BenchError::system(config.display().to_string()))?;
-    let generated = NodeSettings::read(&[config.to_owned()], |_| None, &[])?;
+    let guarantees = site::parse_flags(&membership.guarantees.to_vec())?;
+    let generated = NodeSettings::read(&[config.to_owned()], |_| None, &guarantees)?;
     let common = site::parse_flags(&site::node(aeron_dir, dir, membership))?;
     let common = listed(&NodeSettings::read(&[], |_| None, &common)?);
     let is_wanted = |it: &String| {
@@ -89,6 +90,7 @@ mod tests {
     use taranis_runtime::testing::FreshDir;
 
     use super::*;
+    use crate::part::guarantees::Guarantees;
 
     #[test]
     fn the_common_settings_with_these_equal_the_generated_file() {
@@ -96,13 +98,15 @@ mod tests {
         let membership = Membership {
             member: 0,
             members: "0,a:1,a:2,a:3,a:0,a:4",
-            sync_level: 0,
+            guarantees: Guarantees::Synced,
         };
         let (config, aeron, dir) = (fresh.join("config"), fresh.join("aeron"), fresh.join("0"));
         let own = settings(&config, &aeron, &dir, membership).unwrap();
         let all = site::parse_flags(&[site::node(&aeron, &dir, membership), own].concat());
         let used = NodeSettings::read(&[], |_| None, &all.unwrap()).unwrap();
-        let generated = NodeSettings::read(&[config], |_| None, &[]).unwrap();
+        let mut generated = NodeSettings::read(&[config], |_| None, &[]).unwrap();
+        // The file may leave this one to follow the sync level.
+        (generated.set("archive.catalog_file_sync_level", "1")).unwrap();
         assert_eq!(used.archive.storage.file_sync_level, 1);
         assert_eq!(used.archive, generated.archive);
         assert_eq!(used.cluster, generated.cluster);

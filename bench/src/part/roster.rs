@@ -24,6 +24,7 @@ use super::{
     bare::socket_error,
     bidder::ClusterBenchmark,
     command::{Command, Program, TimedPlan},
+    guarantees::Guarantees::Unsynced,
     long_link::{self, LongLink},
     ports::ClusterEndpoints,
     serve,
@@ -138,7 +139,7 @@ impl<'a> Cluster<'a> {
             let membership = Membership {
                 member: id,
                 members,
-                sync_level: 0,
+                guarantees: Unsynced,
             };
             let settings = site.settings(&site::node(&site.aeron_dir, &site.disk, membership))?;
             StoppedMember::init(&settings).map_err(failed)?;
@@ -147,7 +148,7 @@ impl<'a> Cluster<'a> {
             Process::new(env::current_exe().map_err(BenchError::system("this program"))?);
         node.args(["part", "node"])
             .args([&site.aeron_dir, &site.disk]);
-        node.args([&id.to_string(), members, "0"]);
+        node.args([&id.to_string(), members, Unsynced.sync_level()]);
         node.args(site.overrides.iter().map(|it| format!("{SET}{it}")));
         end_with_this_thread(&mut node);
         let mut node = Peer::start(format!("node {id}"), node)?;

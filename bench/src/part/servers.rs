@@ -11,6 +11,7 @@ use taranis_cluster::{
 };
 
 use super::{
+    guarantees::require_disk,
     print_line,
     site::{self, Site},
     wait_for_end_of_input,
@@ -62,6 +63,9 @@ pub(super) fn member(
     service: Box<dyn ClusteredService>,
 ) -> Result<NodeBuilder, BenchError> {
     settings.fill_from_members();
+    if settings.archive.storage.file_sync_level > 0 {
+        require_disk(&settings.archive.storage.dir, "the member")?;
+    }
     let mut builder = NodeBuilder::without_signals();
     builder.add_driver(settings)?;
     builder.add_archive(settings)?;

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use taranis_cluster::node::{Flag, NodeSettings};
 use taranis_runtime::config::system_environment;
 
+use super::guarantees::Guarantees;
 use crate::error::BenchError;
 
 /// Where a child process keeps its files, and which settings the user has added.
@@ -57,10 +58,13 @@ pub(crate) fn driver(aeron_dir: &Path) -> Vec<String> {
     ]
 }
 
-/// Returns the settings of an archive that listens on `channel`, and of its driver.
+/// Returns the settings of an archive that listens on `channel`, and of its driver. Like Java's, it does
+/// not sync, and has no checksums.
 pub(crate) fn archive(aeron_dir: &Path, dir: &Path, channel: &str) -> Vec<String> {
     let mut settings = driver(aeron_dir);
+    settings.extend(Guarantees::Unsynced.to_vec());
     settings.extend([
+        "integrity.checksums=false".to_owned(),
         format!("archive.dir={}", dir.display()),
         format!("archive.control_channel={channel}"),
         "archive.replication_channel=aeron:udp?endpoint=127.0.0.1:0".to_owned(),
@@ -75,12 +79,11 @@ pub(crate) struct Membership<'a> {
     pub(crate) member: usize,
     /// The member list, in Aeron's format.
     pub(crate) members: &'a str,
-    /// The archive's file sync level: 0 for no sync, 1 to sync data, 2 to sync data and metadata.
-    pub(crate) sync_level: u32,
+    pub(crate) guarantees: Guarantees,
 }
 
-/// Returns the settings of a node. They are Aeron's defaults, except for timeouts that all compared
-/// implementations share and short terms that warm up quickly.
+/// Returns the settings of a node. They are Aeron's defaults, except for the guarantees, timeouts that
+/// all compared implementations share, and short terms that warm up quickly.
 pub(crate) fn node(aeron_dir: &Path, dir: &Path, membership: Membership<'_>) -> Vec<String> {
     let common = [
         "process.threading_mode=AUTO",
@@ -98,11 +101,10 @@ pub(crate) fn node(aeron_dir: &Path, dir: &Path, membership: Membership<'_>) -> 
     let own = [
         format!("driver.dir={}", aeron_dir.display()),
         format!("archive.dir={}", dir.join("archive").display()),
-        format!("archive.file_sync_level={}", membership.sync_level),
-        format!("archive.catalog_file_sync_level={}", membership.sync_level),
         format!("cluster.dir={}", dir.join("cluster").display()),
         format!("cluster.member_id={}", membership.member),
         format!("cluster.members={}", membership.members),
     ];
-    common.map(str::to_owned).into_iter().chain(own).collect()
+    let guarantees = membership.guarantees.to_vec();
+    [&common.map(str::to_owned)[..], &own, &guarantees].concat()
 }

@@ -74,6 +74,7 @@ fn drivers_are_measured_beside_bare_sockets() {
         json.contains("\"udp-rtt\":{\"taranis\":{\"p50_ns\":["),
         "{json}"
     );
+    assert!(json.contains("\"taranis with poll_fragments\":{"), "{json}");
     assert!(
         json.contains("\"bare sockets\":{\"messages_per_s\":["),
         "{json}"
@@ -291,13 +292,92 @@ fn failovers_are_measured_at_the_default_timeouts_with_hostnames_and_when_idle()
 #[test]
 fn latency_is_drawn_against_the_rate() {
     let fresh = FreshDir::on_disk("compare-rates");
-    compared(&fresh, &["cluster-10k"], false);
+    compared(&fresh, &["default-10k"], false);
     let svg = fs::read_to_string(fresh.join("charts/latency-by-rate.svg")).unwrap();
     assert!(
         svg.contains("Taranis p99") && svg.contains("<circle"),
         "{svg}"
     );
     assert!(!svg.contains("Java"), "{svg}");
+    assert!(!fresh.join("charts/unsynced-latency-by-rate.svg").exists());
+}
+
+#[test]
+#[ignore = "long"]
+fn the_defaults_are_measured_beside_their_floors() {
+    let fresh = FreshDir::on_disk("compare-defaults");
+    let rows = [
+        "default-member-ipc",
+        "each-default-flood",
+        "default-failover",
+    ];
+    let (_, json) = compared(&fresh, &[&rows[..], &LONG_TIMEOUTS].concat(), false);
+    for label in ["taranis", "bare machine"] {
+        let count = json.matches(&format!("\"{label}\":{{")).count();
+        assert_eq!(count, rows.len(), "{json}");
+    }
+}
+
+#[test]
+fn nothing_that_syncs_is_measured_in_memory() {
+    let shm = FreshDir::in_shm("compare-memory");
+    let in_memory = |command: &mut Command| {
+        let output = command
+            .env("TMPDIR", shm.path())
+            .stdin(Stdio::null())
+            .output();
+        let (output, expected) = (output.unwrap(), "is on tmpfs; expected a TMPDIR on a disk");
+        let complaint = text(&output.stderr);
+        assert_eq!(output.status.code(), Some(2), "{complaint}");
+        assert!(complaint.contains(expected), "{complaint}");
+    };
+    for row in [
+        "default-flood",
+        "default-member-ipc",
+        "durable-1000",
+        "synced-1-1000-xfs",
+    ] {
+        in_memory(Command::new(program()).args(["compare", row]));
+    }
+    let member = parts::member(&shm, 0, "0,a:1,a:2,a:3,a:0,a:4");
+    in_memory(parts::taranis("node").args(&member[..4]).arg("1"));
+}
+
+/// The baseline is a script that notes its arguments, and ends.
+#[test]
+#[ignore = "long"]
+fn a_baseline_is_told_every_guarantee_and_the_settings_of_its_scenario() {
+    let fresh = FreshDir::on_disk("compare-guarantees");
+    let script = "#!/bin/sh\necho taranis 0; echo \"$@\" >> \"$0.log\"";
+    let mut shell = Command::new("sh");
+    shell.args(["-c", "echo \"$0\" > old && chmod +x old", script]);
+    assert!(shell.current_dir(fresh.path()).status().unwrap().success());
+    Command::new(program())
+        .args(["compare", "archive-record", "failover", "default-failover"])
+        .args(["--quick", "--rounds=1", "--timeout=1", "--baseline"])
+        .arg(fresh.join("old"))
+        .env("TARANIS_AERON_JAR", "/nowhere")
+        .env_remove("TARANIS_REQUIRE_PEERS")
+        .stdin(Stdio::null())
+        .output()
+        .unwrap();
+    let log = fs::read_to_string(fresh.join("old.log")).unwrap();
+    let keys = [
+        "archive.file_sync_level=",
+        "archive.catalog_file_sync_level=",
+        "archive.record_checksum=",
+        "integrity.checksums=",
+        "cluster.leader_heartbeat_timeout=",
+    ];
+    let servers = log.lines().filter(|it| *it != "--version");
+    // The last value of a setting counts.
+    let mut found: Vec<_> = servers
+        .map(|line| keys.map(|key| line.rsplit(' ').find_map(|it| it.strip_prefix(key))))
+        .map(|values| values.map(|it| it.unwrap_or("-")).join(" "))
+        .collect();
+    found.dedup();
+    let expected = ["0 0  false -", "0 0  true 10s", "1 1 CRC-32C true 10s"];
+    assert_eq!(found, expected, "{log}");
 }
 
 #[test]
@@ -332,9 +412,8 @@ fn production_clusters_are_measured_beside_a_baseline_and_their_floor() {
         return left_out("loop devices are not allowed");
     }
     assert_eq!(json.matches("\"bare machine\":{").count(), 2, "{json}");
-    for row in rows {
-        assert!(["met", "missed"].contains(&&*verdict(&json, row)), "{json}");
-    }
+    assert_eq!(json.matches("\"baseline\":{").count(), 2, "{json}");
+    assert_eq!(json.matches("\"taranis\":{").count(), 2, "{json}");
 }
 
 #[test]

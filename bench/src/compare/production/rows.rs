@@ -4,16 +4,7 @@ use super::{
     Deployment,
     FileSystem::{self, Ext4, Xfs},
 };
-use crate::compare::{
-    outcome::Column::Baseline,
-    rows::{Row, Stage},
-    target::{
-        Against::The,
-        Bound::{AtLeast, AtMost},
-        Figure::{P50, Rate},
-        Target,
-    },
-};
+use crate::compare::rows::{Row, Stage};
 
 /// The command for a typed service, and the same work for Java's echo service and for the floor.
 type Commands = [&'static str; 2];
@@ -30,7 +21,6 @@ const FLOOD: Commands = [
     "throughput access=gateway case=typed size=32 steady_ms=1000",
     "throughput size=32 steady_ms=1000",
 ];
-const OPTIONS: &str = "typed, production settings; the target is for 0.1.5 as the baseline";
 
 pub(in crate::compare) static ROWS: [Row; 12] = [
     row(
@@ -38,15 +28,13 @@ pub(in crate::compare) static ROWS: [Row; 12] = [
         "one production member on ext4, 1,000/s",
         stage(1, Ext4),
         AT_1000,
-    )
-    .with_targets(OPTIONS, &[Target(P50, AtMost(0.7), The(Baseline))]),
+    ),
     row(
         "synced-1-20k-ext4",
         "one production member on ext4, 20,000/s",
         stage(1, Ext4),
         AT_20K,
-    )
-    .with_targets(OPTIONS, &[Target(P50, AtMost(0.5), The(Baseline))]),
+    ),
     row(
         "synced-1-flood-ext4",
         "one production member on ext4, flood",
@@ -64,29 +52,25 @@ pub(in crate::compare) static ROWS: [Row; 12] = [
         "three production members on ext4, 20,000/s",
         stage(3, Ext4),
         AT_20K,
-    )
-    .with_targets(OPTIONS, &[Target(P50, AtMost(0.6), The(Baseline))]),
+    ),
     row(
         "synced-3-flood-ext4",
         "three production members on ext4, flood",
         stage(3, Ext4),
         FLOOD,
-    )
-    .with_targets(OPTIONS, &[Target(Rate, AtLeast(1.15), The(Baseline))]),
+    ),
     row(
         "synced-1-1000-xfs",
         "one production member on XFS, 1,000/s",
         stage(1, Xfs),
         AT_1000,
-    )
-    .with_targets(OPTIONS, &[Target(P50, AtMost(0.7), The(Baseline))]),
+    ),
     row(
         "synced-1-20k-xfs",
         "one production member on XFS, 20,000/s",
         stage(1, Xfs),
         AT_20K,
-    )
-    .with_targets(OPTIONS, &[Target(P50, AtMost(0.7), The(Baseline))]),
+    ),
     row(
         "synced-1-flood-xfs",
         "one production member on XFS, flood",
@@ -104,15 +88,13 @@ pub(in crate::compare) static ROWS: [Row; 12] = [
         "three production members on XFS, 20,000/s",
         stage(3, Xfs),
         AT_20K,
-    )
-    .with_targets(OPTIONS, &[Target(P50, AtMost(0.6), The(Baseline))]),
+    ),
     row(
         "synced-3-flood-xfs",
         "three production members on XFS, flood",
         stage(3, Xfs),
         FLOOD,
-    )
-    .with_targets(OPTIONS, &[Target(Rate, AtLeast(1.15), The(Baseline))]),
+    ),
 ];
 
 pub(in crate::compare) const STAGES: [Stage; 4] =

@@ -6,24 +6,18 @@
 //! ```
 
 use std::{
-    fs::{File, OpenOptions},
+    fs::File,
     io::{self, Read as _, Write as _},
     net::{TcpListener, TcpStream},
-    os::{
-        fd::AsFd as _,
-        unix::fs::{FileExt as _, OpenOptionsExt as _},
-    },
+    os::{fd::AsFd as _, unix::fs::FileExt as _},
     path::Path,
     thread::{self, Scope},
     time::Duration,
 };
 
-use nix::{
-    fcntl::OFlag,
-    poll::{PollFd, PollFlags, PollTimeout, poll},
-};
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
-use super::file::{DirectBuffer, PAGE};
+use super::file::{SEGMENT, ZeroedLog};
 use crate::{
     error::BenchError,
     measured::Trips,
@@ -35,7 +29,6 @@ use crate::{
 const BATCH: usize = 64 << 10;
 /// The frame's header and the session's, which a message has in the log.
 const HEADERS: usize = 64;
-const SEGMENT: u64 = 128 << 20;
 
 /// How the members write their logs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,17 +40,10 @@ pub(super) enum Writes {
     Zeroed,
 }
 
-/// A member's log, whose full segments are synced in the background.
-struct Log<'scope, 'env> {
-    scope: &'scope Scope<'scope, 'env>,
-    folder: &'env Path,
-    writes: Writes,
-    /// The source of direct writes.
-    pages: DirectBuffer,
-    segment: File,
-    length: u64,
-    /// They are kept until the end, because deleting them is work.
-    full: Vec<File>,
+/// A member's log.
+enum Log<'scope, 'env> {
+    Cached(CachedLog<'scope, 'env>),
+    Zeroed(ZeroedLog),
 }
 
 impl<'scope, 'env> Log<'scope, 'env> {
@@ -66,35 +52,43 @@ impl<'scope, 'env> Log<'scope, 'env> {
         folder: &'env Path,
         writes: Writes,
     ) -> io::Result<Self> {
-        let segment = match writes {
-            Writes::Zeroed => zeroed_segment(folder)?,
-            Writes::Cached | Writes::Synced => tempfile::tempfile_in(folder)?,
-        };
-        Ok(Self {
+        if writes == Writes::Zeroed {
+            return ZeroedLog::create(folder, BATCH).map(Self::Zeroed);
+        }
+        Ok(Self::Cached(CachedLog {
             scope,
             folder,
-            writes,
-            pages: DirectBuffer::of(1, BATCH + PAGE),
-            segment,
+            syncs: writes == Writes::Synced,
+            segment: tempfile::tempfile_in(folder)?,
             length: 0,
             full: Vec::new(),
-        })
+        }))
     }
 
     fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
-        if self.writes == Writes::Zeroed {
-            let filled = self.length as usize % PAGE;
-            let pages = self
-                .pages
-                .first((filled + bytes.len()).next_multiple_of(PAGE));
-            self.segment
-                .write_all_at(pages, self.length - filled as u64)?;
-            self.length = (self.length + bytes.len() as u64) % (SEGMENT - 2 * BATCH as u64);
-            return Ok(());
+        match self {
+            Self::Cached(log) => log.append(bytes),
+            Self::Zeroed(log) => log.append(bytes.len()),
         }
+    }
+}
+
+/// A log that is written through the page cache. Its full segments are synced in the background.
+struct CachedLog<'scope, 'env> {
+    scope: &'scope Scope<'scope, 'env>,
+    folder: &'env Path,
+    syncs: bool,
+    segment: File,
+    length: u64,
+    /// They are kept until the end, because deleting them is work.
+    full: Vec<File>,
+}
+
+impl CachedLog<'_, '_> {
+    fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.segment.write_all_at(bytes, self.length)?;
         self.length += bytes.len() as u64;
-        if self.writes == Writes::Synced {
+        if self.syncs {
             self.segment.sync_data()?;
         }
         if self.length >= SEGMENT {
@@ -105,23 +99,6 @@ impl<'scope, 'env> Log<'scope, 'env> {
         }
         Ok(())
     }
-}
-
-fn zeroed_segment(folder: &Path) -> io::Result<File> {
-    const PIECE: usize = 8 << 20;
-    let (name, zeros) = (
-        tempfile::NamedTempFile::new_in(folder)?,
-        DirectBuffer::of(0, PIECE),
-    );
-    let flags = (OFlag::O_DIRECT | OFlag::O_DSYNC).bits();
-    let file = OpenOptions::new()
-        .write(true)
-        .custom_flags(flags)
-        .open(name.path())?;
-    for at in (0..SEGMENT).step_by(PIECE) {
-        file.write_all_at(zeros.first(PIECE), at)?;
-    }
-    Ok(file)
 }
 
 fn connection() -> io::Result<(TcpStream, TcpStream)> {

@@ -1,10 +1,10 @@
 //! The floors of the disk and the page cache: file writes and reads without an archive.
 
 use std::{
-    fs::{self, File},
+    fs::{self, File, OpenOptions},
     hint::black_box,
     io::{self, Read as _, Seek as _, Write as _},
-    os::unix::fs::FileExt as _,
+    os::unix::fs::{FileExt as _, OpenOptionsExt as _},
     path::Path,
     thread,
     time::Duration,
@@ -26,7 +26,9 @@ const BLOCK: usize = 1 << 20;
 const BLOCKS: usize = 128;
 
 /// The alignment of direct writes.
-pub(super) const PAGE: usize = 4_096;
+const PAGE: usize = 4_096;
+/// The default length of a segment file.
+pub(super) const SEGMENT: u64 = 128 << 20;
 
 /// Bytes that are aligned for direct writes.
 pub(crate) struct DirectBuffer(Vec<u8>);
@@ -158,6 +160,51 @@ impl Log {
         }
         self.position += Self::ENTRY as u64;
         written.map_err(|cause| BenchError::system("the floor's log")(cause))
+    }
+}
+
+/// A member's log: one segment that was filled with zeros, and gets one direct, synced write per append.
+pub(super) struct ZeroedLog {
+    segment: File,
+    /// The source of the writes.
+    pages: DirectBuffer,
+    position: u64,
+    /// The position at which the log starts again from its beginning.
+    end: u64,
+}
+
+impl ZeroedLog {
+    /// Creates a log for appends of up to `longest` bytes.
+    pub(super) fn create(folder: &Path, longest: usize) -> io::Result<Self> {
+        const PIECE: usize = 8 << 20;
+        let (name, zeros) = (
+            tempfile::NamedTempFile::new_in(folder)?,
+            DirectBuffer::of(0, PIECE),
+        );
+        let flags = (OFlag::O_DIRECT | OFlag::O_DSYNC).bits();
+        let segment = OpenOptions::new()
+            .write(true)
+            .custom_flags(flags)
+            .open(name.path())?;
+        for at in (0..SEGMENT).step_by(PIECE) {
+            segment.write_all_at(zeros.first(PIECE), at)?;
+        }
+        let longest_write = longest.next_multiple_of(PAGE) + PAGE;
+        Ok(Self {
+            segment,
+            pages: DirectBuffer::of(1, longest_write),
+            position: 0,
+            end: SEGMENT - longest_write as u64,
+        })
+    }
+
+    pub(super) fn append(&mut self, length: usize) -> io::Result<()> {
+        let filled = self.position as usize % PAGE;
+        let pages = self.pages.first((filled + length).next_multiple_of(PAGE));
+        self.segment
+            .write_all_at(pages, self.position - filled as u64)?;
+        self.position = (self.position + length as u64) % self.end;
+        Ok(())
     }
 }
 

@@ -22,7 +22,7 @@ use self::batches::Writes;
 use super::serve;
 use crate::error::BenchError;
 
-/// Runs the floor of a production cluster, with a member in each folder.
+/// Runs the floor of a cluster at sync level 1, with a member in each folder.
 pub(super) fn synced(folders: &[&str]) -> Result<(), BenchError> {
     let folders: Vec<_> = folders.iter().map(Path::new).collect();
     end_waits_on_time();

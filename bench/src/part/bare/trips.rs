@@ -4,7 +4,7 @@ use std::{hint::black_box, path::Path};
 
 use taranis_runtime::mem::{Region, Word64};
 
-use super::file::Log;
+use super::file::{Log, ZeroedLog};
 use crate::{
     error::BenchError,
     floor::UdpWire,
@@ -76,17 +76,15 @@ impl Pinger for Slots {
     }
 }
 
-/// The far end of `Slots`. If it has a log, it writes each message there before it responds.
-struct Responder(Slots, Option<Log>);
+/// The far end of `Slots`. It calls its function to store each message before it responds.
+struct Responder<F>(Slots, F);
 
-impl Echoer for Responder {
+impl<F: FnMut() -> Result<(), BenchError>> Echoer for Responder<F> {
     fn answer(&mut self) -> Result<usize, BenchError> {
         let Some(message) = self.0.take() else {
             return Ok(0);
         };
-        if let Some(log) = &mut self.1 {
-            log.append(&[7; Log::ENTRY])?;
-        }
+        (self.1)()?;
         self.0.put(message);
         Ok(1)
     }
@@ -99,18 +97,34 @@ pub(in crate::part) fn one_member(
     plan: TimedPlan,
 ) -> Result<String, BenchError> {
     let (near, far) = Slots::pair();
-    let far = Responder(far, Some(Log::create(disk, false)?));
+    let mut log = Log::create(disk, false)?;
+    let far = Responder(far, move || log.append(&[7; Log::ENTRY]));
     timed::round_trips(pair, plan, || Ok(near), || Ok(far))
 }
 
-/// Measures the duty cycles of that member beside a neighbour that syncs.
+/// Like [`one_member`], with a direct and synced write.
+pub(in crate::part) fn one_synced_member(
+    pair: &Pair<'_>,
+    disk: &Path,
+    plan: TimedPlan,
+) -> Result<String, BenchError> {
+    let failed = |cause| BenchError::system("the floor's log")(cause);
+    let (near, far) = Slots::pair();
+    let folder = disk.parent().unwrap_or(disk);
+    let mut log = ZeroedLog::create(folder, Log::ENTRY).map_err(failed)?;
+    let far = Responder(far, move || log.append(Log::ENTRY).map_err(failed));
+    timed::round_trips(pair, plan, || Ok(near), || Ok(far))
+}
+
+/// Measures the duty cycles of an unsynced member beside a neighbour that syncs.
 pub(in crate::part) fn stalls(
     pair: &Pair<'_>,
     disk: &Path,
     plan: TimedPlan,
 ) -> Result<String, BenchError> {
     let (near, far) = Slots::pair();
-    let far = Responder(far, Some(Log::create(disk, false)?));
+    let mut log = Log::create(disk, false)?;
+    let far = Responder(far, move || log.append(&[7; Log::ENTRY]));
     stalls::measure(
         (pair, plan, disk),
         || Ok(near),
@@ -146,7 +160,7 @@ pub(in crate::part) fn through_one_thread(
         Ok(work)
     };
     timed::with_third_thread(driver, || {
-        timed::round_trips(pair, plan, || Ok(near), || Ok(Responder(far, None)))
+        timed::round_trips(pair, plan, || Ok(near), || Ok(Responder(far, || Ok(()))))
     })
 }
 

@@ -17,6 +17,7 @@ use crate::{
     part::{
         command::Command,
         gateways::{MarkedEcho, typed_request},
+        guarantees::Guarantees,
         invoked::{self, cycle, until},
         production, servers,
         site::{self, Membership, Site},
@@ -143,7 +144,10 @@ fn start_member(
     let membership = Membership {
         member,
         members: &cluster.endpoints.members,
-        sync_level: 0,
+        guarantees: match is_production {
+            true => Guarantees::Synced,
+            false => Guarantees::Unsynced,
+        },
     };
     let mut own = site::node(&site.aeron_dir, &site.disk, membership);
     let mut more = cluster.more.clone();

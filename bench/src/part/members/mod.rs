@@ -16,6 +16,7 @@ use taranis_transport::client::Client;
 
 use super::{
     command::{Command, TimedPlan},
+    guarantees::Guarantees,
     invoked::{self, cycle, until},
     ports::{ClusterEndpoints, free_endpoints},
     servers,
@@ -80,7 +81,7 @@ impl<'a> Cluster<'a> {
         let membership = Membership {
             member,
             members: &self.endpoints.members,
-            sync_level: 0,
+            guarantees: Guarantees::Unsynced,
         };
         let mut own = site::node(&site.aeron_dir, &site.disk, membership);
         own.extend_from_slice(&self.more);

@@ -16,7 +16,9 @@ use taranis_transport::{
 
 use crate::{
     error::BenchError,
-    part::{SET, ports::ClusterEndpoints, roster::failed, site::Site},
+    part::{
+        SET, guarantees::Guarantees::Unsynced, ports::ClusterEndpoints, roster::failed, site::Site,
+    },
 };
 
 pub(super) const COUNT: usize = 3;
@@ -105,7 +107,11 @@ impl<'a> Nodes<'a> {
         };
         let mut node = Command::new(program);
         node.args(part).args([&site.aeron_dir, &site.disk]);
-        node.args([&id.to_string(), &self.endpoints.members, "0"]);
+        node.args([
+            &id.to_string(),
+            &self.endpoints.members,
+            Unsynced.sync_level(),
+        ]);
         if let Program::Store(mib) = self.program {
             node.arg(mib.to_string());
         }
