@@ -17,6 +17,7 @@ use crate::part::guarantees::Guarantees::{self, Level2, Synced, Unsynced};
 
 /// A scenario, which produces one row of the comparison table.
 #[derive(Clone, Copy, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(super) struct Row {
     /// The scenario's name on the command line.
     pub(super) name: &'static str,

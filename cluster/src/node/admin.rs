@@ -30,7 +30,7 @@ pub(super) fn agent(
     safety: String,
     mut users: impl FnMut(&str, Option<&Path>) -> Result<Option<Box<dyn Authenticator>>, NodeError>,
 ) -> Result<Agents, NodeError> {
-    let (admin, cluster) = (&settings.added.admin, &settings.cluster);
+    let (admin, cluster) = (&settings.admin, &settings.cluster);
     if !admin.enabled {
         return Ok(Vec::new());
     }

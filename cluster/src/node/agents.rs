@@ -108,11 +108,11 @@ pub(crate) fn driver(
         validator(settings.driver.termination_validator, halt),
     )?
     .with_threading_mode(settings.threading_label())
-    .with_idle_heartbeat_interval(settings.added.tuning.idle_heartbeat_interval);
-    if !settings.added.tuning.prefault {
+    .with_idle_heartbeat_interval(settings.tuning.idle_heartbeat_interval);
+    if !settings.tuning.prefault {
         driver = driver.without_prefaulting();
     }
-    if settings.added.tuning.huge_pages {
+    if settings.tuning.huge_pages {
         driver = driver.with_huge_pages();
     }
     let mut key_worker = None;
@@ -146,7 +146,7 @@ pub(crate) fn driver(
 }
 
 fn is_encryption_off(settings: &NodeSettings) -> bool {
-    settings.added.encryption.mode == Some(EncryptionMode::Off)
+    settings.encryption.mode == Some(EncryptionMode::Off)
 }
 
 /// Builds an archive's agents and repairs its catalog. The archive uses the driver that the
@@ -181,7 +181,7 @@ pub(crate) fn archive(
     if let Some(identity) = identity_files::stored_in(&*environment.disk, &section.storage.dir) {
         setup = setup.owned_by(identity.as_archive_owner());
     }
-    let (tuning, scrub) = (&settings.added.tuning, settings.added.integrity.scrub());
+    let (tuning, scrub) = (&settings.tuning, settings.integrity.scrub());
     // The simulator cannot map a durable file.
     let may_map =
         (scrub.is_some() || tuning.low_latency) && environment.network != Network::Simulated;
@@ -248,7 +248,7 @@ pub(crate) fn module(
                 .filter(|_| settings.cluster.context.rules.ours()),
             links.single_read,
         )
-        .with_stage_histograms(settings.added.tuning.stage_histograms)
+        .with_stage_histograms(settings.tuning.stage_histograms)
         .with_validator(settings.app_version_validator)
         .with_access_control(access_control);
     let agents: Agents = vec![
@@ -294,12 +294,7 @@ pub(super) fn backup(
         .with_store(store)
         .with_known_members(known)
         .with_disk_space(super::admin::disk_space(settings))
-        .with_output(
-            settings
-                .added
-                .output
-                .for_archive(&settings.archive.storage.dir),
-        )
+        .with_output(settings.output.for_archive(&settings.archive.storage.dir))
         .with_credentials(start.credentials.to_members.clone())
         .with_archive_credentials(start.credentials.to_archives.clone());
     let agents: Agents = vec![
@@ -330,12 +325,7 @@ pub(crate) fn service(
     let container = ServiceContainer::new(aeron, context, Some(mark), service)?
         .with_applied_position(applied_position)
         .with_validator(settings.app_version_validator)
-        .with_output(
-            settings
-                .added
-                .output
-                .for_archive(&settings.archive.storage.dir),
-        )
+        .with_output(settings.output.for_archive(&settings.archive.storage.dir))
         .with_halt(start.halt)
         .with_archive_credentials(start.credentials.to_archives.clone())
         .with_archive(archive_client(settings))?;
@@ -373,7 +363,7 @@ pub(super) fn module_files(
     environment: &mut Environment,
     archive_directory: Option<&Path>,
 ) -> Result<ModuleFiles, NodeError> {
-    let (context, membership) = (&settings.cluster.context, &settings.added.membership);
+    let (context, membership) = (&settings.cluster.context, &settings.membership);
     if let Some(fault) = membership.contradictions(context).first() {
         return Err(ModuleError::Contradiction(format!("membership.{fault}")).into());
     }

@@ -232,7 +232,7 @@ impl NodeBuilder {
                 Box::new(DirectoryWatch::new(&directory, self.halt())),
             );
         }
-        let busy_poll = settings.added.tuning.socket_busy_poll;
+        let busy_poll = settings.tuning.socket_busy_poll;
         self.busy_poll = busy_poll.try_into().unwrap_or_default();
         self.driver_directory = Some((directory, settings.driver.dir_delete_on_shutdown));
         Ok(())

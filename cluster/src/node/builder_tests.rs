@@ -70,10 +70,10 @@ fn the_admin_agent_does_not_refuse_settings_that_work_without_it() {
     assert_eq!(count_agents(&settings, none()), None);
 
     settings.cluster.parts.users = None;
-    settings.cluster.context.ingress_stream_id = settings.added.admin.stream_id;
+    settings.cluster.context.ingress_stream_id = settings.admin.stream_id;
     assert_eq!(count_agents(&settings, none()), Some(0));
     settings.cluster.context.ingress_stream_id = 7;
-    settings.added.admin.stream_id = 7;
+    settings.admin.stream_id = 7;
     assert_eq!(count_agents(&settings, none()), None);
 }
 

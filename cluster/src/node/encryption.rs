@@ -81,7 +81,7 @@ fn members(section: &EncryptionSection) -> Peers {
 
 /// Lets the clients use a member's ingress, unless that channel decides about its own encryption.
 pub(super) fn open_ingress(settings: &mut NodeSettings) {
-    let section = &settings.added.encryption;
+    let section = &settings.encryption;
     let channel = &mut settings.cluster.context.ingress_channel;
     let peers = format!("{},{}", members(section).show(), section.clients.show());
     if section.mode() != EncryptionMode::Off
@@ -98,7 +98,7 @@ pub(super) fn open_ingress(settings: &mut NodeSettings) {
 /// Makes a tool's driver encrypt its traffic. Unless `encryption` names other peers, the driver
 /// talks only to the members, so that no client with a trusted key can pose as one.
 pub(crate) fn encrypt_for_members(settings: &mut NodeSettings, encryption: &EncryptionSettings) {
-    let section = &mut settings.added.encryption;
+    let section = &mut settings.encryption;
     section.take(encryption.clone());
     section.peers = members(section);
 }
@@ -116,7 +116,7 @@ pub(super) fn load(
             .secrets
             .read_private(&settings.key)
             .map(Zeroizing::new)
-        && PrivateKey::parse(&file).is_ok_and(|key| is_only_a_clients(&key, &node.added.encryption))
+        && PrivateKey::parse(&file).is_ok_and(|key| is_only_a_clients(&key, &node.encryption))
     {
         tracing::warn!(
             "{} is a client's key, so the other members may refuse this one. Check encryption.key, and \
@@ -142,7 +142,7 @@ fn is_only_a_clients(key: &PrivateKey, section: &EncryptionSection) -> bool {
 
 /// Returns the settings of the driver's encryption, unless that is off.
 pub(crate) fn of_driver(node: &NodeSettings) -> Result<Option<EncryptionSettings>, NodeError> {
-    let section = &node.added.encryption;
+    let section = &node.encryption;
     if section.mode() == EncryptionMode::Off {
         warn_of_unused_keys(section);
         return Ok(None);
@@ -172,7 +172,7 @@ pub(crate) fn of_driver(node: &NodeSettings) -> Result<Option<EncryptionSettings
 
 /// Returns the drivers that may use a channel without `peers`.
 fn default_peers(node: &NodeSettings) -> Peers {
-    let section = &node.added.encryption;
+    let section = &node.encryption;
     if node.cluster.context.members.is_some() || !node.backup.consensus_endpoints.is_empty() {
         members(section)
     } else {
@@ -195,7 +195,7 @@ pub(super) fn check_driver(
     builder: &NodeBuilder,
     settings: &NodeSettings,
 ) -> Result<(), NodeError> {
-    let section = &settings.added.encryption;
+    let section = &settings.encryption;
     let is_own = builder.driver_directory.is_some();
     if section.mode() == EncryptionMode::Off {
         if !is_own {
@@ -262,14 +262,7 @@ fn compare(
     let (mode, directory) = (section.mode().show(), directory.display());
     let shortfall = match announced {
         None => "has no encryption".to_owned(),
-        Some(Announcement { mode: None, .. }) => {
-            tracing::warn!(
-                "the driver in {directory} has encryption, but is too old to report its settings; \
-                 check that its encryption.mode is {mode}"
-            );
-            return Ok(());
-        }
-        Some(it) if it.mode != Some(section.mode()) && it.mode == Some(EncryptionMode::Prefer) => {
+        Some(it) if it.mode != section.mode() && it.mode == EncryptionMode::Prefer => {
             "has encryption.mode=prefer".to_owned()
         }
         Some(it) if it.admits_everybody && !peers.is_everybody() => format!(

@@ -18,7 +18,7 @@ use crate::{
 /// give it a place. Several members and clusters may share its directory, so its name has the
 /// member's id and consensus endpoint.
 pub(crate) fn identity_record(settings: &NodeSettings) -> Option<PathBuf> {
-    let membership = &settings.added.membership;
+    let membership = &settings.membership;
     let own = own_member(settings).filter(|_| membership.mode == Mode::Roster)?;
     let dir = (membership.identity_dir.as_ref()).or(settings.config_dir.as_ref())?;
     let is_special = |it: char| !it.is_ascii_alphanumeric() && it != '.';
@@ -51,7 +51,7 @@ pub(super) fn found_if_new(
     archive_directory: Option<&Path>,
     random: impl FnOnce(&dyn Disk) -> u64,
 ) -> Result<(), NodeError> {
-    let (context, membership) = (&settings.cluster.context, &settings.added.membership);
+    let (context, membership) = (&settings.cluster.context, &settings.membership);
     let (Some(members), Some(own)) = (&context.members, own_member(settings)) else {
         return Ok(());
     };

@@ -177,7 +177,7 @@ impl NodeBuilder {
 
     /// Notes those of a component's settings that concern the whole process.
     pub(super) fn take_process_settings(&mut self, settings: &NodeSettings) {
-        self.is_low_latency |= settings.added.tuning.low_latency;
+        self.is_low_latency |= settings.tuning.low_latency;
     }
 
     /// Returns the agents, for a caller that runs them itself.

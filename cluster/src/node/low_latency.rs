@@ -14,7 +14,7 @@ const BUFFER_LENGTH: u64 = 2 << 20;
 
 /// Returns the length that the profile asks for each socket buffer, if the settings select it.
 pub fn low_latency_buffer_length(settings: &NodeSettings) -> Option<u64> {
-    settings.added.tuning.low_latency.then_some(BUFFER_LENGTH)
+    settings.tuning.low_latency.then_some(BUFFER_LENGTH)
 }
 
 /// Enlarges the driver's receive buffers and its window for a member or for the profile, and its send
@@ -23,7 +23,7 @@ pub fn low_latency_buffer_length(settings: &NodeSettings) -> Option<u64> {
 /// With Aeron's window of 128 KiB, a busy leader spends much of its time waiting for the status
 /// messages of its followers.
 pub(super) fn widen(driver: &mut DriverSettings, settings: &NodeSettings) {
-    let has_profile = settings.added.tuning.low_latency;
+    let has_profile = settings.tuning.low_latency;
     if !has_profile && own_member(settings).is_none() {
         return;
     }

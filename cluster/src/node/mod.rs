@@ -54,14 +54,14 @@ pub use invoked::Invoked;
 #[doc(hidden)]
 pub use metrics::metrics_of;
 pub use run::{Running, needs_restart};
-#[doc(hidden)]
-pub use settings::added_sections::added_section_rows;
 pub use settings::aeron_forms::IdleArgs;
 pub use settings::archive::{ArchiveAccess, ArchiveSection};
 pub use settings::cluster::{ClusterSettings, MemberComponents, ModuleChoice, ServiceChoice};
 pub use settings::flag::Flag;
 pub use settings::process::{Io, Process};
 pub use settings::properties::Properties;
+#[doc(hidden)]
+pub use settings::sections::section_rows;
 pub use settings::threading_mode::ThreadingMode;
 pub use settings::variables::{UnusedVariable, unused_variables};
 pub use settings::{NodeSettings, ProcessRole};

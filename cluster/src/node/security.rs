@@ -45,7 +45,7 @@ impl Security {
         settings: &NodeSettings,
         environment: &Environment,
     ) -> Result<(), NodeError> {
-        if settings.added.encryption.chosen_mode().is_none() {
+        if settings.encryption.chosen_mode().is_none() {
             self.plain_traffic.choose(PlainTraffic::Loopback);
         }
         if environment.network == Network::Simulated {

@@ -100,7 +100,7 @@ impl<'a> StoppedMember<'a> {
     pub fn init(settings: &'a NodeSettings) -> Result<String, OperatorError> {
         check_settings(settings)?;
         let id = own_entry(settings)?.1.id;
-        if let Some(founder) = settings.added.membership.founder.filter(|it| *it != id) {
+        if let Some(founder) = settings.membership.founder.filter(|it| *it != id) {
             return Err(refused(format!(
                 "membership.founder=`{founder}` makes that member found the cluster when it starts, \
                  so member {id} must not. Start the members without this command"
@@ -309,7 +309,7 @@ fn own_entry(settings: &NodeSettings) -> Result<(&Members, &Member), OperatorErr
 
 /// Checks that a node with these settings can start with a roster of a new identity.
 fn check_settings(settings: &NodeSettings) -> Result<(), OperatorError> {
-    let membership = &settings.added.membership;
+    let membership = &settings.membership;
     let faults = membership.contradictions(&settings.cluster.context);
     let fault = match (membership.mode, membership.identity, faults.first()) {
         (Mode::Static, ..) => "mode=`static` is invalid; expected `roster`".to_owned(),

@@ -18,7 +18,7 @@ pub fn channel_for_credentials(aeron: &Aeron, channel: &str) -> Result<String, C
     let is_allowed = aeron.allows_plain_credentials()
         || (counters.iter()).any(|it| it.type_id() == type_id::PLAIN_TRAFFIC);
     let driver = match Announcement::read(counters) {
-        Some(announced) => announced.mode.or(Some(EncryptionMode::Prefer)),
+        Some(announced) => Some(announced.mode),
         None => is_allowed.then_some(EncryptionMode::Off),
     };
     protected(channel, driver).ok_or_else(|| ClientError::PlainCredentials {

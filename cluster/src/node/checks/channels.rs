@@ -53,7 +53,7 @@ fn fault_of_protection(
     has_driver: bool,
 ) -> Option<&'static str> {
     let uri = ChannelUri::parse(channel).ok().filter(ChannelUri::is_udp)?;
-    let mode = settings.added.encryption.mode();
+    let mode = settings.encryption.mode();
     let needs_ats =
         |uri: &ChannelUri| mode != EncryptionMode::Require && uri.bool(keys::ATS) == Ok(Some(true));
     let peers = uri.get(keys::PEERS).filter(|_| mode != EncryptionMode::Off);
@@ -157,7 +157,7 @@ mod tests {
         ] {
             let (mut settings, channel) =
                 (NodeSettings::default(), format!("aeron:udp?{parameter}"));
-            settings.added.encryption.mode = Some(mode);
+            settings.encryption.mode = Some(mode);
             settings.cluster.set(key, &channel).unwrap();
             let checked = check(("cluster", &settings.cluster), &settings, true);
             assert_eq!(checked.is_ok(), is_valid, "{key}={channel}");

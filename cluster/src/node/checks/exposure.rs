@@ -17,7 +17,7 @@ use crate::node::NodeError;
 
 pub(super) fn encryption(subject: &Subject<'_>) -> Finding {
     let settings = subject.settings;
-    if let Some(mode) = settings.added.encryption.chosen_mode() {
+    if let Some(mode) = settings.encryption.chosen_mode() {
         return Finding::ok(format!("its mode is {}", mode.show()));
     }
     if subject.parts.is_empty() {

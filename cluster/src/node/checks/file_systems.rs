@@ -145,7 +145,7 @@ pub(super) fn direct_writes(subject: &Subject<'_>) -> Finding {
 fn synced_log(settings: &NodeSettings) -> Finding {
     let storage = &settings.archive.storage;
     let directory = existing(&storage.dir);
-    let has_sums = settings.added.integrity.checksums;
+    let has_sums = settings.integrity.checksums;
     if let Some(reason) = obstacle_to_zeros(storage, has_sums, &OsDisk, &directory) {
         return Finding::ok(format!(
             "the log goes through the page cache, because {reason}"

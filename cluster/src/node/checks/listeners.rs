@@ -121,7 +121,7 @@ pub(super) fn of_module_on_demand(settings: &NodeSettings) -> Vec<Listener> {
         return Vec::new();
     };
     let is_ipc = ChannelUri::parse(&context.ingress_channel).is_ok_and(|it| it.is_ipc());
-    let has_admin_socket = is_ipc && settings.added.admin.enabled;
+    let has_admin_socket = is_ipc && settings.admin.enabled;
     let entry = [
         ("ingress", has_admin_socket.then_some(&own.ingress)),
         ("log", Some(&own.log)),

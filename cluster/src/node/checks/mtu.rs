@@ -27,7 +27,7 @@ const IPV6_HEADERS: u64 = 48;
 const ALIGNMENT: u64 = 32;
 
 fn is_encrypted(settings: &NodeSettings) -> bool {
-    settings.added.encryption.mode() != EncryptionMode::Off
+    settings.encryption.mode() != EncryptionMode::Off
 }
 
 /// Returns the settings with which the driver runs.
@@ -173,7 +173,7 @@ mod tests {
     fn only_the_default_mtu_is_lowered_for_encryption_and_then_fits_an_overlay_network() {
         let mtu = |mode, configured| {
             let mut settings = NodeSettings::default();
-            (settings.added.encryption.mode, settings.driver.mtu_length) =
+            (settings.encryption.mode, settings.driver.mtu_length) =
                 (Some(mode), Option::map(configured, Bytes));
             driver_settings(&settings).mtu().0
         };
@@ -182,7 +182,7 @@ mod tests {
         assert_eq!(mtu(EncryptionMode::Off, None), 1_408);
         let lookup = |name: &str| (name == "AERON_MTU_LENGTH").then(|| "1408".to_owned());
         let mut given = NodeSettings::load(&[], lookup, &[]).unwrap();
-        given.added.encryption.mode = Some(EncryptionMode::Require);
+        given.encryption.mode = Some(EncryptionMode::Require);
         assert_eq!(driver_settings(&given).mtu().0, 1_408);
     }
 

@@ -61,7 +61,7 @@ fn plain_control_channel(settings: &NodeSettings) -> Option<ChannelUri> {
     let server = &settings.archive.server;
     let channel = ChannelUri::parse(&server.control_channel).ok()?;
     let ats = channel.bool(keys::ATS).ok().flatten();
-    let is_encrypted = match settings.added.encryption.mode() {
+    let is_encrypted = match settings.encryption.mode() {
         EncryptionMode::Require => ats != Some(false),
         EncryptionMode::Prefer => ats == Some(true),
         _ => false,

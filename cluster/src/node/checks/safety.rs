@@ -26,7 +26,7 @@ pub(crate) fn of(settings: &NodeSettings, has_archive: bool) -> String {
     let mut text = String::new();
     let mut add = |name: &str, value: &str| text += &format!("{name}={value}\n");
     let is_set = |file: &Option<PathBuf>| if file.is_some() { "set" } else { "" };
-    let (archive, added) = (&settings.archive, &settings.added);
+    let archive = &settings.archive;
     if has_archive {
         add(SYNC_LEVEL, &archive.storage.file_sync_level.to_string());
         let catalog_level = archive.storage.catalog_sync_level();
@@ -38,10 +38,10 @@ pub(crate) fn of(settings: &NodeSettings, has_archive: bool) -> String {
             add(&format!("archive.{key}"), &value(archive, key));
         }
         add("archive.users", is_set(&archive.access.users));
-        add("integrity.checksums", &added.integrity.checksums.show());
+        add("integrity.checksums", &settings.integrity.checksums.show());
         add(
             "integrity.scrub_interval",
-            &added.integrity.scrub_interval.show(),
+            &settings.integrity.scrub_interval.show(),
         );
     }
     for key in CLUSTER_KEYS {
@@ -49,7 +49,7 @@ pub(crate) fn of(settings: &NodeSettings, has_archive: bool) -> String {
     }
     // The ids decide what a majority is. With a roster, the lists may differ.
     if let (Mode::Static, Some(members)) =
-        (added.membership.mode, &settings.cluster.context.members)
+        (settings.membership.mode, &settings.cluster.context.members)
     {
         let mut ids = members.ids();
         ids.sort_unstable();
@@ -57,11 +57,11 @@ pub(crate) fn of(settings: &NodeSettings, has_archive: bool) -> String {
         add("cluster.members", &ids.join("|"));
     }
     add("cluster.users", is_set(&settings.cluster.parts.users));
-    add("membership.mode", &added.membership.mode.show());
-    add("encryption.mode", &added.encryption.mode().show());
+    add("membership.mode", &settings.membership.mode.show());
+    add("encryption.mode", &settings.encryption.mode().show());
     add(
         "encryption.plain_channels",
-        &added.encryption.plain_channels.show(),
+        &settings.encryption.plain_channels.show(),
     );
     text
 }

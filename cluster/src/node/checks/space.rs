@@ -67,7 +67,6 @@ impl SpaceNeeds {
         let parts = parts.map(|(count, length)| length.saturating_mul(count));
         let (kept, interval) = (module.snapshots_kept as u64, module.snapshot_log_length.0);
         let output = settings
-            .added
             .output
             .for_archive(&settings.archive.storage.dir)
             .retention_size

@@ -7,7 +7,7 @@ use std::{
 
 use taranis_runtime::config::TomlFile;
 
-use super::added_sections::AddedSections;
+use crate::node::encryption::EncryptionSection;
 
 /// The first component of a path that begins in the directory of its settings file.
 pub const CONFIG_DIR: &str = "$CONFIG_DIR";
@@ -35,11 +35,11 @@ pub fn settings_file(path: &Path) -> PathBuf {
 
 /// Returns whether a settings file can be read, and its `encryption.key` begins with [`CONFIG_DIR`].
 pub fn has_key_in_config_dir(file: &Path) -> bool {
-    let (text, mut added) = (fs::read_to_string(file), AddedSections::default());
+    let (text, mut section) = (fs::read_to_string(file), EncryptionSection::default());
     if let Ok(mut file) = TomlFile::parse("", &text.unwrap_or_default()) {
-        added.take_toml(&mut file);
+        file.take("encryption", &mut section);
     }
-    (added.encryption.key).is_some_and(|key| key.starts_with(CONFIG_DIR))
+    section.key.is_some_and(|key| key.starts_with(CONFIG_DIR))
 }
 
 /// Returns the directory that [`CONFIG_DIR`] stands for in `file`.
@@ -93,12 +93,9 @@ mod tests {
         let settings = read(&[first.path().to_owned(), second.join("more.toml")]);
         assert!(text.matches(CONFIG_DIR).count() >= 10, "{text}");
         assert!(!settings.to_toml().contains(CONFIG_DIR));
-        assert_eq!(settings.added.encryption.key, Some(second.join("mine")));
-        assert_eq!(
-            settings.added.encryption.trusted,
-            Some(first.join("trusted"))
-        );
-        assert_eq!(settings.added.admin.users, Some("admins".into()));
+        assert_eq!(settings.encryption.key, Some(second.join("mine")));
+        assert_eq!(settings.encryption.trusted, Some(first.join("trusted")));
+        assert_eq!(settings.admin.users, Some("admins".into()));
     }
 
     #[test]

@@ -41,7 +41,7 @@ impl Flag {
                 value: format!("`{text}`"),
                 allowed: format!(
                     "section.key=value, with section {}",
-                    sections().join(" or ")
+                    sections::NAMES.join(" or ")
                 ),
             });
         };

@@ -1,6 +1,5 @@
 //! Settings of a process, from files, environment and flags.
 
-pub(super) mod added_sections;
 pub(super) mod aeron_forms;
 pub(super) mod archive;
 pub(super) mod cluster;
@@ -12,6 +11,7 @@ mod origins;
 pub(super) mod process;
 pub(crate) mod production;
 pub(super) mod properties;
+pub(super) mod sections;
 mod setters;
 #[cfg(test)]
 mod tests;
@@ -28,43 +28,33 @@ use std::{
 
 use taranis_archive::conductor::ArchiveSettings;
 use taranis_runtime::{
-    config::{
-        ConfigError, Settings, TomlFile, apply_env, nearest, system_environment, system_variables,
-    },
+    config::{ConfigError, Settings, TomlFile, system_environment, system_variables},
     user::default_aeron_dir,
 };
 use taranis_transport::{client::Context, driver::DriverSettings};
 
 use super::{
     checks::listeners::{look_up, own_member, source_towards},
+    encryption::EncryptionSection,
     error::NodeError,
 };
-use crate::{backup::BackupContext, client::ClusterContext, module::ModuleContext};
-use added_sections::AddedSections;
-use aeron_forms::with_normalised_values;
+use crate::{
+    admin::AdminSettings,
+    backup::BackupContext,
+    client::ClusterContext,
+    module::{ModuleContext, membership::settings::MembershipSettings},
+    service::OutputSettings,
+};
 use archive::ArchiveSection;
 use cluster::ClusterSettings;
-use flag::{Flag, take};
+use flag::Flag;
+use integrity::IntegritySettings;
 use origins::Origins;
 use process::Process;
 use properties::is_properties_file;
 use threading_mode::ThreadingMode;
+use tuning::TuningSettings;
 use variables::unused_variables;
-
-const PROCESS: &str = "process";
-const DRIVER: &str = "driver";
-const ARCHIVE: &str = "archive";
-const CLUSTER: &str = "cluster";
-const BACKUP: &str = "backup";
-
-/// Returns the names of all sections.
-pub(super) fn sections() -> Vec<&'static str> {
-    [
-        &[PROCESS, DRIVER, ARCHIVE, CLUSTER, BACKUP],
-        AddedSections::NAMES,
-    ]
-    .concat()
-}
 
 /// All settings of a process, with one field for each section of the TOML file.
 ///
@@ -81,7 +71,12 @@ pub struct NodeSettings {
     pub cluster: ClusterSettings,
     /// The `[backup]` section: the cluster backup.
     pub backup: BackupContext,
-    pub(crate) added: AddedSections,
+    pub(crate) admin: AdminSettings,
+    pub(crate) membership: MembershipSettings,
+    pub(crate) encryption: EncryptionSection,
+    pub(crate) integrity: IntegritySettings,
+    pub(crate) output: OutputSettings,
+    pub(crate) tuning: TuningSettings,
     pub(crate) app_version_validator: crate::consensus::versions::Validator,
     origins: Origins,
     /// The directory of the first settings file.
@@ -92,12 +87,7 @@ pub struct NodeSettings {
 
 impl PartialEq for NodeSettings {
     fn eq(&self, other: &Self) -> bool {
-        self.process == other.process
-            && self.driver == other.driver
-            && self.archive == other.archive
-            && self.cluster == other.cluster
-            && self.backup == other.backup
-            && self.added == other.added
+        sections::are_equal(self, other)
             && self.app_version_validator == other.app_version_validator
     }
 }
@@ -129,7 +119,7 @@ impl NodeSettings {
         let taken = defaults.iter().map(|text| {
             let flag = Flag::parse(text)?;
             let spelling = format!("{}.{}", flag.section, flag.key);
-            settings.take_flag(&Flag { spelling, ..flag })
+            sections::take_flag(&mut settings, &Flag { spelling, ..flag })
         });
         let mut faults: Vec<_> = taken.filter_map(Result::err).collect();
         faults.extend(settings.take_env(system_environment));
@@ -180,7 +170,7 @@ impl NodeSettings {
         faults.extend(
             flags
                 .iter()
-                .filter_map(|flag| settings.take_flag(flag).err()),
+                .filter_map(|flag| sections::take_flag(&mut settings, flag).err()),
         );
         NodeError::refuse_any(faults)?;
         Ok(settings)
@@ -196,13 +186,13 @@ impl NodeSettings {
         // These messages begin with a key, so prefix them with the section.
         let of = |section, fault| ConfigError::Contradiction(format!("{section}.{fault}"));
         let driver = self.driver.contradictions().into_iter();
-        let mut faults: Vec<_> = driver.map(|fault| of(DRIVER, fault)).collect();
+        let mut faults: Vec<_> = driver.map(|fault| of("driver", fault)).collect();
         if purpose != ProcessRole::Driver {
             let storage = self.archive.storage.check().into_iter();
-            faults.extend(storage.map(|fault| of(ARCHIVE, fault)));
-            if self.added.tuning.mapped_recording == Some(true) {
+            faults.extend(storage.map(|fault| of("archive", fault)));
+            if self.tuning.mapped_recording == Some(true) {
                 let conflict = self.archive.storage.check_mapped_recording().err();
-                faults.extend(conflict.map(|fault| of(ARCHIVE, fault)));
+                faults.extend(conflict.map(|fault| of("archive", fault)));
             }
             let local = &self.archive.server.local_control_channel;
             if !local.is_empty() && !local.starts_with("aeron:ipc") {
@@ -233,7 +223,7 @@ impl NodeSettings {
             ProcessRole::Driver | ProcessRole::Archive | ProcessRole::Backup => {}
             ProcessRole::Node => {
                 faults.extend(self.cluster.contradictions());
-                let membership = self.added.membership.contradictions(&self.cluster.context);
+                let membership = self.membership.contradictions(&self.cluster.context);
                 let placed = |fault| ConfigError::Contradiction(format!("membership.{fault}"));
                 faults.extend(membership.into_iter().map(placed));
                 faults.extend(self.cluster.check_sessions(&self.driver).err());
@@ -257,7 +247,7 @@ impl NodeSettings {
     /// channel and the replication channels. The builder does this automatically.
     pub fn fill_from_members(&mut self) {
         super::encryption::open_ingress(self);
-        (self.added.tuning).stamp_ingress(&mut self.cluster.context.ingress_channel);
+        (self.tuning).stamp_ingress(&mut self.cluster.context.ingress_channel);
         let Some(endpoint) = own_member(self).map(|me| me.archive.clone()) else {
             return;
         };
@@ -322,25 +312,14 @@ impl NodeSettings {
     /// Formats all settings as a TOML file. A comment describes each setting and its allowed
     /// values.
     pub fn to_toml(&self) -> String {
-        self.toml_with(&|_, _| true)
+        sections::to_toml(self, &|_, _| true)
     }
 
     /// Like [`Self::to_toml`], but comments out the settings that no file, variable or flag has
     /// given, so that the file pins no default.
     #[cfg(feature = "main")]
     pub(crate) fn chosen_as_toml(&self) -> String {
-        self.toml_with(&|section, key| self.origins.has(section, key))
-    }
-
-    fn toml_with(&self, is_chosen: &dyn Fn(&'static str, &'static str) -> bool) -> String {
-        let mut text = String::new();
-        toml_text::section(PROCESS, &self.process, is_chosen, &mut text);
-        toml_text::section(DRIVER, &self.driver, is_chosen, &mut text);
-        toml_text::section(ARCHIVE, &self.archive, is_chosen, &mut text);
-        toml_text::section(CLUSTER, &self.cluster, is_chosen, &mut text);
-        toml_text::section(BACKUP, &self.backup, is_chosen, &mut text);
-        self.added.write_toml(is_chosen, &mut text);
-        text
+        sections::to_toml(self, &|section, key| self.origins.has(section, key))
     }
 
     /// Returns the driver's directory.
@@ -395,10 +374,10 @@ impl NodeSettings {
             self.archive.access.users.as_mut(),
             Some(&mut self.cluster.context.dir),
             self.cluster.parts.users.as_mut(),
-            self.added.admin.users.as_mut(),
-            self.added.membership.identity_dir.as_mut(),
-            self.added.encryption.key.as_mut(),
-            self.added.encryption.trusted.as_mut(),
+            self.admin.users.as_mut(),
+            self.membership.identity_dir.as_mut(),
+            self.encryption.key.as_mut(),
+            self.encryption.trusted.as_mut(),
         ];
         paths.into_iter().flatten()
     }
@@ -408,12 +387,7 @@ impl NodeSettings {
             Ok(file) => file,
             Err(error) => return vec![error],
         };
-        file.take(PROCESS, &mut self.process);
-        file.take(DRIVER, &mut self.driver);
-        file.take(ARCHIVE, &mut self.archive);
-        file.take(CLUSTER, &mut self.cluster);
-        file.take(BACKUP, &mut self.backup);
-        self.added.take_toml(&mut file);
+        sections::take_toml(self, &mut file);
         config_dir::expand(self.paths_mut(), path);
         (self.config_dir).get_or_insert_with(|| config_dir::directory_of(path));
         self.origins.take_file(path, &file);
@@ -427,42 +401,7 @@ impl NodeSettings {
         let lookup = variables::by_any_name(lookup);
         let mode = lookup("AERON_THREADING_MODE");
         self.is_invoker = mode.is_some_and(|mode| mode.trim().eq_ignore_ascii_case("INVOKER"));
-        let origins = &mut self.origins;
-        origins.take_env::<Process>(PROCESS, lookup);
-        origins.take_env::<DriverSettings>(DRIVER, lookup);
-        origins.take_env::<ArchiveSection>(ARCHIVE, lookup);
-        origins.take_env::<ClusterSettings>(CLUSTER, lookup);
-        origins.take_env::<BackupContext>(BACKUP, lookup);
-        let normalised = with_normalised_values::<Process>(lookup);
-        let mut faults = apply_env(&mut self.process, normalised);
-        faults.extend(apply_env(
-            &mut self.driver,
-            with_normalised_values::<DriverSettings>(lookup),
-        ));
-        faults.extend(apply_env(&mut self.archive, lookup));
-        faults.extend(apply_env(&mut self.cluster, lookup));
-        faults.extend(apply_env(&mut self.backup, lookup));
-        faults.extend(self.added.take_env(&mut self.origins, lookup));
-        faults
-    }
-
-    fn take_flag(&mut self, flag: &Flag) -> Result<(), ConfigError> {
-        let (section, key) = match flag.section.as_str() {
-            PROCESS => (PROCESS, take(&mut self.process, flag)?),
-            DRIVER => (DRIVER, take(&mut self.driver, flag)?),
-            ARCHIVE => (ARCHIVE, take(&mut self.archive, flag)?),
-            CLUSTER => (CLUSTER, take(&mut self.cluster, flag)?),
-            BACKUP => (BACKUP, take(&mut self.backup, flag)?),
-            section => self
-                .added
-                .take_flag(flag)?
-                .ok_or_else(|| ConfigError::UnknownKey {
-                    place: flag.spelling.clone(),
-                    nearest: nearest(section, sections()).map(str::to_owned),
-                })?,
-        };
-        self.origins.take_flag(section, key, flag);
-        Ok(())
+        sections::take_env(self, lookup)
     }
 }
 

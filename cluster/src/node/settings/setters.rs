@@ -14,7 +14,9 @@ use taranis_transport::{
     uri::{ChannelUri, keys},
 };
 
-use super::{NodeSettings, flag::Flag, threading_mode::ThreadingMode, warn_of_unused_variables};
+use super::{
+    NodeSettings, flag::Flag, sections, threading_mode::ThreadingMode, warn_of_unused_variables,
+};
 use crate::{
     consensus::members::Members, module::membership::settings::Mode, node::error::NodeError,
 };
@@ -45,7 +47,7 @@ impl NodeSettings {
     /// settings are then unchanged.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), NodeError> {
         let flag = Flag::named(name, name.split_once('.').unwrap_or((name, "")), value);
-        self.take_flag(&flag).map_err(NodeError::invalid)
+        sections::take_flag(self, &flag).map_err(NodeError::invalid)
     }
 
     /// Sets `cluster.members`.
@@ -132,21 +134,21 @@ impl NodeSettings {
     /// peers, a member or a backup admits the group `members`.
     #[must_use]
     pub fn with_encryption(mut self, encryption: EncryptionSettings) -> Self {
-        self.added.encryption.take(encryption);
+        self.encryption.take(encryption);
         self
     }
 
     /// Sets `membership.mode` to `roster`, so that the members can change while the cluster runs.
     #[must_use]
     pub fn with_roster(mut self) -> Self {
-        self.added.membership.mode = Mode::Roster;
+        self.membership.mode = Mode::Roster;
         self
     }
 
     /// Sets `admin.users`, the file of users that may send admin commands from other machines.
     #[must_use]
     pub fn with_admin_users(mut self, file: impl Into<PathBuf>) -> Self {
-        self.added.admin.users = Some(file.into());
+        self.admin.users = Some(file.into());
         self
     }
 

@@ -187,17 +187,8 @@ fn every_fault_is_named_by_the_spelling_the_user_used() {
 
 #[test]
 fn every_setting_can_be_set_from_code() {
-    let released = [
-        (PROCESS, Process::rows()),
-        (DRIVER, DriverSettings::rows()),
-        (ARCHIVE, ArchiveSection::rows()),
-        (CLUSTER, ClusterSettings::rows()),
-        (BACKUP, BackupContext::rows()),
-    ];
-    let all = [&released[..], &added_sections::added_section_rows()].concat();
-    assert_eq!(all.iter().map(|it| it.0).collect::<Vec<_>>(), sections());
     let mut settings = NodeSettings::default();
-    for (section, rows) in all {
+    for (section, rows) in sections::section_rows() {
         for row in rows {
             settings
                 .set(&format!("{section}.{}", row.key), row.default)

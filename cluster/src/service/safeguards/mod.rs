@@ -36,10 +36,7 @@ const SIGNED_ZERO: &str = "only an earlier release has stored a digest at its en
 pub(crate) struct Safeguards {
     checkpoints: CheckpointSchedule,
     last_digest: StateDigest,
-    /// Whether the service's `digest` has panicked in this process.
-    has_digest_panicked: bool,
-    /// Whether its last call has returned a digest.
-    has_own_digest: bool,
+    own_digest: OwnDigest,
     whole: StateDigests,
     /// Whether the digests of a typed service's whole state are left out.
     is_whole_left_out: bool,
@@ -49,6 +46,15 @@ pub(crate) struct Safeguards {
     /// The cluster time since which a typed service has had no record of its types.
     unrecorded_since: Option<i64>,
     omissions: Omissions,
+}
+
+/// The result of the last call of the service's `digest`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum OwnDigest {
+    Absent,
+    Present,
+    /// This process does not call it again.
+    Panicked,
 }
 
 /// A digest of the state, which is compared only with those of the same version.
@@ -63,8 +69,7 @@ impl Safeguards {
         Self {
             checkpoints: CheckpointSchedule::new(recovery.log_position, recovery.has_snapshot()),
             last_digest: StateDigest::default(),
-            has_digest_panicked: false,
-            has_own_digest: false,
+            own_digest: OwnDigest::Absent,
             whole: StateDigests::new(recovery.log_position),
             is_whole_left_out: false,
             newest_whole: None,
@@ -246,7 +251,10 @@ impl Safeguards {
         let service_id = state.context().service_id.saturating_add(version);
         let (has_digest, is_left_out) = match typed {
             Some(_) => (!self.is_whole_left_out, self.is_whole_left_out),
-            None => (self.has_own_digest, self.has_digest_panicked),
+            None => (
+                self.own_digest == OwnDigest::Present,
+                self.own_digest == OwnDigest::Panicked,
+            ),
         };
         state.module().send_digest(&ServiceDigest {
             from_position,
@@ -336,16 +344,19 @@ impl Safeguards {
         service: &dyn ClusteredService,
     ) -> StateDigest {
         let mut digest = None;
-        if !self.has_digest_panicked {
+        if self.own_digest != OwnDigest::Panicked {
             self.checkpoints.on_digest();
             digest = read_only(|| (service.digest(), service.digest_version()));
-            if digest.is_none() {
-                self.has_digest_panicked = true;
-                state.report(ContainerError::DigestPanicked);
-            }
+            self.own_digest = match digest {
+                Some((Some(_), _)) => OwnDigest::Present,
+                Some((None, _)) => OwnDigest::Absent,
+                None => {
+                    state.report(ContainerError::DigestPanicked);
+                    OwnDigest::Panicked
+                }
+            };
         }
         let (end, (own, version)) = (state.output_cursor(), digest.unwrap_or_default());
-        self.has_own_digest = own.is_some();
         let (value, version) = match own {
             own if end == Cursor::START => (own, version),
             Some(own) => (Some(mix(own, end.hash.cast_unsigned())), version),

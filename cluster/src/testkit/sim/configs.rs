@@ -160,9 +160,9 @@ pub(crate) fn production(members: &Members, member: usize) -> NodeSettings {
         faults.is_empty(),
         "the generated settings are invalid: {faults:?}"
     );
-    settings.added.admin.users = None;
-    settings.added.output.retention_percent = 0;
-    settings.added.encryption = EncryptionSection::default();
+    settings.admin.users = None;
+    settings.output.retention_percent = 0;
+    settings.encryption = EncryptionSection::default();
     settings.archive.storage.segment_file_length = SEGMENT;
     settings.cluster.context.ingress_channel = "aeron:udp?term-length=64k".to_owned();
     settings.cluster.context.log_channel = "aeron:udp?term-length=256k".to_owned();
@@ -176,7 +176,7 @@ pub(crate) fn driver() -> NodeSettings {
 
 fn with_small_driver(mut settings: NodeSettings) -> NodeSettings {
     settings.process.threading_mode = ThreadingMode::OneCore;
-    settings.added.encryption.mode = Some(EncryptionMode::Off);
+    settings.encryption.mode = Some(EncryptionMode::Off);
     settings.driver.dir = Some(AERON_DIR.into());
     settings.driver.counters_buffer_length = Bytes(1 << 20);
     settings.driver.term_buffer_length = TERM;

@@ -69,7 +69,7 @@ impl Encrypted {
 
     /// Makes a process require encryption.
     pub(super) fn require(&self, settings: &mut NodeSettings) {
-        let section = &mut settings.added.encryption;
+        let section = &mut settings.encryption;
         section.mode = Some(EncryptionMode::Require);
         (section.key, section.trusted) = (Some(KEY.into()), Some(TRUSTED.into()));
         if self.bug == Some(Bug::PlainLog) {

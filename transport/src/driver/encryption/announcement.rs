@@ -11,8 +11,8 @@ use crate::counters::type_id;
 #[non_exhaustive]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct Announcement {
-    /// The driver's mode, or `None` if the driver has encryption but is too old to announce how.
-    pub mode: Option<EncryptionMode>,
+    /// The driver's mode.
+    pub mode: EncryptionMode,
     /// Whether a channel without `peers` admits every trusted driver.
     pub admits_everybody: bool,
     /// Whether a channel may turn encryption off.
@@ -40,9 +40,9 @@ impl Announcement {
         let [mode, admits_everybody, plain_channels, has_members, ..] = counter.key();
         Some(Self {
             mode: match mode {
-                1 => Some(EncryptionMode::Prefer),
-                2 => Some(EncryptionMode::Require),
-                _ => None,
+                1 => EncryptionMode::Prefer,
+                2 => EncryptionMode::Require,
+                _ => return None,
             },
             admits_everybody: admits_everybody != 0,
             plain_channels: plain_channels != 0,

@@ -6,10 +6,9 @@ use super::*;
 use crate::{
     client::ClientEvent,
     consensus::codecs::{
-        AdminResponseCode,
+        AdminResponseCode, IngressMessage,
         callers::{Bind, BindCode, Bound, CallerId},
         egress::AdminResponse,
-        streams::FromClient,
     },
 };
 
@@ -57,10 +56,10 @@ impl Scene {
         seen.outcomes
             .extend(polled.map(|it| it.map(<[u8]>::to_vec)).transpose());
         self.asking.ingress.poll(10, |message| {
-            match FromClient::decode(message.payload).unwrap() {
-                FromClient::Bind(bind) => seen.bind = Some(bind),
-                FromClient::AdminRequest(probe) => seen.probe_id = Some(probe.correlation_id),
-                FromClient::SessionMessage(it) => {
+            match IngressMessage::decode(message.payload).unwrap() {
+                IngressMessage::Bind(bind) => seen.bind = Some(bind),
+                IngressMessage::AdminRequest(probe) => seen.probe_id = Some(probe.correlation_id),
+                IngressMessage::SessionMessage(it) => {
                     let text = String::from_utf8_lossy(it.payload).into_owned();
                     seen.messages.push((it.header.leadership_term_id, text));
                 }

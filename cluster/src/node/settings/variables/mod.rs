@@ -5,14 +5,10 @@ mod unsupported;
 
 use std::fmt;
 
-use taranis_runtime::config::{ConfigError, Row, Settings, nearest};
-use taranis_transport::driver::DriverSettings;
+use taranis_runtime::config::{ConfigError, Row, nearest};
 
-use super::{
-    added_sections::added_section_rows, archive::ArchiveSection, cluster::ClusterSettings,
-    process::Process,
-};
-use crate::{backup::BackupContext, node::error::NodeError};
+use super::sections::section_rows;
+use crate::node::error::NodeError;
 
 /// The suffixes of variables that configure Java authentication or authorisation classes. They are
 /// errors, so that no operator relies on a protection that is not in effect.
@@ -99,16 +95,7 @@ pub fn unused_variables(names: Vec<String>) -> Result<Vec<UnusedVariable>, NodeE
 }
 
 fn rows() -> impl Iterator<Item = &'static Row> {
-    [
-        Process::rows(),
-        DriverSettings::rows(),
-        ArchiveSection::rows(),
-        ClusterSettings::rows(),
-        BackupContext::rows(),
-    ]
-    .into_iter()
-    .chain(added_section_rows().into_iter().map(|(_, rows)| rows))
-    .flatten()
+    section_rows().into_iter().flat_map(|(_, rows)| rows)
 }
 
 /// Suggests a known variable: one that differs only in its prefix, or else the most similar one.

@@ -67,7 +67,7 @@ pub(crate) fn members() -> Result<(Members, Members), DemoError> {
 pub(crate) fn node(directories: &Directories, members: &Members, member: usize) -> NodeSettings {
     let mut settings = driver(&directories.aeron(member));
     settings.process.threading_mode = ThreadingMode::Auto;
-    settings.added.tuning.low_latency = true;
+    settings.tuning.low_latency = true;
     let archive = &mut settings.archive;
     archive.storage.dir = directories.node(member).join("archive");
     archive.storage.segment_file_length = SEGMENT;

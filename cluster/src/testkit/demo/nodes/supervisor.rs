@@ -103,7 +103,7 @@ impl<'a> Supervisor<'a> {
                 &members
             };
             let mut settings = configs::node(directories, listed, member);
-            settings.added.membership.mode = mode;
+            settings.membership.mode = mode;
             if has_roster && member == 0 {
                 StoppedMember::init(&settings)?;
             }

@@ -95,10 +95,10 @@ pub(super) fn member(
         settings.cluster.context.replication_channel = channel;
     }
     if has(Feature::Roster, Feature::LateRoster) {
-        settings.added.membership.mode = Mode::Roster;
+        settings.membership.mode = Mode::Roster;
     }
     if plan.bug == Some(Bug::UnverifiedDisks) || plan.has(Feature::LateChecksums) && !is_turned_on {
-        settings.added.integrity.checksums = false;
+        settings.integrity.checksums = false;
     }
     let cluster = &mut settings.cluster.context;
     if has(Feature::Purges, Feature::LatePurges) && !plan.has(Feature::Production) {
@@ -128,10 +128,10 @@ fn production(plan: &Plan, all: &Members, node: usize, is_complete: bool) -> Nod
     let listed = Members::new(listed.map(|(_, it)| it.clone()).collect());
     let mut settings = configs::production(&listed.expect("it lists the node itself"), node);
     if node >= plan.founders() {
-        settings.added.membership.founder = None;
+        settings.membership.founder = None;
     }
     if plan.bug == Some(Bug::LostRecords) {
-        settings.added.membership.identity_dir = Some(settings.cluster.context.dir.clone());
+        settings.membership.identity_dir = Some(settings.cluster.context.dir.clone());
     }
     settings.process.threading_mode = plan.shape.threading_mode;
     settings.archive.storage.segment_file_length = plan.shape.segment_length;

@@ -324,7 +324,7 @@ fn members_that_restart_more_often_than_the_purge_delay_purge_while_the_log_is_a
 #[test]
 fn a_member_that_restarts_before_each_scrub_is_due_scrubs_all_the_same() {
     for step_ns in [0, -DAY_NS] {
-        let set = |it: &mut NodeSettings| it.added.integrity.scrub_interval = Nanos(2_000_000_000);
+        let set = |it: &mut NodeSettings| it.integrity.scrub_interval = Nanos(2_000_000_000);
         let (mut stage, _) = Stage::with_settings(set).started();
         let has_scrubbed = (0..3).any(|life| {
             stage.pass(1_300 * MS);

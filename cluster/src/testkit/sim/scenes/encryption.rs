@@ -57,14 +57,14 @@ fn stage_with_keys(seed: u64) -> Stage {
 }
 
 fn require(settings: &mut NodeSettings) {
-    let section = &mut settings.added.encryption;
+    let section = &mut settings.encryption;
     section.mode = Some(EncryptionMode::Require);
     (section.key, section.trusted) = (Some("/key".into()), Some("/trusted".into()));
 }
 
 fn prefer(settings: &mut NodeSettings) {
     require(settings);
-    settings.added.encryption.mode = Some(EncryptionMode::Prefer);
+    settings.encryption.mode = Some(EncryptionMode::Prefer);
 }
 
 /// Counts the plain datagrams from now on.

@@ -44,7 +44,7 @@ fn replace_by_plain(client: &Puppet, context: ClusterContext) {
 
 #[test]
 fn a_plain_client_without_a_place_is_served_but_sends_nothing_twice() {
-    let (mut stage, client, leader) = started(|it| it.callers.max_callers = 1);
+    let (mut stage, client, leader) = started(|it| it.cluster.context.max_callers = 1);
     client.ask(&mut stage, 1, 1);
     replace_by_plain(&client, context(&stage));
     client.ask(&mut stage, 2, 2);
@@ -60,7 +60,7 @@ fn a_plain_client_without_a_place_is_served_but_sends_nothing_twice() {
 
 #[test]
 fn a_plain_client_takes_no_place_before_its_first_request() {
-    let (mut stage, client, _) = started(|it| it.callers.max_callers = 2);
+    let (mut stage, client, _) = started(|it| it.cluster.context.max_callers = 2);
     client.ask(&mut stage, 1, 1);
     replace_by_plain(&client, context(&stage));
     stage.run_for(500 * MS);

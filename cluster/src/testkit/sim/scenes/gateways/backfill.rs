@@ -150,7 +150,7 @@ fn expired_output_is_not_fetched() {
     let mut exchange = Exchange::traded(800, LONGEST);
     exchange.purge_log(&ALL);
     let (member, _) = exchange.follower();
-    exchange.stage.set = |settings| settings.added.output.retention_size = Bytes(2 << 20);
+    exchange.stage.set = |settings| settings.output.retention_size = Bytes(2 << 20);
     exchange.stage.replace_disk(member);
     let first = (exchange.gateway.report().cursor.position - (2 << 20)) & -(1 << 20);
     exchange.await_that("it has the rest", |it| {
@@ -298,7 +298,7 @@ fn the_last_message_of_a_stream_that_has_stopped_growing_is_repaired() {
 #[test]
 fn a_step_of_a_members_clock_expires_no_output() {
     let mut exchange =
-        Exchange::with_settings(|it| it.added.output.retention_age = Nanos(3_600_000_000_000));
+        Exchange::with_settings(|it| it.output.retention_age = Nanos(3_600_000_000_000));
     exchange.trade(600, LONGEST);
     let (member, _) = exchange.follower();
     let step = Act::StepEpoch(exchange.host(member), 7_200_000_000_000);
@@ -310,8 +310,7 @@ fn a_step_of_a_members_clock_expires_no_output() {
 /// The members begin their streams later than the backup's copy ends, as after new disks.
 #[test]
 fn a_backup_keeps_what_the_members_lack_and_a_gap_that_nobody_fills_is_passed() {
-    let mut exchange =
-        Exchange::with_settings(|it| it.added.output.retention_size = Bytes(2 << 20));
+    let mut exchange = Exchange::with_settings(|it| it.output.retention_size = Bytes(2 << 20));
     exchange.stage.set = |_| {};
     for count in [100, 800] {
         exchange.trade(count, LONGEST);

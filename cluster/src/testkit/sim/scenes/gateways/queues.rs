@@ -195,7 +195,7 @@ fn neither_an_offer_nor_the_close_of_the_session_overtakes_the_queue() {
 
 #[test]
 fn only_the_session_whose_queue_overflows_is_closed() {
-    let mut scene = Scene::start(|it| it.added.output.session_queue_length = Bytes(512 << 10));
+    let mut scene = Scene::start(|it| it.output.session_queue_length = Bytes(512 << 10));
     scene.stall(0, (1_000, Then::Nothing));
     scene.assert_served();
     scene.assert_cut_off(0, 1_000);
@@ -204,7 +204,7 @@ fn only_the_session_whose_queue_overflows_is_closed() {
 
 #[test]
 fn a_client_whose_queue_overflows_in_a_burst_learns_that_its_session_is_closed() {
-    let mut scene = Scene::start(|it| it.added.output.session_queue_length = Bytes(512 << 10));
+    let mut scene = Scene::start(|it| it.output.session_queue_length = Bytes(512 << 10));
     scene.stall(0, (1_000, Then::Nothing));
     let heard = scene.read_until(0, &Heard::Ended);
     let closed = Heard::Event("SERVICE_ACTION".to_owned());
@@ -213,7 +213,7 @@ fn a_client_whose_queue_overflows_in_a_burst_learns_that_its_session_is_closed()
 
 #[test]
 fn beyond_the_total_the_longest_queue_is_dropped_and_not_the_one_that_grows() {
-    let mut scene = Scene::start(|it| it.added.output.total_queue_length = Bytes(1 << 20));
+    let mut scene = Scene::start(|it| it.output.total_queue_length = Bytes(1 << 20));
     scene.stall(0, (900, Then::Nothing));
     scene.stall(1, (400, Then::Nothing));
     assert_eq!(scene.read_until(1, &Heard::Response(399)), responses(400));

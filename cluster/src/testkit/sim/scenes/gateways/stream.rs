@@ -120,7 +120,7 @@ fn a_member_that_lacks_the_beginning_sends_an_early_consumer_to_another() {
     exchange.trade(1_800, 0);
     (0..3).for_each(|_| exchange.stage.snapshot(&ALL));
     let installed = (exchange.stage.settle() + 1) % 3;
-    exchange.stage.set = |settings| settings.added.output.retention_size = Bytes(1);
+    exchange.stage.set = |settings| settings.output.retention_size = Bytes(1);
     exchange.stage.replace_disk(installed);
     exchange.stage.settle();
     let later = exchange.trade(10, 0).cursor;
@@ -188,12 +188,12 @@ fn assert_purged(set: fn(&mut NodeSettings)) {
 
 #[test]
 fn a_consumer_behind_the_retained_size_is_told_the_oldest_cursor() {
-    assert_purged(|it| it.added.output.retention_size = Bytes(2 << 20));
+    assert_purged(|it| it.output.retention_size = Bytes(2 << 20));
 }
 
 #[test]
 fn a_consumer_behind_the_retained_age_is_told_the_oldest_cursor() {
-    assert_purged(|it| it.added.output.retention_age = Nanos(1_000_000_000));
+    assert_purged(|it| it.output.retention_age = Nanos(1_000_000_000));
 }
 
 #[test]

@@ -13,12 +13,12 @@ use crate::{
 const LISTENED_NS: u64 = 4 * SECOND_NS;
 
 fn name_founder(settings: &mut NodeSettings) {
-    settings.added.membership.founder = Some(0);
+    settings.membership.founder = Some(0);
 }
 
 fn keep_record(settings: &mut NodeSettings) {
     name_founder(settings);
-    settings.added.membership.identity_dir = Some("/etc/taranis".into());
+    settings.membership.identity_dir = Some("/etc/taranis".into());
 }
 
 /// Returns a cluster of three voters that has applied five messages. Member 0 has founded it alone.

@@ -219,7 +219,7 @@ fn a_member_of_another_cluster_at_a_members_address_is_ignored_and_named() {
 fn a_node_with_static_members_refuses_the_files_of_a_roster() {
     let mut stage = RosterStage::founded(7, &[0]);
     stage.kill(0);
-    stage.set = |settings| settings.added.membership.mode = Mode::Static;
+    stage.set = |settings| settings.membership.mode = Mode::Static;
     let (settings, host) = (stage.settings(0), stage.host(0));
     for _ in 0..2 {
         let service = Box::new(crate::testkit::auction::Auction::new());

@@ -412,7 +412,7 @@ fn members_move_with_their_files_one_at_a_time_or_as_a_majority() {
         let mut settings = stage.settings(at + 4);
         settings.cluster.context.member_id = member(at).id;
         settings.cluster.context.members = Members::new(vec![moved(at)]);
-        settings.added.membership.reach = Members::new(reach.to_vec());
+        settings.membership.reach = Members::new(reach.to_vec());
         stage.start_with(at, &settings);
     };
     // The spare machines give up their addresses.

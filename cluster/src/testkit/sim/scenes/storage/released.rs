@@ -64,7 +64,7 @@ fn start_released() -> RosterStage {
     stage.cluster.observer = Observer::new(MACHINES, auction().counters);
     stage.set = |settings| {
         let id = settings.cluster.context.member_id;
-        let encryption = &mut settings.added.encryption;
+        let encryption = &mut settings.encryption;
         if cfg!(feature = "encryption") {
             encryption.mode = Some(EncryptionMode::Require);
             encryption.key = Some(format!("/keys/node-{id}.key").into());

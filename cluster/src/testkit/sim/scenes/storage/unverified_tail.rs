@@ -294,7 +294,7 @@ fn without_syncs_a_tail_that_the_others_have_purged_is_not_used() {
 fn without_syncs_a_tail_is_copied_again_from_a_leader_that_has_no_checksums() {
     let mut scene = scene_with(|_| {});
     let (leader, [member, other]) = (scene.leader, scene.followers);
-    scene.stage.set = |it| it.added.integrity.checksums = false;
+    scene.stage.set = |it| it.integrity.checksums = false;
     for unchecked in [other, leader] {
         scene.stage.restart(unchecked);
         scene.leader = scene.stage.settle();
