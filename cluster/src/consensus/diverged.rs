@@ -7,8 +7,8 @@ use taranis_runtime::config::Setting;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fitness {
     Fit,
-    /// Its state is not compared, and another voter's is. It lets the others stand first.
-    Unchecked,
+    /// Another voter is fitter, but may lack part of the log. This member lets the others stand first.
+    LastResort,
     /// Its services differ. It gives up any candidacy or leadership, and does not stand.
     Unfit,
 }

@@ -37,6 +37,8 @@ pub(crate) enum Activity {
     Removed,
     /// `RosterKeeper`: the cluster has never had a majority of the voters that it was founded with.
     AwaitingVoters,
+    /// `FitnessWatch`: this member is unfit, so as a leader it only passes its log on.
+    Withholding,
 }
 
 /// The module's state, as shown in the counter of type 200, and the activities in progress.
@@ -81,7 +83,7 @@ impl Control {
         } else {
             Activity::Leaving
         };
-        self.state == ModuleState::Active && !self.has(stops)
+        self.state == ModuleState::Active && !self.has(stops) && !self.has(Activity::Withholding)
     }
 
     /// Returns whether a leader may open sessions, and take their requests.

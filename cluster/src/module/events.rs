@@ -143,8 +143,10 @@ pub(crate) enum Event {
     ServiceStalled,
     /// This leader is to stop voting, and so must transfer its leadership.
     Demoted { successor: i32 },
-    /// This leader's state is not checked, and that of another voter is.
-    Unchecked { successor: i32 },
+    /// This member's services have been found to differ.
+    Unfit,
+    /// This leader was elected although another voter is fitter, and that voter now serves.
+    StandsIn { successor: i32 },
     /// This member expects to become leader.
     SuccessionBegan,
     /// This member has not become leader in time.

@@ -8,10 +8,10 @@ use std::cmp::Reverse;
 use super::{message::CanvassPosition, state::Nominate, turn::StepContext};
 use crate::consensus::diverged::Fitness;
 
-/// Returns how long to wait before becoming a candidate. An unchecked member waits until all others have had their
-/// turn. It stands then, because it may be the only one whose log is long enough (09 §19.4 Y 13).
+/// Returns how long to wait before becoming a candidate. An unchecked or disputed member waits until all others have had
+/// their turn. It stands then, because it may be the only one whose log is long enough (09 §19.4 Y 13).
 pub(crate) fn nomination_delay(turn: &StepContext<'_>) -> i64 {
-    let yields = turn.common.fitness == Fitness::Unchecked;
+    let yields = turn.common.fitness == Fitness::LastResort;
     delay_by_rank(turn) + i64::from(yields) * turn.facts.settings.election_timeout_ns
 }
 

@@ -150,7 +150,7 @@ impl Component for Transfers {
         let leads = needs.election.leads();
         match event {
             Event::ServiceStalled => self.begin(None, needs),
-            &(Event::Demoted { successor } | Event::Unchecked { successor })
+            &(Event::Demoted { successor } | Event::StandsIn { successor })
                 if leads
                     && self.0.is_none()
                     && needs.transfer_refusal(Some(successor)).is_none() =>

@@ -56,7 +56,7 @@ impl MemberStates {
     pub(crate) fn obstacles(&self) -> impl Iterator<Item = (i32, Obstacle)> {
         self.heard.iter().filter_map(|it| {
             let obstacle = match it.phase? {
-                Phase::Serving if it.is_unchecked && self.checked_successor().is_some() => {
+                Phase::Serving if it.is_unchecked && self.successor(i64::MIN, false).is_some() => {
                     Some(Obstacle::Unchecked)
                 }
                 Phase::Serving => self.lead_ns(it.offset_ns).map(|_| Obstacle::ClockAhead),
@@ -74,20 +74,26 @@ impl MemberStates {
         (self.heard.iter()).any(|it| it.id == member_id && it.is_unchecked)
     }
 
+    /// Returns whether another voter has recently reported a phase without a problem.
+    pub(crate) fn knows_sound_voter(&self) -> bool {
+        let is_sound = |it: &Heard| it.phase.is_some_and(|it| it != Phase::Stalled);
+        self.heard.iter().any(|it| it.is_voter && is_sound(it))
+    }
+
     /// Returns whether another voter has recently said that its state is checked.
     pub(crate) fn knows_checked_voter(&self) -> bool {
-        self.checked_voters().any(|it| it.phase.is_some())
+        (self.heard.iter()).any(|it| it.is_voter && !it.is_unchecked && it.phase.is_some())
     }
 
-    /// Returns such a voter that is also fit to lead.
-    pub(crate) fn checked_successor(&self) -> Option<i32> {
-        let is_fit =
-            |it: &&Heard| it.phase == Some(Phase::Serving) && self.lead_ns(it.offset_ns).is_none();
-        self.checked_voters().find(is_fit).map(|it| it.id)
-    }
-
-    fn checked_voters(&self) -> impl Iterator<Item = &Heard> {
-        (self.heard.iter()).filter(|it| it.is_voter && !it.is_unchecked)
+    /// Returns a voter that has said since `since_ns` that it serves, and whose clock is not ahead. It must be
+    /// checked, unless `takes_any`.
+    pub(crate) fn successor(&self, since_ns: i64, takes_any: bool) -> Option<i32> {
+        let serves = |it: &&Heard| it.at_ns >= since_ns && it.phase == Some(Phase::Serving);
+        let is_fit = |it: &&Heard| it.is_voter && self.lead_ns(it.offset_ns).is_none();
+        let best =
+            (self.heard.iter().filter(serves).filter(is_fit)).min_by_key(|it| it.is_unchecked);
+        best.filter(|it| takes_any || !it.is_unchecked)
+            .map(|it| it.id)
     }
 
     fn compare(&mut self, own_ns: i64) {

@@ -2,22 +2,23 @@
 //! problem, and keeps the leadership away from a member that is unfit or unchecked.
 
 use crate::{
-    consensus::{codecs::digest::EndReads, diverged::Fitness, election::ExecutorInput},
+    consensus::{diverged::Fitness, election::ExecutorInput},
     module::{
         component::{Component, Create, Due, needs},
+        control::Activity,
         error::ModuleError,
         events::Event,
         monitoring::{
             alarm::Alarm,
-            problem::{Area, Problem},
+            problem::{Area, Cause, Problem},
         },
     },
 };
 
 needs! {
     struct FitnessWatchNeeds;
-    mut: services, faults, outbox;
-    ref: own, comparison, member_states, control, counters, election;
+    mut: control, outbox;
+    ref: own, now, comparison, member_states, counters, election;
 }
 
 /// The component that passes the results of the comparisons on.
@@ -27,8 +28,10 @@ pub(crate) struct FitnessWatch {
     problem: Option<Problem>,
     alarm: Alarm,
     has_had_leader: bool,
-    /// Whether this member was elected while it was unchecked, and has yet to hand over.
+    /// Whether this member was elected while it was unchecked or unfit, and has yet to hand over.
     is_stand_in: bool,
+    /// When the latest election began. A member that has been silent since may be the leader that has died.
+    election_ns: i64,
 }
 
 impl Create for FitnessWatch {
@@ -38,6 +41,7 @@ impl Create for FitnessWatch {
             alarm: Alarm::new(Area::History, needs.own.id),
             has_had_leader: false,
             is_stand_in: false,
+            election_ns: i64::MIN,
         };
         watch.review(needs);
         watch
@@ -58,19 +62,23 @@ impl Component for FitnessWatch {
 
     fn poll(&mut self, needs: &mut FitnessWatchNeeds<'_>) -> Result<usize, ModuleError> {
         self.review(needs);
-        self.is_stand_in &= needs.comparison.is_unchecked();
+        // A transfer pauses the clients, so a member that serves them tries only one.
+        let has_tried = needs.control.has(Activity::Transfer);
+        self.is_stand_in &=
+            needs.comparison.is_unfit() || needs.comparison.is_unchecked() && !has_tried;
         if self.is_stand_in
-            && needs.control.is_active()
-            && let Some(successor) = needs.member_states.checked_successor()
+            && let Some(successor) = needs
+                .member_states
+                .successor(self.election_ns, needs.comparison.is_unfit())
         {
-            self.is_stand_in = false;
-            needs.outbox.publish(Event::Unchecked { successor });
+            needs.outbox.publish(Event::StandsIn { successor });
         }
         Ok(0)
     }
 
-    fn on_election(&mut self, _: i64, _: &mut FitnessWatchNeeds<'_>) {
-        self.is_stand_in = false;
+    fn on_election(&mut self, _: i64, needs: &mut FitnessWatchNeeds<'_>) {
+        (self.is_stand_in, self.election_ns) = (false, needs.now.mono_ns);
+        (needs.control).set(Activity::Withholding, needs.comparison.is_unfit());
     }
 
     fn on_event(
@@ -79,8 +87,10 @@ impl Component for FitnessWatch {
         needs: &mut FitnessWatchNeeds<'_>,
     ) -> Result<(), ModuleError> {
         if let Event::Elected { leader, .. } = *event {
+            let comparison = needs.comparison;
             self.has_had_leader = true;
-            self.is_stand_in = leader == needs.own.id && needs.comparison.is_unchecked();
+            self.is_stand_in =
+                leader == needs.own.id && (comparison.is_unchecked() || comparison.is_unfit());
             self.review(needs);
         }
         Ok(())
@@ -89,27 +99,41 @@ impl Component for FitnessWatch {
 
 impl FitnessWatch {
     fn review(&mut self, needs: &mut FitnessWatchNeeds<'_>) {
-        let fitness = needs.fitness();
+        let (problem, is_unfit) = (needs.comparison.problem(), needs.comparison.is_unfit());
+        let is_newly_unfit = is_unfit && !self.problem.is_some_and(Problem::is_disqualifying);
+        if is_newly_unfit {
+            needs.outbox.publish(Event::Unfit);
+        }
+        // A leader steps down first, because it may have responses in flight.
+        let fitness = if is_newly_unfit {
+            Fitness::Unfit
+        } else {
+            needs.fitness()
+        };
         if fitness != needs.election.common().fitness || needs.must_step_down() {
             needs.outbox.submit(ExecutorInput::Fitness(fitness));
-            if fitness == Fitness::Unfit {
-                let member_id = needs.own.id;
-                (needs.faults).check(needs.services.send_message(&EndReads { member_id }));
-            }
         }
-        self.problem = needs.comparison.problem();
+        let follows = needs.election.is_closed() && !needs.election.leads();
+        (needs.control).set(Activity::Withholding, is_unfit && !follows);
+        self.problem = problem;
         // An election says enough about a member that is still starting.
-        let is_shown = self.has_had_leader || fitness == Fitness::Unfit;
-        (self.alarm).publish(self.problem.filter(|_| is_shown), needs.counters);
+        let is_shown = self.has_had_leader || is_unfit;
+        (self.alarm).publish(problem.filter(|_| is_shown), needs.counters);
     }
 }
 
 impl FitnessWatchNeeds<'_> {
     fn fitness(&self) -> Fitness {
+        let others = self.member_states;
         if self.comparison.is_unfit() {
-            Fitness::Unfit
-        } else if self.comparison.is_unchecked() && self.member_states.knows_checked_voter() {
-            Fitness::Unchecked
+            // The voter that could settle a dispute may first need this member's log.
+            let cause = self.comparison.problem().and_then(Problem::cause);
+            match cause == Some(Cause::MembersDiffer) && others.knows_sound_voter() {
+                true => Fitness::LastResort,
+                false => Fitness::Unfit,
+            }
+        } else if self.comparison.is_unchecked() && others.knows_checked_voter() {
+            Fitness::LastResort
         } else {
             Fitness::Fit
         }
@@ -117,6 +141,6 @@ impl FitnessWatchNeeds<'_> {
 
     #[inline]
     fn must_step_down(&self) -> bool {
-        self.comparison.is_unfit() && self.election.state().stands_or_leads()
+        self.election.common().is_unfit() && self.election.state().stands_or_leads()
     }
 }

@@ -21,6 +21,7 @@ use crate::{
         checkpoint::{
             Checkpoint, CheckpointAnswer, CheckpointQuery, HASH_FACTOR, NORMAL_STATE, WHOLE_STATE,
         },
+        codecs::digest::EndReads,
         election::To,
     },
     module::{
@@ -166,6 +167,10 @@ impl Component for History {
                     self.complete(needs);
                 }
             }
+            Event::Unfit => {
+                let member_id = needs.own.id;
+                (needs.faults).check(needs.services.send_message(&EndReads { member_id }));
+            }
             Event::History(HistoryMessage::Query(query)) => needs.answer(&query),
             Event::History(HistoryMessage::Answer {
                 service_id,
@@ -300,7 +305,9 @@ impl History {
 
 impl HistoryNeeds<'_> {
     fn answer(&mut self, query: &CheckpointQuery) {
-        if !self.election.leads() || self.members.get(query.member_id).is_none() {
+        // The checkpoints of a leader in a dispute may be the wrong ones.
+        let is_trusted = self.election.leads() && !self.comparison.is_unfit();
+        if !is_trusted || self.members.get(query.member_id).is_none() {
             return;
         }
         let place = (query.timestamp, query.position);

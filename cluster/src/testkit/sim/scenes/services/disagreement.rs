@@ -163,8 +163,14 @@ fn one_against_one_serve_nothing_and_the_third_member_decides() {
         assert_no_leader(&mut stage);
         assert!(differs(&stage, 0) && differs(&stage, 1));
 
+        // Its log is the shortest, so one of the others must first pass the rest on.
+        let count = stage.count_of(sound);
         restart_as(&mut stage, 2, right);
-        stage.await_lead_of(2);
+        stage.until("the third member leads", |it| {
+            let leads = it.leader() == Some(2);
+            assert!(leads || it.count_of(sound) == count);
+            leads
+        });
         stage.until("the sound member serves again", |it| serves(it, sound));
         assert!(differs(&stage, odd));
         // It is also fit to lead, and has forgotten the difference.
