@@ -1,9 +1,17 @@
 //! The names of users and groups, and the default Aeron directory of this process's user.
 
-use std::{ffi::CStr, mem, path::PathBuf, ptr};
+use std::{
+    ffi::CStr,
+    mem,
+    path::{Path, PathBuf},
+    ptr,
+};
 
 /// The buffer size for an entry of the user or group database, as most systems recommend it.
 const ENTRY_BYTES: usize = 16_384;
+const AERON_DIR_PREFIX: &str = "/dev/shm/aeron-";
+/// What Aeron calls a user without a name.
+const NO_NAME: &str = "default";
 
 /// Returns the default Aeron directory of the current user (spec 04 §4.2). Outside tests, `lookup`
 /// is [`system_environment`](crate::config::system_environment).
@@ -11,8 +19,16 @@ pub fn default_aeron_dir(lookup: impl Fn(&str) -> Option<String>) -> PathBuf {
     let user = lookup("USER").filter(|user| !user.is_empty());
     let user = user
         .or_else(user_name)
-        .unwrap_or_else(|| "default".to_owned());
-    PathBuf::from(format!("/dev/shm/aeron-{user}"))
+        .unwrap_or_else(|| NO_NAME.to_owned());
+    PathBuf::from(format!("{AERON_DIR_PREFIX}{user}"))
+}
+
+/// Returns whether a path is the default Aeron directory of this process's user, whatever `USER` says.
+pub fn is_own_default_aeron_dir(path: &Path) -> bool {
+    let name = path
+        .to_str()
+        .and_then(|it| it.strip_prefix(AERON_DIR_PREFIX));
+    name.is_some_and(|it| it == user_name().as_deref().unwrap_or(NO_NAME))
 }
 
 /// Returns the name of the process's real user from the password database, or `None` if there is no

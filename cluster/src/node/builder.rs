@@ -30,7 +30,7 @@ use super::{
     agents::{self, Agents, Connected, MODULE_ROLE, client_context, service_roles},
     application::{OwnMember, Placements},
     checks::{Part, shared_driver::DriverClaims},
-    directories::{LockedDirectory, Role, hold},
+    directories::{LockedDirectory, Role, check_owner_of_driver_dir, hold},
     encryption::check_driver,
     environment::{Environment, Network},
     error::NodeError,
@@ -209,7 +209,10 @@ impl NodeBuilder {
     pub fn add_driver(&mut self, settings: &NodeSettings) -> Result<(), NodeError> {
         self.take_process_settings(settings);
         let directory = settings.aeron_dir();
+        check_owner_of_driver_dir(settings, &self.environment)?;
         let before = self.hold("driver.dir", &directory, LOCK_FILE_NAME)?;
+        // A stranger may have been quicker to create it.
+        check_owner_of_driver_dir(settings, &self.environment)?;
         let names = self.environment.names();
         let Environment { disk, time, .. } = &mut self.environment;
         let takeover = Takeover::new(&directory, &settings.driver, time.now()).locked(before);

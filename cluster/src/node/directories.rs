@@ -1,17 +1,21 @@
 //! Locks that give one process exclusive use of a directory.
 
-use std::{io, path::Path, thread, time::Duration};
+use std::{fs, io, os::unix::fs::MetadataExt as _, path::Path, thread, time::Duration};
 
 use taranis_archive::catalog;
 use taranis_runtime::{
     clock::Now,
-    io::{Disk, permissions::close_directory},
+    io::{
+        Disk,
+        permissions::{close_directory, refuse_strangers},
+    },
     mem::dir_lock::{DirectoryLock, LockError, Owner, Predecessors},
 };
 use taranis_transport::driver::directory::FOLDERS;
 
 use super::{
-    environment::Environment,
+    NodeSettings,
+    environment::{Environment, Network},
     error::{NodeError, advised},
 };
 use crate::storage::recording_log;
@@ -72,6 +76,22 @@ pub(super) fn hold(
         Err(NodeError::Lock(LockError::Io { source, .. })) => Err(refused(source)),
         locked => locked,
     }
+}
+
+/// Refuses a driver's directory that a stranger has made. The owner of the node's data is no stranger, so that root
+/// can run a service's node.
+pub(super) fn check_owner_of_driver_dir(
+    settings: &NodeSettings,
+    environment: &Environment,
+) -> Result<(), NodeError> {
+    if environment.network == Network::Simulated {
+        return Ok(());
+    }
+    let data = [&settings.archive.storage.dir, &settings.cluster.context.dir];
+    let owners = data.map(|it| fs::metadata(it).map_or(0, |found| found.uid()));
+    let directory = settings.aeron_dir();
+    refuse_strangers(&directory, &owners)
+        .map_err(|cause| NodeError::system(format!("driver.dir=`{}`", directory.display()), cause))
 }
 
 /// Returns the error for a directory in which no file can be created.

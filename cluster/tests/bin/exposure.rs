@@ -20,7 +20,7 @@ start() {
 stop() { kill $node; wait $node; }
 serves() { name=$1; shift; start "$@"; show "$name" stop; }
 "#;
-const WAYS_OUT: [&str; 3] = [
+const REMEDIES: [&str; 3] = [
     "encryption.key",
     "encryption.mode = \"off\"",
     "TARANIS_ENCRYPTION=off",
@@ -61,7 +61,7 @@ fn a_component_that_would_listen_beyond_loopback_is_refused_everywhere() {
     let starts = "node,backup,archive,install node-0,install backup,name,ipv6,responses,admin,wildcard,\
                   multicast,control,replication,resolver,other driver,other resolver";
     for name in starts.split(',') {
-        shown.assert(name, &WAYS_OUT);
+        shown.assert(name, &REMEDIES);
         shown.assert(name, &["status 2"]);
     }
     for name in ["doctor node-0", "doctor backup", "doctor lone.toml"] {
@@ -99,7 +99,7 @@ fn without_a_mode_the_driver_of_a_member_stays_on_loopback_and_a_plain_driver_do
         taranis pub 'aeron:udp?endpoint=moves:7000' --timeout 100 hello > /dev/null 2>&1 &
         await sh -c 'taranis stat | grep "snd-channel.*moves:7000"'
         sed -i 's/127.0.0.2 moves/192.0.2.1 moves/' /etc/hosts
-        await sh -c 'taranis errors | grep moves || taranis stat | grep " [1-9].*Resolution changes"'
+        await sh -c 'taranis errors | grep moves || taranis stat | grep -E "[1-9][0-9]* - Resolution changes"'
         show moved taranis errors
         show sockets cat /proc/net/udp
         ends subscription sub "$channel"
@@ -121,9 +121,9 @@ fn without_a_mode_the_driver_of_a_member_stays_on_loopback_and_a_plain_driver_do
         hosts.len() > 3 && hosts.iter().all(is_loopback),
         "{hosts:?}"
     );
-    shown.assert("moved", &WAYS_OUT);
-    shown.assert("subscription", &WAYS_OUT);
-    shown.assert("publication", &WAYS_OUT);
+    shown.assert("moved", &REMEDIES);
+    shown.assert("subscription", &REMEDIES);
+    shown.assert("publication", &REMEDIES);
     shown.assert("plain", &["status 0"]);
 }
 
@@ -174,7 +174,7 @@ fn a_password_leaves_the_loopback_interface_unencrypted_only_if_encryption_is_of
         ends name request --endpoints 0=outer:9002 hello
         ends status cluster status $at
         ends 'on a driver' request --dir other $at hello
-        backup="backup --set backup.consensus_endpoints=192.0.2.1:9002 --set backup.endpoint=192.0.2.1:0"
+        backup="backup --set archive.dir=archive --set cluster.dir=cluster --set backup.consensus_endpoints=192.0.2.1:9002 --set backup.endpoint=192.0.2.1:0"
         taranis $backup --dir prefers $keys --set encryption.mode=prefer --set backup.credentials=ann:secret &
         await sh -c 'taranis stat --dir prefers | grep "snd-channel.*192.0.2.1:9002"'
         ends prefer request --dir prefers $at --timeout 3 hello
@@ -188,11 +188,29 @@ fn a_password_leaves_the_loopback_interface_unencrypted_only_if_encryption_is_of
         return;
     };
     for name in "request,once,consume,name,status,on a driver".split(',') {
-        shown.assert(name, &WAYS_OUT);
+        shown.assert(name, &REMEDIES);
     }
     shown.assert("prefer", &["not connected"]);
     shown.assert("kept", &["hello"]);
     assert!(!shown.of("kept").contains("secret"));
+}
+
+#[test]
+fn a_client_uses_no_driver_that_another_user_runs_in_its_default_directory() {
+    let script = r#"
+        taranis driver & await taranis health
+        chown -R 54321:54321 aeron-root
+        ends stat stat
+        taranis sub 'aeron:udp?endpoint=localhost:7000' --dir aeron-root > /dev/null &
+        ends request request --timeout 1 hello
+        show streams taranis stat --dir aeron-root"#;
+    let Some(shown) = run(script) else {
+        return;
+    };
+    shown.assert("stat", &["belongs to the user taranis", "status 1"]);
+    shown.assert("request", &["A private driver is used instead"]);
+    shown.assert("streams", &["localhost:7000"]);
+    assert!(!shown.of("streams").contains("localhost:9002"));
 }
 
 #[test]

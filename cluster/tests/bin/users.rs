@@ -248,6 +248,38 @@ fn what_a_member_of_the_group_adds_to_a_directory_of_the_service_has_that_group(
 }
 
 #[test]
+fn a_driver_refuses_a_directory_that_a_stranger_has_made_in_a_public_place() {
+    let Some(host) = Host::new("bin-users-stranger") else {
+        return;
+    };
+    set_mode(host.0.path(), 0o1777);
+    let made = host.0.join("made");
+    fs::create_dir(&made).unwrap();
+    chown(&made, Some(OUTSIDER.0), Some(OUTSIDER.1)).unwrap();
+    set_mode(&made, 0o2777);
+    std::os::unix::fs::symlink(host.0.join("state"), host.0.join("link")).unwrap();
+    std::os::unix::fs::lchown(host.0.join("link"), Some(OUTSIDER.0), None).unwrap();
+    for user in [SERVICE, ROOT] {
+        for dir in ["made", "made/below", "link"] {
+            let line = format!("node --config node.toml --aeron-dir {dir}");
+            let mut node = Process(
+                host.command(user, &line)
+                    .stderr(Stdio::piped())
+                    .spawn()
+                    .unwrap(),
+            );
+            let has_started = || host.0.join(dir).join("cnc.dat").exists();
+            until("it ends", || {
+                assert!(!has_started(), "{dir}");
+                node.0.try_wait().unwrap()
+            });
+            let printed = std::io::read_to_string(node.0.stderr.take().unwrap()).unwrap();
+            assert!(printed.contains("belongs to the user 54323"), "{printed}");
+        }
+    }
+}
+
+#[test]
 fn the_private_driver_of_a_client_is_closed_to_other_users() {
     let Some(host) = Host::new("bin-users-client") else {
         return;

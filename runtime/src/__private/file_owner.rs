@@ -107,7 +107,7 @@ fn open_directory(path: &Path, flags: i32) -> io::Result<File> {
     options.open(path)
 }
 
-fn own_user() -> u32 {
+pub(crate) fn own_user() -> u32 {
     // SAFETY: no memory is passed.
     unsafe { libc::geteuid() }
 }

@@ -11,7 +11,11 @@ use std::{
 };
 
 pub use crate::__private::file_owner::{create_directories, create_new, open_or_create};
-use crate::mem::dir_lock::LOCK_FILE_NAME;
+use crate::{
+    __private::file_owner::own_user,
+    mem::dir_lock::LOCK_FILE_NAME,
+    user::{groups, name_of_user},
+};
 
 /// The mode of a new file, before the umask.
 pub(crate) const FILE_MODE: u32 = 0o660;
@@ -19,6 +23,7 @@ pub(crate) const FILE_MODE: u32 = 0o660;
 pub const DIRECTORY_MODE: u32 = 0o770;
 /// The bits of a mode that apply to other users.
 const OTHERS: u32 = 0o007;
+const OTHERS_WRITE: u32 = 0o002;
 
 /// Like [`fs::write`], but a new file is closed to other users.
 ///
@@ -41,8 +46,7 @@ pub fn without_others(original: &fs::Metadata) -> Permissions {
 /// underlying I/O error. The directory then stays as it is.
 pub fn close_directory(directory: &Path, own_folders: &[&str]) -> io::Result<()> {
     let found = fs::metadata(directory)?;
-    // SAFETY: no memory is passed.
-    if found.mode() & OTHERS == 0 || found.uid() != unsafe { libc::geteuid() } {
+    if found.mode() & OTHERS == 0 || found.uid() != own_user() {
         return Ok(());
     }
     if found.mode() & libc::S_ISVTX != 0 {
@@ -59,6 +63,35 @@ pub fn close_directory(directory: &Path, own_folders: &[&str]) -> io::Result<()>
         }
     }
     fs::set_permissions(directory, without_others(&found))
+}
+
+/// Refuses a directory that a stranger may have made in a public place such as `/dev/shm`, because its owner
+/// could read or replace what it holds. Neither root nor the `trusted` users are strangers. Nor is a user whose
+/// directory is closed to all but one of this process's groups.
+///
+/// # Errors
+/// Names the path and its owner.
+pub fn refuse_strangers(directory: &Path, trusted: &[u32]) -> io::Result<()> {
+    for path in std::path::absolute(directory)?.ancestors() {
+        let Some(Ok(parent)) = path.parent().map(fs::metadata) else {
+            continue;
+        };
+        let Ok(entry) = fs::symlink_metadata(path) else {
+            continue;
+        };
+        let is_known = [0, own_user()].contains(&entry.uid()) || trusted.contains(&entry.uid());
+        let is_shared = entry.mode() & OTHERS == 0 && groups().contains(&entry.gid());
+        if parent.mode() & OTHERS_WRITE != 0 && !is_known && !is_shared {
+            let text = format!(
+                "{} belongs to the user {}, who could read or replace its files; delete it, or choose another \
+                 directory",
+                path.display(),
+                name_of_user(entry.uid())
+            );
+            return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -9,7 +9,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use taranis_runtime::mem::{OutOfRegion, Region, RegionMapper};
+use taranis_runtime::{
+    io::permissions::refuse_strangers,
+    mem::{OutOfRegion, Region, RegionMapper},
+    user::is_own_default_aeron_dir,
+};
 
 use super::{
     Cnc,
@@ -221,6 +225,13 @@ pub fn probe_cnc(names: &RegionMapper, path: &Path) -> Result<CncProbe, AttachEr
     };
     if region.len() < layout::HEADER_LENGTH {
         return Ok(CncProbe::Missing);
+    }
+    // A directory that the user has named may be a service's, but the default one must be the user's own.
+    if let Some(directory) = path.parent().filter(|it| is_own_default_aeron_dir(it)) {
+        refuse_strangers(directory, &[]).map_err(|source| AttachError::Io {
+            path: path.to_owned(),
+            source,
+        })?;
     }
     read(&region, path)
 }
