@@ -110,6 +110,23 @@ pub(crate) fn confirms(
     scanned.is_ok() && is_sound
 }
 
+/// Returns the first sector of a range that contradicts its entry. `bytes` is the whole segment. A sector without a
+/// valid entry passes, because that may not be stored yet.
+pub(crate) fn first_mismatch(
+    disk: &dyn Disk,
+    directory: &Path,
+    (segment, bytes): (SegmentName, &[u8]),
+    range: Range<i64>,
+) -> Option<i64> {
+    let words = words(disk, directory, segment, &range).ok()??;
+    let (all, _) = bytes.as_chunks::<{ SECTOR as usize }>();
+    sectors(range).zip(words).find_map(|((at, _), word)| {
+        let sector = all.get(((at - segment.base) / SECTOR) as usize)?;
+        let entry = Entry::decode(word, at).filter(|it| it.length > 0)?;
+        (!entry.matches(sector)).then_some(at)
+    })
+}
+
 /// Returns the encoded entries for a range of a segment, if it has a checksum file. An entry that
 /// cannot be read is 0.
 pub(super) fn words(

@@ -110,25 +110,50 @@ fn a_reader_passes_a_single_frame_before_the_first_checksum() {
     world.set("record_checksum", "CRC-32C");
     let mut world = world.with_checksums(true);
     world.append(Some(stop), &[992; 2]);
-    let copy = FreshDir::on_disk("changed-checksum");
     let read = |world: &mut World| {
         world.run_for(100 * MS);
-        for name in ["0-0.rec", "0-0.sum", "archive.catalog"] {
-            fs::write(copy.join(name), world.read(&world.archive_file(name))).unwrap();
-        }
-        let catalog = fs::read(copy.join("archive.catalog")).unwrap();
-        let catalog = Catalog::decode(&catalog, None).unwrap();
-        let descriptor = catalog.get(0).unwrap().descriptor();
-        let mut reader = RecordingReader::open(copy.path(), descriptor, 0).unwrap();
-        let mut count = 0;
-        while reader
-            .poll_fragments(1, |_| count += 1)
-            .is_ok_and(|it| it > 0)
-        {}
-        count
+        let segment = world.read(&world.archive_file("0-0.rec"));
+        read_in_place(world, &segment).0
     };
     assert_eq!(read(&mut world), 5);
     // The first frame with a checksum looks the same once it is damaged.
     world.flip("0-0.rec", stop as u64 + 100);
     assert_eq!(read(&mut world), 3);
+}
+
+#[test]
+fn a_reader_stops_at_a_flipped_bit_in_a_header() {
+    // These are the flags, the type and the reserved value.
+    for offset in [5, 6, 24] {
+        let mut world = World::new(1);
+        world.set("record_checksum", "CRC-32C");
+        let mut world = world.with_checksums(true);
+        world.append(None, &[992; 4]);
+        world.run_for(100 * MS);
+        let mut segment = world.read(&world.archive_file("0-0.rec"));
+        segment[2_048 + offset] ^= if offset == 5 { 0x40 } else { 1 };
+        let (count, error) = read_in_place(&mut world, &segment);
+        assert_eq!(count, 2, "offset {offset}");
+        assert!(error.is_some_and(|it| it.contains("0-0.rec")));
+    }
+}
+
+/// Returns the number of fragments that a reader delivers from a copy of the first recording with this
+/// segment file, and its error.
+fn read_in_place(world: &mut World, segment: &[u8]) -> (usize, Option<String>) {
+    let copy = FreshDir::on_disk("changed-checksum");
+    fs::write(copy.join("0-0.rec"), segment).unwrap();
+    let sums = world.read(&world.archive_file("0-0.sum"));
+    fs::write(copy.join("0-0.sum"), sums).unwrap();
+    let catalog = world.read(&world.archive_file("archive.catalog"));
+    let catalog = Catalog::decode(&catalog, None).unwrap();
+    let descriptor = catalog.get(0).unwrap().descriptor();
+    let mut reader = RecordingReader::open(copy.path(), descriptor, 0).unwrap();
+    let mut count = 0;
+    loop {
+        match reader.poll_fragments(1, |_| count += 1) {
+            Ok(1..) => {}
+            ended => return (count, ended.err().map(|it| it.to_string())),
+        }
+    }
 }

@@ -13,7 +13,11 @@ use taranis_transport::log::{Action, Fragment, ImageAssembler};
 use self::frames::{Frame, Segment, UNREADABLE, Verifier};
 use super::Descriptor;
 use crate::{
-    catalog::Recording, checksum::Checksum, recorder::RecPos, recorder::ahead, sums::scan,
+    catalog::Recording,
+    checksum::Checksum,
+    recorder::RecPos,
+    recorder::ahead,
+    sums::{CHUNK, scan},
 };
 
 /// A reader of a recording's segment files, for a program on the archive's machine.
@@ -61,6 +65,8 @@ struct Cursor {
     position: i64,
     /// The position up to which the recording is known to be written.
     limit: i64,
+    /// The position up to which the sectors have been compared with their checksums.
+    verified: i64,
     /// The position counter of the active recording that the reader follows.
     live: Option<RecPos>,
     segment: Option<Segment>,
@@ -88,6 +94,7 @@ impl RecordingReader {
                 directory: archive_dir.into(),
                 position,
                 limit: stop.unwrap_or(position),
+                verified: position,
                 live: None,
                 segment: None,
                 verifier: Verifier::detecting(recording.session_id),
@@ -98,7 +105,7 @@ impl RecordingReader {
         })
     }
 
-    /// Requires every frame to have this checksum, or with `None`, verifies no checksums.
+    /// Requires every frame to have this checksum, or with `None`, verifies only those of the sectors.
     ///
     /// By default the reader finds out from the frames whether they have checksums, and verifies
     /// them if so. That needs an intact frame beside a damaged one.
@@ -256,9 +263,12 @@ impl Cursor {
             Some(segment) if self.position < segment.end => segment,
             _ => self.open_segment()?,
         };
+        if self.position >= self.verified {
+            self.verified = self.verify_sectors(&segment)?;
+        }
         let read = self.read(
             &segment,
-            end.min(segment.end),
+            end.min(self.verified),
             fragment_limit,
             copy,
             handler,
@@ -266,6 +276,27 @@ impl Cursor {
         let count = read.map_err(|problem| self.damaged(problem))?;
         self.segment = Some(segment);
         Ok(count)
+    }
+
+    /// Compares the next sectors with their checksums, which cover the frames' headers too. Returns the end of
+    /// the sound ones.
+    #[cold]
+    fn verify_sectors(&self, segment: &Segment) -> Result<i64, ReadError> {
+        let end = self.limit.min(segment.end).min(self.position + CHUNK);
+        // What has just been recorded has not come from the disk.
+        if self.live.is_some() && self.limit - self.position < CHUNK {
+            return Ok(end);
+        }
+        let file = (
+            self.recording.segment_of(self.position),
+            segment.mapping.bytes(),
+        );
+        match scan::first_mismatch(&OsDisk, &self.directory, file, self.position..end) {
+            Some(at) if at <= self.position => {
+                Err(self.damaged("the sector does not match its checksum".to_owned()))
+            }
+            found => Ok(found.unwrap_or(end)),
+        }
     }
 
     /// Delivers the fragments that start before `end`, and returns their number.
