@@ -7,7 +7,7 @@ use crate::consensus::codecs::EventCode;
 
 /// The maximum number of kept reconnections. Beyond it, the two oldest are merged.
 const RECONNECTIONS_MAX: usize = 64;
-/// The maximum size of the kept messages and session events. Beyond it, the oldest are dropped.
+/// The maximum size of the kept messages and session events. Beyond it, a query fails.
 const LENGTH_MAX: usize = 16 << 20;
 
 /// The events that the application has not learnt of yet, oldest first. The leader changes since
@@ -16,8 +16,6 @@ const LENGTH_MAX: usize = 16 << 20;
 pub(crate) struct Backlog {
     events: VecDeque<Kept>,
     length: usize,
-    /// Whether a message has been dropped since the last report.
-    has_dropped: bool,
 }
 
 #[derive(Debug)]
@@ -141,17 +139,12 @@ impl Backlog {
             _ => return self.keep(event, session_id, offered),
         };
         self.length += kept.length().unwrap_or(0);
-        while self.length > LENGTH_MAX
-            && let Some(oldest) = self.remove_first(|it| it.length().is_some())
-        {
-            self.length -= oldest.length().unwrap_or(0);
-            if !std::mem::replace(&mut self.has_dropped, true) {
-                tracing::warn!(
-                    "more than 16 MiB of messages have arrived during queries, so the oldest are dropped; poll the client between queries"
-                );
-            }
-        }
         self.events.push_back(kept);
+    }
+
+    /// Returns whether no more messages may be read before these are reported.
+    pub(super) const fn is_full(&self) -> bool {
+        self.length > LENGTH_MAX
     }
 
     /// Removes and returns the oldest reconnection, or else a leader change that may have lost
@@ -174,7 +167,7 @@ impl Backlog {
     pub(super) fn report(&mut self, handler: &mut impl FnMut(ClientEvent<'_>)) -> usize {
         let count = self.events.len();
         if count > 0 {
-            (self.length, self.has_dropped) = (0, false);
+            self.length = 0;
             self.events.drain(..).for_each(|kept| handler(kept.event()));
         }
         count
@@ -270,13 +263,14 @@ mod tests {
     }
 
     #[test]
-    fn too_many_messages_displace_the_oldest_but_no_leader_change() {
+    fn messages_beyond_the_limit_are_kept() {
         let mut backlog = Backlog::default();
         backlog.keep_all(new_leader(5, true), 9, 1);
         let payload = &vec![0; LENGTH_MAX / 3 - 1_024];
         for timestamp in 1..=5 {
             backlog.keep_all(ClientEvent::Message { timestamp, payload }, 9, 1);
         }
+        assert!(backlog.is_full());
         let mut seen = Vec::new();
         backlog.report(&mut |event: ClientEvent<'_>| {
             seen.push(match event {
@@ -284,6 +278,7 @@ mod tests {
                 _ => -1,
             })
         });
-        assert_eq!(seen, [-1, 3, 4, 5]);
+        assert_eq!(seen, [-1, 1, 2, 3, 4, 5]);
+        assert!(!backlog.is_full());
     }
 }

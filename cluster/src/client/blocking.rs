@@ -71,11 +71,6 @@ impl BlockingClient {
         Self::open(aeron.into(), Some(driver), client)
     }
 
-    #[doc(hidden)]
-    pub fn with_reconnector(driver: Context, client: ClusterClient) -> Result<Self, ClusterError> {
-        Self::connect_with(driver, client)
-    }
-
     /// Connects like [`Self::connect_with`], through the application's [`Client`] or a handle to
     /// its [`SharedClient`]. The result does not outlive that Aeron client.
     ///
@@ -152,8 +147,8 @@ impl BlockingClient {
     /// every write that was answered before this call.
     ///
     /// The query is repeated until it is answered, even on a new session. Messages and events that
-    /// arrive meanwhile go to the handler of the next call that has one. Beyond 16 MiB of them, the
-    /// oldest messages are dropped with a warning.
+    /// arrive meanwhile go to the handler of the next call that has one. Once 16 MiB of them wait,
+    /// queries fail with [`ClusterError::BacklogFull`] until you have polled.
     ///
     /// # Errors
     /// Fails if the service rejects the query, queries are unsupported, `request_timeout` passes,
@@ -188,6 +183,9 @@ impl BlockingClient {
         self.inner.begin_query(options, query, Now::read());
         self.client.expect_answer();
         loop {
+            if self.backlog.is_full() {
+                return Err(ClusterError::BacklogFull);
+            }
             let now = Now::read();
             self.replace_closed_client(now)?;
             let (session_id, offered) = self

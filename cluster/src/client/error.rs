@@ -98,6 +98,9 @@ pub enum ClusterError {
         /// The reason that the cluster gave.
         detail: String,
     },
+    /// A blocking client holds too many messages that have arrived during its queries. None is lost.
+    #[error("16 MiB of messages wait for a handler; call `poll`, and repeat the query")]
+    BacklogFull,
     /// The cluster or the service answers no queries.
     #[error("queries are unsupported: {detail}")]
     QueriesUnsupported {

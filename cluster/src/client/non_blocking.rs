@@ -163,9 +163,12 @@ impl ClusterClient {
     pub fn offer(&mut self, message: &[u8], now: Now) -> Result<i64, Refused> {
         self.machine.check_open().map_err(|_| Refused::Closed)?;
         let session = self.session().ok_or(Refused::NotConnected)?;
-        let offered = session.offer(message, now);
+        let (offered, term) = (session.offer(message, now), session.leadership_term_id());
         if offered.is_err() && !session.unconfirmed.is_full() {
             self.waiter.on_refused_offer();
+        }
+        if offered.is_ok() {
+            self.machine.on_offer(term);
         }
         match offered {
             Err(Refused::Closed | Refused::MaxPositionExceeded) => Err(Refused::NotConnected),

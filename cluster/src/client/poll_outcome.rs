@@ -13,6 +13,7 @@ use super::{
 };
 use crate::consensus::codecs::{
     EgressMessage, EventCode,
+    callers::ResponseTag,
     resumption::AnswersPending,
     session::SessionMessage,
     transfer::{HandingOver, Invitation},
@@ -28,6 +29,24 @@ pub(crate) struct PollOutcome {
     pub(super) defers_new_leader: bool,
     /// Whether a `NewLeaderEvent` was left unread because of `defers_new_leader`.
     pub(super) has_deferred: bool,
+}
+
+/// Where a message of the egress comes from.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Origin {
+    pub(crate) leadership_term_id: i64,
+    /// Whether the service has sent it before it came to the pending request. Only a Taranis service says so,
+    /// and only to a caller.
+    pub(crate) is_before_request: Option<bool>,
+}
+
+impl Origin {
+    pub(super) const fn untagged(leadership_term_id: i64) -> Self {
+        Self {
+            leadership_term_id,
+            is_before_request: None,
+        }
+    }
 }
 
 pub(crate) enum Change {
@@ -53,7 +72,7 @@ impl PollOutcome {
         known: &SessionInfo,
         resumption: &mut Resumption,
         numbering: Option<(&mut Numbering, &mut Unconfirmed)>,
-        handler: &mut impl FnMut(i64, Egress<'_>),
+        handler: &mut impl FnMut(Origin, Egress<'_>),
     ) -> Action {
         // The session must apply a change of its state, such as a new leader, before it reads any
         // further message from any leader's image.
@@ -88,6 +107,9 @@ impl PollOutcome {
             }
             Ok(egress) => {
                 let (mine, tag) = (known.cluster_session_id, message.header.reserved_value);
+                let count = Some(ResponseTag::decode(tag).count).filter(|it| *it > 0);
+                let caller = numbering.as_ref().map(|(it, _)| &it.caller);
+                let is_before_request = caller.zip(count).map(|(it, n)| it.is_before_request(n));
                 match (&egress, numbering) {
                     (EgressMessage::SessionMessage(it), Some((numbering, queue)))
                         if it.header.cluster_session_id == mine =>
@@ -105,7 +127,20 @@ impl PollOutcome {
                     }
                     _ => {}
                 }
-                dispatch(&egress, (known, image_id), self, handler);
+                dispatch(
+                    &egress,
+                    (known, image_id),
+                    self,
+                    &mut |leadership_term_id, it| {
+                        handler(
+                            Origin {
+                                leadership_term_id,
+                                is_before_request,
+                            },
+                            it,
+                        );
+                    },
+                );
             }
             Err(error) => self.malformed = Some(error),
         }

@@ -128,6 +128,12 @@ impl Machine {
         self.session.as_deref_mut().filter(is_kept)
     }
 
+    /// Notes an offer to the leader of this term, to which the service may respond.
+    #[inline]
+    pub(super) fn on_offer(&mut self, leadership_term_id: i64) {
+        self.request.on_offer(leadership_term_id);
+    }
+
     /// Starts a request, and abandons the pending one.
     pub(super) fn begin(&mut self, request: &[u8], now: Now) {
         if !self.request.resends {
@@ -253,9 +259,9 @@ impl Machine {
         };
         let numbering = session.numbering.as_deref_mut();
         let was_unbound = numbering.is_some_and(|it| self.request.before_poll(it));
-        let polled = session.poll_with_terms(now, |term, egress| {
+        let polled = session.poll_with_origins(now, |origin, egress| {
             self.reports.on_egress(egress);
-            self.request.on_egress(term, egress, matcher, now);
+            self.request.on_egress(origin, egress, matcher, now);
             handler(egress);
         });
         if std::mem::take(&mut session.has_term_repeated) {

@@ -14,6 +14,7 @@ use crate::{
     client::{
         egress::Egress,
         error::ClusterError,
+        poll_outcome::Origin,
         session::{ClusterSession, numbering::Numbering, transfer::FINAL_NOTICE_TIMEOUT_NS},
     },
     consensus::{
@@ -40,6 +41,7 @@ pub(super) struct Request {
     pub(super) resends: bool,
     /// The number of unanswered requests in that term, including abandoned ones.
     unanswered: usize,
+    offers: Offers,
     answer: Vec<u8>,
     /// For a short time after a leader change, the old leader's response may still be unread. Until
     /// this deadline, a request is therefore resent or given up only after a poll that found the egress empty.
@@ -57,6 +59,15 @@ enum Stage {
     AppliedUnanswered,
     Expired,
     OutcomeUnknown,
+}
+
+/// The offers of one term that have had no response. A response without a tag is taken for theirs first.
+#[derive(Clone, Copy, Debug, Default)]
+struct Offers {
+    term: i64,
+    /// Their number before the request that awaits its response, and after it.
+    ahead: usize,
+    behind: usize,
 }
 
 /// What can be known about a request that was sent.
@@ -78,6 +89,20 @@ impl Request {
 
     pub(super) fn abandon(&mut self) {
         self.stage = Stage::Idle;
+    }
+
+    #[inline]
+    pub(super) fn on_offer(&mut self, term: i64) {
+        if self.offers.term != term {
+            self.offers = Offers {
+                term,
+                ..Offers::default()
+            };
+        }
+        match self.stage {
+            Stage::Sent => self.offers.behind += 1,
+            _ => self.offers.ahead += 1,
+        }
     }
 
     /// Sends the request if it is due, and handles a leader change that leaves its fate unknown. `polled` is
@@ -124,6 +149,7 @@ impl Request {
                 } else {
                     1
                 };
+                self.offers.ahead += mem::take(&mut self.offers.behind);
                 (self.stage, self.term) = (Stage::Sent, term);
                 Ok(true)
             }
@@ -143,6 +169,7 @@ impl Request {
     /// Stops expecting responses to what has been sent, even if the next leader has the same term id.
     pub(super) const fn forget_leader(&mut self) {
         (self.term, self.unanswered) = (-1, 0);
+        (self.offers.ahead, self.offers.behind) = (0, 0);
     }
 
     /// Notes that another session has taken over. Returns whether the request may now be applied twice.
@@ -205,7 +232,7 @@ impl Request {
 
     pub(super) fn on_egress(
         &mut self,
-        term: i64,
+        origin: Origin,
         egress: Egress<'_>,
         matcher: &mut Matcher<'_>,
         now: Now,
@@ -213,7 +240,7 @@ impl Request {
         match egress {
             Egress::Message { payload, .. } => {
                 let matches = matcher.as_mut().map(|is_answer| is_answer(payload));
-                if self.settles(term, matches) {
+                if self.settles(origin, matches) {
                     payload.clone_into(&mut self.answer);
                     self.stage = Stage::Answered;
                 }
@@ -223,12 +250,13 @@ impl Request {
                 detail,
                 ..
             } => {
-                let is_last = self.settles(term, None);
+                let is_last = self.settles(origin, None);
                 // The consensus module reports at once that it dropped an oversized message,
                 // possibly before the service has answered earlier ones. So the request is matched
                 // by its length, not by order.
                 let ends_request = dropped::length(detail).map_or(is_last, |length| {
-                    (term, length) == (self.term, self.length) && self.stage == Stage::Sent
+                    (origin.leadership_term_id, length) == (self.term, self.length)
+                        && self.stage == Stage::Sent
                 });
                 if ends_request {
                     self.stage = Stage::Unanswerable(detail.to_owned());
@@ -280,17 +308,25 @@ impl Request {
         }
     }
 
-    /// Counts a response of the given term, and returns whether it answers the current request.
+    /// Counts a response, and returns whether it answers the current request.
     /// `matches` is the verdict of the application's predicate, or `None` to match by order.
-    fn settles(&mut self, term: i64, matches: Option<bool>) -> bool {
+    fn settles(&mut self, origin: Origin, matches: Option<bool>) -> bool {
+        let (term, offers) = (origin.leadership_term_id, &mut self.offers);
+        let may_be_of_offer = term == offers.term && offers.ahead > 0;
+        offers.ahead -= usize::from(may_be_of_offer);
         if term != self.term {
             return false;
         }
-        self.unanswered = match matches {
-            Some(true) => 0,
-            Some(false) => return false,
-            None => self.unanswered.saturating_sub(1),
+        self.unanswered = match (matches, origin.is_before_request) {
+            (Some(true), _) => 0,
+            (Some(false), _) => return false,
+            (None, None) if may_be_of_offer => return false,
+            (None, Some(true)) => self.unanswered.saturating_sub(1).max(1),
+            (None, _) => self.unanswered.saturating_sub(1),
         };
+        if self.unanswered == 0 {
+            offers.ahead = mem::take(&mut offers.behind);
+        }
         self.unanswered == 0 && self.stage == Stage::Sent
     }
 }
@@ -317,7 +353,7 @@ mod tests {
             detail: &dropped::detail(1, length, length - 1),
         };
         request.on_egress(
-            TERM,
+            Origin::untagged(TERM),
             event,
             &mut None,
             Now {
@@ -326,6 +362,33 @@ mod tests {
             },
         );
         request
+    }
+
+    /// Returns the number of the response that answers a request after two offers.
+    fn answer_after_offers(tags: &[Option<bool>]) -> Option<usize> {
+        let mut request = Request::default();
+        (0..2).for_each(|_| request.on_offer(TERM));
+        (request.stage, request.term, request.unanswered) = (Stage::Sent, TERM, 1);
+        request.on_offer(TERM);
+        tags.iter().position(|tag| {
+            let origin = Origin {
+                is_before_request: *tag,
+                ..Origin::untagged(TERM)
+            };
+            request.settles(origin, None)
+        })
+    }
+
+    #[test]
+    fn responses_to_earlier_offers_are_passed_over_with_or_without_tags() {
+        assert_eq!(answer_after_offers(&[None; 4]), Some(2));
+        assert_eq!(
+            answer_after_offers(&[None, Some(true), Some(false)]),
+            Some(2)
+        );
+        // The service leaves the offers unanswered, or responds to each of them twice.
+        assert_eq!(answer_after_offers(&[Some(false)]), Some(0));
+        assert_eq!(answer_after_offers(&[Some(true); 4]), None);
     }
 
     #[test]
@@ -340,7 +403,7 @@ mod tests {
         for unanswered in [1, 2] {
             let mut request = after_drop(unanswered, 20_000);
             assert_eq!(request.stage, Stage::Sent);
-            assert!(request.settles(TERM, None));
+            assert!(request.settles(Origin::untagged(TERM), None));
         }
     }
 }

@@ -28,7 +28,7 @@ use super::{
     error::ClusterError,
     event::{ClientEvent, EventRelay},
     machine::Unshared,
-    poll_outcome::{Change, NewLeader, PollOutcome},
+    poll_outcome::{Change, NewLeader, Origin, PollOutcome},
     queries::{Queries, QueryState},
 };
 use crate::consensus::codecs::{
@@ -288,7 +288,7 @@ impl ClusterSession {
         now: Now,
         mut handler: impl FnMut(Egress<'_>),
     ) -> Result<usize, ClusterError> {
-        self.poll_with_terms(now, |_, egress| handler(egress))
+        self.poll_with_origins(now, |_, egress| handler(egress))
     }
 
     /// Like [`Self::poll`], but the event of a leader change says whether messages may have been
@@ -337,11 +337,11 @@ impl ClusterSession {
         &self.context
     }
 
-    /// Like [`Self::poll`], but also passes the leadership term id of each message to `handler`.
-    pub(crate) fn poll_with_terms(
+    /// Like [`Self::poll`], but also passes the origin of each message to `handler`.
+    pub(crate) fn poll_with_origins(
         &mut self,
         now: Now,
-        mut handler: impl FnMut(i64, Egress<'_>),
+        mut handler: impl FnMut(Origin, Egress<'_>),
     ) -> Result<usize, ClusterError> {
         if self.aeron.is_closed() && !matches!(self.link, Link::Closed { .. }) {
             self.end(CLIENT_CLOSED);
@@ -390,7 +390,7 @@ impl ClusterSession {
     fn read(
         &mut self,
         defers_new_leader: bool,
-        handler: &mut impl FnMut(i64, Egress<'_>),
+        handler: &mut impl FnMut(Origin, Egress<'_>),
     ) -> (usize, PollOutcome) {
         let mut poll_outcome = PollOutcome {
             defers_new_leader,

@@ -11,7 +11,7 @@ use super::{
     ClusterSession, SessionInfo, transfer::NOT_CARRIED, unconfirmed::Unconfirmed, window::Window,
 };
 use crate::{
-    client::{egress::Egress, error::ClusterError, typed::Replies},
+    client::{egress::Egress, error::ClusterError, poll_outcome::Origin, typed::Replies},
     consensus::{
         codecs::callers::{AnswerKind, Applied, BindCode, Bound, CallerId, ResponseTag, ToCaller},
         exactly_once::{Caller, Fate, RolledBack},
@@ -382,7 +382,7 @@ impl Numbering {
 pub(crate) fn advance(
     session: &mut ClusterSession,
     now: Now,
-    handler: &mut impl FnMut(i64, Egress<'_>),
+    handler: &mut impl FnMut(Origin, Egress<'_>),
 ) {
     let Some(numbering) = &mut session.numbering else {
         return;
@@ -396,7 +396,7 @@ pub(crate) fn advance(
             leadership_term_id,
             leader_member_id,
         };
-        handler(leadership_term_id, event);
+        handler(Origin::untagged(leadership_term_id), event);
     }
 }
 

@@ -13,7 +13,7 @@ use super::CLUSTER;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CallerId(pub(crate) i64, pub(crate) i64);
 
-/// What the reserved value in the frames of a response tells a caller that has a window.
+/// What the reserved value in the frames of a response tells a caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ResponseTag {
     pub(crate) service_id: i32,

@@ -125,6 +125,12 @@ impl Caller {
         }
     }
 
+    /// Returns whether a service that has begun this many messages has yet to come to the pending request.
+    #[inline]
+    pub(crate) fn is_before_request(&self, count: i64) -> bool {
+        self.request.is_some_and(|it| count < it.number)
+    }
+
     /// Notes that a plain offer has been sent with the next number.
     #[inline]
     pub(crate) const fn on_offer(&mut self) {

@@ -67,7 +67,7 @@ enum Ending {
     Closing,
 }
 
-/// How far a service has got with the messages of an exactly-once client that has a window.
+/// How far a service has got with the messages of a caller.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::service) struct Progress {
     pub(in crate::service) attempt: i64,
@@ -310,6 +310,17 @@ impl Sessions {
             }
         }
         true
+    }
+
+    /// Begins to tag the responses to a session whose caller has no window, and so gets no reports.
+    pub(in crate::service) fn tag_from(&mut self, id: i64, attempt: i64, count: i64) {
+        if let Some(session) = self.by_id.get_mut(&id) {
+            session.progress = Some(Progress {
+                attempt,
+                count,
+                is_reported: false,
+            });
+        }
     }
 
     /// Begins to report to a session whose caller has a window.

@@ -425,6 +425,7 @@ impl ServiceState {
     pub(super) fn on_bound(&mut self, entry: &CallerBound<'_>) {
         if entry.owner.is_none() {
             self.kept.on_bound(entry);
+            (self.sessions).tag_from(entry.cluster_session_id, entry.attempt, entry.count);
         } else {
             // A client with a window never asks for an answer again.
             self.kept.on_gone(entry.caller);

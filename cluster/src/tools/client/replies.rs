@@ -23,8 +23,10 @@ pub fn poll_replies(
     now: Now,
     mut handler: impl FnMut(i64, Reply<'_>),
 ) -> Result<usize, ClusterError> {
-    session.poll_with_terms(now, |term, egress| match egress {
-        Egress::Message { payload, .. } => handler(term, Reply::Response(payload)),
+    session.poll_with_origins(now, |origin, egress| match egress {
+        Egress::Message { payload, .. } => {
+            handler(origin.leadership_term_id, Reply::Response(payload))
+        }
         Egress::Session {
             code: EventCode::Error,
             detail,
@@ -34,7 +36,7 @@ pub fn poll_replies(
                 Some(_) => Reply::Dropped(detail),
                 None => Reply::Rejection(detail.strip_prefix(REJECTED).unwrap_or(detail)),
             };
-            handler(term, reply);
+            handler(origin.leadership_term_id, reply);
         }
         Egress::Session { .. } | Egress::NewLeader { .. } => {}
     })

@@ -146,8 +146,7 @@ fn a_transfer_carries_an_offer_over_but_not_a_request() {
     stage.until("it steps down", |it| it.leader() != Some(old));
     stage.mend_wire();
     assert!(!client.has_lost(&mut stage));
-    // Answers are matched by order, so the offer's answer counts as the request's.
-    client.expect(&mut stage, 2, 2);
+    client.expect(&mut stage, 3, 3);
     stage.settle();
     client.ask(&mut stage, 4, 4);
 }

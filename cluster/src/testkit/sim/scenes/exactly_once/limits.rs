@@ -130,3 +130,15 @@ fn a_request_that_is_too_long_for_the_log_is_refused_unsent() {
     client.begin(Tally::request(2, false, max));
     client.expect(&mut stage, 2, 1);
 }
+
+#[test]
+fn the_response_to_an_offer_is_not_taken_for_that_of_the_next_request() {
+    let (mut stage, client, _) = started(|_| {});
+    replace_by_plain(&client, context(&stage));
+    stage.run_for(500 * MS);
+    // The first offer comes before the client's messages have numbers.
+    for id in [1, 3] {
+        client.offer(Tally::request(id, false, 0));
+        client.ask(&mut stage, id + 1, id + 1);
+    }
+}
