@@ -121,6 +121,7 @@ def compose_specs():
             expect(wait["condition"] == "service_completed_successfully", f"{name} waits for {helper}")
             spec.helpers.append(compose_spec(helper, services[helper]))
         spec.client = compose_spec("client", services["client"])
+        expect(not {*spec.client.shared.values()} & {*spec.shared.values()}, "a client sees no member's key")
         yield spec
 
 
@@ -240,8 +241,8 @@ class Container:
         self.spec, self.root = spec, WORK / f"{spec.name}.{next(ROOTS)}"
         self.log = WORK / f"{self.root.name}.log"
         self.process = self.address = self.address6 = self.network = None
-        shell = [("/bin/sh", "/usr/local/bin/sh")] if spec.command[:1] == ["sh"] else []
-        needed = subprocess.run(["ldd", BINARY, "/bin/sh"], capture_output=True, text=True).stdout
+        shell = [(f"/bin/{it}", f"/usr/local/bin/{it}") for it in ("sh", "cp")] if spec.command[:1] == ["sh"] else []
+        needed = subprocess.run(["ldd", BINARY, "/bin/sh", "/bin/cp"], capture_output=True, text=True).stdout
         others = set(re.findall(r"\s(/\S+) \(", needed)) | {"/dev/urandom", "/dev/null"}
         for source, target in IMAGE["COPY"] + shell + [(it, it) for it in others]:
             self.path(target).parent.mkdir(parents=True, exist_ok=True)

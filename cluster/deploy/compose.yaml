@@ -37,13 +37,15 @@ x-node: &node
   restart: unless-stopped
 
 services:
-  # This writes the keys once. The members use none of its other files.
+  # This writes the keys once, and gives clients a volume without the members' keys.
   keys:
     <<: *container
     entrypoint: [sh, -ec]
-    command: ["test -e trusted || taranis cluster init-config --hosts node-0,node-1,node-2 > /dev/null"]
+    command:
+      - test -e trusted || taranis cluster init-config --hosts node-0,node-1,node-2 > /dev/null;
+        cp client.key trusted /var/lib/taranis-client
     healthcheck: { disable: true }
-    volumes: ["keys:/var/lib/taranis"]
+    volumes: ["keys:/var/lib/taranis", "client-keys:/var/lib/taranis-client"]
   node-0:
     <<: *node
     environment:
@@ -75,10 +77,11 @@ services:
       TARANIS_ENCRYPTION_KEY: /keys/client.key
     command: [cluster, status]
     healthcheck: { disable: true }
-    volumes: ["keys:/keys:ro"]
+    volumes: ["client-keys:/keys:ro"]
 
 volumes:
   keys:
+  client-keys:
   node-0:
   node-1:
   node-2:
