@@ -2,14 +2,15 @@
 //
 //   EchoMember ID HOST,HOST,HOST
 //
-// It has the ports and term lengths of `taranis cluster init-config`, and keeps its data in `java-ID`
-// below the working directory. All else has Aeron's defaults, which Aeron's system properties change.
+// It has the ports, term lengths, sync level and frame checksums of `taranis cluster init-config`, and keeps
+// its data in `java-ID` below the working directory. All else has Aeron's defaults, which Aeron's system properties change.
 // Ctrl-C stops it.
 
 import io.aeron.ExclusivePublication;
 import io.aeron.Image;
 import io.aeron.Publication;
 import io.aeron.archive.Archive;
+import io.aeron.archive.checksum.Checksums;
 import io.aeron.cluster.ClusteredMediaDriver;
 import io.aeron.cluster.ConsensusModule;
 import io.aeron.cluster.codecs.CloseReason;
@@ -51,6 +52,9 @@ public class EchoMember implements ClusteredService
             new MediaDriver.Context().dirDeleteOnShutdown(true),
             new Archive.Context()
                 .archiveDir(new File("java-" + id, "archive"))
+                .fileSyncLevel(1)
+                .catalogFileSyncLevel(1)
+                .recordChecksum(Checksums.crc32c())
                 .controlChannel(own + ":9005")
                 .replicationChannel(own + ":0"),
             new ConsensusModule.Context()

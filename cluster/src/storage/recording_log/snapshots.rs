@@ -193,7 +193,7 @@ impl RecordingLog {
                 tracing::warn!(
                     "term {term} begins at log position {base}, so the committed entries from \
                      there to the snapshot at {} are lost, and that snapshot is no longer used. \
-                     Raise archive.file_sync_level to survive a power failure of all members",
+                     Only archive.file_sync_level 1 or 2, on all voters, survives a power failure of all members",
                     at.log_position
                 );
                 self.invalidate_snapshot(at);
