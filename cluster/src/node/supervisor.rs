@@ -128,7 +128,7 @@ impl Supervisor {
     /// ```
     ///
     /// # Errors
-    /// Returns the first error of `run_once`.
+    /// Returns the first error of `run_once`. SIGHUP stops the node in order, but is an error too.
     pub fn run<E: From<NodeError>>(
         &self,
         mut run_once: impl FnMut(NodeBuilder) -> Result<HaltReason, E>,
@@ -144,20 +144,29 @@ impl Supervisor {
                 self.halt.request(SignalAgent::NAME, signal);
             }
             if let Some(reason) = self.halt.reason() {
-                return Ok(reason.clone());
+                return outcome_of(reason.clone());
             }
             builder.supervisor = self.halt.clone();
             builder.single_read.is_supervised = true;
             builder.single_read.may_restart = !has_load_failed;
             let reason = run_once(builder)?;
             if !needs_restart(&reason) {
-                return Ok(reason);
+                return outcome_of(reason);
             }
             let HaltReason { by, why } = reason;
             has_load_failed = why == NEEDS_CHECK;
             tracing::info!(target: crate::NOTICE, "node is restarting: {by} {why}");
         }
     }
+}
+
+/// No operator sends SIGHUP to end a node for good, so the process must fail, and be restarted.
+fn outcome_of<E: From<NodeError>>(reason: HaltReason) -> Result<HaltReason, E> {
+    if reason.by == SignalAgent::NAME && reason.why == "SIGHUP" {
+        let HaltReason { by, why } = reason;
+        return Err(NodeError::Fault { by, why }.into());
+    }
+    Ok(reason)
 }
 
 #[cfg(test)]

@@ -156,6 +156,16 @@ fn an_invalid_channel_is_named_by_its_setting() {
             "aeron:udp?endpoint=nowhere",
             "nowhere",
         ),
+    ] {
+        let named = format!("{key}=`{channel}` is invalid: ");
+        fails("node", &[&format!("{key}={channel}")], 2, &[&named, fault]);
+    }
+}
+
+/// systemd does not restart a node after status 2, and an interface can appear late at boot.
+#[test]
+fn a_missing_interface_is_named_by_its_setting_and_is_no_invalid_setting() {
+    for (key, channel, fault) in [
         (
             "cluster.ingress_channel",
             "aeron:udp?interface=192.0.2.77",
@@ -167,8 +177,8 @@ fn an_invalid_channel_is_named_by_its_setting() {
             "none0",
         ),
     ] {
-        let named = format!("{key}=`{channel}` is invalid: ");
-        fails("node", &[&format!("{key}={channel}")], 2, &[&named, fault]);
+        let named = format!("{key}=`{channel}`: ");
+        fails("node", &[&format!("{key}={channel}")], 1, &[&named, fault]);
     }
 }
 

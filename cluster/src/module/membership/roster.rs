@@ -24,6 +24,9 @@ use crate::{
     },
 };
 
+/// How long a member that has been moved may take to receive the roster that says so.
+const MOVE_TIMEOUT_NS: i64 = 5_000_000_000;
+
 /// A message about the membership from another node.
 #[derive(Clone, Debug)]
 pub(crate) enum RosterEvent {
@@ -49,6 +52,8 @@ pub(crate) struct RosterKeeper {
     text: String,
     awaited: String,
     notices: LogLimiter,
+    /// This member's entry in the roster if its settings have another, and when to say so.
+    other_entry: Option<(Member, i64)>,
 }
 
 /// Returns the identity of the cluster that this node belongs to, or is bound to join.
@@ -88,6 +93,7 @@ impl Create for RosterKeeper {
             text: String::new(),
             awaited: String::new(),
             notices: LogLimiter::default(),
+            other_entry: None,
         };
         keeper.perform_all(needs);
         keeper
@@ -134,6 +140,13 @@ impl Component for RosterKeeper {
                     needs.control.set(Activity::AwaitingVoters, false);
                 }
             }
+        }
+        if let Some((listed, _)) = self.other_entry.take_if(|it| now_ns >= it.1) {
+            let (id, own, listed) = (needs.own.id, needs.own.show(), listed.show());
+            tracing::warn!(
+                "member {id}: cluster.members has it as `{own}`, but the others look for it at `{listed}`. \
+                 Correct its settings, or run `taranis cluster move {own}`"
+            );
         }
         Ok(self.perform_all(needs))
     }
@@ -256,6 +269,9 @@ impl RosterKeeper {
             needs.control.set(Activity::AwaitingVoters, true);
         }
         needs.peers.on_roster(roster.identity);
+        let listed = roster.entry(needs.own.id).map(|it| &it.member);
+        let due_ns = needs.now.mono_ns + MOVE_TIMEOUT_NS;
+        self.other_entry = (listed.filter(|it| *it != needs.own)).map(|it| (it.clone(), due_ns));
         if !needs.members.has_entries_of(&roster) {
             let (id, summary) = (needs.own.id, roster.summary());
             tracing::info!(target: NOTICE, "member {id} has the roster with {summary}");

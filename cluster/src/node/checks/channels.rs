@@ -3,6 +3,8 @@
 //! The driver finds the same faults, but it cannot name the setting, and it sees some channels only
 //! after an election or at the first snapshot.
 
+use std::io;
+
 use taranis_runtime::{
     config::{ConfigError, Settings},
     io::list_interfaces,
@@ -32,18 +34,33 @@ pub(crate) fn check<S: Settings>(
     has_driver: bool,
 ) -> Result<(), NodeError> {
     let keys = S::rows().iter().map(|row| row.key);
-    let faults = keys
-        .filter(|key| key.ends_with("_channel"))
-        .filter_map(|key| {
-            let channel = section.get(key).filter(|channel| !channel.is_empty())?;
-            let fault = match check_channel(&channel, has_driver) {
-                Ok(()) => fault_of_protection((key, &channel), settings, has_driver)?.to_owned(),
-                Err(fault) => fault.to_string(),
-            };
-            let text = format!("{name}.{key}=`{channel}` is invalid: {fault}");
-            Some(ConfigError::Contradiction(text))
-        });
-    NodeError::refuse_any(faults.collect())
+    let channels = keys.filter(|key| key.ends_with("_channel"));
+    let channels =
+        channels.filter_map(|key| Some((key, section.get(key).filter(|it| !it.is_empty())?)));
+    let (mut faults, mut interfaces) = (Vec::new(), Vec::new());
+    for (key, channel) in channels {
+        let setting = format!("{name}.{key}=`{channel}`");
+        let fault = match check_channel(&channel) {
+            Ok(interface) => {
+                interfaces.extend(
+                    interface
+                        .filter(|_| has_driver)
+                        .map(|it| (setting.clone(), it)),
+                );
+                fault_of_protection((key, &channel), settings, has_driver).map(str::to_owned)
+            }
+            Err(fault) => Some(fault.to_string()),
+        };
+        faults.extend(
+            fault.map(|it| ConfigError::Contradiction(format!("{setting} is invalid: {it}"))),
+        );
+    }
+    NodeError::refuse_any(faults)?;
+    // An interface may appear later, so the settings are not wrong for good.
+    interfaces.into_iter().try_for_each(|(setting, interface)| {
+        check_interface(&interface)
+            .map_err(|fault| NodeError::system(setting, io::Error::other(fault.to_string())))
+    })
 }
 
 /// Returns why a channel would be less protected than its `ats` and `peers` demand, if it would.
@@ -71,7 +88,8 @@ fn fault_of_protection(
     }
 }
 
-fn check_channel(channel: &str, has_driver: bool) -> Result<(), UriError> {
+/// Returns the interface that a valid channel names, if any.
+fn check_channel(channel: &str) -> Result<Option<InterfaceSpec>, UriError> {
     let mut uri = ChannelUri::parse(channel)?;
     // A session id may be the tag of a publication that does not exist yet.
     uri.session_id()?;
@@ -89,21 +107,16 @@ fn check_channel(channel: &str, has_driver: bool) -> Result<(), UriError> {
     PublicationParams::evaluate(&uri, &defaults, |_| None)?;
     SubscriptionParams::evaluate(&uri, &SubscriptionDefaults::default())?;
     if !uri.is_udp() {
-        return Ok(());
+        return Ok(None);
     }
     for key in [keys::ENDPOINT, keys::CONTROL] {
         uri.get(key)
             .map(|at| HostPort::parse(key, at))
             .transpose()?;
     }
-    match uri
-        .get(keys::INTERFACE)
+    uri.get(keys::INTERFACE)
         .map(InterfaceSpec::parse)
-        .transpose()?
-    {
-        Some(interface) if has_driver => check_interface(&interface),
-        _ => Ok(()),
-    }
+        .transpose()
 }
 
 /// Checks that this machine has the interface. A hostname is left to the driver's resolver.

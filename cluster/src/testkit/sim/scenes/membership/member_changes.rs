@@ -403,6 +403,26 @@ fn static_members_get_their_first_roster_once_all_have_the_setting() {
 }
 
 #[test]
+fn a_member_whose_endpoint_has_changed_without_a_move_names_the_difference_and_the_remedy() {
+    let (messages, mut stage) = (Messages::capture(), RosterStage::founded(9, &[0, 1, 2]));
+    stage.kill(2);
+    let mut changed = member(2);
+    changed.consensus.push('9');
+    changed.consensus.remove(changed.consensus.len() - 2);
+    let mut settings = stage.settings(2);
+    settings.cluster.context.members = Members::new(vec![changed.clone()]);
+    stage.start_with(2, &settings);
+    let remedy = format!("`taranis cluster move {}`", changed.show());
+    stage.pass(SECOND_NS);
+    messages.assert_not_logged(&remedy);
+    stage.pass(5 * SECOND_NS);
+    messages.assert_logged(None, &remedy);
+    messages.assert_logged(None, &member(2).show());
+    stage.change(&[Move(changed)]).unwrap();
+    stage.settle(&[0, 1, 2], &[]);
+}
+
+#[test]
 fn members_move_with_their_files_one_at_a_time_or_as_a_majority() {
     let mut stage = RosterStage::founded(9, &[0, 1, 2]);
     stage.call(5);
