@@ -86,11 +86,17 @@ impl Component for HistoryCheck {
             }
         };
         found.sort_by_key(|event| event.base);
+        // No replay needs the log before the snapshot, so with damage there it counts as purged.
+        let snapshot = needs.recording_log.snapshot().map(|it| it.log_position);
+        let is_after_damage = |at: &i64| self.unreadable.iter().any(|it| it.start < *at);
+        let readable_from = check
+            .log_start
+            .max(snapshot.filter(is_after_damage).unwrap_or(0));
         let mut term_history: TermHistory = common.term_history().clone();
         let term_history = if let Some(from) = check.from {
             term_history.rebuilt(from, append, &found)
         } else if let Some(from) =
-            first_doubt(&mut term_history, check.log_start..append, &found, needs)
+            first_doubt(&mut term_history, readable_from..append, &found, needs)
         {
             check.scan = Some(Scan::between(from, append));
             check.from = Some(from);

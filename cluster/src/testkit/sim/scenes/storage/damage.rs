@@ -4,7 +4,10 @@
 use taranis_archive::__private::IntegrityCounter::{DamagedBytes, FoundBytes, RepairedBytes};
 
 use super::{torn_log::checking, *};
-use crate::storage::recording_log::layout::Kind;
+use crate::storage::recording_log::{
+    copy,
+    layout::{self, Kind},
+};
 
 const SEGMENT: i64 = 64 << 10;
 const GARBAGE: FileDamage<'static> = FileDamage::Bytes(b"?");
@@ -453,6 +456,37 @@ fn a_new_snapshot_covers_a_range_that_is_damaged_on_all_members() {
     scene.stage.start_each(ALL);
     scene.pass_seconds(3);
     scene.assert_complete();
+}
+
+#[test]
+fn damage_before_the_snapshot_prevents_no_start_although_a_term_there_is_not_listed() {
+    for (unlisted, damaged_term) in [(0, 0), (1, 0), (1, 1), (1, 2), (2, 3)] {
+        let mut scene = Scene::new(1);
+        for _ in 0..3 {
+            scene.leader = (scene.leader + 1) % 3;
+            scene.stage.transfer_to(scene.leader);
+            scene.stage.settle();
+            scene.send(1);
+        }
+        scene.stage.snapshot(&ALL);
+        scene.send(1);
+        scene.stage.settle();
+        scene.pass_seconds(1);
+        scene.stage.kill_each(ALL);
+        for member in ALL {
+            let mut entries = scene.stage.entries(member);
+            let terms: Vec<_> = entries.iter().filter(|it| it.is_valid_term()).collect();
+            let base = terms[damaged_term].term_base_log_position;
+            let term = terms[unlisted].leadership_term_id;
+            scene.damage_log(member, base + 1_000, GARBAGE);
+            entries.retain(|it| !it.is_valid_term() || it.leadership_term_id != term);
+            scene.write_file(member, &recording_log(), &layout::image(&entries));
+            scene.remove_file(member, &data("cluster").join(copy::FILE_NAME));
+        }
+        scene.stage.start_each(ALL);
+        scene.pass_seconds(8);
+        scene.assert_complete();
+    }
 }
 
 #[test]
