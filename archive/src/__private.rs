@@ -48,8 +48,13 @@ pub fn map_where_safe(
 }
 
 /// Makes an archive that syncs write directly into zeroed blocks, if recovery loses no safety by it.
-pub fn zero_where_safe(setup: &mut ArchiveSetup, disk: &mut dyn Disk, has_sums: bool) {
-    setup.zero_where_safe(disk, has_sums);
+pub fn zero_where_safe(
+    setup: &mut ArchiveSetup,
+    disk: &mut dyn Disk,
+    has_sums: bool,
+    log_stream_id: i32,
+) {
+    setup.zero_where_safe(disk, has_sums, log_stream_id);
 }
 
 /// Returns whether the bytes of a catalog file say that a recording is completely on disk.

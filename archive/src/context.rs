@@ -202,12 +202,6 @@ pub(crate) fn is_snapshot(channel: &str) -> bool {
     ChannelUri::parse(channel).is_ok_and(|uri| uri.get(keys::ALIAS) == Some("snapshot"))
 }
 
-/// Returns whether a channel is one on which a leader or a follower records a cluster's log.
-pub(crate) fn is_log(channel: &str) -> bool {
-    ChannelUri::parse(channel)
-        .is_ok_and(|uri| matches!(uri.get(keys::ALIAS), Some("log" | "log-cm")))
-}
-
 /// Returns the alias of a channel if it is that of a clustered service's output stream.
 pub(crate) fn output_alias(channel: &str) -> Option<String> {
     let uri = ChannelUri::parse(channel).ok()?;

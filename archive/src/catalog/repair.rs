@@ -127,6 +127,7 @@ pub(crate) fn repair_at(
     evidence: &Evidence,
     rules: Rules,
 ) -> Result<Recovered, RepairError> {
+    await_writes(disk, directory, catalog)?;
     ahead::recover(disk, directory, catalog).map_err(failed(directory))?;
     // Tidying replaces lost files, which are evidence that a recording was longer.
     let Listing { files, names, .. } = Listing::of(disk, directory)?;
@@ -199,6 +200,18 @@ pub(crate) fn repair_at(
     sums::recovery::fill_short_segments(disk, directory, catalog).map_err(failed(directory))?;
     coverage::check(disk, directory, catalog).map_err(failed(directory))?;
     Ok(Recovered { repairs, ends })
+}
+
+/// Waits for the writes of a killed archive, which could otherwise land after recovery has judged their place.
+fn await_writes(disk: &dyn Disk, directory: &Path, catalog: &Catalog) -> Result<(), RepairError> {
+    for Entry { name, .. } in disk.list(directory).map_err(failed(directory))? {
+        let id = name.split_once('-').and_then(|(id, _)| id.parse().ok());
+        if id.is_some_and(|id| catalog.get(id).is_none_or(|it| it.stop.is_none())) {
+            let path = directory.join(name);
+            disk.await_writes(&path).map_err(failed(&path))?;
+        }
+    }
+    Ok(())
 }
 
 /// Completes the checksum files of the recordings, and describes their ends.

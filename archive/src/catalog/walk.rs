@@ -80,6 +80,8 @@ pub(super) struct FrameExpectations {
     /// Whether a page that the file system reports as written may hold only the zeros that it had
     /// before its data arrived. That is so for a mapped or zeroed recording after a power failure.
     pub(super) has_pages_written_ahead: bool,
+    /// Whether the archive has recorded that all these frames have checksums. Nothing is guessed then.
+    pub(super) has_checksums: bool,
     /// Whether the first frame of a scan may be torn, like one that follows a correct checksum.
     may_begin_torn: bool,
     /// A stream position that no intact frame passes.
@@ -335,10 +337,12 @@ impl<'a> Window<'a> {
                 if unwritten.proves_lost(&frame.bytes()) && !self.has_any_checksum(&frame)? {
                     break;
                 }
-                if let Some(before) = last_checksum
-                    && !is_right
-                    && marks.session_id != Some(frame.session_id)
-                    && self.is_torn(&frame, before, (from.base, geometry))?
+                let may_have_checksum = marks.has_checksums
+                    || last_checksum.is_some() && marks.session_id != Some(frame.session_id);
+                let may_be_plain = !marks.has_checksums && last_checksum != Some(frame.session_id);
+                if !is_right
+                    && may_have_checksum
+                    && self.is_torn(&frame, may_be_plain, (from.base, geometry))?
                 {
                     break;
                 }
@@ -410,15 +414,14 @@ impl<'a> Window<'a> {
         Ok(has_checksum || !self.has_empty_part(frame, PAGE_LENGTH)?)
     }
 
-    /// Returns whether a frame that lacks the expected checksum is torn. `before` is the previous
-    /// frame's checksum.
+    /// Returns whether a frame that lacks the expected checksum is torn.
     ///
-    /// The mismatch has two other possible causes: the frame starts an extension that was recorded
-    /// with another checksum setting, or it has bit rot. Neither justifies discarding later frames.
+    /// The mismatch has two other possible causes: bit rot, or if `may_be_plain`, an extension that was
+    /// recorded with another checksum setting. Neither justifies discarding later frames.
     fn is_torn(
         &mut self,
         frame: &FrameAt,
-        before: i32,
+        may_be_plain: bool,
         (base, geometry): (i64, &Geometry),
     ) -> io::Result<bool> {
         if self.has_any_checksum(frame)? {
@@ -427,9 +430,7 @@ impl<'a> Window<'a> {
         let behind = base.saturating_add_unsigned(frame.end());
         match self.frame(frame.end(), behind, geometry)? {
             None if behind < geometry.next_base(base) => Ok(true),
-            Some(next) if self.share_a_session(frame, &next)? && frame.session_id != before => {
-                Ok(false)
-            }
+            Some(next) if may_be_plain && self.share_a_session(frame, &next)? => Ok(false),
             _ => self.has_empty_part(frame, SECTOR_LENGTH),
         }
     }

@@ -22,7 +22,7 @@ use taranis_runtime::{
 use super::pages::PAGE;
 use crate::{
     catalog::Recording,
-    context::{Context, is_log, is_snapshot},
+    context::{Context, is_snapshot},
     io_failure::failure_of,
 };
 
@@ -42,8 +42,8 @@ const SHORT_RECORDING: i64 = 128;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Zeroing {
     None,
-    /// A cluster's log. Other recordings are often replayed at once, which needs the page cache.
-    Logs,
+    /// A cluster's log, which has this stream id. Other recordings are often replayed at once, which needs the page cache.
+    Log(i32),
     /// All but snapshots, because `write_mode` is direct.
     All,
 }
@@ -52,7 +52,7 @@ impl Zeroing {
     pub(crate) fn includes(self, recording: &Recording) -> bool {
         match self {
             Self::None => false,
-            Self::Logs => is_log(&recording.original_channel),
+            Self::Log(stream_id) => recording.stream_id == stream_id,
             Self::All => !is_snapshot(&recording.original_channel),
         }
     }

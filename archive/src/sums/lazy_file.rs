@@ -26,6 +26,8 @@ pub(crate) struct LazyFile {
     opening: Opening,
     file: Option<File>,
     alignment: u32,
+    /// The file's length when it was opened.
+    found_length: u64,
     ticket: Option<Ticket>,
     outcome: Option<Outcome>,
     /// The number of bytes of the current write that are done.
@@ -40,6 +42,7 @@ impl LazyFile {
             opening,
             file: None,
             alignment: 1,
+            found_length: 0,
             ticket: None,
             outcome: None,
             written: 0,
@@ -113,7 +116,7 @@ impl LazyFile {
             };
             match ready!(self.poll(|it| cycle.chores.ask(open(it)).ok())) {
                 Outcome::File(token) => {
-                    self.alignment = token.alignment();
+                    (self.alignment, self.found_length) = (token.alignment(), token.len());
                     self.file = Some(cycle.files.adopt(token).map_err(|_| TOO_MANY_FILES)?);
                 }
                 Outcome::Failed(failure)
@@ -125,6 +128,20 @@ impl LazyFile {
                 other => return Poll::Ready(Err(failure_of(&other))),
             }
         }
+    }
+
+    /// Extends a short file with zeros.
+    pub(crate) fn lengthen(
+        &mut self,
+        length: u64,
+        cycle: &mut Cycle<'_>,
+    ) -> Poll<Result<(), IoFailure>> {
+        ready!(self.open(cycle))?;
+        if self.found_length < length {
+            ready!(self.write(&span_of(&[0]), length - 1, Durability::OnDisk, cycle))?;
+            self.found_length = length;
+        }
+        Poll::Ready(Ok(()))
     }
 
     /// Returns the number of bytes read, which is short at the end of the file.

@@ -17,7 +17,7 @@ use taranis_runtime::{
 };
 use taranis_transport::client::ExclusivePublication;
 
-use crate::world::{CHANNEL, MS, World};
+use crate::world::{CHANNEL, MS, STREAM, World};
 
 const PAGE: u64 = 4_096;
 const NOTE: &str = "mapped-recording.note";
@@ -69,7 +69,7 @@ fn only_a_long_synced_log_with_checksums_and_small_writes_gets_zeros() {
     type Change = fn(&mut Storage);
     let cases: [(&str, Change, usize, usize, bool); 9] = [
         ("log", synced, 200, 32, true),
-        ("log-cm", synced, 200, 32, true),
+        ("backup", synced, 200, 32, true),
         ("prices", direct, 200, 32, true),
         ("log", synced, 100, 32, false),
         ("log", synced, 200, 32_736, false),
@@ -79,10 +79,14 @@ fn only_a_long_synced_log_with_checksums_and_small_writes_gets_zeros() {
         ("log", |it| it.file_sync_level = 0, 200, 32, false),
     ];
     for (at, (alias, change, count, length, has_zeros)) in cases.into_iter().enumerate() {
-        let world = World::with(Settings::seeded(1), |storage| {
+        let mut world = World::with(Settings::seeded(1), |storage| {
             synced(storage);
             change(storage);
         });
+        // A log that is restored from a backup keeps the backup's alias.
+        if matches!(alias, "log" | "backup") {
+            world.log_stream_id = STREAM;
+        }
         let mut world = world.with_checksums(true);
         let channel = format!("aeron:ipc?term-length=256k|mtu=32k|alias={alias}");
         let (mut publication, ..) = world.record_on(&channel);
@@ -246,4 +250,60 @@ fn damage_in_the_last_page_of_a_direct_recording_is_repaired_and_stays_so() {
         assert_eq!((world.replay_to(end), world.scrub()), (Ok(()), 0));
         assert!(world.has_written_page_after(end + 8_192));
     }
+}
+
+/// Fragments of equal bytes have equal checksums, which look like a session id once both frames are torn.
+#[test]
+fn a_torn_message_is_cut_off_however_its_neighbouring_fragments_look() {
+    const FRAME: i64 = 1_408;
+    for torn in [&[0, 1][..], &[0, 1, 2, 3], &[1, 2], &[0], &[3]] {
+        let mut world = World::with(Settings::seeded(1), direct).with_checksums(true);
+        let mut publication = world.record_on("aeron:ipc?term-length=64k|mtu=1408").0;
+        let before = world.trickle(&mut publication, 140, 32);
+        world.run_for(500 * MS);
+        let files =
+            ["0-0.sum", "archive.catalog"].map(|it| (it, world.read(&world.archive_file(it))));
+        world.trickle(&mut publication, 1, 6_000);
+        world.kill_archive_after(0);
+        for (name, bytes) in files {
+            world.overwrite(name, 0, &bytes);
+        }
+        for fragment in torn {
+            let sector = (before + fragment * FRAME + 32)
+                .cast_unsigned()
+                .next_multiple_of(512);
+            world.overwrite("0-0.rec", sector, &[0; 512]);
+        }
+        SimAction::WriteBack(world.host).apply(&mut world.simulation);
+        world.lose_power();
+        assert_eq!(world.stop(), before + torn[0] * FRAME, "{torn:?}");
+    }
+}
+
+#[test]
+fn a_segment_that_a_repair_recreates_has_its_full_length() {
+    let mut world = World::with(Settings::seeded(1), direct).with_checksums(true);
+    let stop = world.append(None, &[700; 3]);
+    world.run_for(500 * MS);
+    let sound = world.read(&world.archive_file("0-0.rec"));
+    world.stop_archive_after(0);
+    for name in ["0-0.rec", "0-0.sum"] {
+        world.remove_file(&world.archive_file(name));
+    }
+    world.open_links = Some(Vec::new());
+    world.start_archive();
+    assert!(world.scrub() > 0);
+    let link = world.open_links.as_mut().unwrap().remove(0);
+    let damage = world.until("the report", |_| match link.receive() {
+        Some(Report::Damage(mut all)) => all.pop(),
+        _ => None,
+    });
+    assert!(link.send(Request::Write(damage, sound[..stop as usize].to_vec())));
+    world.run_for(100 * MS);
+    assert_eq!(
+        world.read(&world.archive_file("0-0.rec")).len(),
+        sound.len()
+    );
+    let stop = world.append(Some(stop), &[700; 20]);
+    assert_eq!((world.replay_to(stop), world.scrub()), (Ok(()), 0));
 }

@@ -14,7 +14,10 @@ use taranis_runtime::{
 };
 use taranis_transport::log::Shape;
 
-use crate::harness::{DriverProcess, output, text, until};
+use crate::{
+    harness::{DriverProcess, output, taranis, text, until},
+    messages::Killed,
+};
 
 const CHANNEL: &str = "aeron:ipc?term-length=64k";
 const LOCAL: [&str; 2] = [
@@ -132,6 +135,62 @@ fn an_archive_without_settings_does_not_replay_a_flipped_bit() {
         error
     });
     assert!(error.to_string().contains("0-0.rec"), "{error}");
+}
+
+/// systemd restarts a unit only after a failure.
+#[test]
+fn a_hang_up_is_an_orderly_stop_but_no_success() {
+    let disk = FreshDir::on_disk("bin-archive-hup");
+    for (signal, expected) in [("HUP", 1), ("TERM", 0), ("INT", 0)] {
+        let mut archive = start("bin-archive-hup", &disk);
+        archive.signal(signal);
+        let (status, out, error) = archive.ended();
+        assert_eq!(status.code(), Some(expected));
+        assert!((out + &error).contains(&format!("SIG{signal}")));
+    }
+}
+
+/// A direct write on a ring holds its open file, and so that file's lock, until it ends. The test's own
+/// lock stands for such a write of a killed archive.
+#[test]
+fn recovery_waits_for_the_direct_writes_of_a_killed_archive() {
+    let disk = FreshDir::on_disk("bin-archive-in-flight");
+    let mut arguments = arguments(&disk);
+    arguments.push("--set=archive.write_mode=direct".to_owned());
+    let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
+    let mut first = DriverProcess::start_command("bin-archive-in-flight", "archive", &arguments);
+    let (mut client, mut application) = (first.client(), first.client());
+    let mut archive = Archive::connect(&mut client, context()).unwrap();
+    (archive.start_recording(CHANNEL, 7, SourceLocation::Local)).unwrap();
+    let mut publication = application.add_exclusive_publication(CHANNEL, 7).unwrap();
+    let end = until("it is sent", || publication.offer(b"payment").ok());
+    until("it is recorded", || {
+        (archive.recording_position(0).ok()? == Some(end)).then_some(())
+    });
+    let segment = fs::OpenOptions::new()
+        .read(true)
+        .open(disk.join("0-0.rec"))
+        .unwrap();
+    assert!(segment.try_lock().is_err());
+    segment.lock_shared().unwrap();
+    first.signal("KILL");
+    first.ended();
+
+    let (shm, log) = (FreshDir::in_shm("bin-archive-in-flight"), disk.join("log"));
+    let mut command = taranis(&[&["archive"], &arguments[..]].concat());
+    let file = fs::OpenOptions::new()
+        .append(true)
+        .create(true)
+        .open(&log)
+        .unwrap();
+    command.arg("--aeron-dir").arg(shm.join("driver"));
+    command.stdout(file.try_clone().unwrap()).stderr(file);
+    let _second = Killed(command.spawn().unwrap());
+    let has_logged = |text| fs::read_to_string(&log).unwrap().contains(text);
+    until("it waits", || has_logged("0-0.rec: waiting").then_some(()));
+    assert!(!has_logged("archive in "));
+    drop(segment);
+    until("it starts", || has_logged("archive in ").then_some(()));
 }
 
 #[test]

@@ -14,7 +14,8 @@ use std::{
         unix::fs::{FileExt, MetadataExt as _},
     },
     path::{Path, PathBuf},
-    time::UNIX_EPOCH,
+    thread,
+    time::{Duration, UNIX_EPOCH},
 };
 
 use super::{
@@ -185,7 +186,20 @@ pub trait Disk {
     fn overwrites_in_place(&self, _directory: &Path) -> bool {
         false
     }
+
+    /// Waits until the direct writes to a file have ended that a killed process has left on its ring.
+    ///
+    /// # Errors
+    /// Fails if they have not ended after a minute.
+    fn await_writes(&self, _path: &Path) -> io::Result<()> {
+        Ok(())
+    }
 }
+
+/// One wait for an earlier process's writes, the number of them before a warning, and their limit.
+const WRITE_WAIT: Duration = Duration::from_millis(10);
+const WRITE_WAITS_QUIET: u32 = 100;
+const WRITE_WAITS_MAX: u32 = 6_000;
 
 /// The `Disk` implementation for the real file system.
 #[derive(Clone, Copy, Debug, Default)]
@@ -304,6 +318,25 @@ impl Disk for OsDisk {
 
     fn overwrites_in_place(&self, directory: &Path) -> bool {
         is_ext4_or_xfs(directory)
+    }
+
+    fn await_writes(&self, path: &Path) -> io::Result<()> {
+        // Recovery itself deals with a file that it cannot open.
+        let Ok(file) = open(OpenOptions::new().read(true), path) else {
+            return Ok(());
+        };
+        for attempt in 0..WRITE_WAITS_MAX {
+            if !matches!(file.try_lock(), Err(fs::TryLockError::WouldBlock)) {
+                return Ok(());
+            }
+            if attempt == WRITE_WAITS_QUIET {
+                let path = path.display();
+                tracing::warn!("{path}: waiting for the writes of an earlier process to end");
+            }
+            thread::park_timeout(WRITE_WAIT);
+        }
+        let text = "an earlier process still has it open for direct writes after a minute";
+        Err(io::Error::new(io::ErrorKind::TimedOut, text))
     }
 }
 

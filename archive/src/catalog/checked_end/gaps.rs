@@ -63,10 +63,11 @@ impl Findings<'_> {
         disk: &dyn Disk,
         recording: &Recording,
         mut range: Range<i64>,
+        has_checksums: bool,
     ) -> io::Result<(i64, Gaps)> {
         let mut gaps = Gaps::default();
         loop {
-            let end = self.walk(disk, recording, range.start, range.end)?;
+            let end = self.walk(disk, recording, range.clone(), has_checksums)?;
             let Some((path, place)) = self.file_at(recording, end) else {
                 return Ok((end, gaps));
             };

@@ -180,9 +180,16 @@ impl Findings<'_> {
             }
         };
         let (position, gaps) = if decision.search == Search::Written {
-            self.walk_past_damage(disk, recording, from..limit)?
+            // What follows the last entry is of the last run, unless a part of the recording has no entries.
+            let has_checksums = self.checksum.is_some()
+                && !self.evidence.is_of_this_boot()
+                && catalog.coverage(id) == Coverage::Whole;
+            self.walk_past_damage(disk, recording, from..limit, has_checksums)?
         } else {
-            (self.walk(disk, recording, from, limit)?, Gaps::default())
+            (
+                self.walk(disk, recording, from..limit, false)?,
+                Gaps::default(),
+            )
         };
         // An extension may have been undone, except for the entry of the last sector.
         let incomplete_from = if self.evidence.is_of_this_boot() {
@@ -218,18 +225,22 @@ impl Findings<'_> {
         if end >= range.end {
             return Ok(range.end);
         }
-        self.walk(disk, recording, range.start, end)
+        self.walk(disk, recording, range.start..end, false)
     }
 
-    /// Returns the end of the intact frames from `from` on that do not pass `limit`.
+    /// Returns the end of the intact frames within a range. `has_checksums` says that all have checksums.
     fn walk(
         &self,
         disk: &dyn Disk,
         recording: &Recording,
-        from: i64,
-        limit: i64,
+        Range {
+            start: from,
+            end: limit,
+        }: Range<i64>,
+        has_checksums: bool,
     ) -> io::Result<i64> {
         let mut marks = FrameExpectations::of(recording, self.checksum);
+        marks.has_checksums = has_checksums;
         if !self.evidence.is_of_this_boot() {
             marks = marks.after_power_failure(disk, self.directory);
         }

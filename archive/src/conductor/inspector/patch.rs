@@ -18,10 +18,19 @@ use crate::sums::{self, Entry, LazyFile, PAGE, SECTOR, SectorReader, SumAtomics,
 /// The writes of one repair.
 #[derive(Debug)]
 pub(super) struct Patch {
-    /// The remaining writes, with their file offsets. The last comes first.
-    writes: Vec<(LazyFile, Span, u64)>,
+    /// The remaining writes. The last comes first.
+    writes: Vec<Write>,
     /// The entry of the sector that the recorder is filling. Only the recorder may write it.
     open: Option<(SumAtomics, u64)>,
+}
+
+#[derive(Debug)]
+struct Write {
+    file: LazyFile,
+    span: Span,
+    at: u64,
+    /// The length that the file must have, even if it was lost.
+    file_length: u64,
 }
 
 impl Patch {
@@ -59,35 +68,43 @@ impl Patch {
             entries.resize(PAGE as usize, 0);
             at -= at % PAGE as u64;
         }
-        let write = |path, bytes, at| (LazyFile::new(path, Opening::OrEmpty), span_of(bytes), at);
+        let write = |path, bytes, at, file_length| Write {
+            file: LazyFile::new(path, Opening::OrEmpty),
+            span: span_of(bytes),
+            at,
+            file_length,
+        };
+        let length = extent.recording.geometry.segment_length().unsigned_abs();
         let writes = vec![
             write(
                 segment.path_in(directory),
                 &data,
                 (first - segment.base).cast_unsigned(),
+                length.into(),
             ),
-            write(sums::path_of(directory, segment), &entries, at),
+            write(sums::path_of(directory, segment), &entries, at, 0),
         ];
         Self { writes, open }
     }
 
     pub(super) fn is_waiting(&self) -> bool {
-        self.writes
-            .last()
-            .is_some_and(|(file, ..)| file.is_waiting())
+        self.writes.last().is_some_and(|it| it.file.is_waiting())
     }
 
     /// Takes the completion of this patch's operation, and returns any other.
     pub(super) fn ended(&mut self, completion: Completion) -> Option<Completion> {
         self.writes
             .iter_mut()
-            .try_fold(completion, |left, (file, ..)| file.ended(left))
+            .try_fold(completion, |left, it| it.file.ended(left))
     }
 
     pub(super) fn poll(&mut self, cycle: &mut Cycle<'_>) -> Poll<Result<(), IoFailure>> {
-        while let Some((file, span, at)) = self.writes.last_mut() {
-            let written = ready!(file.write(span, *at, Durability::OnDisk, cycle));
-            file.close(cycle.files);
+        while let Some(it) = self.writes.last_mut() {
+            let written = match ready!(it.file.lengthen(it.file_length, cycle)) {
+                Ok(()) => ready!(it.file.write(&it.span, it.at, Durability::OnDisk, cycle)),
+                failed => failed,
+            };
+            it.file.close(cycle.files);
             self.writes.pop();
             written?;
         }

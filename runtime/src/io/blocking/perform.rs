@@ -104,6 +104,10 @@ fn open_file(path: &Path, access: FileAccess, opening: Opening) -> io::Result<Fi
                 let _ = fs::remove_file(path);
             })?;
     }
+    if access == FileAccess::Direct {
+        // A write on a ring outlives its process, and keeps this lock until it ends. See `Disk::await_writes`.
+        let _ = file.try_lock_shared();
+    }
     let len = file.metadata()?.len();
     if (access, opening) == (FileAccess::Direct, Opening::Existing) {
         prepare_direct_writes(&file, len)?;
