@@ -139,8 +139,8 @@ pub mod __private {
     pub const SERVICES_MAX: usize = crate::module::SERVICES_MAX;
 
     pub use crate::client::typed::{
-        client_of_consumer, declare_version, hold_messages, non_blocking, renew_if_forgotten,
-        request_guarded, request_timeout, session_count, take_replies,
+        client_of_consumer, cluster_of, declare_version, hold_messages, non_blocking,
+        renew_if_forgotten, request_guarded, request_timeout, session_count, take_replies,
     };
     pub use crate::consensus::output::{hash, mix};
     pub use crate::module::monitoring::statistics::IMPAIRED;

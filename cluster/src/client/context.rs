@@ -47,6 +47,9 @@ settings! {
         /// after a leader change only if
         /// [`ClusterSession::may_have_lost`](super::ClusterSession::may_have_lost) returns true.
         pub carry_over: bool = "false", env "TARANIS_CLUSTER_CARRY_OVER", allowed "true or false";
+        /// Whether the client may move to another cluster than the one that it first reached, such as a
+        /// restored one. Otherwise it fails with [`ClusterError::OtherCluster`].
+        pub accepts_other_cluster: bool = "false", env "TARANIS_CLUSTER_ACCEPTS_OTHER_CLUSTER", allowed "true or false";
         /// How long a request waits for its response, including any leader changes.
         pub request_timeout: Nanos = "30s", env none, allowed "a duration from 1us" if |v: &Nanos| v.0 >= 1_000;
         /// How long a client may be silent before it sends a keep-alive. It

@@ -167,12 +167,24 @@ pub enum ClusterError {
     #[error(
         "the cluster has only {count} of the {confirmed} messages that it had confirmed to this client"
     )]
-    #[non_exhaustive]
     RolledBack {
         /// The number of this client's messages that the cluster has now.
         count: i64,
         /// The number that it had confirmed.
         confirmed: i64,
+    },
+    /// The client has found only another cluster than the one that it first reached. That cluster has taken none
+    /// of its messages. A new client can use it, and so can one with
+    /// [`accepts_other_cluster`](super::ClusterContext::accepts_other_cluster).
+    #[error(
+        "this client belongs to cluster {expected:016x}, but only cluster {found:016x} answers; its own is down, \
+         or has been restored or replaced. A new client can use the other cluster"
+    )]
+    OtherCluster {
+        /// The identity of the client's cluster.
+        expected: u64,
+        /// The identity of the cluster that has answered.
+        found: u64,
     },
     /// The ingress publication permanently refused a message.
     #[error("the message was not sent: {0}")]

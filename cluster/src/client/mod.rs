@@ -24,6 +24,7 @@
 
 mod absence;
 mod admin;
+mod affiliation;
 mod backlog;
 mod blocking;
 mod connect;

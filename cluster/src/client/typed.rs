@@ -4,7 +4,7 @@ use taranis_runtime::{clock::Now, config::Nanos};
 use taranis_transport::uri::ChannelUri;
 
 use super::{BlockingClient, ClusterClient, ClusterError, Consumer};
-use crate::consensus::{message_queue::MessageQueue, types::VERSION_PARAMETER};
+use crate::consensus::{identity::Identity, message_queue::MessageQueue, types::VERSION_PARAMETER};
 
 /// The responses and errors that a client with a window has received, with the numbers of their requests.
 #[derive(Debug, Default)]
@@ -44,6 +44,14 @@ pub fn request_timeout(client: &ClusterClient) -> Nanos {
 #[inline]
 pub const fn session_count(client: &ClusterClient) -> u64 {
     client.machine.session_count()
+}
+
+/// Returns the identity of a client's cluster, once it is known, and whether the client may move to another.
+pub fn cluster_of(client: &mut ClusterClient) -> (Option<u64>, bool) {
+    let session = client.machine.latest_session();
+    let identity = session.and_then(|it| it.affiliation.identity());
+    let accepts_other = client.machine.context().accepts_other_cluster;
+    (identity.map(Identity::get), accepts_other)
 }
 
 /// Holds back or releases the requests and the offers of the latest session. The poll that opens a session sends

@@ -21,6 +21,9 @@ pub(crate) struct Contacts {
     contacted: Vec<Contact>,
     /// The second endpoints of members that may be reachable at either.
     alternatives: Endpoints,
+    /// The endpoints at which another cluster has answered, as a member id and whether it is the alternative.
+    /// They are not sought until the next repetition or redirect.
+    passed_over: Vec<(i32, bool)>,
     pub(super) has_credentials: bool,
 }
 
@@ -33,6 +36,7 @@ struct Sought {
 #[derive(Debug)]
 struct Contact {
     member_id: i32,
+    is_alternative: bool,
     publication: ExclusivePublication,
     needs_request: bool,
     unsent: VecDeque<Vec<u8>>,
@@ -65,6 +69,7 @@ impl Contacts {
         }
         let has_two = self.alternatives.ids().any(|id| id == member_id);
         let choices = [false].into_iter().chain(has_two.then_some(true));
+        let choices = choices.filter(|it| !self.passed_over.contains(&(member_id, *it)));
         self.sought.extend(choices.map(|is_alternative| Sought {
             ingress: PendingIngress::to(member_id),
             is_alternative,
@@ -74,12 +79,20 @@ impl Contacts {
     /// Tries to reach only this member, unless it has been asked.
     pub(super) fn seek(&mut self, member_id: i32) {
         self.sought.clear();
+        self.passed_over.clear();
         self.add(member_id);
+    }
+
+    /// Leaves the member that was reached last, because another cluster has answered.
+    pub(super) fn pass_over_latest(&mut self) {
+        let latest = self.contacted.pop();
+        (self.passed_over).extend(latest.map(|it| (it.member_id, it.is_alternative)));
     }
 
     /// Makes a request due for each member that was asked and still listens, and for one other.
     pub(super) fn ask_again(&mut self, endpoints: &Endpoints) {
         self.contacted.retain(|it| it.publication.is_connected());
+        self.passed_over.clear();
         for contact in &mut self.contacted {
             contact.needs_request = contact.unsent.is_empty();
         }
@@ -117,12 +130,12 @@ impl Contacts {
                 advanced => advanced?,
             }
         }
-        let mut sought = self.sought.iter_mut().map(|it| &mut it.ingress);
-        if let Some(reached) = sought.find(|it| it.is_connected())
-            && let Some(publication) = reached.take()
+        if let Some(reached) = self.sought.iter_mut().find(|it| it.ingress.is_connected())
+            && let Some(publication) = reached.ingress.take()
         {
             self.contacted.push(Contact {
-                member_id: reached.member_id,
+                member_id: reached.ingress.member_id,
+                is_alternative: reached.is_alternative,
                 publication,
                 needs_request: true,
                 unsent: VecDeque::new(),

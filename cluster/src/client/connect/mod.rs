@@ -19,16 +19,20 @@ use taranis_transport::{
 };
 
 use super::{
+    affiliation::{Affiliation, trailer_of},
     context::ClusterContext,
     endpoints::Endpoints,
     error::{AWAITING_MEMBER, AWAITING_SESSION, ClusterError},
     local,
     session::{ClusterSession, SessionInfo},
 };
-use crate::consensus::codecs::{
-    EgressMessage, EventCode,
-    ingress::{ChallengeResponse, SessionConnectRequest},
-    resumption,
+use crate::consensus::{
+    codecs::{
+        EgressMessage, EventCode,
+        ingress::{ChallengeResponse, SessionConnectRequest},
+        resumption,
+    },
+    identity::{Identity, Trailer},
 };
 use contacts::Contacts;
 use spares::Spares;
@@ -73,6 +77,10 @@ pub struct Connect {
     paused_until_ns: i64,
     /// Whether the session limit was reported while an earlier request may have held a place.
     has_met_limit: bool,
+    affiliation: Affiliation,
+    /// Another cluster that has answered, and whether the client's own has.
+    other_cluster: Option<Identity>,
+    has_met_own: bool,
 }
 
 #[derive(Debug)]
@@ -107,14 +115,15 @@ impl Connect {
     /// # Errors
     /// Fails if a channel or the endpoints cannot be parsed, or are required but not set.
     pub fn new(context: ClusterContext, now: Now) -> Result<Self, ClusterError> {
-        Self::with_learned(context, &Endpoints::default(), now)
+        Self::with_learned(context, (&Endpoints::default(), None), now)
     }
 
     /// Like `new`, but also tries the endpoints that an earlier session has learned. If a member's
-    /// learned and configured endpoints differ, either may be stale, so both are tried.
+    /// learned and configured endpoints differ, either may be stale, so both are tried. Only the
+    /// cluster with that session's `identity` may open this one.
     pub(super) fn with_learned(
         context: ClusterContext,
-        learned: &Endpoints,
+        (learned, identity): (&Endpoints, Option<Identity>),
         now: Now,
     ) -> Result<Self, ClusterError> {
         let configured = Endpoints::parse(&context.ingress_endpoints)?;
@@ -123,6 +132,9 @@ impl Connect {
         let timeout_ns = context.message_timeout.0;
         let contacts = Contacts::new(&endpoints, configured.contradicted_by(learned));
         Ok(Self {
+            affiliation: Affiliation::new(identity, context.accepts_other_cluster),
+            other_cluster: None,
+            has_met_own: false,
             context,
             endpoints,
             credentials: None,
@@ -193,6 +205,7 @@ impl Connect {
                     let settings = (self.context.clone(), self.endpoints.clone());
                     let both = (ingress, *egress);
                     let mut session = ClusterSession::new(aeron.clone(), settings, both, opened);
+                    std::mem::swap(&mut session.affiliation, &mut self.affiliation);
                     let repeated = self.correlation_id.filter(|_| self.unanswered > 1);
                     session.spares = repeated.map(Spares::of_request);
                     *session.credentials.get() = self.credentials.take();
@@ -245,8 +258,18 @@ impl Connect {
     ) -> Result<Option<SessionInfo>, ClusterError> {
         if let Some(correlation_id) = self.correlation_id
             && self.contacts.has_contacted()
-            && let Some(answer) = poll_answer(egress, correlation_id)?
+            && let Some((answer, trailer)) = poll_answer(egress, correlation_id)?
         {
+            match trailer {
+                Some(trailer) if self.affiliation.is_foreign(trailer) => {
+                    self.on_foreign_answer(trailer, now);
+                    return Ok(None);
+                }
+                Some(trailer) if matches!(answer, Answer::SessionInfo(_)) => {
+                    self.affiliation.learn(trailer);
+                }
+                _ => self.has_met_own = true,
+            }
             return self.on_answer(answer, correlation_id, now);
         }
         if self.repeat_ns.is_some_and(|at_ns| now.mono_ns >= at_ns) {
@@ -292,7 +315,7 @@ impl Connect {
             Some(supplier) => supplier.encoded_credentials(),
             None => self.context.credentials.as_bytes().to_vec(),
         };
-        SessionConnectRequest {
+        let mut request = SessionConnectRequest {
             correlation_id: *self.correlation_id.get_or_insert_with(next_id),
             response_stream_id: self.context.egress_stream_id,
             version: PROTOCOL_VERSION,
@@ -300,7 +323,21 @@ impl Connect {
             encoded_credentials: &credentials,
             client_info: &client_info,
         }
-        .to_vec()
+        .to_vec();
+        // The leader of another cluster then opens no session.
+        if let Some(identity) = self.affiliation.required() {
+            request.extend(Trailer::naming(Some(identity), -1).to_bytes());
+        }
+        request
+    }
+
+    /// Goes on to the other members.
+    fn on_foreign_answer(&mut self, trailer: Trailer, now: Now) {
+        self.other_cluster = trailer.identity.or(self.other_cluster);
+        self.contacts.pass_over_latest();
+        self.settle_request();
+        self.contacts.seek_any(&self.endpoints);
+        self.pause(now);
     }
 
     fn on_answer(
@@ -363,6 +400,11 @@ impl Connect {
             let detail = SESSION_LIMIT.to_owned();
             return ClusterError::Refused { detail };
         }
+        let found = self.other_cluster.filter(|_| !self.has_met_own);
+        if let Some((expected, found)) = self.affiliation.required().zip(found) {
+            let (expected, found) = (expected.get(), found.get());
+            return ClusterError::OtherCluster { expected, found };
+        }
         let waiting_for = match self.step {
             Step::Egress(_) | Step::Destinations(..) => "adding the egress subscription",
             _ if self.contacts.has_contacted() => AWAITING_SESSION,
@@ -379,11 +421,11 @@ impl Connect {
     }
 }
 
-/// Reads the egress up to the first response to the request.
+/// Reads the egress up to the first response to the request, and returns it with its trailer.
 fn poll_answer(
     egress: &mut Subscription,
     correlation_id: i64,
-) -> Result<Option<Answer>, ClusterError> {
+) -> Result<Option<(Answer, Option<Trailer>)>, ClusterError> {
     let mut answer = Ok(None);
     egress.controlled_poll(FRAGMENT_LIMIT, |message| {
         // `Break` ends only one image's poll, and another member may have responded too.
@@ -426,7 +468,7 @@ fn poll_answer(
                 return Action::Break;
             }
         };
-        answer = Ok(Some(found));
+        answer = Ok(Some((found, trailer_of(message.payload))));
         Action::Break
     });
     answer

@@ -51,7 +51,7 @@ impl Opener {
     }
 
     /// Begins or advances an attempt, and returns the session once it is open. The `old` session
-    /// provides the endpoints that it has learned, and its credentials if there are no others.
+    /// provides the endpoints and the cluster identity that it has learned, and its credentials if there are no others.
     ///
     /// # Errors
     /// Returns only the failures that a further attempt would meet again.
@@ -65,7 +65,8 @@ impl Opener {
         if self.is_due(now) && !aeron.is_closed() {
             let none = Endpoints::default();
             let learned = old.as_ref().map_or(&none, |it| &it.endpoints);
-            let mut connect = Connect::with_learned(context.clone(), learned, now)?;
+            let identity = old.as_ref().and_then(|it| it.affiliation.identity());
+            let mut connect = Connect::with_learned(context.clone(), (learned, identity), now)?;
             let given = self.credentials.get().as_ref().map(Credentials::supplier);
             connect.credentials = given.or_else(|| old.as_mut()?.credentials.get().take());
             self.begin(connect, now);

@@ -21,6 +21,7 @@ use taranis_transport::{
 
 use super::{
     admin::AdminResponse,
+    affiliation::Affiliation,
     connect::spares::Spares,
     context::ClusterContext,
     egress::Egress,
@@ -76,6 +77,7 @@ pub struct ClusterSession {
     egress: Option<Subscription>,
     ingress: Option<ExclusivePublication>,
     opened: SessionInfo,
+    pub(super) affiliation: Affiliation,
     new_leader_timeout_ns: i64,
     link: Link,
     transfer: Transfer,
@@ -113,6 +115,7 @@ impl ClusterSession {
         let new_leader_timeout_ns =
             given.unwrap_or_else(|| two_heartbeats_ns.max(NEW_LEADER_LEAST_NS));
         Self {
+            affiliation: Affiliation::new(None, context.accepts_other_cluster),
             aeron,
             context,
             endpoints,
@@ -400,6 +403,9 @@ impl ClusterSession {
             return (0, poll_outcome);
         };
         let polled = egress.controlled_poll(FRAGMENT_LIMIT, |message| {
+            if !self.affiliation.admits(&message, known) {
+                return Action::Continue;
+            }
             let (payload, id) = (message.payload, known.cluster_session_id);
             let spares = self.spares.as_mut();
             let is_spare = spares.is_some_and(|it| it.on_message(payload, id));

@@ -1,4 +1,4 @@
-//! The 40 bytes that end each message between members. SBE decoders, including Java's, ignore them.
+//! The 40 bytes that end each message between members, and some between members and clients. SBE decoders, including Java's, ignore them.
 //! The diagram gives each field's byte offset.
 //!
 //! ```text
@@ -40,6 +40,15 @@ pub(crate) struct Trailer {
 }
 
 impl Trailer {
+    /// Returns the trailer of a message between a member and a client. A client's member id is -1.
+    pub(crate) const fn naming(identity: Option<Identity>, member_id: i32) -> Self {
+        Self {
+            identity,
+            member_id,
+            sender: None,
+        }
+    }
+
     pub(crate) fn to_bytes(self) -> [u8; LENGTH] {
         let mut bytes = [0; LENGTH];
         bytes[..8].copy_from_slice(&self.identity.map_or(0, Identity::get).to_le_bytes());

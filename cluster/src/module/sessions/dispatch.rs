@@ -15,7 +15,10 @@ use super::{
     transfer::Handover,
 };
 use crate::{
-    consensus::codecs::{ClusterTimeUnit, ingress::ChallengeResponse, query::AnswerCode},
+    consensus::{
+        codecs::{ClusterTimeUnit, ingress::ChallengeResponse, query::AnswerCode},
+        identity::Identity,
+    },
     storage::recording_log::layout::Entry,
 };
 
@@ -78,6 +81,19 @@ impl Sessions {
     /// Returns whether a redirect, a rejection or a final `HandingOver` message is unsent.
     pub(super) const fn has_unsent_answers(&self) -> bool {
         !self.answers.is_empty() || self.handover.has_notices()
+    }
+
+    /// Returns the cluster identity that clients are told.
+    pub(super) const fn identity(&self) -> Option<Identity> {
+        self.messenger.identity
+    }
+
+    /// Sets the cluster's identity. A leader tells its clients a new one.
+    pub(super) fn set_identity(&mut self, identity: Option<Identity>) {
+        let is_new = std::mem::replace(&mut self.messenger.identity, identity) != identity;
+        if is_new && self.messenger.leads() {
+            (self.open.iter()).for_each(|session| session.send_identity(&self.messenger));
+        }
     }
 
     /// Sets the unit of [`Time::timestamp`].

@@ -1,5 +1,6 @@
 //! What every part of the session table needs to send an event to a client or to report an error.
 
+use taranis_runtime::sbe::Message;
 use taranis_transport::{
     client::{Aeron, ImageInfo},
     uri::{ChannelUri, UriError},
@@ -17,6 +18,7 @@ use crate::{
     client::PROTOCOL_VERSION,
     consensus::{
         codecs::{EventCode, egress::SessionEvent, ingress::SessionConnectRequest},
+        identity::{Identity, Trailer},
         members::Members,
         types::{VERSION_PARAMETER, declared_version},
     },
@@ -34,6 +36,8 @@ pub(crate) struct Messenger {
     leadership_term_id: i64,
     /// The id of the leader, or `None` until an election has completed.
     leader_member_id: Option<i32>,
+    /// The identity of the cluster, once this member knows it.
+    pub(super) identity: Option<Identity>,
     faults: Vec<SessionFault>,
 }
 
@@ -45,6 +49,7 @@ impl Messenger {
             aeron,
             leadership_term_id: -1,
             leader_member_id: None,
+            identity: None,
             faults: Vec::new(),
         }
     }
@@ -112,6 +117,13 @@ impl Messenger {
         })
     }
 
+    /// Sends a message with the trailer that names this member's cluster. Returns whether it was sent.
+    pub(super) fn send_named(&self, egress: &Egress, message: &impl Message) -> bool {
+        let mut bytes = message.to_vec();
+        bytes.extend(Trailer::naming(self.identity, self.settings.member_id).to_bytes());
+        egress.send_bytes(&bytes)
+    }
+
     /// Sends a `SessionEvent` with the leader and term known to this member. Returns whether it was
     /// sent.
     pub(super) fn send_event(
@@ -121,16 +133,19 @@ impl Messenger {
         code: EventCode,
         detail: &str,
     ) -> bool {
-        egress.send(&SessionEvent {
-            cluster_session_id,
-            correlation_id,
-            leadership_term_id: self.leadership_term_id,
-            leader_member_id: self.leader_member_id.unwrap_or(self.settings.member_id),
-            code,
-            version: PROTOCOL_VERSION,
-            leader_heartbeat_timeout_ns: Some(self.settings.leader_heartbeat_timeout_ns),
-            detail,
-        })
+        self.send_named(
+            egress,
+            &SessionEvent {
+                cluster_session_id,
+                correlation_id,
+                leadership_term_id: self.leadership_term_id,
+                leader_member_id: self.leader_member_id.unwrap_or(self.settings.member_id),
+                code,
+                version: PROTOCOL_VERSION,
+                leader_heartbeat_timeout_ns: Some(self.settings.leader_heartbeat_timeout_ns),
+                detail,
+            },
+        )
     }
 
     /// Returns whether another error can be queued.

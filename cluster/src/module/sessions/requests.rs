@@ -24,6 +24,7 @@ use crate::{
         },
         dropped,
         exactly_once::Change,
+        identity::{Identity, Trailer},
     },
 };
 
@@ -92,7 +93,8 @@ impl Sessions {
                 return self.note_hold(action, message.header.cluster_session_id, time);
             }
             (IngressMessage::SessionConnectRequest(request), _) => {
-                self.on_connect(&request, image, (is_leader, time));
+                let cluster = Trailer::of(fragment.payload).and_then(|it| it.identity);
+                self.on_connect((&request, cluster), image, (is_leader, time));
             }
             (IngressMessage::Query(query), _) => {
                 let action =
@@ -140,7 +142,8 @@ impl Sessions {
                     .on_challenge_response(requests, image, &response, time);
             }
             (IngressMessage::ResumeToken(token), SessionRole::Leader(_)) => {
-                self.open.on_token(&token, image.correlation_id());
+                self.open
+                    .on_token(&token, image.correlation_id(), &self.messenger);
             }
             (IngressMessage::Bind(bind), SessionRole::Leader(log))
                 if bind.leadership_term_id == log.leadership_term_id() =>
@@ -278,9 +281,10 @@ impl Sessions {
         is_known
     }
 
+    /// Handles a connect request. A Taranis client that has had a session names its `cluster`.
     fn on_connect(
         &mut self,
-        request: &SessionConnectRequest<'_>,
+        (request, cluster): (&SessionConnectRequest<'_>, Option<Identity>),
         image: &ImageInfo,
         (is_leader, time): (bool, Time),
     ) {
@@ -292,7 +296,7 @@ impl Sessions {
             return;
         }
         let refusal = if is_leader {
-            self.refusal(request.version)
+            self.refusal(request.version, cluster)
         } else {
             let endpoints = self.messenger.settings().ingress_endpoints.clone();
             Some((EventCode::Redirect, endpoints))
@@ -364,8 +368,12 @@ impl Sessions {
 
     /// Returns the event code and detail with which to reject a connect request, if it must be
     /// rejected.
-    fn refusal(&self, version: i32) -> Option<(EventCode, String)> {
+    fn refusal(&self, version: i32, cluster: Option<Identity>) -> Option<(EventCode, String)> {
         if let Some(detail) = fault_of_version(version) {
+            return Some((EventCode::Error, detail));
+        }
+        if let Some(other) = cluster.filter(|it| Some(*it) != self.messenger.identity) {
+            let detail = format!("the client belongs to cluster {other}, which is not this one");
             return Some((EventCode::Error, detail));
         }
         let sessions = self.connecting.len() + self.open.len();

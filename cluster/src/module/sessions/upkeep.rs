@@ -12,7 +12,7 @@ use crate::module::{
 needs! {
     struct ClientsNeeds;
     mut: leader_log, sessions;
-    ref: own, members, log, now, control, counters, election;
+    ref: own, members, log, now, control, counters, election, peers;
 }
 
 /// The component that opens sessions, times them out, and sends their clients' events.
@@ -38,7 +38,8 @@ impl Component for Clients {
     #[inline]
     fn due(&self, needs: &ClientsNeeds<'_>) -> Due {
         let (sessions, may_append) = (&*needs.sessions, needs.may_append());
-        let has_changed = needs.is_paused() != self.paused_ns.is_some();
+        let has_changed = needs.is_paused() != self.paused_ns.is_some()
+            || needs.peers.identity().identity() != sessions.identity();
         if has_changed || may_append && sessions.is_check_behind() {
             Due::Busy
         } else if sessions.has_unsent_answers() || may_append && sessions.awaits_check() {
@@ -72,6 +73,7 @@ impl Component for Clients {
             needs.sessions.extend_timeouts(since_ns, time.mono_ns);
         }
         let sessions = &mut *needs.sessions;
+        sessions.set_identity(needs.peers.identity().identity());
         let mut work = sessions.retry_handover_notices(time) + sessions.send_answers(time);
         if may_append && let Some(log) = needs.leader_log.publisher_mut() {
             work += sessions.check(log, time) + usize::from(sessions.is_check_behind());
@@ -96,6 +98,7 @@ impl Component for Clients {
                 leader,
                 leadership_term_id,
             } => {
+                (needs.sessions).set_identity(needs.peers.identity().identity());
                 if leader == needs.own.id {
                     let time = needs.log.time(*needs.now);
                     needs.sessions.lead(leadership_term_id, time);

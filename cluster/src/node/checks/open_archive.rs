@@ -52,7 +52,7 @@ pub(in crate::node) fn check(settings: &NodeSettings, logins: Logins) -> Result<
     Err(NodeError::contradiction(format!(
         "{cause}, but archive.users is not set, so anybody who reaches {channel} could read or delete the \
          log; set archive.users and archive.credentials, or require encryption with encryption.key and \
-         encryption.trusted"
+         encryption.trusted once all members have keys"
     )))
 }
 

@@ -3,13 +3,13 @@
 use std::{collections::VecDeque, io, os::fd::BorrowedFd, path::PathBuf, time::Duration};
 
 use taranis_cluster::__private::{
-    Exchange, OTHER_TYPES, declare_version, renew_if_forgotten, take_replies,
+    Exchange, OTHER_TYPES, cluster_of, declare_version, renew_if_forgotten, take_replies,
 };
 
 use super::{
     agreement::Agreement,
     consumer::wait,
-    id_file::IdFile,
+    id_file::{Acceptance, IdFile, Refusal},
     queries::Queries,
     service::{Service, last_version},
     types::{Root, Types},
@@ -58,8 +58,8 @@ pub struct Gateway<S: Service> {
     id_file: Option<IdFile>,
     /// The number of requests under earlier caller ids, which the cluster does not count.
     earlier: u64,
-    /// Whether another process has taken the id file, which the cluster cannot know.
-    is_superseded: bool,
+    /// Why the gateway has ended. The client does not know a refusal by the id file.
+    refusal: Option<Refusal>,
     aeron: Aeron,
     _own: Option<(SharedClient, ClientDriver)>,
 }
@@ -103,7 +103,7 @@ impl<S: Service> Gateway<S> {
             buffer: Vec::new(),
             id_file: None,
             earlier: 0,
-            is_superseded: false,
+            refusal: None,
             aeron: aeron.clone(),
             _own: None,
         }
@@ -124,7 +124,8 @@ impl<S: Service> Gateway<S> {
     /// accepts the gateway writes and syncs the file, and so blocks once.
     ///
     /// A gateway that is dropped with no request [in flight](Self::in_flight) adds its count to the file. The next one
-    /// then continues the numbering even if the cluster has forgotten the id. If [`Self::poll`] fails for good, the
+    /// then continues the numbering even if the cluster has forgotten the id. A file that is ahead of the cluster, or
+    /// comes from another, ends the gateway with [`ClusterError::RolledBack`] or [`ClusterError::OtherCluster`]. If [`Self::poll`] fails for good, the
     /// gateway logs or prints the name of the file and the remedy.
     ///
     /// # Errors
@@ -203,8 +204,8 @@ impl<S: Service> Gateway<S> {
         let Some(client) = self.client.as_mut().filter(|_| !self.aeron.is_closed()) else {
             return Err(ClientError::Closed.into());
         };
-        if self.is_superseded {
-            return Err(ClusterError::Superseded);
+        if let Some(refusal) = self.refusal {
+            return Err(refusal.into());
         }
         let (flight, mut lost) = (&mut self.flight, 0);
         let before = flight.requests.len();
@@ -233,6 +234,7 @@ impl<S: Service> Gateway<S> {
         flight.end_unanswered(lost, &mut handler);
         let ended = before - flight.requests.len();
         if let Err(error) = polled.and_then(|()| self.await_acceptance(now)) {
+            self.refusal = Refusal::of(&error);
             self.id_file = self.id_file.take().and_then(|it| it.after(&error));
             return Err(error);
         }
@@ -310,9 +312,14 @@ impl<S: Service> Gateway<S> {
         };
         self.earlier = self.id_file.as_ref().map_or(0, |it| it.began_after(id));
         if is_agreed? {
-            let begun = (self.id_file.as_mut()).map_or(Ok(()), |it| it.begin(id, committed));
-            self.is_superseded = matches!(begun, Err(ClusterError::Superseded));
-            begun?;
+            let (cluster, accepts_other_cluster) = cluster_of(client);
+            let acceptance = Acceptance {
+                id,
+                committed,
+                cluster,
+                accepts_other_cluster,
+            };
+            (self.id_file.as_mut()).map_or(Ok(()), |it| it.begin(acceptance))?;
             self.flight.first = Some(committed + 1);
         }
         Ok(())

@@ -2,12 +2,14 @@
 //!
 //! ```text
 //! 64a0bc3a59bbf23b014e2d5e60f392fb
+//! of cluster 343c4e10207a273b  if the cluster has an identity
 //! began after 200 requests     if earlier ids, which the cluster has forgotten, had any
 //! ended after 350 requests     if the last process has ended cleanly
 //! ```
 //!
 //! Each process replaces the file before it sends. At its end, it appends to the file that it has created, so
-//! a process that another has superseded writes only to a file without a name.
+//! a process that another has superseded writes only to a file without a name. It locks that file, for the sake of
+//! a successor that cannot replace it.
 
 #![expect(
     clippy::disallowed_types,
@@ -30,6 +32,7 @@ use crate::cluster::{CallerId, ClusterError};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Record {
     id: CallerId,
+    cluster: Option<u64>,
     /// The number of requests before the first one with this id.
     began_after: u64,
     ended_after: Option<u64>,
@@ -44,6 +47,7 @@ impl Record {
         let id = lines.next().unwrap_or_default().parse::<CallerId>();
         let mut record = Self {
             id: id.map_err(|error| error.to_string())?,
+            cluster: None,
             began_after: 0,
             ended_after: None,
         };
@@ -51,6 +55,11 @@ impl Record {
             let words: Vec<_> = line.split_whitespace().collect();
             let count = words.get(2).and_then(|it| it.parse().ok());
             match (&words[..], count.filter(|it| *it < u64::MAX / 2)) {
+                (["of", "cluster", identity], _) => {
+                    let invalid =
+                        |_| format!("`{line}` is invalid; expected 16 hexadecimal digits");
+                    record.cluster = Some(u64::from_str_radix(identity, 16).map_err(invalid)?);
+                }
                 (["began", "after", _, "requests"], Some(count)) => record.began_after = count,
                 (["ended", "after", _, "requests"], Some(_)) => record.ended_after = count,
                 (_, count) if end_line(count.unwrap_or(0)).starts_with(line) => {}
@@ -62,6 +71,19 @@ impl Record {
             }
         }
         Ok(record)
+    }
+
+    /// Returns the file's text at the start of a process.
+    fn to_text(self) -> String {
+        let cluster = self.cluster.map(|it| format!("of cluster {it:016x}\n"));
+        let began =
+            (self.began_after > 0).then(|| format!("began after {} requests\n", self.began_after));
+        format!(
+            "{}\n{}{}",
+            self.id,
+            cluster.unwrap_or_default(),
+            began.unwrap_or_default()
+        )
     }
 
     fn read(path: &Path) -> Result<Option<Self>, ClusterError> {
@@ -77,6 +99,50 @@ impl Record {
 
 fn end_line(count: u64) -> String {
     format!("ended after {count} requests\n")
+}
+
+/// What a cluster has said when it accepted a gateway.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Acceptance {
+    pub(super) id: CallerId,
+    /// The number of requests that the cluster has under this id.
+    pub(super) committed: u64,
+    pub(super) cluster: Option<u64>,
+    /// Whether the application lets the gateway move to another cluster.
+    pub(super) accepts_other_cluster: bool,
+}
+
+/// An error that ends a gateway for good.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Refusal {
+    Superseded,
+    RolledBack { count: i64, confirmed: i64 },
+    OtherCluster { expected: u64, found: u64 },
+}
+
+impl Refusal {
+    pub(super) const fn of(error: &ClusterError) -> Option<Self> {
+        match *error {
+            ClusterError::Superseded => Some(Self::Superseded),
+            ClusterError::RolledBack { count, confirmed } => {
+                Some(Self::RolledBack { count, confirmed })
+            }
+            ClusterError::OtherCluster { expected, found } => {
+                Some(Self::OtherCluster { expected, found })
+            }
+            _ => None,
+        }
+    }
+}
+
+impl From<Refusal> for ClusterError {
+    fn from(refusal: Refusal) -> Self {
+        match refusal {
+            Refusal::Superseded => Self::Superseded,
+            Refusal::RolledBack { count, confirmed } => Self::RolledBack { count, confirmed },
+            Refusal::OtherCluster { expected, found } => Self::OtherCluster { expected, found },
+        }
+    }
 }
 
 /// A gateway's id file.
@@ -115,9 +181,10 @@ impl IdFile {
         }
     }
 
-    /// Durably stores the id that the cluster has accepted with `committed` requests, and removes the count of
-    /// the last end. No request may be sent before this has succeeded.
-    pub(super) fn begin(&mut self, id: CallerId, committed: u64) -> Result<(), ClusterError> {
+    /// Durably stores the id that the cluster has accepted, and removes the count of the last end. No request may be
+    /// sent before this has succeeded.
+    pub(super) fn begin(&mut self, acceptance: Acceptance) -> Result<(), ClusterError> {
+        let Acceptance { id, committed, .. } = acceptance;
         let path = fs::canonicalize(&self.path).unwrap_or_else(|_| self.path.clone());
         let fail = |error| error_of(&self.path, error);
         let directory = File::open(path.with_file_name(".")).map_err(fail)?;
@@ -132,18 +199,26 @@ impl IdFile {
             began_after + committed,
             current.and_then(|it| it.ended_after),
         );
-        if let Some(ended_after) = ended_after.filter(|it| *it > count) {
-            self.warn(format_args!(
-                "it ended after {ended_after} requests, but the cluster has only {count} and goes on from there"
-            ));
+        if let Some(confirmed) = ended_after.filter(|it| *it > count) {
+            let (count, confirmed) = (count.cast_signed(), confirmed.cast_signed());
+            return Err(ClusterError::RolledBack { count, confirmed });
         }
-        let text = match began_after {
-            0 => format!("{id}\n"),
-            _ => format!("{id}\nbegan after {began_after} requests\n"),
+        let former = current.and_then(|it| it.cluster);
+        if let Some((expected, found)) = former.zip(acceptance.cluster)
+            && expected != found
+            && !acceptance.accepts_other_cluster
+        {
+            return Err(ClusterError::OtherCluster { expected, found });
+        }
+        let record = Record {
+            id,
+            cluster: acceptance.cluster.or(former),
+            began_after,
+            ended_after: None,
         };
-        match replace(&path, &text) {
+        match replace(&path, &record.to_text()) {
             Ok(file) => self.own = Some(directory.sync_all().map(|()| file).map_err(fail)?),
-            Err(error) if current.is_some_and(|it| it.id == id) && ended_after.is_none() => {
+            Err(error) if stays_without_count(&path, id, &error) => {
                 self.warn(format_args!(
                     "it cannot be replaced, so a clean end will not be stored: {error}"
                 ));
@@ -181,8 +256,12 @@ impl IdFile {
                 "another process has taken over this gateway. Run only one, or give each its own file"
             }
             ClusterError::RolledBack { .. } => {
-                "the cluster has lost requests that it had confirmed. Start the gateway again with this file to \
-                 continue after the last one that the cluster has"
+                "the cluster has lost requests that it had confirmed. To continue after the last one that it has, \
+                 remove any lines `ended after` and `of cluster` from the file, and start the gateway again"
+            }
+            ClusterError::OtherCluster { .. } => {
+                "another cluster has answered. Check the endpoints. If the cluster has been restored, find out which \
+                 requests it has lost, remove the line `of cluster` from the file, and start the gateway again"
             }
             _ => return Some(self),
         };
@@ -203,8 +282,20 @@ fn error_of(path: &Path, what: impl Display) -> ClusterError {
     ClusterError::Setup(describe(path, what).into())
 }
 
+/// Returns whether a file that `error` keeps this process from replacing has `id`, and can never get a count. A
+/// predecessor could append one. It has locked the file, unless it is of release 0.1.6 and the disk has filled since.
+fn stays_without_count(path: &Path, id: CallerId, error: &io::Error) -> bool {
+    let is_full = matches!(
+        error.kind(),
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded
+    );
+    let is_unlocked = || File::open(path).is_ok_and(|file| file.try_lock_shared().is_ok());
+    let lacks_count = |record: Record| record.id == id && record.ended_after.is_none();
+    !is_full && is_unlocked() && Record::read(path).is_ok_and(|it| it.is_some_and(lacks_count))
+}
+
 /// Replaces a file in such a way that a crash leaves either the old or the new one. Its owner and its group
-/// keep their access. Returns the new file. The caller syncs the directory.
+/// keep their access. Returns the new file, which is locked. The caller syncs the directory.
 fn replace(path: &Path, text: &str) -> io::Result<File> {
     let mut staging = path.as_os_str().to_owned();
     staging.push(".new");
@@ -216,6 +307,7 @@ fn replace(path: &Path, text: &str) -> io::Result<File> {
         let _ = fchown(&file, Some(old.uid()), Some(old.gid()));
         file.set_permissions(without_others(&old))?;
     }
+    file.lock()?;
     file.write_all(text.as_bytes())?;
     file.sync_all()?;
     fs::rename(staging, path)?;
@@ -232,6 +324,15 @@ mod tests {
 
     fn id(digit: &str) -> CallerId {
         digit.repeat(32).parse().unwrap()
+    }
+
+    fn accepted(id: CallerId, committed: u64) -> Acceptance {
+        Acceptance {
+            id,
+            committed,
+            cluster: None,
+            accepts_other_cluster: false,
+        }
     }
 
     #[test]
@@ -264,10 +365,10 @@ mod tests {
         let path = dir.join("id");
         for (ids, began_after) in [([id("1"), id("2")], 0), ([id("3"), id("4")], 5)] {
             let [mut first, mut second] = [(); 2].map(|()| IdFile::read(path.clone()).unwrap());
-            first.begin(ids[0], 0).unwrap();
+            first.begin(accepted(ids[0], 0)).unwrap();
             assert_eq!(first.began_after(ids[0]), began_after);
             first.end(5);
-            let refused = second.begin(ids[1], 0);
+            let refused = second.begin(accepted(ids[1], 0));
             assert!(matches!(refused, Err(ClusterError::Superseded)));
         }
     }
@@ -280,7 +381,7 @@ mod tests {
         fs::set_permissions(&path, fs::Permissions::from_mode(0o400)).unwrap();
         symlink(&path, &link).unwrap();
         let mut file = IdFile::read(link).unwrap();
-        file.begin(id("1"), 3).unwrap();
+        file.begin(accepted(id("1"), 3)).unwrap();
         file.end(5);
         assert_eq!(Record::read(&path).unwrap().unwrap().ended_after, Some(5));
         assert_eq!(fs::metadata(&path).unwrap().mode() & 0o777, 0o400);
@@ -293,7 +394,7 @@ mod tests {
         let mode_after_start = || {
             IdFile::read(path.clone())
                 .unwrap()
-                .begin(id("1"), 0)
+                .begin(accepted(id("1"), 0))
                 .unwrap();
             fs::metadata(&path).unwrap().mode() & 0o777
         };
@@ -308,8 +409,65 @@ mod tests {
         fs::create_dir(dir.join("id.new")).unwrap();
         for (end, is_usable) in [(String::new(), true), (end_line(3), false)] {
             fs::write(dir.join("id"), format!("{}\n{end}", id("1"))).unwrap();
-            let begun = IdFile::read(dir.join("id")).unwrap().begin(id("1"), 3);
+            let begun = IdFile::read(dir.join("id"))
+                .unwrap()
+                .begin(accepted(id("1"), 3));
             assert_eq!(begun.is_ok(), is_usable, "{begun:?}");
         }
+    }
+
+    #[test]
+    fn a_successor_that_cannot_replace_the_file_waits_until_no_count_can_be_added() {
+        let dir = FreshDir::on_disk("id-file-predecessor");
+        let path = dir.join("id");
+        let mut first = IdFile::read(path.clone()).unwrap();
+        first.begin(accepted(id("1"), 0)).unwrap();
+        fs::create_dir(dir.join("id.new")).unwrap();
+        let mut second = IdFile::read(path.clone()).unwrap();
+        second.begin(accepted(id("1"), 3)).unwrap_err();
+        drop(first);
+        second.begin(accepted(id("1"), 3)).unwrap();
+        let full = io::Error::from(ErrorKind::StorageFull);
+        assert!(!stays_without_count(&path, id("1"), &full));
+    }
+
+    #[test]
+    fn a_file_that_is_ahead_of_its_cluster_or_of_another_one_is_refused_and_kept() {
+        let dir = FreshDir::on_disk("id-file-ahead");
+        let path = dir.join("id");
+        let begin = |committed, cluster, accepts_other_cluster| {
+            let mut file = IdFile::read(path.clone()).unwrap();
+            let acceptance = Acceptance {
+                cluster,
+                accepts_other_cluster,
+                ..accepted(id("1"), committed)
+            };
+            file.begin(acceptance).map(|()| file)
+        };
+        begin(0, Some(7), false).unwrap().end(200);
+        let text = fs::read_to_string(&path).unwrap();
+        for accepts_other_cluster in [false, true] {
+            let refused = begin(100, Some(7), accepts_other_cluster).unwrap_err();
+            assert!(matches!(
+                refused,
+                ClusterError::RolledBack {
+                    count: 100,
+                    confirmed: 200
+                }
+            ));
+        }
+        assert_eq!(fs::read_to_string(&path).unwrap(), text);
+        // This process is killed, and its leader has named no cluster.
+        begin(200, None, false).unwrap();
+        let refused = begin(100, Some(8), false).unwrap_err();
+        assert!(matches!(
+            refused,
+            ClusterError::OtherCluster {
+                expected: 7,
+                found: 8
+            }
+        ));
+        begin(100, Some(8), true).unwrap();
+        begin(100, Some(8), false).unwrap();
     }
 }

@@ -292,13 +292,16 @@ fn send_next_event(
     }
     handover.confirm_invitation(session, messenger);
     let (leadership_term_id, settings) = (messenger.leadership_term_id(), messenger.settings());
-    let is_sent = session.send_token(leadership_term_id)
-        && session.egress.send(&NewLeaderEvent {
-            leadership_term_id,
-            cluster_session_id: id,
-            leader_member_id: settings.member_id,
-            ingress_endpoints: &settings.ingress_endpoints,
-        });
+    let is_sent = session.send_token(messenger)
+        && messenger.send_named(
+            &session.egress,
+            &NewLeaderEvent {
+                leadership_term_id,
+                cluster_session_id: id,
+                leader_member_id: settings.member_id,
+                ingress_endpoints: &settings.ingress_endpoints,
+            },
+        );
     session.unsent.new_leader = !is_sent;
     is_sent
 }

@@ -89,12 +89,12 @@ impl OpenSessions {
     }
 
     /// See [`ClusterSession::on_token`].
-    pub(super) fn on_token(&mut self, message: &ResumeToken, image: i64) {
+    pub(super) fn on_token(&mut self, message: &ResumeToken, image: i64, messenger: &Messenger) {
         let Some(session) = self.by_id.get_mut(message.cluster_session_id) else {
             return;
         };
         let was_unbound = session.ingress_image.is_none();
-        session.on_token(message, image);
+        session.on_token(message, image, messenger);
         if was_unbound {
             self.by_image.add(session.ingress_image, session.id);
         }

@@ -77,6 +77,7 @@ impl<'p> Clients<'p> {
         let context = ClusterContext {
             message_timeout: PATIENCE,
             new_leader_timeout: Some(PATIENCE),
+            accepts_other_cluster: plan.has_fault(&[Kind::Restore]),
             ..configs::client(&settings::members(plan, plan.shape.voters))
         };
         let mut settings = configs::driver();

@@ -5,6 +5,7 @@ mod kept;
 mod limits;
 mod logins;
 mod modes;
+mod other_clusters;
 mod puppet;
 
 use taranis_transport::counters::type_id::COMMIT_POSITION;
