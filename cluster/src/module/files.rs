@@ -1,6 +1,6 @@
 //! The files that the consensus module stores: `recording.log`, `node-state.dat`, `healing.dat` (an
 //! unfinished snapshot install), `garbage.dat` (recordings to delete), `roster.dat`,
-//! `checkpoints.dat` and the cluster identity.
+//! `checkpoints.dat`, `missing-data.dat` and the cluster identity.
 
 use std::path::Path;
 
@@ -27,6 +27,7 @@ use crate::{
         damage,
         file_writer::AsyncFile,
         identity_files::IdentityFiles,
+        missing_data::MissingData,
         node_state::{self, CleanStop, Format, Levels, NodeState, PageCache},
         recording_log::{RecordingLog, copy, layout},
         roster_file::{self, RosterFile},
@@ -44,6 +45,7 @@ pub struct ModuleFiles {
     pub(super) snapshot_install: NoteFile,
     pub(super) store: Store,
     pub(super) checkpoints: CheckpointFile,
+    pub(super) missing: MissingData,
     pub(super) entropy: Entropy,
     pub(crate) identity: IdentityFiles,
     /// `None` if the members are static.
@@ -208,6 +210,7 @@ impl ModuleFiles {
             snapshot_install,
             store,
             checkpoints: CheckpointFile::open(disk, directory),
+            missing: MissingData::open(disk, directory)?,
             entropy: Entropy::read(disk),
             identity,
             roster: None,
@@ -245,6 +248,7 @@ impl ModuleFiles {
         action(&mut self.snapshot_install.writer);
         action(&mut self.store);
         action(&mut self.checkpoints);
+        action(&mut self.missing.writer);
         if let Some(roster) = &mut self.roster {
             action(roster);
         }

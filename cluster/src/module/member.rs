@@ -259,8 +259,11 @@ impl RunningMember {
         let before = self.all.leader_log.position();
         self.poll_components(Pass::new(is_slow_tick, is_audit))?;
         self.on_polled(before, cycle.now);
-        let all = &self.all;
+        let all = &mut self.all;
         if is_slow_tick {
+            if all.election.is_closed() && !all.election.common().is_impaired() {
+                all.files.missing.clear();
+            }
             self.statistics.set_members(all);
             let stored = all.membership.as_deref().map(Membership::stored);
             let now = Now {

@@ -10,16 +10,16 @@ use taranis_runtime::io::Disk;
 use super::{checks::listeners::own_member, error::NodeError, settings::NodeSettings};
 use crate::{
     consensus::roster::{Incarnation, Roster, Standing, Stored},
-    module::{ModuleError, membership::settings::Mode},
+    module::ModuleError,
     storage::{identity_files, node_state, recording_log, roster_file},
 };
 
-/// Returns the file in which a member with a roster records its cluster's identity, if the settings
+/// Returns the file in which a member records its cluster's identity, if the settings
 /// give it a place. Several members and clusters may share its directory, so its name has the
 /// member's id and consensus endpoint.
 pub(crate) fn identity_record(settings: &NodeSettings) -> Option<PathBuf> {
     let membership = &settings.membership;
-    let own = own_member(settings).filter(|_| membership.mode == Mode::Roster)?;
+    let own = own_member(settings)?;
     let dir = (membership.identity_dir.as_ref()).or(settings.config_dir.as_ref())?;
     let is_special = |it: char| !it.is_ascii_alphanumeric() && it != '.';
     let endpoint = own.consensus.replace(is_special, "-").to_ascii_lowercase();
@@ -126,7 +126,7 @@ mod tests {
             identity_record(&settings).map(|it| it.display().to_string())
         };
         let members = "cluster.members = '0,a:1,A.b:2,a:3,a:0,a:5|1,b:1,[::1]:2,b:3,b:0,b:5'";
-        assert_eq!(record(members), None);
+        assert_eq!(record(members).unwrap(), "/etc/member-0-a.b-2.identity");
         for (more, expected) in [
             ("", "/etc/member-0-a.b-2.identity"),
             ("cluster.member_id = 1", "/etc/member-1----1--2.identity"),

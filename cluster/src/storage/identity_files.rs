@@ -4,11 +4,15 @@
 //! identity=5f1c09a27be3d846
 //! state=confirmed
 //! owner=1
+//! generation=2               omitted if it is 0; older releases ignore it
 //! crc32=1c291ca3             of all preceding bytes; older releases omit and ignore it
 //! ```
 //!
 //! The state is `none`, `proposed` or `confirmed`. The owner is a member id, `backup`, or `any`
 //! while the directories pass to another owner. A file is always replaced whole and synced.
+//!
+//! The generation rises whenever a member goes on with another archive directory, which reuses the
+//! recording ids of the former one. It tells the two apart if the former one returns (09 §19.4 A).
 
 use std::{
     collections::VecDeque,
@@ -41,6 +45,7 @@ const ARCHIVE: usize = 1;
 struct Content {
     claim: Claim,
     owner: Option<i32>,
+    generation: i64,
 }
 
 /// The identity file in one directory.
@@ -69,6 +74,8 @@ pub(crate) struct IdentityFiles {
     /// The cluster directory's file, then the archive's if its directory is known.
     copies: Vec<Stored>,
     claim: Claim,
+    /// The generation of the archive that the recording log describes.
+    generation: i64,
     /// Writes that have not begun. Each begins when the one before it is on disk.
     queue: VecDeque<(usize, Content)>,
     /// The copy outside the data directories. It is written once they have a confirmed identity, and
@@ -119,9 +126,11 @@ impl IdentityFiles {
         let claim = match (cluster.claim, archive.claim) {
             (Claim::None, claim) | (_, claim @ Claim::Confirmed(_)) | (claim, _) => claim,
         };
+        let generation = (cluster.found_generation()).or(archive.found_generation());
         Ok(Self {
             copies,
             claim,
+            generation: generation.unwrap_or(0),
             queue: VecDeque::new(),
             record: None,
         })
@@ -149,12 +158,28 @@ impl IdentityFiles {
         self.claim
     }
 
+    /// Returns the generation of the archive that the recording log describes.
+    pub(crate) const fn generation(&self) -> i64 {
+        self.generation
+    }
+
+    /// Returns the generation in the archive's directory, if that is known and has the file.
+    pub(crate) fn archive_generation(&self) -> Option<i64> {
+        content_of(&self.copies, ARCHIVE).found_generation()
+    }
+
+    /// Sets the generation that [`Self::store`] writes.
+    pub(crate) const fn set_generation(&mut self, generation: i64) {
+        self.generation = generation;
+    }
+
     /// Queues the writes that store this claim and owner in both files. No earlier write may be
     /// pending.
     pub(crate) fn store(&mut self, claim: Claim, owner: i32) {
         let content = Content {
             claim,
             owner: Some(owner),
+            generation: self.generation,
         };
         // The owner changes if the directories of a backup or of another member were copied here.
         // Clear the archive's owner first, so that a crash between the two files' writes cannot
@@ -213,8 +238,7 @@ impl AsyncFile for IdentityFiles {
             work += writer.work(files, blocking_ops)?;
         }
         if let (Claim::Confirmed(_), Some(record)) = (self.claim, &mut self.record) {
-            let (claim, owner) = (self.claim, None);
-            let image = || Content { claim, owner }.encode().into_bytes();
+            let image = || Content::new(self.claim, None).encode().into_bytes();
             work += record.work(image, files, blocking_ops);
             self.record.take_if(|it| it.is_done());
         }
@@ -240,8 +264,7 @@ pub(crate) fn stored_in(disk: &dyn Disk, directory: &Path) -> Option<Identity> {
 
 /// Returns the content of a record that lets its node found the cluster `successor`, and no other.
 pub(crate) fn record_proposing(successor: Identity) -> String {
-    let (claim, owner) = (Claim::Proposed(successor), None);
-    Content { claim, owner }.encode()
+    Content::new(Claim::Proposed(successor), None).encode()
 }
 
 /// Replaces the file of a stopped node's directory. This function blocks.
@@ -251,7 +274,7 @@ pub(crate) fn write_in(
     claim: Claim,
     owner: Option<i32>,
 ) -> Result<(), StorageError> {
-    let text = Content { claim, owner }.encode();
+    let text = Content::new(claim, owner).encode();
     whole_file::replace(disk, directory, FILE_NAME, text.as_bytes())
 }
 
@@ -285,6 +308,19 @@ impl Stored {
 }
 
 impl Content {
+    const fn new(claim: Claim, owner: Option<i32>) -> Self {
+        Self {
+            claim,
+            owner,
+            generation: 0,
+        }
+    }
+
+    /// Returns the generation, unless the file is missing.
+    fn found_generation(self) -> Option<i64> {
+        (self != Self::default()).then_some(self.generation)
+    }
+
     /// If two identity files disagree on the cluster or the owner, returns a description of each
     /// one's value.
     fn mismatch(self, other: Self) -> Option<(String, String)> {
@@ -311,8 +347,12 @@ impl Content {
             Some(BACKUP) => "backup".to_owned(),
             Some(member_id) => member_id.to_string(),
         };
+        let generation = match self.generation {
+            0 => String::new(),
+            generation => format!("generation={generation}\n"),
+        };
         damage::with_line(&format!(
-            "identity={identity:016x}\nstate={state}\nowner={owner}\n"
+            "identity={identity:016x}\nstate={state}\nowner={owner}\n{generation}"
         ))
     }
 
@@ -336,7 +376,12 @@ impl Content {
             "backup" => Some(BACKUP),
             member_id => Some(member_id.parse().ok().filter(|id| *id >= 0)?),
         };
-        Some(Self { claim, owner })
+        let generation = value("generation=").map_or(Some(0), |it| it.parse().ok())?;
+        Some(Self {
+            claim,
+            owner,
+            generation,
+        })
     }
 }
 
@@ -349,8 +394,7 @@ mod tests {
     const DIRECTORIES: [&str; 2] = ["/cluster", "/archive"];
 
     fn content(claim: Claim, owner: i32) -> Content {
-        let owner = Some(owner);
-        Content { claim, owner }
+        Content::new(claim, Some(owner))
     }
 
     fn open(contents: [Content; 2]) -> Result<IdentityFiles, StorageError> {

@@ -1,5 +1,6 @@
 //! A copy of `cluster-identity.txt` outside the data directories, which outlasts the loss of their
-//! disk (09 §19.4 K 12). A node that has it founds no cluster, unless the copy proposes that very one.
+//! disk (09 §19.4 A and K 12). A static member that has it knows that its data is missing. A node with a
+//! roster founds no cluster, unless the copy proposes that very one.
 
 use std::{
     io::ErrorKind,

@@ -8,6 +8,7 @@ pub(crate) mod file_writer;
 pub(crate) mod identity_files;
 mod identity_record;
 pub mod mark;
+pub(crate) mod missing_data;
 pub(crate) mod node_state;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod recording_log;

@@ -16,6 +16,7 @@ use crate::{
     operator::error::{OperatorError, of_file},
     storage::{
         identity_files,
+        missing_data::MissingData,
         node_state::{self, Format},
         roster_file,
     },
@@ -38,6 +39,8 @@ pub(crate) enum Edit {
     /// Replaces the identity file of the cluster directory, with its claim and its owner.
     ClusterIdentity(Claim, Option<i32>),
     ArchiveIdentity(Claim, Option<i32>),
+    /// Lets the node go on without the data that it lacks.
+    AcceptLoss,
 }
 
 /// Returns the write that makes `founder` the only voter of a new cluster.
@@ -62,6 +65,7 @@ pub(super) fn forcing(own: &Member, incarnation: Incarnation) -> Vec<Edit> {
         Edit::ClusterIdentity(Claim::None, None),
         Edit::ArchiveIdentity(claim, owner),
         Edit::ClusterIdentity(claim, owner),
+        Edit::AcceptLoss,
     ]
 }
 
@@ -78,6 +82,7 @@ impl Edit {
         let dir = to.cluster;
         match self {
             Self::Roster(stored) => Ok(stored.write(disk, dir)?),
+            Self::AcceptLoss => Ok(MissingData::accept(disk, dir)?),
             Self::RemoveRoster => {
                 let path = dir.join(roster_file::FILE_NAME);
                 disk.remove(&path).map_err(of_file(&path))

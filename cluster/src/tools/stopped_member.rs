@@ -1,5 +1,5 @@
-//! Offline commands that found a cluster, recover one from a survivor, or end the use of a roster
-//! (09 §19.4 K).
+//! Offline commands that found a cluster, recover one after a loss, or end the use of a roster
+//! (09 §19.4 A and K).
 
 use std::{
     fs, io,
@@ -30,6 +30,7 @@ use crate::{
     },
     storage::{
         identity_files::{self, IdentityFiles},
+        missing_data,
         node_state::{self, Format},
         recording_log, roster_file,
     },
@@ -145,6 +146,27 @@ impl<'a> StoppedMember<'a> {
         Ok(format!(
             "member {id} founds cluster {identity} in place of its former one, but only if all \
              other members have lost that too"
+        ))
+    }
+
+    /// Lets a member that lacks data elect a leader without that data, and returns a description. That
+    /// holds until the member has next followed or been a leader.
+    ///
+    /// # Errors
+    /// [`OperatorError::Refused`] if the member has not run in its `cluster.dir`, or has lost its roster,
+    /// and otherwise as [`Self::hold`].
+    pub fn accept_loss(settings: &'a NodeSettings) -> Result<String, OperatorError> {
+        let this = Self::hold(settings)?;
+        let (id, dir) = (this.own.id, this.directories.cluster);
+        if Stored::read(&OsDisk, dir)?.is_some_and(|it| it.standing == Standing::Blank) {
+            return Err(refused(format!(
+                "member {id} has no roster, so it votes in no election. If a member still has data, \
+                 run `taranis cluster force` there. Otherwise restore a backup, or found a new cluster"
+            )));
+        }
+        this.write(&[Edit::AcceptLoss])?;
+        Ok(format!(
+            "member {id} goes on without the data that it lacks"
         ))
     }
 
@@ -367,6 +389,7 @@ fn keep_owner(directory: &Path) -> Result<(), OperatorError> {
         LOCK_FILE_NAME,
         roster_file::FILE_NAME,
         identity_files::FILE_NAME,
+        missing_data::FILE_NAME,
         node_state::FILE_NAME,
     ] {
         let path = directory.join(name);

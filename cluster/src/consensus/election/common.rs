@@ -350,6 +350,11 @@ impl Common {
         self.impaired.is_some()
     }
 
+    /// Returns whether this node has found data missing, and has not yet recovered (09 §19.4 A).
+    pub(crate) fn lacks_data(&self) -> bool {
+        self.impaired.is_some_and(|it| it.missing_data.is_some())
+    }
+
     /// Returns the position up to which a new leader may publish and apply the log before a quorum
     /// has adopted its term (09 §19.4 G).
     #[must_use]

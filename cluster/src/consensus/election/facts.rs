@@ -40,6 +40,9 @@ pub struct Settings {
     /// Whether a doubtful tail is compared with other copies. It is then cut off only after
     /// `ExecutorInput::TailUnconfirmed`.
     pub(crate) compares_tail: bool,
+    /// If this node has found data missing, the position up to which it knows that data to be committed
+    /// (spec 09 §19.4 A).
+    pub(crate) missing_data: Option<i64>,
     pub(crate) commit_pacing: CommitPacing,
     pub(crate) first_source: FirstSource,
 }
@@ -64,6 +67,7 @@ impl Settings {
             live_join_window: 16 * 1024 * 1024,
             app_version: 1,
             compares_tail: false,
+            missing_data: None,
             commit_pacing: CommitPacing::default(),
             first_source: FirstSource::default(),
         }

@@ -36,6 +36,8 @@ pub(crate) struct Impaired {
     goal: Option<(i64, i64)>,
     /// The rank below which a candidate lacks committed data that another node has, or may have.
     pub(super) least_rank: Option<Rank>,
+    /// The known commit position of data that this node has found missing, and waits for.
+    pub(super) missing_data: Option<i64>,
     clearing_flag: Option<Ticket>,
     is_reported: bool,
 }
@@ -75,6 +77,7 @@ impl Impaired {
             term_history_above_log: above,
             doubtful_from: recovered.doubtful_from,
             keeps_tail: settings.compares_tail,
+            missing_data: settings.missing_data,
             ..Self::since(now_ns)
         })
     }
@@ -88,6 +91,7 @@ impl Impaired {
             given_up: None,
             goal: None,
             least_rank: None,
+            missing_data: None,
             clearing_flag: None,
             is_reported: false,
         }
@@ -150,8 +154,8 @@ impl StepContext<'_> {
     /// Returns whether this node may vote for `candidate`, which may be itself. A node that has
     /// lost state may do so only if all other voters have reported since it entered `CANVASS`, and
     /// no log is better than the candidate's last term and position, `rank` (09 §19.4 D 2). The
-    /// candidate must also have the committed data of the learners (K 13). A disqualified node never
-    /// elects itself (U 3).
+    /// candidate must also have the committed data of the learners (K 13), and what this node has found
+    /// missing (A). A disqualified node never elects itself (U 3).
     pub(crate) fn may_elect(&self, candidate: usize, rank: Rank) -> bool {
         if self.common.is_unfit() && candidate == self.common.own {
             return false;
@@ -165,7 +169,27 @@ impl StepContext<'_> {
             let evidence = common.evidence_at_stamp(member);
             common.members[member].is_wiped || evidence.is_some_and(|it| it.rank() <= rank)
         });
-        is_best && self.rank() <= rank && impaired.least_rank <= Some(rank)
+        let has_missing_data = (impaired.missing_data).is_none_or(|position| {
+            position <= rank.position && !self.is_quorum_empty(candidate, rank)
+        });
+        is_best && self.rank() <= rank && impaired.least_rank <= Some(rank) && has_missing_data
+    }
+
+    /// Returns whether a quorum of the voters has no log. It may have committed entries that no other
+    /// member has, so even the best log is not known to be complete.
+    fn is_quorum_empty(&self, candidate: usize, rank: Rank) -> bool {
+        let common = &*self.common;
+        let rank_of = |member: usize| match member {
+            _ if member == candidate => Some(rank),
+            _ if common.members[member].is_wiped => None,
+            _ => common.evidence_at_stamp(member).map(|it| it.rank()),
+        };
+        let ranks = common
+            .other_voters()
+            .map(rank_of)
+            .chain([Some(self.rank())]);
+        let empty = ranks.filter(|it| it.is_none_or(|it| it.term < 0));
+        empty.count() >= common.quorum_size()
     }
 
     /// Returns the truncation that drops the possibly damaged end of the log, if this leader can

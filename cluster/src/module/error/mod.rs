@@ -368,7 +368,7 @@ pub enum ModuleError {
     /// The archive lacks this node's log recording, because it was replaced or its files were lost.
     /// The node continues, and must copy the log from the other members.
     #[error(
-        "this node has lost its log: {} names recording {recording_id}, which the archive in {} does not have. It will not vote or follow a leader until it has heard \
+        "this node has lost its log: {} names recording {recording_id} of another archive than that in {}. It will not vote or follow a leader until it has heard \
          from all members, and will copy the log from the leader. To keep its data, stop it, check archive.dir and its \
          mount, and otherwise restore the archive's directory",
         recording_log.display(), archive.display()

@@ -60,9 +60,9 @@ settings! {
         /// joins the first cluster that adds it.
         pub identity: Option<Identity> = "", env "TARANIS_MEMBERSHIP_IDENTITY",
             allowed "16 hexadecimal digits, or empty";
-        /// The directory in which a member with a roster records its cluster's identity, so that it
-        /// founds no second cluster after the loss of its data. If empty, it is the directory of the
-        /// first settings file.
+        /// The directory in which a member records its cluster's identity, so that it begins no new
+        /// cluster after the loss of its data. If empty, it is the directory of the first settings
+        /// file.
         pub identity_dir: Option<PathBuf> = "", env "TARANIS_MEMBERSHIP_IDENTITY_DIR",
             allowed "a path, or empty";
         /// The member that founds the cluster at its first start. Must be the same on every member.

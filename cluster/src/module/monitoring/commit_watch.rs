@@ -90,6 +90,9 @@ impl Component for CommitWatch {
         let limit_ns = STALL_NS.max(interval_ns.saturating_mul(STALL_INTERVALS));
         let since_ns = needs.now.mono_ns.saturating_sub(limit_ns);
         if let Some(problem) = self.of_election(since_ns, needs) {
+            if problem.cause() == Some(Cause::DataMissing) {
+                (self.alarm).show(Some(problem), needs.counters, needs.now.mono_ns);
+            }
             // `Notices` logs whom an election waits for, but not for how long.
             let is_new = self.alarm.publish(Some(problem), needs.counters);
             if is_new && problem.cause() == Some(Cause::StartupCanvass) {
@@ -195,6 +198,9 @@ impl CommitWatch {
         }
         if *self.leaderless_ns.get_or_insert(now_ns) > since_ns && !is_raised {
             return None;
+        }
+        if common.lacks_data() {
+            return Some(Cause::DataMissing.into());
         }
         let timeout_ns = election.settings().startup_canvass_timeout_ns;
         let lacks_a_minority = election.hears_quorum_since(since_ns)

@@ -59,6 +59,7 @@ pub(crate) enum Cause {
     NoLeader = 9,
     /// The startup canvass timeout in seconds.
     StartupCanvass = 10,
+    DataMissing = 11,
     /// The id of the member that is behind.
     MemberBehind = 20,
     ArchiveBusy = 21,
@@ -88,7 +89,7 @@ pub(crate) enum Cause {
 }
 
 /// Each cause, with its area and its label in the metrics.
-pub(crate) const CAUSES: [(Cause, Area, &str); 25] = {
+pub(crate) const CAUSES: [(Cause, Area, &str); 26] = {
     use {Area::*, Cause::*};
     [
         (MajoritySilent, Commits, "majority_silent"),
@@ -101,6 +102,7 @@ pub(crate) const CAUSES: [(Cause, Area, &str); 25] = {
         (LeaderNotCommitting, Commits, "leader_not_committing"),
         (NoLeader, Commits, "no_leader"),
         (StartupCanvass, Commits, "startup_canvass"),
+        (DataMissing, Commits, "data_missing"),
         (MemberBehind, Purges, "member_behind"),
         (ArchiveBusy, Purges, "archive_busy"),
         (PurgeFailed, Purges, "purge_failed"),
@@ -240,6 +242,12 @@ impl fmt::Display for Problem {
                 f,
                 "cannot commit: a majority runs, but a member that has just started waits {detail} \
                  s for the others; start them, or lower cluster.startup_canvass_timeout"
+            ),
+            Cause::DataMissing => f.write_str(
+                "cannot commit: this member lacks data that its cluster has had, and finds no leader \
+                 that has it; start all members, and check their cluster.dir and archive.dir and the \
+                 mounts. Only if the data is lost for good, stop each member that says this, and run \
+                 `taranis cluster accept-loss` with its settings",
             ),
             Cause::MemberBehind => write!(
                 f,

@@ -1,4 +1,4 @@
-//! Recovery of a node whose recording log and archive disagree on whether it has a log (09 §19.4 D).
+//! The start of a node that lacks a part of its data (09 §19.4 A and D).
 
 use std::path::Path;
 
@@ -7,10 +7,15 @@ use crate::{
     consensus::{
         election::{NodeStateEntry, Outcome, Ticket},
         proposed::TermProposed,
+        roster::Past,
         term_history::TermHistory,
     },
     module::{error::ModuleError, faults::Faults, files::ModuleFiles},
-    storage::recording_log::{TermMetadata, layout},
+    storage::{
+        file_writer::AsyncFile as _,
+        missing_data::KeptLog,
+        recording_log::{TermMetadata, layout},
+    },
 };
 
 /// The request id for all writes here. One is enough, because nothing else writes to the files
@@ -21,20 +26,42 @@ const NO_RECORDING: i64 = -1;
 
 /// Resets a node to one without a log, which then recovers like any member that has lost data.
 ///
-/// The node keeps its votes and discards its `TERM` entries. Those would let it claim, in an
-/// election, a log that it does not have. The recording id that they name will also be reused once
-/// the archive has a new log.
+/// The node keeps its votes, and moves the entries of its recording log to `missing-data.dat`. They would
+/// let it claim, in an election, a log that it does not have. The recording ids that they name will also be
+/// reused once the archive has a new log.
 #[derive(Debug)]
 pub(crate) struct LogReset {
-    entry: NodeStateEntry,
+    /// The new node state, once its write has begun.
+    entry: Option<NodeStateEntry>,
     proposed: Option<TermProposed>,
     timestamp: i64,
 }
 
 impl LogReset {
-    /// Starts the reset. The `impaired` flag in `node-state.dat`, which marks the node as having
-    /// lost data, is written first, so that it survives a crash midway.
+    /// Starts the reset, with the write that keeps the entries.
     pub(crate) fn begin(files: &mut ModuleFiles, timestamp: i64) -> Self {
+        let generation = files.identity.generation();
+        // The archive's directory is there, and a power failure has undone its unsynced writes.
+        let is_explained =
+            files.may_have_lost_data() && files.identity.archive_generation() == Some(generation);
+        if !is_explained {
+            let entries = files.log.entries().to_vec();
+            files.missing.keep(KeptLog {
+                generation,
+                entries,
+            });
+            files.missing.note(known_commit(files));
+        }
+        Self {
+            entry: None,
+            proposed: None,
+            timestamp,
+        }
+    }
+
+    /// Writes the `impaired` flag in `node-state.dat`, which marks the node as having lost data. It comes
+    /// before the term history, so that it survives a crash midway.
+    fn forget(&mut self, files: &mut ModuleFiles) {
         let before = files.node_state().map(|(_, entry)| entry);
         let entry = NodeStateEntry {
             impaired: true,
@@ -48,12 +75,8 @@ impl LogReset {
         files.log.forget_before(i64::MAX);
         let last_term = files.log.term_history().last_term();
         files.write_entry(TICKET, entry);
-        files.propose(TICKET, last_term, (timestamp, 0));
-        Self {
-            entry,
-            proposed: None,
-            timestamp,
-        }
+        files.propose(TICKET, last_term, (self.timestamp, 0));
+        self.entry = Some(entry);
     }
 
     /// Advances the reset. Returns the new node state once everything has been written.
@@ -61,6 +84,9 @@ impl LogReset {
         &mut self,
         files: &mut ModuleFiles,
     ) -> Option<(TermProposed, NodeStateEntry)> {
+        if self.entry.is_none() && files.missing.writer.is_idle() {
+            self.forget(files);
+        }
         while let Some((_, outcome)) = files.next_done() {
             match outcome {
                 Outcome::Proposed(proposed) => {
@@ -73,7 +99,7 @@ impl LogReset {
                     files.log.replace(TICKET, none, stamp);
                 }
                 Outcome::LadderChecked(_) => {
-                    return self.proposed.map(|proposed| (proposed, self.entry));
+                    return self.proposed.zip(self.entry);
                 }
                 _ => {}
             }
@@ -82,28 +108,107 @@ impl LogReset {
     }
 }
 
-/// Handles the result of a search for a log recording, when the recording log names none. Returns the
-/// recording id from which the search goes on, if it does.
+/// Returns whether the member has gone on with another archive since it last had this one. The recording
+/// ids in its recording log then mean nothing here.
+pub(super) fn is_former_archive(files: &ModuleFiles) -> bool {
+    (files.identity.archive_generation()).is_some_and(|it| it != files.identity.generation())
+}
+
+/// The next step of the search for a log recording that the recording log does not name.
+pub(super) enum Search {
+    /// The search goes on from this recording id.
+    From(i64),
+    /// The archive that was missing is back, and the recording log is getting its entries again.
+    Reinstated,
+    Ended,
+}
+
+/// Handles one result of that search.
 pub(super) fn on_unnamed(
     found: Option<RecordingInfo>,
     files: &mut ModuleFiles,
     (cluster_dir, archive_dir): (&Path, &Path),
     faults: &mut Faults,
-) -> Option<i64> {
-    match found.map(|log| log.recording_id) {
-        Some(id) if files.snapshot_install.names(id) || files.store.take_unnamed_log(id) => {
-            return id.checked_add(1);
-        }
-        // An operator has started a new log from a snapshot, so the old log is unlisted.
-        Some(_) if files.log.is_seeded() => {}
-        Some(recording_id) => faults.report(ModuleError::FilesLost {
+) -> Search {
+    let Some(recording_id) = found.map(|log| log.recording_id) else {
+        files.store.on_no_unnamed_log();
+        return Search::Ended;
+    };
+    let generation = files.identity.archive_generation();
+    let is_named = |it: &layout::Entry| it.is_valid_term() && it.recording_id == recording_id;
+    let kept = files.missing.kept_log().filter(|kept| {
+        generation.is_none_or(|it| it == kept.generation) && kept.entries.iter().any(is_named)
+    });
+    let kept = kept.filter(|_| !files.log.is_seeded()).cloned();
+    // An unfinished copy of the log in another archive may have the same id.
+    if (kept.is_none() || generation.is_none())
+        && (files.snapshot_install.names(recording_id)
+            || files.store.take_unnamed_log(recording_id))
+    {
+        return (recording_id.checked_add(1)).map_or(Search::Ended, Search::From);
+    }
+    if let Some(kept) = kept {
+        let archive = archive_dir.display();
+        tracing::info!(target: crate::NOTICE, "the archive in {archive} has this node's log again");
+        files.identity.set_generation(kept.generation);
+        files.log.reinstate(kept.entries);
+        return Search::Reinstated;
+    }
+    // After an operator has started a new log from a snapshot, the old log is unlisted.
+    if !files.log.is_seeded() {
+        files.missing.note(known_commit(files));
+        faults.report(ModuleError::FilesLost {
             recording_log: cluster_dir.join(layout::FILE_NAME),
             archive: archive_dir.to_owned(),
             recording_id,
-        }),
-        None => files.store.on_no_unnamed_log(),
+        });
     }
-    None
+    Search::Ended
+}
+
+/// Notes what else shows that data is missing, once it is known which `log` the node starts with.
+pub(super) fn assess(files: &mut ModuleFiles, log: Option<RecordingInfo>) {
+    match log {
+        // The positions of the old log mean nothing in the new one.
+        None if files.log.is_seeded() => files.missing.clear(),
+        None => {
+            // With a roster, a node without its files takes part in nothing anyway (K 9).
+            if files.membership.is_none() && has_had_cluster(files) {
+                files.missing.note(0);
+            }
+            if let Some(kept) = files.missing.kept_log() {
+                let generation = kept.generation.saturating_add(1);
+                (files.identity).set_generation(generation.max(files.identity.generation()));
+            }
+        }
+        Some(log) => {
+            let is_cutting = files
+                .node_state()
+                .is_some_and(|it| it.1.truncation.is_some());
+            let commit = known_commit(files);
+            if commit > log.stop_position && !is_cutting && !files.may_have_lost_data() {
+                files.missing.note(commit);
+            }
+        }
+    }
+}
+
+/// Returns whether an identity file has outlasted the files of a node without a log.
+fn has_had_cluster(files: &ModuleFiles) -> bool {
+    match files.identity.past() {
+        Past::Unknown => false,
+        Past::Kept => files.node_state().is_none(),
+        Past::Lost { record, .. } => {
+            let record = record.display();
+            tracing::warn!("this node has no data, but {record} shows that it has had a cluster");
+            true
+        }
+    }
+}
+
+/// Returns the commit position that `node-state.dat` had at the start.
+fn known_commit(files: &ModuleFiles) -> i64 {
+    files.node_state().map_or(0, |(_, entry)| entry.commit)
 }
 
 #[cfg(test)]
@@ -135,7 +240,7 @@ mod tests {
             parts: (1..).zip([0, NO_SERVICE]).map(part).collect(),
         });
         assert_eq!(files.log.recordings_before(i64::MAX), [1, 2]);
-        LogReset::begin(&mut files, 0);
+        LogReset::begin(&mut files, 0).forget(&mut files);
         assert_eq!(files.log.recordings_before(i64::MAX), []);
         assert_eq!(files.log.snapshots(1), []);
     }

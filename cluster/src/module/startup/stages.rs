@@ -21,7 +21,7 @@ use taranis_transport::{
 
 use super::{
     first_snapshot,
-    lost_log::{self, LogReset},
+    lost_log::{self, LogReset, Search},
     single_read::SingleRead,
     slot::Slot,
 };
@@ -139,6 +139,8 @@ enum Step {
     /// The recording log names no recording, so this checks whether the archive has one anyway, from
     /// this recording id on.
     Find(i64, Request),
+    /// Waits until the recording log has the entries again that were kept for this archive.
+    Reinstate,
     /// Loads the newest snapshot that is not beyond the end of the log.
     Restore(Box<SnapshotLoader>),
     Services,
@@ -318,7 +320,10 @@ impl Starting {
         if has_snapshot && matches!(recovering.step, Step::Restore(_)) {
             recovering.counters.set_service_lag(LOADING);
         }
-        Ok(matches!(recovering.step, Step::Services) && self.await_services(recovering)?)
+        // The election may overwrite the evidence that data is missing.
+        let is_noted = self.files.as_mut().is_some_and(ModuleFiles::is_idle);
+        let is_ready = is_noted && matches!(recovering.step, Step::Services);
+        Ok(is_ready && self.await_services(recovering)?)
     }
 
     /// Takes one step towards finding the end of the log, or finding that there is no log.
@@ -334,7 +339,8 @@ impl Starting {
         let recording_id = files.log.recording_id();
         let (login, context, validator) = (&self.archive, &self.context, self.validator);
         let reads_once = self.single_read.is_allowed(context.service_count);
-        let restore = |files: &ModuleFiles, log: Option<RecordingInfo>, faults: &mut Faults| {
+        let restore = |files: &mut ModuleFiles, log: Option<RecordingInfo>, faults: &mut Faults| {
+            lost_log::assess(files, log);
             let snapshots = Self::local_login(context, login)?;
             let mut loader =
                 first_snapshot::load(files, context, validator, &snapshots, log, faults);
@@ -342,10 +348,23 @@ impl Starting {
             loader.skips_services = reads_once && !files.may_have_lost_data();
             Ok::<_, ModuleError>(Step::Restore(loader))
         };
+        let reset = |files: &mut ModuleFiles, recording_id, faults: &mut Faults| {
+            faults.report(ModuleError::ArchiveLost {
+                recording_log: context.dir.join(layout::FILE_NAME),
+                archive: self.archive_dir.clone(),
+                recording_id,
+            });
+            Step::LogReset(LogReset::begin(files, now.epoch_ms()))
+        };
         let archive = &mut recovering.archive;
         match (&mut recovering.step, recording_id) {
             (Step::Stop(_) | Step::Describe(_), None) => {
                 recovering.step = Step::Find(0, Request::default());
+            }
+            (Step::Stop(_), Some(id))
+                if context.rules.ours() && lost_log::is_former_archive(files) =>
+            {
+                recovering.step = reset(files, id, faults);
             }
             (Step::Stop(request), Some(id)) => {
                 match archive.ask(request, |session| session.stop_recording_by_identity(id)) {
@@ -355,13 +374,7 @@ impl Starting {
                         if error.is_refusal(ErrorCode::UnknownRecording)
                             && self.context.rules.ours() =>
                     {
-                        faults.report(ModuleError::ArchiveLost {
-                            recording_log: self.context.dir.join(layout::FILE_NAME),
-                            archive: self.archive_dir.clone(),
-                            recording_id: id,
-                        });
-                        let forget = LogReset::begin(files, now.epoch_ms());
-                        recovering.step = Step::LogReset(forget);
+                        recovering.step = reset(files, id, faults);
                     }
                     Err(error) => return Err(error.into()),
                 }
@@ -395,9 +408,15 @@ impl Starting {
                     let directories = (&*context.dir, &*self.archive_dir);
                     recovering.step = match lost_log::on_unnamed(found, files, directories, faults)
                     {
-                        Some(next) => Step::Find(next, Request::default()),
-                        None => restore(files, None, faults)?,
+                        Search::From(next) => Step::Find(next, Request::default()),
+                        Search::Reinstated => Step::Reinstate,
+                        Search::Ended => restore(files, None, faults)?,
                     };
+                }
+            }
+            (Step::Reinstate, _) => {
+                if files.is_idle() {
+                    recovering.step = Step::Stop(Request::default());
                 }
             }
             (Step::Restore(restoring), _) => {
@@ -569,6 +588,7 @@ impl Starting {
         let (context, supported) = (&self.context, services.reports().supported());
         let join_window = self.live_join_window()?;
         Ok(Settings {
+            missing_data: files.missing.position(),
             compares_tail: self.repair.has_checksums(),
             // A window has at most half a term, and the join window a quarter.
             commit_pacing: CommitPacing::within(context.commit_position_interval.0)

@@ -221,6 +221,20 @@ impl RecordingLog {
         self.stage(steps, Some(PendingWrite::Whole(ticket, term_history)));
     }
 
+    /// Returns the entries as they will be once all queued writes have completed.
+    pub(crate) fn entries(&self) -> &[Entry] {
+        &self.content.entries
+    }
+
+    /// Replaces all entries with ones that this file has had before. The term history counts as written
+    /// at once, so do not use it before the file is idle.
+    pub(crate) fn reinstate(&mut self, entries: Vec<Entry>) {
+        self.content = content_from_entries(entries.into_iter());
+        self.term_history = TermHistory::read(self.content.valid_terms().map(term_entry).collect());
+        self.planned = self.term_history.planned();
+        self.stage([self.whole_file()], None);
+    }
+
     fn stage(&mut self, steps: impl Into<Vec<Step>>, done: Option<PendingWrite>) {
         let steps = steps.into();
         if let Some(copy) = &mut self.copy {

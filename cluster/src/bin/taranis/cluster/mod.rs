@@ -112,6 +112,8 @@ enum Sub {
     Repair(files::WithArchive),
     /// Make a stopped node accept its next replay, although it differs from the recorded history.
     AcceptHistory(files::Files),
+    /// Let a stopped member elect a leader without data that it lacks. Whatever no member has is lost.
+    AcceptLoss(roster::Stopped),
     /// Make a stopped survivor the only member of a new cluster, after the loss of a majority.
     /// Whatever its log lacks is lost.
     Force(roster::Force),
@@ -187,6 +189,7 @@ impl Cluster {
                      leader's; the old checkpoints are in checkpoints.dat.bak",
                 );
             }),
+            Sub::AcceptLoss(node) => node.accept_loss(),
             Sub::Force(force) => force.run(),
             Sub::Static(node) => node.make_static(),
         }

@@ -1,4 +1,4 @@
-//! The `taranis cluster` subcommands that write or remove the roster of a stopped node.
+//! The `taranis cluster` subcommands that change what a stopped node knows about its cluster.
 
 use std::process::ExitCode;
 
@@ -11,7 +11,7 @@ use taranis_cluster::{
 
 use crate::CLI;
 
-/// The flags of `taranis cluster init` and `taranis cluster static`.
+/// The flags that name a stopped node by its settings.
 #[derive(Debug, Args)]
 #[command(after_help = "Run it with the node's settings, user and working directory.")]
 pub(super) struct Stopped {
@@ -61,6 +61,14 @@ impl Stopped {
                 "Do not run this command for the other members. If they have a cluster already, \
                  this node joins that one when all are started.",
             );
+            Ok(ExitCode::SUCCESS)
+        })
+    }
+
+    pub(super) fn accept_loss(&self) -> Result<ExitCode, NodeError> {
+        self.run(|settings| {
+            CLI.print(&format!("{}\n", StoppedMember::accept_loss(settings)?))?;
+            CLI.note("Do this on every member that lacks data, and then start all members.");
             Ok(ExitCode::SUCCESS)
         })
     }

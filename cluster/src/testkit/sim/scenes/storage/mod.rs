@@ -8,6 +8,7 @@ mod damage;
 mod empty_members;
 mod foreign_archives;
 mod garbage;
+mod missing_files;
 mod released;
 pub(super) mod responses;
 mod retention;

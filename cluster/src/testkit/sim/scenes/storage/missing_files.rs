@@ -1,0 +1,228 @@
+//! Members start once without some of their files, and the mistake is corrected later (09 §19.4 A).
+
+use taranis_runtime::io::Disk as _;
+
+use super::*;
+use crate::storage::missing_data::{self, MissingData};
+
+type Files = Vec<(PathBuf, Vec<u8>)>;
+/// Selects files by their path below the data directory.
+type Selection = fn(&str) -> bool;
+
+const ARCHIVE: Selection = |it| it.starts_with("archive/");
+const CLUSTER: Selection = |it| it.starts_with("cluster/");
+const BOTH: Selection = |_| true;
+/// The messages that [`serving`] has had answered.
+const ANSWERED: i64 = 25;
+
+fn keep_record(settings: &mut NodeSettings) {
+    settings.membership.identity_dir = Some("/etc/taranis".into());
+}
+
+/// Returns a cluster that has purged its log, and has stored its commit position.
+fn serving() -> Stage {
+    let (mut stage, _) = Stage::with_settings(keep_record).started();
+    stage.purge(&ALL);
+    stage.call(5);
+    stage.pass(1_500 * MS);
+    stage.settle();
+    stage
+}
+
+/// Removes files of a stopped member, and returns them.
+fn take(stage: &mut SimCluster, at: usize, selection: Selection) -> Files {
+    let names = ["archive", "cluster"].into_iter().flat_map(|directory| {
+        let files = stage.list(at, directory).into_iter();
+        files.map(move |it| format!("{directory}/{}", it.name))
+    });
+    let paths: Vec<_> = names.filter(|it| selection(it)).map(data).collect();
+    let mut files = Vec::new();
+    for path in paths {
+        files.extend(stage.read_file(at, &path).map(|it| (path.clone(), it)));
+        stage.remove_file(at, &path);
+    }
+    files
+}
+
+/// Puts `files` in the place of the selected ones, and returns those.
+fn swap(stage: &mut SimCluster, at: usize, selection: Selection, files: Files) -> Files {
+    let former = take(stage, at, selection);
+    for (path, bytes) in files {
+        stage.write_file(at, &path, &bytes);
+    }
+    former
+}
+
+/// Restarts the cluster without some files of the `wrong` members, and returns those files.
+fn start_without(stage: &mut Stage, wrong: &[usize], selection: Selection) -> Vec<Files> {
+    stage.kill_each(ALL);
+    let taken = wrong.iter().map(|at| take(stage, *at, selection)).collect();
+    stage.start_each(ALL);
+    taken
+}
+
+fn correct(stage: &mut Stage, wrong: &[usize], selection: Selection, taken: Vec<Files>) {
+    stage.kill_each(ALL);
+    for (at, files) in wrong.iter().zip(taken) {
+        swap(stage, *at, selection, files);
+    }
+    stage.start_each(ALL);
+}
+
+#[track_caller]
+fn assert_elects_nobody(stage: &mut impl Fixture) {
+    let until_ns = stage.now_ns() + SECOND_NS;
+    stage.until("time passes", |stage| {
+        assert_eq!(stage.leader(), None);
+        stage.now_ns() > until_ns
+    });
+}
+
+#[track_caller]
+fn assert_has_everything(stage: &mut Stage) {
+    stage.settle();
+    assert_eq!(stage.count(), ANSWERED);
+}
+
+/// A majority, and then all members, start twice without the files.
+fn assert_waits_for(selection: Selection) {
+    let mut stage = serving();
+    for wrong in [&ALL[1..], &ALL] {
+        let taken = start_without(&mut stage, wrong, selection);
+        assert_elects_nobody(&mut stage);
+        start_without(&mut stage, &[], selection);
+        assert_elects_nobody(&mut stage);
+        correct(&mut stage, wrong, selection, taken);
+        assert_has_everything(&mut stage);
+    }
+}
+
+#[test]
+fn members_wait_for_their_archives() {
+    assert_waits_for(ARCHIVE);
+}
+
+#[test]
+fn members_wait_for_their_cluster_directories() {
+    assert_waits_for(CLUSTER);
+}
+
+#[test]
+fn members_wait_for_both_directories() {
+    assert_waits_for(BOTH);
+}
+
+#[test]
+fn members_wait_for_their_recording_logs() {
+    assert_waits_for(|it| it == "cluster/recording.log");
+}
+
+#[test]
+fn members_with_a_roster_wait_for_their_archives() {
+    let mut stage = RosterStage::founded(1, &ALL);
+    stage.call(5);
+    stage.settle(&ALL, &[]);
+    stage.kill_each(ALL);
+    let taken = ALL.map(|at| take(&mut stage, at, ARCHIVE));
+    stage.start_each(ALL);
+    assert_elects_nobody(&mut stage);
+    stage.kill_each(ALL);
+    for (at, files) in taken.into_iter().enumerate() {
+        swap(&mut stage, at, ARCHIVE, files);
+    }
+    stage.start_each(ALL);
+    stage.settle(&ALL, &[]);
+    assert_eq!(ALL.map(|at| stage.count(at)), [5; 3]);
+}
+
+#[test]
+fn members_whose_archives_are_older_than_their_commit_positions_wait_for_the_newer_ones() {
+    let (mut stage, _) = Stage::new(1).started();
+    stage.call(20);
+    stage.kill_each(ALL);
+    let older = ALL.map(|at| take(&mut stage, at, ARCHIVE)).to_vec();
+    correct(&mut stage, &ALL, ARCHIVE, older.clone());
+    stage.call(5);
+    stage.pass(1_500 * MS);
+    stage.kill_each(ALL);
+    let newer = ALL.map(|at| take(&mut stage, at, ARCHIVE)).to_vec();
+    correct(&mut stage, &ALL, ARCHIVE, older);
+    assert_elects_nobody(&mut stage);
+    start_without(&mut stage, &[], ARCHIVE);
+    assert_elects_nobody(&mut stage);
+    correct(&mut stage, &ALL, ARCHIVE, newer);
+    assert_has_everything(&mut stage);
+}
+
+/// The member copies the data meanwhile, under other recording ids than its own archive has.
+#[test]
+fn one_member_recovers_without_a_directory_and_again_when_that_is_back() {
+    for selection in [ARCHIVE, CLUSTER, BOTH] {
+        let mut stage = serving();
+        let taken = start_without(&mut stage, &[2], selection);
+        assert_has_everything(&mut stage);
+        correct(&mut stage, &[2], selection, taken);
+        assert_has_everything(&mut stage);
+        assert_eq!(stage.take_faults(), []);
+    }
+}
+
+#[test]
+fn a_kill_at_any_moment_of_either_start_loses_nothing() {
+    let mut stage = serving();
+    for steps in (0..12).map(|it| 10 + it * it * 4) {
+        stage.kill_each(ALL);
+        let taken = ALL.map(|at| take(&mut stage, at, ARCHIVE));
+        for (at, files) in taken.into_iter().enumerate() {
+            stage.start(at);
+            stage.cluster.kill(at, steps + at as u64 * 7);
+            swap(&mut stage, at, ARCHIVE, files);
+            stage.start(at);
+            stage.cluster.kill(at, steps + at as u64 * 11);
+        }
+        stage.start_each(ALL);
+        assert_has_everything(&mut stage);
+    }
+}
+
+/// Does what `taranis cluster accept-loss` does, and restarts the member.
+fn accept_loss(stage: &mut Stage, at: usize) {
+    stage.kill(at);
+    let (mut disk, dir) = (taranis_runtime::io::MemoryDisk::default(), data("cluster"));
+    let path = dir.join(missing_data::FILE_NAME);
+    disk.create_directory(&dir).unwrap();
+    (disk.create(&path, &stage.read_file(at, &path).unwrap(), 0)).unwrap();
+    MissingData::accept(&mut disk, &dir).unwrap();
+    stage.write_file(at, &path, &disk.read(&path).unwrap());
+    stage.start(at);
+}
+
+#[test]
+fn members_say_what_they_wait_for_and_go_on_without_it_once_after_the_loss_is_accepted() {
+    let mut stage = serving();
+    // The last member has the data in the first case.
+    for (wrong, selection, count) in [
+        (&ALL[..2], BOTH, ANSWERED),
+        (&ALL, ARCHIVE, 0),
+        (&ALL, CLUSTER, 0),
+    ] {
+        let messages = Messages::capture();
+        start_without(&mut stage, wrong, selection);
+        stage.pass(REPORT_NS);
+        assert_eq!(causes(&stage, 0), ["data_missing"]);
+        assert!(!condition(&stage, 0).is_healthy);
+        messages.assert_logged(Some(0), "`taranis cluster accept-loss`");
+        wrong.iter().for_each(|at| accept_loss(&mut stage, *at));
+        stage.settle();
+        assert_eq!(stage.count(), count);
+        stage.pass(100 * MS);
+    }
+}
+
+#[test]
+fn one_start_with_bootstrap_goes_on_without_the_data() {
+    let mut stage = serving();
+    stage.set = |it| it.cluster.context.bootstrap = true;
+    start_without(&mut stage, &ALL, ARCHIVE);
+    stage.settle();
+}
