@@ -149,7 +149,7 @@ pub mod __private {
     pub use crate::node::{
         checks::{example::check_example_service, listeners::host_of, space::SpaceNeeds},
         encryption::check_driver_against_variables,
-        founding::find_identity_record,
+        founding::why_init_is_not_needed,
         invoked::invoker_of,
         low_latency::low_latency_buffer_length,
         secret_ids::{SECRET_SESSION_IDS, hide_session_ids},

@@ -19,6 +19,7 @@ use crate::{
     archive_ops::store::Store,
     consensus::{
         election::{NodeStateEntry, Outcome, Ticket},
+        members::Members,
         proposed::TermProposed,
         roster::{Incarnation, Standing, Stored},
     },
@@ -27,6 +28,7 @@ use crate::{
         damage,
         file_writer::AsyncFile,
         identity_files::IdentityFiles,
+        member_ids,
         missing_data::MissingData,
         node_state::{self, CleanStop, Format, Levels, NodeState, PageCache},
         recording_log::{RecordingLog, copy, layout},
@@ -117,6 +119,36 @@ impl ModuleFiles {
         })?;
         files.membership = Some((stored, settings.clone()));
         Ok(files)
+    }
+
+    /// Stores the ids of static members with the data. Fails if the data was written with other ids,
+    /// whose majorities need not overlap with those of `members`. This function blocks.
+    pub(crate) fn check_members(
+        &self,
+        disk: &mut dyn Disk,
+        directory: &Path,
+        members: &Members,
+    ) -> Result<(), ModuleError> {
+        let is_static =
+            (self.membership.as_ref()).is_none_or(|it| it.0.standing == Standing::Static);
+        let has_data = self.log.recording_id().is_some() || self.missing.kept_log().is_some();
+        let listed = member_ids::text_of(members);
+        if is_static
+            && has_data
+            && let Some(stored) = member_ids::read(disk, directory)?.filter(|it| *it != listed)
+        {
+            return Err(ModuleError::Contradiction(format!(
+                "cluster.members has the ids {listed}; expected {stored}, with which the data in {} was \
+                 written. To change the members, stop all of them, and run `taranis cluster \
+                 accept-members` on each with its new settings",
+                directory.display()
+            )));
+        }
+        Ok(member_ids::write(
+            disk,
+            directory,
+            is_static.then_some(members),
+        )?)
     }
 
     /// Checks that the roster, the log and the settings belong to one cluster.

@@ -386,8 +386,11 @@ pub(super) fn module_files(
         settings.archive.storage.file_sync_level,
         (membership, random),
     )?;
-    if let Some(path) = super::founding::find_identity_record(settings, disk) {
-        files.identity.record_in(disk, path);
+    if let Some(members) = &context.members {
+        files.check_members(disk, &context.dir, members)?;
+    }
+    if let Some(place) = super::founding::record_place(settings) {
+        files.identity.record_in(disk, place);
     }
     Ok(files)
 }

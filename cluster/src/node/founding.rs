@@ -1,50 +1,66 @@
-//! Founds a cluster at the first start of the member that `membership.founder` names.
+//! Decides whether a node proposes a new cluster (09 §19.4 K 12).
+//!
+//! | Who asks | The node proposes one if |
+//! |---|---|
+//! | The start of the member that `membership.founder` names | Its directories have no trace of a cluster. |
+//! | `taranis cluster init --if-needed` | The same holds, it has the lowest id, and it has no identity record. |
+//! | `taranis cluster init` | Always, in empty directories. That may [override a record](allow_successor). |
+//!
+//! A proposal is a roster on disk. The running node puts it into force only if neither its record nor another
+//! node shows a cluster, which `consensus::roster::founding` waits for.
 
 use std::{
     io,
     path::{Path, PathBuf},
 };
 
-use taranis_runtime::io::Disk;
+use taranis_archive::catalog;
+use taranis_runtime::io::{Disk, OsDisk, permissions::write_file};
 
 use super::{checks::listeners::own_member, error::NodeError, settings::NodeSettings};
 use crate::{
-    consensus::roster::{Incarnation, Roster, Standing, Stored},
+    consensus::{
+        identity::Identity,
+        members::Members,
+        roster::{Incarnation, Roster, Standing, Stored},
+    },
     module::ModuleError,
-    storage::{identity_files, node_state, recording_log, roster_file},
+    storage::{
+        identity_files, identity_record::RecordPlace, node_state, recording_log, roster_file,
+    },
 };
 
-/// Returns the file in which a member records its cluster's identity, if the settings
-/// give it a place. Several members and clusters may share its directory, so its name has the
-/// member's id and consensus endpoint.
-pub(crate) fn identity_record(settings: &NodeSettings) -> Option<PathBuf> {
-    let membership = &settings.membership;
+/// Returns where a member records its cluster's identity, if the settings give it a place.
+pub(crate) fn record_place(settings: &NodeSettings) -> Option<RecordPlace> {
     let own = own_member(settings)?;
-    let dir = (membership.identity_dir.as_ref()).or(settings.config_dir.as_ref())?;
-    let is_special = |it: char| !it.is_ascii_alphanumeric() && it != '.';
-    let endpoint = own.consensus.replace(is_special, "-").to_ascii_lowercase();
-    Some(dir.join(format!("member-{}-{endpoint}.identity", own.id)))
+    let dir = (settings.membership.identity_dir.as_ref())
+        .or(settings.config_dir.as_ref())
+        .or(settings.data_dir.as_ref())?;
+    Some(RecordPlace::new(dir, own, &settings.cluster.context.dir))
 }
 
-/// Returns the record that a member uses. A host's address or name may change, so a file with the
-/// member's id and port stands in for a missing one. Another cluster on the host has another port.
-pub fn find_identity_record(settings: &NodeSettings, disk: &dyn Disk) -> Option<PathBuf> {
-    let (path, own) = (identity_record(settings)?, own_member(settings)?);
-    let port = own.consensus.rsplit(':').next()?;
-    let (prefix, suffix) = (format!("member-{}-", own.id), format!("-{port}.identity"));
-    let entries = disk.list(path.parent()?).unwrap_or_default();
-    let names = entries.into_iter().map(|it| it.name);
-    let found = names
-        .filter(|it| it.starts_with(&prefix) && it.ends_with(&suffix))
-        .map(|it| path.with_file_name(it))
-        .min_by_key(|it| (*it != path, it.clone()));
-    Some(found.unwrap_or(path))
+/// Returns the record which shows that a member has had a cluster.
+fn find_record(settings: &NodeSettings, disk: &dyn Disk) -> Option<PathBuf> {
+    Some(record_place(settings)?.find(disk)?.0)
+}
+
+/// Returns whether a node's directories have a file of any cluster.
+fn has_traces(disk: &dyn Disk, cluster_dir: &Path, archive_dir: Option<&Path>) -> bool {
+    let names = [
+        roster_file::FILE_NAME,
+        recording_log::layout::FILE_NAME,
+        node_state::FILE_NAME,
+        identity_files::FILE_NAME,
+    ];
+    let of_archive = archive_dir.map(|it| it.join(identity_files::FILE_NAME));
+    let mut traces = (names.iter().map(|it| cluster_dir.join(it))).chain(of_archive);
+    !traces.all(|path| is_missing(disk, &path))
 }
 
 /// Writes the first roster, if this member is the founder and has no files of any cluster.
 ///
 /// That is also the case after it has lost its disk. It then rejoins, because that roster is only a
-/// proposal (09 §19.4 K 12).
+/// proposal.
 pub(super) fn found_if_new(
     settings: &NodeSettings,
     disk: &mut dyn Disk,
@@ -55,18 +71,8 @@ pub(super) fn found_if_new(
     let (Some(members), Some(own)) = (&context.members, own_member(settings)) else {
         return Ok(());
     };
-    if membership.founder != Some(own.id) || membership.identity.is_some() {
-        return Ok(());
-    }
-    let names = [
-        roster_file::FILE_NAME,
-        recording_log::layout::FILE_NAME,
-        node_state::FILE_NAME,
-        identity_files::FILE_NAME,
-    ];
-    let of_archive = archive_directory.map(|it| it.join(identity_files::FILE_NAME));
-    let mut traces = (names.iter().map(|it| context.dir.join(it))).chain(of_archive);
-    if !traces.all(|path| is_missing(disk, &path)) {
+    let is_founder = membership.founder == Some(own.id) && membership.identity.is_none();
+    if !is_founder || has_traces(disk, &context.dir, archive_directory) {
         return Ok(());
     }
     let incarnation = Incarnation::drawn(random(disk));
@@ -77,7 +83,7 @@ pub(super) fn found_if_new(
     };
     (stored.write(disk, &context.dir)).map_err(ModuleError::from)?;
     let (dir, id) = (context.dir.display(), own.id);
-    match find_identity_record(settings, disk).filter(|it| !is_missing(disk, it)) {
+    match find_record(settings, disk) {
         Some(record) => tracing::warn!(
             "{dir} is empty, but {} shows that member {id} has a cluster, so it joins that one",
             record.display()
@@ -87,6 +93,52 @@ pub(super) fn found_if_new(
         ),
     }
     Ok(())
+}
+
+/// Returns why `taranis cluster init --if-needed` does nothing on this node.
+pub fn why_init_is_not_needed(settings: &NodeSettings) -> Option<String> {
+    let (context, archive_dir) = (&settings.cluster.context, &settings.archive.storage.dir);
+    let first = context.members.as_ref()?.ids().into_iter().min()?;
+    if context.member_id != first {
+        return Some("it is not the first in cluster.members".to_owned());
+    }
+    let has_archive = archive_dir.join(catalog::layout::FILE_NAME).exists();
+    if has_archive || has_traces(&OsDisk, &context.dir, Some(archive_dir)) {
+        return Some("its directories are in use already".to_owned());
+    }
+    Some(format!(
+        "it has been a member of one. To found a new, empty cluster, delete {} and repeat this \
+         command",
+        find_record(settings, &OsDisk)?.display()
+    ))
+}
+
+/// Lets a node found the cluster that `taranis cluster init` has proposed despite its record, where that
+/// is safe. Returns what the node will do.
+pub(crate) fn allow_successor(
+    settings: &NodeSettings,
+    members: &Members,
+    identity: Identity,
+) -> String {
+    let id = settings.cluster.context.member_id;
+    let Some((place, record)) = record_place(settings).zip(find_record(settings, &OsDisk)) else {
+        return format!("member {id} founds cluster {identity}");
+    };
+    // The other members show whether the former cluster is gone. A lone node cannot tell, and a file with
+    // another name may be another cluster's. The file is written in place, because it must keep its owner,
+    // and a torn one still prevents a founding.
+    let proposal = identity_files::record_proposing(&place, identity);
+    if members.len() == 1 || record != place.path || write_file(&record, proposal).is_err() {
+        return format!(
+            "member {id} has been a member of a cluster, and waits for that one. To found a \
+             new, empty cluster instead, delete {} before you start it",
+            record.display()
+        );
+    }
+    format!(
+        "member {id} founds cluster {identity} in place of its former one, but only if all \
+         other members have lost that too"
+    )
 }
 
 fn is_missing(disk: &dyn Disk, path: &Path) -> bool {
@@ -123,7 +175,7 @@ mod tests {
         let record = |text: &str| {
             let (mut settings, file) = (NodeSettings::default(), Path::new("/etc/node.toml"));
             assert!(settings.take_toml(file, "node.toml", text).is_empty());
-            identity_record(&settings).map(|it| it.display().to_string())
+            record_place(&settings).map(|it| it.path.display().to_string())
         };
         let members = "cluster.members = '0,a:1,A.b:2,a:3,a:0,a:5|1,b:1,[::1]:2,b:3,b:0,b:5'";
         assert_eq!(record(members).unwrap(), "/etc/member-0-a.b-2.identity");
@@ -148,16 +200,47 @@ mod tests {
         let (mut disk, dir) = (MemoryDisk::default(), Path::new("/etc"));
         disk.create_directory(dir).unwrap();
         for (added, expected) in [
-            ("member-1-a-2", "member-0-a-2"),
-            ("member-0-a-22", "member-0-a-2"),
-            ("member-0-localhost-2", "member-0-localhost-2"),
-            ("member-0-10.0.0.1-2", "member-0-10.0.0.1-2"),
-            ("member-0-a-2", "member-0-a-2"),
+            ("member-1-a-2", None),
+            ("member-0-a-22", None),
+            ("member-0-localhost-2", Some("member-0-localhost-2")),
+            ("member-0-10.0.0.1-2", Some("member-0-10.0.0.1-2")),
+            ("member-0-a-2", Some("member-0-a-2")),
         ] {
             let path = |name: &str| dir.join(format!("{name}.identity"));
             disk.create(&path(added), b"old", 3).unwrap();
-            assert_eq!(find_identity_record(&settings, &disk), Some(path(expected)));
+            assert_eq!(find_record(&settings, &disk), expected.map(path));
         }
+    }
+
+    #[test]
+    fn the_record_of_a_member_with_other_directories_does_not_stand_in() {
+        let settings = |host: &str, data_dir: &str| {
+            let members = format!("0,{host}:1,{host}:2,{host}:3,{host}:0,{host}:5");
+            (NodeSettings::default().with_members(members.parse().unwrap()))
+                .with_data_dir(data_dir)
+                .with_identity_dir("/etc")
+        };
+        let (mut disk, place) = (
+            MemoryDisk::default(),
+            record_place(&settings("a", "/a")).unwrap(),
+        );
+        let file = identity_files::record_proposing(&place, Identity::drawn(1));
+        disk.create_directory(Path::new("/etc")).unwrap();
+        disk.create(&place.path, file.as_bytes(), 0).unwrap();
+        for (host, data_dir, is_found) in
+            [("b", "/b", false), ("b", "/a/.", true), ("a", "/b", true)]
+        {
+            let found = find_record(&settings(host, data_dir), &disk);
+            assert_eq!(found.is_some(), is_found, "{host} {data_dir}");
+        }
+    }
+
+    #[test]
+    fn a_member_without_a_settings_file_keeps_its_record_beside_its_directories() {
+        let members = "0,a:1,a:2,a:3,a:0,a:5".parse().unwrap();
+        let settings = NodeSettings::default().with_members(members);
+        let place = record_place(&settings.with_data_dir("/data")).unwrap();
+        assert_eq!(place.path, Path::new("/data/member-0-a-2.identity"));
     }
 
     #[test]

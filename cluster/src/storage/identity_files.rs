@@ -14,10 +14,7 @@
 //! The generation rises whenever a member goes on with another archive directory, which reuses the
 //! recording ids of the former one. It tells the two apart if the former one returns (09 §19.4 A).
 
-use std::{
-    collections::VecDeque,
-    path::{Path, PathBuf},
-};
+use std::{collections::VecDeque, path::Path};
 
 use taranis_runtime::io::{BlockingOps, Completion, Disk, FileOps};
 
@@ -25,7 +22,7 @@ use super::{
     damage,
     error::StorageError,
     file_writer::{AsyncFile, FileWriter, Step, WriteFailed},
-    identity_record::IdentityRecord,
+    identity_record::{IdentityRecord, RecordPlace},
     whole_file,
 };
 use crate::consensus::{
@@ -136,9 +133,9 @@ impl IdentityFiles {
         })
     }
 
-    /// Also keeps a confirmed identity in the file at `path`. This function blocks.
-    pub(crate) fn record_in(&mut self, disk: &mut dyn Disk, path: PathBuf) {
-        self.record = Some(IdentityRecord::open(disk, path));
+    /// Also keeps a confirmed identity in the record at `place`. This function blocks.
+    pub(crate) fn record_in(&mut self, disk: &mut dyn Disk, place: RecordPlace) {
+        self.record = Some(IdentityRecord::open(disk, place));
     }
 
     pub(crate) fn past(&self) -> Past {
@@ -238,8 +235,8 @@ impl AsyncFile for IdentityFiles {
             work += writer.work(files, blocking_ops)?;
         }
         if let (Claim::Confirmed(_), Some(record)) = (self.claim, &mut self.record) {
-            let image = || Content::new(self.claim, None).encode().into_bytes();
-            work += record.work(image, files, blocking_ops);
+            let lines = || Content::new(self.claim, None).lines();
+            work += record.work(lines, files, blocking_ops);
             self.record.take_if(|it| it.is_done());
         }
         Ok(work)
@@ -263,8 +260,8 @@ pub(crate) fn stored_in(disk: &dyn Disk, directory: &Path) -> Option<Identity> {
 }
 
 /// Returns the content of a record that lets its node found the cluster `successor`, and no other.
-pub(crate) fn record_proposing(successor: Identity) -> String {
-    Content::new(Claim::Proposed(successor), None).encode()
+pub(crate) fn record_proposing(place: &RecordPlace, successor: Identity) -> String {
+    place.content(&Content::new(Claim::Proposed(successor), None).lines())
 }
 
 /// Replaces the file of a stopped node's directory. This function blocks.
@@ -337,6 +334,10 @@ impl Content {
     }
 
     fn encode(self) -> String {
+        damage::with_line(&self.lines())
+    }
+
+    fn lines(self) -> String {
         let (identity, state) = match self.claim {
             Claim::None => (0, "none"),
             Claim::Proposed(identity) => (identity.get(), "proposed"),
@@ -351,9 +352,7 @@ impl Content {
             0 => String::new(),
             generation => format!("generation={generation}\n"),
         };
-        damage::with_line(&format!(
-            "identity={identity:016x}\nstate={state}\nowner={owner}\n{generation}"
-        ))
+        format!("identity={identity:016x}\nstate={state}\nowner={owner}\n{generation}")
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {

@@ -6,8 +6,9 @@ pub(crate) mod damage;
 pub(crate) mod error;
 pub(crate) mod file_writer;
 pub(crate) mod identity_files;
-mod identity_record;
+pub(crate) mod identity_record;
 pub mod mark;
+pub(crate) mod member_ids;
 pub(crate) mod missing_data;
 pub(crate) mod node_state;
 #[cfg_attr(not(clippy), doc(hidden))]

@@ -10,12 +10,12 @@ use taranis_runtime::io::Disk;
 use crate::{
     consensus::{
         identity::Claim,
-        members::Member,
+        members::{Member, Members},
         roster::{Incarnation, Roster, Standing, Stored},
     },
     operator::error::{OperatorError, of_file},
     storage::{
-        identity_files,
+        identity_files, member_ids,
         missing_data::MissingData,
         node_state::{self, Format},
         roster_file,
@@ -41,6 +41,8 @@ pub(crate) enum Edit {
     ArchiveIdentity(Claim, Option<i32>),
     /// Lets the node go on without the data that it lacks.
     AcceptLoss,
+    /// Stores the ids of these static members with the data, or else forgets the stored ones.
+    MemberIds(Option<Members>),
 }
 
 /// Returns the write that makes `founder` the only voter of a new cluster.
@@ -71,7 +73,11 @@ pub(super) fn forcing(own: &Member, incarnation: Incarnation) -> Vec<Edit> {
 
 /// The writes that make a member static. The roster goes last, because a repeated command needs it
 /// for its checks, and a static node refuses to start while it exists.
-pub(super) const TO_STATIC: [Edit; 2] = [Edit::Format(Format::Static), Edit::RemoveRoster];
+pub(super) const TO_STATIC: [Edit; 3] = [
+    Edit::MemberIds(None),
+    Edit::Format(Format::Static),
+    Edit::RemoveRoster,
+];
 
 impl Edit {
     pub(crate) fn write(
@@ -83,6 +89,7 @@ impl Edit {
         match self {
             Self::Roster(stored) => Ok(stored.write(disk, dir)?),
             Self::AcceptLoss => Ok(MissingData::accept(disk, dir)?),
+            Self::MemberIds(members) => Ok(member_ids::write(disk, dir, members.as_ref())?),
             Self::RemoveRoster => {
                 let path = dir.join(roster_file::FILE_NAME);
                 disk.remove(&path).map_err(of_file(&path))

@@ -9,7 +9,7 @@ use std::{
 
 use taranis_archive::secret_rng::system_key;
 use taranis_runtime::{
-    io::{Disk as _, OsDisk, permissions::write_file},
+    io::{Disk as _, OsDisk},
     mem::dir_lock::{DirectoryLock, LOCK_FILE_NAME},
 };
 use taranis_transport::tools::stat::grouped;
@@ -22,7 +22,7 @@ use crate::{
         roster::{Incarnation, Roster, Standing, Stored},
     },
     module::membership::settings::Mode,
-    node::{NodeSettings, founding::find_identity_record},
+    node::{NodeSettings, founding::allow_successor},
     operator::{
         error::{OperatorError, of_file},
         plan::Plan,
@@ -30,7 +30,7 @@ use crate::{
     },
     storage::{
         identity_files::{self, IdentityFiles},
-        missing_data,
+        member_ids, missing_data,
         node_state::{self, Format},
         recording_log, roster_file,
     },
@@ -130,23 +130,7 @@ impl<'a> StoppedMember<'a> {
         let roster = Roster::founded(this.own.clone(), incarnation, this.members.others(id));
         let identity = roster.identity;
         this.write(&[founding(roster, incarnation)])?;
-        let Some(record) = find_identity_record(settings, &OsDisk).filter(|it| it.exists()) else {
-            return Ok(format!("member {id} founds cluster {identity}"));
-        };
-        // The other members show whether the former cluster is gone. A lone node cannot tell. The file is
-        // written in place, because it must keep its owner, and a torn one still prevents a founding.
-        let proposal = identity_files::record_proposing(identity);
-        if this.members.len() == 1 || write_file(&record, proposal).is_err() {
-            return Ok(format!(
-                "member {id} has been a member of a cluster, and waits for that one. To found a \
-                 new, empty cluster instead, delete {} before you start it",
-                record.display()
-            ));
-        }
-        Ok(format!(
-            "member {id} founds cluster {identity} in place of its former one, but only if all \
-             other members have lost that too"
-        ))
+        Ok(allow_successor(settings, this.members, identity))
     }
 
     /// Lets a member that lacks data elect a leader without that data, and returns a description. That
@@ -168,6 +152,25 @@ impl<'a> StoppedMember<'a> {
         Ok(format!(
             "member {id} goes on without the data that it lacks"
         ))
+    }
+
+    /// Lets a static member start on its data with the ids that `cluster.members` has now. Returns a
+    /// description.
+    ///
+    /// # Errors
+    /// [`OperatorError::Refused`] if the member has a roster, and [`OperatorError::File`] if its files
+    /// cannot be read or written.
+    pub fn accept_members(self) -> Result<String, OperatorError> {
+        let (id, dir) = (self.own.id, self.directories.cluster);
+        if Stored::read(&OsDisk, dir)?.is_some_and(|it| it.standing != Standing::Static) {
+            return Err(refused(format!(
+                "member {id} has a roster; expected static members. Change a roster with `taranis \
+                 cluster add` and `remove`"
+            )));
+        }
+        self.write(&[Edit::MemberIds(Some(self.members.clone()))])?;
+        let ids = member_ids::text_of(self.members);
+        Ok(format!("member {id} belongs to the members {ids}"))
     }
 
     /// Describes what [`Self::force`] would keep and lose, in several lines.
@@ -389,6 +392,7 @@ fn keep_owner(directory: &Path) -> Result<(), OperatorError> {
         LOCK_FILE_NAME,
         roster_file::FILE_NAME,
         identity_files::FILE_NAME,
+        member_ids::FILE_NAME,
         missing_data::FILE_NAME,
         node_state::FILE_NAME,
     ] {

@@ -14,7 +14,7 @@ use crate::{
         roster::Sender,
     },
     module::{context::ModuleContext, error::ModuleError, faults::Faults},
-    storage::{file_writer::AsyncFile as _, identity_files::IdentityFiles},
+    storage::{file_writer::AsyncFile as _, identity_files::IdentityFiles, member_ids},
 };
 
 /// The interval, while nothing changes, between introductions: the messages in which a member
@@ -60,14 +60,11 @@ enum Conflict {
 
 impl IdentityFilter {
     pub(crate) fn new(context: &ModuleContext, members: &Members) -> Self {
-        let mut ids = members.ids();
-        ids.sort_unstable();
-        let texts: Vec<String> = ids.iter().map(i32::to_string).collect();
         Self {
             own_id: context.member_id,
-            member_ids: texts.join(","),
+            member_ids: member_ids::text_of(members),
             cluster_dir: context.dir.clone(),
-            agreement: Agreement::new(context.member_id, &ids, CLAIM_TIMEOUT_NS),
+            agreement: Agreement::new(context.member_id, &members.ids(), CLAIM_TIMEOUT_NS),
             claim: Claim::None,
             of_roster: None,
             admitted: None,

@@ -81,6 +81,8 @@ pub struct NodeSettings {
     origins: Origins,
     /// The directory of the first settings file.
     pub(super) config_dir: Option<PathBuf>,
+    /// The directory that [`Self::with_data_dir`] was given.
+    pub(super) data_dir: Option<PathBuf>,
     /// Whether `AERON_THREADING_MODE` is `INVOKER`, which runs as `SHARED`.
     is_invoker: bool,
 }

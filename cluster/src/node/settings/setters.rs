@@ -64,12 +64,22 @@ impl NodeSettings {
         self
     }
 
-    /// Sets `archive.dir` and `cluster.dir` to the subdirectories `archive` and `cluster`.
+    /// Sets `archive.dir` and `cluster.dir` to the subdirectories `archive` and `cluster`. Without a
+    /// settings file or [`Self::with_identity_dir`], the member also records its cluster in this directory.
     #[must_use]
-    pub fn with_data_dir(self, directory: impl AsRef<Path>) -> Self {
+    pub fn with_data_dir(mut self, directory: impl AsRef<Path>) -> Self {
         let directory = directory.as_ref();
+        self.data_dir = Some(directory.to_owned());
         self.with_archive_dir(directory.join("archive"))
             .with_cluster_dir(directory.join("cluster"))
+    }
+
+    /// Sets `membership.identity_dir`. On another disk than the data, it lets the member notice that all
+    /// of its data is missing.
+    #[must_use]
+    pub fn with_identity_dir(mut self, directory: impl Into<PathBuf>) -> Self {
+        self.membership.identity_dir = Some(directory.into());
+        self
     }
 
     /// Sets `archive.dir`.
@@ -193,6 +203,7 @@ mod tests {
             .with_members(members.parse().unwrap())
             .with_member_id(3)
             .with_data_dir("/data")
+            .with_identity_dir("/ids")
             .with_aeron_dir("/shm")
             .with_threading_mode(ThreadingMode::OneCore)
             .with_term_length(Bytes(1 << 20))
@@ -203,6 +214,7 @@ mod tests {
             "cluster.member_id=3",
             "archive.dir=/data/archive",
             "cluster.dir=/data/cluster",
+            "membership.identity_dir=/ids",
             "driver.dir=/shm",
             "process.threading_mode=ONE_CORE",
             "driver.term_buffer_length=1m",

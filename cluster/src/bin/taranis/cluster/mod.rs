@@ -114,6 +114,8 @@ enum Sub {
     AcceptHistory(files::Files),
     /// Let a stopped member elect a leader without data that it lacks. Whatever no member has is lost.
     AcceptLoss(roster::Stopped),
+    /// Let a stopped static member start with other IDs in cluster.members than its data has.
+    AcceptMembers(roster::Stopped),
     /// Make a stopped survivor the only member of a new cluster, after the loss of a majority.
     /// Whatever its log lacks is lost.
     Force(roster::Force),
@@ -190,6 +192,7 @@ impl Cluster {
                 );
             }),
             Sub::AcceptLoss(node) => node.accept_loss(),
+            Sub::AcceptMembers(node) => node.accept_members(),
             Sub::Force(force) => force.run(),
             Sub::Static(node) => node.make_static(),
         }

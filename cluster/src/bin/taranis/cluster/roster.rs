@@ -73,6 +73,15 @@ impl Stopped {
         })
     }
 
+    pub(super) fn accept_members(&self) -> Result<ExitCode, NodeError> {
+        self.run(|settings| {
+            let done = StoppedMember::hold(settings)?.accept_members()?;
+            CLI.print(&format!("{done}\n"))?;
+            CLI.note("Do this on every member that has data before you start any.");
+            Ok(ExitCode::SUCCESS)
+        })
+    }
+
     pub(super) fn make_static(&self) -> Result<ExitCode, NodeError> {
         self.run(|settings| {
             let done = StoppedMember::hold(settings)?.make_static()?;

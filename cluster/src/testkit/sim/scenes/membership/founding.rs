@@ -4,7 +4,7 @@ use super::*;
 use crate::{
     consensus::roster::{Incarnation, Standing, Stored},
     module::monitoring::problem::{Area, Cause, Problem},
-    node::founding::identity_record,
+    node::founding::record_place,
     storage::identity_files,
     testkit::sim::roster::roster_file,
 };
@@ -102,7 +102,7 @@ fn the_record_keeps_an_isolated_founder_from_founding_however_it_is_started() {
     stage.kill(0);
     stage.wipe(0);
     stage.found(&[0]);
-    let record = identity_record(&stage.settings(0)).unwrap();
+    let record = record_place(&stage.settings(0)).unwrap().path;
     stage.write_file(0, &record, b"");
     stage.start(0);
     assert_founds_nothing(&mut stage);
@@ -120,7 +120,7 @@ fn members_that_have_all_lost_their_disks_found_a_cluster_only_once_the_named_fi
     stage.kill_each(ALL);
     ALL.into_iter().for_each(|at| stage.replace_disk(at));
     assert_founds_nothing(&mut stage);
-    let record = identity_record(&stage.settings(0)).unwrap();
+    let record = record_place(&stage.settings(0)).unwrap().path;
     assert!(messages.count(None, &format!("delete {}", record.display())) > 0);
     assert_eq!(messages.count(None, "founds a new cluster unless"), 1);
 
@@ -130,10 +130,22 @@ fn members_that_have_all_lost_their_disks_found_a_cluster_only_once_the_named_fi
     let new = stage.roster(0).unwrap().identity;
     assert_ne!(new, old);
     for at in ALL {
-        let record = identity_record(&stage.settings(at)).unwrap();
+        let record = record_place(&stage.settings(at)).unwrap().path;
         let text = String::from_utf8(stage.read_file(at, &record).unwrap()).unwrap();
         assert_contains(&text, &[&new.to_string()]);
     }
+}
+
+#[test]
+fn a_member_does_not_overwrite_the_record_of_another_host() {
+    let mut stage = grown(17, keep_record);
+    let own = record_place(&stage.settings(0)).unwrap().path;
+    let other = own.with_file_name(format!("member-0-other-{CONSENSUS_PORT}.identity"));
+    stage.remove_file(0, &own);
+    stage.write_file(0, &other, b"theirs");
+    stage.restart(0);
+    stage.until("it has its own", |it| it.read_file(0, &own).is_ok());
+    assert_eq!(stage.read_file(0, &other).unwrap(), b"theirs");
 }
 
 #[test]
@@ -143,9 +155,9 @@ fn an_init_lets_a_former_member_found_that_one_cluster_and_no_later_one() {
         stage.found(&ALL);
         let proposed = Stored::decode(&stage.read_file(0, &roster_file()).unwrap()).unwrap();
         let identity = proposed.roster().unwrap().identity;
-        let record = identity_record(&stage.settings(0)).unwrap();
-        let text = identity_files::record_proposing(identity);
-        stage.write_file(0, &record, text.as_bytes());
+        let place = record_place(&stage.settings(0)).unwrap();
+        let text = identity_files::record_proposing(&place, identity);
+        stage.write_file(0, &place.path, text.as_bytes());
         identity
     };
     let mut stage = grown(16, keep_record);

@@ -226,3 +226,18 @@ fn one_start_with_bootstrap_goes_on_without_the_data() {
     start_without(&mut stage, &ALL, ARCHIVE);
     stage.settle();
 }
+
+#[test]
+fn a_member_does_not_start_on_its_data_with_other_members() {
+    let mut stage = serving();
+    stage.kill(0);
+    let mut settings = stage.settings(0);
+    settings.cluster.context.members = Some(configs::members(1));
+    let started = stage.try_start(0, &settings, |builder| {
+        add_member(builder, &settings, Box::new(Idle))
+    });
+    let error = format!("{:?}", started.unwrap_err());
+    assert_contains(&error, &["0,1,2", "`taranis cluster accept-members`"]);
+    stage.start(0);
+    assert_has_everything(&mut stage);
+}
