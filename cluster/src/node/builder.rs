@@ -35,7 +35,7 @@ use super::{
     environment::{Environment, Network},
     error::NodeError,
     metrics::Component,
-    run::directory_watch::DirectoryWatch,
+    run::{data_watch::DataWatch, directory_watch::DirectoryWatch},
     security::Security,
     settings::{NodeSettings, ProcessRole, cluster::ModuleChoice},
     wakers::EarlyWakers,
@@ -87,6 +87,7 @@ pub struct NodeBuilder {
     pub(super) signals: Option<Signals>,
     /// The locks on the directories in use. They are held until the node has stopped.
     pub(super) locks: Vec<DirectoryLock>,
+    pub(super) data_watch: DataWatch,
     pub(super) claims: DriverClaims,
     pub(super) clean_stop: Option<CleanStop>,
     pub(super) make_scheduler: Option<super::run::SchedulerFactory>,
@@ -182,6 +183,7 @@ impl NodeBuilder {
             marks: Vec::new(),
             signals: None,
             locks: Vec::new(),
+            data_watch: DataWatch::default(),
             claims: DriverClaims::default(),
             clean_stop: None,
             make_scheduler: None,
@@ -264,6 +266,7 @@ impl NodeBuilder {
         let hold = self.send_hold.take();
         let (made, repair) = agents::archive(&settings.filled(), &mut self.environment, its, hold)?;
         self.repair = repair;
+        self.data_watch.add(&settings.archive.storage.dir);
         self.add_marked(made);
         Ok(())
     }
@@ -449,6 +452,7 @@ impl NodeBuilder {
         let made = agents::module(start, connected, files, access_control, links)?;
         self.add_marked(made);
         self.agents.extend(admin);
+        self.data_watch.add_member(&settings.cluster.context.dir);
         Ok(())
     }
 
@@ -477,6 +481,7 @@ impl NodeBuilder {
         )
         .map_err(ModuleError::from)?;
         let made = agents::backup(self.component_start(settings, before), connected, identity)?;
+        self.data_watch.add(&settings.cluster.context.dir);
         self.add_marked(made);
         Ok(())
     }

@@ -12,6 +12,7 @@ use super::{
     agents::Agents,
     application::{AgentThread, Placements, Watched},
     builder::NodeBuilder,
+    environment::Network,
     error::NodeError,
     invoked::{self, Invoked},
     run::Running,
@@ -149,7 +150,7 @@ impl NodeBuilder {
     /// [`NodeError::Settings`] if `process.data_path_core` is set, and the roles are only a part of the
     /// data path or mix it with agents that block.
     pub fn invoke(mut self, process: &Process, roles: &[&str]) -> Result<Invoked, NodeError> {
-        self.add_marks();
+        self.add_file_agents();
         let may_be_held_up = self.may_be_held_up();
         let mut mine = invoked::take(&mut self.agents, roles)?;
         self.placements.take_along(&mut mine, &mut self.agents);
@@ -182,12 +183,17 @@ impl NodeBuilder {
 
     /// Returns the agents, for a caller that runs them itself.
     pub(crate) fn into_agents(mut self) -> Agents {
-        self.add_marks();
+        self.add_file_agents();
         self.agents
     }
 
-    /// Adds the agent that writes heartbeats to mark files. Call it after adding all components.
-    pub(super) fn add_marks(&mut self) {
+    /// Adds the agents that write heartbeats to mark files, and that watch the stored files. Call it after
+    /// adding all components.
+    pub(super) fn add_file_agents(&mut self) {
+        let watch = std::mem::take(&mut self.data_watch);
+        if !watch.is_empty() && self.environment.network != Network::Simulated {
+            self.add("chores", Box::new(watch));
+        }
         let marks = std::mem::take(&mut self.marks);
         if !marks.is_empty() {
             self.add("marks", Box::new(MarkAgent::new(marks)));

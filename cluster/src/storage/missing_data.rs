@@ -71,8 +71,21 @@ impl MissingData {
     /// Lets a stopped member go on without whatever it lacks, until it has next followed or been a
     /// leader. This function blocks.
     pub(crate) fn accept(disk: &mut dyn Disk, directory: &Path) -> Result<(), StorageError> {
+        Self::replace(disk, directory, true)
+    }
+
+    /// Makes a member start next as one that lacks data. This function blocks.
+    pub(crate) fn report(disk: &mut dyn Disk, directory: &Path) -> Result<(), StorageError> {
+        Self::replace(disk, directory, false)
+    }
+
+    fn replace(
+        disk: &mut dyn Disk,
+        directory: &Path,
+        is_accepted: bool,
+    ) -> Result<(), StorageError> {
         let note = Note {
-            is_accepted: true,
+            is_accepted,
             ..Self::open(disk, directory)?.note.unwrap_or_default()
         };
         whole_file::replace(disk, directory, FILE_NAME, &note.encode())

@@ -72,7 +72,8 @@ impl Impaired {
         // An unfinished truncation explains only the loss of what it was to remove.
         let certain_end = recovered.doubtful_from.map_or(append, |it| it.min(append));
         let lost_bytes = above || kept.map_or(was_longer, |it| certain_end < it);
-        let is_impaired = entry.impaired || forgot_files || lost_bytes;
+        let is_impaired =
+            entry.impaired || forgot_files || lost_bytes || settings.missing_data.is_some();
         is_impaired.then_some(Self {
             term_history_above_log: above,
             doubtful_from: recovered.doubtful_from,

@@ -17,10 +17,13 @@ use taranis_transport::{cnc::CNC_FILE, driver::directory::FOLDERS};
 
 /// Why such a node stops. See [`needs_restart`](super::needs_restart).
 pub(in crate::node) const NEEDS_DIRECTORY: &str = "has lost its directory, and needs a restart";
-const INTERVAL_NS: i64 = 1_000_000_000;
+pub(super) const INTERVAL_NS: i64 = 1_000_000_000;
 
-/// The files that a driver needs under their names, with the device and the inode of each.
-pub(in crate::node) struct DriverFiles(Vec<(PathBuf, (u64, u64))>);
+/// The device and the inode of a file.
+pub(super) type FileId = (u64, u64);
+
+/// The files that a driver needs under their names.
+pub(in crate::node) struct DriverFiles(Vec<(PathBuf, FileId)>);
 
 impl DriverFiles {
     pub(in crate::node) fn of(directory: &Path) -> Self {
@@ -42,7 +45,7 @@ impl DriverFiles {
     }
 }
 
-fn identity_of(path: &Path) -> io::Result<(u64, u64)> {
+pub(super) fn identity_of(path: &Path) -> io::Result<FileId> {
     fs::metadata(path).map(|it| (it.dev(), it.ino()))
 }
 

@@ -1,6 +1,7 @@
 //! Running a node's agents on threads until the process is asked to stop, and then stopping them in
 //! dependency order.
 
+pub(super) mod data_watch;
 pub(super) mod directory_watch;
 
 use std::{
@@ -143,7 +144,7 @@ impl Running {
         may_be_held_up: bool,
     ) -> Result<Self, NodeError> {
         let process = &threading.process;
-        builder.add_marks();
+        builder.add_file_agents();
         let directory = builder.driver_directory.as_ref().map(|it| it.0.clone());
         let times = AgentTable::create(directory.as_deref());
         let mut heartbeats = Heartbeats::default();

@@ -1,0 +1,297 @@
+//! Stops a node whose stored files have lost their names, as after `rm`, or `mv` to another file system.
+//!
+//! Writes to such files still succeed, so the node would go on acknowledging data that no later start finds.
+
+use std::{
+    ffi::OsString,
+    fs, io,
+    os::unix::fs::MetadataExt as _,
+    path::{Path, PathBuf},
+};
+
+use taranis_archive::{catalog, segment::SegmentName};
+use taranis_runtime::{
+    agent::{Agent, AgentProfile, Fault, WorkStatus},
+    cycle::Cycle,
+    io::OsDisk,
+    mem::dir_lock::LOCK_FILE_NAME,
+    scheduler::Probe,
+};
+
+use super::directory_watch::{FileId, INTERVAL_NS, identity_of};
+use crate::storage::{missing_data::MissingData, node_state, recording_log, roster_file};
+
+/// The time after which a lost name is checked again. It may be in the middle of a rename, by the node or
+/// by an operator who leaves a link.
+const RECHECK_NS: i64 = 100_000_000;
+/// The files that must stay once they exist. The node itself may replace them.
+const PERMANENT: [&str; 4] = [
+    catalog::layout::FILE_NAME,
+    recording_log::layout::FILE_NAME,
+    node_state::FILE_NAME,
+    roster_file::FILE_NAME,
+];
+
+/// A segment file that this process has open.
+struct OpenSegment {
+    descriptor: OsString,
+    id: FileId,
+    name: String,
+}
+
+/// The files of an archive directory or a cluster directory.
+struct StoredFiles {
+    directory: PathBuf,
+    /// The lock file is never replaced, so it tells the directory from a copy.
+    lock: Option<FileId>,
+    /// Each of [`PERMANENT`], once it has been seen.
+    permanent: [Option<FileId>; PERMANENT.len()],
+    segments: Vec<OpenSegment>,
+}
+
+impl StoredFiles {
+    fn of(directory: &Path) -> Self {
+        let directory = std::path::absolute(directory).unwrap_or_else(|_| directory.to_owned());
+        let mut files = Self {
+            lock: identity_of(&directory.join(LOCK_FILE_NAME)).ok(),
+            directory,
+            permanent: Default::default(),
+            segments: Vec::new(),
+        };
+        files.find_new();
+        files
+    }
+
+    /// Returns a file whose name leads nowhere, or to a copy.
+    fn lost(&mut self) -> Option<PathBuf> {
+        self.find_new();
+        let permanent = PERMANENT.into_iter().zip(self.permanent);
+        let permanent = permanent.filter_map(|(name, id)| Some((name, id?)));
+        let segments = self.segments.iter().map(|it| (&*it.name, it.id));
+        let lock = self.lock.map(|id| (LOCK_FILE_NAME, id));
+        segments
+            .chain(permanent)
+            .chain(lock)
+            .find_map(|(name, id)| {
+                let path = self.directory.join(name);
+                let is_lost = match identity_of(&path) {
+                    Ok(found) if name == LOCK_FILE_NAME => found != id,
+                    Ok((device, _)) => device != id.0,
+                    // Any other error may pass, and says nothing about the name.
+                    Err(error) => [io::ErrorKind::NotFound, io::ErrorKind::NotADirectory]
+                        .contains(&error.kind()),
+                };
+                is_lost.then_some(path)
+            })
+    }
+
+    fn find_new(&mut self) {
+        for (name, id) in PERMANENT.into_iter().zip(&mut self.permanent) {
+            *id = id.or_else(|| identity_of(&self.directory.join(name)).ok());
+        }
+        // The catalog comes first. Only an archive has segments.
+        if self.permanent[0].is_some()
+            && let Ok(segments) = self.open_segments()
+        {
+            self.segments = segments;
+        }
+    }
+
+    /// Asks the kernel for the open segment files, so that the recorder has no part in the check.
+    fn open_segments(&self) -> io::Result<Vec<OpenSegment>> {
+        let directory = fs::canonicalize(&self.directory)?;
+        let segment_of = |entry: fs::DirEntry| {
+            let (descriptor, target) = (entry.file_name(), fs::read_link(entry.path()).ok()?);
+            let name = target.file_name()?.to_str()?.trim_end_matches(" (deleted)");
+            let is_segment = matches!(SegmentName::parse(name), Ok(Some(_)));
+            let before = self.segments.iter().find(|it| it.descriptor == descriptor);
+            let (name, id) = if is_segment && target.parent() == Some(&directory) {
+                (name, fs::metadata(entry.path()).ok()?)
+            } else if SegmentName::parse_deleted(name).is_some() {
+                // The archive renames a segment before it deletes it.
+                return None;
+            } else {
+                let (before, id) = (before?, fs::metadata(entry.path()).ok()?);
+                (before.id == (id.dev(), id.ino())).then_some((&*before.name, id))?
+            };
+            // The descriptor may have been closed and reused meanwhile.
+            (fs::read_link(entry.path()).ok()? == target).then(|| OpenSegment {
+                descriptor,
+                id: (id.dev(), id.ino()),
+                name: name.to_owned(),
+            })
+        };
+        let entries = fs::read_dir("/proc/self/fd")?;
+        Ok(entries.flatten().filter_map(segment_of).collect())
+    }
+}
+
+/// The agent that looks at a node's stored files once a second. It belongs on a thread that may block.
+#[derive(Default)]
+pub(in crate::node) struct DataWatch {
+    directories: Vec<StoredFiles>,
+    /// The cluster directory, if the node is a member.
+    member_dir: Option<PathBuf>,
+    /// The file that the previous check has found lost.
+    suspect: Option<PathBuf>,
+    due_ns: Option<i64>,
+}
+
+impl DataWatch {
+    /// Watches a directory that this process has locked, and whose files it has opened.
+    pub(in crate::node) fn add(&mut self, directory: &Path) {
+        self.directories.push(StoredFiles::of(directory));
+    }
+
+    /// Like [`Self::add`], for the cluster directory of a member.
+    pub(in crate::node) fn add_member(&mut self, directory: &Path) {
+        self.add(directory);
+        self.member_dir = self.directories.last().map(|it| it.directory.clone());
+    }
+
+    pub(in crate::node) const fn is_empty(&self) -> bool {
+        self.directories.is_empty()
+    }
+
+    /// Fails if two checks in a row find the same file lost.
+    fn check(&mut self) -> Result<(), Fault> {
+        let lost = self.directories.iter_mut().find_map(StoredFiles::lost);
+        let before = std::mem::replace(&mut self.suspect, lost.clone());
+        let Some(path) = lost.filter(|it| before.as_ref() == Some(it)) else {
+            return Ok(());
+        };
+        // A copy in the place of the files lacks the latest votes and entries, and must not be trusted. If
+        // there is none, the next start finds the loss by itself.
+        if let Some(directory) = &self.member_dir
+            && directory.join(node_state::FILE_NAME).exists()
+            && let Err(error) = MissingData::report(&mut OsDisk, directory)
+        {
+            tracing::warn!("{}", crate::module::ModuleError::from(error));
+        }
+        Err(Fault::stop(format!(
+            "{} has been deleted, moved or replaced while it was in use, so what is written to it would \
+             be lost. Check archive.dir and cluster.dir and their mounts, and start the node again. \
+             Always stop a node before you move its files",
+            path.display()
+        )))
+    }
+}
+
+impl Agent for DataWatch {
+    fn name(&self) -> &str {
+        "data-watch"
+    }
+
+    fn profile(&self) -> AgentProfile {
+        AgentProfile::ONLY_SERVES
+    }
+
+    fn has_work(&mut self, _: Probe) -> bool {
+        false
+    }
+
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
+        let now_ns = cycle.now.mono_ns;
+        let due_ns = match self.due_ns.filter(|it| now_ns < *it) {
+            Some(due_ns) => due_ns,
+            None => {
+                self.check()?;
+                now_ns + self.suspect.as_ref().map_or(INTERVAL_NS, |_| RECHECK_NS)
+            }
+        };
+        self.due_ns = Some(due_ns);
+        cycle.wake.at(due_ns);
+        Ok(WorkStatus::Worked(0))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::symlink;
+
+    use taranis_runtime::testing::FreshDir;
+
+    use super::*;
+
+    const SEGMENT: &str = "0-0.rec";
+    const NAMES: [&str; 4] = [LOCK_FILE_NAME, PERMANENT[0], node_state::FILE_NAME, SEGMENT];
+
+    fn fill(directory: &Path) {
+        fs::create_dir(directory).unwrap();
+        for name in NAMES {
+            fs::write(directory.join(name), "").unwrap();
+        }
+    }
+
+    /// Applies `change` to a member's directory with an open segment. It also gets a place on the same file
+    /// system, and one on another. Returns the error of the watch, and whether the member lacks data.
+    fn after(test: &str, change: impl FnOnce(&Path, &Path, &Path)) -> (Option<String>, bool) {
+        let (disk, other) = (FreshDir::on_disk(test), FreshDir::in_shm(test));
+        let (directory, mut watch) = (disk.join("data"), DataWatch::default());
+        fill(&directory);
+        let _open = fs::OpenOptions::new()
+            .read(true)
+            .open(directory.join(SEGMENT))
+            .unwrap();
+        watch.add_member(&directory);
+        change(&directory, &disk.join("near"), &other.join("far"));
+        watch.check().unwrap();
+        let error = watch.check().err().map(|it| it.to_string());
+        let missing = MissingData::open(&OsDisk, &directory).unwrap();
+        (error, missing.position().is_some())
+    }
+
+    #[track_caller]
+    fn assert_names(error: Option<String>, name: &str) {
+        let error = error.unwrap();
+        assert!(error.contains(&format!("/data/{name} has been")), "{error}");
+    }
+
+    #[test]
+    fn a_file_that_is_deleted_or_moved_away_is_named() {
+        for name in NAMES {
+            let deleted = after("watch-file", |dir, _, _| {
+                fs::remove_file(dir.join(name)).unwrap()
+            });
+            assert_names(deleted.0, name);
+            let moved = after("watch-file", |dir, near, _| {
+                fs::rename(dir.join(name), near).unwrap()
+            });
+            assert_names(moved.0, name);
+            let linked = after("watch-file", |dir, _, far| {
+                fs::write(far, "").unwrap();
+                fs::remove_file(dir.join(name)).unwrap();
+                symlink(far, dir.join(name)).unwrap();
+            });
+            assert_names(linked.0, name);
+        }
+    }
+
+    #[test]
+    fn a_copy_in_the_place_of_a_directory_stops_the_member_and_is_not_trusted() {
+        for (is_far, name) in [(true, SEGMENT), (false, LOCK_FILE_NAME)] {
+            let (error, lacks_data) = after("watch-copy", |dir, near, far| {
+                let copy = if is_far { far } else { near };
+                fill(copy);
+                fs::remove_dir_all(dir).unwrap();
+                symlink(copy, dir).unwrap();
+            });
+            assert_names(error, name);
+            assert!(lacks_data);
+        }
+    }
+
+    #[test]
+    fn a_linked_rename_and_the_changes_of_the_node_itself_stop_nothing() {
+        let unharmed = after("watch-own", |dir, near, _| {
+            fs::rename(dir, near).unwrap();
+            symlink(near, dir).unwrap();
+            let (new, deleted) = (dir.join("new"), dir.join("0-0.rec.del"));
+            fs::write(&new, "").unwrap();
+            fs::rename(new, dir.join(node_state::FILE_NAME)).unwrap();
+            fs::rename(dir.join(SEGMENT), &deleted).unwrap();
+            fs::remove_file(deleted).unwrap();
+        });
+        assert_eq!(unharmed, (None, false));
+    }
+}
