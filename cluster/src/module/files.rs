@@ -30,7 +30,7 @@ use crate::{
         identity_files::IdentityFiles,
         member_ids,
         missing_data::MissingData,
-        node_state::{self, CleanStop, Format, Levels, NodeState, PageCache},
+        node_state::{self, CleanStop, Format, Levels, NodeState, PageCache, copy::StateCopy},
         recording_log::{RecordingLog, copy, layout},
         roster_file::{self, RosterFile},
     },
@@ -44,6 +44,7 @@ use crate::{
 pub struct ModuleFiles {
     pub(crate) log: RecordingLog,
     state: NodeState,
+    state_copy: StateCopy,
     pub(super) snapshot_install: NoteFile,
     pub(super) store: Store,
     pub(super) checkpoints: CheckpointFile,
@@ -222,10 +223,14 @@ impl ModuleFiles {
         }
         roster_file::repair(disk, directory)
             .map_err(|error| failed(roster_file::FILE_NAME)(error.into()))?;
+        StateCopy::restore(disk, directory)
+            .map_err(|error| failed(node_state::FILE_NAME)(error.into()))?;
         let last_stop = CleanStop::take(disk, directory, archive_directory)
             .map_err(|error| failed("")(error.into()))?;
         let state = NodeState::open_as(format, disk, directory, levels, (cache, last_stop))
             .map_err(|error| failed(node_state::FILE_NAME)(error.into()))?;
+        let state_copy = StateCopy::open(disk, directory, &state)
+            .map_err(|error| failed(node_state::copy::FILE_NAME)(error.into()))?;
         // Fsync at every sync level: after a power failure, a term's data must not exist without
         // its TERM entry, nor an entry without the entries before it.
         let log = RecordingLog::open(disk, directory, Durability::OnDisk)
@@ -239,6 +244,7 @@ impl ModuleFiles {
         Ok(Self {
             log,
             state,
+            state_copy,
             snapshot_install,
             store,
             checkpoints: CheckpointFile::open(disk, directory),
@@ -276,6 +282,7 @@ impl ModuleFiles {
     fn for_each(&mut self, mut action: impl FnMut(&mut dyn AsyncFile)) {
         action(&mut self.log);
         action(&mut self.state);
+        action(&mut self.state_copy.writer);
         action(&mut self.identity);
         action(&mut self.snapshot_install.writer);
         action(&mut self.store);
@@ -312,15 +319,18 @@ impl ModuleFiles {
     /// Returns the next completed write of `node-state.dat` or `recording.log`: the ticket that
     /// identifies the election's request, and its outcome.
     pub(super) fn next_done(&mut self) -> Option<(Ticket, Outcome)> {
-        self.state.next_done().or_else(|| self.log.next_done())
+        let is_copied = self.state_copy.writer.is_idle();
+        (is_copied.then(|| self.state.next_done()).flatten()).or_else(|| self.log.next_done())
     }
 
     pub(super) fn propose(&mut self, ticket: Ticket, candidate_term: i64, at: (i64, i64)) {
         self.state.propose(ticket, candidate_term, at);
+        self.state_copy.follow(&self.state);
     }
 
     pub(super) fn write_entry(&mut self, ticket: Ticket, entry: NodeStateEntry) {
         self.state.write(ticket, entry);
+        self.state_copy.follow(&self.state);
     }
 
     pub(super) fn store_entry(&mut self, entry: NodeStateEntry) {

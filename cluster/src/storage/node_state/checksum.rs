@@ -1,7 +1,7 @@
 //! The checksum and the second copy of the entries in `node-state.dat` (08 §2.8).
 //!
-//! Both lie in the same sector as the entries, so a vote remains one atomic write. A copy elsewhere
-//! could not replace a lost sector, because Aeron or an older release may have voted since.
+//! Both lie in the same sector as the entries, so a vote remains one atomic write. The copy in
+//! another file cannot replace a lost sector, because Aeron or an older release may have voted since.
 
 use std::{io, ops::Range, path::Path};
 

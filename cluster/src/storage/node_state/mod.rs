@@ -18,6 +18,7 @@
 mod cache;
 mod checksum;
 mod clean_stop;
+pub(crate) mod copy;
 mod format;
 mod inspect;
 

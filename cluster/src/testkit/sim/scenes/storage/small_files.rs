@@ -25,3 +25,28 @@ fn members_whose_small_files_are_all_damaged_keep_their_logs() {
         });
     }
 }
+
+#[test]
+fn a_vote_outlasts_a_lost_write_of_either_file_that_stores_it() {
+    let path = data("cluster/node-state.dat");
+    let term_of = |stage: &Stage, member| {
+        let file = stage.read_file(member, &path).unwrap();
+        i64::from_le_bytes(*file[24..].first_chunk().unwrap())
+    };
+    let mut stage = Stage::with_settings(|it| it.archive.storage.file_sync_level = 1);
+    stage.start_all();
+    for lost in [&path, &data("cluster/node-state.dat.copy")] {
+        let leader = stage.settle();
+        let (voter, before) = ((leader + 1) % 3, term_of(&stage, leader));
+        let old = stage.read_file(voter, lost).unwrap();
+        stage.kill(leader);
+        stage.await_leader();
+        stage.kill(voter);
+        let voted = term_of(&stage, voter);
+        assert!(voted > before);
+        stage.write_file(voter, lost, &old);
+        stage.start(voter);
+        assert_eq!(term_of(&stage, voter), voted);
+        stage.start(leader);
+    }
+}
