@@ -345,6 +345,17 @@ impl Nodes {
         }
     }
 
+    /// Like [`Self::wipe`], and also deletes the node's record of its cluster, so that it is a new node.
+    pub(crate) fn make_new(&self, id: usize) {
+        self.wipe(id);
+        for entry in fs::read_dir(self.config(id).parent().unwrap()).unwrap() {
+            let entry = entry.unwrap();
+            if (entry.file_name().to_string_lossy()).starts_with(&format!("member-{id}-")) {
+                fs::remove_file(entry.path()).unwrap();
+            }
+        }
+    }
+
     /// Returns a node's archive directory.
     pub(crate) fn archive_dir(&self, id: usize) -> PathBuf {
         self.nodes[id].config.with_file_name(format!("archive{id}"))

@@ -39,6 +39,14 @@ fn await_line(nodes: &Nodes, id: usize, texts: &[&str]) {
     });
 }
 
+/// Runs a subcommand of `taranis cluster` with a stopped member's settings.
+fn run_stopped(nodes: &Nodes, id: usize, subcommand: &str) {
+    let mut command = nodes.command(id);
+    command.args(["cluster", subcommand, "--config"]);
+    let output = command.arg(nodes.config(id)).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+}
+
 fn members_line(config: &str) -> &str {
     let mut lines = config.lines();
     lines.find(|line| line.starts_with("members")).unwrap()
@@ -54,7 +62,7 @@ fn a_member_of_another_cluster_is_named_by_both_sides_and_a_wiped_one_joins() {
     // Turn one member into a stranger: wipe it and let it list only itself, so that it founds a
     // cluster of its own.
     nodes.kill(stranger);
-    nodes.wipe(stranger);
+    nodes.make_new(stranger);
     let config = fs::read_to_string(nodes.config(stranger)).unwrap();
     let line = members_line(&config);
     let all = line.split('"').nth(1).unwrap();
@@ -67,6 +75,9 @@ fn a_member_of_another_cluster_is_named_by_both_sides_and_a_wiped_one_joins() {
 
     nodes.kill(stranger);
     fs::write(nodes.config(stranger), &config).unwrap();
+    nodes.start_node(stranger);
+    assert!(nodes.await_end(stranger).contains("accept-members"));
+    run_stopped(&nodes, stranger, "accept-members");
     nodes.start_node(stranger);
     for id in 0..3 {
         await_line(&nodes, id, &[&ours, &theirs, "messages are dropped"]);
@@ -84,6 +95,25 @@ fn a_member_of_another_cluster_is_named_by_both_sides_and_a_wiped_one_joins() {
         nodes.has_settled(stranger).then_some(())
     });
     restart_all(&mut nodes);
+}
+
+#[test]
+fn a_member_exits_when_its_files_are_deleted_and_begins_anew_only_once_that_is_accepted() {
+    let mut nodes = Nodes::start("node-deleted", 1, &[]);
+    await_identity(&nodes, &[0]);
+    let archive = nodes.archive_dir(0);
+    fs::rename(&archive, archive.with_extension("aside")).unwrap();
+    let log = nodes.await_end(0);
+    let is_named =
+        |it: &str| it.contains(archive.to_str().unwrap()) && it.contains("deleted, moved");
+    assert!(log.lines().any(is_named), "{log}");
+
+    nodes.start_node(0);
+    await_line(&nodes, 0, &["`taranis cluster accept-loss`"]);
+    nodes.terminate(0);
+    run_stopped(&nodes, 0, "accept-loss");
+    nodes.start_node(0);
+    nodes.await_first_leader();
 }
 
 fn swap(one: &Path, other: &Path) {
@@ -131,7 +161,7 @@ fn a_backup_refuses_another_cluster_and_restores_the_identity_of_its_own() {
     backup.terminate();
 
     nodes.kill(0);
-    nodes.wipe(0);
+    nodes.make_new(0);
     nodes.start_node(0);
     let other = await_identity(&nodes, &[0]);
     backup.start_again();

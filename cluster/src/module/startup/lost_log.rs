@@ -8,21 +8,14 @@ use crate::{
         election::{NodeStateEntry, Outcome, Ticket},
         proposed::TermProposed,
         roster::Past,
-        term_history::TermHistory,
     },
     module::{error::ModuleError, faults::Faults, files::ModuleFiles},
-    storage::{
-        file_writer::AsyncFile as _,
-        missing_data::KeptLog,
-        recording_log::{TermMetadata, layout},
-    },
+    storage::{file_writer::AsyncFile as _, missing_data::KeptLog, recording_log::layout},
 };
 
 /// The request id for all writes here. One is enough, because nothing else writes to the files
 /// during this recovery.
 const TICKET: Ticket = Ticket(0);
-/// A recording id that matches no entry, so that no existing term entry is retained.
-const NO_RECORDING: i64 = -1;
 
 /// Resets a node to one without a log, which then recovers like any member that has lost data.
 ///
@@ -61,7 +54,7 @@ impl LogReset {
 
     /// Writes the `impaired` flag in `node-state.dat`, which marks the node as having lost data. It comes
     /// before the term history, so that it survives a crash midway.
-    fn forget(&mut self, files: &mut ModuleFiles) {
+    fn impair(&mut self, files: &mut ModuleFiles) {
         let before = files.node_state().map(|(_, entry)| entry);
         let entry = NodeStateEntry {
             impaired: true,
@@ -71,8 +64,6 @@ impl LogReset {
             truncation: None,
             ..before.unwrap_or(NodeStateEntry::ABSENT)
         };
-        // The snapshots' recordings were lost with the archive, which will reuse their ids.
-        files.log.forget_before(i64::MAX);
         let last_term = files.log.term_history().last_term();
         files.write_entry(TICKET, entry);
         files.propose(TICKET, last_term, (self.timestamp, 0));
@@ -85,26 +76,21 @@ impl LogReset {
         files: &mut ModuleFiles,
     ) -> Option<(TermProposed, NodeStateEntry)> {
         if self.entry.is_none() && files.missing.writer.is_idle() {
-            self.forget(files);
+            self.impair(files);
         }
         while let Some((_, outcome)) = files.next_done() {
-            match outcome {
-                Outcome::Proposed(proposed) => {
-                    self.proposed = Some(proposed);
-                    let none = TermHistory::default().planned();
-                    let stamp = TermMetadata {
-                        recording_id: NO_RECORDING,
-                        timestamp: self.timestamp,
-                    };
-                    files.log.replace(TICKET, none, stamp);
-                }
-                Outcome::LadderChecked(_) => {
-                    return self.proposed.zip(self.entry);
-                }
-                _ => {}
+            if let Outcome::Proposed(proposed) = outcome {
+                self.proposed = Some(proposed);
+                Self::forget(files);
             }
         }
-        None
+        self.proposed.zip(self.entry).filter(|_| files.is_idle())
+    }
+
+    /// Empties the recording log in one write. A part of its entries would be taken for all of them if the
+    /// archive returned after a crash.
+    fn forget(files: &mut ModuleFiles) {
+        files.log.set_entries(Vec::new());
     }
 }
 
@@ -151,7 +137,7 @@ pub(super) fn on_unnamed(
         let archive = archive_dir.display();
         tracing::info!(target: crate::NOTICE, "the archive in {archive} has this node's log again");
         files.identity.set_generation(kept.generation);
-        files.log.reinstate(kept.entries);
+        files.log.set_entries(kept.entries);
         return Search::Reinstated;
     }
     // After an operator has started a new log from a snapshot, the old log is unlisted.
@@ -240,7 +226,9 @@ mod tests {
             parts: (1..).zip([0, NO_SERVICE]).map(part).collect(),
         });
         assert_eq!(files.log.recordings_before(i64::MAX), [1, 2]);
-        LogReset::begin(&mut files, 0).forget(&mut files);
+        LogReset::begin(&mut files, 0);
+        LogReset::forget(&mut files);
+        assert_eq!(files.missing.kept_log().unwrap().entries.len(), 2);
         assert_eq!(files.log.recordings_before(i64::MAX), []);
         assert_eq!(files.log.snapshots(1), []);
     }

@@ -419,37 +419,45 @@ impl Starting {
                     recovering.step = Step::Stop(Request::default());
                 }
             }
-            (Step::Restore(restoring), _) => {
-                let by = (&self.aeron, now);
-                if let Some(restored) = restoring.poll(by, faults)? {
-                    let has_peers = self.members.len() > 1 || files.membership.is_some();
-                    let may_copy = || has_peers && self.repair.begin_without_state();
-                    let unusable = first_snapshot::check_beginning(
-                        files,
-                        recovering.log,
-                        restored.as_ref(),
-                        restoring,
-                        may_copy,
-                    )?;
-                    self.repair.on_unloadable(&unusable, &mut files.log);
-                    // Set the commit position counter now, because services appear ready as soon as
-                    // they have loaded the snapshot.
-                    if let (Some(restored), Some(log)) = (&restored, recovering.log) {
-                        let (archive_id, end) = (archive.archive_id(), log.stop_position);
-                        let mut log = LogRecording::stopped(archive_id, recording_id, end);
-                        let from = restored.set.at.log_position;
-                        let committed = Committed::from_leader(from, log.recorded());
-                        recovering.counters.propose_commit(committed);
-                    }
-                    if restored.is_some() && restoring.skips_services {
-                        self.single_read.set_loading(true);
-                    }
-                    recovering.restored = restored;
-                    recovering.step = Step::Services;
-                }
-            }
+            (Step::Restore(_), _) => self.load_snapshot(recovering, now, faults)?,
             (Step::Services, _) => {}
         }
+        Ok(())
+    }
+
+    /// Advances the load of the snapshot from which the node starts.
+    fn load_snapshot(
+        &mut self,
+        recovering: &mut Recovering,
+        now: Now,
+        faults: &mut Faults,
+    ) -> Result<(), ModuleError> {
+        let (Some(files), Step::Restore(restoring)) = (&mut self.files, &mut recovering.step)
+        else {
+            return Ok(());
+        };
+        let Some(restored) = restoring.poll((&self.aeron, now), faults)? else {
+            return Ok(());
+        };
+        let has_peers = self.members.len() > 1 || files.membership.is_some();
+        let may_copy = || has_peers && self.repair.begin_without_state();
+        let (log, loaded) = (recovering.log, restored.as_ref());
+        let unusable = first_snapshot::check_beginning(files, log, loaded, restoring, may_copy)?;
+        let recording_id = files.log.recording_id();
+        self.repair.on_unloadable(&unusable, &mut files.log);
+        // Set the commit position counter now, because services appear ready as soon as they have
+        // loaded the snapshot.
+        if let (Some(restored), Some(log)) = (loaded, log) {
+            let (archive_id, end) = (recovering.archive.archive_id(), log.stop_position);
+            let mut log = LogRecording::stopped(archive_id, recording_id, end);
+            let committed = Committed::from_leader(restored.set.at.log_position, log.recorded());
+            recovering.counters.propose_commit(committed);
+        }
+        if restored.is_some() && restoring.skips_services {
+            self.single_read.set_loading(true);
+        }
+        recovering.restored = restored;
+        recovering.step = Step::Services;
         Ok(())
     }
 

@@ -226,9 +226,9 @@ impl RecordingLog {
         &self.content.entries
     }
 
-    /// Replaces all entries with ones that this file has had before. The term history counts as written
+    /// Replaces all entries at once. The term history counts as written
     /// at once, so do not use it before the file is idle.
-    pub(crate) fn reinstate(&mut self, entries: Vec<Entry>) {
+    pub(crate) fn set_entries(&mut self, entries: Vec<Entry>) {
         self.content = content_from_entries(entries.into_iter());
         self.term_history = TermHistory::read(self.content.valid_terms().map(term_entry).collect());
         self.planned = self.term_history.planned();

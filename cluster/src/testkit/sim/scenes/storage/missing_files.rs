@@ -30,7 +30,7 @@ fn serving() -> Stage {
 }
 
 /// Removes files of a stopped member, and returns them.
-fn take(stage: &mut SimCluster, at: usize, selection: Selection) -> Files {
+fn take(stage: &mut SimCluster, at: usize, selection: impl Fn(&str) -> bool) -> Files {
     let names = ["archive", "cluster"].into_iter().flat_map(|directory| {
         let files = stage.list(at, directory).into_iter();
         files.map(move |it| format!("{directory}/{}", it.name))
@@ -45,7 +45,12 @@ fn take(stage: &mut SimCluster, at: usize, selection: Selection) -> Files {
 }
 
 /// Puts `files` in the place of the selected ones, and returns those.
-fn swap(stage: &mut SimCluster, at: usize, selection: Selection, files: Files) -> Files {
+fn swap(
+    stage: &mut SimCluster,
+    at: usize,
+    selection: impl Fn(&str) -> bool,
+    files: Files,
+) -> Files {
     let former = take(stage, at, selection);
     for (path, bytes) in files {
         stage.write_file(at, &path, &bytes);
@@ -167,22 +172,97 @@ fn one_member_recovers_without_a_directory_and_again_when_that_is_back() {
     }
 }
 
+/// Starts a member, and kills it at the `count`th change of the files that describe its log. Returns
+/// whether there were that many.
+fn kill_at_change(stage: &mut Stage, at: usize, count: usize) -> bool {
+    let names = [
+        "cluster/missing-data.dat",
+        "cluster/recording.log",
+        "cluster/recording.log.copy",
+        "cluster/cluster-identity.txt",
+        "archive/cluster-identity.txt",
+    ];
+    let read = |stage: &Stage| names.map(|it| stage.read_file(at, &data(it)).ok());
+    stage.start(at);
+    let (mut files, mut changes, until_ns) = (read(stage), 0, stage.now_ns() + 100 * MS);
+    while changes < count && stage.now_ns() < until_ns {
+        stage.run_for(MS / 50);
+        let now = read(stage);
+        changes += usize::from(now != files);
+        files = now;
+    }
+    stage.kill(at);
+    changes == count
+}
+
 #[test]
-fn a_kill_at_any_moment_of_either_start_loses_nothing() {
+fn a_kill_after_any_write_of_either_start_loses_nothing() {
     let mut stage = serving();
-    for steps in (0..12).map(|it| 10 + it * it * 4) {
+    for count in 1.. {
         stage.kill_each(ALL);
-        let taken = ALL.map(|at| take(&mut stage, at, ARCHIVE));
-        for (at, files) in taken.into_iter().enumerate() {
-            stage.start(at);
-            stage.cluster.kill(at, steps + at as u64 * 7);
+        let mut is_reached = false;
+        for at in ALL {
+            let files = take(&mut stage, at, ARCHIVE);
+            is_reached |= kill_at_change(&mut stage, at, count);
             swap(&mut stage, at, ARCHIVE, files);
-            stage.start(at);
-            stage.cluster.kill(at, steps + at as u64 * 11);
+            kill_at_change(&mut stage, at, at + 1);
         }
         stage.start_each(ALL);
         assert_has_everything(&mut stage);
+        if !is_reached {
+            return assert!(count > 3);
+        }
     }
+}
+
+/// Starts the cluster while the files whose names end in `suffix` are missing or empty on the `wrong`
+/// members. It may serve or not, and members may refuse to start.
+fn assert_survives(suffix: &str, wrong: &[usize], is_emptied: bool) {
+    let (mut stage, selection) = (serving(), |it: &str| it.ends_with(suffix));
+    stage.kill_each(ALL);
+    let taken = Vec::from_iter(
+        wrong
+            .iter()
+            .map(|at| (*at, take(&mut stage, *at, selection))),
+    );
+    for (at, files) in taken.iter().filter(|_| is_emptied) {
+        (files.iter()).for_each(|(path, _)| stage.write_file(*at, path, &[]));
+    }
+    for at in ALL {
+        let _ = stage.try_start_member(at);
+    }
+    stage.pass(SECOND_NS);
+    if let Some(leader) = stage.leader() {
+        assert_eq!(stage.count_of(leader), ANSWERED);
+    }
+    stage.kill_each(ALL);
+    for (at, files) in taken {
+        swap(&mut stage, at, selection, files);
+    }
+    stage.start_each(ALL);
+    assert_has_everything(&mut stage);
+}
+
+#[test]
+#[ignore = "long"]
+fn no_file_that_is_missing_or_empty_for_one_start_costs_any_data() {
+    let stage = serving();
+    let files = ["archive", "cluster"].into_iter().flat_map(|directory| {
+        let names = stage.list(0, directory).into_iter().map(|it| it.name);
+        names.map(move |name| format!("{directory}/{name}"))
+    });
+    let mut failed = Vec::new();
+    for suffix in files.chain([".rec", ".sum", "identity.txt"].map(str::to_owned)) {
+        for wrong in [&ALL[2..], &ALL[1..], &ALL] {
+            for is_emptied in [false, true] {
+                let case = || assert_survives(&suffix, wrong, is_emptied);
+                if std::panic::catch_unwind(case).is_err() {
+                    failed.push(format!("{suffix} of {wrong:?}, emptied: {is_emptied}"));
+                }
+            }
+        }
+    }
+    assert_eq!(failed, [""; 0]);
 }
 
 /// Does what `taranis cluster accept-loss` does, and restarts the member.
