@@ -5,13 +5,16 @@ use taranis_archive::client::ArchiveContext;
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
     cycle::Cycle,
+    io::Disk,
     log_limiter::LogLimiter,
 };
 use taranis_transport::client::Aeron;
 
 use super::{
     context::BackupContext,
+    continuity::Continuity,
     error::BackupError,
+    former::FormerCopies,
     identity::BackupIdentity,
     running::Backup,
     start::{Contexts, Starting},
@@ -146,6 +149,16 @@ impl ClusterBackup {
     pub(crate) fn with_known_members(mut self, known: super::KnownMembers) -> Self {
         if let Stage::Starting(starting) = &mut self.stage {
             starting.known = known;
+        }
+        self
+    }
+
+    /// Reads what earlier processes have stored about former copies and about another history.
+    pub(crate) fn with_past(mut self, disk: &dyn Disk) -> Self {
+        if let Stage::Starting(starting) = &mut self.stage {
+            let directory = &starting.contexts.module.dir;
+            starting.former = FormerCopies::open(disk, directory);
+            starting.continuity = Continuity::open(disk, directory);
         }
         self
     }

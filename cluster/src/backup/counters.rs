@@ -11,6 +11,9 @@ use crate::module::monitoring::counters::{Row, VERSION, poll_all};
 /// Aeron has no such counter.
 pub(crate) const BACKUP_LAG: i32 = 2_123;
 
+/// The type id of the counter that is 1 while the cluster has another history than the backup.
+pub(crate) const BACKUP_DIVERGED: i32 = 2_129;
+
 /// The values of the backup state counter (type id 208).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BackupState {
@@ -46,10 +49,11 @@ enum CounterKind {
     Errors,
     Snapshots,
     Lag,
+    Diverged,
 }
 
 /// The type id, label and initial value of each counter, in the order of [`CounterKind`].
-const LABELS: [Row; 6] = [
+const LABELS: [Row; 7] = [
     (type_id::BACKUP_STATE, "ClusterBackup State", 0),
     (
         type_id::BACKUP_LIVE_LOG_POSITION,
@@ -68,6 +72,7 @@ const LABELS: [Row; 6] = [
         0,
     ),
     (BACKUP_LAG, "ClusterBackup lag in bytes", 0),
+    (BACKUP_DIVERGED, "ClusterBackup has another history", 0),
 ];
 
 /// The backup's counters, while the requests to add them to the driver are pending.
@@ -99,13 +104,17 @@ impl Counters {
         self.set(CounterKind::State, state as i64);
     }
 
-    /// Publishes the position up to which the log has been copied.
+    /// Publishes the position up to which a member could restore the log from the files.
     pub(super) fn set_position(&self, log_position: i64) {
         self.set(CounterKind::Position, log_position);
     }
 
     pub(super) fn set_lag(&self, bytes: i64) {
         self.set(CounterKind::Lag, bytes);
+    }
+
+    pub(super) fn set_diverged(&self, is_diverged: bool) {
+        self.set(CounterKind::Diverged, is_diverged.into());
     }
 
     /// Publishes the time of the next backup query, in epoch milliseconds.

@@ -90,16 +90,32 @@ pub enum BackupError {
         /// The latest leadership term id in the backup.
         copied: i64,
     },
+    /// A member has committed less than this node has already copied.
+    #[error(
+        "member {member_id} has committed up to position {committed}, and this node has copied up \
+         to {copied}: the member is behind. It may still be catching up"
+    )]
+    #[non_exhaustive]
+    Shorter {
+        /// The id of the member.
+        member_id: i32,
+        /// The member's commit position.
+        committed: i64,
+        /// The end position of the copy.
+        copied: i64,
+    },
     /// The cluster's log has diverged from the copy, because the cluster was restarted from older
     /// data.
     #[error(
-        "the log of member {member_id} does not continue the copy that ends at position \
-         {log_position}: the backup restarts from the cluster's latest snapshot"
+        "the log of member {member_id} does not continue the copy: it has another history before \
+         position {log_position}. The backup keeps its copy, which may be the only one of what the \
+         cluster has lost, and adds nothing. Restore the cluster from it, or move this node's \
+         cluster and archive directories aside to begin a new backup"
     )]
     OtherLog {
         /// The id of the source member.
         member_id: i32,
-        /// The end position of the copy.
+        /// A position before which the logs differ.
         log_position: i64,
     },
     /// A member belongs to another cluster than the one that was copied.

@@ -50,16 +50,38 @@ pub(super) struct Live {
 }
 
 /// The local state from which a live copy starts.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub(super) struct LocalState {
     /// The id of the local log recording to extend, if there is one.
     pub(super) recording_id: Option<i64>,
-    /// The id and base position of the last term in the local recording log.
-    pub(super) last_term: Option<(i64, i64)>,
-    /// The log position of a copied snapshot that is not in the recording log yet.
+    /// The last term that is known to begin in that recording.
+    pub(super) last_term: Option<TermEvent>,
+    /// The position of an event, before which the recording log lists all terms.
+    pub(super) listed_position: i64,
+    /// The terms after it that have been found, and are not listed yet.
+    pub(super) unlisted: Vec<TermEvent>,
+    /// Whether an earlier comparison has found another history.
+    pub(super) is_diverged: bool,
+    /// The log position of a copied snapshot, with which a new recording may begin.
     pub(super) snapshot: Option<i64>,
     /// The session id of the new replay stream.
     pub(super) session_id: i32,
+}
+
+impl LocalState {
+    pub(super) fn on_term(&mut self, event: TermEvent) {
+        if self.last_term.is_none_or(|last| last.term < event.term) {
+            self.last_term = Some(event);
+            self.unlisted.push(event);
+        }
+    }
+
+    /// Returns whether a log can continue the copy, which ends at `end`, if it is in this term there or
+    /// later.
+    fn fits(&self, theirs: TermEvent, end: i64) -> bool {
+        (self.last_term)
+            .is_none_or(|own| own == theirs || own.term < theirs.term && theirs.base >= end)
+    }
 }
 
 /// The clients, settings and current time that a copy needs in each step.
@@ -213,6 +235,19 @@ impl Live {
             .flatten()
     }
 
+    /// Removes and returns the terms that have been found in what the recording had before.
+    pub(super) fn take_unlisted(&mut self) -> Vec<TermEvent> {
+        mem::take(&mut self.wanted.unlisted)
+    }
+
+    /// Advances a request to the source's archive, and returns whether that has answered.
+    pub(super) fn has_answered(&mut self, request: &mut Request) -> Result<bool, BackupError> {
+        let (Step::Follow(theirs, _), id) = (&mut self.step, self.source.log_recording_id) else {
+            return Ok(false);
+        };
+        Ok((theirs.ask(request, |session| session.start_position(id))?).is_some())
+    }
+
     fn stream(&self) -> Option<&Stream> {
         match &self.step {
             Step::Record(_, stream) | Step::Follow(_, stream) => Some(stream),
@@ -252,7 +287,7 @@ impl Live {
         Ok(0)
     }
 
-    fn advance(&self, step: Step, ctx: &mut CopyContext<'_>) -> Result<Step, BackupError> {
+    fn advance(&mut self, step: Step, ctx: &mut CopyContext<'_>) -> Result<Step, BackupError> {
         Ok(match step {
             Step::Connect(mut connect) => match connect.poll(ctx.aeron, ctx.now)? {
                 Some(session) => {
@@ -364,8 +399,10 @@ impl Live {
         own: Option<RecordingInfo>,
         ctx: &CopyContext<'_>,
     ) -> Result<Step, BackupError> {
-        let goes_on = own.is_none_or(|own| self.continues_from(own.stop_position));
-        let (recording_id, from) = self.begin_at(log_start, own, goes_on, ctx.contexts)?;
+        let (recording_id, from) = match own {
+            Some(own) => (Some(own.recording_id), own.stop_position),
+            None => (None, self.new_start(log_start, ctx.contexts)?),
+        };
         let tag = ctx.aeron.next_correlation_id();
         let mut channel = ChannelUri::parse(&ctx.contexts.backup.catchup_channel)?;
         channel.put(keys::ENDPOINT, &ctx.contexts.catchup_endpoint())?;
@@ -381,36 +418,47 @@ impl Live {
             from,
             tag,
         };
-        let extended =
-            own.filter(|it| recording_id.is_some() && it.stop_position > it.start_position);
-        let seam =
-            extended.map(|own| Box::new(Seam::new(own, log_start, channel, ctx.now.mono_ns)));
+        let seam = own.map(|own| Seam::new(own, &self.source, log_start, channel, ctx.now.mono_ns));
+        let seam = seam.map(Box::new);
         Ok(Step::Subscribe(theirs, begin, pending, seam))
     }
 
-    /// Lets the stream extend the local recording, unless the member has another history.
+    /// Lets the stream extend the local recording if the member's log continues that. If the member has
+    /// purged its end, the stream goes to a new recording.
     fn compare(
-        &self,
+        &mut self,
         mut theirs: Box<ArchiveLink>,
         mut stream: Box<Stream>,
         mut seam: Box<Seam>,
         ctx: &mut CopyContext<'_>,
     ) -> Result<Step, BackupError> {
         self.poll_source(&mut theirs)?;
-        match seam.poll(&self.source, &mut theirs, ctx)? {
+        let (member_id, end) = (self.source.member.id, seam.own.stop_position);
+        let other_log = |log_position| BackupError::OtherLog {
+            member_id,
+            log_position,
+        };
+        match seam.poll(&self.source, &mut self.wanted, &mut theirs, ctx)? {
             Verdict::Pending(work) => return Ok(Step::Compare(theirs, stream, seam, work)),
             Verdict::Equal => {}
-            Verdict::NotChecked(why) => {
+            Verdict::Different(log_position) => return Err(other_log(log_position)),
+            Verdict::Behind(committed) => {
+                return Err(BackupError::Shorter {
+                    member_id,
+                    committed,
+                    copied: end,
+                });
+            }
+            Verdict::NotChecked(_) if !self.may_continue(end) => return Err(other_log(end)),
+            Verdict::NotChecked(why) if end >= seam.log_start => {
                 tracing::warn!(
                     "only the terms show that the member's log continues the copy: {why}"
                 );
             }
-            Verdict::Different => {
-                let (recording_id, from) =
-                    self.begin_at(seam.log_start, Some(seam.own), false, ctx.contexts)?;
+            Verdict::NotChecked(_) => {
                 let begin = Begin {
-                    recording_id,
-                    from,
+                    recording_id: None,
+                    from: self.new_start(seam.log_start, ctx.contexts)?,
                     ..stream.begin
                 };
                 stream = Stream::new(begin, stream.subscription, ctx);
@@ -419,32 +467,12 @@ impl Live {
         Ok(Step::Record(theirs, stream))
     }
 
-    /// Returns the recording to extend, if any, and the position to copy from.
-    ///
-    /// The local recording is extended if the member's log continues it. A new recording needs a
-    /// snapshot to start from, unless it starts at position 0.
-    fn begin_at(
-        &self,
-        log_start: i64,
-        own: Option<RecordingInfo>,
-        goes_on: bool,
-        contexts: &Contexts,
-    ) -> Result<(Option<i64>, i64), BackupError> {
-        if let Some(own) = own.filter(|own| goes_on && own.stop_position >= log_start) {
-            return Ok((Some(own.recording_id), own.stop_position));
-        }
-        match self
-            .wanted
-            .snapshot
-            .filter(|position| *position >= log_start)
-        {
-            Some(snapshot) if contexts.begins_at_snapshot() => Ok((None, snapshot)),
-            Some(_) => Ok((None, log_start)),
-            None if own.is_none() && log_start == 0 => Ok((None, 0)),
-            None if !goes_on => Err(BackupError::OtherLog {
-                member_id: self.source.member.id,
-                log_position: own.map_or(-1, |own| own.stop_position),
-            }),
+    /// Returns the position at which a new recording starts. It needs a snapshot, unless that is 0.
+    fn new_start(&self, log_start: i64, contexts: &Contexts) -> Result<i64, BackupError> {
+        match self.wanted.snapshot.filter(|it| *it >= log_start) {
+            Some(snapshot) if contexts.begins_at_snapshot() => Ok(snapshot),
+            Some(_) => Ok(log_start),
+            None if log_start == 0 => Ok(0),
             None => Err(BackupError::Purged {
                 member_id: self.source.member.id,
                 log_start,
@@ -452,18 +480,14 @@ impl Live {
         }
     }
 
-    /// Returns whether the member's terms allow that its log contains everything copied up to
-    /// `log_position`. A [`Seam`] then checks that it does.
-    ///
-    /// They do if the member's last term matches the last local term, or begins at or after that
-    /// position. If this node crashed before adding a term to its recording log, it cannot make
-    /// that comparison, and copies the log again.
-    fn continues_from(&self, log_position: i64) -> bool {
+    /// Returns whether neither an earlier comparison nor the member's terms rule out that its log
+    /// continues the copy, which ends at `end`.
+    fn may_continue(&self, end: i64) -> bool {
         let (term, base) = self.source.last_term;
-        match self.wanted.last_term {
-            Some((copied, copied_base)) if copied == term => copied_base == base,
-            _ => base >= log_position,
-        }
+        let of_snapshot = self.source.snapshot.filter(|(position, _)| *position > end);
+        !self.wanted.is_diverged
+            && self.wanted.fits(TermEvent { term, base }, end)
+            && of_snapshot.is_none_or(|(_, term)| self.wanted.fits(term, end))
     }
 
     /// Starts the local recording and then the member's replay. Returns whether the stream is being

@@ -7,6 +7,7 @@ use taranis_runtime::{clock::Now, cycle::Cycle, retry_backoff::RetryBackoff};
 use taranis_transport::client::Aeron;
 
 use super::{
+    continuity::Continuity,
     counters::{BackupState, Counters},
     error::BackupError,
     identity::BackupIdentity,
@@ -17,22 +18,19 @@ use super::{
     schedule::{NS_PER_MS, QuerySchedule},
     sources::{QueryContext, Sources},
     start::{Contexts, Starting},
+    stored::StoredCopy,
     watch::{Doubt, Watch},
 };
 use crate::{
     archive_ops::{
-        link::ArchiveLink,
+        link::{ArchiveLink, Request},
         offer::Offer,
-        retention::{Purged, Retention},
         snapshot_fetch::Copies,
-        store::{Lease, Store},
+        store::Lease,
     },
-    consensus::{election::Ticket, term_history::Change},
+    consensus::term_history::TermEvent,
     module::ModuleError,
-    storage::{
-        file_writer::AsyncFile as _,
-        recording_log::{RecordingLog, TermMetadata},
-    },
+    storage::file_writer::AsyncFile as _,
 };
 
 /// The polling interval while an operation is pending. `SLOW_TICK_NS` applies while the node only
@@ -41,8 +39,18 @@ const SOON_NS: i64 = 1_000_000;
 const SLOW_TICK_NS: i64 = 10_000_000;
 /// The ratio of the maximum backoff to the first.
 const FIRST_PAUSE: i64 = 30;
-/// The completion id (ticket) for recording log writes whose completion nothing waits for.
-const UNUSED_TICKET: Ticket = Ticket(0);
+
+/// Lends a backup's clients, settings and time, and leaves its other fields free.
+macro_rules! context {
+    ($backup:ident) => {
+        &mut CopyContext {
+            aeron: &$backup.aeron,
+            archive: &mut $backup.archive,
+            contexts: &$backup.contexts,
+            now: $backup.now,
+        }
+    };
+}
 
 /// A backup node that has finished starting.
 pub(super) struct Backup {
@@ -51,7 +59,10 @@ pub(super) struct Backup {
     archive: Box<ArchiveLink>,
     counters: Counters,
     sources: Sources,
-    log: Box<RecordingLog>,
+    stored: StoredCopy,
+    continuity: Continuity,
+    /// The position up to which the files restore the log, once a member has continued it.
+    restorable: Option<i64>,
     identity: BackupIdentity,
     step: Step,
     live: Option<Live>,
@@ -64,12 +75,9 @@ pub(super) struct Backup {
     /// A fully copied snapshot that is not in the recording log yet. It is added there when the
     /// copy of the log reaches its position.
     copied: Option<Offer>,
-    /// Whether the cluster's log has diverged from the copy. If so, the cluster's snapshot is
-    /// copied whatever its position.
-    is_other_log: bool,
+    /// Whether a snapshot is on offer that waits for the comparison of the logs.
+    has_put_off_snapshot: bool,
     output: OutputHistory,
-    store: Store,
-    retention: Retention,
     backoff: RetryBackoff,
     now: Now,
     faults: Vec<BackupError>,
@@ -79,6 +87,9 @@ pub(super) struct Backup {
 enum Step {
     /// Querying members for their snapshot and log.
     Query,
+    /// Checking that the source of the log still runs, before the offered snapshot is copied. The
+    /// members may have restarted with another history. Holds when the check began.
+    Confirm(Box<(Source, Offer)>, Request, i64),
     /// Copying a snapshot.
     Retrieve(Box<Retrieval>),
     /// Setting up the live copy of the log.
@@ -97,18 +108,22 @@ impl Backup {
         archive: Box<ArchiveLink>,
         counters: Counters,
         mut sources: Sources,
-        log: Box<RecordingLog>,
+        stored: StoredCopy,
         now: Now,
     ) -> Self {
-        sources.seeks_seed = log.snapshot().is_none() && !starting.contexts.begins_at_snapshot();
+        sources.seeks_seed =
+            stored.log().snapshot().is_none() && !starting.contexts.begins_at_snapshot();
         let longest_ns = starting.contexts.backup.cool_down_interval.0;
+        let continuity = Continuity::new(&starting.contexts.module.dir);
         Self {
             aeron: starting.aeron.clone(),
             contexts: starting.contexts.clone(),
             archive,
             counters,
             sources,
-            log,
+            stored,
+            continuity: mem::replace(&mut starting.continuity, continuity),
+            restorable: None,
             identity: mem::take(&mut starting.identity),
             step: Step::Query,
             live: None,
@@ -117,10 +132,8 @@ impl Backup {
             live_lease: None,
             copies: Copies::default(),
             copied: None,
-            is_other_log: false,
+            has_put_off_snapshot: false,
             output: OutputHistory::default(),
-            store: mem::take(&mut starting.store),
-            retention: Retention::new(),
             backoff: RetryBackoff::forgiving(longest_ns / FIRST_PAUSE, longest_ns),
             now,
             faults: Vec::new(),
@@ -154,7 +167,8 @@ impl Backup {
             Ok(step) => self.step = step,
             Err(error) => self.fail(error)?,
         }
-        self.tidy();
+        self.stored.tidy(context!(self), &mut self.faults);
+        self.counters.set_diverged(self.continuity.is_diverged());
         self.counters.set_state(self.state());
         let timeout_ns = self.contexts.backup.progress_timeout.0;
         (self.counters).set_lag(self.watch.lag(timeout_ns, self.now.mono_ns));
@@ -175,32 +189,35 @@ impl Backup {
         self.archive.close();
         self.counters.set_state(BackupState::Closed);
         self.write(cycle)?;
-        let are_lists_stored = self.store.is_idle() && self.sources.known.is_idle();
-        Ok(self.log.is_idle() && self.identity.is_idle() && are_lists_stored)
+        let are_notes_stored = self.continuity.is_idle() && self.sources.known.is_idle();
+        Ok(self.stored.is_idle() && self.identity.is_idle() && are_notes_stored)
     }
 
     fn write(&mut self, cycle: &mut Cycle<'_>) -> Result<(), BackupError> {
-        let known = &mut self.sources.known;
+        let (known, files, chores) = (
+            &mut self.sources.known,
+            &mut *cycle.files,
+            &mut *cycle.chores,
+        );
         for completion in cycle.mail.take_completions() {
-            if let Some(completion) = self.log.take(completion, cycle.files, cycle.chores)
-                && let Some(completion) = self.store.take(completion, cycle.files, cycle.chores)
-                && let Some(completion) = known.take(completion, cycle.files, cycle.chores)
+            if let Some(completion) = self.stored.take(completion, files, chores)
+                && let Some(completion) = self.continuity.take(completion, files, chores)
+                && let Some(completion) = known.take(completion, files, chores)
             {
-                self.identity.take(completion, cycle.files, cycle.chores);
+                self.identity.take(completion, files, chores);
             }
         }
-        known.work(cycle.files, cycle.chores)?;
-        self.identity.work(cycle.files, cycle.chores)?;
-        self.store.work(cycle.files, cycle.chores)?;
-        self.log.work(cycle.files, cycle.chores)?;
-        while self.log.next_done().is_some() {}
+        known.work(files, chores)?;
+        self.identity.work(files, chores)?;
+        self.continuity.work(files, chores)?;
+        self.stored.work(files, chores)?;
         Ok(())
     }
 
     /// Returns the value for the state counter.
     fn state(&self) -> BackupState {
         match &self.step {
-            Step::Query => BackupState::Query,
+            Step::Query | Step::Confirm(..) => BackupState::Query,
             Step::Retrieve(_) => BackupState::SnapshotRetrieve,
             Step::Begin => self
                 .live
@@ -213,9 +230,8 @@ impl Backup {
     }
 
     fn schedule_wake(&self, cycle: &mut Cycle<'_>) {
-        let is_busy = self.retention.is_busy() || self.store.is_busy() || !self.log.is_idle();
         let pause_ns = match self.step {
-            Step::Rest | Step::Pause if !is_busy => SLOW_TICK_NS,
+            Step::Rest | Step::Pause if !self.stored.is_busy() => SLOW_TICK_NS,
             _ => SOON_NS,
         };
         cycle.wake.at(self.now.mono_ns.saturating_add(pause_ns));
@@ -227,11 +243,25 @@ impl Backup {
         if error.ends_node() {
             return Err(error);
         }
-        self.is_other_log |= matches!(error, BackupError::OtherLog { .. });
         self.sources.seeks_seed &= !matches!(
             error,
             BackupError::Purged { .. } | BackupError::Answer { .. }
         );
+        match error {
+            BackupError::OtherLog { .. } => {
+                self.continuity.on_other_history(&error.to_string());
+                (self.restorable, self.copied, self.copies) = (None, None, Copies::default());
+            }
+            // Another member may still have that part of the log.
+            BackupError::Purged { member_id, .. }
+                if self.has_copy() && self.continuity.on_purged(member_id) =>
+            {
+                self.sources.next_member();
+                self.step = Step::Query;
+                return Ok(());
+            }
+            _ => {}
+        }
         self.faults.push(error);
         if !self.copies.take_interruption() {
             self.sources.next_member();
@@ -246,6 +276,9 @@ impl Backup {
 
     fn advance(&mut self, step: Step, cycle: &mut Cycle<'_>) -> Result<Step, BackupError> {
         let now_ns = self.now.mono_ns;
+        if matches!(step, Step::Retrieve(_) | Step::Name(..) | Step::Rest) {
+            self.survey();
+        }
         Ok(match step {
             Step::Pause if !self.backoff.is_due(now_ns) => Step::Pause,
             Step::Pause => Step::Query,
@@ -253,14 +286,18 @@ impl Backup {
                 Some(answer) => {
                     let endpoint = self.sources.endpoint();
                     self.watch.on_report(answer.report, now_ns);
-                    let response =
-                        read(answer.info).map_err(|why| BackupError::Answer { endpoint, why })?;
+                    let response = read(answer.info, answer.committed)
+                        .map_err(|why| BackupError::Answer { endpoint, why })?;
                     self.choose(response, cycle)?
                 }
                 None => Step::Query,
             },
+            Step::Confirm(offered, request, since_ns) => {
+                self.confirm(offered, request, since_ns)?
+            }
             Step::Retrieve(mut retrieval) => {
-                if self.retrieve(&mut retrieval)? {
+                let (store, output) = (self.stored.store(), &mut self.output);
+                if retrieval.poll(&mut self.copies, store, context!(self), output)? {
                     self.copied = Some(retrieval.offer);
                     self.begin_log(retrieval.source, cycle)?
                 } else {
@@ -271,19 +308,16 @@ impl Backup {
                 self.watch.on_following(now_ns);
                 Step::Name(-1, now_ns)
             }
-            Step::Name(..)
-                if self.copied.is_none() && self.is_live_log_listed() && self.log.is_idle() =>
-            {
+            Step::Name(..) if self.is_listed() && self.has_put_off_snapshot => Step::Query,
+            Step::Name(..) if self.is_listed() && self.copied.is_none() => {
                 if mem::take(&mut self.sources.seeks_seed) {
                     return Ok(Step::Query);
                 }
                 let interval_ns = self.contexts.backup.interval.0;
                 self.schedule.begin(interval_ns, &self.counters, self.now);
-                // A restart may have come between a snapshot and its purge.
-                if self.retention.is_idle() {
-                    self.begin_purge();
-                }
-                // The survey has paused since the query.
+                let ctx = context!(self);
+                self.stored.resume_purge(ctx);
+                // The survey has begun again since the query.
                 self.watch.on_source_heard(now_ns);
                 Step::Rest
             }
@@ -299,30 +333,34 @@ impl Backup {
             aeron: &self.aeron,
             contexts: &self.contexts,
             identity: &mut self.identity,
-            recorded: self.watch.recorded(),
+            recorded: self.restorable,
             now_ns: self.now.mono_ns,
         };
         poll(&mut self.sources, &mut ctx)
     }
 
-    /// Surveys the members, and abandons the live copy if its source no longer supplies their log.
-    fn watch_source(&mut self) -> Result<Step, BackupError> {
+    /// Asks one member after the other how far it has come, which also tells them that this node runs.
+    fn survey(&mut self) {
         let (surveyed, now_ns) = (self.query(Sources::survey), self.now.mono_ns);
-        let Some(member_id) = self.live.as_ref().map(|it| it.source.member.id) else {
-            return Ok(Step::Query);
-        };
-        let watch = &mut self.watch;
         match surveyed {
             Ok(Some(answer)) => {
-                if answer.info.member_id == Some(member_id) {
-                    watch.on_source_heard(now_ns);
+                if answer.info.member_id == self.live.as_ref().map(|it| it.source.member.id) {
+                    self.watch.on_source_heard(now_ns);
                 }
-                watch.on_report(answer.report, now_ns);
+                self.watch.on_report(answer.report, now_ns);
             }
             Ok(None) => {}
             // The copy of the log does not depend on this query, so it goes on after an error.
             Err(error) => self.faults.push(error),
         }
+    }
+
+    /// Abandons the live copy if its source no longer supplies the members' log.
+    fn watch_source(&mut self) -> Result<Step, BackupError> {
+        let Some(member_id) = self.live.as_ref().map(|it| it.source.member.id) else {
+            return Ok(Step::Query);
+        };
+        let (watch, now_ns) = (&self.watch, self.now.mono_ns);
         let timeout_ns = self.contexts.backup.progress_timeout.0;
         let round_ns = self.sources.round_ns(&self.contexts);
         let (what, waited_ns, ahead) = match watch.doubt(timeout_ns, round_ns, now_ns) {
@@ -383,8 +421,12 @@ impl Backup {
             self.backoff.failed(self.now.mono_ns);
             return Ok(Step::Pause);
         }
-        let (term, copied) = (source.last_term.0, self.log.term_history().last_term());
-        if term < copied && !self.is_other_log {
+        let (term, copied) = (
+            source.last_term.0,
+            self.stored.log().term_history().last_term(),
+        );
+        // Without a live copy, the logs are compared.
+        if term < copied && self.live.is_some() {
             return Err(BackupError::Behind {
                 member_id: source.member.id,
                 term,
@@ -399,23 +441,22 @@ impl Backup {
         if self.live.as_ref().is_some_and(is_left) {
             self.leave_log();
         }
+        let may_begin_anew = self.may_begin_anew(&source);
+        if self.live.is_none() && may_begin_anew {
+            // Nothing shows that another member's snapshot belongs to this one's log.
+            (self.copied).take_if(|it| Some(it.at) != offer.as_ref().map(|it| it.at));
+        }
         let newest = self.copied.as_ref().map(|copied| copied.at.log_position);
-        let named = self.log.snapshot().filter(|_| !self.is_other_log);
-        let named = named.map(|named| named.log_position);
-        let here = newest.max(named).unwrap_or(-1);
-        match offer.filter(|offer| offer.at.log_position > here) {
-            Some(offer) => {
-                self.copied = None;
-                let mut ctx = CopyContext {
-                    aeron: &self.aeron,
-                    archive: &mut self.archive,
-                    contexts: &self.contexts,
-                    now: self.now,
-                };
-                let retrieval =
-                    Retrieval::begin(source, offer, &mut self.copies, &self.store, &mut ctx)?;
-                Ok(Step::Retrieve(Box::new(retrieval)))
+        let named = self.stored.log().snapshot().map(|it| it.log_position);
+        let offer = offer.filter(|it| Some(it.at.log_position) > newest.max(named));
+        self.has_put_off_snapshot = offer.is_some() && self.live.is_none() && !may_begin_anew;
+        match offer {
+            Some(offer) if self.live.is_some() => {
+                let (offered, now_ns) = (Box::new((source, offer)), self.now.mono_ns);
+                Ok(Step::Confirm(offered, Request::default(), now_ns))
             }
+            Some(offer) if may_begin_anew => self.retrieve(source, offer),
+            Some(_) => self.begin_log(source, cycle),
             None => {
                 if self.copied.is_none() {
                     self.copies = Copies::default();
@@ -425,20 +466,52 @@ impl Backup {
         }
     }
 
-    /// Advances the snapshot copy, and returns whether it is complete.
-    fn retrieve(&mut self, retrieval: &mut Retrieval) -> Result<bool, BackupError> {
-        let mut ctx = CopyContext {
-            aeron: &self.aeron,
-            archive: &mut self.archive,
-            contexts: &self.contexts,
-            now: self.now,
+    fn has_copy(&self) -> bool {
+        self.stored.log().recording_id().is_some()
+    }
+
+    /// Returns whether a new copy may begin with this member's snapshot.
+    fn may_begin_anew(&self, source: &Source) -> bool {
+        !self.has_copy() || self.continuity.has_gap_to(source.member.id)
+    }
+
+    /// Returns whether a member could start from the live copy.
+    fn is_listed(&self) -> bool {
+        self.live.as_ref().is_some_and(|it| self.stored.lists(it))
+    }
+
+    fn confirm(
+        &mut self,
+        offered: Box<(Source, Offer)>,
+        mut request: Request,
+        since_ns: i64,
+    ) -> Result<Step, BackupError> {
+        let Some(live) = &mut self.live else {
+            return Ok(Step::Query);
         };
-        retrieval.poll(
-            &mut self.copies,
-            &mut self.store,
-            &mut ctx,
-            &mut self.output,
-        )
+        let (member_id, waited_ns) = (live.source.member.id, self.now.mono_ns - since_ns);
+        let error = match live.has_answered(&mut request) {
+            Ok(true) => return self.retrieve(offered.0, offered.1),
+            Ok(false) if waited_ns <= self.contexts.backup.progress_timeout.0 => {
+                return Ok(Step::Confirm(offered, request, since_ns));
+            }
+            Ok(false) => BackupError::NoProgress {
+                member_id,
+                what: "its archive has not answered",
+                waited_ms: waited_ns / NS_PER_MS,
+            },
+            Err(error) => error,
+        };
+        self.leave_log();
+        Err(error)
+    }
+
+    /// Begins to copy a snapshot.
+    fn retrieve(&mut self, source: Source, offer: Offer) -> Result<Step, BackupError> {
+        self.copied = None;
+        let (copies, store) = (&mut self.copies, self.stored.store());
+        let retrieval = Retrieval::begin(source, offer, copies, store, context!(self))?;
+        Ok(Step::Retrieve(Box::new(retrieval)))
     }
 
     /// Starts the live copy of a member's log, unless one is already running.
@@ -446,20 +519,27 @@ impl Backup {
         if self.live.is_some() {
             return Ok(Step::Name(-1, self.now.mono_ns));
         }
-        let last = self.log.term_history().last();
+        let log = self.stored.log();
+        let last_term = log.term_history().last().map(|last| TermEvent {
+            term: last.term,
+            base: last.base,
+        });
+        // A snapshot is listed only after its term.
+        let listed = (log.snapshot().map(|it| it.log_position)).max(last_term.map(|it| it.base));
+        let copied = self
+            .copied
+            .as_ref()
+            .filter(|_| self.may_begin_anew(&source));
         let wanted = LocalState {
-            recording_id: self.log.recording_id(),
-            last_term: last.map(|last| (last.term, last.base)),
-            snapshot: self.copied.as_ref().map(|copied| copied.at.log_position),
+            recording_id: log.recording_id(),
+            last_term,
+            listed_position: listed.unwrap_or(0),
+            unlisted: Vec::new(),
+            is_diverged: self.continuity.is_diverged(),
+            snapshot: copied.map(|it| it.at.log_position),
             session_id: cycle.rng.i32(..),
         };
-        let mut ctx = CopyContext {
-            aeron: &self.aeron,
-            archive: &mut self.archive,
-            contexts: &self.contexts,
-            now: self.now,
-        };
-        self.live = Some(Live::begin(source, wanted, &mut ctx)?);
+        self.live = Some(Live::begin(source, wanted, context!(self))?);
         Ok(Step::Begin)
     }
 
@@ -468,118 +548,38 @@ impl Backup {
         let Some(live) = &mut self.live else {
             return Ok(0);
         };
-        let mut ctx = CopyContext {
-            aeron: &self.aeron,
-            archive: &mut self.archive,
-            contexts: &self.contexts,
-            now: self.now,
-        };
-        let polled = live.poll(&mut ctx);
-        let is_new = |id: &i64| self.live_lease.is_none() && Some(*id) != self.log.recording_id();
+        let (ctx, named) = (context!(self), self.stored.log().recording_id());
+        let polled = live.poll(ctx);
+        for (event, id) in live
+            .take_unlisted()
+            .into_iter()
+            .filter_map(|it| Some((it, named?)))
+        {
+            self.stored.add_term(event, id, ctx);
+        }
+        let is_new = |id: &i64| self.live_lease.is_none() && Some(*id) != named;
         if let Some(recording_id) = live.recording_id().filter(is_new) {
-            self.live_lease = Some(self.store.lease(recording_id));
+            self.live_lease = Some(self.stored.store().lease(recording_id));
         }
         let read = polled?;
-        if let (Some(id), Some(recorded)) = (live.recording_id(), live.recorded()) {
-            self.watch.on_recorded(recorded, self.now.mono_ns);
+        let Some(recorded) = live.recorded() else {
+            return Ok(read);
+        };
+        self.watch.on_recorded(recorded, self.now.mono_ns);
+        if self.stored.add(live, self.copied.as_ref(), ctx) {
+            (self.copied, self.copies) = (None, Copies::default());
+            self.counters.on_snapshot();
+        }
+        if self.stored.lists(live) {
+            self.continuity.on_continued();
+            self.restorable = Some(recorded);
             self.counters.set_position(recorded);
-            self.name(id, recorded);
         }
         Ok(read)
-    }
-
-    /// Returns the current time in the cluster's time unit.
-    const fn timestamp(&self) -> i64 {
-        self.contexts.module.time_unit.of_nanos(self.now.epoch_ns)
-    }
-
-    /// Returns whether the recording log refers to the live copy's recording.
-    fn is_live_log_listed(&self) -> bool {
-        let id = self.live.as_ref().and_then(Live::recording_id);
-        id.is_some() && id == self.log.recording_id()
-    }
-
-    /// Adds to the recording log the terms and the copied snapshot that the local log recording has
-    /// reached. `recorded` is that recording's position.
-    ///
-    /// A new recording that does not start at position 0 is useless without a snapshot. So the
-    /// recording and the snapshot replace the earlier backup together, in one atomic write.
-    fn name(&mut self, recording_id: i64, recorded: i64) {
-        let stamp = TermMetadata {
-            recording_id,
-            timestamp: self.timestamp(),
-        };
-        let Some(live) = &mut self.live else {
-            return;
-        };
-        let named = self.log.recording_id();
-        let is_named = named == Some(recording_id);
-        let may_be_named = is_named || (named.is_none() && live.has_beginning());
-        let has_come = |copied: &Offer| copied.at.log_position <= recorded;
-        if !may_be_named {
-            let is_replaced = |it: &mut Offer| {
-                has_come(it)
-                    && self
-                        .store
-                        .replace_all(&mut self.log, named, it, Some(stamp))
-            };
-            if let Some(copied) = self.copied.take_if(is_replaced) {
-                tracing::info!(
-                    log_position = copied.at.log_position,
-                    "started a new backup from a snapshot, replacing any earlier one"
-                );
-                (self.copies, self.is_other_log) = (Copies::default(), false);
-                self.counters.on_snapshot();
-            }
-            return;
-        }
-        while let Some(first) = live.next_term() {
-            let change = Change::Term {
-                term: first.term,
-                base: first.base,
-            };
-            self.log.write(UNUSED_TICKET, change, stamp);
-        }
-        let is_published = |it: &mut Offer| {
-            let term = self.log.term_history().entry(it.at.leadership_term_id);
-            term.is_some() && has_come(it) && self.store.publish(&mut self.log, &it.set())
-        };
-        if let Some(copied) = self.copied.take_if(is_published) {
-            let log_position = copied.at.log_position;
-            self.copies = Copies::default();
-            self.counters.on_snapshot();
-            tracing::info!(log_position, "added a snapshot to the backup");
-            self.begin_purge();
-        }
-    }
-
-    fn begin_purge(&mut self) {
-        let kept = (self.contexts.backup.snapshots_kept, 0);
-        let log_time = (self.log.snapshots(0).first()).map_or(0, |newest| newest.at.timestamp);
-        let age = self.contexts.module.minimum_age(self.now, log_time);
-        self.retention.begin(&self.log, kept, age);
     }
 
     /// Abandons the live copy. Its recording is deleted unless the recording log refers to it.
     fn leave_log(&mut self) {
         (self.live, self.live_lease) = (None, None);
-    }
-
-    /// Deletes unreferenced recordings, and purges data beyond the retention limit.
-    fn tidy(&mut self) {
-        let now_ns = self.now.mono_ns;
-        let polled = self
-            .store
-            .poll(&mut self.archive, (&self.log, true), now_ns);
-        self.faults.extend(polled.err().map(Into::into));
-        let recording_id = self.log.recording_id();
-        let log = (&mut *self.log, recording_id);
-        match self.retention.poll(&mut self.archive, log, now_ns) {
-            Ok(None) => {}
-            Ok(Some(Purged { log_start, files })) => {
-                tracing::info!(log_position = log_start, files, "purged its log");
-            }
-            Err(error) => self.faults.push(error.into()),
-        }
     }
 }

@@ -41,6 +41,7 @@ const SURVEY_NS: i64 = 5_000_000_000;
 pub(super) struct Answer {
     pub(super) info: BackupInfo,
     pub(super) report: Report,
+    pub(super) committed: Option<i64>,
     trailer: Option<Trailer>,
 }
 
@@ -49,7 +50,7 @@ pub(super) struct QueryContext<'a> {
     pub(super) aeron: &'a Aeron,
     pub(super) contexts: &'a Contexts,
     pub(super) identity: &'a mut BackupIdentity,
-    /// The end of the copy of the log, if that is known.
+    /// The position up to which the copy restores the cluster's log, if that is known.
     pub(super) recorded: Option<i64>,
     pub(super) now_ns: i64,
 }
@@ -289,14 +290,16 @@ impl PendingQuery {
                 if response.correlation_id == query_id {
                     // Without a commit position, only the last term's first entry is known.
                     let in_term = response.last_term_base_log_position.saturating_add(1);
+                    let committed = commit_position(&response, message.payload);
                     let report = Report {
                         endpoint: self.endpoint.clone(),
                         term: response.last_leadership_term_id,
-                        committed: commit_position(&response, message.payload).unwrap_or(in_term),
+                        committed: committed.unwrap_or(in_term),
                     };
                     answer = Some(Answer {
                         info: BackupInfo::of(&response),
                         report,
+                        committed,
                         trailer: Trailer::of(message.payload),
                     });
                 }

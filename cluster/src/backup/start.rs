@@ -1,6 +1,8 @@
 //! The startup sequence of a backup node, which adds its counters, connects to its archive and
 //! subscribes to the members' responses.
 
+use std::mem;
+
 use taranis_archive::client::{ArchiveContext, Connect};
 use taranis_runtime::{clock::Now, config::Nanos, cycle::Cycle};
 use taranis_transport::{
@@ -10,12 +12,15 @@ use taranis_transport::{
 
 use super::{
     context::{BackupContext, ReplayStart},
+    continuity::Continuity,
     counters::{self, Counters},
     error::BackupError,
+    former::FormerCopies,
     identity::BackupIdentity,
     known_members::KnownMembers,
     running::Backup,
     sources::Sources,
+    stored::StoredCopy,
 };
 use crate::{
     archive_ops::{
@@ -93,6 +98,8 @@ pub(super) struct Starting {
     pub(super) aeron: Aeron,
     pub(super) contexts: Contexts,
     log: Option<Box<RecordingLog>>,
+    pub(super) former: FormerCopies,
+    pub(super) continuity: Continuity,
     pub(super) identity: BackupIdentity,
     pub(super) store: Store,
     pub(super) known: KnownMembers,
@@ -146,6 +153,8 @@ impl Connecting {
 impl Starting {
     pub(super) fn new(aeron: Aeron, contexts: Contexts, log: RecordingLog) -> Self {
         Self {
+            former: FormerCopies::new(&contexts.module.dir),
+            continuity: Continuity::new(&contexts.module.dir),
             aeron,
             contexts,
             log: Some(Box::new(log)),
@@ -175,9 +184,14 @@ impl Starting {
         };
         let log = self.log.take().ok_or(ModuleError::AeronClosed)?;
         let endpoints = self.contexts.backup.endpoints();
-        let known = std::mem::take(&mut self.known);
+        let known = mem::take(&mut self.known);
         let sources = Sources::new(answers, response_channel, (endpoints, known), cycle.rng);
-        let backup = Backup::new(self, archive, counters, sources, log, now);
+        let former = mem::replace(
+            &mut self.former,
+            FormerCopies::new(&self.contexts.module.dir),
+        );
+        let stored = StoredCopy::new(log, mem::take(&mut self.store), former);
+        let backup = Backup::new(self, archive, counters, sources, stored, now);
         Ok(Some(Box::new(backup)))
     }
 

@@ -34,11 +34,6 @@ pub(super) enum Doubt {
 }
 
 impl Watch {
-    /// Returns the end of the copy, once it has followed a source.
-    pub(super) fn recorded(&self) -> Option<i64> {
-        Some(self.recorded).filter(|it| *it > 0)
-    }
-
     /// Gives a source that is followed from now on its whole time.
     pub(super) const fn on_following(&mut self, now_ns: i64) {
         (self.progress_ns, self.source_heard_ns) = (now_ns, now_ns);

@@ -299,6 +299,7 @@ pub(super) fn backup(
         .with_identity(identity)
         .with_store(store)
         .with_known_members(known)
+        .with_past(&*environment.disk)
         .with_disk_space(super::admin::disk_space(settings))
         .with_output(settings.output.for_archive(&settings.archive.storage.dir))
         .with_credentials(start.credentials.to_members.clone())

@@ -16,7 +16,7 @@ use super::{
     name_among, state_name,
 };
 use crate::{
-    backup::{BACKUP_LAG, BackupState},
+    backup::{BACKUP_DIVERGED, BACKUP_LAG, BackupState},
     consensus::{election::Code, output::Gap},
     module::{
         MemberRole,
@@ -158,16 +158,20 @@ impl Condition {
     fn of_backup(state: i64, value: &dyn Fn(i32) -> i64) -> Self {
         let (name, lag) = (name_among(&BackupState::NAMES, state), value(BACKUP_LAG));
         let behind = (lag > 0).then(|| format!(", {} bytes behind", grouped(lag)));
+        let problem = (value(BACKUP_DIVERGED) != 0).then_some(
+            "; the cluster has another history, so the backup keeps its copy and adds nothing",
+        );
         Self {
             part: "backup",
-            is_healthy: name == "BACKING_UP" && lag == 0,
+            is_healthy: name == "BACKING_UP" && lag == 0 && problem.is_none(),
             phase: None,
             leads: false,
             state: format!(
-                "{name}{}, log position {}, errors {}",
+                "{name}{}, log position {}, errors {}{}",
                 behind.unwrap_or_default(),
                 grouped(value(type_id::BACKUP_LIVE_LOG_POSITION)),
-                value(type_id::BACKUP_ERRORS)
+                value(type_id::BACKUP_ERRORS),
+                problem.unwrap_or_default()
             ),
         }
     }

@@ -213,17 +213,16 @@ fn only_an_authenticated_backup_can_copy_members_that_have_users() {
 }
 
 /// A cluster may be restored from an older backup than the latest one. The running backup must
-/// notice that the cluster no longer continues its copy, and start a new copy.
+/// notice that the cluster no longer continues its copy, and keep that.
 #[test]
 #[ignore = "long"]
-fn a_backup_starts_over_if_its_cluster_was_restored_from_an_older_backup() {
+fn a_backup_keeps_its_copy_if_its_cluster_was_restored_from_an_older_backup() {
     let mut nodes = Nodes::start("backup-older", 3, &LONG_TIMEOUTS);
     nodes.await_first_leader();
     let bidder = Bidder::start("backup-older", &nodes, SIZES);
     let mut backup = backup_of("backup-older", &nodes, &[]);
     let fresh = FreshDir::on_disk("backup-older-copy");
     let older = (fresh.join("archive"), fresh.join("cluster"));
-    let mut backed_up = 0;
     for is_first in [true, false] {
         bidder.await_more(&nodes, SOME);
         take_snapshot(&nodes, &ALL, taken(&nodes, 0));
@@ -232,12 +231,12 @@ fn a_backup_starts_over_if_its_cluster_was_restored_from_an_older_backup() {
         backup.await_position(committed(&nodes));
         backup.terminate();
         if is_first {
-            backed_up = bidder.answered();
             backup.restore((&older.0, &older.1));
             backup.start_again();
             bidder.resume();
         }
     }
+    let newest = committed(&nodes);
     drop(bidder);
     for id in ALL {
         nodes.kill(id);
@@ -248,27 +247,23 @@ fn a_backup_starts_over_if_its_cluster_was_restored_from_an_older_backup() {
         nodes.start_node(id);
     }
     nodes.await_first_leader();
-    // Take the snapshot before any bid, so that its position is below the backup's newest snapshot.
-    // The backup would accept a later one without an error.
     take_snapshot(&nodes, &ALL, taken(&nodes, 0));
-    let bidder = Bidder::start("backup-older", &nodes, SIZES);
-    // The new bidder resends the same bids. It knows the auction's state only after it has repeated
-    // all restored bids, whose number depends on timing.
-    bidder.await_more(&nodes, backed_up);
     backup.start_again();
-    backup.await_snapshots(1);
-    bidder.await_more(&nodes, SOME);
-    bidder.hold_and_compare(&nodes);
-    backup.await_position(committed(&nodes));
-    let log = backup.log();
-    assert!(log.contains("does not continue the copy"), "{log}");
+    nodes.until("the backup has compared the logs", || {
+        backup
+            .log()
+            .contains("does not continue the copy")
+            .then_some(())
+    });
     backup.terminate();
-    let id = (nodes.await_leader() + 1) % 3;
-    nodes.kill(id);
-    backup.restore((&nodes.archive_dir(id), &nodes.cluster_dir(id)));
-    nodes.start_node(id);
-    bidder.resume();
-    bidder.await_more(&nodes, SOME);
-    bidder.hold_and_compare(&nodes);
+    for id in ALL {
+        nodes.kill(id);
+        backup.restore((&nodes.archive_dir(id), &nodes.cluster_dir(id)));
+    }
+    for id in ALL {
+        nodes.start_node(id);
+    }
+    nodes.await_first_leader();
+    assert!(committed(&nodes) >= newest);
     restart_all(&mut nodes);
 }

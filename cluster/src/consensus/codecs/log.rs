@@ -95,6 +95,20 @@ impl<'a> LogEvent<'a> {
             None => Self::decode(event),
         }
     }
+
+    /// Returns the leadership term in which an encoded event was appended, if it is one of Aeron's.
+    pub(crate) fn term_of(event: &'a [u8]) -> Option<i64> {
+        Some(match Self::decode_fast(event).ok()? {
+            Self::SessionMessage(it) => it.header.leadership_term_id,
+            Self::TimerEvent(it) => it.leadership_term_id,
+            Self::SessionOpenEvent(it) => it.leadership_term_id,
+            Self::SessionCloseEvent(it) => it.leadership_term_id,
+            Self::ClusterActionRequest(it) => it.leadership_term_id,
+            Self::NewLeadershipTermEvent(it) => it.leadership_term_id,
+            Self::MembershipChangeEvent(it) => it.leadership_term_id,
+            Self::Unknown(_) => return None,
+        })
+    }
 }
 
 #[cfg(test)]

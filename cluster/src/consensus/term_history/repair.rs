@@ -71,6 +71,12 @@ impl TermHistory {
         Some(before.base.max(log_start))
     }
 
+    /// Adds the term of an event in the log, if it is above the highest. Only a history that is about to be
+    /// [rebuilt](Self::rebuilt) may get it, because its entry is not on disk.
+    pub(crate) fn raise_to(&mut self, event: TermEvent) {
+        self.open(event.term, event.base);
+    }
+
     /// Rebuilds the history from `events`, the term events found in the log from `scanned_from` on,
     /// in ascending order.
     ///

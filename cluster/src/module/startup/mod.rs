@@ -6,3 +6,4 @@ pub(super) mod single_read;
 mod slot;
 pub(super) mod stages;
 pub(super) mod term_history_check;
+mod unlisted_terms;

@@ -3,6 +3,7 @@
 
 use std::{ops::Range, task::Poll};
 
+use super::unlisted_terms::UnlistedTerms;
 use crate::{
     archive_ops::link::Request,
     consensus::{
@@ -51,6 +52,7 @@ struct Check {
     /// The position from which the whole log is scanned, once the term history is found to disagree
     /// with it.
     from: Option<i64>,
+    unlisted: UnlistedTerms,
 }
 
 impl Component for HistoryCheck {
@@ -94,9 +96,12 @@ impl Component for HistoryCheck {
             .max(snapshot.filter(is_after_damage).unwrap_or(0));
         let mut term_history: TermHistory = common.term_history().clone();
         let term_history = if let Some(from) = check.from {
+            check.unlisted.raise(&mut term_history, &found);
             term_history.rebuilt(from, append, &found)
         } else if let Some(from) =
-            first_doubt(&mut term_history, readable_from..append, &found, needs)
+            (first_doubt(&mut term_history, readable_from..append, &found, needs).into_iter())
+                .chain(check.unlisted.first_doubt())
+                .min()
         {
             check.scan = Some(Scan::between(from, append));
             check.from = Some(from);
@@ -145,6 +150,10 @@ impl Component for HistoryCheck {
                 checked,
                 &self.unreadable,
             ));
+            if let Some(check) = self.check.as_mut().filter(|_| !self.has_checked) {
+                let (common, log) = (needs.election.common(), &*needs.recording_log);
+                check.unlisted = UnlistedTerms::new(common, log, append, checked, &self.unreadable);
+            }
         }
 
         Ok(())
@@ -239,6 +248,7 @@ impl Check {
             found,
             scan: None,
             from: None,
+            unlisted: UnlistedTerms::default(),
         }
     }
 
@@ -251,6 +261,7 @@ impl Check {
             return Ok(false);
         };
         self.lookup = None;
+        self.unlisted.on_log(log);
         let start = log.map_or(0, |it| it.start_position);
         if start > self.log_start {
             self.log_start = start;
@@ -287,7 +298,7 @@ impl Check {
                 self.scan = Some(Scan::at(base, append));
                 Ok(false)
             }
-            None => Ok(true),
+            None => Ok(self.unlisted.poll(needs)),
         }
     }
 }

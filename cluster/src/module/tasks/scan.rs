@@ -26,6 +26,7 @@ pub(crate) struct Scan {
     reading: Option<Box<(Image, Subscription)>>,
     found: Vec<TermEvent>,
     version: Option<u16>,
+    last_term: Option<i64>,
 }
 
 impl Scan {
@@ -36,6 +37,7 @@ impl Scan {
             reading: None,
             found: Vec::new(),
             version: None,
+            last_term: None,
         }
     }
 
@@ -47,6 +49,11 @@ impl Scan {
     /// Returns the service version that the log's first event carries, if the scan has read one.
     pub(crate) const fn version(&self) -> Option<u16> {
         self.version
+    }
+
+    /// Returns the leadership term of the last event that the scan has read.
+    pub(in crate::module) const fn last_term(&self) -> Option<i64> {
+        self.last_term
     }
 
     /// Advances the scan. Returns the events found, in log order, once the whole range is read.
@@ -72,6 +79,9 @@ impl Scan {
         let (found, version) = (&mut self.found, &mut self.version);
         image.poll_fragments(FRAGMENT_LIMIT, |fragment| {
             found.extend(first_of_term(&fragment));
+            if fragment.header.is_begin() {
+                self.last_term = LogEvent::term_of(fragment.payload).or(self.last_term);
+            }
             if fragment.header.frame_position() == 0
                 && let Ok(LogEvent::NewLeadershipTermEvent(it)) = LogEvent::decode(fragment.payload)
             {

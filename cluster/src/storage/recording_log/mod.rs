@@ -248,7 +248,7 @@ impl RecordingLog {
     }
 
     /// Returns a step that replaces the file with the contents in memory.
-    fn whole_file(&self) -> Step {
+    pub(crate) fn whole_file(&self) -> Step {
         Step::Replace {
             image: layout::image(&self.content.entries),
         }

@@ -9,7 +9,10 @@ use taranis_archive::{
 };
 use taranis_runtime::sim::{HostId, Simulation};
 
-use crate::{consensus::output, storage::recording_log::layout, testkit::sim::configs::DATA_DIR};
+use crate::{
+    backup::FORMER_LOG, consensus::output, storage::recording_log::layout,
+    testkit::sim::configs::DATA_DIR,
+};
 
 /// Describes each leaked recording of the member on this host. A file that cannot be read counts
 /// as a leak, so that the check cannot pass by accident.
@@ -18,10 +21,15 @@ pub(crate) fn leaked_recordings(
     host: HostId,
     checksum: Option<Checksum>,
 ) -> Vec<String> {
-    let read = |dir, name| simulation.read_file(host, &Path::new(DATA_DIR).join(dir).join(name));
+    let read =
+        |dir, name: &str| simulation.read_file(host, &Path::new(DATA_DIR).join(dir).join(name));
     let find = || -> Result<_, Box<dyn std::error::Error>> {
         let catalog = Catalog::decode(&read("archive", catalog::layout::FILE_NAME)?, checksum)?;
-        let entries = layout::entries(&read("cluster", layout::FILE_NAME)?)?;
+        let mut entries = layout::entries(&read("cluster", layout::FILE_NAME)?)?;
+        let files = simulation.list(host, &Path::new(DATA_DIR).join("cluster"))?;
+        for former in files.iter().filter(|it| it.name.starts_with(FORMER_LOG)) {
+            entries.extend(layout::entries(&read("cluster", &former.name)?)?);
+        }
         let all = || catalog.from(0).filter(|it| !has_lost_its_alias(it));
         let output = all().find(|it| it.stream_id == output::STREAM_ID);
         let is_named = |id| entries.iter().any(|entry| entry.recording_id == id);

@@ -12,7 +12,7 @@ use super::*;
 impl Stage {
     /// Runs one round at a time until `holds` is true, so that a kill can follow immediately.
     #[track_caller]
-    fn step_until(&mut self, what: &str, mut holds: impl FnMut(&Self) -> bool) {
+    pub(super) fn step_until(&mut self, what: &str, mut holds: impl FnMut(&Self) -> bool) {
         let until_ns = self.now_ns() + 8 * SECOND_NS;
         while !holds(self) {
             let mut is_first = true;
@@ -460,18 +460,21 @@ fn a_backup_whose_new_log_breaks_off_before_the_snapshot_deletes_it() {
 }
 
 #[test]
-fn a_backup_that_is_killed_as_it_replaces_its_log_deletes_the_old_one() {
-    let (mut stage, _) = Stage::new(1).started();
-    stage.purge(&ALL);
-    stage.back_up();
-    stage.run_for(SECOND_NS / 10);
-    kill_now(&mut stage, BACKUP);
-    let old = stage.snapshots(BACKUP);
-    stage.purge(&ALL);
+fn a_backup_that_is_killed_as_its_former_copy_expires_deletes_all_of_it() {
+    let (mut stage, _) = Stage::with_settings(|it| it.backup.snapshots_kept = 2).started();
+    for purges in [1, 2] {
+        (0..purges).for_each(|_| stage.purge(&ALL));
+        stage.back_up();
+        stage.run_for(SECOND_NS / 10);
+        kill_now(&mut stage, BACKUP);
+    }
+    stage.snapshot(&ALL);
     stage.start_backup();
-    stage.step_until("the copy is named", |stage| stage.snapshots(BACKUP) != old);
+    stage.step_until("it expires", |it| {
+        !it.leaks(BACKUP).is_empty() && it.snapshots(BACKUP).len() == 2
+    });
     kill_now(&mut stage, BACKUP);
-    assert_eq!(stage.leaks(BACKUP).len(), 3);
+    assert_ne!(stage.leaks(BACKUP), [""; 0]);
     stage.start_backup();
     stage.await_no_leaks(BACKUP);
 }

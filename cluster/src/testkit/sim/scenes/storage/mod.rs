@@ -1,6 +1,5 @@
 //! Scenes with snapshots, purges, backups and damaged or lost files.
 
-mod backup_sources;
 pub(super) mod backups;
 mod breaks;
 mod clean_stops;

@@ -38,7 +38,7 @@ fn a_start_costs_no_archive_requests_for_the_terms_that_its_snapshot_covers() {
 }
 
 /// Returns the valid terms of a member, with their bases.
-fn terms(stage: &Stage, member: usize) -> Vec<(i64, i64)> {
+pub(super) fn terms(stage: &Stage, member: usize) -> Vec<(i64, i64)> {
     let entries = stage.entries(member).into_iter();
     let valid = entries.filter(layout::Entry::is_valid_term);
     let mut terms: Vec<_> = valid

@@ -1,7 +1,7 @@
 //! Tests in which a backup's source stays connected, but no longer supplies the cluster's log (09 §18).
 
-use super::{super::health::sample, *};
-use crate::{backup::SourceType, operator::Condition};
+use super::*;
+use crate::backup::SourceType;
 
 fn from_leader(settings: &mut NodeSettings) {
     settings.backup.source_type = SourceType::Leader;
@@ -19,27 +19,6 @@ fn backed_up(set: fn(&mut NodeSettings)) -> (Stage, usize) {
     let end = stage.committed(leader);
     stage.until("it is backed up", |it| it.backed_up() >= Some(end));
     (stage, leader)
-}
-
-fn health(stage: &Stage) -> Condition {
-    let mut all = Condition::all_of(&sample(stage, BACKUP)).into_iter();
-    all.find(|it| it.part == "backup").unwrap()
-}
-
-#[track_caller]
-fn within_a_minute(stage: &mut Stage, holds: impl Fn(&Stage) -> bool) {
-    let has_held = (0..600).any(|_| {
-        stage.pass(100 * MS);
-        holds(stage)
-    });
-    assert!(has_held, "{:?}", health(stage));
-}
-
-fn assert_catches_up(stage: &mut Stage, leader: usize) {
-    let end = stage.committed(leader);
-    within_a_minute(stage, |it| {
-        it.backed_up() >= Some(end) && health(it).is_healthy
-    });
 }
 
 #[test]

@@ -1,8 +1,15 @@
 //! Tests that kill a simulated backup at arbitrary points. A member must always be able to start
 //! from its files, with all the data that the backup had reported, and of one history (09 §18).
 
-use super::*;
-use crate::storage::recording_log::layout;
+mod histories;
+mod sources;
+mod unlisted_terms;
+
+use super::{super::health::sample, super::storage::terms::terms, *};
+use crate::{
+    operator::Condition,
+    storage::recording_log::{copy, layout},
+};
 
 const MEMBERS: usize = 3;
 /// The machine index of the member that is restored from the backup.
@@ -11,6 +18,59 @@ const KILLS: u64 = 4;
 const LOOK_NS: u64 = 5_000_000;
 /// The interval between two timers.
 const TICK_MS: i64 = 2;
+
+fn health(stage: &Stage) -> Condition {
+    let mut all = Condition::all_of(&sample(stage, BACKUP)).into_iter();
+    all.find(|it| it.part == "backup").unwrap()
+}
+
+#[track_caller]
+fn within_a_minute(stage: &mut Stage, holds: impl Fn(&Stage) -> bool) {
+    let has_held = (0..600).any(|_| {
+        stage.pass(100 * MS);
+        holds(stage)
+    });
+    assert!(has_held, "{:?}", health(stage));
+}
+
+fn assert_catches_up(stage: &mut Stage, leader: usize) {
+    let end = stage.committed(leader);
+    within_a_minute(stage, |it| {
+        it.backed_up() >= Some(end) && health(it).is_healthy
+    });
+}
+
+/// Returns a cluster that purges nothing, and its leader.
+fn keeping_all() -> (Stage, usize) {
+    Stage::with_settings(|it| it.cluster.context.snapshots_kept = 0).started()
+}
+
+/// Runs the backup until it has all that is committed, and kills it.
+fn back_up_all(stage: &mut Stage) {
+    let leader = stage.settle();
+    stage.start_backup();
+    assert_catches_up(stage, leader);
+    stage.kill(BACKUP);
+}
+
+/// Starts all members on copies of the stopped backup's files, and returns their service's count.
+fn restore_all(stage: &mut Stage) -> i64 {
+    stage.kill_each(ALL);
+    ALL.into_iter().for_each(|at| stage.copy_disk(BACKUP, at));
+    stage.start_all();
+    stage.count()
+}
+
+fn log_recording(stage: &Stage) -> i64 {
+    let mut entries = stage.entries(BACKUP).into_iter();
+    entries.find(|it| it.is_valid_term()).unwrap().recording_id
+}
+
+/// Replaces the recording log of the stopped backup.
+fn write_entries(stage: &mut Stage, entries: &[layout::Entry]) {
+    stage.write_file(BACKUP, &recording_log(), &layout::image(entries));
+    stage.remove_file(BACKUP, &data("cluster").join(copy::FILE_NAME));
+}
 
 /// A service that counts its timers, each of which schedules the next. It fails if the log has a
 /// gap.
@@ -251,8 +311,8 @@ impl Restoring {
 }
 
 /// Restores a cluster from older data behind its backup's back. Returns whether the backup then
-/// catches up, and how many of its events the cluster's log does not have.
-fn back_up_restored_cluster(seed: u64, elections: u64) -> (bool, usize) {
+/// claims to catch up, and whether its log stays as it was.
+fn back_up_restored_cluster(seed: u64, elections: u64) -> (bool, bool) {
     let cluster = SimCluster::new(configs::world(seed), BACKUP + 1);
     let mut world = Restoring { cluster };
     let host = world.host(SAVED);
@@ -275,11 +335,9 @@ fn back_up_restored_cluster(seed: u64, elections: u64) -> (bool, usize) {
         world.kill(0);
         world.lead_beyond(lost + 20_000);
     }
-    let has_caught_up = world.back_up().is_some();
-    let (copied, original) = (world.timers(BACKUP).1, world.timers(0).1);
-    assert!(!copied.is_empty(), "seed {seed}");
-    let foreign = copied.iter().filter(|it| original.get(it.0) != Some(it.1));
-    (has_caught_up, foreign.count())
+    let before = world.timers(BACKUP);
+    assert!(!before.1.is_empty(), "seed {seed}");
+    (world.back_up().is_some(), world.timers(BACKUP) == before)
 }
 
 /// The terms of the restored cluster fit the backup's in both cases. After one election, its last
@@ -288,5 +346,5 @@ fn back_up_restored_cluster(seed: u64, elections: u64) -> (bool, usize) {
 #[test]
 fn a_backup_never_joins_the_log_of_a_restored_cluster_to_another_history() {
     let outcomes = [1, 2, 3, 4, 5, 6].map(|seed| back_up_restored_cluster(seed, 1 + seed % 2));
-    assert_eq!(outcomes, [(true, 0); 6]);
+    assert_eq!(outcomes, [(false, true); 6]);
 }
