@@ -77,6 +77,23 @@ tests:
               summary: "Cluster taranis has no leader."
               action: Make sure that a majority of the members run and can reach each other.
 
+  - name: a backup is behind only if no member has seen it keep up
+    interval: 1m
+    input_series:
+      - series: 'taranis_cluster_backup_behind_seconds{job="taranis", instance="a", cluster_id="0", member_id="0"}'
+        values: 0+60x40
+      - series: 'taranis_cluster_backup_behind_seconds{job="taranis", instance="b", cluster_id="0", member_id="1"}'
+        values: 5x19 5+60x20
+    alert_rule_test:
+      - {eval_time: 25m, alertname: TaranisBackupBehind, exp_alerts: []}
+      - eval_time: 35m
+        alertname: TaranisBackupBehind
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "taranis", cluster_id: "0"}
+            exp_annotations:
+              summary: "No backup of taranis has kept up for 10 minutes."
+              action: Run taranis cluster status, and read the backup's log before you move any of its files.
+
   - name: two of three members, and a backup does not count
     interval: 1m
     input_series:

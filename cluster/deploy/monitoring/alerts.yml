@@ -137,6 +137,15 @@ groups:
           summary: "{{ $labels.instance }} has no recent snapshot, and would replay {{ $value | humanize1024 }}B."
           action: Run taranis cluster snapshot, or set cluster.snapshot_interval.
 
+      # Members report this, because a dead backup cannot. One that has restarted may overstate it by 5 minutes.
+      - alert: TaranisBackupBehind
+        expr: min by (namespace, job, cluster_id) (taranis_cluster_backup_behind_seconds) > 600
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "No backup of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} has kept up for 10 minutes."
+          action: Run taranis cluster status, and read the backup's log before you move any of its files.
+
       - alert: TaranisDiskLow
         expr: taranis_disk_free_bytes / taranis_disk_size_bytes < 0.1
         for: 5m

@@ -5,6 +5,9 @@ use taranis_runtime::sbe::{self, Group};
 
 use super::codecs::CLUSTER;
 
+/// A Taranis backup queries some member every few seconds. It counts as stopped after this time without a query.
+pub(crate) const BACKUP_SILENT_MS: i64 = 25_000;
+
 sbe::messages! {
     schema CLUSTER;
 
@@ -12,7 +15,7 @@ sbe::messages! {
     BackupProgress = 1086, block 24 {
         /// A hash of the path of its cluster directory, which tells apart the backups of one machine.
         backup_id: i64,
-        /// The end of its copy of the log, once it follows a member.
+        /// The position up to which it restores the log, once a member has continued its copy.
         log_position: Option<i64>,
         /// The free space, if its disk is full.
         free_bytes: Option<i64>,
@@ -40,7 +43,7 @@ sbe::entries! {
     KnownBackup<'a>, block 32 {
         age_ms: i64,
         backup_id: Option<i64>,
-        /// The committed bytes that it lacked.
+        /// The committed bytes that it lacked, or that it lacks now if it has long been silent.
         lag: Option<i64>,
         free_bytes: Option<i64>,
         ;

@@ -30,8 +30,8 @@ use crate::{
     archive_ops::{link::ArchiveLink, login::ArchiveLogin, recording::LogRecording, store::Store},
     consensus::{members::Member, quorum::Committed, roster::Membership},
     storage::{
-        checkpoints::CheckpointFile, identity_files::IdentityFiles, recording_log::RecordingLog,
-        roster_file::RosterFile,
+        checkpoints::CheckpointFile, identity_files::IdentityFiles,
+        known_backups::KnownBackupsFile, recording_log::RecordingLog, roster_file::RosterFile,
     },
 };
 
@@ -53,6 +53,7 @@ macro_rules! resources {
 
             pub(crate) type recording_log = RecordingLog;
             pub(crate) type checkpoints = CheckpointFile;
+            pub(crate) type backups_file = KnownBackupsFile;
             pub(crate) type store = Store;
             pub(crate) type install_note = NoteFile;
             pub(crate) type identity_files = IdentityFiles;
@@ -113,6 +114,9 @@ macro_rules! place {
     };
     ($all:ident.checkpoints) => {
         $all.files.checkpoints
+    };
+    ($all:ident.backups_file) => {
+        $all.files.backups
     };
     ($all:ident.store) => {
         $all.files.store

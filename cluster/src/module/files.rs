@@ -1,6 +1,6 @@
 //! The files that the consensus module stores: `recording.log`, `node-state.dat`, `healing.dat` (an
 //! unfinished snapshot install), `garbage.dat` (recordings to delete), `roster.dat`,
-//! `checkpoints.dat`, `missing-data.dat` and the cluster identity.
+//! `checkpoints.dat`, `missing-data.dat`, `known-backups.txt` and the cluster identity.
 
 use std::path::Path;
 
@@ -28,6 +28,7 @@ use crate::{
         damage,
         file_writer::AsyncFile,
         identity_files::IdentityFiles,
+        known_backups::KnownBackupsFile,
         member_ids,
         missing_data::MissingData,
         node_state::{self, CleanStop, Format, Levels, NodeState, PageCache, copy::StateCopy},
@@ -49,6 +50,7 @@ pub struct ModuleFiles {
     pub(super) store: Store,
     pub(super) checkpoints: CheckpointFile,
     pub(super) missing: MissingData,
+    pub(super) backups: KnownBackupsFile,
     pub(super) entropy: Entropy,
     pub(crate) identity: IdentityFiles,
     /// `None` if the members are static.
@@ -249,6 +251,7 @@ impl ModuleFiles {
             store,
             checkpoints: CheckpointFile::open(disk, directory),
             missing: MissingData::open(disk, directory)?,
+            backups: KnownBackupsFile::open(disk, directory),
             entropy: Entropy::read(disk),
             identity,
             roster: None,
@@ -288,6 +291,7 @@ impl ModuleFiles {
         action(&mut self.store);
         action(&mut self.checkpoints);
         action(&mut self.missing.writer);
+        action(&mut self.backups);
         if let Some(roster) = &mut self.roster {
             action(roster);
         }

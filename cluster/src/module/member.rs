@@ -60,6 +60,7 @@ impl RunningMember {
     pub(crate) fn new(mut all: Resources, faults: VecDeque<String>) -> Self {
         all.counters.on_election();
         all.sessions.use_secret_ids(all.files.entropy, &mut all.rng);
+        (all.sessions.known_backups_mut()).load(all.files.backups.found(), all.now);
         let interval_ns = all.election.settings().leader_heartbeat_interval_ns;
         let mut member = Self {
             components: Components::new(&mut all),
@@ -265,6 +266,7 @@ impl RunningMember {
                 all.files.missing.clear();
             }
             self.statistics.set_members(all);
+            self.statistics.set_backups(all);
             let stored = all.membership.as_deref().map(Membership::stored);
             let now = Now {
                 epoch_ns: cycle.now.epoch_ns,

@@ -7,6 +7,7 @@ pub(crate) mod error;
 pub(crate) mod file_writer;
 pub(crate) mod identity_files;
 pub(crate) mod identity_record;
+pub(crate) mod known_backups;
 pub mod mark;
 pub(crate) mod member_ids;
 pub(crate) mod missing_data;

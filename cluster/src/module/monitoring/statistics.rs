@@ -40,6 +40,8 @@ pub(crate) const MEMBER_ROLE: i32 = 2_138;
 pub(crate) const ROSTER_VERSION: i32 = 2_139;
 /// One value of the [stages' histograms](super::stages). The key's parameter is its index.
 pub(crate) const STAGE_VALUE: i32 = 2_140;
+/// The milliseconds since a backup has kept up. It exists once the member knows one.
+pub(crate) const BACKUP_BEHIND: i32 = 2_141;
 
 /// The value of a member's lag or silence if this node does not know it.
 pub(crate) const UNKNOWN: i64 = -1;
@@ -114,6 +116,7 @@ enum Quantity {
     Role(i32),
     RosterVersion,
     Stage(usize),
+    BackupBehind,
 }
 
 impl Quantity {
@@ -149,6 +152,7 @@ impl Quantity {
             }
             Self::Heartbeat => (HEARTBEAT, stall_ms, "module heartbeat in ms".to_owned()),
             Self::Role(id) => (MEMBER_ROLE, id.into(), format!("member {id} roster role")),
+            Self::BackupBehind => plain(BACKUP_BEHIND, "backup behind in ms"),
             Self::RosterVersion => plain(ROSTER_VERSION, "roster version"),
         }
     }
@@ -168,6 +172,8 @@ pub(crate) struct Statistics {
     time_unit: ClusterTimeUnit,
     /// The latest snapshot, and its time in epoch milliseconds.
     snapshot: Option<(SnapshotEntry, i64)>,
+    /// The value for the backups' counter, once that has been requested.
+    backup_behind_ms: Option<i64>,
     next_search_ns: i64,
     start_ns: i64,
     /// Whether this member led in the last duty cycle.
@@ -200,6 +206,7 @@ impl Statistics {
             stages: None,
             time_unit: all.context.time_unit,
             snapshot: None,
+            backup_behind_ms: None,
             next_search_ns: now_ns,
             start_ns: now_ns,
             leads: false,
@@ -230,6 +237,15 @@ impl Statistics {
         self.counters
             .extend(quantities.filter_map(|it| add(it, all)));
         self.others = others().collect();
+    }
+
+    /// Notes how far the backups are behind, and adds their counter when the first one is known.
+    pub(crate) fn set_backups(&mut self, all: &Resources) {
+        let behind_ms = all.sessions.known_backups().behind_ms(all.now.mono_ns);
+        if behind_ms.is_some() && self.backup_behind_ms.is_none() {
+            self.counters.extend(add(Quantity::BackupBehind, all));
+        }
+        self.backup_behind_ms = behind_ms.or_else(|| self.backup_behind_ms.and(Some(UNKNOWN)));
     }
 
     /// Adds the histograms of the stages, and their counters.
@@ -336,6 +352,7 @@ impl Statistics {
                 (stored.and_then(Stored::roster)).map_or(0, |roster| roster.stamp.version.into())
             }
             Quantity::Stage(index) => self.stages.as_ref().map_or(0, |it| it.value(index)),
+            Quantity::BackupBehind => self.backup_behind_ms.unwrap_or(UNKNOWN),
             Quantity::LatencySum => self.latency.sum_ns,
             Quantity::LatencyBucket(at) => self.latency.counts.get(at).copied().unwrap_or(0),
         }

@@ -35,7 +35,7 @@ use crate::{
 
 needs! {
     struct BackupQueriesNeeds;
-    mut: sessions, peers, outbox;
+    mut: sessions, peers, backups_file, outbox;
     ref: aeron, context, members, recording, log, now, recording_log, control, election, comparison;
 }
 
@@ -88,14 +88,18 @@ impl Component for BackupQueries {
             return Ok(0);
         }
         let (trailer, time) = (needs.peers.identity.trailer(), needs.log.time(*needs.now));
-        Ok(needs
+        let work = needs
             .sessions
             .answer_backups(time, |correlation_id, up_to| {
                 let mut answer = here.answer(correlation_id, up_to);
                 answer.extend(needs.election.common().commit().to_le_bytes());
                 answer.extend(trailer.to_bytes());
                 answer
-            }))
+            });
+        if let Some(text) = needs.sessions.known_backups_mut().take_text(*needs.now) {
+            needs.backups_file.store(&text);
+        }
+        Ok(work)
     }
 
     /// Pending requests wait until the election has ended.

@@ -153,6 +153,10 @@ impl Sessions {
         self.nodes.known()
     }
 
+    pub(in crate::module) const fn known_backups_mut(&mut self) -> &mut KnownBackups {
+        self.nodes.known_mut()
+    }
+
     /// Enables snapshot notifications from standby nodes.
     pub(in crate::module) fn accept_standby_snapshots(&mut self) {
         self.nodes.accept_standby_snapshots();

@@ -19,9 +19,9 @@ use crate::{
             problem::{CAUSES, Problem},
             stages::{STAGE_BOUNDS_NS, STAGES, VALUES_PER_STAGE},
             statistics::{
-                BOUNDS_NS, HEARTBEAT, IMPAIRED, Key, LATENCY_BUCKET, LATENCY_SUM, MEMBER_LAG,
-                MEMBER_ROLE, MEMBER_SILENCE, ROSTER_VERSION, SNAPSHOT_POSITION, SNAPSHOT_TIME,
-                STAGE_VALUE, UNKNOWN,
+                BACKUP_BEHIND, BOUNDS_NS, HEARTBEAT, IMPAIRED, Key, LATENCY_BUCKET, LATENCY_SUM,
+                MEMBER_LAG, MEMBER_ROLE, MEMBER_SILENCE, ROSTER_VERSION, SNAPSHOT_POSITION,
+                SNAPSHOT_TIME, STAGE_VALUE, UNKNOWN,
             },
         },
     },
@@ -119,7 +119,7 @@ const OF_OTHERS: [Row; 2] = [
 
 /// Returns whether a counter exists only for monitoring. An application may use the same type ids.
 pub(super) fn is_statistic(counter: &Reading) -> bool {
-    (HEARTBEAT..=STAGE_VALUE).contains(&counter.type_id) && counter.label.starts_with("Cluster ")
+    (HEARTBEAT..=BACKUP_BEHIND).contains(&counter.type_id) && counter.label.starts_with("Cluster ")
 }
 
 /// Adds the metrics of every consensus module in the sample.
@@ -210,9 +210,14 @@ impl MemberMetrics<'_> {
     }
 
     /// Returns the metrics that depend on more than one counter.
-    fn derived(&self) -> [(&'static str, &'static str, Option<Value>); 5] {
+    fn derived(&self) -> [(&'static str, &'static str, Option<Value>); 6] {
         let others = self.counters(MEMBER_LAG).count() as i64;
         [
+            (
+                "backup_behind_seconds",
+                "The time since a backup has kept up. It is absent if this member knows none.",
+                (self.value(BACKUP_BEHIND).filter(|it| *it != UNKNOWN)).map(from_millis),
+            ),
             (
                 "commit_latency_seconds",
                 "The time from a sampled append to its commit on the leader.",

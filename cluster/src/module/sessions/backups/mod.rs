@@ -73,6 +73,10 @@ impl NodeRequests {
         &self.known
     }
 
+    pub(super) const fn known_mut(&mut self) -> &mut KnownBackups {
+        &mut self.known
+    }
+
     /// Returns whether a request is being served.
     pub(super) const fn has_pending(&self) -> bool {
         !self.backups.is_empty()

@@ -2,13 +2,14 @@
 
 use crate::{
     admin::messages::Report,
-    consensus::known_nodes::KnownBackup,
+    consensus::known_nodes::{BACKUP_SILENT_MS, KnownBackup},
     operator::{Cell, Table, ago, size},
     tools::remote::link::printable,
 };
 
 const HEADS: [&str; 4] = ["host", "lag_bytes", "last_contact_ms", "disk_full"];
-const NOT_BEGUN: &str = "; it does not copy the log yet. If that lasts, its own log says why";
+const NOT_BEGUN: &str = "; it does not copy the log. If that lasts, its own log says why";
+const SILENT: &str = "; it has gone silent, so check its process and its network";
 
 /// Each backup, as of its latest query to any member.
 #[derive(Clone, Debug)]
@@ -18,8 +19,8 @@ pub(super) struct Backups(Vec<Backup>);
 struct Backup {
     host: String,
     lag: Option<i64>,
-    /// Whether it reports its progress, and has none. Java's backups and earlier releases report nothing.
-    has_not_begun: bool,
+    /// Whether it reports its progress. Java's backups and earlier releases do not, and seldom ask.
+    reports: bool,
     age_ms: i64,
     free_bytes: Option<i64>,
 }
@@ -46,7 +47,7 @@ impl Backups {
         let backups = latest.into_iter().map(|it| Backup {
             host: printable(it.host.as_bytes()),
             lag: it.lag,
-            has_not_begun: it.backup_id.is_some() && it.lag.is_none(),
+            reports: it.backup_id.is_some(),
             age_ms: it.age_ms,
             free_bytes: it.free_bytes,
         });
@@ -59,7 +60,11 @@ impl Backups {
             let lag = it.lag.map_or_else(|| "unknown".to_owned(), size);
             let full = it.free_bytes.map(|it| format!("; {}", full_disk(it)));
             let (host, age, full) = (&it.host, ago(it.age_ms), full.unwrap_or_default());
-            let idle = if it.has_not_begun { NOT_BEGUN } else { "" };
+            let idle = match it.lag {
+                _ if it.reports && it.age_ms >= BACKUP_SILENT_MS => SILENT,
+                None if it.reports => NOT_BEGUN,
+                _ => "",
+            };
             format!("backup on {host}: lag {lag}, contact {age}{full}{idle}\n")
         });
         lines.collect()

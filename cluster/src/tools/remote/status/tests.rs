@@ -512,6 +512,7 @@ fn each_backup_has_one_line_from_its_latest_query() {
         ],
         vec![
             backup("a", None, 14_000, None),
+            backup("c", Some(1), 30_000, None),
             KnownBackup {
                 lag: None,
                 ..backup("b", Some(1), 0, None)
@@ -528,10 +529,11 @@ fn each_backup_has_one_line_from_its_latest_query() {
     let text = status.to_text();
     let end = "\nbackup on a: lag 4.00 kB, contact 4 s ago; its disk is full (0 free)\n\
                backup on a: lag 0, contact 0 ms ago\n\
-               backup on b: lag unknown, contact 0 ms ago; it does not copy the log yet. If that lasts, its own log says why\n\
+               backup on b: lag unknown, contact 0 ms ago; it does not copy the log. If that lasts, its own log says why\n\
+               backup on c: lag 30.0 kB, contact 30 s ago; it has gone silent, so check its process and its network\n\
                backup on java : lag unknown, contact 10 min ago\n";
     assert!(
-        text.ends_with(end) && text.matches("backup on").count() == 4,
+        text.ends_with(end) && text.matches("backup on").count() == 5,
         "{text}"
     );
     assert!(status.is_healthy());

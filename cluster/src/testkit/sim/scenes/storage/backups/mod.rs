@@ -3,6 +3,7 @@
 
 mod histories;
 mod sources;
+mod status;
 mod unlisted_terms;
 
 use super::{super::health::sample, super::storage::terms::terms, *};

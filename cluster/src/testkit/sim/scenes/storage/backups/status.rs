@@ -1,0 +1,40 @@
+//! Tests of what members show about a backup that no longer keeps up.
+
+use super::*;
+use crate::node::metrics::metrics_of;
+
+/// Returns the value by which the alert judges the backups.
+fn seconds_behind(stage: &Stage) -> Option<u64> {
+    let of_member = |member| {
+        let text = metrics_of(sample(stage, member)).into_text();
+        let mut lines = text.lines();
+        let line = lines.find(|it| it.starts_with("taranis_cluster_backup_behind_seconds{"))?;
+        line.rsplit_once(' ')?.1.split('.').next()?.parse().ok()
+    };
+    ALL.into_iter().filter_map(of_member).min()
+}
+
+fn pass_seconds(stage: &mut Stage, seconds: u64) {
+    (0..seconds).for_each(|_| stage.pass(SECOND_NS));
+}
+
+#[test]
+fn members_show_a_dead_backup_even_after_they_have_restarted() {
+    let (mut stage, _) = Stage::new(1).started();
+    stage.pass(SECOND_NS);
+    assert_eq!(seconds_behind(&stage), None);
+    stage.start_backup();
+    pass_seconds(&mut stage, 20);
+    assert!(seconds_behind(&stage).is_some_and(|it| it <= 5));
+    stage.kill(BACKUP);
+    pass_seconds(&mut stage, 10);
+    assert!(seconds_behind(&stage) >= Some(10));
+    for member in ALL {
+        stage.restart(member);
+        stage.settle();
+    }
+    stage.pass(SECOND_NS);
+    assert!(seconds_behind(&stage) >= Some(11));
+    stage.start_backup();
+    within_a_minute(&mut stage, |it| seconds_behind(it) == Some(0));
+}
