@@ -28,6 +28,7 @@ listed! {
         ResponsesLost,
         /// The service has had to wait for the client.
         EgressBackPressured,
+        BackupRestored,
     }
 }
 

@@ -98,6 +98,10 @@ impl Observer {
         Self::new(members, types)
     }
 
+    pub(super) const fn types(&self) -> CounterTypes {
+        self.types
+    }
+
     /// Opens the new CnC file of a member that has just started.
     pub(crate) fn on_start(&mut self, member: usize, names: &RegionMapper) {
         let found = driver_counters(names, Path::new(AERON_DIR));

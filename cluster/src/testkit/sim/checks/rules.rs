@@ -129,6 +129,13 @@ impl Rules {
         self.committed = positions.fold(self.committed, i64::max);
     }
 
+    /// Returns the number of bids in the log up to a position.
+    pub(crate) fn bids_up_to(&self, end: i64) -> i64 {
+        let mut applied = self.applied.iter().rev();
+        let last = applied.find(|(_, (_, position))| *position <= end);
+        last.map_or(0, |(count, _)| *count)
+    }
+
     /// Returns the greatest commit position that any member has shown.
     pub(crate) const fn committed(&self) -> i64 {
         self.committed
@@ -194,7 +201,7 @@ impl Rules {
         }
     }
 
-    fn check_service(&mut self, member: usize, shown: MemberState) {
+    pub(crate) fn check_service(&mut self, member: usize, shown: MemberState) {
         let ServiceState {
             count,
             digest,

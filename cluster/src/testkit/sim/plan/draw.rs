@@ -96,6 +96,7 @@ impl Plan {
         }
         if plan.bug.is_none() {
             plan.add_long_fault(span_ns, &mut rng);
+            plan.add_crash_loop(span_ns, &mut rng);
         }
         plan.faults.sort_by_key(|it| it.at_ns);
         plan
@@ -170,6 +171,32 @@ impl Plan {
                 at_ns: fault.at_ns + lasts_ms * rng.u64(70..95) / 100 * MS,
                 lasts_ns: 0,
                 kind: Kind::Transfer,
+                ..fault
+            });
+        }
+    }
+
+    /// Kills most backups again and again, after they have missed some changes of the leader.
+    fn add_crash_loop(&mut self, span_ns: u64, rng: &mut Rng) {
+        if !self.has(Feature::Backup) || rng.u8(..4) == 0 {
+            return;
+        }
+        let away_ms = rng.u64(200..800);
+        let fault = Fault {
+            at_ns: rng.u64(..span_ns / MS / 2) * MS,
+            lasts_ns: 2 * away_ms * MS,
+            kind: Kind::CrashLoop,
+            target: Target::Node(self.backup()),
+            detail: rng.u16(..),
+            until_served: false,
+        };
+        self.faults.push(fault);
+        for _ in (0..rng.u8(..4)).filter(|_| self.shape.voters > 1) {
+            self.faults.push(Fault {
+                at_ns: fault.at_ns + rng.u64(..away_ms) * MS,
+                lasts_ns: 0,
+                kind: Kind::Transfer,
+                target: Target::FromLeader(0),
                 ..fault
             });
         }
@@ -325,7 +352,11 @@ fn kinds(rng: &mut Rng, plan: &Plan) -> Vec<Kind> {
     let is_drawn = |it: &Kind| {
         !matches!(
             it,
-            Kind::Activate | Kind::BlockingService | Kind::Overload | Kind::Restore
+            Kind::Activate
+                | Kind::BlockingService
+                | Kind::Overload
+                | Kind::Restore
+                | Kind::CrashLoop
         ) && it.obstacle_in(plan).is_none()
     };
     let mut kinds: Vec<_> = Kind::ALL.iter().copied().filter(is_drawn).collect();

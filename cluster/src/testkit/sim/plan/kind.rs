@@ -7,6 +7,8 @@ listed! {
     enum Kind {
         /// The process is killed, and stays down.
         Kill,
+        /// The backup stays down for half of the time. Then it is killed again and again, mostly while it copies.
+        CrashLoop,
         /// The process gets SIGTERM, and stays down.
         Stop,
         /// The process does not run, as after SIGSTOP.
@@ -144,6 +146,7 @@ impl Kind {
                 plan.has(Feature::ServiceProcesses),
                 "the feature service-processes",
             ),
+            CrashLoop => (plan.has(Feature::Backup), "the feature backup"),
             TurnOn => (late.iter().any(|it| plan.has(*it)), "a late feature"),
             _ => return None,
         };
@@ -155,7 +158,10 @@ impl Kind {
         let of_disks = matches!(self, SlowDisk | HungDisk | FullDisk | Wipe);
         let of_links = matches!(self, Isolate | Mute | Deafen | BadLinks | SlowLinks);
         let of_builds = matches!(self, NewBuild | TurnOn);
-        of_disks || of_links || of_builds || matches!(self, Kill | Stop | Pause | PowerCut)
+        of_disks
+            || of_links
+            || of_builds
+            || matches!(self, Kill | CrashLoop | Stop | Pause | PowerCut)
     }
 
     /// Returns whether the kind is an event, whose duration means nothing.
@@ -220,7 +226,9 @@ impl Kind {
             self,
             BadLinks | SlowLinks | SlowService | HungService | BlockingService | Overload
         );
-        of_links || of_speed || matches!(self, Kill | Stop | Pause | Snapshot | Transfer)
+        of_links
+            || of_speed
+            || matches!(self, Kill | CrashLoop | Stop | Pause | Snapshot | Transfer)
     }
 
     /// Returns whether the fault acts on the leader or changes its quorum, whatever its target is.
@@ -234,6 +242,6 @@ impl Kind {
             self,
             Kill | Stop | PowerCut | Remount | Wipe | ForeignDisk | NewBuild
         );
-        !is_harmless && !matches!(self, ClockStep | Snapshot | Activate)
+        !is_harmless && !matches!(self, ClockStep | Snapshot | Activate | CrashLoop)
     }
 }

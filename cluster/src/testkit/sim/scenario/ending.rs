@@ -1,10 +1,10 @@
 //! The end of a run. The members must recover, restart together, and then have every answered write and
-//! all output.
+//! all output. So must a member that is restored from the backup.
 
 use taranis_archive::__private::IntegrityCounter;
 use taranis_runtime::cycle::Rng;
 
-use super::{Scenario, changes::lists_absent, files, nodes::NEW_VERSION, settings};
+use super::{Scenario, backup, changes::lists_absent, files, nodes::NEW_VERSION, settings};
 use crate::{
     client::Cursor,
     consensus::roster::Standing,
@@ -97,13 +97,9 @@ pub(super) fn conclude(mut scenario: Scenario<'_>, election_ns: u64) -> Result<O
     })?;
     scenario.wait("a read on every member", |it| it.clients.are_reads_done)?;
     check_leaks(&mut scenario)?;
-    if plan.has(Feature::Backup) {
-        let latest = files::latest_snapshot(&scenario.nodes.cluster, 0);
-        scenario.wait("the backup to have the latest snapshot", |it| {
-            files::latest_snapshot(&it.nodes.cluster, plan.backup()) >= latest
-        })?;
-    }
-    compare(scenario, election_ns)
+    backup::catch_up(&mut scenario)?;
+    let outcome = compare(&mut scenario, election_ns)?;
+    backup::restore(scenario).map(|()| outcome)
 }
 
 /// Gives the new build and the late features to the nodes that lack them, and waits until all members
@@ -271,10 +267,10 @@ fn check_leaks(scenario: &mut Scenario<'_>) -> Result<(), SimError> {
 }
 
 /// Compares the members' final states with the client's answers.
-fn compare(scenario: Scenario<'_>, election_ns: u64) -> Result<Outcome, SimError> {
+fn compare(scenario: &mut Scenario<'_>, election_ns: u64) -> Result<Outcome, SimError> {
     let Scenario {
         plan,
-        mut nodes,
+        nodes,
         clients,
         coverage,
         ..
@@ -283,7 +279,10 @@ fn compare(scenario: Scenario<'_>, election_ns: u64) -> Result<Outcome, SimError
         .members()
         .map(|it| Some(nodes.shown(it)?.service))
         .collect();
-    let (bids, cluster) = (clients.done.expect("it was waited for"), &nodes.cluster);
+    let (bids, cluster) = (
+        clients.done.take().expect("it was waited for"),
+        &nodes.cluster,
+    );
     let mut broken = verify(
         &bids,
         (&clients.workload.application(), &clients.workload),

@@ -7,6 +7,7 @@ use taranis_runtime::{
     cycle::Rng,
     sim::{Act, DiskFaults},
 };
+use taranis_transport::counters::type_id;
 
 use super::{
     Scenario,
@@ -63,6 +64,8 @@ enum State {
     /// The terms that the other cluster has yet to see, and the time at which one is over.
     Founding(i64, u64),
     Procedure(Procedure),
+    /// Whether the backup has yet to come back for the first time.
+    CrashLoop(bool),
     /// The voters' files, and the most advanced state that they are known to hold.
     Restore(Vec<Copies>, Kept),
 }
@@ -74,7 +77,8 @@ impl Active {
 
     pub(super) fn keeps_down(&self, node: usize) -> bool {
         let is_removed = matches!(&self.state, State::Procedure(it) if it.is_member_out());
-        self.hits(node) && (self.fault.kind.keeps_down() || is_removed)
+        let is_away = is_removed || matches!(self.state, State::CrashLoop(true));
+        self.hits(node) && (self.fault.kind.keeps_down() || is_away)
     }
 
     pub(super) fn disables(&self, node: usize) -> bool {
@@ -180,6 +184,11 @@ fn begin(scenario: &mut Scenario<'_>, active: &mut Active) -> Option<()> {
     let simulation = &mut nodes.cluster.simulation;
     match kind {
         Kind::Kill | Kind::OldBuild => nodes.kill_after(node, rng.u64(..KILL_WITHIN)),
+        Kind::CrashLoop if node != plan.backup() => return None,
+        Kind::CrashLoop => {
+            nodes.kill_after(node, rng.u64(..KILL_WITHIN));
+            active.state = State::CrashLoop(true);
+        }
         Kind::Stop => nodes.stop(node),
         Kind::Pause => simulation.act(Act::Stall(process?, FOR_GOOD_NS)),
         Kind::PowerCut | Kind::Remount => scenario.lose_page_cache(node, kind == Kind::PowerCut),
@@ -216,22 +225,13 @@ fn begin(scenario: &mut Scenario<'_>, active: &mut Active) -> Option<()> {
         Kind::DamageFile | Kind::DeleteFile | Kind::TruncateFile | Kind::StaleFile => {
             active.state = State::Files(files::harm_file(scenario, node, kind, rng)?);
         }
-        Kind::Wipe => nodes.wipe(node),
+        Kind::Wipe => scenario.wipe(node),
         Kind::UnmountedDisk => {
             nodes.kill(node);
             active.state = State::Files(Copies::of_all(&nodes.cluster, node));
             nodes.wipe(node);
         }
-        Kind::ForeignDisk => {
-            // Only a cluster with an identity is protected (`docs/durability.md`).
-            let mut others = (0..plan.shape.voters).filter(|it| *it != node);
-            others.find(|it| files::has_identity(&nodes.cluster, *it))?;
-            let terms = nodes.cluster.observer.rules.leaders();
-            let term = terms.last_key_value().map_or(0, |(term, _)| *term);
-            nodes.wipe(node);
-            nodes.all[node].disk = Disk::Alone;
-            active.state = State::Founding(term + 3, active.began_ns + TERM_NS);
-        }
+        Kind::ForeignDisk => found_alone(scenario, active)?,
         Kind::SlowService => active.state = State::SlowService(0),
         Kind::HungService => {
             nodes.stall_service(node, FOR_GOOD_NS);
@@ -271,6 +271,20 @@ fn begin(scenario: &mut Scenario<'_>, active: &mut Active) -> Option<()> {
     Some(())
 }
 
+/// Has a voter found another cluster on an empty disk.
+fn found_alone(scenario: &mut Scenario<'_>, active: &mut Active) -> Option<()> {
+    let (nodes, node) = (&mut scenario.nodes, active.node);
+    // Only a cluster with an identity is protected (`docs/durability.md`).
+    let mut others = (0..scenario.plan.shape.voters).filter(|it| *it != node);
+    others.find(|it| files::has_identity(&nodes.cluster, *it))?;
+    let terms = nodes.cluster.observer.rules.leaders();
+    let term = terms.last_key_value().map_or(0, |(term, _)| *term);
+    nodes.wipe(node);
+    nodes.all[node].disk = Disk::Alone;
+    active.state = State::Founding(term + 3, active.began_ns + TERM_NS);
+    Some(())
+}
+
 /// Does what a fault does while it lasts, and returns whether it ends now. `is_over` is whether its time
 /// is up.
 fn proceed(scenario: &mut Scenario<'_>, active: &mut Active, is_over: bool) -> bool {
@@ -299,6 +313,16 @@ fn proceed(scenario: &mut Scenario<'_>, active: &mut Active, is_over: bool) -> b
                 (active.state, active.began_ns) = (State::None, now_ns);
             }
             return false;
+        }
+        State::CrashLoop(is_away) => {
+            *is_away = now_ns < active.began_ns + active.fault.lasts_ns / 2;
+            // Few of a backup's steps are those in which its files change.
+            let records = nodes
+                .counter_of(node, type_id::RECORDING_POSITION)
+                .is_some();
+            if nodes.is_up(node) && active.rng.u8(..if records { 3 } else { 200 }) == 0 {
+                nodes.kill_after(node, active.rng.u64(..KILL_WITHIN));
+            }
         }
         State::Procedure(procedure) => return procedure.poll(nodes, is_over),
         _ => {}

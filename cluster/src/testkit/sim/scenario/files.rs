@@ -1,6 +1,7 @@
 //! The faults of single files (09 §19.4 V).
 
 use std::{
+    collections::BTreeMap,
     io,
     ops::Range,
     path::{Path, PathBuf},
@@ -119,10 +120,36 @@ pub(super) fn has_identity(cluster: &SimCluster, node: usize) -> bool {
     file.is_some_and(|it| String::from_utf8_lossy(&it).contains("state=confirmed"))
 }
 
+fn entries(cluster: &SimCluster, node: usize) -> impl Iterator<Item = layout::Entry> {
+    let file = read_in(cluster, node, "cluster", layout::FILE_NAME).unwrap_or_default();
+    layout::entries(&file).into_iter().flatten()
+}
+
+/// Returns the recordings that a node's recording log lists.
+pub(super) fn listed(cluster: &SimCluster, node: usize) -> impl Iterator<Item = i64> {
+    entries(cluster, node).map(|it| it.recording_id)
+}
+
+/// Returns the base positions of a node's terms.
+pub(super) fn terms(cluster: &SimCluster, node: usize) -> BTreeMap<i64, i64> {
+    let terms = entries(cluster, node).filter(layout::Entry::is_valid_term);
+    terms
+        .map(|it| (it.leadership_term_id, it.term_base_log_position))
+        .collect()
+}
+
+pub(super) fn catalog(
+    cluster: &SimCluster,
+    node: usize,
+    checksum: Option<Checksum>,
+) -> Option<Catalog> {
+    let file = read_in(cluster, node, "archive", catalog::layout::FILE_NAME)?;
+    Catalog::decode(&file, checksum).ok()
+}
+
 /// Returns the log position of a node's latest snapshot.
 pub(super) fn latest_snapshot(cluster: &SimCluster, node: usize) -> Option<i64> {
-    let entries = layout::entries(&read_in(cluster, node, "cluster", layout::FILE_NAME)?);
-    let snapshots = entries.ok()?.into_iter();
+    let snapshots = entries(cluster, node);
     let snapshots = snapshots.filter(|it| it.is_valid_snapshot() && it.service_id == NO_SERVICE);
     snapshots.map(|it| it.log_position).max()
 }
@@ -134,8 +161,7 @@ pub(crate) fn segments(
     stream: Stream,
     checksum: Option<Checksum>,
 ) -> Vec<SegmentName> {
-    let catalog = read_in(cluster, node, "archive", catalog::layout::FILE_NAME);
-    let Some(Ok(catalog)) = catalog.map(|bytes| Catalog::decode(&bytes, checksum)) else {
+    let Some(catalog) = catalog(cluster, node, checksum) else {
         return Vec::new();
     };
     let log_stream_id = ModuleContext::default().log_stream_id;

@@ -3,6 +3,7 @@
 //! A run founds a cluster, and injects the plan's faults at their times while the clients send
 //! requests (bids). Then everything heals, all members restart, and they must agree.
 
+mod backup;
 mod budget;
 mod changes;
 mod clients;
@@ -22,6 +23,7 @@ use taranis_runtime::sim::{NotReached, Sink};
 
 pub use self::ending::Outcome;
 use self::{
+    backup::BackupCheck,
     budget::{Budget, Kept},
     clients::Clients,
     faults::Active,
@@ -105,6 +107,7 @@ struct Scenario<'p> {
     nodes: Nodes<'p>,
     clients: Clients<'p>,
     budget: Budget<'p>,
+    backup: BackupCheck,
     founding: FoundingCheck,
     serving: ServingCheck,
     overload: OverloadCheck,
@@ -129,6 +132,7 @@ impl<'p> Scenario<'p> {
             clients: Clients::start(plan, &mut nodes, application)?,
             nodes,
             budget: Budget::new(plan),
+            backup: BackupCheck::new(plan),
             founding: FoundingCheck::new(plan.has(Feature::Roster).then(|| plan.founders())),
             serving: ServingCheck::new(plan.heartbeat_timeout_ns()),
             overload: OverloadCheck::default(),
@@ -247,6 +251,7 @@ impl<'p> Scenario<'p> {
         checked?;
         self.budget.observe(&mut self.nodes, &self.active);
         faults::advance(self);
+        self.backup.observe(self.plan, &self.nodes);
         self.nodes.supervise(&self.active, self.coverage)?;
         self.check_serving()
     }
@@ -319,9 +324,20 @@ impl<'p> Scenario<'p> {
         )]))
     }
 
+    /// Gives a node an empty disk, and makes the checks forget what a backup has promised.
+    fn wipe(&mut self, node: usize) {
+        self.nodes.wipe(node);
+        if node == self.plan.backup() {
+            self.backup.on_loss();
+        }
+    }
+
     /// Cuts the power of a node, and makes the checks forget what the cluster may lose thereby.
     fn lose_page_cache(&mut self, node: usize, reboots: bool) {
         self.nodes.lose_page_cache(node, reboots);
+        if node == self.plan.backup() && self.plan.shape.sync_level == 0 {
+            self.backup.on_loss();
+        }
         if let Some(kept) = (self.budget).on_lost_page_cache(node, self.nodes.latest_leader) {
             self.roll_back(&kept);
         }
@@ -333,9 +349,10 @@ impl<'p> Scenario<'p> {
         self.nodes.cluster.observer.rules.forget_after(kept.state);
         self.clients
             .keep_only(kept.state.map_or(0, |it| it.service.count));
-        // An operator who accepts the loss must do this, because the replicas may have more.
-        for replica in self.plan.nodes().skip(self.plan.shape.voters) {
-            self.nodes.wipe(replica);
+        self.backup.on_rollback();
+        // An operator who accepts the loss must do this, because the learner may have more.
+        for learner in self.plan.members().skip(self.plan.shape.voters) {
+            self.nodes.wipe(learner);
         }
     }
 

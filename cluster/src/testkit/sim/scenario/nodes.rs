@@ -1,5 +1,7 @@
 //! The machines of a run, and the supervisor that starts their processes and restarts them.
 
+use std::path::Path;
+
 use taranis_runtime::{
     __private::SimAction,
     sim::{Act, HostId, Simulation, Sink, Words},
@@ -18,6 +20,7 @@ use crate::{
     storage::recording_log::layout,
     testkit::{
         demo::CounterTypes,
+        local_node::driver_counters,
         sim::{
             attacker::Attacker,
             bug::Bug,
@@ -196,6 +199,14 @@ impl<'p> Nodes<'p> {
         self.cluster.observer.shown(member)
     }
 
+    /// Returns the value of a counter of a node's present or last process, also if it is not observed.
+    pub(super) fn counter_of(&self, node: usize, type_id: i32) -> Option<i64> {
+        let names = self.cluster.simulation.names(self.cluster.host(node));
+        let (_, counters) = driver_counters(&names, Path::new(configs::AERON_DIR))?;
+        let found = counters.iter().find(|it| it.type_id() == type_id);
+        found.map(|it| it.value())
+    }
+
     pub(super) fn is_up(&self, node: usize) -> bool {
         self.all[node].life == Life::Up
     }
@@ -336,10 +347,11 @@ impl<'p> Nodes<'p> {
         Ok(())
     }
 
-    fn start(&mut self, node: usize, has_old_build: bool) -> Result<(), SimError> {
+    pub(super) fn start(&mut self, node: usize, has_old_build: bool) -> Result<(), SimError> {
         let (plan, disk) = (self.plan, self.all[node].disk);
+        let is_backup = node == plan.backup() && disk == Disk::Own;
         let mut settings = match disk {
-            _ if node == plan.backup() => settings::backup(plan),
+            _ if is_backup => settings::backup(plan),
             Disk::Alone => settings::alone(plan, node),
             Disk::Own | Disk::Foreign => {
                 settings::member(plan, node, self.all[node].is_turned_on, self.is_complete)
@@ -349,7 +361,7 @@ impl<'p> Nodes<'p> {
         self.all[node].life = Life::Up;
         let simulation = &mut self.cluster.simulation;
         let machine = &mut self.cluster.machines[node];
-        if node == plan.backup() {
+        if is_backup {
             return machine.start(simulation, &settings, |it| {
                 machine::add_backup(it, &settings)
             });
