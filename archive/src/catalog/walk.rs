@@ -195,6 +195,28 @@ pub(super) fn next_frame(
     Ok(None)
 }
 
+/// Returns the stream positions of each frame from `from` up to the position `end` that lacks its checksum.
+pub(super) fn wrong_frames(
+    disk: &dyn Disk,
+    path: &Path,
+    geometry: &Geometry,
+    (from, end): (SegmentPlace, i64),
+) -> io::Result<Vec<Range<i64>>> {
+    let (mut file, mut offset, mut wrong) = (Window::new(disk, path), from.offset, Vec::new());
+    file.tolerates_damage = true;
+    let position = |offset| from.base.saturating_add_unsigned(offset);
+    while position(offset) < end.min(geometry.next_base(from.base))
+        && let Some(frame) = file.frame(offset, position(offset), geometry)?
+    {
+        let is_right = frame.is_padding || file.has_any_checksum(&frame)?;
+        if !is_right && !file.is_unreadable(&(offset + HEADER as u64..frame.end())) {
+            wrong.push(position(offset)..position(frame.end()));
+        }
+        offset = frame.end();
+    }
+    Ok(wrong)
+}
+
 /// A contiguous sequence of frames in a segment file.
 pub(super) struct Frames {
     /// The file offset after the last frame.

@@ -281,6 +281,29 @@ fn a_torn_message_is_cut_off_however_its_neighbouring_fragments_look() {
 }
 
 #[test]
+fn a_flipped_bit_is_found_although_a_power_failure_has_lost_its_sector_checksum() {
+    for offset in [40, 1_000, 1_408 + 600] {
+        let mut world = World::with(Settings::seeded(1), synced).with_checksums(true);
+        let mut publication = world.record_on("aeron:ipc?term-length=64k|mtu=1408").0;
+        let before = world.trickle(&mut publication, 16, 32);
+        world.run_for(500 * MS);
+        let files =
+            ["0-0.sum", "archive.catalog"].map(|it| (it, world.read(&world.archive_file(it))));
+        let end = world.trickle(&mut publication, 1, 6_000);
+        world.kill_archive_after(0);
+        for (name, bytes) in files {
+            world.overwrite(name, 0, &bytes);
+        }
+        world.flip("0-0.rec", before.cast_unsigned() + offset);
+        SimAction::WriteBack(world.host).apply(&mut world.simulation);
+        world.lose_power();
+        assert_eq!(world.stop(), end, "{offset}");
+        assert!(world.scrub() > 0, "{offset}");
+        assert!(world.replay_to(end).is_err(), "{offset}");
+    }
+}
+
+#[test]
 fn a_segment_that_a_repair_recreates_has_its_full_length() {
     let mut world = World::with(Settings::seeded(1), direct).with_checksums(true);
     let stop = world.append(None, &[700; 3]);

@@ -10,12 +10,12 @@ use crate::{
     catalog::{
         Recording,
         losses::path_of,
-        walk::{Obstacle, PAGE_LENGTH, next_frame, obstacle_at},
+        walk::{Obstacle, PAGE_LENGTH, next_frame, obstacle_at, wrong_frames},
     },
     frame::HEADER,
     recorder::BYTES_PER_TURN,
     segment::SegmentPlace,
-    sums::recovery,
+    sums::{SECTOR, recovery},
 };
 
 /// The distance between two positions at which a frame can start.
@@ -49,7 +49,8 @@ impl Writes {
 /// The damage that a scan has met.
 #[derive(Default)]
 pub(super) struct Gaps {
-    /// The ranges from a frame that is readable but invalid to the next valid one.
+    /// The ranges from a frame that is readable but invalid to the next valid one, and one for each sector of
+    /// a frame whose checksum is wrong.
     pub(super) skipped: Vec<Range<i64>>,
     /// Whether damage hides where the frames end.
     pub(super) is_end_hidden: bool,
@@ -68,6 +69,9 @@ impl Findings<'_> {
         let mut gaps = Gaps::default();
         loop {
             let end = self.walk(disk, recording, range.clone(), has_checksums)?;
+            if has_checksums {
+                (gaps.skipped).extend(self.wrong_sectors(disk, recording, range.start..end)?);
+            }
             let Some((path, place)) = self.file_at(recording, end) else {
                 return Ok((end, gaps));
             };
@@ -100,6 +104,27 @@ impl Findings<'_> {
                 gaps.skipped.push(end..range.start);
             }
         }
+    }
+
+    /// Returns the sectors of the frames in a range that are damaged, although no write has torn them. Their
+    /// entries are lost, and new ones must not vouch for them.
+    fn wrong_sectors(
+        &self,
+        disk: &dyn Disk,
+        recording: &Recording,
+        mut range: Range<i64>,
+    ) -> io::Result<Vec<Range<i64>>> {
+        let mut sectors = Vec::new();
+        while !range.is_empty()
+            && let Some((path, place)) = self.file_at(recording, range.start)
+        {
+            for frame in wrong_frames(disk, &path, &recording.geometry, (place, range.end))? {
+                let starts = (frame.start & -SECTOR..frame.end).step_by(SECTOR as usize);
+                sectors.extend(starts.map(|it| it..it + SECTOR));
+            }
+            range.start = recording.geometry.next_base(place.base);
+        }
+        Ok(sectors)
     }
 
     /// Returns whether a later frame proves that the byte at `position` has been on disk.
