@@ -284,6 +284,9 @@ impl AgentGroup {
         self.activity = Activity::Nothing;
         self.backend.order_turns(&mut self.order);
         let work = self.round(turns, halt, on_fault);
+        if work == 0 {
+            self.backend.on_idle();
+        }
         if self.slots.iter().all(|slot| slot.life == Lifecycle::Gone) {
             return CycleStatus::Ended;
         }

@@ -42,6 +42,9 @@ pub trait Backend {
         self.collect();
     }
 
+    /// Is called after a loop iteration in which no agent had work.
+    fn on_idle(&mut self) {}
+
     /// Gives an agent the datagrams and completions that have arrived since its last duty cycle,
     /// and reclaims the buffers of the previous delivery.
     fn deliver(&mut self, queues: &mut IoQueues);

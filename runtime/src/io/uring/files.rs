@@ -229,6 +229,13 @@ impl Files {
         self.flushes.is_idle()
     }
 
+    /// Returns whether a synced write is on the ring.
+    #[inline]
+    pub(super) fn has_synced_write(&self) -> bool {
+        let is_synced = |it: &Transfer| matches!(it.kind, Kind::Write(Durability::OnDisk));
+        self.free.len() < self.under_way.len() && self.under_way.iter().flatten().any(is_synced)
+    }
+
     /// Whether no file is open.
     #[cfg(test)]
     pub(super) fn is_empty(&self) -> bool {

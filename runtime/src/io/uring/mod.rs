@@ -402,6 +402,15 @@ impl Backend for RingBackend {
         self.receive();
     }
 
+    /// The kernel completes a synced write on a worker that is bound to this core. Its scheduler lets
+    /// a spinning thread finish its time slice first, which takes milliseconds.
+    fn on_idle(&mut self) {
+        if self.shared.files.has_synced_write() {
+            self.work.system_calls += 1;
+            thread::yield_now();
+        }
+    }
+
     fn deliver(&mut self, queues: &mut IoQueues) {
         let at = index_of(&mut self.agents, queues);
         let io = &mut self.agents[at];
