@@ -48,6 +48,16 @@ pub enum BackupError {
         /// The id of the missing recording.
         recording_id: i64,
     },
+    /// The end of the copy cannot be read, so no member could replay what follows it.
+    #[error(
+        "the backup adds nothing to its copy, because it cannot read its end. If that lasts, put \
+         back any missing files and restart this node, or move both directories aside to start a new \
+         backup: {why}"
+    )]
+    Unreadable {
+        /// The archive's error.
+        why: String,
+    },
     /// A member rejected the backup query.
     #[error("the member at {endpoint} rejected the backup query: {why}")]
     Refused {

@@ -442,6 +442,7 @@ impl Live {
             Verdict::Pending(work) => return Ok(Step::Compare(theirs, stream, seam, work)),
             Verdict::Equal => {}
             Verdict::Different(log_position) => return Err(other_log(log_position)),
+            Verdict::Unreadable(why) => return Err(BackupError::Unreadable { why }),
             Verdict::Behind(committed) => {
                 return Err(BackupError::Shorter {
                     member_id,

@@ -61,6 +61,8 @@ pub(super) enum Verdict {
     /// The logs differ before this position.
     Different(i64),
     NotChecked(String),
+    /// The end of the copy cannot be read, for this reason.
+    Unreadable(String),
 }
 
 impl Seam {
@@ -133,9 +135,7 @@ impl Seam {
         let from = local.listed_position.max(self.own.start_position);
         let is_listed = term.is_some() && term <= local.last_term.map(|it| it.term);
         match polled {
-            Err(failure) => {
-                Verdict::NotChecked(format!("the end of the copy cannot be read: {failure}"))
-            }
+            Err(failure) => Verdict::Unreadable(failure.to_string()),
             Ok(work) if !self.reader.has_reached(limit) => Verdict::Pending(work),
             Ok(_) if is_listed || from >= limit => self.turn_to_member(source, now_ns),
             Ok(_) => {

@@ -1,6 +1,7 @@
 //! The health of a node's archive, member or backup, derived from one sample of the driver's
 //! counters.
 
+use taranis_archive::__private::IntegrityCounter;
 use taranis_transport::{
     counters::type_id,
     tools::{
@@ -80,7 +81,11 @@ impl Condition {
                     let role = roles.find_map(|it| own_role(&it.key, it.value, of));
                     Some(Self::of_member(counter.value, role, &value))
                 }
-                type_id::BACKUP_STATE => Some(Self::of_backup(counter.value, &value)),
+                type_id::BACKUP_STATE => {
+                    let mut damaged = sample.of_type(IntegrityCounter::DamagedBytes as i32);
+                    let is_damaged = damaged.any(|it| it.value > 0);
+                    Some(Self::of_backup(counter.value, is_damaged, &value))
+                }
                 _ => None,
             }
         };
@@ -155,12 +160,13 @@ impl Condition {
         }
     }
 
-    fn of_backup(state: i64, value: &dyn Fn(i32) -> i64) -> Self {
+    fn of_backup(state: i64, is_damaged: bool, value: &dyn Fn(i32) -> i64) -> Self {
         let (name, lag) = (name_among(&BackupState::NAMES, state), value(BACKUP_LAG));
         let behind = (lag > 0).then(|| format!(", {} bytes behind", grouped(lag)));
         let problem = (value(BACKUP_DIVERGED) != 0).then_some(
             "; the cluster has another history, so the backup keeps its copy and adds nothing",
         );
+        let problem = problem.or_else(|| is_damaged.then_some("; its copy is damaged"));
         Self {
             part: "backup",
             is_healthy: name == "BACKING_UP" && lag == 0 && problem.is_none(),

@@ -19,7 +19,7 @@ fn old_snapshots_are_removed_atomically_and_the_terms_are_kept() {
         let sets = log.snapshots(SERVICES);
         sets.iter().map(|set| set.at.log_position).collect()
     };
-    crash_at_every_point(&start, &|log| log.forget_before(4_096), &|left, _| {
+    crash_at_every_point(&start, &|log| log.forget_within(&(0..4_096)), &|left, _| {
         assert_eq!(left.term_history().entries().len(), 1);
         let places = places(left);
         assert!([&[8_192, 4_096, 960][..], &[8_192, 4_096]].contains(&&places[..]));

@@ -299,12 +299,6 @@ impl RecordingLog {
         own_recordings(&self.content.entries)
     }
 
-    /// Removes the entries of all snapshots taken before `log_position`, including standby
-    /// snapshots.
-    pub(crate) fn forget_before(&mut self, log_position: i64) {
-        self.forget_within(&(i64::MIN..log_position));
-    }
-
     /// Removes the entries of all snapshots within a range of log positions, including standby
     /// snapshots.
     pub(crate) fn forget_within(&mut self, stretch: &Range<i64>) {

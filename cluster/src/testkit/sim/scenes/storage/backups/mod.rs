@@ -311,7 +311,7 @@ impl Restoring {
     }
 }
 
-/// Restores a cluster from older data behind its backup's back. Returns whether the backup then
+/// Puts a cluster back on older volumes behind its backup's back. Returns whether the backup then
 /// claims to catch up, and whether its log stays as it was.
 fn back_up_restored_cluster(seed: u64, elections: u64) -> (bool, bool) {
     let cluster = SimCluster::new(configs::world(seed), BACKUP + 1);
@@ -322,7 +322,7 @@ fn back_up_restored_cluster(seed: u64, elections: u64) -> (bool, bool) {
     }
     world.lead_beyond(40_000);
     let saved = world.back_up().unwrap();
-    world.copy_disk(BACKUP, SAVED);
+    world.copy_disk(0, SAVED);
     let first = world.timers(BACKUP).0;
 
     world.copy_disk(SAVED, 0);

@@ -38,3 +38,26 @@ fn members_show_a_dead_backup_even_after_they_have_restarted() {
     stage.start_backup();
     within_a_minute(&mut stage, |it| seconds_behind(it) == Some(0));
 }
+
+#[test]
+fn a_backup_is_unhealthy_without_its_last_segment_and_goes_on_once_that_is_back() {
+    let (mut stage, leader) = keeping_all();
+    stage.call(5);
+    back_up_all(&mut stage);
+    let path = data("archive/0-0.rec");
+    let segment = stage.read_file(BACKUP, &path).unwrap();
+    stage.remove_file(BACKUP, &path);
+    stage.call(5);
+    stage.start_backup();
+    for _ in 0..20 {
+        stage.pass(100 * MS);
+        assert_eq!(stage.backed_up().unwrap_or(0), 0);
+    }
+    assert!(!health(&stage).is_healthy);
+    stage.kill(BACKUP);
+    stage.write_file(BACKUP, &path, &segment);
+    stage.start_backup();
+    assert_catches_up(&mut stage, leader);
+    stage.kill(BACKUP);
+    assert_eq!(restore_all(&mut stage), 10);
+}
