@@ -60,6 +60,7 @@ plans! {
     late_follower_wins,
     leader_is_repaired_before_a_cut_in_the_sector,
     leader_is_repaired_before_followers_cut,
+    leader_lost_during_a_comparison,
     leader_waits_for_a_receiver,
     long_datagrams_among_five,
     long_datagrams_of_leader,

@@ -351,13 +351,19 @@ impl TailCheck {
                         Some((end.min(until), remedy.max(its)))
                     }
                     Some(Finding::Differs) => None,
-                    None if waited_ns < STALL_NS => None,
+                    None if waited_ns < STALL_NS && !Self::is_lost_leader(id, needs) => None,
                     None if Self::may_ignore_queries(id, needs) => {
                         Some((end, remedy.max(Remedy::Cut)))
                     }
                     None => Some((end, remedy)),
                 }
             })
+    }
+
+    /// Returns whether a leader has fallen silent. The wait for a quorum has already given it its time.
+    fn is_lost_leader(id: i32, needs: &RepairNeeds<'_>) -> bool {
+        let common = needs.election.common();
+        common.claims_to_lead(id) && !common.is_heard_since(id, needs.now.mono_ns - STALL_NS)
     }
 
     /// Returns whether a member is heard, and may run Java, which does not compare logs.
