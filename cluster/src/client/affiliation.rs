@@ -25,7 +25,7 @@ const FOREIGN_IMAGES_MAX: usize = 16;
 /// The cluster of a client, and the egress images of other clusters.
 #[derive(Debug)]
 pub(super) struct Affiliation {
-    identity: Option<Identity>,
+    pub(super) identity: Option<Identity>,
     /// Whether the application lets the client move to another cluster.
     accepts_other: bool,
     foreign_images: VecDeque<i32>,
@@ -38,10 +38,6 @@ impl Affiliation {
             accepts_other,
             foreign_images: VecDeque::new(),
         }
-    }
-
-    pub(super) const fn identity(&self) -> Option<Identity> {
-        self.identity
     }
 
     /// Returns the identity that a member must name, if there is one.

@@ -49,7 +49,7 @@ pub const fn session_count(client: &ClusterClient) -> u64 {
 /// Returns the identity of a client's cluster, once it is known, and whether the client may move to another.
 pub fn cluster_of(client: &mut ClusterClient) -> (Option<u64>, bool) {
     let session = client.machine.latest_session();
-    let identity = session.and_then(|it| it.affiliation.identity());
+    let identity = session.and_then(|it| it.cluster_identity());
     let accepts_other = client.machine.context().accepts_other_cluster;
     (identity.map(Identity::get), accepts_other)
 }

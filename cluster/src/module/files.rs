@@ -27,6 +27,7 @@ use crate::{
         checkpoints::CheckpointFile,
         damage,
         file_writer::AsyncFile,
+        former_roster::{self, Votes},
         identity_files::IdentityFiles,
         known_backups::KnownBackupsFile,
         member_ids,
@@ -106,10 +107,14 @@ impl ModuleFiles {
         if settings.mode == Mode::Static {
             return Self::open_as(disk, directories, file_sync_level, Format::Static);
         }
-        let mut files = Self::open_as(disk, directories, file_sync_level, Format::Roster)?;
         let directory = directories.0;
+        let copied = StateCopy::term_in(disk, directory);
+        let mut files = Self::open_as(disk, directories, file_sync_level, Format::Roster)?;
         let found = Stored::read(disk, directory)?;
         let format = files.state.format_found(found.is_some());
+        let state = (files.node_state()).filter(|_| format == Some(Format::Roster));
+        let stored = state.map(|(proposed, _)| proposed.candidate_term());
+        let found = former_roster::recall(disk, directory, found, Votes { stored, copied })?;
         let has_log = files.log.term_history().last().is_some();
         let drawn = Incarnation::drawn(random(disk));
         let stored = Stored::at_start(found, format, has_log, drawn);
@@ -215,7 +220,11 @@ impl ModuleFiles {
                 node_state::NEEDS_ROSTER.into(),
             ));
         }
-        let identity = IdentityFiles::open(disk, directory, archive_directory)?;
+        let mut identity = IdentityFiles::open(disk, directory, archive_directory)?;
+        // With a roster, only `force` makes a cluster of a backup, and draws its identity.
+        if format == Format::Static {
+            identity.take_over_backup();
+        }
         let directories: Vec<&Path> = [directory].into_iter().chain(archive_directory).collect();
         let cache = PageCache::of(disk, &directories, levels.log);
         let has_other_writer = node_state::repair(disk, directory)

@@ -178,7 +178,7 @@ pub(crate) fn archive(
         },
         (error, _) => error.into(),
     })?;
-    if let Some(identity) = identity_files::stored_in(&*environment.disk, &section.storage.dir) {
+    if let Some(identity) = identity_files::of_member_in(&*environment.disk, &section.storage.dir) {
         setup = setup.owned_by(identity.as_archive_owner());
     }
     let (tuning, scrub) = (&settings.tuning, settings.integrity.scrub());

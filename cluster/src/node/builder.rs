@@ -87,7 +87,8 @@ pub struct NodeBuilder {
     pub(super) signals: Option<Signals>,
     /// The locks on the directories in use. They are held until the node has stopped.
     pub(super) locks: Vec<DirectoryLock>,
-    pub(super) data_watch: DataWatch,
+    /// `None` in the simulator, whose files are not the operating system's.
+    pub(super) data_watch: Option<DataWatch>,
     pub(super) claims: DriverClaims,
     pub(super) clean_stop: Option<CleanStop>,
     pub(super) make_scheduler: Option<super::run::SchedulerFactory>,
@@ -161,6 +162,7 @@ impl NodeBuilder {
     pub(crate) fn within(environment: Environment, halt: Halt) -> Self {
         let (worker, blocking_ops) = BlockingWorker::new();
         let (resolver, blocking_ops) = blocking_ops.with_resolver();
+        let data_watch = (environment.network != Network::Simulated).then(DataWatch::default);
         Self {
             halt,
             supervisor: Halt::new(),
@@ -183,7 +185,7 @@ impl NodeBuilder {
             marks: Vec::new(),
             signals: None,
             locks: Vec::new(),
-            data_watch: DataWatch::default(),
+            data_watch,
             claims: DriverClaims::default(),
             clean_stop: None,
             make_scheduler: None,
@@ -266,7 +268,9 @@ impl NodeBuilder {
         let hold = self.send_hold.take();
         let (made, repair) = agents::archive(&settings.filled(), &mut self.environment, its, hold)?;
         self.repair = repair;
-        self.data_watch.add(&settings.archive.storage.dir);
+        if let Some(watch) = &mut self.data_watch {
+            watch.add(&settings.archive.storage.dir);
+        }
         self.add_marked(made);
         Ok(())
     }
@@ -452,7 +456,9 @@ impl NodeBuilder {
         let made = agents::module(start, connected, files, access_control, links)?;
         self.add_marked(made);
         self.agents.extend(admin);
-        self.data_watch.add_member(&settings.cluster.context.dir);
+        if let Some(watch) = &mut self.data_watch {
+            watch.add_member(&settings.cluster.context.dir);
+        }
         Ok(())
     }
 
@@ -481,7 +487,9 @@ impl NodeBuilder {
         )
         .map_err(ModuleError::from)?;
         let made = agents::backup(self.component_start(settings, before), connected, identity)?;
-        self.data_watch.add(&settings.cluster.context.dir);
+        if let Some(watch) = &mut self.data_watch {
+            watch.add(&settings.cluster.context.dir);
+        }
         self.add_marked(made);
         Ok(())
     }

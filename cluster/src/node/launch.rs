@@ -12,7 +12,6 @@ use super::{
     agents::Agents,
     application::{AgentThread, Placements, Watched},
     builder::NodeBuilder,
-    environment::Network,
     error::NodeError,
     invoked::{self, Invoked},
     run::Running,
@@ -190,8 +189,7 @@ impl NodeBuilder {
     /// Adds the agents that write heartbeats to mark files, and that watch the stored files. Call it after
     /// adding all components.
     pub(super) fn add_file_agents(&mut self) {
-        let watch = std::mem::take(&mut self.data_watch);
-        if !watch.is_empty() && self.environment.network != Network::Simulated {
+        if let Some(watch) = self.data_watch.take().filter(|it| !it.is_empty()) {
             self.add("chores", Box::new(watch));
         }
         let marks = std::mem::take(&mut self.marks);

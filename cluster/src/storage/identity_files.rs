@@ -5,6 +5,7 @@
 //! state=confirmed
 //! owner=1
 //! generation=2               omitted if it is 0; older releases ignore it
+//! origin=77d0e1b5c3a9f208    only after a restore; 0 if it does not matter
 //! crc32=1c291ca3             of all preceding bytes; older releases omit and ignore it
 //! ```
 //!
@@ -26,7 +27,7 @@ use super::{
     whole_file,
 };
 use crate::consensus::{
-    identity::{Claim, Identity},
+    identity::{Claim, Identity, Origin},
     roster::Past,
 };
 
@@ -43,6 +44,7 @@ struct Content {
     claim: Claim,
     owner: Option<i32>,
     generation: i64,
+    origin: Option<Origin>,
 }
 
 /// The identity file in one directory.
@@ -73,6 +75,7 @@ pub(crate) struct IdentityFiles {
     claim: Claim,
     /// The generation of the archive that the recording log describes.
     generation: i64,
+    origin: Option<Origin>,
     /// Writes that have not begun. Each begins when the one before it is on disk.
     queue: VecDeque<(usize, Content)>,
     /// The copy outside the data directories. It is written once they have a confirmed identity, and
@@ -121,16 +124,36 @@ impl IdentityFiles {
         // The files can differ, if one directory was emptied or the process was killed between the
         // two writes. Prefer a confirmed identity, and otherwise any proposal.
         let claim = match (cluster.claim, archive.claim) {
+            (claim, Claim::Confirmed(it)) if cluster.origin == Some(Origin(Some(it))) => claim,
             (Claim::None, claim) | (_, claim @ Claim::Confirmed(_)) | (claim, _) => claim,
         };
-        let generation = (cluster.found_generation()).or(archive.found_generation());
+        let generation = (cluster.found_generation()).or_else(|| archive.found_generation());
         Ok(Self {
             copies,
             claim,
             generation: generation.unwrap_or(0),
+            origin: cluster.origin,
             queue: VecDeque::new(),
             record: None,
         })
+    }
+
+    /// Makes the identity in a backup's directories the origin of a static member (09 §19.4 I 9).
+    pub(crate) fn take_over_backup(&mut self) {
+        if let Claim::Confirmed(identity) = self.claim
+            && content_of(&self.copies, CLUSTER).owner == Some(BACKUP)
+        {
+            (self.claim, self.origin) = (Claim::None, Some(Origin(Some(identity))));
+        }
+    }
+
+    pub(crate) const fn origin(&self) -> Option<Origin> {
+        self.origin
+    }
+
+    /// Makes [`Self::store`] write no origin.
+    pub(crate) const fn forget_origin(&mut self) {
+        self.origin = None;
     }
 
     /// Also keeps a confirmed identity in the record at `place`. This function blocks.
@@ -177,6 +200,7 @@ impl IdentityFiles {
             claim,
             owner: Some(owner),
             generation: self.generation,
+            origin: self.origin,
         };
         // The owner changes if the directories of a backup or of another member were copied here.
         // Clear the archive's owner first, so that a crash between the two files' writes cannot
@@ -259,6 +283,13 @@ pub(crate) fn stored_in(disk: &dyn Disk, directory: &Path) -> Option<Identity> {
         .confirmed()
 }
 
+/// Like [`stored_in`], but only if a member owns the directory. A backup's may be about to get another
+/// identity.
+pub(crate) fn of_member_in(disk: &dyn Disk, directory: &Path) -> Option<Identity> {
+    let Content { claim, owner, .. } = Stored::read(disk, directory).ok()?.content;
+    claim.confirmed().filter(|_| owner > Some(BACKUP))
+}
+
 /// Returns the content of a record that lets its node found the cluster `successor`, and no other.
 pub(crate) fn record_proposing(place: &RecordPlace, successor: Identity) -> String {
     place.content(&Content::new(Claim::Proposed(successor), None).lines())
@@ -273,6 +304,15 @@ pub(crate) fn write_in(
 ) -> Result<(), StorageError> {
     let text = Content::new(claim, owner).encode();
     whole_file::replace(disk, directory, FILE_NAME, text.as_bytes())
+}
+
+/// Notes in a stopped member's cluster directory that its sessions are another cluster's. This function blocks.
+pub(crate) fn note_origin(disk: &mut dyn Disk, directory: &Path) -> Result<(), StorageError> {
+    let content = Content {
+        origin: Some(Origin(None)),
+        ..Stored::read(disk, directory)?.content
+    };
+    whole_file::replace(disk, directory, FILE_NAME, content.encode().as_bytes())
 }
 
 fn content_of(copies: &[Stored], at: usize) -> Content {
@@ -310,6 +350,7 @@ impl Content {
             claim,
             owner,
             generation: 0,
+            origin: None,
         }
     }
 
@@ -352,7 +393,10 @@ impl Content {
             0 => String::new(),
             generation => format!("generation={generation}\n"),
         };
-        format!("identity={identity:016x}\nstate={state}\nowner={owner}\n{generation}")
+        let origin = (self.origin)
+            .map(|it| format!("origin={:016x}\n", it.0.map_or(0, Identity::get)))
+            .unwrap_or_default();
+        format!("identity={identity:016x}\nstate={state}\nowner={owner}\n{generation}{origin}")
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {
@@ -375,11 +419,14 @@ impl Content {
             "backup" => Some(BACKUP),
             member_id => Some(member_id.parse().ok().filter(|id| *id >= 0)?),
         };
-        let generation = value("generation=").map_or(Some(0), |it| it.parse().ok())?;
+        let optional = |key: &str| lines.clone().find_map(|it| it.strip_prefix(key));
+        let generation = optional("generation=").map_or(Some(0), |it| it.parse().ok())?;
+        let origin = optional("origin=").map(|it| u64::from_str_radix(it, 16));
         Some(Self {
             claim,
             owner,
             generation,
+            origin: origin.transpose().ok()?.map(|it| Origin(Identity::new(it))),
         })
     }
 }
@@ -431,6 +478,25 @@ mod tests {
         let kept = content(Claim::Confirmed(Identity::drawn(1)), 0);
         for contents in [[kept, Content::default()], [Content::default(), kept]] {
             assert_eq!(open(contents).unwrap().claim(), kept.claim);
+        }
+    }
+
+    #[test]
+    fn a_backups_identity_stays_an_origin_whichever_write_a_crash_follows() {
+        let identity = Identity::drawn(1);
+        let mut on_disk = [content(Claim::Confirmed(identity), BACKUP); 2];
+        let started = |on_disk| {
+            let mut files = open(on_disk).unwrap();
+            files.take_over_backup();
+            let expected = (Claim::None, Some(Origin(Some(identity))));
+            assert_eq!((files.claim(), files.origin()), expected, "{on_disk:?}");
+            files
+        };
+        let mut files = started(on_disk);
+        files.store(Claim::None, 0);
+        for (at, written) in files.queue {
+            on_disk[at] = written;
+            started(on_disk);
         }
     }
 

@@ -5,6 +5,7 @@ pub(crate) mod checkpoints;
 pub(crate) mod damage;
 pub(crate) mod error;
 pub(crate) mod file_writer;
+pub(crate) mod former_roster;
 pub(crate) mod identity_files;
 pub(crate) mod identity_record;
 pub(crate) mod known_backups;

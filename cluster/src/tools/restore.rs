@@ -233,7 +233,7 @@ impl<'a> Restore<'a> {
         let draft = into.join("incomplete");
         let is_missing = |it: &&Path| !it.as_os_str().is_empty() && !it.exists();
         let new_directories: Vec<_> = into.ancestors().take_while(is_missing).collect();
-        let written = self.write_draft(&draft).and_then(|identity| {
+        let written = self.write_draft(&draft).and_then(|()| {
             let (archive, cluster) = (draft.join("archive"), draft.join("cluster"));
             give_to_owner_of(&self.settings.archive.storage.dir, &with_files(archive)?)?;
             give_to_owner_of(&self.settings.cluster.context.dir, &with_files(cluster)?)?;
@@ -243,13 +243,11 @@ impl<'a> Restore<'a> {
             }
             // The service could not enter them otherwise.
             give_to_owner_of(&self.settings.cluster.context.dir, &new_directories)?;
-            sync(into).map_err(of_file(into))?;
-            Ok(identity)
+            Ok(sync(into).map_err(of_file(into))?)
         });
         // The error of the restore is the one to report.
         let _ = fs::remove_dir_all(&draft);
-        let (identity, into) = (written?, into.display());
-        Ok(format!("{into} has the directories of cluster {identity}"))
+        written.map(|()| format!("{} has the directories of a new cluster", into.display()))
     }
 
     fn check_target(&self) -> Result<(), NodeError> {
@@ -275,7 +273,7 @@ impl<'a> Restore<'a> {
         Err(refused(format!("{into} {fault}; expected a new directory")))
     }
 
-    fn write_draft(&self, draft: &Path) -> Result<Identity, NodeError> {
+    fn write_draft(&self, draft: &Path) -> Result<(), NodeError> {
         let (cluster_dir, archive_dir) = (draft.join("cluster"), draft.join("archive"));
         for dir in [&cluster_dir, &archive_dir] {
             OsDisk.create_directory(dir).map_err(of_file(dir))?;
@@ -303,7 +301,7 @@ impl<'a> Restore<'a> {
         }
         let restored = RecordedLog::open(&cluster_dir, &archive_dir).map_err(unreadable)?;
         match restored.verify().map_err(unreadable)? {
-            end if end == self.cut.end => Ok(identity),
+            end if end == self.cut.end => Ok(()),
             end => Err(refused(format!(
                 "the copy of the log ends at position {end}; expected {}. Stop the source's node, \
                  and try again",

@@ -39,6 +39,8 @@ pub(crate) enum Edit {
     /// Replaces the identity file of the cluster directory, with its claim and its owner.
     ClusterIdentity(Claim, Option<i32>),
     ArchiveIdentity(Claim, Option<i32>),
+    /// Has the next leader close the sessions in the log without contacting their clients.
+    Origin,
     /// Lets the node go on without the data that it lacks.
     AcceptLoss,
     /// Stores the ids of these static members with the data, or else forgets the stored ones.
@@ -67,6 +69,7 @@ pub(super) fn forcing(own: &Member, incarnation: Incarnation) -> Vec<Edit> {
         Edit::ClusterIdentity(Claim::None, None),
         Edit::ArchiveIdentity(claim, owner),
         Edit::ClusterIdentity(claim, owner),
+        Edit::Origin,
         Edit::AcceptLoss,
     ]
 }
@@ -88,6 +91,7 @@ impl Edit {
         let dir = to.cluster;
         match self {
             Self::Roster(stored) => Ok(stored.write(disk, dir)?),
+            Self::Origin => Ok(identity_files::note_origin(disk, dir)?),
             Self::AcceptLoss => Ok(MissingData::accept(disk, dir)?),
             Self::MemberIds(members) => Ok(member_ids::write(disk, dir, members.as_ref())?),
             Self::RemoveRoster => {

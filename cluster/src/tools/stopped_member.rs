@@ -164,8 +164,8 @@ impl<'a> StoppedMember<'a> {
         let (id, dir) = (self.own.id, self.directories.cluster);
         if Stored::read(&OsDisk, dir)?.is_some_and(|it| it.standing != Standing::Static) {
             return Err(refused(format!(
-                "member {id} has a roster; expected static members. Change a roster with `taranis \
-                 cluster add` and `remove`"
+                "member {id} has a roster; expected static members. A roster changes while its \
+                 cluster runs; see `taranis cluster --help`"
             )));
         }
         self.write(&[Edit::MemberIds(Some(self.members.clone()))])?;

@@ -14,7 +14,7 @@ at() { echo "0,$1:9002,$1:9003,$1:9004,$1:0,$1:9005"; }
 settings "$(at 192.0.2.1)" > network.toml; settings "$(at 127.0.0.1)" > local.toml
 ends() { name=$1; shift; show "$name" timeout 20 taranis "$@"; }
 start() {
-    rm -rf archive cluster; taranis node "$@" > log 2>&1 & node=$!
+    rm -rf archive cluster member-*.identity; taranis node "$@" > log 2>&1 & node=$!
     await sh -c "taranis health --expect member || ! kill -0 $node"
 }
 stop() { kill $node; wait $node; }

@@ -147,7 +147,7 @@ fn swapped_directories_and_the_archive_of_another_member_are_refused() {
 }
 
 #[test]
-fn a_backup_refuses_another_cluster_and_restores_the_identity_of_its_own() {
+fn a_backup_refuses_another_cluster_and_restores_one_with_a_new_identity() {
     let mut nodes = Nodes::start("node-identity-copy", 1, &[]);
     let identity = await_identity(&nodes, &[0]);
     let config = fs::read_to_string(nodes.config(0)).unwrap();
@@ -178,6 +178,7 @@ fn a_backup_refuses_another_cluster_and_restores_the_identity_of_its_own() {
     );
     nodes.start_node(0);
     nodes.await_first_leader();
-    assert_eq!(await_identity(&nodes, &[0]), identity);
+    let restored = await_identity(&nodes, &[0]);
+    assert!(restored != identity && restored != other, "{restored}");
     restart_all(&mut nodes);
 }

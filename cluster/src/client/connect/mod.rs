@@ -115,7 +115,16 @@ impl Connect {
     /// # Errors
     /// Fails if a channel or the endpoints cannot be parsed, or are required but not set.
     pub fn new(context: ClusterContext, now: Now) -> Result<Self, ClusterError> {
-        Self::with_learned(context, (&Endpoints::default(), None), now)
+        Self::again(context, None, now)
+    }
+
+    /// Like `new`, for a session that succeeds one with the cluster `identity`.
+    pub(crate) fn again(
+        context: ClusterContext,
+        identity: Option<Identity>,
+        now: Now,
+    ) -> Result<Self, ClusterError> {
+        Self::with_learned(context, (&Endpoints::default(), identity), now)
     }
 
     /// Like `new`, but also tries the endpoints that an earlier session has learned. If a member's

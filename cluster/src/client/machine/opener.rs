@@ -65,7 +65,7 @@ impl Opener {
         if self.is_due(now) && !aeron.is_closed() {
             let none = Endpoints::default();
             let learned = old.as_ref().map_or(&none, |it| &it.endpoints);
-            let identity = old.as_ref().and_then(|it| it.affiliation.identity());
+            let identity = old.as_ref().and_then(|it| it.cluster_identity());
             let mut connect = Connect::with_learned(context.clone(), (learned, identity), now)?;
             let given = self.credentials.get().as_ref().map(Credentials::supplier);
             connect.credentials = given.or_else(|| old.as_mut()?.credentials.get().take());

@@ -32,11 +32,14 @@ use super::{
     poll_outcome::{Change, NewLeader, Origin, PollOutcome},
     queries::{Queries, QueryState},
 };
-use crate::consensus::codecs::{
-    SessionMessageHeader,
-    ingress::{SessionCloseRequest, SessionKeepAlive},
-    resumption::AnswersPending,
-    transfer::{HandingOver, Invitation},
+use crate::consensus::{
+    codecs::{
+        SessionMessageHeader,
+        ingress::{SessionCloseRequest, SessionKeepAlive},
+        resumption::AnswersPending,
+        transfer::{HandingOver, Invitation},
+    },
+    identity::Identity,
 };
 use link::Link;
 pub(crate) use link::SessionInfo;
@@ -427,6 +430,11 @@ impl ClusterSession {
         let is_awaited = self.transfer.still_awaits_final_notice(now.mono_ns);
         self.leader_image()
             .is_none_or(|image| !is_awaited && image.frames().next().is_none())
+    }
+
+    /// Returns the identity of the session's cluster, once a member has named it.
+    pub(crate) const fn cluster_identity(&self) -> Option<Identity> {
+        self.affiliation.identity
     }
 
     /// Returns the egress image of the last known leader, unless it is closed.

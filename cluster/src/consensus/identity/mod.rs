@@ -44,6 +44,12 @@ impl fmt::Display for Identity {
     }
 }
 
+/// The cluster from which a restore has brought a member's data, and with it that cluster's sessions.
+///
+/// A static member on a backup's files has its identity, because it may be joining that very cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Origin(pub(crate) Option<Identity>);
+
 /// A member's on-disk state in the agreement on the cluster identity.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Claim {

@@ -8,7 +8,7 @@
 //!
 //! A member whose membership is static writes the incarnation, the roster's stamp and the flags as
 //! zero. The flags are 1 if the sender is impaired, 2 if it follows the live log, and 4 if it is
-//! blank.
+//! blank. A static member sets only the flag 8, if the identity is that of the backup from which it was restored.
 
 use taranis_runtime::sbe::MessageHeader;
 
@@ -24,6 +24,7 @@ const FLAGS_AT: usize = 32;
 const IMPAIRED: u8 = 1;
 const LIVE: u8 = 2;
 const BLANK: u8 = 4;
+const RESTORED: u8 = 8;
 const MAGIC_AT: usize = 36;
 /// Marks the end of a trailer. No consensus message otherwise ends in these bytes: they are not
 /// UTF-8, and as an integer, or the high half of one, they are far below -1.
@@ -34,6 +35,8 @@ const MAGIC: [u8; 4] = [0x54, 0x52, 0xc0, 0xf5];
 pub(crate) struct Trailer {
     /// The sender's confirmed identity.
     pub(crate) identity: Option<Identity>,
+    /// The identity in the backup from which the sender was restored, as long as it has no claim.
+    pub(crate) origin: Option<Identity>,
     pub(crate) member_id: i32,
     /// `None` if the sender's membership is static.
     pub(crate) sender: Option<Sender>,
@@ -44,6 +47,7 @@ impl Trailer {
     pub(crate) const fn naming(identity: Option<Identity>, member_id: i32) -> Self {
         Self {
             identity,
+            origin: None,
             member_id,
             sender: None,
         }
@@ -51,7 +55,9 @@ impl Trailer {
 
     pub(crate) fn to_bytes(self) -> [u8; LENGTH] {
         let mut bytes = [0; LENGTH];
-        bytes[..8].copy_from_slice(&self.identity.map_or(0, Identity::get).to_le_bytes());
+        let named = self.origin.or(self.identity);
+        bytes[..8].copy_from_slice(&named.map_or(0, Identity::get).to_le_bytes());
+        bytes[FLAGS_AT] = u8::from(self.origin.is_some()) * RESTORED;
         bytes[MEMBER_ID_AT..MEMBER_ID_AT + 4].copy_from_slice(&self.member_id.to_le_bytes());
         bytes[MAGIC_AT..].copy_from_slice(&MAGIC);
         if let Some(sender) = self.sender {
@@ -59,7 +65,7 @@ impl Trailer {
             bytes[INCARNATION_AT..TERM_AT].copy_from_slice(&sender.incarnation.get().to_le_bytes());
             bytes[TERM_AT..VERSION_AT].copy_from_slice(&term.to_le_bytes());
             bytes[VERSION_AT..MEMBER_ID_AT].copy_from_slice(&version.to_le_bytes());
-            bytes[FLAGS_AT] = (u8::from(sender.is_impaired) * IMPAIRED)
+            bytes[FLAGS_AT] |= (u8::from(sender.is_impaired) * IMPAIRED)
                 | (u8::from(sender.is_live) * LIVE)
                 | (u8::from(sender.is_blank) * BLANK);
         }
@@ -85,6 +91,8 @@ impl Trailer {
             term: i64::from_le_bytes(*bytes[TERM_AT..].first_chunk()?),
             version: u32::from_le_bytes(*bytes[VERSION_AT..].first_chunk()?),
         };
+        let named = Identity::new(u64::from_le_bytes(*bytes.first_chunk()?));
+        let is_restored = bytes[FLAGS_AT] & RESTORED != 0;
         Some(Self {
             sender: Incarnation::new(incarnation).map(|incarnation| Sender {
                 incarnation,
@@ -93,7 +101,8 @@ impl Trailer {
                 is_live: bytes[FLAGS_AT] & LIVE != 0,
                 is_blank: bytes[FLAGS_AT] & BLANK != 0,
             }),
-            identity: Identity::new(u64::from_le_bytes(*bytes.first_chunk()?)),
+            identity: named.filter(|_| !is_restored),
+            origin: named.filter(|_| is_restored),
             member_id: i32::from_le_bytes(*bytes[MEMBER_ID_AT..].first_chunk()?),
         })
     }
@@ -136,6 +145,7 @@ mod tests {
         ] {
             let trailer = Trailer {
                 identity,
+                origin: Identity::new(9).filter(|_| identity.is_none() && sender.is_none()),
                 sender,
                 member_id: 2,
             };

@@ -5,10 +5,10 @@
 //! other. It then stops appending to the log. Clients wait during that time, so the leader abandons
 //! the transfer after an election timeout and continues to lead.
 //!
-//! A client sends its unanswered requests again to the next leader. The leader therefore steps down
+//! A client without exactly-once requests cannot learn the fate of its unanswered ones. The leader therefore steps down
 //! only when its services have read the whole log, and have thus answered everything in it.
 //! If a service stalls for too long, the leader steps down anyway, and tells its clients which
-//! requests are committed, so that they do not send those again.
+//! requests are committed, so that none sends those again.
 
 use taranis_runtime::clock::Now;
 

@@ -16,6 +16,8 @@ pub(crate) struct LeaderLog {
     opened: Option<(ExclusivePublication, Tags)>,
     publisher: Option<LogPublisher>,
     followers: Destinations,
+    /// Whether this leader has closed all sessions, as Aeron's does after its start.
+    pub(crate) is_startup: bool,
 }
 
 impl LeaderLog {

@@ -9,7 +9,7 @@ use crate::{
     NOTICE,
     consensus::{
         codecs::identity::Introduction,
-        identity::{Agreement, Claim, Identity, Trailer},
+        identity::{Agreement, Claim, Identity, Origin, Trailer},
         members::Members,
         roster::Sender,
     },
@@ -37,6 +37,9 @@ pub(crate) struct IdentityFilter {
     agreement: Agreement,
     /// The cluster identity that this member has proposed or confirmed, if any, as stored on disk.
     claim: Claim,
+    origin: Option<Origin>,
+    /// Whether a member of the origin has been heard, so that this one is only joining it.
+    has_met_origin: bool,
     /// The identity in this member's roster. It holds even before `claim` has been stored.
     of_roster: Option<Identity>,
     /// The cluster identity in the last message that passed `admit` and carried one.
@@ -66,6 +69,8 @@ impl IdentityFilter {
             cluster_dir: context.dir.clone(),
             agreement: Agreement::new(context.member_id, &members.ids(), CLAIM_TIMEOUT_NS),
             claim: Claim::None,
+            origin: None,
+            has_met_origin: false,
             of_roster: None,
             admitted: None,
             is_awaited: true,
@@ -80,16 +85,36 @@ impl IdentityFilter {
     /// directories as this member's. Call this before any message is sent or received.
     pub(crate) fn begin(&mut self, files: &mut IdentityFiles, now_ns: i64) {
         self.now_ns = now_ns;
-        self.claim = files.claim();
+        (self.claim, self.origin) = (files.claim(), files.origin());
         files.store(self.claim, self.own_id);
     }
 
     /// Returns the trailer, with cluster identity and member id, that this member's messages carry.
-    pub(crate) const fn trailer(&self) -> Trailer {
+    pub(crate) fn trailer(&self) -> Trailer {
         Trailer {
             identity: self.claim.confirmed(),
+            origin: self.of_backup(),
             member_id: self.own_id,
             sender: self.sender,
+        }
+    }
+
+    /// Returns the identity in the backup from which this member was restored, until it has a claim.
+    fn of_backup(&self) -> Option<Identity> {
+        self.origin?.0.filter(|_| self.claim == Claim::None)
+    }
+
+    /// Returns whether the log may have sessions of the cluster from which it was restored.
+    pub(crate) const fn has_former_sessions(&self) -> bool {
+        self.origin.is_some() && !self.has_met_origin
+    }
+
+    /// Ends a restore, once the former sessions are closed.
+    pub(super) fn forget_origin(&mut self, files: &mut IdentityFiles) {
+        if files.is_idle() && files.claim().confirmed().is_some() {
+            files.forget_origin();
+            files.store(files.claim(), self.own_id);
+            self.origin = None;
         }
     }
 
@@ -118,6 +143,7 @@ impl IdentityFilter {
     ) -> bool {
         let Some(Trailer {
             identity,
+            origin,
             member_id,
             ..
         }) = trailer
@@ -129,6 +155,17 @@ impl IdentityFilter {
             // A blank node acts only on a roster that names its incarnation (K 9). It must not
             // remember the clusters that it has heard, or it would ignore all of them (I 6).
             return true;
+        }
+        // A restored member belongs to its origin until all members have taken a new proposal.
+        let of_backup = self.of_backup();
+        if of_backup.or(origin).is_some()
+            && let Some((ours, theirs)) = own.confirmed().or(of_backup).zip(identity.or(origin))
+        {
+            if ours != theirs {
+                self.report_conflict(member_id, (Claim::Confirmed(ours), ours), theirs, faults);
+                return false;
+            }
+            self.has_met_origin |= of_backup.is_some() && identity.is_some();
         }
         if let Some(theirs) = identity {
             self.agreement
@@ -144,6 +181,18 @@ impl IdentityFilter {
             self.admitted = Some(theirs);
             return true;
         };
+        self.report_conflict(member_id, (own, other), theirs, faults);
+        false
+    }
+
+    /// Reports a member's identity that differs from `other`, which is this member's if it has confirmed one.
+    fn report_conflict(
+        &mut self,
+        member_id: i32,
+        (own, other): (Claim, Identity),
+        theirs: Identity,
+        faults: &mut Faults,
+    ) {
         if self.is_new(member_id, Conflict::Identity(theirs)) {
             let (theirs, other) = (theirs.get(), other.get());
             faults.report(match own {
@@ -160,7 +209,6 @@ impl IdentityFilter {
                 },
             });
         }
-        false
     }
 
     fn on_introduction(
@@ -233,7 +281,13 @@ impl IdentityFilter {
         if !self.take_stored(files, now_ns) {
             return false;
         }
-        let next = self.agreement.next(self.claim, is_settled, now_ns, random);
+        let next = match self.of_backup().filter(|_| self.has_met_origin) {
+            Some(identity) => {
+                files.forget_origin();
+                Some(Claim::Confirmed(identity))
+            }
+            None => self.agreement.next(self.claim, is_settled, now_ns, random),
+        };
         next.inspect(|claim| files.store(*claim, self.own_id))
             .is_none()
     }
@@ -258,7 +312,7 @@ impl IdentityFilter {
             return false;
         }
         if files.claim() != self.claim {
-            (self.claim, self.is_awaited) = (files.claim(), true);
+            (self.claim, self.origin, self.is_awaited) = (files.claim(), files.origin(), true);
             if let Claim::Confirmed(identity) = self.claim {
                 let own_id = self.own_id;
                 tracing::info!(target: NOTICE, "member {own_id} belongs to cluster {identity}");

@@ -16,7 +16,7 @@ use crate::{
 needs! {
     struct IntroductionsNeeds;
     mut: peers, identity_files, rng;
-    ref: now, membership, election;
+    ref: now, membership, election, sessions;
 }
 
 /// The component that stores this member's claim, and sends it to the others in introductions.
@@ -57,6 +57,15 @@ impl Component for Introductions {
 
     fn poll(&mut self, needs: &mut IntroductionsNeeds<'_>) -> Result<usize, ModuleError> {
         let (election, now, filter) = (needs.election, *needs.now, &mut needs.peers.identity);
+        let has_role = election.leads() || election.following().is_some();
+        let is_settled = has_role && !election.common().is_impaired();
+        if filter.has_former_sessions()
+            && is_settled
+            && let Some(term) = election.common().term_history().last()
+            && !needs.sessions.has_opened_before(term.base)
+        {
+            filter.forget_origin(needs.identity_files);
+        }
         let stored = needs.membership.as_deref().map(Membership::stored);
         if let Some(stored) = stored.filter(|it| it.standing != Standing::Static) {
             let identity = stored.roster().map(|roster| roster.identity);
@@ -64,8 +73,6 @@ impl Component for Introductions {
             self.is_storing = !needs.identity_files.is_idle();
             return Ok(0);
         }
-        let has_role = election.leads() || election.following().is_some();
-        let is_settled = has_role && !election.common().is_impaired();
         // Mixing in the clock keeps identities distinct even if two processes have the same seed.
         let random = || needs.rng.u64(..) ^ now.epoch_ns.cast_unsigned();
         self.is_storing = !filter.advance(needs.identity_files, is_settled, now.mono_ns, random);

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     consensus::{
-        codecs::{ClusterTimeUnit, ingress::ChallengeResponse, query::AnswerCode},
+        codecs::{CloseReason, ClusterTimeUnit, ingress::ChallengeResponse, query::AnswerCode},
         identity::Identity,
     },
     storage::recording_log::layout::Entry,
@@ -94,6 +94,16 @@ impl Sessions {
         if is_new && self.messenger.leads() {
             (self.open.iter()).for_each(|session| session.send_identity(&self.messenger));
         }
+    }
+
+    /// Marks all sessions as closing, so that this member contacts none of their clients when it leads.
+    pub(in crate::module) fn close_all(&mut self) {
+        (self.open).for_each_mut(|session| self.upkeep.close(session, CloseReason::Timeout));
+    }
+
+    /// See [`OpenSessions::has_opened_before`](super::open::OpenSessions::has_opened_before).
+    pub(in crate::module) fn has_opened_before(&self, position: i64) -> bool {
+        self.open.has_opened_before(position)
     }
 
     /// Sets the unit of [`Time::timestamp`].

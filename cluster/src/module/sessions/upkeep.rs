@@ -2,11 +2,14 @@
 
 use taranis_runtime::clock::Now;
 
-use crate::module::{
-    component::{Component, Due, needs},
-    control::Activity,
-    error::ModuleError,
-    events::Event,
+use crate::{
+    consensus::election::Effect,
+    module::{
+        component::{Component, Due, needs},
+        control::Activity,
+        error::ModuleError,
+        events::Event,
+    },
 };
 
 needs! {
@@ -94,6 +97,13 @@ impl Component for Clients {
     fn on_event(&mut self, event: &Event, needs: &mut ClientsNeeds<'_>) -> Result<(), ModuleError> {
         match *event {
             Event::MembersChanged => needs.sessions.set_members(needs.members.all()),
+            // Sessions outlast a restart of the whole cluster, but not a restore.
+            Event::Effect(Effect::JoinAsLeader { .. }) => {
+                needs.leader_log.is_startup = needs.peers.identity().has_former_sessions();
+                if needs.leader_log.is_startup {
+                    needs.sessions.close_all();
+                }
+            }
             Event::Elected {
                 leader,
                 leadership_term_id,

@@ -55,9 +55,8 @@ impl JoinAsLeader {
                         max_log_position: i64::MAX,
                         session_id: needs.log.session_id(),
                         stream_id: needs.context.log_stream_id,
-                        // Always false, so that the services add egress publications for existing
-                        // sessions even after a restart of the whole cluster.
-                        is_startup: false,
+                        // Without this flag, the services connect to the clients of all sessions.
+                        is_startup: needs.leader_log.is_startup,
                         role: Role::Leader,
                         channel: channels::leader_services(channel),
                         replay: None,

@@ -43,8 +43,7 @@ impl StateCopy {
         else {
             return Ok(());
         };
-        let words = damage::decode_words(&copy);
-        let (&[term, impaired], true) = (&*words, damage::encode_words(&words) == copy) else {
+        let Some([term, impaired]) = decode_copy(&copy) else {
             damage::report(&copy_path, "it is written again");
             return Ok(());
         };
@@ -66,6 +65,12 @@ impl StateCopy {
             path.display()
         );
         write_again(disk, &path, &sector)
+    }
+
+    /// Returns the candidate term in an intact copy. This function blocks.
+    pub(crate) fn term_in(disk: &dyn Disk, directory: &Path) -> Option<i64> {
+        let copy = whole_file::read_existing(disk, &directory.join(FILE_NAME)).ok()?;
+        decode_copy(&copy).map(|[term, _]| term)
     }
 
     /// Makes the copy agree with a file that has just been opened. This function blocks.
@@ -102,6 +107,11 @@ impl StateCopy {
             self.writer.stage([step], None);
         }
     }
+}
+
+fn decode_copy(copy: &[u8]) -> Option<[i64; 2]> {
+    let words = damage::decode_words(copy);
+    (words.as_slice().try_into().ok()).filter(|_| damage::encode_words(&words) == copy)
 }
 
 fn content_of(state: &NodeState) -> [i64; 2] {

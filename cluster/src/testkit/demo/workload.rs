@@ -10,6 +10,7 @@ const SEED: u64 = 0x07A2_A115;
 /// One in this many bids is all zeros except for its id. This includes the first bid, whose id is
 /// also zero.
 const ZEROS_ONE_IN: usize = 8;
+const REPEATED: u8 = 0xA5;
 
 /// A generator of bids by index. A bid's index is also its id.
 #[derive(Clone, Copy, Debug)]
@@ -17,6 +18,7 @@ pub(crate) struct Workload {
     application: Application,
     sizes: Sizes,
     flipped: Option<usize>,
+    is_repeating: bool,
 }
 
 impl Workload {
@@ -25,6 +27,7 @@ impl Workload {
             application,
             sizes,
             flipped: None,
+            is_repeating: false,
         }
     }
 
@@ -35,6 +38,12 @@ impl Workload {
     /// Returns a workload that flips one bit in the last byte of the bid with this index.
     pub(crate) fn flipping(mut self, index: Option<usize>) -> Self {
         self.flipped = index;
+        self
+    }
+
+    /// Returns a workload whose bids repeat one byte, so that their fragments have equal checksums.
+    pub(crate) const fn repeating(mut self, is_repeating: bool) -> Self {
+        self.is_repeating = is_repeating;
         self
     }
 
@@ -58,7 +67,11 @@ impl Workload {
         }
         let mut bytes = (self.application.request)(id, rng.i64(1..1_000_000), size);
         for byte in bytes.iter_mut().skip(self.application.request_min) {
-            *byte = rng.u8(..);
+            *byte = if self.is_repeating {
+                REPEATED
+            } else {
+                rng.u8(..)
+            };
         }
         bytes
     }

@@ -119,6 +119,10 @@ impl Disk for WatchedDisk<'_> {
         OsDisk.next_unwritten(path, at)
     }
 
+    fn await_writes(&self, path: &Path) -> io::Result<()> {
+        OsDisk.await_writes(path)
+    }
+
     fn overwrites_in_place(&self, directory: &Path) -> bool {
         OsDisk.overwrites_in_place(directory)
     }

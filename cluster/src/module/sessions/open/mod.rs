@@ -55,6 +55,12 @@ impl OpenSessions {
         self.committed
     }
 
+    /// Returns whether a session from the log before `position` is open, or its close is not committed.
+    pub(super) fn has_opened_before(&self, position: i64) -> bool {
+        let mut all = self.iter().chain(self.uncommitted.closed_sessions());
+        all.any(|session| session.opened_log_position <= position)
+    }
+
     /// Adds a session whose open event is committed.
     pub(super) fn insert(&mut self, session: ClusterSession) {
         self.by_image.add(session.ingress_image, session.id);

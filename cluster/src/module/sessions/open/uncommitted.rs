@@ -24,6 +24,10 @@ impl Uncommitted {
         self.next_ids.push_back((position, id.saturating_add(1)));
     }
 
+    pub(super) fn closed_sessions(&self) -> impl Iterator<Item = &ClusterSession> {
+        self.closed.iter().map(|(_, session)| session)
+    }
+
     pub(super) fn is_in_log_order(&self) -> bool {
         self.closed.iter().is_sorted_by_key(|(at, _)| at)
             && self.next_ids.iter().is_sorted_by_key(|(at, _)| at)

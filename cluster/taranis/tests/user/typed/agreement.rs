@@ -131,6 +131,7 @@ fn show(outcome: Result<impl Debug, ClusterError>) {
 fn impatient(endpoints: &str) -> Result<ClusterClient, ClusterError> {
     ClusterClient::new(ClusterContext {
         new_leader_timeout: Some(Duration::from_millis(200).into()),
+        accepts_other_cluster: true,
         ..ClusterContext::new(endpoints)
     })
 }

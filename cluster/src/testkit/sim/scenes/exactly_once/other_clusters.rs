@@ -1,21 +1,26 @@
 //! Tests of clients that meet another cluster at their members' addresses.
 
-use std::path::Path;
+use taranis_transport::counters::type_id;
 
-use super::*;
+use super::{super::health::sample, *};
 use crate::storage::identity_files::FILE_NAME;
 
-/// Restarts all members from their data but with a new identity, as a restore does. They know the client's session.
-fn restore(stage: &mut Stage) {
+/// The time after which a client notices that its leader has died without a word.
+const IMAGE_TIMEOUT_NS: u64 = 10 * SECOND_NS;
+
+/// Stops all members, and makes them forget the identity of their cluster.
+fn forget_identity(stage: &mut Stage) {
     stage.kill_each(ALL);
-    for (member, directory) in ALL
-        .into_iter()
-        .flat_map(|it| [(it, "cluster"), (it, "archive")])
-    {
-        let (host, path) = (stage.host(member), Path::new(DATA_DIR).join(directory));
-        let removed = stage.simulation.remove_file(host, &path.join(FILE_NAME));
-        removed.unwrap();
+    for member in ALL {
+        for directory in ["cluster", "archive"] {
+            stage.remove_file(member, &data(directory).join(FILE_NAME));
+        }
     }
+}
+
+/// Restarts all members with a new identity. As after a restore by release 0.1.6, they call the client.
+fn restore(stage: &mut Stage) {
+    forget_identity(stage);
     stage.start_all();
 }
 
@@ -29,6 +34,8 @@ fn replace(stage: &mut Stage) {
 fn served_client(accepts_other_cluster: bool) -> (Stage, Puppet) {
     let mut stage = stage();
     stage.set = |it| it.cluster.context.startup_canvass_timeout = Nanos(700_000_000);
+    stage.start_all();
+    forget_identity(&mut stage);
     let context = ClusterContext {
         accepts_other_cluster,
         ..context(&stage)
@@ -50,6 +57,7 @@ fn a_restored_or_new_cluster_takes_no_request_of_the_former_ones_client() {
         change(&mut stage);
         for id in 2..4 {
             client.begin(Tally::request(id, false, 0));
+            stage.run_for(IMAGE_TIMEOUT_NS);
             let outcome = client.outcome(&mut stage);
             let is_named = matches!(outcome, Err(ClusterError::OtherCluster { .. }));
             assert!(is_named, "{outcome:?}");
@@ -61,6 +69,59 @@ fn a_restored_or_new_cluster_takes_no_request_of_the_former_ones_client() {
         let tally = Tally::decode(&answer.unwrap()).unwrap();
         assert!(tally.sum <= 2, "{} requests were applied", tally.sum);
     }
+}
+
+/// Java's clients check no identity, so the members must leave them alone.
+#[test]
+fn members_on_copies_of_a_backup_draw_a_new_identity_and_contact_no_former_client() {
+    let (mut stage, _client) = served_client(false);
+    let former = identity_of(&stage, 0);
+    stage.snapshot(&ALL);
+    stage.back_up();
+    stage.kill(BACKUP);
+    stage.kill_each(ALL);
+    ALL.into_iter().for_each(|at| stage.copy_disk(BACKUP, at));
+    stage.start_each(ALL);
+    // The client has nothing to send, so it does not ask them.
+    let until_ns = stage.now_ns() + SECOND_NS / 2;
+    stage.until("time passes", |stage| {
+        for member in ALL {
+            let counters = sample(stage, member).counters;
+            let to_client = counters.iter().find(|it| it.label.contains("10.0.0.9:"));
+            assert_eq!(to_client.map(|it| &it.label), None);
+        }
+        stage.now_ns() > until_ns
+    });
+    let identities = ALL.map(|at| identity_of(&stage, at));
+    assert_ne!(identities[0], former);
+    assert!(identities.iter().all(|it| *it == identities[0]));
+    assert!(identities[0].contains("state=confirmed") && !identities[0].contains("origin"));
+}
+
+#[test]
+fn one_member_on_a_copy_of_a_backup_joins_its_cluster_and_keeps_its_sessions() {
+    let (mut stage, client) = served_client(false);
+    stage.back_up();
+    stage.kill(BACKUP);
+    let member = (stage.settle() + 1) % 3;
+    let identity = identity_of(&stage, member);
+    stage.kill(member);
+    stage.copy_disk(BACKUP, member);
+    stage.rejoin(member);
+    assert_eq!(identity_of(&stage, member), identity);
+    stage.pass(SECOND_NS);
+    stage.transfer_to(member);
+    client.ask(&mut stage, 2, 2);
+    let timed_out = stage.counter(member, type_id::CLUSTER_CLIENT_TIMEOUTS);
+    assert_eq!(timed_out, Some(0));
+}
+
+/// Returns the lines of a member's identity file that all members share.
+fn identity_of(stage: &Stage, member: usize) -> String {
+    let file = stage.read_file(member, &data("cluster").join(FILE_NAME));
+    let text = String::from_utf8(file.unwrap()).unwrap();
+    let is_shared = |it: &&str| !it.starts_with("owner=") && !it.starts_with("crc32=");
+    text.lines().filter(is_shared).collect()
 }
 
 #[test]
@@ -82,6 +143,7 @@ fn a_client_passes_over_an_address_that_another_cluster_has_taken() {
         stage.start(retired);
         stage.members = members;
         client.begin(Tally::request(2, false, 0));
+        stage.run_for(IMAGE_TIMEOUT_NS);
         let outcome = client.outcome(&mut stage);
         let is_named = matches!(outcome, Err(ClusterError::OtherCluster { .. }));
         assert!(is_named, "{outcome:?}");

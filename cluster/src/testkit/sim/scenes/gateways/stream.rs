@@ -149,6 +149,9 @@ fn a_cluster_that_is_restored_from_a_backup_has_the_whole_stream() {
     exchange.stage.kill_each(ALL);
     (0..3).for_each(|member| exchange.stage.copy_disk(BACKUP, member));
     exchange.stage.start_all();
+    // The gateway's process belongs to the former cluster.
+    exchange.gateway.command(Command::Resume);
+    exchange.assert_whole_everywhere();
     exchange.trade(10, 0);
     exchange.assert_whole_everywhere();
 }

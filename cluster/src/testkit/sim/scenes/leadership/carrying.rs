@@ -100,6 +100,8 @@ impl Stream {
     fn hand_over(&self, stage: &mut Stage, to: Option<usize>) {
         let leaders = self.leaders.get();
         stage.until("all follow", |it| it.are_settled(ALL));
+        // The leader refuses a successor that has only just joined, and whose service is still behind.
+        stage.pass(20 * MS);
         let to = to.map(|step| (stage.leader().unwrap() + step) as i32 % 3);
         stage.order_transfer(to).unwrap();
         self.await_progress(stage, leaders + 1);

@@ -289,11 +289,17 @@ fn a_cluster_of_an_older_release_serves_with_the_voters_that_it_has() {
     stage.call(1);
 }
 
-/// Returns a survivor on which `taranis cluster force` has run. Its client still has a session.
+/// Returns a survivor on which the `force` of release 0.1.6 has run. Its client still has a session, and
+/// checks no identity.
 fn forced(seed: u64, configured: &[usize]) -> RosterStage {
     let mut stage = RosterStage::new(seed, &ALL);
     stage.set = keep_record;
     stage.start_each(ALL);
+    let context = ClusterContext {
+        accepts_other_cluster: true,
+        ..configs::client(&members(&ALL))
+    };
+    stage.start_script(context, "caller", caller(stage.calls.clone()));
     stage.call(5);
     stage.settle(&ALL, &[]);
     stage.kill_each(ALL);

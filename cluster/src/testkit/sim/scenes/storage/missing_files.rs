@@ -75,7 +75,7 @@ fn correct(stage: &mut Stage, wrong: &[usize], selection: Selection, taken: Vec<
 }
 
 #[track_caller]
-fn assert_elects_nobody(stage: &mut impl Fixture) {
+fn assert_elects_no_leader(stage: &mut impl Fixture) {
     let until_ns = stage.now_ns() + SECOND_NS;
     stage.until("time passes", |stage| {
         assert_eq!(stage.leader(), None);
@@ -94,9 +94,9 @@ fn assert_waits_for(selection: Selection) {
     let mut stage = serving();
     for wrong in [&ALL[1..], &ALL] {
         let taken = start_without(&mut stage, wrong, selection);
-        assert_elects_nobody(&mut stage);
+        assert_elects_no_leader(&mut stage);
         start_without(&mut stage, &[], selection);
-        assert_elects_nobody(&mut stage);
+        assert_elects_no_leader(&mut stage);
         correct(&mut stage, wrong, selection, taken);
         assert_has_everything(&mut stage);
     }
@@ -123,17 +123,25 @@ fn members_wait_for_their_recording_logs() {
 }
 
 #[test]
-fn members_with_a_roster_wait_for_their_archives() {
+fn members_with_a_roster_wait_for_their_archives_their_rosters_and_their_votes() {
+    assert_roster_waits_for(ARCHIVE);
+    assert_roster_waits_for(|it| it == "cluster/roster.dat");
+    assert_roster_waits_for(|it| it == "cluster/node-state.dat");
+}
+
+fn assert_roster_waits_for(selection: Selection) {
     let mut stage = RosterStage::founded(1, &ALL);
     stage.call(5);
     stage.settle(&ALL, &[]);
     stage.kill_each(ALL);
-    let taken = ALL.map(|at| take(&mut stage, at, ARCHIVE));
-    stage.start_each(ALL);
-    assert_elects_nobody(&mut stage);
-    stage.kill_each(ALL);
+    let taken = ALL.map(|at| take(&mut stage, at, selection));
+    for _ in 0..2 {
+        stage.start_each(ALL);
+        assert_elects_no_leader(&mut stage);
+        stage.kill_each(ALL);
+    }
     for (at, files) in taken.into_iter().enumerate() {
-        swap(&mut stage, at, ARCHIVE, files);
+        swap(&mut stage, at, selection, files);
     }
     stage.start_each(ALL);
     stage.settle(&ALL, &[]);
@@ -152,9 +160,9 @@ fn members_whose_archives_are_older_than_their_commit_positions_wait_for_the_new
     stage.kill_each(ALL);
     let newer = ALL.map(|at| take(&mut stage, at, ARCHIVE)).to_vec();
     correct(&mut stage, &ALL, ARCHIVE, older);
-    assert_elects_nobody(&mut stage);
+    assert_elects_no_leader(&mut stage);
     start_without(&mut stage, &[], ARCHIVE);
-    assert_elects_nobody(&mut stage);
+    assert_elects_no_leader(&mut stage);
     correct(&mut stage, &ALL, ARCHIVE, newer);
     assert_has_everything(&mut stage);
 }
