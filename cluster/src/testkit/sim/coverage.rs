@@ -29,6 +29,8 @@ listed! {
         /// The service has had to wait for the client.
         EgressBackPressured,
         BackupRestored,
+        /// A log has lost power while it had zeros ahead of it.
+        ZeroedBlocks,
     }
 }
 

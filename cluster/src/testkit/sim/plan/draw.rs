@@ -73,6 +73,9 @@ impl Plan {
         }
         plan.features.sort_unstable();
         plan.features.dedup();
+        if plan.has(Feature::Zeros) && constraints.bids.is_none() {
+            plan.shape.bids *= 4;
+        }
         let kinds = kinds(&mut rng, &plan);
         let span_ns = plan.heartbeat_timeout_ns() * rng.u64(2..8);
         let count = rng.usize(4..10);
@@ -97,6 +100,7 @@ impl Plan {
         if plan.bug.is_none() {
             plan.add_long_fault(span_ns, &mut rng);
             plan.add_crash_loop(span_ns, &mut rng);
+            plan.add_mistakes(&mut rng);
         }
         plan.faults.sort_by_key(|it| it.at_ns);
         plan
@@ -199,6 +203,37 @@ impl Plan {
                 target: Target::FromLeader(0),
                 ..fault
             });
+        }
+    }
+
+    /// Gives many plans up to two mistakes of an operator. They come last, because they need whole voters.
+    fn add_mistakes(&mut self, rng: &mut Rng) {
+        use Kind::{MissingFiles, OlderFiles, OtherCluster, VanishingFiles};
+        let timeout_ms = self.heartbeat_timeout_ns() / MS;
+        for _ in 0..pick(rng, &[0, 0, 1, 2]) {
+            let kinds = [
+                MissingFiles,
+                MissingFiles,
+                OlderFiles,
+                VanishingFiles,
+                OtherCluster,
+            ];
+            let kind = pick(rng, &kinds);
+            let hits_backup = self.has(Feature::Backup) && kind.is_mistake() && rng.bool();
+            let ends = self.faults.iter().map(|it| it.at_ns + it.lasts_ns);
+            let fault = Fault {
+                at_ns: ends.max().unwrap_or(0) + rng.u64(timeout_ms..3 * timeout_ms) * MS,
+                lasts_ns: rng.u64(1..6 * timeout_ms) * MS,
+                kind,
+                target: match hits_backup {
+                    true => Target::Node(self.backup()),
+                    false => Target::FromLeader(rng.usize(..2) % self.shape.voters),
+                },
+                detail: rng.u16(..),
+                until_served: false,
+            };
+            self.faults
+                .extend(kind.obstacle_in(self).is_none().then_some(fault));
         }
     }
 
@@ -327,7 +362,7 @@ const fn percent_with(feature: Feature) -> Option<u8> {
     use Feature::*;
     Some(match feature {
         Roster | ExactlyOnce | Gateway | Purges | ImpatientPurges | LimitedIcmp => 50,
-        Learner | AutomaticSnapshots => 35,
+        Learner | AutomaticSnapshots | Zeros => 35,
         Backup | Encryption | ServiceProcesses | Hostnames | SmallMtu => 25,
         LateRoster | ShortWrites => 20,
         LargeSnapshots | LateChecksums | LatePurges | Audit => 12,
@@ -342,7 +377,7 @@ fn is_needed(feature: Feature, bug: Bug) -> Option<bool> {
     match feature {
         Feature::Encryption => Some(matches!(bug, Bug::ClonedMachines | Bug::PlainLog)),
         Feature::ExactlyOnce => Some(bug == Bug::BlindResends),
-        Feature::Gateway | Feature::LateChecksums => Some(false),
+        Feature::Gateway | Feature::LateChecksums | Feature::Zeros => Some(false),
         _ => None,
     }
 }
@@ -357,7 +392,9 @@ fn kinds(rng: &mut Rng, plan: &Plan) -> Vec<Kind> {
                 | Kind::Overload
                 | Kind::Restore
                 | Kind::CrashLoop
-        ) && it.obstacle_in(plan).is_none()
+                | Kind::OtherCluster
+        ) && !it.is_mistake()
+            && it.obstacle_in(plan).is_none()
     };
     let mut kinds: Vec<_> = Kind::ALL.iter().copied().filter(is_drawn).collect();
     rng.shuffle(&mut kinds);

@@ -73,6 +73,16 @@ listed! {
         UnmountedDisk,
         /// The node runs on the disk of a cluster that has seen more terms, and then gets an empty one.
         ForeignDisk,
+        /// One voter, a majority, all voters or the backup restart while a file or a directory is missing or
+        /// empty. Those that cannot go on without it then get it back.
+        MissingFiles,
+        /// The same for one node, whose files vanish while it runs. It is restarted within about a second.
+        VanishingFiles,
+        /// The same for one node that restarts halfway, with the files that it had at the beginning.
+        OlderFiles,
+        /// The node stays down, and clients find another cluster at its address. That is a new one, or a copy
+        /// of the backup.
+        OtherCluster,
 
         /// The service's thread runs only now and then.
         SlowService,
@@ -146,6 +156,12 @@ impl Kind {
                 plan.has(Feature::ServiceProcesses),
                 "the feature service-processes",
             ),
+            MissingFiles | VanishingFiles | OlderFiles => (has_checksums, "checksums"),
+            // A process that has just started belongs to no cluster yet.
+            OtherCluster => (
+                voters > 2 && !plan.has(Feature::Gateway) && !plan.has_fault(&[Overload, Restore]),
+                "three voters, and a plan without gateway, overload and restore",
+            ),
             CrashLoop => (plan.has(Feature::Backup), "the feature backup"),
             TurnOn => (late.iter().any(|it| plan.has(*it)), "a late feature"),
             _ => return None,
@@ -159,9 +175,15 @@ impl Kind {
         let of_links = matches!(self, Isolate | Mute | Deafen | BadLinks | SlowLinks);
         let of_builds = matches!(self, NewBuild | TurnOn);
         of_disks
+            || self.is_mistake()
             || of_links
             || of_builds
             || matches!(self, Kill | CrashLoop | Stop | Pause | PowerCut)
+    }
+
+    /// Returns whether the kind is a mistake with files, which the operator corrects at its end.
+    pub(crate) const fn is_mistake(self) -> bool {
+        matches!(self, MissingFiles | VanishingFiles | OlderFiles)
     }
 
     /// Returns whether the kind is an event, whose duration means nothing.
@@ -174,7 +196,9 @@ impl Kind {
 
     /// Returns whether the fault can go on for as long as the run likes.
     pub(super) const fn may_be_extended(self) -> bool {
-        !self.is_instant() && !matches!(self, SlowDisk | DeafClient | UndoReplace | Restore)
+        !self.is_instant()
+            && !self.is_mistake()
+            && !matches!(self, SlowDisk | DeafClient | UndoReplace | Restore)
     }
 
     pub(crate) const fn keeps_down(self) -> bool {
@@ -191,7 +215,7 @@ impl Kind {
     pub(crate) const fn loses_copy(self) -> bool {
         let of_files = matches!(self, DamageFile | DeleteFile | TruncateFile | StaleFile);
         let of_disks = matches!(self, Wipe | UnmountedDisk | ForeignDisk | FailedSyncs);
-        of_files || of_disks || matches!(self, Demote | Remove)
+        of_files || of_disks || matches!(self, Demote | Remove | OtherCluster)
     }
 
     /// Returns whether the node goes on running, but cannot do its work in time.
@@ -204,10 +228,17 @@ impl Kind {
 
     /// Returns whether the node may exit, or refuse to start, at any time.
     pub(crate) const fn may_end_process(self) -> bool {
-        matches!(
-            self,
-            FullDisk | FailedSyncs | FailedWrites | KillService | OldBuild | Remove
-        )
+        self.is_mistake()
+            || matches!(
+                self,
+                FullDisk
+                    | FailedSyncs
+                    | FailedWrites
+                    | KillService
+                    | OldBuild
+                    | Remove
+                    | OtherCluster
+            )
     }
 
     /// Returns whether the node cannot be counted on. Faults of single links do not count here.

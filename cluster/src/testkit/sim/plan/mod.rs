@@ -129,6 +129,9 @@ listed! {
         OneHost,
         /// Once the cluster is complete, each member's settings list only itself.
         TrimmedMembers,
+        /// The bids come one by one, so that a synced log gets zeros ahead of it. Each repeats one byte, and
+        /// the disks tear blocks.
+        Zeros,
     }
 }
 
@@ -231,6 +234,10 @@ impl Plan {
             Feature::Production => (
                 self.has(Feature::Roster) && self.has(Feature::Purges),
                 "the features roster and purges",
+            ),
+            Feature::Zeros => (
+                self.shape.sync_level > 0 && !self.has(Feature::LateChecksums),
+                "a sync level above 0, and checksums",
             ),
             Feature::OneHost | Feature::TrimmedMembers => {
                 (self.has(Feature::Production), "the feature production")

@@ -27,6 +27,7 @@ const REPLACE_NS: u64 = 3_000_000_000;
 const STATES_MAX: usize = 3;
 
 /// What the backup has promised since its disk last lost data.
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(super) struct BackupCheck {
     reported: i64,
     recordings: BTreeSet<i64>,
@@ -35,6 +36,8 @@ pub(super) struct BackupCheck {
     stops: usize,
     /// Whether the members have gone back, so that it may have another history.
     is_ahead: bool,
+    /// Whether it lacks files because of a mistake, and so promises nothing new.
+    pub(super) is_suspended: bool,
     was_up: bool,
     next_look_ns: u64,
     rng: Rng,
@@ -51,6 +54,7 @@ impl BackupCheck {
             states: Vec::new(),
             stops: 0,
             is_ahead: false,
+            is_suspended: false,
             was_up: false,
             next_look_ns: 0,
             rng: Rng::with_seed(plan.seed),
@@ -73,7 +77,7 @@ impl BackupCheck {
     pub(super) fn observe(&mut self, plan: &Plan, nodes: &Nodes<'_>) {
         let (at, cluster) = (plan.backup(), &nodes.cluster);
         let is_up = cluster.machines[at].is_alive(&cluster.simulation);
-        if !std::mem::replace(&mut self.was_up, is_up) {
+        if !std::mem::replace(&mut self.was_up, is_up && !self.is_suspended) || self.is_suspended {
             return;
         }
         if !is_up || cluster.now_ns() >= self.next_look_ns {

@@ -101,7 +101,7 @@ impl<'p> Budget<'p> {
             }
         }
         for (voter, copy) in self.copies.iter_mut().enumerate() {
-            let is_harming = |it: &Active| it.node == voter && it.fault.kind.loses_copy();
+            let is_harming = |it: &Active| it.harms(voter);
             let shown = (nodes.shown(voter)).filter(|_| !active.iter().any(is_harming));
             let commit = shown.map(|it| it.commit_position);
             if copy.harm == Harm::None {
@@ -192,6 +192,14 @@ impl<'p> Budget<'p> {
             copy.forget();
             (copy.harm, copy.synced) = (Harm::Unsynced, 0);
             copy.goal = kept.state.map_or(0, |it| it.commit_position);
+        }
+    }
+
+    /// Notes that a node lacks some of its files for a while.
+    pub(super) fn on_mistake(&mut self, node: usize) {
+        if let Some(copy) = self.copies.get_mut(node) {
+            copy.forget();
+            copy.harm = Harm::Lost;
         }
     }
 

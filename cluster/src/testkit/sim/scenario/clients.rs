@@ -35,6 +35,8 @@ use crate::{
 const PATIENCE: Nanos = Nanos(3_000_000_000);
 /// A burst of bids begins within this time before each fault.
 const BURST_WITHIN_NS: u64 = 1_500_000;
+/// The interval between the bids of a trickle.
+const TRICKLE_NS: u64 = 2_000_000;
 /// The exactly-once client may send one request for this many answered bids.
 const BIDS_PER_REQUEST: usize = 3;
 /// The gateway's process is replaced after this many orders. It may send one for each answered bid.
@@ -54,6 +56,7 @@ pub(super) struct Clients<'p> {
     pub(super) answered: usize,
     pub(super) done: Option<Box<Bids>>,
     pub(super) are_reads_done: bool,
+    is_affiliated: bool,
     pub(super) held_up: i64,
     /// The time at which a leader was first taken down, and the time until a new one answered.
     leader_lost_ns: Option<u64>,
@@ -73,7 +76,9 @@ impl<'p> Clients<'p> {
         application: Application,
     ) -> Result<Self, SimError> {
         let (min, max) = (32, plan.shape.bid_length);
-        let workload = Workload::new(application, Sizes { min, max }).flipping(plan.flipped);
+        let workload = Workload::new(application, Sizes { min, max })
+            .flipping(plan.flipped)
+            .repeating(plan.has(Feature::Zeros));
         let context = ClusterContext {
             message_timeout: PATIENCE,
             new_leader_timeout: Some(PATIENCE),
@@ -92,6 +97,7 @@ impl<'p> Clients<'p> {
                 let options = TallyOptions {
                     is_exactly_once: plan.bug != Some(Bug::BlindResends),
                     may_lose_data,
+                    may_meet_other: plan.has_fault(&[Kind::OtherCluster]),
                 };
                 let (agent, control) = TallyClient::new(aeron.clone(), context.clone(), options);
                 builder.add("bidder", Box::new(agent));
@@ -135,6 +141,7 @@ impl<'p> Clients<'p> {
             answered: 0,
             done: None,
             are_reads_done: false,
+            is_affiliated: false,
             held_up: 0,
             leader_lost_ns: None,
             has_new_leader: None,
@@ -161,6 +168,9 @@ impl<'p> Clients<'p> {
             bursts.push((before_ns, 1));
             bursts.extend((1..3).filter(|_| fault.lasts_ns > 0).map(during));
         }
+        if self.plan.has(Feature::Zeros) {
+            bursts = self.trickle(&bursts);
+        }
         bursts.sort_unstable();
         let (total, mut sum) = (bursts.iter().map(|it| it.1).sum::<usize>(), 0);
         for (after_ns, weight) in bursts {
@@ -168,6 +178,15 @@ impl<'p> Clients<'p> {
             let count = self.plan.shape.bids * 7 / 8 * sum / total;
             self.allow(nodes, after_ns, count.max(self.allowed));
         }
+    }
+
+    /// Returns a burst for each bid, so that each needs a write of its own. They lead up to the given bursts.
+    fn trickle(&self, bursts: &[(u64, usize)]) -> Vec<(u64, usize)> {
+        let count = (self.plan.shape.bids / bursts.len()).max(1) as u64;
+        let before = |&(at_ns, _): &(u64, usize)| {
+            (0..count).map(move |it| (at_ns.saturating_sub(it * TRICKLE_NS), 1))
+        };
+        bursts.iter().flat_map(before).collect()
     }
 
     /// Lets the bidder send bids up to a total of `count`, after some time.
@@ -197,6 +216,11 @@ impl<'p> Clients<'p> {
         self.leader_lost_ns.get_or_insert(now_ns);
     }
 
+    /// Returns whether the bidder and the exactly-once client have reached their cluster, and know it.
+    pub(super) fn are_affiliated(&mut self) -> bool {
+        self.is_affiliated && (self.tally.as_mut()).is_none_or(|it| it.progress().answered > 0)
+    }
+
     /// Returns the number of answered bids, if the bidder waits for more.
     pub(super) fn unanswered(&self) -> Option<usize> {
         (self.answered < self.allowed).then_some(self.answered)
@@ -213,6 +237,7 @@ impl<'p> Clients<'p> {
                 ClientEvent::Leader => {
                     self.has_new_leader = self.leader_lost_ns.map(|_| self.answered)
                 }
+                ClientEvent::Affiliated => self.is_affiliated = true,
                 ClientEvent::Answered(count) => self.answered = count,
                 ClientEvent::Answer { bid, leader } => observer.rules.on_answer(bid, leader),
                 ClientEvent::Violation(violation) => observer.rules.on_violation(violation),

@@ -15,11 +15,13 @@ use super::{
     changes::Procedure,
     files::{self, Copies, Stream},
     links,
+    mistakes::Mistake,
     nodes::{Disk, NEW_VERSION, Nodes},
     settings::disk_faults,
 };
 use crate::{
     module::activation_toggle,
+    storage::member_ids,
     testkit::sim::{
         configs::ip,
         coverage::Branch,
@@ -64,6 +66,7 @@ enum State {
     /// The terms that the other cluster has yet to see, and the time at which one is over.
     Founding(i64, u64),
     Procedure(Procedure),
+    Mistake(Mistake),
     /// Whether the backup has yet to come back for the first time.
     CrashLoop(bool),
     /// The voters' files, and the most advanced state that they are known to hold.
@@ -72,7 +75,14 @@ enum State {
 
 impl Active {
     fn hits(&self, node: usize) -> bool {
-        self.node == node || self.fault.kind == Kind::SwapAddresses && self.peer == node
+        self.node == node
+            || self.fault.kind == Kind::SwapAddresses && self.peer == node
+            || matches!(&self.state, State::Mistake(it) if it.hits(node))
+    }
+
+    /// Returns whether a node cannot be relied on to have its data as long as the fault lasts.
+    pub(super) fn harms(&self, node: usize) -> bool {
+        self.hits(node) && (self.fault.kind.loses_copy() || self.fault.kind.is_mistake())
     }
 
     pub(super) fn keeps_down(&self, node: usize) -> bool {
@@ -90,7 +100,9 @@ impl Active {
         // No callback of a blocking service outlasts a timeout.
         let is_stall = kind.sickens() && kind != Kind::BlockingService || kind == Kind::Pause;
         if kind.may_end_process() || is_stall && now_ns > self.began_ns + TIMEOUTS_NS {
-            nodes.all[self.node].may_exit_until_ns = now_ns + TIMEOUTS_NS;
+            for (_, node) in (nodes.all.iter_mut().enumerate()).filter(|it| self.hits(it.0)) {
+                node.may_exit_until_ns = now_ns + TIMEOUTS_NS;
+            }
         }
     }
 }
@@ -166,7 +178,11 @@ fn exclude_each_other(one: &Active, other: &Active) -> bool {
         || both(|it| it == Kind::SwapAddresses)
         || both(|it| it == Kind::Overload)
         || [(one, other), (other, one)].iter().any(|(one, other)| {
-            one.fault.kind == Kind::Restore && !other.fault.kind.may_meet_restore()
+            match one.fault.kind {
+                Kind::Restore | Kind::MissingFiles => !other.fault.kind.may_meet_restore(),
+                // A member cannot tell all older files from the current ones (`docs/durability.md`).
+                kind => kind.is_mistake(),
+            }
         })
         || one.node == other.node && both(|it| it.loses_copy() || it == Kind::UndoReplace)
 }
@@ -226,10 +242,10 @@ fn begin(scenario: &mut Scenario<'_>, active: &mut Active) -> Option<()> {
             active.state = State::Files(files::harm_file(scenario, node, kind, rng)?);
         }
         Kind::Wipe => scenario.wipe(node),
-        Kind::UnmountedDisk => {
-            nodes.kill(node);
-            active.state = State::Files(Copies::of_all(&nodes.cluster, node));
-            nodes.wipe(node);
+        Kind::UnmountedDisk => active.state = State::Files(unmount(nodes, node)),
+        Kind::OtherCluster => active.state = State::Files(take_place(scenario, node, rng)?),
+        Kind::MissingFiles | Kind::VanishingFiles | Kind::OlderFiles => {
+            active.state = State::Mistake(Mistake::begin(scenario, active.fault, node, rng)?);
         }
         Kind::ForeignDisk => found_alone(scenario, active)?,
         Kind::SlowService => active.state = State::SlowService(0),
@@ -271,6 +287,25 @@ fn begin(scenario: &mut Scenario<'_>, active: &mut Active) -> Option<()> {
     Some(())
 }
 
+/// Leaves a node with empty directories, and returns its files.
+fn unmount(nodes: &mut Nodes<'_>, node: usize) -> Copies {
+    nodes.kill(node);
+    let files = Copies::of_all(&nodes.cluster, node);
+    nodes.wipe(node);
+    files
+}
+
+/// Starts another cluster at a voter's address, and returns the voter's files.
+fn take_place(scenario: &mut Scenario<'_>, node: usize, rng: &mut Rng) -> Option<Copies> {
+    let (nodes, backup) = (&mut scenario.nodes, scenario.plan.backup());
+    let files = (scenario.clients.are_affiliated()).then(|| unmount(nodes, node))?;
+    if files::has_identity(&nodes.cluster, backup) && rng.u8(..4) > 0 {
+        Copies::of_all(&nodes.cluster, backup).restore(nodes, node);
+    }
+    nodes.all[node].disk = Disk::Reachable;
+    Some(files)
+}
+
 /// Has a voter found another cluster on an empty disk.
 fn found_alone(scenario: &mut Scenario<'_>, active: &mut Active) -> Option<()> {
     let (nodes, node) = (&mut scenario.nodes, active.node);
@@ -309,6 +344,11 @@ fn proceed(scenario: &mut Scenario<'_>, active: &mut Active, is_over: bool) -> b
                 (*terms, *next_ns) = (*terms - 1, now_ns + TERM_NS);
             }
             if *terms == 0 {
+                // Otherwise the ids would give the disk away, and the run would not test the identity.
+                let path = files::path_of("cluster", member_ids::FILE_NAME);
+                let host = nodes.cluster.host(node);
+                let _ = nodes.cluster.simulation.remove_file(host, &path);
+                nodes.apply(node, SimAction::WriteBack);
                 nodes.all[node].disk = Disk::Foreign;
                 (active.state, active.began_ns) = (State::None, now_ns);
             }
@@ -324,6 +364,7 @@ fn proceed(scenario: &mut Scenario<'_>, active: &mut Active, is_over: bool) -> b
                 nodes.kill_after(node, active.rng.u64(..KILL_WITHIN));
             }
         }
+        State::Mistake(mistake) => mistake.proceed(scenario, active.fault.kind),
         State::Procedure(procedure) => return procedure.poll(nodes, is_over),
         _ => {}
     }
@@ -359,10 +400,12 @@ fn end(scenario: &mut Scenario<'_>, active: Active) {
             simulation.set_disk_faults(host, disk_faults(scenario.plan, node))
         }
         (Kind::FailedWrites, _) => nodes.apply(node, SimAction::MendWrites),
-        (Kind::UnmountedDisk, State::Files(copies)) => {
+        (Kind::UnmountedDisk | Kind::OtherCluster, State::Files(copies)) => {
             nodes.wipe(node);
             copies.restore(nodes, node);
+            nodes.all[node].disk = Disk::Own;
         }
+        (kind, State::Mistake(mistake)) => mistake.correct(scenario, kind),
         (Kind::StaleFile, State::Files(copies)) => copies.restore(nodes, node),
         (Kind::ForeignDisk, _) => {
             nodes.wipe(node);

@@ -27,7 +27,11 @@ use crate::{
         recording_log::layout::{self, NO_SERVICE},
         roster_file,
     },
-    testkit::sim::{cluster::SimCluster, configs::DATA_DIR, plan::Kind},
+    testkit::sim::{
+        cluster::SimCluster,
+        configs::{CONFIG_DIR, DATA_DIR},
+        plan::Kind,
+    },
 };
 
 /// What a recording holds.
@@ -39,6 +43,7 @@ pub(crate) enum Stream {
 }
 
 /// The files of a disk, or some of them, as they were at one time.
+#[derive(Default)]
 pub(super) struct Copies(Vec<(PathBuf, Vec<u8>)>);
 
 impl Copies {
@@ -46,6 +51,44 @@ impl Copies {
     pub(super) fn of_all(cluster: &SimCluster, node: usize) -> Self {
         let copy = |path: PathBuf| Some((path.clone(), read(cluster, node, &path)?));
         Self(paths(cluster, node).into_iter().filter_map(copy).collect())
+    }
+
+    pub(super) fn only(mut self, is_wanted: impl Fn(&Path) -> bool) -> Self {
+        self.0.retain(|(path, _)| is_wanted(path));
+        self
+    }
+
+    pub(super) fn emptied(mut self) -> Self {
+        self.0.iter_mut().for_each(|(_, bytes)| bytes.clear());
+        self
+    }
+
+    pub(super) fn paths(&self) -> impl Iterator<Item = &Path> {
+        self.0.iter().map(|(path, _)| &**path)
+    }
+
+    /// Returns these files of recordings, with what the `present` ones have gained since at their ends.
+    /// Any other file is left out unless it is still missing or empty.
+    pub(super) fn merged_with(mut self, present: &Self) -> Self {
+        self.0.retain_mut(|(path, bytes)| {
+            let Some((_, newer)) = (present.0.iter()).find(|it| it.0 == *path && !it.1.is_empty())
+            else {
+                return true;
+            };
+            // The last checksum is that of a sector which may have grown.
+            let end = used(bytes).map_or(0, |it| it.end);
+            let end = match path.extension().and_then(|it| it.to_str()) {
+                Some("rec") => end,
+                Some("sum") => end.saturating_sub(1) & !7,
+                _ => return false,
+            };
+            if newer.get(end..).and_then(used).is_some() {
+                bytes.truncate(end);
+                bytes.extend(&newer[end..]);
+            }
+            true
+        });
+        self
     }
 
     /// Kills a node, and puts the files in place of those that it has.
@@ -92,6 +135,10 @@ pub(super) fn path_of(directory: &str, name: &str) -> PathBuf {
     Path::new(DATA_DIR).join(directory).join(name)
 }
 
+pub(super) fn is_of_archive(path: &Path) -> bool {
+    path.starts_with(path_of("archive", ""))
+}
+
 fn name_of(path: &Path) -> &str {
     path.file_name().and_then(|it| it.to_str()).unwrap_or("")
 }
@@ -118,6 +165,28 @@ pub(super) fn paths(cluster: &SimCluster, node: usize) -> Vec<PathBuf> {
 pub(super) fn has_identity(cluster: &SimCluster, node: usize) -> bool {
     let file = read_in(cluster, node, "cluster", identity_files::FILE_NAME);
     file.is_some_and(|it| String::from_utf8_lossy(&it).contains("state=confirmed"))
+}
+
+/// Returns whether a member has recorded its cluster outside its directories.
+pub(super) fn has_record(cluster: &SimCluster, node: usize) -> bool {
+    let files = (cluster.simulation).list(cluster.host(node), Path::new(CONFIG_DIR));
+    let mut files = files.into_iter().flatten();
+    has_identity(cluster, node) && files.any(|it| it.name.ends_with(".identity"))
+}
+
+/// Returns whether the page after the end of a node's log has been written.
+pub(super) fn has_zeros(scenario: &mut Scenario<'_>, node: usize) -> Option<bool> {
+    let path = (segments_of(scenario, node, Stream::Log).pop()?).path_in(&path_of("archive", ""));
+    let (cluster, mut unwritten) = (&mut scenario.nodes.cluster, None);
+    let bytes = read(cluster, node, &path)?;
+    let at = used(&bytes)?.end.next_multiple_of(PAGE as usize) + 2 * PAGE as usize;
+    cluster
+        .simulation
+        .start("tool", cluster.host(node), |place| {
+            unwritten = place.disk().next_unwritten(&path, at as u64).ok();
+            Vec::new()
+        });
+    Some(at < bytes.len() && unwritten?.is_none_or(|it| it.start > at as u64))
 }
 
 fn entries(cluster: &SimCluster, node: usize) -> impl Iterator<Item = layout::Entry> {

@@ -11,6 +11,7 @@ mod ending;
 mod faults;
 pub(super) mod files;
 mod links;
+mod mistakes;
 mod nodes;
 mod settings;
 
@@ -334,6 +335,9 @@ impl<'p> Scenario<'p> {
 
     /// Cuts the power of a node, and makes the checks forget what the cluster may lose thereby.
     fn lose_page_cache(&mut self, node: usize, reboots: bool) {
+        if self.plan.has(Feature::Zeros) && files::has_zeros(self, node) == Some(true) {
+            self.coverage.on_branch(Branch::ZeroedBlocks);
+        }
         self.nodes.lose_page_cache(node, reboots);
         if node == self.plan.backup() && self.plan.shape.sync_level == 0 {
             self.backup.on_loss();

@@ -117,6 +117,8 @@ pub(super) enum Disk {
     Own,
     /// The node runs as the only member of another cluster.
     Alone,
+    /// The same, at the address that the clients have.
+    Reachable,
     /// The node has its own settings, and the other cluster's directories.
     Foreign,
 }
@@ -352,7 +354,7 @@ impl<'p> Nodes<'p> {
         let is_backup = node == plan.backup() && disk == Disk::Own;
         let mut settings = match disk {
             _ if is_backup => settings::backup(plan),
-            Disk::Alone => settings::alone(plan, node),
+            Disk::Alone | Disk::Reachable => settings::alone(plan, node, disk == Disk::Reachable),
             Disk::Own | Disk::Foreign => {
                 settings::member(plan, node, self.all[node].is_turned_on, self.is_complete)
             }
@@ -387,7 +389,7 @@ impl<'p> Nodes<'p> {
         let operators = match disk {
             Disk::Own if plan.has_fault(&[Kind::UndoReplace]) => 2,
             Disk::Own => changes.into(),
-            Disk::Alone | Disk::Foreign => 0,
+            Disk::Alone | Disk::Reachable | Disk::Foreign => 0,
         };
         machine.start(simulation, &settings, |builder| {
             machine::add_node(builder, &settings, service)?;

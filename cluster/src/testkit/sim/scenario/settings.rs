@@ -45,8 +45,10 @@ pub(super) fn disk_faults(plan: &Plan, node: usize) -> DiskFaults {
     if purges && plan.shape.sync_level == 0 || faults.writeback_ns == 5_000_000_000 {
         faults.writeback_ns = WRITEBACK_NS;
     }
-    // Other plans end with a power cut too, and have no frame checksums.
-    if !plan.has_fault(&[Kind::PowerCut, Kind::Remount]) {
+    if plan.has(Feature::Zeros) {
+        faults.torn_ppm = 1_000_000;
+    } else if !plan.has_fault(&[Kind::PowerCut, Kind::Remount]) {
+        // Other plans end with a power cut too, and have no frame checksums.
         faults.torn_ppm = 0;
     }
     faults
@@ -84,6 +86,7 @@ pub(super) fn member(
         true => production(plan, &members, node, is_complete),
         false => with_shape(plan, &members, node),
     };
+    (settings.membership.identity_dir).get_or_insert_with(|| configs::CONFIG_DIR.into());
     let has = |always, late| plan.has(always) || plan.has(late) && is_turned_on;
     if plan.has(Feature::Hostnames) {
         let channel = format!("aeron:udp?endpoint=node{node}:0");
@@ -153,12 +156,14 @@ pub(super) fn backup(plan: &Plan) -> NodeSettings {
 }
 
 /// Returns the settings of another cluster, whose only member is on a voter's machine and uses ports
-/// that the other voters do not know.
-pub(super) fn alone(plan: &Plan, node: usize) -> NodeSettings {
+/// that the other voters do not know. If it `is_reachable`, it has that voter's address for clients.
+pub(super) fn alone(plan: &Plan, node: usize, is_reachable: bool) -> NodeSettings {
     let endpoint = |port: u16| format!("127.0.0.1:{port}");
+    let voters = members(plan, plan.shape.voters);
+    let voter = voters.iter().nth(node).filter(|_| is_reachable);
     let alone = Member {
         id: i32::from(machine_of(node)) - 1,
-        ingress: endpoint(21_001),
+        ingress: voter.map_or_else(|| endpoint(21_001), |it| it.ingress.clone()),
         consensus: endpoint(21_002),
         log: endpoint(21_003),
         catchup: endpoint(0),

@@ -16,6 +16,7 @@ use taranis_transport::client::Aeron;
 use super::reader::Reader;
 use crate::{
     client::{ClusterContext, ClusterError, ClusterSession, Connect, Egress, State},
+    consensus::identity::Identity,
     testkit::{
         demo::{Application, bids::Bids, schedule::Schedule, workload::Workload},
         sim::checks::linearizability::RealTimeOrder,
@@ -37,6 +38,8 @@ const KEEP_ALIVE_NS: i64 = 1_000_000_000;
 pub(crate) enum ClientEvent {
     /// A session has opened, or has a new leader.
     Leader,
+    /// The client has learned the identity of its cluster.
+    Affiliated,
     /// The total number of answered bids has changed to this value.
     Answered(usize),
     /// The bid with index `bid` was answered while member `leader` was the session's leader.
@@ -77,6 +80,7 @@ pub(crate) struct Bidder {
     /// The client reads no answers until this time.
     deaf_until_ns: Option<i64>,
     link: Link,
+    cluster: Option<Identity>,
     /// The state of the bids, from the opening of the first session until all bids are answered.
     bids: Option<Box<Bids>>,
     order: RealTimeOrder,
@@ -115,6 +119,7 @@ impl Bidder {
             orders,
             deaf_until_ns: None,
             link: Link::Idle,
+            cluster: None,
             bids: None,
             order: RealTimeOrder::default(),
             has_begun: false,
@@ -163,7 +168,7 @@ impl Bidder {
         self.apply_commands(now);
         match std::mem::replace(&mut self.link, Link::Idle) {
             Link::Idle => {
-                let connect = Connect::new(self.context.clone(), now)?;
+                let connect = Connect::again(self.context.clone(), self.cluster, now)?;
                 self.link = Link::Connecting(Box::new(connect));
                 Ok(1)
             }
@@ -178,6 +183,10 @@ impl Bidder {
             Link::Open(mut session) => {
                 let worked = self.poll_session(&mut session, now);
                 let worked = worked.and_then(|work| Ok(work + self.read(&mut session, now)?));
+                if self.cluster.is_none() && session.cluster_identity().is_some() {
+                    self.cluster = session.cluster_identity();
+                    self.report(ClientEvent::Affiliated);
+                }
                 if worked.is_ok() {
                     self.link = Link::Open(session);
                 }

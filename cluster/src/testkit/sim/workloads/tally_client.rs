@@ -24,11 +24,14 @@ const LONG: usize = 3_000;
 
 /// How the client behaves, and what it may expect.
 #[derive(Clone, Copy, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct TallyOptions {
     /// If this is not set, the client sends requests again without asking, which is a planted bug.
     pub(crate) is_exactly_once: bool,
     /// Whether a power failure may lose committed messages.
     pub(crate) may_lose_data: bool,
+    /// Whether another cluster may answer at a member's address.
+    pub(crate) may_meet_other: bool,
 }
 
 /// What the client has done so far.
@@ -157,6 +160,7 @@ impl TallyClient {
                 (0, i64::from(*may_be_applied))
             }
             ClusterError::Unanswered { .. } => (0, 1),
+            ClusterError::OtherCluster { .. } if self.options.may_meet_other => (0, 1),
             ClusterError::Expired | ClusterError::RolledBack { .. }
                 if self.options.may_lose_data =>
             {
