@@ -39,7 +39,9 @@ public final class StandIn
         final Bridge bridge = bridge(ctx.authenticatorSupplier(), ctx.authorisationServiceSupplier());
         final var client = ctx.archiveClientContext();
         bridge.credentials = null == client ? null : real(client.credentialsSupplier());
-        return start("archive", ctx.aeronDirectoryName(), ctx, new ArrayList<>(), bridge);
+        // The cases count the files in the archive's directory.
+        final List<String> set = new ArrayList<>(List.of("integrity.checksums=false"));
+        return start("archive", ctx.aeronDirectoryName(), ctx, set, bridge);
     }
 
     public static AutoCloseable module(final ConsensusModule.Context ctx)
