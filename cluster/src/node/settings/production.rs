@@ -44,6 +44,8 @@ dir = "{data}/cluster"
 member_id = {id}
 # Followers elect another leader after this much silence. Raise it on a slow or lossy network.
 leader_heartbeat_timeout = "3s"
+# A majority that has just started waits this long for the other members. At least twice the above.
+startup_canvass_timeout = "20s"
 max_sessions = 100
 # The responses to a session take three terms of shared memory. One may be an eighth of a term long.
 # With this, a client gets them over IPC only if ingress_ipc_allowed is true.

@@ -29,6 +29,7 @@
 {{- /* The snapshots' distance is shorter than that of init-config, so that the log fits the default volume. */}}
 {{- $env = merge (dict
   "AERON_CLUSTER_LEADER_HEARTBEAT_TIMEOUT" "3s"
+  "AERON_CLUSTER_STARTUP_CANVASS_TIMEOUT" "20s"
   "AERON_CLUSTER_MAX_CONCURRENT_SESSIONS" "100"
   "TARANIS_CLUSTER_SNAPSHOTS_KEPT" "2"
   "TARANIS_CLUSTER_SNAPSHOT_INTERVAL" "1h"
