@@ -133,12 +133,11 @@ fn a_deployed_node_gets_healthy_and_says_that_it_leads() {
         FreshDir::in_shm("bin-deploy"),
     );
     let dir = &format!("{}/driver", shm.path().display());
+    // A member records its identity beside its settings.
+    fs::copy(format!("{deploy}/node.toml"), disk.join("node.toml")).unwrap();
+    let etc = disk.path().to_str().unwrap();
     let mut node = taranis(&[])
-        .args(
-            start
-                .iter()
-                .map(|word| word.replace("/etc/taranis", deploy)),
-        )
+        .args(start.iter().map(|word| word.replace("/etc/taranis", etc)))
         .args(["--set", &format!("cluster.members={MEMBERS}")])
         .env("AERON_DIR", dir)
         .current_dir(disk.path())

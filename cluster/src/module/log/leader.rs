@@ -17,10 +17,18 @@ pub(crate) struct LeaderLog {
     publisher: Option<LogPublisher>,
     followers: Destinations,
     /// Whether this leader has closed all sessions, as Aeron's does after its start.
-    pub(crate) is_startup: bool,
+    is_startup: bool,
 }
 
 impl LeaderLog {
+    pub(crate) const fn is_startup(&self) -> bool {
+        self.is_startup
+    }
+
+    pub(crate) const fn set_startup(&mut self, is_startup: bool) {
+        self.is_startup = is_startup;
+    }
+
     /// Takes a new publication, and the id and the channel of each follower that is to receive it.
     pub(crate) fn open(
         &mut self,

@@ -99,8 +99,9 @@ impl Component for Clients {
             Event::MembersChanged => needs.sessions.set_members(needs.members.all()),
             // Sessions outlast a restart of the whole cluster, but not a restore.
             Event::Effect(Effect::JoinAsLeader { .. }) => {
-                needs.leader_log.is_startup = needs.peers.identity().has_former_sessions();
-                if needs.leader_log.is_startup {
+                let is_restored = needs.peers.identity().has_former_sessions();
+                needs.leader_log.set_startup(is_restored);
+                if is_restored {
                     needs.sessions.close_all();
                 }
             }

@@ -56,7 +56,7 @@ impl JoinAsLeader {
                         session_id: needs.log.session_id(),
                         stream_id: needs.context.log_stream_id,
                         // Without this flag, the services connect to the clients of all sessions.
-                        is_startup: needs.leader_log.is_startup,
+                        is_startup: needs.leader_log.is_startup(),
                         role: Role::Leader,
                         channel: channels::leader_services(channel),
                         replay: None,

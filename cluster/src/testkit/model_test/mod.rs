@@ -7,7 +7,7 @@
 //!                            └── History: answered and applied data, compared block by block
 //! ```
 //!
-//! The model runs the same [`step`](crate::consensus::election::step) function as a real node. It is the
+//! The model runs the same `step` function as a real node. It is the
 //! simplest executor of that function's effects, which it applies to models of the files, the
 //! archive and the network. [`random::run`] injects random faults from a seed, and [`links`] cuts
 //! links permanently. [`reads`] adds queries. [`rosters`] changes the members, also among queries

@@ -147,9 +147,13 @@ fn a_client_passes_over_an_address_that_another_cluster_has_taken() {
         let outcome = client.outcome(&mut stage);
         let is_named = matches!(outcome, Err(ClusterError::OtherCluster { .. }));
         assert!(is_named, "{outcome:?}");
-        client.stop_polling_for(3 * SECOND_NS);
         stage.start_each(ALL.into_iter().filter(|it| *it != retired));
         stage.pass(3 * SECOND_NS);
+        // Each attempt to connect meanwhile has failed in the same way.
+        for outcome in client.outcomes() {
+            let is_named = matches!(outcome, Err(ClusterError::OtherCluster { .. }));
+            assert!(is_named, "{outcome:?}");
+        }
         client.ask(&mut stage, 3, 2);
     }
 }

@@ -133,6 +133,11 @@ impl Puppet {
         stage.receive("the client has news", &self.outcomes)
     }
 
+    /// Takes the outcomes that have arrived.
+    pub(super) fn outcomes(&self) -> impl Iterator<Item = Result<Vec<u8>, ClusterError>> {
+        self.outcomes.try_iter()
+    }
+
     /// Waits for the next change of leader or session, and returns whether it has lost offers.
     #[track_caller]
     pub(super) fn has_lost(&self, stage: &mut Stage) -> bool {
