@@ -123,7 +123,7 @@ public final class StandIn
     private static Child start(
         final String role, final String aeronDir, final Archive.Context archive, final List<String> set, final Bridge bridge)
     {
-        set.addAll(List.of("driver.dir=" + aeronDir, "process.threading_mode=AUTO"));
+        set.addAll(List.of("driver.dir=" + aeronDir, "process.threading_mode=AUTO", "encryption.mode=off"));
         if (null != archive) archiveSettings(set, archive);
 
         final List<String> command = new ArrayList<>(List.of("setsid"));
