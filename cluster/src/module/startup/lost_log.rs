@@ -116,10 +116,16 @@ pub(super) fn on_unnamed(
     (cluster_dir, archive_dir): (&Path, &Path),
     faults: &mut Faults,
 ) -> Search {
-    let Some(recording_id) = found.map(|log| log.recording_id) else {
+    let Some(log) = found else {
         files.store.on_no_unnamed_log();
         return Search::Ended;
     };
+    let recording_id = log.recording_id;
+    let next = (recording_id.checked_add(1)).map_or(Search::Ended, Search::From);
+    // This node records nothing yet, so an active recording is that of another cluster in the same archive.
+    if log.stop_position < 0 && files.node_state().is_none() {
+        return next;
+    }
     let generation = files.identity.archive_generation();
     let is_named = |it: &layout::Entry| it.is_valid_term() && it.recording_id == recording_id;
     let kept = files.missing.kept_log().filter(|kept| {
@@ -131,7 +137,7 @@ pub(super) fn on_unnamed(
         && (files.snapshot_install.names(recording_id)
             || files.store.take_unnamed_log(recording_id))
     {
-        return (recording_id.checked_add(1)).map_or(Search::Ended, Search::From);
+        return next;
     }
     if let Some(kept) = kept {
         let archive = archive_dir.display();
