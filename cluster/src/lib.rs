@@ -169,10 +169,11 @@ pub mod __private {
         settings::SettingsFlags,
     };
     pub use crate::service::{
-        cluster::{declared_version, last_snapshot_position, prepare_snapshot, withhold_response},
+        cluster::{declared_version, has_exact_coding, prepare_snapshot},
+        safeguards::note_typed_digest,
         typed::{
-            EVENT_TYPES_QUERY, Exchange, Hashing, Job, MessageKind, NO_SERVICE, OTHER_TYPES,
-            StateHash, TYPES_QUERY, TypedService, Verdict, Work,
+            EVENT_TYPES_QUERY, Exchange, Hashing, Job, MessageKind, SMALL_STATE, StateHash,
+            TYPES_QUERY, TypedService, Verdict, Work, is_for_other_types,
         },
     };
     pub use crate::testkit::sim::{

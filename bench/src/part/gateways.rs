@@ -1,8 +1,7 @@
 //! The service and the clients of the measurements with a window, with queued responses, and with an
 //! output stream.
 
-use serde::{Deserialize, Serialize};
-use taranis::typed::{Context, Service, Typed};
+use taranis::typed::{Context, Data, Service, Typed};
 use taranis_cluster::{
     __private::Echo,
     client::{ClientEvent, ClusterClient, ClusterContext, Consumer, Cursor, QueryOptions},
@@ -45,7 +44,7 @@ pub(super) fn typed_request() -> [u8; 32] {
 #[derive(Default)]
 pub(super) struct MarkedEcho(Typed<TypedEcho>);
 
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Data)]
 struct TypedEcho;
 
 /// The fields as which a message of 32 bytes is read. They encode to the same bytes.

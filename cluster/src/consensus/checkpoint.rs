@@ -11,10 +11,14 @@ pub(crate) const NO_RANGE: i64 = -1;
 /// Each hash has a number, and its digests form a series of their own. Their `service_id` is the service's plus
 /// this many times that number. The number of a service's own `digest` is 0.
 pub(crate) const HASH_FACTOR: i32 = 16;
-/// What the first hash of a typed service's whole state adds to the `service_id`.
-pub(crate) const WHOLE_STATE: i32 = HASH_FACTOR;
-/// The same for the hash that ignores the sign of a decimal zero.
-pub(crate) const NORMAL_STATE: i32 = 2 * HASH_FACTOR;
+/// What the hash of a typed service's whole state adds to the `service_id`. The hashes 1 and 2 are those of
+/// earlier releases, whose services may still send them.
+pub(crate) const WHOLE_STATE: i32 = 3 * HASH_FACTOR;
+
+/// Returns the series of a service, its own `digest` first.
+pub(crate) fn series_of(service_id: i32) -> impl Iterator<Item = i32> {
+    (0..=WHOLE_STATE / HASH_FACTOR).map(move |hash| service_id + hash * HASH_FACTOR)
+}
 
 /// The version of a state digest that covers only the output stream. A later build can therefore add
 /// a `digest` function without a difference.
@@ -73,7 +77,7 @@ impl Checkpoint {
 
     /// Returns whether this is the digest of a typed service's whole state, which has no output.
     pub(crate) const fn is_of_whole_state(&self) -> bool {
-        self.service_id >= WHOLE_STATE
+        self.service_id >= HASH_FACTOR
     }
 
     /// Returns whether this has a digest of the service's own state.

@@ -12,7 +12,7 @@ sbe::messages! {
     schema CLUSTER;
 
     /// One part of a record of types, on the control stream, in the log and in a snapshot. The parts
-    /// together are any number of [`TypeChange`]s, and then one [`TypeShapes`].
+    /// together are any number of [`TypeChange`]s, then [`TypeShapes`], and perhaps an [`ExactCoding`].
     TypesPart<'a> = 1080, block 10 {
         service_id: i32,
         /// The service version that was in force.
@@ -44,6 +44,9 @@ sbe::messages! {
         ;
         shapes: &'a [u8],
     }
+
+    /// The end of a record from which the service's messages have the coding of 0.2.0 (09 §19.4 Y 14).
+    ExactCoding = 1083, block 0 {}
 }
 
 /// Returns the version that a response channel declares.

@@ -256,10 +256,10 @@ impl<'a> Cluster<'a> {
     }
 }
 
-/// Returns the position of the last snapshot request that a service has passed since its start, even if
-/// it has left that snapshot out.
-pub const fn last_snapshot_position(cluster: &Cluster<'_>) -> i64 {
-    cluster.state.standing().snapshot_position
+/// Returns whether the log has recorded that a typed service's messages have the coding of 0.2.0 (09 §19.4 Y 14).
+#[inline]
+pub const fn has_exact_coding(cluster: &Cluster<'_>) -> bool {
+    cluster.state.standing().has_exact_coding
 }
 
 /// Has the helper thread prepare the snapshot that is being taken. `clone` copies the state, and returns the work
@@ -278,17 +278,6 @@ pub fn prepare_snapshot<T: Send + 'static>(
 /// Returns the version of its types that a session's client has declared.
 pub fn declared_version(cluster: &Cluster<'_>, session: ClientSession) -> Option<u16> {
     cluster.state.sessions().get(session.id())?.types_version
-}
-
-/// Sends a client an error that is no rejection, in place of the response to a request that was applied. The
-/// members' digests count the response `counted`, or without one a rejection, as those of release 0.1.5 do.
-pub fn withhold_response(
-    cluster: &mut Cluster<'_>,
-    session: ClientSession,
-    counted: Option<&[u8]>,
-    reason: &str,
-) {
-    cluster.state.withhold_response(session, counted, reason);
 }
 
 const fn ensure_number(name: &'static str, value: i64) -> Result<(), NotSent> {

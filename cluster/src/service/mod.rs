@@ -58,7 +58,7 @@ mod recovery;
 
 mod repeats;
 mod running;
-mod safeguards;
+pub(crate) mod safeguards;
 mod session;
 mod snapshot;
 mod state;

@@ -21,7 +21,7 @@ use super::{
     file_writer::{AsyncFile, FileWriter, Step, WriteFailed},
     whole_file,
 };
-use crate::consensus::checkpoint::{Checkpoint, NO_RANGE, NORMAL_STATE, WHOLE_STATE};
+use crate::consensus::checkpoint::{Checkpoint, NO_RANGE, series_of};
 
 pub(crate) const FILE_NAME: &str = "checkpoints.dat";
 /// The number of slots. A service fills one per second of cluster time in which the log grows.
@@ -142,6 +142,13 @@ impl CheckpointFile {
         self.by_place.range(its).next_back().map(|(_, it)| &it.1)
     }
 
+    /// Returns the newest digest of a typed service's whole state, whatever its hash.
+    pub(crate) fn newest_of_whole_state(&self, service_id: i32) -> Option<&Checkpoint> {
+        let all = series_of(service_id).filter_map(|it| self.newest(it));
+        all.filter(|it| it.is_of_whole_state())
+            .max_by_key(|it| it.place())
+    }
+
     /// Returns a service's first checkpoint at or after a place.
     pub(crate) fn first_from(&self, service_id: i32, place: (i64, i64)) -> Option<&Checkpoint> {
         self.all_from(service_id, place).next()
@@ -154,8 +161,7 @@ impl CheckpointFile {
 
     /// Returns whether a replay that has come to a checkpoint has yet to meet a digest of that service's state.
     pub(crate) fn has_state_after(&self, own: &Checkpoint) -> bool {
-        let series = [0, WHOLE_STATE, NORMAL_STATE].map(|it| own.service_id + it);
-        let mut later = (series.into_iter()).flat_map(|it| self.all_from(it, own.place()));
+        let mut later = series_of(own.service_id).flat_map(|it| self.all_from(it, own.place()));
         later.any(|it| it.covers_state() && key_of(it) != key_of(own))
     }
 

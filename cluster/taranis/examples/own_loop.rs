@@ -3,14 +3,13 @@
 use std::{error::Error, mem::MaybeUninit};
 
 use rustix::event::epoll::{self, CreateFlags, EventData, EventFlags};
-use serde::{Deserialize, Serialize};
 use taranis::node::{NodeSettings, Supervisor};
-use taranis::typed::{Context, Gateway, Service, Typed};
+use taranis::typed::{Context, Data, Gateway, Service, Typed};
 use taranis::{CycleStatus, Now, cluster::Rejection};
 
 const MEMBERS: &str = "0,localhost:9002,localhost:9003,localhost:9004,localhost:0,localhost:8010";
 
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Data)]
 struct Total(u64);
 
 impl Service for Total {

@@ -2,15 +2,14 @@
 // a request crosses no thread and no socket. For the lowest latency, isolate that core.
 use std::error::Error;
 
-use serde::{Deserialize, Serialize};
 use taranis::cluster::{Rejection, Role};
 use taranis::node::{NodeSettings, Supervisor};
-use taranis::typed::{Context, Gateway, Service, Typed};
+use taranis::typed::{Context, Data, Gateway, Service, Typed};
 use taranis::{CycleStatus, Now, pin};
 
 const MEMBERS: &str = "0,localhost:9002,localhost:9003,localhost:9004,localhost:0,localhost:8010";
 
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Data)]
 struct Total(u64);
 
 impl Service for Total {

@@ -3,15 +3,14 @@
 
 use std::{collections::BTreeSet, env, error::Error, process::ExitCode};
 
-use serde::{Deserialize, Serialize};
 use taranis::cluster::{Rejection, ServiceError};
 use taranis::node::{NodeBuilder, NodeSettings};
-use taranis::typed::{Client, Context, Service, Typed};
+use taranis::typed::{Client, Context, Data, Service, Typed};
 use taranis::{CycleStatus, HaltReason, Program};
 
 const ENDPOINTS: &str = "0=127.0.0.1:9002,1=127.0.0.1:9102,2=127.0.0.1:9202";
 
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Data)]
 pub struct Seats(BTreeSet<u16>);
 
 impl Service for Seats {

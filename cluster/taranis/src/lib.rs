@@ -7,9 +7,8 @@
 //! `typed::Service`. Taranis replicates the requests with Raft, encodes the messages, takes the
 //! snapshots, and checks that the members agree. `Program` supplies the command line of a member.
 //!
-//! This program is a replicated key-value store and its client. It needs the features `typed` and
-//! `main`, which are not enabled by default, and the crates `serde` (with `derive`) and `imbl` (with
-//! `serde`).
+//! This program is a replicated key-value store and its client. It needs the features `typed`,
+//! `main` and `imbl`, which are not enabled by default, and the crate `imbl`.
 //!
 #![doc = concat!("```no_run\n", include_str!("../examples/tutorial/main.rs"), "```")]
 //!
@@ -66,10 +65,11 @@
 //! | `cluster` | `testing` | A test kit for your service | `testing::ServiceTest` |
 //! | `cluster` | `replay` | Runs your service over a recorded log, without a cluster | `replay::RecordedLog` |
 //! | `typed` | `typed` | Services and clients with your own types in place of bytes. Encoding, snapshots and digests follow from them. | `typed::Service` |
+//! | `imbl`, `uuid` and others | | `typed::Data` for the types of that crate. Enables `typed`. | |
 //! | `main` | | The whole command line of a member | `Program` |
 //! | `cli` | `command_line` | Messages and exit statuses in the style of the `taranis` command. Depends on `clap`. | `command_line::CliOutput` |
 //!
-//! All features except `typed`, `main` and `cli` are enabled by default. With no features, or with only `archive`, none
+//! The features `driver`, `archive`, `cluster` and `encryption` are enabled by default. With no features, or with only `archive`, none
 //! of the cluster code is compiled. The `driver` feature compiles as much code as `cluster` does.
 //!
 //! # Programs that use bytes
@@ -101,6 +101,10 @@
 //!
 #![doc = concat!("```no_run\n", include_str!("../examples/client.rs"), "```")]
 #![warn(missing_docs)]
+
+// The derived code names this crate, also where it is used here.
+#[cfg(feature = "typed")]
+extern crate self as taranis;
 
 #[cfg(feature = "typed")]
 pub mod typed;

@@ -1,8 +1,6 @@
 //! Items for the other Taranis crates. They may change in any release.
 
 mod cycle_time;
-#[cfg(feature = "__decimal")]
-mod decimal;
 mod file_damage;
 pub(crate) mod file_owner;
 mod file_pacing;
@@ -23,8 +21,6 @@ pub use crate::sim::invariants::checks_all_invariants;
 pub use crate::testing::ports::reserve_ports;
 pub use crate::wakers::descriptor::{WakeDescriptor, wake_listeners};
 pub use cycle_time::{CycleStatus, CycleTime};
-#[cfg(feature = "__decimal")]
-pub use decimal::make_zero_negative;
 pub use file_damage::FileDamage;
 pub use file_pacing::{allocate, evict, write_back, write_on_helper};
 pub use file_refusals::{explain, explain_private};

@@ -38,6 +38,13 @@ sbe::messages! {
     EndReads = 1066, block 4 {
         member_id: i32,
     }
+
+    /// A consensus module's notice to a service of what the members' digests show about their releases.
+    MemberReleases = 1067, block 8 {
+        service_id: i32,
+        /// Whether the service runs on 0.2.0 or later on every member. Otherwise one has an earlier release.
+        are_current: bool,
+    }
 }
 
 /// The factor of the digest version in [`ServiceDigest::service_id`].

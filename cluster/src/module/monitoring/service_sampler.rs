@@ -3,10 +3,7 @@
 use super::{commit_watch::CommitWatchNeeds, service_progress::ServiceProgress, waits::Waits};
 use crate::{
     archive_ops::snapshot::REPLAY_STREAM,
-    consensus::{
-        checkpoint::{NORMAL_STATE, WHOLE_STATE},
-        election::Code,
-    },
+    consensus::election::Code,
     module::services::{
         awaited::{Step, progress_of},
         replays::positions,
@@ -53,8 +50,7 @@ fn scan(needs: &CommitWatchNeeds<'_>) -> i64 {
 impl ServiceSampler {
     pub(super) fn new(needs: &CommitWatchNeeds<'_>) -> Self {
         let ids = (0..).take(needs.context.service_count);
-        let series = ids.flat_map(|id| [id + WHOLE_STATE, id + NORMAL_STATE]);
-        let digests = series.filter_map(|id| needs.checkpoints.newest(id));
+        let digests = ids.filter_map(|id| needs.checkpoints.newest_of_whole_state(id));
         let mut sampler = Self {
             progress: ServiceProgress::default(),
             digest_positions: digests.map(|it| it.position).collect(),

@@ -13,7 +13,7 @@ use crate::{
         monitoring::problem::{Cause, Problem},
         sessions::Batch,
     },
-    service::typed::{NO_SERVICE, TYPES_QUERY},
+    service::typed::TYPES_QUERY,
 };
 
 /// Returns whether a batch asks only for a service's types, in a cluster that has no read index. The member's own
@@ -54,7 +54,7 @@ pub(super) fn reason(batch: &Batch, needs: &ReadsNeeds<'_>) -> Option<(AnswerCod
     let client = usize::try_from(service_id).ok();
     let Some(client) = client.and_then(|id| acks.clients().nth(id)) else {
         let last = acks.count().saturating_sub(1);
-        let detail = format!("member {member} {NO_SERVICE} {service_id}; expected 0 to {last}");
+        let detail = format!("member {member} has no service {service_id}; expected 0 to {last}");
         return Some((AnswerCode::Undeliverable, detail));
     };
     if acks.clients_of_aerons().any(|it| Some(it) == client) {

@@ -4,75 +4,55 @@
 //! They read the service and send to the consensus module. No callback of the service can reach them.
 
 mod omissions;
+mod own_digest;
 mod types;
 
 pub(crate) use self::omissions::NOT_CHECKED;
-use self::omissions::Omissions;
+pub use self::own_digest::note_typed_digest;
+use self::{
+    omissions::Omissions,
+    own_digest::{OwnDigest, StateDigest},
+};
 use super::{
     checkpoints::CheckpointSchedule,
     clustered_service::ClusteredService,
-    error::ContainerError,
-    panics::read_only,
     recovery::RecoveryState,
     state::ServiceState,
     typed::{Digest, Place, StateDigests, TypeRecords, Verdict},
 };
 use crate::{
     consensus::{
-        checkpoint::{
-            Checkpoint, CheckpointQuery, NO_RANGE, NORMAL_STATE, STREAM_ONLY, WHOLE_STATE,
-        },
+        checkpoint::{Checkpoint, CheckpointQuery, HASH_FACTOR, NO_RANGE, WHOLE_STATE},
         codecs::digest::{DIGEST_VERSION_FACTOR, ServiceDigest},
-        output::{Cursor, mix},
+        output::mix,
     },
     storage::mark::ClusterMark,
 };
-
-const SIGNED_ZERO: &str = "only an earlier release has stored a digest at its end, which depends on the sign \
-    of a decimal zero, and this state has a negative one";
 
 /// The safeguards of one service.
 #[derive(Debug)]
 pub(crate) struct Safeguards {
     checkpoints: CheckpointSchedule,
-    last_digest: StateDigest,
     own_digest: OwnDigest,
     whole: StateDigests,
     /// Whether the digests of a typed service's whole state are left out.
     is_whole_left_out: bool,
-    /// The place and the series of the newest stored digest of the whole state.
-    newest_whole: Option<((i64, i64), i32)>,
+    /// Whether all members run this service on 0.2.0 or later, once that is known.
+    are_members_current: Option<bool>,
     records: TypeRecords,
     /// The cluster time since which a typed service has had no record of its types.
     unrecorded_since: Option<i64>,
     omissions: Omissions,
 }
 
-/// The result of the last call of the service's `digest`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum OwnDigest {
-    Absent,
-    Present,
-    /// This process does not call it again.
-    Panicked,
-}
-
-/// A digest of the state, which is compared only with those of the same version.
-#[derive(Clone, Copy, Debug, Default)]
-struct StateDigest {
-    value: Option<i64>,
-    version: u16,
-}
-
 impl Safeguards {
     pub(super) fn new(recovery: RecoveryState) -> Self {
         Self {
             checkpoints: CheckpointSchedule::new(recovery.log_position, recovery.has_snapshot()),
-            last_digest: StateDigest::default(),
-            own_digest: OwnDigest::Absent,
+            own_digest: OwnDigest::default(),
             whole: StateDigests::new(recovery.log_position),
             is_whole_left_out: false,
-            newest_whole: None,
+            are_members_current: None,
             records: TypeRecords::default(),
             unrecorded_since: None,
             omissions: Omissions::default(),
@@ -112,15 +92,13 @@ impl Safeguards {
     }
 
     /// Takes the position of a stored checkpoint, with which the replay is to be compared.
-    pub(super) fn on_query(&mut self, query: &CheckpointQuery, own_id: i32) {
-        match query.service_id.wrapping_sub(own_id) {
+    pub(super) fn on_query(&mut self, state: &ServiceState, query: &CheckpointQuery) {
+        match query.service_id.wrapping_sub(state.context().service_id) {
             0 => self.checkpoints.request(query.position),
-            series @ (WHOLE_STATE | NORMAL_STATE) => {
-                let stored = Some(((query.timestamp, query.position), series));
-                if stored > self.newest_whole {
-                    self.newest_whole = stored;
-                    self.whole.request(query.position);
-                }
+            WHOLE_STATE => self.whole.request(query.position),
+            series if series % HASH_FACTOR == 0 && query.position > self.checkpoints.position() => {
+                let verdict = Verdict::not_checked("an earlier release has stored another digest");
+                self.omissions.show(state, "the replayed state", &verdict);
             }
             _ => {}
         }
@@ -238,7 +216,7 @@ impl Safeguards {
             // Members compare only digests of the same version, also those of the output.
             false => StateDigest {
                 value: None,
-                ..this.last_digest
+                ..this.own_digest.last()
             },
         };
         let digest = self.checkpoint_with(state, take);
@@ -247,16 +225,13 @@ impl Safeguards {
             return;
         };
         let digest = digest.unwrap_or_else(|| take(self, state));
-        let version = i32::from(digest.version).saturating_mul(DIGEST_VERSION_FACTOR);
-        let service_id = state.context().service_id.saturating_add(version);
         let (has_digest, is_left_out) = match typed {
             Some(_) => (!self.is_whole_left_out, self.is_whole_left_out),
-            None => (
-                self.own_digest == OwnDigest::Present,
-                self.own_digest == OwnDigest::Panicked,
-            ),
+            None => (self.own_digest.is_present(), self.own_digest.has_panicked()),
         };
-        state.module().send_digest(&ServiceDigest {
+        let has_other_hash = self.has_other_hash_than_a_member(state, service);
+        let own_id = state.context().service_id;
+        let vote = |digest: StateDigest| ServiceDigest {
             from_position,
             to_position: log_position,
             // A service may respond only while it leads, so this interval's output would match nobody's.
@@ -268,11 +243,29 @@ impl Safeguards {
             answers: stretch.digest.cast_signed(),
             state: digest.value,
             member_id: standing.member_id.unwrap_or(-1),
-            service_id,
+            service_id: with_version(own_id, digest.version),
             has_responses: Some(stretch.has_responses),
-            has_digest: Some(has_digest),
+            // A digest that cannot be compared excuses no other output.
+            has_digest: Some(has_digest && !has_other_hash),
             is_left_out,
-        });
+        };
+        state.module().send_digest(&vote(digest));
+        // Outputs are compared only under the same version, and 0.1.6 sends them under the service's own.
+        let version = self.own_digest.declared_version();
+        if has_other_hash && digest.version != version {
+            let value = None;
+            (state.module()).send_digest(&vote(StateDigest { value, version }));
+        }
+    }
+
+    /// Returns whether the service has a typed state, which another member hashes as 0.1.6 does.
+    fn has_other_hash_than_a_member(
+        &self,
+        state: &ServiceState,
+        service: &dyn ClusteredService,
+    ) -> bool {
+        let is_typed = service.__typed(state.standing().version).is_some();
+        self.are_members_current == Some(false) && (is_typed || self.own_digest.wraps_typed())
     }
 
     #[inline]
@@ -301,30 +294,16 @@ impl Safeguards {
         self.on_whole_digest(state, digest);
     }
 
-    /// Sends a digest under each hash number that gives it, or shows why there is none.
+    /// Sends a digest, or shows why there is none.
     fn on_whole_digest(&mut self, state: &mut ServiceState, digest: Digest) {
         let Some((place, hashing)) = digest else {
             return;
         };
         self.is_whole_left_out = hashing.is_err() || self.whole.is_paused();
-        let hash = match hashing {
-            Ok(hash) => hash,
-            Err(verdict) => {
-                self.send_whole_digest(state, NORMAL_STATE, place, None);
-                return self.omissions.show(state, "the state", &verdict);
-            }
-        };
-        self.omissions.show(state, "the state", &Verdict::Equal);
-        // A member without a first digest has no version in common with one that has it, so only this compares
-        // their output streams.
-        let with_stream = mix(hash.value, place.stream);
-        self.send_whole_digest(state, NORMAL_STATE, place, Some(with_stream));
-        if hash.is_as_released {
-            self.send_whole_digest(state, WHOLE_STATE, place, Some(hash.value));
-        } else if self.newest_whole == Some(((place.timestamp, place.position), WHOLE_STATE)) {
-            let verdict = Verdict::not_checked(SIGNED_ZERO);
-            self.omissions.show(state, "the replay", &verdict);
-        }
+        let value = hashing.as_ref().ok().map(|it| mix(it.value, place.stream));
+        self.send_whole_digest(state, place, value);
+        let verdict = hashing.err().unwrap_or(Verdict::Equal);
+        self.omissions.show(state, "the state", &verdict);
     }
 
     fn place(&self, state: &ServiceState, service: &dyn ClusteredService) -> Place {
@@ -337,46 +316,21 @@ impl Safeguards {
         }
     }
 
-    /// The output stream counts as state, because a difference in it never heals.
     fn state_digest(
         &mut self,
         state: &mut ServiceState,
         service: &dyn ClusteredService,
     ) -> StateDigest {
-        let mut digest = None;
-        if self.own_digest != OwnDigest::Panicked {
+        if !self.own_digest.has_panicked() {
             self.checkpoints.on_digest();
-            digest = read_only(|| (service.digest(), service.digest_version()));
-            self.own_digest = match digest {
-                Some((Some(_), _)) => OwnDigest::Present,
-                Some((None, _)) => OwnDigest::Absent,
-                None => {
-                    state.report(ContainerError::DigestPanicked);
-                    OwnDigest::Panicked
-                }
-            };
         }
-        let (end, (own, version)) = (state.output_cursor(), digest.unwrap_or_default());
-        let (value, version) = match own {
-            own if end == Cursor::START => (own, version),
-            Some(own) => (Some(mix(own, end.hash.cast_unsigned())), version),
-            None => (Some(end.hash.cast_unsigned()), STREAM_ONLY),
-        };
-        let value = value.map(u64::cast_signed);
-        self.last_digest = StateDigest { value, version };
-        self.last_digest
+        self.own_digest.take(state, service)
     }
 
     /// Sends the digest as a checkpoint, and for the members' vote. Without a value, it only tells the consensus
     /// module that the digest is left out.
-    fn send_whole_digest(
-        &self,
-        state: &mut ServiceState,
-        series: i32,
-        place: Place,
-        value: Option<u64>,
-    ) {
-        let service_id = state.context().service_id.saturating_add(series);
+    fn send_whole_digest(&self, state: &mut ServiceState, place: Place, value: Option<u64>) {
+        let service_id = state.context().service_id.saturating_add(WHOLE_STATE);
         let member_id = state.standing().member_id.unwrap_or(-1);
         let value = value.map(u64::cast_signed);
         if value.is_some() {
@@ -391,7 +345,6 @@ impl Safeguards {
                 has_responses: 0,
             });
         }
-        let version = i32::from(place.digest_version).saturating_mul(DIGEST_VERSION_FACTOR);
         state.module().send_digest(&ServiceDigest {
             from_position: place.position,
             to_position: place.position,
@@ -399,10 +352,15 @@ impl Safeguards {
             answers: 0,
             state: value,
             member_id,
-            service_id: service_id.saturating_add(version),
+            service_id: with_version(service_id, place.digest_version),
             has_responses: Some(false),
             has_digest: Some(!self.is_whole_left_out),
             is_left_out: self.is_whole_left_out,
         });
     }
+}
+
+/// Returns the `service_id` of a [`ServiceDigest`].
+fn with_version(series: i32, digest_version: u16) -> i32 {
+    series.saturating_add(i32::from(digest_version).saturating_mul(DIGEST_VERSION_FACTOR))
 }

@@ -58,6 +58,10 @@ impl ServiceState {
         self.standing.version = version;
     }
 
+    pub(in crate::service) const fn set_exact_coding(&mut self, has_exact_coding: bool) {
+        self.standing.has_exact_coding = has_exact_coding;
+    }
+
     pub(in crate::service) const fn set_time_unit(&mut self, time_unit: ClusterTimeUnit) {
         self.standing.time_unit = Some(time_unit);
     }

@@ -79,6 +79,8 @@ pub(super) struct Standing {
     pub(super) version: u16,
     /// The position of the last snapshot request that the service has passed, or -1.
     pub(super) snapshot_position: i64,
+    /// What the last record of types says about a typed service's messages.
+    pub(super) has_exact_coding: bool,
 }
 
 /// What answering a session's queries needs.
@@ -138,6 +140,7 @@ impl ServiceState {
                 time_unit: None,
                 version: FIRST_VERSION,
                 snapshot_position: -1,
+                has_exact_coding: false,
             },
             sessions: Sessions::default(),
             module,

@@ -139,20 +139,6 @@ impl ServiceState {
         Ok(())
     }
 
-    /// See [`withhold_response`](crate::service::cluster::withhold_response).
-    #[cold]
-    pub(in crate::service) fn withhold_response(
-        &mut self,
-        session: ClientSession,
-        counted: Option<&[u8]>,
-        reason: &str,
-    ) {
-        let to = counted.map_or(Destination::Nobody, |_| Destination::Session(session.id()));
-        let position = self.standing.log_position;
-        (self.answers).on_offer(position, to, counted.unwrap_or_default());
-        self.send_error(session, &printable(reason));
-    }
-
     /// Answers a client's message with an error, which an exactly-once client can ask for again.
     fn send_error(&mut self, sender: ClientSession, reason: &str) {
         let (position, kind) = (self.standing.log_position, AnswerKind::Rejection);

@@ -13,7 +13,7 @@
 use super::{Hashing, Helper, Job, TypedService, Verdict};
 
 /// The longest state that is hashed on the service's thread, in about the bytes of its snapshot.
-pub(crate) const SMALL_STATE: usize = 32 << 10;
+pub const SMALL_STATE: usize = 32 << 10;
 /// The period grows by a second for each such length of the state, which bounds the helper's share of a core.
 const LENGTH_PER_SECOND: usize = 16 << 20;
 /// The period is at least this many times the duration of a clone, which bounds the share of the service's thread.
@@ -229,11 +229,7 @@ impl StateDigests {
 
     fn collect(&mut self) -> Digest {
         let (place, job) = self.running.take()?;
-        let panicked = || {
-            Err(Verdict::not_checked(
-                "the state's Serialize or Drop has panicked",
-            ))
-        };
+        let panicked = || Err(Verdict::not_checked("the state's own code has panicked"));
         let hashing = job.wait().unwrap_or_else(panicked);
         self.length = hashing.as_ref().map_or(self.length, |it| it.length);
         Some((place, hashing))
@@ -312,7 +308,6 @@ mod tests {
         Ok(StateHash {
             value: length as u64,
             length,
-            is_as_released: true,
         })
     }
 

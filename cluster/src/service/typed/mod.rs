@@ -14,7 +14,6 @@ mod helper;
 mod records;
 mod verdict;
 
-pub(crate) use self::digests::SMALL_STATE;
 pub(super) use self::{
     attempts::Attempts,
     digests::{Digest, Place, StateDigests},
@@ -22,12 +21,19 @@ pub(super) use self::{
     records::TypeRecords,
 };
 pub use self::{
+    digests::SMALL_STATE,
     helper::{Job, Work},
     verdict::Verdict,
 };
 
 /// The beginning of the reason with which a container refuses a client that no longer matches.
-pub const OTHER_TYPES: &str = "this client has the types of version";
+const OTHER_TYPES: &str = "this client has the types of version";
+
+/// Returns whether the error in a session event is that refusal. Aeron's event has no other field that could say so.
+pub fn is_for_other_types(detail: &str) -> bool {
+    let reason = detail.strip_prefix(crate::client::REJECTED);
+    reason.is_some_and(|it| it.starts_with(OTHER_TYPES))
+}
 
 /// The query to which a container answers with the version of its service's types, as a little-endian `u16`,
 /// and their shapes. It begins with a number that postcard cannot read, so an earlier release rejects it.
@@ -38,9 +44,6 @@ pub const TYPES_QUERY: &[u8] =
 /// consumer may read.
 pub const EVENT_TYPES_QUERY: &[u8] =
     b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff taranis types 2";
-
-/// A part of the reason with which a member refuses a query to a service beyond its last.
-pub const NO_SERVICE: &str = "has no service";
 
 /// The messages that one kind of client exchanges with a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,8 +78,6 @@ pub struct StateHash {
     pub value: u64,
     /// The length of the state, in about the bytes of its snapshot. Equal states have equal lengths.
     pub length: usize,
-    /// Whether an earlier release has this value too, under the hash number 1.
-    pub is_as_released: bool,
 }
 
 /// The hash of a state, or the [`Verdict::NotChecked`] that says why it has none.

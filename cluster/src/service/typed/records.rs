@@ -11,7 +11,7 @@ use taranis_runtime::sbe::{Decode as _, Message as _};
 use super::{Exchange, OTHER_TYPES, TypedService, Verdict};
 use crate::consensus::{
     output::Cursor,
-    types::{TypeChange, TypeShapes, TypesPart},
+    types::{ExactCoding, TypeChange, TypeShapes, TypesPart},
 };
 
 /// The most bytes in one part, which fits into a frame.
@@ -23,6 +23,8 @@ pub(crate) struct TypeRecords {
     /// The shapes of the version in force, or nothing if none are recorded.
     shapes: Vec<u8>,
     is_in_log: bool,
+    /// Whether the last record has ended with [`ExactCoding`].
+    is_exact: bool,
     changes: Vec<Change>,
     /// The changes as this release judges them, from an activation until the next record.
     revised: Option<Vec<Change>>,
@@ -101,6 +103,7 @@ impl TypeRecords {
         }
         (self.changes, self.revised) = (changes, None);
         self.is_in_log = record.is_in_log == 1;
+        self.is_exact = ExactCoding::decode(rest).is_ok();
         record.shapes.clone_into(&mut self.shapes);
         true
     }
@@ -110,10 +113,14 @@ impl TypeRecords {
         &self,
         (service_id, version): (i32, u16),
         service: &dyn TypedService,
+        is_exact: bool,
     ) -> Vec<Vec<u8>> {
         let shapes = service.shapes_in_force(version, &self.shapes);
         let changes = self.revised.as_ref().unwrap_or(&self.changes);
-        Self::encode((service_id, version), changes, &shapes, true)
+        Self::split(
+            (service_id, version),
+            &Self::encode(changes, &shapes, true, is_exact),
+        )
     }
 
     /// Returns the parts of the record in a snapshot.
@@ -124,17 +131,12 @@ impl TypeRecords {
     ) -> Vec<Vec<u8>> {
         let recorded = Some(&*self.shapes).filter(|it| !it.is_empty());
         let shapes = recorded.or_else(|| service.map(TypedService::shapes));
-        let encode =
-            |shapes| Self::encode((service_id, version), &self.changes, shapes, self.is_in_log);
-        shapes.map(encode).unwrap_or_default()
+        let record =
+            shapes.map(|it| Self::encode(&self.changes, it, self.is_in_log, self.is_exact));
+        Self::split((service_id, version), &record.unwrap_or_default())
     }
 
-    fn encode(
-        (service_id, version): (i32, u16),
-        changes: &[Change],
-        shapes: &[u8],
-        is_in_log: bool,
-    ) -> Vec<Vec<u8>> {
+    fn encode(changes: &[Change], shapes: &[u8], is_in_log: bool, is_exact: bool) -> Vec<u8> {
         let mut record = Vec::new();
         for change in changes {
             let change = TypeChange {
@@ -152,6 +154,13 @@ impl TypeRecords {
             let shapes = &change.earlier;
             record.extend(TypeShapes { is_in_log, shapes }.to_vec());
         }
+        if is_exact {
+            record.extend(ExactCoding {}.to_vec());
+        }
+        record
+    }
+
+    fn split((service_id, version): (i32, u16), record: &[u8]) -> Vec<Vec<u8>> {
         let parts = record.chunks(PART_LENGTH);
         let count = u16::try_from(parts.len()).unwrap_or(0);
         let part = |(index, bytes)| TypesPart {
@@ -167,6 +176,10 @@ impl TypeRecords {
     /// Returns whether there are shapes of the version in force.
     pub(in crate::service) const fn has_shapes(&self) -> bool {
         !self.shapes.is_empty()
+    }
+
+    pub(in crate::service) const fn is_exact(&self) -> bool {
+        self.is_exact
     }
 
     /// Compares a build's types with those of the data.
@@ -290,6 +303,7 @@ mod tests {
         TypeRecords {
             shapes,
             changes: vec![change],
+            is_exact: true,
             ..TypeRecords::default()
         }
     }
@@ -309,7 +323,7 @@ mod tests {
             let completed: Vec<_> = order.iter().map(|at| records.on_part(&part(at))).collect();
             assert_eq!(completed.last(), Some(&expected), "{order:?}");
             assert_eq!(records.shapes == [7; 2_500], expected);
-            assert_eq!(records.has_changes(), expected);
+            assert_eq!([records.has_changes(), records.is_exact()], [expected; 2]);
             assert_eq!(records.earlier_events(1) == Some(&[5; 9]), expected);
         }
     }

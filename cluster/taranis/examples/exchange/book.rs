@@ -1,11 +1,10 @@
 //! The replicated service: an order book with price-time priority.
 
-use serde::{Deserialize, Serialize};
 use taranis::cluster::Rejection;
-use taranis::typed::{Context, Service};
+use taranis::typed::{Context, Data, Service};
 
 /// A limit order, with a negative quantity to sell.
-#[derive(Clone, Copy, Serialize, Deserialize)]
+#[derive(Clone, Copy, Data)]
 pub struct Order {
     pub id: i64,
     pub price: i32,
@@ -26,7 +25,7 @@ impl Order {
     }
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Data)]
 pub enum Event {
     Accepted(i64),
     /// The id of the incoming order, and the part of a resting order that it has traded with.
@@ -39,7 +38,7 @@ pub enum Event {
 }
 
 /// The resting orders to sell and to buy. The best one of each side comes first.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Data)]
 pub struct Book([imbl::OrdMap<(i32, i64), Order>; 2]);
 
 impl Book {

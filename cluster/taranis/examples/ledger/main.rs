@@ -4,16 +4,15 @@ mod gateway;
 
 use std::{env, error::Error, process::ExitCode};
 
-use serde::{Deserialize, Serialize};
 use taranis::Program;
 use taranis::cluster::{Cursor, Rejection};
-use taranis::typed::{Consumer, Context, Service, Typed};
+use taranis::typed::{Consumer, Context, Data, Service, Typed};
 
 /// The balances. Account 0 is the bank's, which alone may be overdrawn.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Data)]
 struct Ledger(imbl::HashMap<u32, i128>);
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Data)]
 struct Transfer {
     from: u32,
     to: u32,

@@ -5,18 +5,17 @@ mod tests;
 
 use std::{env, error::Error, process::ExitCode};
 
-use serde::{Deserialize, Serialize};
 use taranis::Program;
 use taranis::cluster::{Query, QueryError, Rejection};
-use taranis::typed::{Client, Context, Service, Typed};
+use taranis::typed::{Client, Context, Data, Service, Typed};
 
 const ENDPOINTS: &str = "0=127.0.0.1:9002,1=127.0.0.1:9102,2=127.0.0.1:9202";
 
 /// The state. A snapshot clones it, which takes no time with `imbl`.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Data)]
 pub struct Store(imbl::HashMap<String, String>);
 
-#[derive(Serialize, Deserialize)]
+#[derive(Data)]
 pub enum Request {
     Set(String, String),
     Delete(String),

@@ -2,17 +2,14 @@
 
 use chrono::{DateTime, Utc};
 use rust_decimal::Decimal;
-use serde::{Deserialize, Serialize};
-use serde_bytes::ByteBuf;
 use taranis::cluster::{Query, QueryError, Rejection};
-use taranis::typed::{Context, Service, Typed};
+use taranis::typed::{Context, Data, Service, Typed};
 use uuid::Uuid;
 
-/// Postcard can read a decimal only as a string. The feature `serde-str` of rust_decimal does that for all.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Money(#[serde(with = "rust_decimal::serde::str")] pub Decimal);
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Data)]
+pub struct Money(pub Decimal);
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Data)]
 pub struct Order {
     pub id: Uuid,
     pub account: u32,
@@ -20,29 +17,29 @@ pub struct Order {
     pub price: Money,
     pub entered: DateTime<Utc>,
     /// The client's original message.
-    pub original: ByteBuf,
+    pub original: Vec<u8>,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Data)]
 pub enum Request {
     Place(Order),
     Cancel(Uuid),
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Data)]
 pub enum Event {
     Placed(Uuid, Money),
     Cancelled(Uuid, DateTime<Utc>),
 }
 
 /// The number of resting orders, and of all requests that have been applied.
-#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, PartialEq, Eq, Data)]
 pub struct Totals {
     pub resting: u64,
     pub requests: u64,
 }
 
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Data)]
 pub struct Book {
     /// The orders of one price are in the order of their arrival.
     levels: imbl::HashMap<String, imbl::OrdMap<Money, imbl::Vector<Order>>>,
@@ -53,7 +50,7 @@ pub struct Book {
 }
 
 /// Version 2, whose clients are those of version 1.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Data)]
 pub struct ChargingBook {
     book: Book,
     fees: imbl::HashMap<u32, Money>,
@@ -82,7 +79,7 @@ impl Request {
             instrument: format!("I{}", random % 61),
             price: Money(Decimal::new(9_950 + (random % 100) as i64, 2)),
             entered: DateTime::from_timestamp_nanos(1_800_000_000_000_000_000 + serial as i64),
-            original: ByteBuf::from(random.to_le_bytes().repeat(128)),
+            original: random.to_le_bytes().repeat(128),
         })
     }
 }

@@ -2,43 +2,39 @@
 
 use std::{cell::OnceCell, marker::PhantomData, ops::RangeInclusive};
 
-use serde::Serialize;
 use taranis_cluster::__private::{
-    Exchange, Hashing, MessageKind, TypedService, Verdict, Work, declared_version,
-    last_snapshot_position, withhold_response,
+    Exchange, Hashing, MessageKind, SMALL_STATE, TypedService, Verdict, Work, declared_version,
+    has_exact_coding, note_typed_digest,
 };
 
 use super::{
     CodecError,
-    codec::{decode, decode_message, describe, encode_into, encode_skipping},
-    digest::{self, SnapshotDigest},
-    service::{Context, Service, Writer, last_version},
+    codec::{decode, decode_all, encode_into},
+    data::{Encoder, Form, Reader},
+    digest,
+    service::{Context, Service, last_version},
     shape::Tolerance,
     snapshot,
-    types::Types,
+    types::{Root, Types},
 };
 use crate::cluster::{
     ClientSession, CloseReason, Cluster, ClusteredService, NewLeadershipTermEvent, Query,
     QueryError, Rejection, ServiceError, Snapshot, SnapshotReader,
 };
 
-/// What the rejection of a query that does not decode calls it.
-const QUERY: &str = "a query of this service";
-
 /// A [`Service`] as a [`ClusteredService`]. Pass `Typed::<YourService>::default` to whatever makes services.
 ///
 /// A request or query that does not [decode](super::decode) is rejected.
 ///
-/// Members compare a digest of the whole state, in which the order of maps and sets does not count. It is taken
+/// Members compare a digest of the whole state, in which the order of hash tables does not count. It is taken
 /// about once per second for each 16 MiB of the state, when the log is idle, and when a member stops. A helper
 /// thread hashes a clone of a state of over 32 KiB.
 ///
 /// That thread also encodes each snapshot, and decodes it again before it is written. It then holds the encoded
 /// state and one more copy.
 ///
-/// A service that wraps a `Typed` has the snapshots, but neither the record of the types nor that digest. Its
-/// [`digest`](ClusteredService::digest) covers a state of over 32 KiB only at each snapshot, and there is none
-/// for a state in which a decimal zero is negative.
+/// A service that wraps a `Typed` has the snapshots, but no record of the types, and so keeps the encoding of
+/// release 0.1.6 for what it sends. Its [`digest`](ClusteredService::digest) is `None` for a state of over 32 KiB.
 #[derive(Default)]
 #[non_exhaustive]
 pub struct Typed<S> {
@@ -47,8 +43,7 @@ pub struct Typed<S> {
     earlier: Option<Box<dyn Earlier<S>>>,
     /// The lowest version, unless it is `S::VERSION`.
     first_version: Option<u16>,
-    writer: Writer,
-    snapshot_digest: SnapshotDigest,
+    buffer: Vec<u8>,
     types: OnceCell<Types>,
 }
 
@@ -56,6 +51,8 @@ pub struct Typed<S> {
 trait Earlier<S>: Send {
     fn service(&self) -> &dyn ClusteredService;
     fn service_mut(&mut self) -> &mut dyn ClusteredService;
+    /// Returns whether the types in force can read a query.
+    fn reads_query(&self, bytes: &[u8]) -> bool;
     fn convert(self: Box<Self>) -> S;
 }
 
@@ -66,6 +63,14 @@ impl<P: Service, S, F: FnOnce(P) -> S + Send> Earlier<S> for (Typed<P>, F) {
 
     fn service_mut(&mut self) -> &mut dyn ClusteredService {
         &mut self.0
+    }
+
+    fn reads_query(&self, bytes: &[u8]) -> bool {
+        let earlier = self.0.earlier.as_ref();
+        earlier.map_or_else(
+            || decode::<P::Query>(bytes).is_ok(),
+            |it| it.reads_query(bytes),
+        )
     }
 
     fn convert(self: Box<Self>) -> S {
@@ -119,12 +124,16 @@ impl<S: Service> Typed<S> {
         session: Option<ClientSession>,
         apply: impl FnOnce(&mut S, &mut Context<'_, '_, S>) -> Result<(), Rejection>,
     ) -> Result<(), ServiceError> {
-        self.snapshot_digest
-            .on_event(last_snapshot_position(cluster));
+        let form = if has_exact_coding(cluster) {
+            Form::Compared
+        } else {
+            Form::Former
+        };
         let mut context = Context {
             cluster,
             session,
-            writer: &mut self.writer,
+            buffer: &mut self.buffer,
+            form,
             service: PhantomData,
         };
         Ok(apply(&mut self.state, &mut context)?)
@@ -149,20 +158,6 @@ fn undecodable(
     }
 }
 
-/// Tells a client that its request was applied, although the response cannot be encoded.
-#[cold]
-fn withhold<S>(
-    response: &impl Serialize,
-    error: &CodecError,
-    context: &mut Context<'_, '_, S>,
-    session: ClientSession,
-) {
-    let reason = format!("a request was applied, but its response is not sent: {error}");
-    let counted = encode_skipping(response, &mut context.writer.buffer).ok();
-    withhold_response(context.cluster, session, counted, &reason);
-    context.writer.warn_once(reason);
-}
-
 /// Returns the result of the same call on the earlier service, if that is in force.
 macro_rules! defer {
     ($this:ident . $service:ident () . $($call:tt)*) => {
@@ -176,9 +171,6 @@ macro_rules! defer {
 
 impl<S: Service> ClusteredService for Typed<S> {
     fn on_start(&mut self, cluster: &mut Cluster<'_>) -> Result<(), ServiceError> {
-        for problem in self.types().problems() {
-            tracing::warn!("version {} of the service: {problem}", S::VERSION);
-        }
         defer!(self.service_mut().on_start(cluster));
         Ok(())
     }
@@ -196,15 +188,15 @@ impl<S: Service> ClusteredService for Typed<S> {
                 .on_session_message(cluster, session, timestamp, message)
         );
         self.on_event(cluster, session, |state, context| {
+            let mut reader = Reader::of_message(message);
+            reader.is_former = context.form == Form::Former;
             // Members compare rejections, and a type may have another name in the next build.
-            let request = decode_message(message, "a request of this service")
+            let request = decode_all(reader, "a request of this service")
                 .map_err(|error| undecodable(error, context, session))?;
             let response = state.apply(context, request)?;
             if let Some(session) = session {
-                match encode_into(&response, &mut context.writer.buffer) {
-                    Ok(bytes) => session.send(context.cluster, bytes)?,
-                    Err(error) => withhold(&response, &error, context, session),
-                }
+                let bytes = Encoder::encode(&response, context.form, context.buffer);
+                session.send(context.cluster, bytes)?;
             }
             Ok(())
         })
@@ -275,29 +267,27 @@ impl<S: Service> ClusteredService for Typed<S> {
     }
 
     fn on_query(&self, query: &Query<'_>, answer: &mut Vec<u8>) -> Result<(), QueryError> {
-        if let Some(earlier) = &self.earlier {
-            return match earlier.service().on_query(query, answer) {
+        let decoded = decode_all(Reader::of_message(query.bytes), "a query of this service");
+        match &self.earlier {
+            Some(earlier) if decoded.is_ok() && !earlier.reads_query(query.bytes) => {
+                let text = format!(
+                    "this query needs version {}, which is not active",
+                    S::VERSION
+                );
                 Err(QueryError::Rejected(text))
-                    if text.contains(QUERY) && decode::<S::Query>(query.bytes).is_ok() =>
-                {
-                    let text = format!(
-                        "this query needs version {}, which is not active",
-                        S::VERSION
-                    );
-                    Err(QueryError::Rejected(text))
-                }
-                answered => answered,
-            };
+            }
+            Some(earlier) => earlier.service().on_query(query, answer),
+            None => {
+                let decoded = decoded.map_err(QueryError::rejected)?;
+                encode_into(&self.state.answer(decoded, query)?, answer);
+                Ok(())
+            }
         }
-        let decoded = decode_message(query.bytes, QUERY).map_err(QueryError::rejected)?;
-        encode_into(&self.state.answer(decoded, query)?, answer).map_err(QueryError::rejected)?;
-        Ok(())
     }
 
     fn on_take_snapshot(&mut self, cluster: &mut Cluster<'_>) -> Result<Snapshot, ServiceError> {
         defer!(self.service_mut().on_take_snapshot(cluster));
-        let digest = self.snapshot_digest.on_snapshot(cluster.log_position());
-        snapshot::take(&self.state, self.types(), cluster, digest)
+        snapshot::take(&self.state, self.types(), cluster)
     }
 
     fn on_load_snapshot(
@@ -318,7 +308,8 @@ impl<S: Service> ClusteredService for Typed<S> {
 
     fn digest(&self) -> Option<u64> {
         defer!(self.service().digest());
-        digest::of_small(&self.state).or_else(|| self.snapshot_digest.get())
+        note_typed_digest();
+        Some(self.hash(SMALL_STATE)?.ok()?.value)
     }
 
     fn digest_version(&self) -> u16 {
@@ -377,10 +368,11 @@ impl<S: Service> TypedService for Typed<S> {
     }
 
     fn describe(&self, kind: MessageKind, bytes: &[u8]) -> Option<String> {
-        match kind {
-            MessageKind::Request => describe(&decode::<S::Request>(bytes).ok()?),
-            MessageKind::Response => describe(&decode::<S::Response>(bytes).ok()?),
-            MessageKind::Event => describe(&decode::<S::Event>(bytes).ok()?),
-        }
+        let root = match kind {
+            MessageKind::Request => decode::<S::Request>(bytes).map(|_| Root::Request),
+            MessageKind::Response => decode::<S::Response>(bytes).map(|_| Root::Response),
+            MessageKind::Event => decode::<S::Event>(bytes).map(|_| Root::Event),
+        };
+        self.types().describe(root.ok()?, bytes)
     }
 }

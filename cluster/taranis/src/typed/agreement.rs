@@ -10,8 +10,8 @@ use std::{
 };
 
 use taranis_cluster::__private::{
-    EVENT_TYPES_QUERY, Exchange, NO_SERVICE, SERVICES_MAX, TYPES_QUERY, Verdict, hold_messages,
-    non_blocking, session_count,
+    EVENT_TYPES_QUERY, Exchange, SERVICES_MAX, TYPES_QUERY, Verdict, hold_messages, non_blocking,
+    session_count,
 };
 
 use super::{CodecError, types::Types};
@@ -172,7 +172,6 @@ impl Agreement {
         types: &Types,
     ) -> Result<(), ClusterError> {
         let mut search = self.search.replace(Search::default()).unwrap_or_default();
-        let is_last = matches!(&answer, Err(ClusterError::Unanswerable { detail }) if detail.contains(NO_SERVICE));
         let answer = answer.map_err(|error| error.to_string());
         match answer.and_then(|it| ServiceTypes::of(&it)) {
             // The events that an older consumer may read are those up to the next change of their type.
@@ -187,7 +186,7 @@ impl Agreement {
             }
             Ok(service) => match service.compare(types, self.exchange) {
                 Ok(verdict) => {
-                    self.allow(verdict, types);
+                    self.allow(verdict);
                     return Ok(());
                 }
                 Err(conflict) => _ = search.conflict.get_or_insert(conflict),
@@ -195,21 +194,17 @@ impl Agreement {
             Err(why) => _ = search.silence.get_or_insert(why),
         }
         search.passed += 1;
-        if self.exchange == Exchange::Requests && !is_last && search.passed < SERVICES_MAX as i32 {
+        if self.exchange == Exchange::Requests && search.passed < SERVICES_MAX as i32 {
             self.search = Some(search);
         } else if let Some(conflict) = search.conflict {
             return Err(conflict.into());
         } else {
-            self.allow(unanswered(search.silence.unwrap_or_default()), types);
+            self.allow(unanswered(search.silence.unwrap_or_default()));
         }
         Ok(())
     }
 
-    fn allow(&mut self, verdict: Verdict, types: &Types) {
-        if self.verdict.is_none() {
-            let problems = types.problems_in(self.exchange);
-            problems.filter(|it| it.is_about_encoding()).for_each(warn);
-        }
+    fn allow(&mut self, verdict: Verdict) {
         if self.verdict.as_ref() != Some(&verdict) {
             log(&verdict, self.exchange);
         }

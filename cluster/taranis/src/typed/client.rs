@@ -6,8 +6,9 @@ use taranis_cluster::__private::{Exchange, declare_version, non_blocking, reques
 
 use super::{
     agreement::{Agreement, QueryAgreements},
+    codec::{decode, encode_into},
     service::{Service, last_version},
-    types::{Root, Types},
+    types::Types,
 };
 use crate::cluster::{ClusterClient, ClusterConnection, ClusterError, QueryOptions, client_of};
 
@@ -45,7 +46,7 @@ impl<S: Service> Client<S> {
         Ok(Self {
             connection: ClusterConnection::open_with(client)?,
             buffer: Vec::new(),
-            types: Types::of_client::<S>(&[Exchange::Requests, Exchange::Queries]),
+            types: Types::of::<S>(),
             requests: Agreement::new(Exchange::Requests),
             queries: QueryAgreements::default(),
             service: PhantomData,
@@ -60,11 +61,11 @@ impl<S: Service> Client<S> {
     /// [`Rejection`](crate::cluster::Rejection) is in [`ClusterError::rejection`].
     pub fn request(&mut self, request: &S::Request) -> Result<S::Response, ClusterError> {
         let (connection, types) = (&mut self.connection, &self.types);
-        let request = types.encode(Root::Request, request, &mut self.buffer)?;
+        let request = encode_into(request, &mut self.buffer);
         (self.requests).reach(connection, types, QueryOptions::default())?;
         let guard = |client: &mut _, now| self.requests.poll(client, types, now).map(drop);
         let response = request_guarded(connection, request, guard)?;
-        Ok(types.decode(Root::Response, response)?)
+        Ok(decode(response)?)
     }
 
     /// Asks the leader. The answer reflects every request that has had its response.
@@ -86,13 +87,13 @@ impl<S: Service> Client<S> {
         query: &S::Query,
     ) -> Result<(S::Answer, i64), ClusterError> {
         let (connection, types) = (&mut self.connection, &self.types);
-        let query = types.encode(Root::Query, query, &mut self.buffer)?;
+        let query = encode_into(query, &mut self.buffer);
         let agreement = self.queries.of(options);
         loop {
             agreement.reach(connection, types, options)?;
             let answer = connection
                 .query_with(options, query)
-                .and_then(|it| Ok((types.decode(Root::Answer, it.bytes)?, it.log_position)));
+                .and_then(|it| Ok((decode(it.bytes)?, it.log_position)));
             // The answer on a new session may be from a cluster with other types.
             let is_timeout = matches!(answer, Err(ClusterError::QueryUnanswered { .. }));
             if is_timeout || agreement.holds_for(non_blocking(connection)) {

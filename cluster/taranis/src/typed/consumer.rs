@@ -7,8 +7,9 @@ use taranis_cluster::__private::{Exchange, client_of_consumer, declare_version};
 
 use super::{
     agreement::Agreement,
+    codec::decode,
     service::{Service, last_version},
-    types::{Root, Types},
+    types::Types,
 };
 use crate::{
     Now,
@@ -62,7 +63,7 @@ impl<S: Service> Consumer<S> {
         Self {
             consumer: Some(consumer),
             received: VecDeque::new(),
-            types: Types::of_client::<S>(&[Exchange::Events]),
+            types: Types::of::<S>(),
             agreement: Agreement::with_target(Exchange::Events, target),
             aeron: aeron.clone(),
             _own: None,
@@ -140,7 +141,7 @@ impl<S: Service> Consumer<S> {
         }
         if self.agreement.poll(client, &self.types, now)? {
             let polled = consumer.poll(aeron, now, |bytes, cursor| {
-                let event = self.types.decode(Root::Event, bytes);
+                let event = decode(bytes);
                 let event = event.map(|event| (event, cursor));
                 self.received.push_back(event.map_err(Into::into));
             });

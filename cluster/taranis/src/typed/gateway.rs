@@ -3,16 +3,17 @@
 use std::{collections::VecDeque, io, os::fd::BorrowedFd, path::PathBuf, time::Duration};
 
 use taranis_cluster::__private::{
-    Exchange, OTHER_TYPES, cluster_of, declare_version, renew_if_forgotten, take_replies,
+    Exchange, cluster_of, declare_version, is_for_other_types, renew_if_forgotten, take_replies,
 };
 
 use super::{
     agreement::Agreement,
+    codec::{decode, encode_into},
     consumer::wait,
     id_file::{Acceptance, IdFile, Refusal},
     queries::Queries,
     service::{Service, last_version},
-    types::{Root, Types},
+    types::Types,
 };
 use crate::{
     Now,
@@ -92,7 +93,7 @@ impl<S: Service> Gateway<S> {
         Self {
             client: Some(client.with_window(window)),
             window: window.max(1),
-            types: Types::of_client::<S>(&[Exchange::Requests, Exchange::Queries]),
+            types: Types::of::<S>(),
             agreement: Agreement::new(Exchange::Requests),
             flight: Flight {
                 requests: VecDeque::new(),
@@ -172,13 +173,13 @@ impl<S: Service> Gateway<S> {
     ///
     /// # Errors
     /// The request is not sent after an error. That is [`ClusterError::NotTaken`] if there is no
-    /// [next number](Self::next_number) or the request is too long, and otherwise [`ClusterError::Codec`].
+    /// [next number](Self::next_number) or the request is too long.
     #[inline]
     pub fn send(&mut self, request: S::Request, now: Now) -> Result<(), ClusterError> {
         if self.next_number().is_none() {
             return Err(ClusterError::NotTaken(Refused::BackPressured));
         }
-        (self.types).encode(Root::Request, &request, &mut self.buffer)?;
+        encode_into(&request, &mut self.buffer);
         self.offer(request, now).map_err(|(_, error)| error)
     }
 
@@ -190,7 +191,7 @@ impl<S: Service> Gateway<S> {
     /// | An error with a [`rejection`](ClusterError::rejection) | rejected by the service |
     /// | [`ClusterError::AppliedUnanswered`] | applied or rejected, but a leader has failed before it could say which |
     /// | [`ClusterError::NotTaken`] | too long, and its number goes to the next one |
-    /// | Any other error | applied, but its response is too long, or cannot be encoded or decoded |
+    /// | Any other error | applied, but its response is too long, or cannot be decoded |
     ///
     /// # Errors
     /// Fails like [`ClusterClient::poll`] with a [window](ClusterClient::with_window), with
@@ -217,13 +218,13 @@ impl<S: Service> Gateway<S> {
         let polled = polled.map(drop);
         take_replies(client, |number, reply| {
             // All further requests would be refused too, so the comparison must end them.
-            if reply.is_err_and(|it| it.contains(OTHER_TYPES)) {
+            if reply.is_err_and(is_for_other_types) {
                 self.agreement.reopen();
             }
             flight.end_unanswered(number - 1, &mut handler);
             if let Some(request) = flight.take(number) {
                 let outcome = match reply {
-                    Ok(bytes) => self.types.decode(Root::Response, bytes).map_err(Into::into),
+                    Ok(bytes) => decode(bytes).map_err(Into::into),
                     Err(detail) => Err(ClusterError::Unanswerable {
                         detail: detail.to_owned(),
                     }),
@@ -252,7 +253,7 @@ impl<S: Service> Gateway<S> {
     /// reflects every request that has had its outcome. Requests go on meanwhile.
     ///
     /// # Errors
-    /// Fails with [`ClusterError::Codec`] if the query cannot be encoded.
+    /// Fails if the gateway is closed.
     pub fn begin_query(
         &mut self,
         options: QueryOptions,
@@ -260,7 +261,7 @@ impl<S: Service> Gateway<S> {
         now: Now,
     ) -> Result<(), ClusterError> {
         let client = self.client.as_ref().ok_or(ClientError::Closed)?;
-        (self.queries).begin((client, &self.types), options, query, now)?;
+        self.queries.begin(client, options, query, now);
         self.advance_query(now);
         Ok(())
     }

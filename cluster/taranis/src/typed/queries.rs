@@ -3,12 +3,13 @@
 //! A client has one query at a time, and the comparisons of types are queries too. So the comparison for
 //! requests goes first, then that for queries, and then the application's query. One that is interrupted begins again.
 
-use serde::{Serialize, de::DeserializeOwned};
 use taranis_cluster::__private::request_timeout;
 
 use super::{
+    Data,
     agreement::QueryAgreements,
-    types::{Root, Types},
+    codec::{decode, encode_into},
+    types::Types,
 };
 use crate::{
     Now,
@@ -36,7 +37,7 @@ enum Stage<A> {
     Ended(Answered<A>),
 }
 
-impl<A: Serialize + DeserializeOwned> Queries<A> {
+impl<A: Data> Queries<A> {
     pub(super) fn new() -> Self {
         Self {
             agreements: QueryAgreements::default(),
@@ -46,22 +47,20 @@ impl<A: Serialize + DeserializeOwned> Queries<A> {
     }
 
     /// Abandons the last query, and begins another.
-    pub(super) fn begin<Q: Serialize + DeserializeOwned>(
+    pub(super) fn begin<Q: Data>(
         &mut self,
-        (client, types): (&ClusterClient, &Types),
+        client: &ClusterClient,
         options: QueryOptions,
         query: &Q,
         now: Now,
-    ) -> Result<(), ClusterError> {
-        self.stage = Stage::Idle;
-        types.encode(Root::Query, query, &mut self.bytes)?;
+    ) {
+        encode_into(query, &mut self.bytes);
         self.agreements.of(options).ask_again_with(options);
         self.stage = Stage::Pending {
             options,
             deadline_ns: now.mono_ns.saturating_add(request_timeout(client).0),
             is_sent: false,
         };
-        Ok(())
     }
 
     /// Advances the query after a poll of the client. `is_free` is false while the requests' types are compared.
@@ -100,7 +99,7 @@ impl<A: Serialize + DeserializeOwned> Queries<A> {
             else {
                 return Ok(None);
             };
-            let decoded = types.decode(Root::Answer, answer.bytes)?;
+            let decoded = decode(answer.bytes)?;
             Ok(Some((decoded, answer.log_position)))
         });
         if let Some(answered) = answered.transpose() {

@@ -1,17 +1,11 @@
 //! The trait of a typed service, and the handle that its functions receive.
 
 use std::{
-    collections::BTreeSet,
     marker::PhantomData,
     ops::{Deref, DerefMut},
 };
 
-use serde::{Serialize, de::DeserializeOwned};
-
-use super::{
-    CodecError,
-    codec::{encode_into, encode_skipping},
-};
+use super::data::{Data, Encoder, Form};
 use crate::cluster::{ClientSession, CloseReason, Cluster, Cursor, Query, QueryError, Rejection};
 
 /// The state of a replicated service, and the functions that change and read it. Run it as a
@@ -28,17 +22,17 @@ use crate::cluster::{ClientSession, CloseReason, Cluster, Cursor, Query, QueryEr
 /// A [`Rejection`] refuses one event and the member continues, so check a request before you change the
 /// state. `?` makes one of a `&str` or a `String`. The test kit reports a change before a rejection.
 #[expect(unused_variables, reason = "the names are documentation")]
-pub trait Service: Serialize + DeserializeOwned + Clone + Default + Send + 'static {
+pub trait Service: Data + Clone + Default + Send {
     /// A message that changes the state, and goes through the log.
-    type Request: Serialize + DeserializeOwned;
+    type Request: Data;
     /// The reply to a request.
-    type Response: Serialize + DeserializeOwned;
+    type Response: Data;
     /// A message that only reads the state, or `()`.
-    type Query: Serialize + DeserializeOwned;
+    type Query: Data;
     /// The reply to a query, or `()`.
-    type Answer: Serialize + DeserializeOwned;
+    type Answer: Data;
     /// A message in the output stream, or `()`.
-    type Event: Serialize + DeserializeOwned;
+    type Event: Data;
 
     /// The [version](Cluster::version) from which these types are in force. See
     /// [`Typed::then`](super::Typed::then).
@@ -46,13 +40,9 @@ pub trait Service: Serialize + DeserializeOwned + Clone + Default + Send + 'stat
     /// The last version that has these types. To change only the logic, raise this, and branch on
     /// [`context.version()`](Cluster::version).
     const LAST_VERSION: u16 = Self::VERSION;
-    /// Raise this in a build that keeps the format of the state, but replaces a collection by one of
-    /// another type. Members compare only digests of the same version.
+    /// Raise this in a build that keeps the format of the state, but changes how it holds a value, as
+    /// from a `Vec<u8>` to a `VecDeque<u8>`. Members compare only digests of the same version.
     const DIGEST_VERSION: u16 = 0;
-    /// Whether members and clients find the shapes of these types, for which they run the types' `Deserialize` on
-    /// made-up values. Set it to `false` if that hangs or ends the process. No change of a type is detected then,
-    /// and the status and the clients' logs say so.
-    const TRACES_TYPES: bool = true;
 
     /// Applies a committed request. The response goes to the client that has sent it.
     fn apply(
@@ -97,40 +87,10 @@ pub trait Service: Serialize + DeserializeOwned + Clone + Default + Send + 'stat
 pub struct Context<'a, 'c, S> {
     pub(super) cluster: &'a mut Cluster<'c>,
     pub(super) session: Option<ClientSession>,
-    pub(super) writer: &'a mut Writer,
+    pub(super) buffer: &'a mut Vec<u8>,
+    /// How what the service sends is encoded at this position of the log.
+    pub(super) form: Form,
     pub(super) service: PhantomData<fn() -> S>,
-}
-
-/// Encodes what a service sends.
-#[derive(Default)]
-pub(super) struct Writer {
-    pub(super) buffer: Vec<u8>,
-    /// The warnings that have been logged.
-    warnings: BTreeSet<String>,
-}
-
-impl Writer {
-    /// Encodes an event or an offer. Both are replicated, so a skipped field cannot be refused without a difference
-    /// from the members and the checkpoints of release 0.1.5.
-    #[inline]
-    fn encode<T: Serialize>(&mut self, message: &T) -> Result<&[u8], CodecError> {
-        if let Err(error) = encode_into(message, &mut self.buffer) {
-            encode_skipping(message, &mut self.buffer)?;
-            self.warn_once(format!(
-                "the service has sent a message that will be misread: {error}"
-            ));
-        }
-        Ok(&self.buffer)
-    }
-
-    #[cold]
-    pub(super) fn warn_once(&mut self, text: String) {
-        // The error of an application's `Serialize` has no text in postcard, so there are few warnings.
-        if !self.warnings.contains(&text) {
-            tracing::warn!("{text}");
-            self.warnings.insert(text);
-        }
-    }
 }
 
 impl<S: Service> Context<'_, '_, S> {
@@ -142,18 +102,22 @@ impl<S: Service> Context<'_, '_, S> {
     /// Appends an event to the output stream, and returns the cursor after it.
     ///
     /// # Errors
-    /// Fails like [`Cluster::publish`], or if the event cannot be encoded.
+    /// Fails like [`Cluster::publish`].
     #[inline]
     pub fn publish(&mut self, event: &S::Event) -> Result<Cursor, Rejection> {
-        Ok(self.cluster.publish(self.writer.encode(event)?)?)
+        Ok(self
+            .cluster
+            .publish(Encoder::encode(event, self.form, self.buffer))?)
     }
 
     /// Sends a request through the log to this service. Its response goes nowhere.
     ///
     /// # Errors
-    /// Fails like [`Cluster::offer`], or if the request cannot be encoded.
+    /// Fails like [`Cluster::offer`].
     pub fn offer(&mut self, request: &S::Request) -> Result<i64, Rejection> {
-        Ok(self.cluster.offer(self.writer.encode(request)?)?)
+        Ok(self
+            .cluster
+            .offer(Encoder::encode(request, self.form, self.buffer))?)
     }
 }
 

@@ -1,22 +1,20 @@
 //! The snapshot of a typed service. Its first piece is [`MAGIC`] and the service's version, as a
 //! little-endian `u16`. The other pieces together are the state, in postcard's format.
 //!
-//! Postcard writes some values that it cannot read, and after a purge the snapshot is the only copy of the state.
+//! A type's own conversions may change or refuse a value, and after a purge the snapshot is the only copy of the state.
 //! The helper thread therefore loads each snapshot before any of it is written.
 
-use std::{hint::black_box, iter, sync::mpsc::Sender};
+use std::{hint::black_box, iter};
 
 use taranis_cluster::__private::{Job, Verdict, Work, prepare_snapshot};
 
 use super::{
-    CodecError,
     codec::decode_state,
+    data::{Encoder, Form, Stop, hash},
     digest::clone_unless_deep,
-    hasher::{Hash, survey},
-    places::Places,
     service::{Service, last_version},
     stack::{FOR_CHECK, FOR_LOAD, StackLimit, on_large_stack},
-    types::{Root, Types},
+    types::Types,
 };
 use crate::cluster::{Cluster, ServiceError, Snapshot, SnapshotReader};
 
@@ -31,22 +29,18 @@ struct Pieces {
     written: usize,
 }
 
-/// Begins a snapshot. `digest` receives the state's first hash before the snapshot is complete.
+/// Begins a snapshot.
 pub(super) fn take<S: Service>(
     state: &S,
     types: &Types,
     cluster: &mut Cluster<'_>,
-    digest: Sender<u64>,
 ) -> Result<Snapshot, ServiceError> {
-    let problems = types.problems_of(Root::State).map(|it| format!(". {it}"));
-    let problems: String = problems.collect();
     let clone = || -> Work<_> {
         let clone = on_large_stack(|| clone_unless_deep(state, types.is_state_shallow));
         Box::new(move |is_wanted| {
-            let failed = |cause| format!("the state could not be loaded again: {cause}{problems}");
-            let clone = clone?.map_err(failed)?;
-            let encoded = on_large_stack(|| encode_checked(clone, &digest, is_wanted))?;
-            Ok(encoded.map_err(failed)?)
+            let failed = |cause| format!("the state could not be loaded again: {cause}");
+            let clone = clone?.map_err(|stop| failed(stop.to_string()))?;
+            Ok(on_large_stack(|| encode_checked(clone, is_wanted))?.map_err(failed)?)
         })
     };
     let header = header(cluster.version().min(S::LAST_VERSION).max(S::VERSION));
@@ -61,39 +55,26 @@ pub(super) fn take<S: Service>(
 }
 
 /// Returns the bytes of a state, if they decode to an equal one.
-fn encode_checked<S: Service>(
-    state: S,
-    digest: &Sender<u64>,
-    is_wanted: &dyn Fn() -> bool,
-) -> Result<Vec<u8>, String> {
-    let walk = |state: &S, hash| {
-        let mut places = Places::default();
-        match survey(state, hash, usize::MAX, is_wanted, Some(&mut places)) {
-            Ok((hashed, negative_zeros)) => Ok((hashed, negative_zeros, places)),
-            Err(stop) => Err(places.explain(&stop)),
-        }
+fn encode_checked<S: Service>(state: S, is_wanted: &dyn Fn() -> bool) -> Result<Vec<u8>, String> {
+    let hash = |state: &S| hash(state, usize::MAX, is_wanted).map_err(|stop| stop.to_string());
+    let encode = |state: S, length| {
+        let mut bytes = room_for("encode", length)?;
+        Encoder::encode(&state, Form::State, &mut bytes);
+        Ok::<_, String>(bytes)
     };
-    // The first hash would miss a change in the order of most lists.
-    let (before, negative_zeros, places) = walk(&state, Hash::WholeState)?;
-    if negative_zeros == 0 {
-        let first = survey(&state, Hash::First, usize::MAX, is_wanted, None);
-        // The service has dropped the receiver if it has no more use for the hash.
-        _ = digest.send(first.map_err(|stop| stop.to_string())?.0.value);
-    }
-    let bytes = postcard::to_extend(&state, room_for("encode", before.length)?);
-    let bytes = bytes.map_err(|error| CodecError::writing::<S>(error).to_string())?;
-    drop(state);
+    let before = hash(&state)?;
+    let bytes = encode(state, before.length)?;
     if !is_wanted() {
-        return Err("the snapshot is abandoned".to_owned());
+        return Err(Stop::Unwanted.to_string());
     }
     // An allocation that fails in the state's own code would end the process.
     drop(black_box(room_for("decode", bytes.len())?));
     let copy: S =
         decode_state(&bytes, StackLimit::after(FOR_CHECK)).map_err(|it| it.to_string())?;
-    let (after, negative_zeros_after, places_after) = walk(&copy, Hash::WholeState)?;
-    if (after, negative_zeros_after) != (before, negative_zeros) {
+    let after = hash(&copy)?;
+    if after != before {
         let changed = Verdict::Different {
-            path: places.first_difference(&places_after),
+            path: Types::of::<S>().first_difference([&bytes, &encode(copy, after.length)?]),
             detail: "differs after it has been encoded and decoded".to_owned(),
         };
         return Err(changed.to_string());
@@ -146,7 +127,7 @@ impl Iterator for Pieces {
         match self.job.take().map(Job::wait) {
             Some(Some(Ok(bytes))) => self.bytes = bytes,
             Some(Some(Err(error))) => return Some(Err(error)),
-            Some(None) => return Some(Err("the state's Serialize has panicked".into())),
+            Some(None) => return Some(Err("one of the state's conversions has panicked".into())),
             None => {}
         }
         let piece = self.bytes[self.written..].chunks(PIECE_LENGTH).next()?;

@@ -1,4 +1,4 @@
-//! Serde walks a recursive type by recursion, so a deep state would overflow a thread's stack, and abort every
+//! A recursive type is walked by recursion, so a deep state would overflow a thread's stack, and abort every
 //! member. Such a walk therefore gets a stack of its own, and ends with an error before it has used that up.
 
 use std::{cell::Cell, io, ptr};
@@ -35,6 +35,12 @@ impl StackLimit {
     /// Allows `length` bytes below the caller's frame.
     pub(super) fn after(length: usize) -> Self {
         Self(address().saturating_sub(length))
+    }
+
+    /// Allows `length` bytes less.
+    #[inline]
+    pub(super) const fn less(self, length: usize) -> Self {
+        Self(self.0 + length)
     }
 
     #[inline]

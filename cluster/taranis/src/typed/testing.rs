@@ -2,16 +2,15 @@
 
 use std::{marker::PhantomData, sync::OnceLock};
 
-use serde::{Serialize, de::DeserializeOwned};
 use taranis_cluster::__private::{Exchange, TYPES_QUERY, connect_typed, refuse_client};
 
 use super::{
-    CodecError, Typed,
+    CodecError, Data, Typed,
     agreement::{ServiceTypes, log, unanswered},
-    codec::ensure_round_trip,
+    data::hash,
     decode, encode,
     service::{Service, last_version},
-    types::Types,
+    types::{Root, Types},
 };
 use crate::{
     cluster::Output,
@@ -29,7 +28,7 @@ pub fn service_test<S: Service>(make: impl Fn() -> Typed<S> + 'static) -> Servic
 /// compares its types with the service's before its first request and its first query.
 ///
 /// # Panics
-/// Its functions panic if a message cannot be encoded or decoded, or would be misread, which fails the test.
+/// Its functions panic if a message cannot be decoded, or if one of its conversions changes it, which fails the test.
 #[non_exhaustive]
 pub struct TestClient<S>(pub testing::TestClient, Compared, PhantomData<fn() -> S>);
 
@@ -60,7 +59,8 @@ impl<S: Service> TestClient<S> {
         request: &S::Request,
     ) -> Result<S::Response, Failure> {
         self.compare(cluster, Exchange::Requests)?;
-        Ok(received(&cluster.request(self.0, sent(request))?))
+        let response = cluster.request(self.0, checked::<S, _>(Root::Request, request))?;
+        Ok(received::<S, _>(Root::Response, &response))
     }
 
     /// Sends a query to the leader, and returns its answer.
@@ -69,7 +69,8 @@ impl<S: Service> TestClient<S> {
     /// Fails like [`TestCluster::query`], or if the service has other types.
     pub fn query(&self, cluster: &mut TestCluster, query: &S::Query) -> Result<S::Answer, Failure> {
         self.compare(cluster, Exchange::Queries)?;
-        Ok(received(&cluster.query(self.0, sent(query))?))
+        let answer = cluster.query(self.0, checked::<S, _>(Root::Query, query))?;
+        Ok(received::<S, _>(Root::Answer, &answer))
     }
 
     fn compare(&self, cluster: &mut TestCluster, exchange: Exchange) -> Result<(), Failure> {
@@ -82,7 +83,7 @@ impl<S: Service> TestClient<S> {
             Err(failure) if failure.kind() != FailureKind::Client => return Err(failure),
             Err(_) => Err("the service takes bytes, or has not answered".to_owned()),
         };
-        let types = Types::of_client::<S>(&[exchange]);
+        let types = Types::of::<S>();
         let verdict =
             service.map_or_else(|why| Ok(unanswered(why)), |it| it.compare(&types, exchange));
         log(
@@ -94,12 +95,22 @@ impl<S: Service> TestClient<S> {
     }
 }
 
-fn sent<T: Serialize + DeserializeOwned>(message: &T) -> Vec<u8> {
-    or_panic(ensure_round_trip(message).and_then(|()| encode(message)))
+/// Returns the bytes of a message, and panics unless they decode to it.
+fn checked<S: Service, T: Data>(root: Root, message: &T) -> Vec<u8> {
+    let bytes = or_panic(encode(message));
+    let copy: T = or_panic(decode(&bytes));
+    if hash(message, usize::MAX, &|| true) != hash(&copy, usize::MAX, &|| true) {
+        let text_of = |it| Types::of::<S>().describe(root, &or_panic(encode(it)));
+        let [text, other] = [message, &copy].map(|it| text_of(it).unwrap_or_default());
+        panic!("the {root} `{text}` would be read as `{other}`");
+    }
+    bytes
 }
 
-fn received<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> T {
-    or_panic(decode(bytes).and_then(|it| ensure_round_trip(&it).map(|()| it)))
+fn received<S: Service, T: Data>(root: Root, bytes: &[u8]) -> T {
+    let message = or_panic(decode(bytes));
+    checked::<S, _>(root, &message);
+    message
 }
 
 fn or_panic<T>(result: Result<T, CodecError>) -> T {

@@ -3,7 +3,6 @@
 use std::{fs, sync::mpsc, thread, time::Duration};
 
 use rustix::event::{PollFd, PollFlags, poll};
-use serde::{Deserialize, Serialize};
 use taranis::{
     CycleStatus, Now,
     client::Aeron,
@@ -19,12 +18,12 @@ use taranis::{
         cycle::Cycle,
         testing::TIMEOUT,
     },
-    typed::{Context, Gateway, Service, Typed, decode, encode},
+    typed::{Context, Data, Gateway, Service, Typed, decode, encode},
 };
 
 use crate::programs::Fixture;
 
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Data)]
 struct Count(u64);
 
 impl Service for Count {
@@ -325,7 +324,7 @@ fn one_session_follows_the_leader_to_its_own_member_and_away_again() {
 }
 
 /// A build of [`Count`] that counts otherwise, and responds the same.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Data)]
 struct Doubled(u64);
 
 impl Service for Doubled {

@@ -8,12 +8,11 @@ use std::{
     thread::{self, ThreadId},
 };
 
-use serde::{Deserialize, Serialize};
 use taranis::{
     Now,
     cluster::{ClientSession, Cluster, ClusteredService, Rejection, ServiceError, Snapshot},
     runtime::testing::{TIMEOUT, until, wait_for},
-    typed::{Context, Service, Typed, encode},
+    typed::{Context, Data, Service, Typed, encode},
 };
 use taranis_cluster::operator::{AdminCommand, Member};
 
@@ -25,10 +24,10 @@ use crate::{
 const KEYS: u32 = 1 << 20;
 
 /// Each key that a request names gets a value of 1 KiB.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Data)]
 struct Store {
     values: imbl::HashMap<u32, String>,
-    #[serde(skip)]
+    #[data(skip)]
     _cloned_on: ClonedOn,
 }
 
@@ -73,9 +72,10 @@ impl Drop for ClonedOn {
 }
 
 /// Counts its clones that exist, and cannot be loaded.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Default, Data)]
+#[data(rebuild = |_| Err("refused"))]
 #[expect(dead_code, reason = "the second field is only counted")]
-struct Unloadable(rust_decimal::Decimal, #[serde(skip)] Option<Arc<()>>);
+struct Unloadable(u8, #[data(skip)] Option<Arc<()>>);
 
 static CLONES: LazyLock<Arc<()>> = LazyLock::new(Arc::default);
 

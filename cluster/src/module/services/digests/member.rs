@@ -4,10 +4,10 @@
 
 use std::collections::BTreeMap;
 
-use super::{Difference, DigestKind, Digests, Round, round::Outcome};
+use super::{Difference, DigestKind, Digests, Round, releases::Releases, round::Outcome};
 use crate::{
     consensus::{
-        checkpoint::{HASH_FACTOR, WHOLE_STATE},
+        checkpoint::HASH_FACTOR,
         codecs::digest::{DIGEST_VERSION_FACTOR, ServiceDigest},
         election::To,
     },
@@ -34,6 +34,7 @@ pub(crate) struct DigestExchange {
     /// The earliest end of a round's wait for further digests.
     deadline_ns: Option<i64>,
     judge: Judge,
+    releases: Releases,
 }
 
 /// Acts on the rounds that change.
@@ -65,7 +66,7 @@ impl Component for DigestExchange {
         while let Some(digest) = needs.services.reports_mut().next_digest() {
             work += 1;
             (needs.comparison).set_unchecked(digest.service_id % HASH_FACTOR, digest.is_left_out);
-            let is_of_whole = digest.service_id % DIGEST_VERSION_FACTOR >= WHOLE_STATE;
+            let is_of_whole = digest.service_id % DIGEST_VERSION_FACTOR >= HASH_FACTOR;
             if !needs.comparison.compares() || is_of_whole && digest.state.is_none() {
                 continue;
             }
@@ -118,9 +119,14 @@ impl Component for DigestExchange {
 impl DigestExchange {
     fn compare(&mut self, digest: ServiceDigest, needs: &mut DigestExchangeNeeds<'_>) {
         let (members, voters) = (needs.members, &mut self.judge.voters);
-        let ids = members.all().iter().map(|it| it.id);
+        let ids = || members.all().iter().map(|it| it.id);
+        if needs.context.rules.ours()
+            && let Some(notice) = self.releases.on_digest(&digest, ids())
+        {
+            needs.faults.check(needs.services.send_message(&notice));
+        }
         voters.clear();
-        voters.extend(ids.filter(|id| members.is_voter(*id)));
+        voters.extend(ids().filter(|id| members.is_voter(*id)));
         let series = self.series.entry(digest.service_id % DIGEST_VERSION_FACTOR);
         if let Some(round) = series.or_default().add(digest, voters, needs.now.mono_ns) {
             self.judge.on_round(round, needs);

@@ -10,6 +10,7 @@
 //! changes.
 
 mod member;
+mod releases;
 mod round;
 #[cfg(test)]
 mod tests;

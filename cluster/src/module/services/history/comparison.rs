@@ -8,7 +8,7 @@
 
 use crate::{
     consensus::{
-        checkpoint::{HASH_FACTOR, NORMAL_STATE},
+        checkpoint::{HASH_FACTOR, WHOLE_STATE},
         diverged::StopDiverged,
     },
     module::{
@@ -128,7 +128,7 @@ impl Comparisons {
         }
         self.doubts.retain(|it| {
             let is_same = (it.series, it.position) == (series, position);
-            let is_covered = [it.series, it.series % HASH_FACTOR + NORMAL_STATE].contains(&series);
+            let is_covered = [it.series, it.series % HASH_FACTOR + WHOLE_STATE].contains(&series);
             let is_settled = is_same || is_of_state && is_covered && it.position <= position;
             it.origin != Origin::Vote || !is_settled
         });
@@ -243,7 +243,6 @@ impl Comparisons {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::consensus::checkpoint::WHOLE_STATE;
 
     #[test]
     fn a_dispute_is_settled_only_by_its_own_round_or_a_later_state_that_covers_it() {
@@ -253,9 +252,9 @@ mod tests {
             (1, 96, true, true),
             (1, 32, true, false),
             (0, 96, true, false),
-            // The first hash of a whole state leaves out the output stream.
-            (1 + WHOLE_STATE, 96, true, false),
-            (1 + NORMAL_STATE, 96, true, true),
+            // Hash 1 leaves out the output stream.
+            (1 + HASH_FACTOR, 96, true, false),
+            (1 + WHOLE_STATE, 96, true, true),
         ] {
             let mut comparisons = Comparisons::new(StopDiverged::State);
             comparisons.on_dispute(1, 64);
@@ -270,11 +269,11 @@ mod tests {
     fn other_output_that_awaits_a_digest_counts_from_the_end_of_the_replay() {
         let mut comparisons = Comparisons::new(StopDiverged::State);
         comparisons.on_other_output(0, 64, true);
-        comparisons.on_equal_state(NORMAL_STATE, 32);
+        comparisons.on_equal_state(WHOLE_STATE, 32);
         assert!(!comparisons.is_unfit() && !comparisons.extends_history());
         comparisons.complete();
         assert!(comparisons.is_unfit() && comparisons.compares() && !comparisons.votes());
-        comparisons.on_agreement(NORMAL_STATE, 96, true);
+        comparisons.on_agreement(WHOLE_STATE, 96, true);
         assert!(!comparisons.is_unfit());
     }
 }

@@ -18,9 +18,7 @@ pub(crate) use self::comparison::Comparisons;
 use self::questions::Questions;
 use crate::{
     consensus::{
-        checkpoint::{
-            Checkpoint, CheckpointAnswer, CheckpointQuery, HASH_FACTOR, NORMAL_STATE, WHOLE_STATE,
-        },
+        checkpoint::{Checkpoint, CheckpointAnswer, CheckpointQuery, HASH_FACTOR, series_of},
         codecs::digest::EndReads,
         election::To,
     },
@@ -90,11 +88,10 @@ pub(crate) struct History {
 impl Create for History {
     fn new(needs: &mut HistoryNeeds<'_>) -> Self {
         let start = needs.log.applied();
-        let ids = needs.services.reports().checkpointing();
-        let ids: Vec<_> = ids
-            .flat_map(|id| [id, id + WHOLE_STATE, id + NORMAL_STATE])
-            .collect();
-        for newest in ids.iter().filter_map(|id| needs.checkpoints.newest(*id)) {
+        let ids: Vec<_> = needs.services.reports().checkpointing().collect();
+        let stored = &needs.checkpoints;
+        let newest = |id: &i32| [stored.newest(*id), stored.newest_of_whole_state(*id)];
+        for newest in ids.iter().flat_map(newest).flatten() {
             let query = CheckpointQuery {
                 timestamp: newest.timestamp,
                 position: newest.position,
@@ -113,7 +110,7 @@ impl Create for History {
             needs.comparison.on_dispute(series, position);
         }
         Self {
-            services: ids.into_iter().map(progress).collect(),
+            services: ids.into_iter().flat_map(series_of).map(progress).collect(),
             start,
             comparison_end: None,
             asks_leader: needs.context.rules.ours(),
@@ -220,7 +217,7 @@ impl History {
     ) {
         // A service sends the digest of its whole state before the checkpoint at the same position.
         let is_whole_equal = self.services.iter().any(|it| {
-            it.service_id >= WHOLE_STATE
+            it.service_id >= HASH_FACTOR
                 && it.service_id % HASH_FACTOR == own.service_id
                 && it.agreed >= own.position
         });
@@ -295,7 +292,7 @@ impl History {
             let mut awaited = self
                 .services
                 .iter()
-                .filter(|it| it.service_id < WHOLE_STATE);
+                .filter(|it| it.service_id < HASH_FACTOR);
             if awaited.all(has_passed) {
                 self.complete(needs);
             }

@@ -1,5 +1,5 @@
-//! Compares two shapes. They are equal if they give all bytes the same meaning, and a part that either side
-//! could not trace is not checked.
+//! Compares two shapes. They are equal if they give all bytes the same meaning, and a part that an earlier
+//! release could not trace is not checked.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -8,7 +8,7 @@ use std::{
 
 use taranis_cluster::__private::Verdict;
 
-use super::{Node, Part, Primitive, Shapes};
+use super::{Node, Part, Primitive, Shapes, Style};
 
 /// What may differ beyond names, wrappers, and variants at the end of an enum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,7 +88,7 @@ impl Comparison<'_> {
             on_pair(corrected);
             let verdict = self.place([one, other], (ids, path.clone()), &mut queue);
             Some(match verdict {
-                Verdict::Different { .. } if ids != corrected && self.may_be_aliases(ids) => {
+                Verdict::Different { .. } if self.may_be_aliases(ids) => {
                     push_parts([one, other], &path, &mut queue);
                     Verdict::not_checked(format_args!(
                         "release 0.1.5 does not tell the aliases of `{path}` from its variants"
@@ -104,12 +104,16 @@ impl Comparison<'_> {
         [0, 1].map(|side| self.shapes[side].nodes.get(ids[side]))
     }
 
-    /// Returns whether two enums differ only if the names that one side lists as variants are no aliases.
+    /// Returns whether one side is an enum with `other`, and the other has more variants by release 0.1.5.
     fn may_be_aliases(self, ids: [usize; 2]) -> bool {
         let [Some(Node::Variants(a)), Some(Node::Variants(b))] = self.nodes(ids) else {
             return false;
         };
-        self.shapes.iter().any(|it| it.corrections.is_none()) && moved(a, b).is_none()
+        let (longer, own) = if a.len() > b.len() { (0, 1) } else { (1, 0) };
+        a.len() != b.len()
+            && self.tolerance != Tolerance::Activation
+            && self.shapes[longer].corrections.is_none()
+            && self.shapes[own].style(ids[own]) == Some(Style::Open)
     }
 
     /// Compares two nodes, and queues their parts.
@@ -159,9 +163,7 @@ impl Comparison<'_> {
 fn push_parts(nodes: [&Node; 2], path: &str, queue: &mut VecDeque<Place>) {
     if let [Node::Fields(a), Node::Fields(b)] | [Node::Variants(a), Node::Variants(b)] = nodes {
         for (index, (a, b)) in a.iter().zip(b).enumerate() {
-            let name = b.names.first().cloned();
-            let name = name.unwrap_or_else(|| index.to_string());
-            queue.push_back(([a.node, b.node], nodes[1].path_of(path, &name)));
+            queue.push_back(([a.node, b.node], nodes[1].path_of(path, &b.name(index))));
         }
     }
 }

@@ -3,7 +3,7 @@
 use super::{Node, Shapes};
 
 impl Shapes {
-    /// Returns whether all of a root's type is known, and no part of it contains itself.
+    /// Returns whether no part of a root's type contains itself.
     pub(in crate::typed) fn is_shallow(&self, root: usize) -> bool {
         // A node is shallow once all its parts are, which never holds for one in a cycle.
         let mut shallow = vec![false; self.nodes.len()];
@@ -29,39 +29,34 @@ impl Shapes {
 mod tests {
     use std::collections::BTreeMap;
 
-    use serde::{Deserialize, Serialize, de::DeserializeOwned};
+    use crate::typed::{Data, shape::ShapeBuilder};
 
-    use crate::typed::shape::{Role, Tracer};
-
-    #[derive(Clone, Serialize, Deserialize)]
+    #[derive(Clone, Data)]
     struct Order {
         id: uuid::Uuid,
-        #[serde(with = "rust_decimal::serde::str")]
         price: rust_decimal::Decimal,
-        entered: chrono::DateTime<chrono::Utc>,
     }
 
-    #[derive(Serialize, Deserialize)]
+    #[derive(Data)]
     enum Tree {
         Leaf,
         Branch(BTreeMap<u8, (u8, Option<Tree>)>),
     }
 
-    fn is_shallow<T: Serialize + DeserializeOwned>() -> bool {
-        let mut tracer = Tracer::default();
-        tracer.trace::<T>("State", Role::State);
-        tracer.skip();
-        let shapes = tracer.finish();
-        assert!(!shapes.is_shallow(1), "it is not traced");
-        shapes.is_shallow(0)
+    #[derive(Data)]
+    #[data(transparent)]
+    struct Chain(Option<Box<Self>>);
+
+    fn is_shallow<T: Data>() -> bool {
+        ShapeBuilder::build(&[T::shape]).is_shallow(0)
     }
 
     #[test]
-    fn only_a_known_type_that_does_not_contain_itself_is_shallow() {
+    fn only_a_type_that_does_not_contain_itself_is_shallow() {
         assert!(is_shallow::<(Order, imbl::HashMap<u8, imbl::Vector<Order>>)>());
         assert!(is_shallow::<Vec<Vec<Option<Vec<Result<u8, ()>>>>>>());
         assert!(!is_shallow::<Tree>());
         assert!(!is_shallow::<(u8, Vec<Tree>)>());
-        assert!(!is_shallow::<Vec<rust_decimal::Decimal>>());
+        assert!(!is_shallow::<Chain>());
     }
 }

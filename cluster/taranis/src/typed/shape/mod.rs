@@ -2,54 +2,58 @@
 //!
 //! | File | Contents |
 //! |---|---|
-//! | `tracer`, `problem` | Finds a type's shape, one place at a time, and what is wrong with it |
-//! | `walk` | The deserializer that goes to one place |
-//! | `samples` | The values with which a walk gets past the places before it |
-//! | `names` | What the names of Rust's types add to serde's view |
+//! | `builder` | Collects the shapes that the types declare |
 //! | `comparison` | Whether two shapes give all bytes the same meaning |
 //! | `depth` | Whether a value can be cloned without measuring its depth |
+//! | `text`, `difference` | What an encoded value holds, and where two differ |
 //!
 //! The log and the snapshots hold shapes in postcard's format, so their types must never change.
 
+mod builder;
 mod comparison;
 mod depth;
-mod names;
-mod problem;
-mod samples;
-#[cfg(test)]
-mod tests;
-mod tracer;
-mod walk;
+mod difference;
+mod text;
 
-use std::fmt;
+use std::{collections::BTreeMap, fmt};
 
-use serde::{Deserialize, Serialize};
-
-pub(super) use self::{
-    comparison::{Comparison, Tolerance},
-    problem::Problem,
-    tracer::{Role, Traced, Tracer},
-};
-use super::{decode, encode};
+pub use self::builder::ShapeBuilder;
+pub(super) use self::comparison::{Comparison, Tolerance};
+use super::{Data, codec::encode_into, data::Invalid, decode};
 
 /// The number of a service's types. In the encoded shapes, a zero and the corrections follow their roots.
 const ROOTS: usize = 6;
 
 /// The shapes of several types, as a graph. The names of types are no part of it.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Data)]
 pub(super) struct Shapes {
     nodes: Vec<Node>,
     roots: Vec<usize>,
-    /// Release 0.1.5 takes the aliases in an enum with `#[serde(other)]` for variants. Such an enum has a node
-    /// that this release expects, and a right one. It is `None` in that release's own shapes.
-    #[serde(skip)]
+    /// Release 0.1.5 takes the aliases in an enum with `#[serde(other)]` for variants. In the shapes of 0.1.6,
+    /// such an enum has a node that 0.1.5 expects, and a right one. It is `None` in the shapes of 0.1.5.
+    #[data(skip)]
     corrections: Option<Vec<[usize; 2]>>,
+    #[data(skip)]
+    styles: BTreeMap<usize, Style>,
+}
+
+/// What this build knows about one of its own nodes, beyond the meaning of the bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Style {
+    Collection {
+        is_map: bool,
+        is_ordered: bool,
+    },
+    /// An enum whose last variant stands for all further ones.
+    Open,
+    #[cfg(feature = "uuid")]
+    Uuid,
 }
 
 /// A type. A map is a sequence of pairs, and a string of bytes is a sequence of `u8`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Data)]
 enum Node {
-    /// It could not be traced, and is not checked.
+    /// An earlier release could not trace it, so it is not checked.
     Unknown,
     Primitive(Primitive),
     Option(usize),
@@ -59,15 +63,15 @@ enum Node {
     Variants(Vec<Part>),
 }
 
-/// A field or a variant, with its name and its aliases.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A field or a variant, with its name if it has one. Earlier releases add its aliases.
+#[derive(Clone, Debug, PartialEq, Eq, Data)]
 struct Part {
     names: Vec<String>,
     node: usize,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-enum Primitive {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Data)]
+pub(super) enum Primitive {
     Bool,
     Char,
     String,
@@ -92,7 +96,7 @@ impl Shapes {
             roots.resize(ROOTS + 1, 0);
             roots.extend(corrections.as_flattened());
         }
-        encode(&(&self.nodes, roots)).expect("postcard can write shapes")
+        encode_into(&(self.nodes.clone(), roots), &mut Vec::new()).to_vec()
     }
 
     pub(super) fn from_bytes(bytes: &[u8]) -> Option<Self> {
@@ -103,9 +107,28 @@ impl Shapes {
         Some(shapes)
     }
 
+    fn style(&self, id: usize) -> Option<Style> {
+        self.styles.get(&id).copied()
+    }
+
     fn corrected(&self, id: usize) -> usize {
         let mut corrections = self.corrections.iter().flatten();
         corrections.find(|it| it[0] == id).map_or(id, |it| it[1])
+    }
+}
+
+impl Part {
+    /// Returns the name of the field with this index.
+    fn name(&self, index: usize) -> String {
+        self.names
+            .first()
+            .cloned()
+            .unwrap_or_else(|| index.to_string())
+    }
+
+    /// Returns the variant that an index in a valid value selects.
+    fn at(variants: &[Self], index: u32) -> Result<&Self, Invalid> {
+        (variants.get(index as usize).or(variants.last())).ok_or(Invalid::Value)
     }
 }
 

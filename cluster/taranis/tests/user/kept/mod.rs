@@ -1,8 +1,10 @@
 //! Checks that the directories of a typed service in the formats 5 to 7 still open whole.
 
+mod coding;
 mod members;
 mod plain;
 mod production;
+mod quotes;
 mod service;
 mod transcript;
 
@@ -18,7 +20,7 @@ use taranis::{
 
 use self::{
     service::{Bank, BankRequest, Payment, both_versions},
-    transcript::transcript,
+    transcript::{comparable, transcript},
 };
 use crate::dev_cluster::{Project, run_child};
 
@@ -42,13 +44,13 @@ fn open(data: &Path, member: usize) -> RecordedLog {
 }
 
 #[test]
-fn the_log_and_each_snapshot_of_41ccdf84_replay_to_the_same_digests_and_output() {
+fn the_log_and_each_snapshot_of_41ccdf84_replay_to_the_same_output_and_state() {
     assert_replays("kept-5", FORMAT_5, 3, TRANSCRIPT);
 }
 
 /// Asserts that each member's log, and the log after each of its `count` snapshots, gives `released`.
 fn assert_replays(name: &str, packed: &[u8], count: usize, released: &str) {
-    let data = FreshDir::on_disk(name);
+    let (data, released) = (FreshDir::on_disk(name), comparable(released));
     kept::unpack(packed, data.path()).unwrap();
     for member in 0..3 {
         let log = open(data.path(), member);
@@ -97,7 +99,7 @@ fn child() {
 }
 
 /// Returns `cluster.members` with free ports, and the ingress endpoints.
-fn free_members() -> (String, String) {
+pub fn free_members() -> (String, String) {
     let ports = free_ports(15);
     let endpoints: Vec<_> = ports.iter().map(|it| format!("127.0.0.1:{it}")).collect();
     let members = [0, 1, 2].map(|id| format!("{id},{}", endpoints[5 * id..][..5].join(",")));

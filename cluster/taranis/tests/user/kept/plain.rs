@@ -18,7 +18,7 @@ const FORMAT_7: &[u8] = include_bytes!("../../../../tests/kept/0.1.6-aca669ba-pl
 const TRANSCRIPT: &str = include_str!("../../../../tests/kept/0.1.6-aca669ba-plain.txt");
 
 #[test]
-fn the_log_and_each_snapshot_of_aca669ba_replay_to_the_same_digests_and_output() {
+fn the_log_and_each_snapshot_of_aca669ba_replay_to_the_same_output_and_state() {
     assert_replays("kept-7-plain", FORMAT_7, 2, TRANSCRIPT);
 }
 

@@ -32,12 +32,12 @@ const CLIENT: [(&str, &str); 4] = [
 ];
 
 #[test]
-fn the_log_and_each_snapshot_of_ea0d1aaf_replay_to_the_same_digests_and_output() {
+fn the_log_and_each_snapshot_of_ea0d1aaf_replay_to_the_same_output_and_state() {
     assert_replays("kept-6", FORMAT_6, 2, TRANSCRIPT_6);
 }
 
 #[test]
-fn the_log_and_each_snapshot_of_aca669ba_replay_to_the_same_digests_and_output() {
+fn the_log_and_each_snapshot_of_aca669ba_replay_to_the_same_output_and_state() {
     assert_replays("kept-7", FORMAT_7, 2, TRANSCRIPT_7);
 }
 

@@ -2,14 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
 use taranis::{
     cluster::{Query, QueryError, Rejection},
-    typed::{Context, Service, Typed},
+    typed::{Context, Data, Service, Typed},
 };
 
 /// Version 1. It has a collection of each kind that the digest treats differently.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Data)]
 pub struct Accounts {
     balances: imbl::HashMap<String, i64>,
     journal: imbl::Vector<Payment>,
@@ -18,13 +17,13 @@ pub struct Accounts {
     closed: Vec<String>,
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Data)]
 pub struct Payment {
     pub account: String,
     pub amount: i64,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Data)]
 pub enum Request {
     Pay(Payment),
     PayLater { id: i64, payment: Payment },
@@ -99,14 +98,14 @@ impl Service for Accounts {
 }
 
 /// Version 2. Its documents make the state larger than 32 KiB.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Data)]
 pub struct Bank {
     accounts: Accounts,
     documents: BTreeMap<char, String>,
 }
 
 /// The requests of version 1, and one more.
-#[derive(Serialize, Deserialize)]
+#[derive(Data)]
 pub enum BankRequest {
     Pay(Payment),
     PayLater { id: i64, payment: Payment },

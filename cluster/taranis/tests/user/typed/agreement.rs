@@ -9,21 +9,15 @@ use std::{
     time::Duration,
 };
 
-use serde::{Deserialize, Serialize};
 use taranis::{
-    Now,
     client::SharedClient,
     cluster::{
         ClientSession, Cluster, ClusterClient, ClusterContext, ClusterError, ClusteredService,
         Cursor, Query, QueryError, QueryOptions, Rejection, ServiceError,
     },
     node::{NodeBuilder, Running},
-    runtime::{
-        mem::RegionMapper,
-        testing::{TIMEOUT, until},
-    },
-    transport::tools::stat::Stat,
-    typed::{Client, Consumer, Context, Service, Typed},
+    runtime::testing::TIMEOUT,
+    typed::{Client, Consumer, Context, Data, Service, Typed},
 };
 
 use super::{
@@ -71,40 +65,8 @@ fn start_two(
     launch(builder, &settings)
 }
 
-/// A message that its `Deserialize` never finishes, if it is made up.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(from = "u8")]
-struct Endless(u8);
-
-impl From<u8> for Endless {
-    fn from(number: u8) -> Self {
-        if number != 42 {
-            println!("got stuck");
-            std::thread::park_timeout(TIMEOUT);
-            std::process::exit(1);
-        }
-        Self(number)
-    }
-}
-
-#[derive(Clone, Default, Serialize, Deserialize)]
-struct Careful<const TRACES: bool>;
-
-impl<const TRACES: bool> Service for Careful<TRACES> {
-    const TRACES_TYPES: bool = TRACES;
-    type Request = (Endless, u8);
-    type Response = u8;
-    type Query = ();
-    type Answer = ();
-    type Event = ();
-
-    fn apply(&mut self, _: &mut Context<'_, '_, Self>, it: Self::Request) -> Result<u8, Rejection> {
-        Ok(it.1)
-    }
-}
-
 /// Has the types of `Other`, and publishes nothing.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Data)]
 struct Mute;
 
 impl Service for Mute {
@@ -161,12 +123,6 @@ fn run(arguments: &[String]) -> Result<ExitCode, Box<dyn Error>> {
         }
         ["event", endpoints] => first_event::<Own>(endpoints)?,
         ["other-event", endpoints] => first_event::<Other>(endpoints)?,
-        ["untraced", endpoints] => {
-            show(Client::<Careful<false>>::connect(endpoints)?.request(&(Endless(42), 3)));
-        }
-        ["node", ..] => {
-            return Ok(taranis::Program::new(Typed::<Careful<true>>::default).run(arguments));
-        }
         ["follow", endpoints] => {
             let connect = || Client::<Other>::connect_with(impatient(endpoints)?);
             let (mut requests, mut queries) = (connect()?, connect()?);
@@ -199,18 +155,6 @@ fn expect(place: &Fixture, command: &str, expected: &str) -> String {
     let text = output(&project, &format!("{command} {}", place.ingress));
     assert!(text.contains(expected), "{command}: {text}");
     text
-}
-
-/// Waits until the status names a check that is left out.
-fn await_omission(place: &Fixture, expected: &str) {
-    let stat = Stat::open(&RegionMapper::of_files_to_read(), &place.shm.join("driver")).unwrap();
-    until(expected, || {
-        let sample = stat.sample(Now::read());
-        let mut omissions = sample.of_type(2_173);
-        omissions
-            .any(|it| it.label.contains(expected))
-            .then_some(())
-    });
 }
 
 #[test]
@@ -313,41 +257,6 @@ fn an_older_consumer_is_compared_with_the_events_that_it_reads() {
     node.stop().unwrap();
     let _node = start_with(&place, Typed::<Other<3>>::default());
     check();
-}
-
-#[test]
-fn a_service_that_turns_tracing_off_serves_and_nothing_counts_as_checked() {
-    let place = Fixture::new("typed-untraced");
-    let _node = start_with(&place, Typed::<Careful<false>>::default());
-    let reason = "not checked, because this build has set Service::TRACES_TYPES to false";
-    let text = expect(&place, "untraced", "got Ok(3)");
-    assert_eq!(text.matches(reason).count(), 1, "{text}");
-    await_omission(&place, reason);
-    expect(
-        &place,
-        "queries",
-        "not checked, because `Query` is not traced in the service",
-    );
-}
-
-#[test]
-fn the_log_names_a_type_and_its_place_before_its_code_gets_a_made_up_value() {
-    let (place, project) = (
-        Fixture::new("typed-stuck"),
-        Project::new("typed::agreement"),
-    );
-    let (dir, members) = (place.shm.join("driver"), &place.members);
-    let settings = format!(
-        "--set cluster.members={members} --set cluster.dir=cluster --set archive.dir=archive"
-    );
-    let mut node = project.start(&format!("node --dir {} {settings}", dir.display()), "log");
-    let notice = "tracing `Request` builds a `user::typed::agreement::Endless` from made-up values";
-    until("the member hangs, and has named the place", || {
-        let text = project.read("log");
-        (text.contains("got stuck") && text.contains(notice)).then_some(())
-    });
-    node.kill().unwrap();
-    node.wait().unwrap();
 }
 
 #[test]

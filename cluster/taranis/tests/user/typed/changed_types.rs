@@ -1,21 +1,17 @@
 //! Tests that stored or sent bytes never silently change their meaning.
 
-use std::{marker::PhantomData, panic::catch_unwind};
+use std::marker::PhantomData;
 
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use taranis::{
     cluster::{Query, QueryError, Rejection},
     testing::{Failure, FailureKind, TestCluster},
-    typed::{Context, Service, TestClient, Typed, service_test},
+    typed::{Context, Data, Service, TestClient, Typed, service_test},
 };
 
 use super::{restart_all, service};
 
-pub trait Type: Serialize + DeserializeOwned + 'static {}
-impl<T: Serialize + DeserializeOwned + 'static> Type for T {}
-
 /// Counts its requests, and publishes each.
-#[derive(Serialize, Deserialize)]
+#[derive(Data)]
 pub struct Counter<const VERSION: u16, R, Q = (), E = R>(u32, Types<(R, Q, E)>);
 
 type Types<T> = PhantomData<fn() -> T>;
@@ -32,7 +28,7 @@ impl<const VERSION: u16, R, Q, E> Default for Counter<VERSION, R, Q, E> {
     }
 }
 
-impl<const VERSION: u16, R: Type, Q: Type, E: Type + From<R>> Service
+impl<const VERSION: u16, R: Data, Q: Data, E: Data + From<R>> Service
     for Counter<VERSION, R, Q, E>
 {
     const VERSION: u16 = VERSION;
@@ -59,26 +55,26 @@ pub fn next<const A: u16, const B: u16, R, Q, E, S, T, F>(
     Counter(old.0, PhantomData)
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Data)]
 pub enum Order {
     Withdraw(u32),
     Deposit(u32),
 }
 
-#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, PartialEq, Data)]
 pub enum Sorted {
     Deposit(u32),
     Withdraw(u32),
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Data)]
 enum Extended {
     Debit(u64),
     Deposit(u64),
     Close,
 }
 
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Data)]
 struct Account<A> {
     balance: A,
 }
@@ -92,7 +88,7 @@ service!(Account<i64>, u8 => (), |this, _, amount| {
     Ok(())
 });
 
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Data)]
 struct Renamed {
     funds: u64,
 }
@@ -131,6 +127,47 @@ fn a_build_with_a_changed_type_stops_wherever_its_data_comes_from() {
             "{source}: {failure}"
         );
     }
+}
+
+/// An amount that is stored as an `S`.
+#[derive(Clone, Default, Data)]
+struct Converted<S: Into<i32> + From<u8>> {
+    #[data(via = Stored<S>)]
+    balance: Amount,
+    #[data(skip)]
+    _stored: PhantomData<fn() -> S>,
+}
+
+#[derive(Clone, Default)]
+struct Amount(u8);
+
+#[derive(Data)]
+struct Stored<S>(S);
+
+impl<S: From<u8>> From<Amount> for Stored<S> {
+    fn from(amount: Amount) -> Self {
+        Self(amount.0.into())
+    }
+}
+
+impl<S: Into<i32>> From<Stored<S>> for Amount {
+    fn from(stored: Stored<S>) -> Self {
+        Self(stored.0.into() as u8)
+    }
+}
+
+service!(Converted<u16>, u8 => (), |_this, _, _| Ok(()));
+service!(Converted<i16>, u8 => (), |_this, _, _| Ok(()));
+
+#[test]
+fn a_conversion_through_another_type_stops_a_build() {
+    let failure = service_test(Typed::<Converted<u16>>::default).run(|cluster| {
+        TestClient::<Converted<u16>>::connect(cluster)?.request(cluster, &1)?;
+        cluster.restart_with(0, Typed::<Converted<i16>>::default)
+    });
+    let text = failure.unwrap_err().to_string();
+    let expected = "`State.balance.0` is u16 in the data, and i16 in this build";
+    assert!(text.contains(expected), "{text}");
 }
 
 #[test]
@@ -206,31 +243,22 @@ fn a_message_of_a_version_that_is_not_active_is_told_so() -> Result<(), Failure>
     )
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub enum Side {
-    Hold,
-    #[serde(skip)]
-    _Draft,
-    Buy,
-    Sell,
-}
+/// Its conversion rounds it.
+#[derive(Clone, Data)]
+#[data(rebuild = |it: &mut Self| it.0 -= it.0 % 10)]
+struct Tens(u8);
 
 #[test]
-fn a_test_client_does_not_send_a_variant_that_would_be_read_as_another() {
-    let send = |side: Side| {
-        let test = service_test(Typed::<Counter<1, Side>>::default);
-        test.run(|it| {
-            TestClient::<Counter<1, Side>>::connect(it)?
-                .request(it, &side)
-                .map(drop)
+fn a_test_client_does_not_send_a_value_that_would_be_read_as_another() {
+    let send = |number| {
+        service_test(Typed::<Counter<1, Tens>>::default).run(|it| {
+            let client = TestClient::<Counter<1, Tens>>::connect(it)?;
+            client.request(it, &Tens(number)).map(drop)
         })
     };
-    send(Side::Hold).unwrap();
-    let text = catch_unwind(|| send(Side::Buy))
-        .unwrap()
-        .unwrap_err()
-        .to_string();
-    assert!(text.contains("`Buy` would be read as `Sell`"), "{text}");
+    send(20).unwrap();
+    let text = send(25).unwrap_err().to_string();
+    assert!(text.contains("`(25)` would be read as `(20)`"), "{text}");
 }
 
 #[test]
@@ -249,13 +277,13 @@ fn a_test_client_with_other_types_is_refused_before_it_sends() -> Result<(), Fai
     })
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Data)]
 struct Payment {
     currency: u16,
     amount: i64,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Data)]
 struct Deposit {
     amount: Payment,
 }
@@ -279,7 +307,7 @@ fn the_record_after_an_activation_admits_a_client_that_only_an_earlier_release_r
     })
 }
 
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Data)]
 enum Lending<A> {
     Withdraw(u32),
     Deposit(u32),
@@ -287,10 +315,10 @@ enum Lending<A> {
 }
 
 /// Has a further variant in its state and its requests, from its last version on.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Data)]
 struct Lender<A, const LAST: u16>(Vec<Lending<A>>);
 
-impl<A: Type + Clone + Default + Send, const LAST: u16> Service for Lender<A, LAST> {
+impl<A: Data + Clone + Default + Send, const LAST: u16> Service for Lender<A, LAST> {
     const LAST_VERSION: u16 = LAST;
     type Request = Lending<A>;
     type Response = ();
@@ -311,7 +339,7 @@ impl<A: Type + Clone + Default + Send, const LAST: u16> Service for Lender<A, LA
     }
 }
 
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Data)]
 struct Orders(Vec<Order>);
 
 service!(Orders, Order => (), |this, _, order| {
@@ -343,7 +371,7 @@ fn an_added_variant_may_change_until_it_can_be_in_the_data() {
 }
 
 /// Charges a fee from version 2 on.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Data)]
 struct Fees(u64);
 
 impl Service for Fees {
@@ -361,7 +389,7 @@ impl Service for Fees {
     }
 }
 
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Data)]
 struct Free(u64);
 
 service!(Free, u64 => u64, |this, _, sum| {

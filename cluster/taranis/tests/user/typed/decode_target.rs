@@ -2,10 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, HashMap, HashSet, LinkedList, VecDeque};
 
-use serde::{Deserialize, Serialize};
-use taranis::typed::{decode, encode};
+use taranis::typed::{Data, decode, encode};
 
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Data)]
 pub enum Message {
     PersistentMap(imbl::HashMap<String, Self>),
     PersistentOrdMap(imbl::OrdMap<u64, [u64; 32]>),
@@ -23,13 +22,15 @@ pub enum Message {
     Heap(BinaryHeap<u16>),
     Bytes(serde_bytes::ByteBuf, Box<[u8]>),
     Validated(uuid::Uuid, chrono::NaiveDate, std::time::Duration),
-    Price(#[serde(with = "rust_decimal::serde::str")] rust_decimal::Decimal),
+    Price(rust_decimal::Decimal),
+    Instants(chrono::DateTime<chrono::FixedOffset>, time::OffsetDateTime),
+    Spans(chrono::TimeDelta, time::Duration),
 }
 
 /// It takes memory, but no bytes.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Data)]
 pub struct Empty {
-    #[serde(skip)]
+    #[data(skip)]
     _cache: [u64; 4],
 }
 

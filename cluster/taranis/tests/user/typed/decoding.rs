@@ -2,16 +2,15 @@
 
 use std::collections::HashMap;
 
-use serde::{Deserialize, Serialize};
 use taranis::{
     cluster::Rejection,
     testing::{Failure, Rng},
-    typed::{Context, Service, TestClient, Typed, decode, encode, service_test},
+    typed::{Context, Data, Service, TestClient, Typed, decode, encode, service_test},
 };
 
 use super::{decode_target::check, restart_all};
 
-const VARIANTS: u8 = 17;
+const VARIANTS: u8 = 19;
 
 #[test]
 fn no_collection_believes_a_length_that_the_message_cannot_have() {
@@ -39,7 +38,7 @@ fn random_messages_decode_or_are_refused() {
 
 #[test]
 fn elements_without_bytes_are_bounded_in_all_collections_together() {
-    let of = |lengths: &[usize]| decode::<Vec<Vec<()>>>(&encode(&lengths).unwrap());
+    let of = |lengths: &[usize]| decode::<Vec<Vec<()>>>(&encode(&lengths.to_vec()).unwrap());
     assert_eq!(of(&[65_536]).unwrap()[0].len(), 65_536);
     let error = of(&[40_000, 40_000]).unwrap_err().to_string();
     assert!(
@@ -48,9 +47,15 @@ fn elements_without_bytes_are_bounded_in_all_collections_together() {
     );
 }
 
-#[derive(Serialize, Deserialize)]
-#[serde(from = "u8")]
+#[derive(Clone, Data)]
+#[data(via = u8)]
 struct Even(u8);
+
+impl From<Even> for u8 {
+    fn from(it: Even) -> Self {
+        it.0
+    }
+}
 
 impl From<u8> for Even {
     fn from(number: u8) -> Self {
@@ -62,7 +67,7 @@ impl From<u8> for Even {
 type Tags = imbl::HashMap<u32, HashMap<u8, u8>>;
 
 /// Sends each map back in every way.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Data)]
 struct Mirror;
 
 impl Service for Mirror {
@@ -92,7 +97,8 @@ fn a_huge_length_and_a_panic_in_decoding_are_rejections_also_in_a_replay() -> Re
         for (bytes, reason) in [
             (
                 &[0, 0x80, 0x80, 0x80, 0x80, 0x80, 0x20][..],
-                "7 bytes are not a request of this service: they end too early",
+                "7 bytes are not a request of this service: they end too early, or hold over 65536 \
+                 elements that have no bytes",
             ),
             (
                 &[7, 0],

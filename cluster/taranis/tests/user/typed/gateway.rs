@@ -2,13 +2,12 @@
 
 use std::{fs, path::Path, sync::mpsc, time::Duration};
 
-use serde::{Deserialize, Serialize};
 use taranis::{
     cluster::{ClusterClient, ClusterError, Rejection},
     node::{Flag, NodeSettings},
     runtime::testing::FreshDir,
     testing::{Failure, TestCluster},
-    typed::{Context, Gateway, Service, TestClient, Typed, service_test},
+    typed::{Context, Data, Gateway, Service, TestClient, Typed, service_test},
 };
 
 use super::service;
@@ -16,7 +15,7 @@ use super::service;
 const REQUESTS: u64 = 1_500;
 
 /// Expects the numbers from 1, rejects every seventh, and has a response that is too long for 100.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Data)]
 struct Sequence(u64);
 
 service!(Sequence, u64 => (u64, Vec<u8>), |this, _, number| {
@@ -81,7 +80,7 @@ fn each_request_comes_back_once_in_order_and_with_its_own_outcome() -> Result<()
 }
 
 /// Counts its requests, and answers each with the count.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Data)]
 struct Count(u64);
 
 service!(Count, u64 => u64, |this, _, number| {

@@ -8,7 +8,6 @@ use std::{
     time::Duration,
 };
 
-use serde::{Deserialize, Serialize};
 use taranis::{
     Program,
     client::{self, Handlers, SharedClient},
@@ -20,7 +19,7 @@ use taranis::{
         signals::Signals,
         testing::{TIMEOUT, until, wait_for},
     },
-    typed::{Context, Service, TestClient, Typed, encode, service_test},
+    typed::{Context, Data, Service, TestClient, Typed, encode, service_test},
 };
 use taranis_cluster::admin::{Remote, RemoteContext};
 
@@ -33,8 +32,8 @@ use crate::{
 
 /// Declares a chain whose `Clone` is derived, and which is dropped without recursion.
 macro_rules! chain {
-    ($($test:ident: $(#[$attribute:meta])* $name:ident($link:ty), $wrap:expr, $unwrap:expr, $path:literal;)*) => {$(
-        #[derive(Clone, Default, Serialize, Deserialize)]
+    ($($test:ident: $(#[$attribute:meta])* $name:ident($link:ty), $wrap:expr, $unwrap:expr;)*) => {$(
+        #[derive(Clone, Default, Data)]
         $(#[$attribute])*
         struct $name {
             next: $link,
@@ -55,21 +54,21 @@ macro_rules! chain {
 
         #[test]
         fn $test() {
-            assert_survives::<$name>($path);
+            assert_survives::<$name>(concat!("::", stringify!($name), "`"));
         }
     )*};
 }
 
 chain! {
     a_long_chain_of_options_is_not_cloned:
-        Boxed(Option<Box<Boxed>>), |it| Some(Box::new(it)), |it: Option<Box<Boxed>>| it, "`State.next.next";
+        Boxed(Option<Box<Boxed>>), |it| Some(Box::new(it)), |it: Option<Box<Boxed>>| it;
     a_long_chain_of_lists_is_not_cloned:
-        Listed(Vec<Listed>), |it| vec![it], |mut it: Vec<Listed>| it.pop(), "`State.next[].next[]";
-    a_long_chain_without_a_name_is_not_cloned: #[serde(transparent)]
-        Nameless(Option<Box<Nameless>>), |it| Some(Box::new(it)), |it: Option<Box<Nameless>>| it, "`State`";
+        Listed(Vec<Listed>), |it| vec![it], |mut it: Vec<Listed>| it.pop();
+    a_long_chain_without_a_name_is_not_cloned: #[data(transparent)]
+        Nameless(Option<Box<Nameless>>), |it| Some(Box::new(it)), |it: Option<Box<Nameless>>| it;
 }
 
-fn assert_survives<S: Service<Request = u32>>(path: &str) {
+fn assert_survives<S: Service<Request = u32>>(name: &str) {
     let (failure, log) = captured(|| {
         service_test(Typed::<S>::default).run(|cluster| {
             TestClient::<S>::connect(cluster)?.request(cluster, &1_500_000)?;
@@ -77,7 +76,7 @@ fn assert_survives<S: Service<Request = u32>>(path: &str) {
             cluster.snapshot()
         })
     });
-    let is_explained = |text: &str| text.contains(path) && text.contains("nested too deeply");
+    let is_explained = |text: &str| text.contains(name) && text.contains("nested too deeply");
     let failure = failure.unwrap_err().to_string();
     assert!(is_explained(&failure), "{failure}");
     let mut omissions = log
@@ -90,7 +89,7 @@ fn assert_survives<S: Service<Request = u32>>(path: &str) {
 const PADDING: usize = 40_000;
 
 /// What the state's own code does, as a lack of memory or a large state would.
-#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, Data)]
 enum Cost {
     #[default]
     None,
@@ -99,16 +98,15 @@ enum Cost {
     SlowClone,
 }
 
-#[derive(Default, Serialize, Deserialize)]
-#[serde(from = "(Cost, String)")]
+#[derive(Default, Data)]
+#[data(rebuild = Self::check)]
 struct Costly(Cost, String);
 
-impl From<(Cost, String)> for Costly {
-    fn from((cost, padding): (Cost, String)) -> Self {
-        if cost == Cost::FatalCheck && padding.len() == PADDING {
+impl Costly {
+    fn check(&mut self) {
+        if self.0 == Cost::FatalCheck {
             process::abort();
         }
-        Self(cost, padding)
     }
 }
 

@@ -2,8 +2,6 @@
 
 use std::{error::Error, process::ExitCode, time::Duration};
 
-use rust_decimal::Decimal;
-use serde::{Deserialize, Serialize};
 use taranis::{
     Now, Program,
     client::SharedClient,
@@ -18,11 +16,11 @@ use taranis::{
         testing::{TIMEOUT, until, wait_for},
     },
     transport::tools::stat::Stat,
-    typed::{Client, Consumer, Context, Gateway, Service, Typed, encode},
+    typed::{Client, Consumer, Context, Data, Gateway, Service, Typed, encode},
 };
 
 use super::{
-    changed_types::{Counter, Order, Side, Sorted, next},
+    changed_types::{Counter, Order, Sorted, next},
     harmless::Process,
     sizes::LENGTHS,
 };
@@ -33,7 +31,7 @@ use crate::{
 };
 
 /// A request sets the length of the padding, and adds to the total. No response shows the total.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Data)]
 struct Ledger<const FEE: u64, A = u64> {
     padding: String,
     total: u64,
@@ -42,7 +40,7 @@ struct Ledger<const FEE: u64, A = u64> {
 
 impl<const FEE: u64, A> Service for Ledger<FEE, A>
 where
-    A: Serialize + for<'de> Deserialize<'de> + Clone + Default + Send + 'static,
+    A: Data + Clone + Default + Send + 'static,
 {
     type Request = (usize, u64);
     type Response = ();
@@ -188,16 +186,6 @@ fn a_gateway_whose_types_do_not_match_is_refused_before_and_after_an_activation(
     assert_eq!(errors.map(|it| it.value), Some(0));
 }
 
-#[test]
-fn a_gateway_does_not_send_a_variant_that_would_be_read_as_another() {
-    let place = Fixture::new("typed-skipped");
-    let (_node, client) = start_with(&place, Typed::<Counter<1, Side>>::default());
-    let mut gateway = new_gateway::<Counter<1, Side>>(&client, &place);
-    let text = send(&mut gateway, Side::Buy).unwrap_err();
-    assert!(text.contains("`Buy` would be read as `Sell`"), "{text}");
-    assert_eq!(send(&mut gateway, Side::Hold), Ok(1));
-}
-
 /// Prints the events that a consumer gets, up to its first error or the event `last`.
 fn consume<S: Service<Event: std::fmt::Debug>>(endpoints: &str, from: Cursor, last: &str) {
     let mut consumer = Consumer::<S>::connect(endpoints, from).unwrap();
@@ -228,13 +216,7 @@ fn run(arguments: &[String]) -> Result<ExitCode, Box<dyn Error>> {
             return Ok(match system_environment("BUILD").as_deref() {
                 Some("plain") => Program::new(Typed::<Ledger<0>>::default).run(arguments),
                 Some("fee") => Program::new(Typed::<Ledger<1>>::default).run(arguments),
-                Some("strings") => {
-                    Program::new(Typed::<Ledger<0, Vec<String>>>::default).run(arguments)
-                }
                 Some("signed") => Program::new(Typed::<Ledger<0, i64>>::default).run(arguments),
-                Some("decimal") => {
-                    Program::new(Typed::<Ledger<0, Vec<Decimal>>>::default).run(arguments)
-                }
                 _ => Program::new(|| Typed::<First>::default().then::<Second>(next)).run(arguments),
             });
         }
@@ -298,19 +280,6 @@ fn each_consumer_reads_only_the_events_of_its_own_types_and_a_replay_names_them(
         "sends 2 to session",
     ] {
         assert!(replay.contains(line), "{line}: {replay}");
-    }
-}
-
-#[test]
-fn dev_shows_a_warning_about_the_types_once_and_not_after_they_are_corrected() {
-    let mut project = Project::new("typed::members");
-    for (build, expected) in [("decimal", 1), ("strings", 0)] {
-        project.variables = vec![("BUILD", build)];
-        project.start_dev("dev --dir data");
-        assert!(project.stop_dev());
-        let text = project.read("dev.txt");
-        let count = text.matches("`State.spare[]` cannot be read").count();
-        assert_eq!(count, expected, "{text}");
     }
 }
 

@@ -6,16 +6,18 @@
 
 mod agreement;
 mod changed_types;
+mod compile_errors;
 mod decode_target;
 mod decoding;
-mod encoding;
 mod gateway;
 mod harmless;
 mod matrix;
 mod members;
+mod oracle;
 mod polled_clients;
 mod released_shapes;
 mod repeats;
+mod rolling;
 mod sizes;
 mod zeros;
 
@@ -25,11 +27,10 @@ use std::{
     time::Duration,
 };
 
-use serde::{Deserialize, Serialize, Serializer};
 use taranis::{
     cluster::{ClusteredService as _, Query, QueryError, Rejection},
     testing::{Failure, FailureKind, ServiceTest, TestCluster},
-    typed::{Context, Service, TestClient, Typed, decode, encode, service_test},
+    typed::{Context, Data, Service, TestClient, Typed, decode, encode, service_test},
 };
 
 /// Implements a service without queries and events.
@@ -54,7 +55,7 @@ macro_rules! service {
 
 use service;
 
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Data)]
 struct Groups(HashMap<u8, HashSet<u8>>);
 
 service!(Groups, (u8, u8) => usize, |this, _, (group, member)| {
@@ -89,7 +90,7 @@ fn a_request_that_does_not_decode_is_rejected_with_the_reason() -> Result<(), Fa
 }
 
 /// Each variant contains the next value in another way.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Data)]
 enum Nested {
     #[default]
     End,
@@ -137,17 +138,26 @@ fn a_deeply_nested_message_is_rejected_but_a_state_may_be_deep() -> Result<(), F
 }
 
 thread_local! {
-    /// The number of values that have been serialized, and cloned.
+    /// The number of values that have been written, and cloned.
     static COUNTS: Cell<(usize, usize)> = const { Cell::new((0, 0)) };
 }
 
-#[derive(Deserialize)]
-struct Counted(u32);
+#[derive(Data)]
+struct Counted(#[data(via = Written)] u32);
 
-impl Serialize for Counted {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+#[derive(Data)]
+struct Written(u32);
+
+impl From<u32> for Written {
+    fn from(number: u32) -> Self {
         COUNTS.set((COUNTS.get().0 + 1, COUNTS.get().1));
-        self.0.serialize(serializer)
+        Self(number)
+    }
+}
+
+impl From<Written> for u32 {
+    fn from(it: Written) -> Self {
+        it.0
     }
 }
 
@@ -158,7 +168,7 @@ impl Clone for Counted {
     }
 }
 
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Data)]
 struct Large(imbl::OrdMap<u32, Counted>);
 
 service!(Large, u32 => u64, |this, _, count| {
@@ -179,8 +189,8 @@ fn a_large_state_is_never_copied_and_is_hashed_after_few_requests() -> Result<()
         }
         cluster.snapshot()?;
         // The state has nine times the length up to which the kit hashes it after every request.
-        let (serialized, cloned) = COUNTS.take();
-        assert!(serialized < 3 * 15 * COUNT as usize, "{serialized}");
+        let (written, cloned) = COUNTS.take();
+        assert!(written < 3 * 15 * COUNT as usize, "{written}");
         assert_eq!(cloned, 0);
         for member in 0..3 {
             cluster.kill(member)?;
@@ -194,10 +204,10 @@ fn a_large_state_is_never_copied_and_is_hashed_after_few_requests() -> Result<()
 mod v1 {
     use super::*;
 
-    #[derive(Clone, Default, Serialize, Deserialize)]
+    #[derive(Clone, Default, Data)]
     pub struct Total(pub u32);
 
-    #[derive(Serialize, Deserialize)]
+    #[derive(Data)]
     pub enum Request {
         Add(u32),
     }
@@ -208,10 +218,10 @@ mod v1 {
     });
 }
 
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Data)]
 struct History<const VERSION: u16>(Vec<u32>);
 
-#[derive(Serialize, Deserialize)]
+#[derive(Data)]
 enum Request {
     Add(u32),
     Undo,
@@ -325,7 +335,7 @@ fn a_changed_state_without_a_new_version_is_refused_with_advice() {
 }
 
 /// Sends itself a request when its timer expires, and counts sessions and those requests.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Data)]
 struct Alarm([u8; 3]);
 
 service!(Alarm, () => [u8; 3], |this, context, ()| {

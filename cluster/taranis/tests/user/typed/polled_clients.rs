@@ -2,24 +2,23 @@
 
 use std::{marker::PhantomData, sync::mpsc, time::Duration};
 
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use taranis::{
     cluster::{
         self, ClusterClient, ClusterError, Cursor, Query, QueryError, QueryOptions, Rejection,
     },
     testing::{Failure, TestCluster},
-    typed::{Consumer, Context, Gateway, Service, Typed, service_test},
+    typed::{Consumer, Context, Data, Gateway, Service, Typed, service_test},
 };
 
 const REQUESTS: u64 = 600;
 
 /// Counts and publishes its requests. It answers a query with that query and the count, and rejects the query 0.
-#[derive(Clone, Default, Serialize, Deserialize)]
-struct Count<Q>(u64, #[serde(skip)] PhantomData<Q>);
+#[derive(Clone, Default, Data)]
+struct Count<Q>(u64, #[data(skip)] PhantomData<Q>);
 
 impl<Q> Service for Count<Q>
 where
-    Q: Serialize + DeserializeOwned + Clone + Default + PartialEq + Send + 'static,
+    Q: Data + Clone + Default + PartialEq + Send + 'static,
 {
     type Request = ();
     type Response = u64;

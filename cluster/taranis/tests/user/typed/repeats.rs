@@ -2,12 +2,11 @@
 
 use std::{error::Error, fs, process::ExitCode};
 
-use serde::{Deserialize, Serialize};
 use taranis::{
     Program,
     cluster::{ClusterConnection, Rejection, client_of},
     runtime::testing::until,
-    typed::{Client, Context, Service, Typed, decode, encode},
+    typed::{Client, Context, Data, Service, Typed, decode, encode},
 };
 
 use crate::{
@@ -19,7 +18,7 @@ use crate::{
 const FUSE: &str = "fuse";
 
 /// Responds with the number of its requests.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Data)]
 struct Count(u32);
 
 impl Service for Count {

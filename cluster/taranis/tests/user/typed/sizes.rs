@@ -7,14 +7,13 @@ use std::{
     mem,
 };
 
-use serde::{Deserialize, Serialize};
 use taranis::{
     cluster::{ClusteredService as _, Rejection},
     testing::{Failure, FailureKind, ServiceTest},
-    typed::{Context, Service, TestClient, Typed, encode, service_test},
+    typed::{Context, Data, Service, TestClient, Typed, encode, service_test},
 };
 
-use super::{changed_types::Side, restart_all, service};
+use super::{restart_all, service};
 
 #[path = "../../../examples/venue/book.rs"]
 mod venue;
@@ -22,26 +21,13 @@ mod venue;
 /// Lengths of the state around 32 KiB, and one at which few events are followed by a digest.
 pub const LENGTHS: [usize; 4] = [0, 32_700, 32_800, 1 << 20];
 
-#[derive(Clone, Serialize, Deserialize)]
-#[serde(untagged)]
-enum Untagged {
-    Number(u32),
-}
-
-#[derive(Clone, Default, Serialize, Deserialize)]
-struct Sparse {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    value: Option<u32>,
-}
-
-#[derive(Clone, Default, Serialize, Deserialize)]
-struct Flattened {
-    #[serde(flatten)]
-    rest: imbl::HashMap<String, u32>,
-}
+/// A percentage that the service may raise beyond what a load accepts.
+#[derive(Clone, Default, Data)]
+#[data(rebuild = |it: &mut Self| (it.0 <= 100).then_some(()).ok_or(()))]
+struct Percent(u8);
 
 /// A chain whose `Clone` and `Drop` need no recursion, as that of a careful user would not.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Default, Data)]
 struct Chain(Option<Box<Self>>);
 
 impl Chain {
@@ -68,10 +54,16 @@ impl Drop for Chain {
     }
 }
 
-/// A queue that its `Deserialize` sorts.
-#[derive(Clone, Default, Serialize, Deserialize)]
-#[serde(from = "imbl::Vector<u32>")]
+/// A queue that a load sorts.
+#[derive(Clone, Default, Data)]
+#[data(via = imbl::Vector<u32>)]
 struct Sorted(imbl::Vector<u32>);
+
+impl From<Sorted> for imbl::Vector<u32> {
+    fn from(it: Sorted) -> Self {
+        it.0
+    }
+}
 
 impl From<imbl::Vector<u32>> for Sorted {
     fn from(mut queue: imbl::Vector<u32>) -> Self {
@@ -80,35 +72,27 @@ impl From<imbl::Vector<u32>> for Sorted {
     }
 }
 
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Data)]
 struct Careless {
     padding: String,
     balance: u32,
     list: Vec<u32>,
     queue: imbl::Vector<u32>,
-    #[serde(skip)]
+    #[data(skip)]
     unsaved: u32,
-    untagged: Vec<Untagged>,
-    prices: Vec<rust_decimal::Decimal>,
-    sparse: Vec<Sparse>,
-    flattened: Vec<Flattened>,
-    sides: Vec<Side>,
+    share: Percent,
     sorted: Sorted,
     chain: Chain,
 }
 
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Data)]
 enum Mistake {
     Pad(usize),
     RandomList,
     RandomQueue,
     UnsavedField,
     LateCheck,
-    Untagged,
-    Decimal,
-    Sparse,
-    Flattened,
-    SkippedVariant,
+    Excess,
     Unsorted,
     Chain(usize),
 }
@@ -127,11 +111,7 @@ service!(Careless, Mistake => usize, |this, _, mistake| {
             this.balance += 1;
             return Err("no such payee".into());
         }
-        Mistake::Untagged => this.untagged.push(Untagged::Number(1)),
-        Mistake::Decimal => this.prices.push(1.into()),
-        Mistake::Sparse => this.sparse.push(Sparse::default()),
-        Mistake::Flattened => this.flattened.push(Flattened::default()),
-        Mistake::SkippedVariant => this.sides.push(Side::Buy),
+        Mistake::Excess => this.share.0 = 101,
         Mistake::Unsorted => this.sorted.0.extend([2, 1]),
         Mistake::Chain(links) => this.chain = Chain::of(links),
     }
@@ -211,17 +191,7 @@ fn a_field_that_a_snapshot_leaves_out_is_found_at_every_length() {
 #[test]
 fn a_state_that_could_not_be_loaded_fails_its_snapshot_at_every_length() {
     for (mistake, expected) in [
-        (Mistake::Untagged, "`State.untagged[]` cannot be read"),
-        (Mistake::Decimal, "`State.prices[]` cannot be read"),
-        (
-            Mistake::Sparse,
-            "at `State.sparse[].value`, the field `value` is left out",
-        ),
-        (Mistake::Flattened, "cannot encode"),
-        (
-            Mistake::SkippedVariant,
-            "`State.sides[]` differs after it has been encoded",
-        ),
+        (Mistake::Excess, "an invalid value"),
         (
             Mistake::Unsorted,
             "`State.sorted[]` differs after it has been encoded",
@@ -257,7 +227,7 @@ fn a_deep_state_either_loads_or_fails_its_snapshot() {
     );
 }
 
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Data)]
 struct Broken;
 
 service!(Broken, Mistake => usize, |_this, _, _| panic!("version 2 has a bug"), const VERSION: u16 = 2;);

@@ -1,87 +1,28 @@
-//! Tests of a decimal's negative zero, whose sign `rust_decimal` writes and does not read.
+//! Tests of a decimal's negative zero, whose sign `rust_decimal` writes and does not read, and of NaNs.
 
 use std::time::Duration;
 
 use rust_decimal::Decimal;
-use serde::{Deserialize, Serialize};
 use taranis::{
-    cluster::{ClusteredService as _, Rejection},
-    replay::{RecordedLog, Replay},
-    runtime::testing::TIMEOUT,
+    cluster::Rejection,
     testing::{Failure, TestCluster},
-    typed::{Context, Service, TestClient, Typed, encode, service_test},
+    typed::{Context, Data, Service, TestClient, Typed, encode, service_test},
 };
 
-use super::{harmless::snapshot, restart_all, service};
-use crate::{
-    clients::{connect, start_with},
-    programs::Fixture,
-};
+use super::restart_all;
 
-#[derive(Clone, Default, Serialize, Deserialize)]
-struct Fees(Vec<Fee>);
-
-#[derive(Clone, Serialize, Deserialize)]
-struct Fee(#[serde(with = "rust_decimal::serde::str")] Decimal);
-
-// A request replaces the fees by a zero, which may be negative, or by none.
-service!(Fees, Option<bool> => (), |this, _, is_negative| {
-    let zero = Decimal::new(0, 2);
-    this.0 = Vec::from_iter(is_negative.map(|it| Fee(if it { -zero } else { zero })));
-    Ok(())
-});
-
-#[test]
-fn a_released_hash_number_is_used_only_if_a_member_of_that_release_would_have_the_same_digest() {
-    let place = Fixture::new("typed-signs");
-    let mut digests = Vec::new();
-    // Each process loads the snapshot of the one before, may get a request, and takes a snapshot.
-    for (request, is_as_released) in [
-        (Some(Some(false)), true),
-        (Some(Some(true)), false),
-        (None, false),
-        (Some(Some(false)), true),
-        (Some(None), true),
-        (Some(Some(false)), true),
-    ] {
-        let (node, client) = start_with(&place, Typed::<Fees>::default());
-        let mut cluster = connect(&client, &place, TIMEOUT);
-        if let Some(request) = request {
-            cluster.request(&encode(&request).unwrap()).unwrap();
-        }
-        assert!(snapshot(&place));
-        drop(cluster);
-        drop(client);
-        node.stop().unwrap();
-        let log =
-            RecordedLog::open(place.disk.join("cluster"), place.disk.join("archive")).unwrap();
-        let newest = log.snapshots().into_iter().max().unwrap();
-        // One replay has never loaded a snapshot, as a member that has run throughout.
-        let both = [log.clone(), log.with_snapshot(newest)].map(|log| {
-            let mut replay = Replay::new(&log, Typed::<Fees>::default()).unwrap();
-            replay.run(|_| {}).unwrap();
-            let hash = replay.service().__typed(1).unwrap().hash(usize::MAX);
-            let hash = hash.unwrap().unwrap();
-            assert_eq!(hash.is_as_released, is_as_released, "{request:?}");
-            assert_eq!(replay.service().digest().is_some(), is_as_released);
-            hash.value
-        });
-        assert_eq!(both[0], both[1]);
-        digests.push(both[0]);
-    }
-    let is_like_first: Vec<_> = digests.iter().map(|it| *it == digests[0]).collect();
-    assert_eq!(is_like_first, [true, true, true, true, false, true]);
-}
+#[derive(Clone, Data)]
+struct Fee(Decimal);
 
 /// Lets the sign of its fee out in every way that a service has.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Data)]
 struct Teller {
     fee: Option<Fee>,
     /// The number of signs that the service's logic has seen.
     signs: u32,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Data)]
 enum Request {
     Set(Fee),
     Negate,
@@ -130,9 +71,9 @@ fn every_member_sends_the_bytes_of_one_that_has_never_loaded_a_snapshot() -> Res
     service_test(Typed::<Teller>::default).run(|cluster| {
         let client = TestClient::<Teller>::connect(cluster)?;
         let negative = Fee(-Decimal::new(0, 2));
-        // A request has lost the sign in every release, so a replay must lose it too.
         let set = client.request(cluster, &Request::Set(negative))?;
-        assert_eq!(set.1, "0.00");
+        assert_eq!([set.0.0.to_string(), set.1], ["-0.00"; 2]);
+        assert_eq!(client.request(cluster, &Request::Negate)?.1, "0.00");
         let negated = cluster.request(client.0, encode(&Request::Negate).unwrap())?;
         assert_eq!(negated, b"\x05-0.00\x05-0.00");
         let tell = |cluster: &mut TestCluster| {
@@ -155,5 +96,39 @@ fn every_member_sends_the_bytes_of_one_that_has_never_loaded_a_snapshot() -> Res
             cluster.snapshot()?;
         }
         Ok(())
+    })
+}
+
+/// Keeps, publishes and returns a NaN whose sign differs between members, as it does between processors.
+#[derive(Clone, Default, Data)]
+struct Mean(f64);
+
+impl Service for Mean {
+    type Request = ();
+    type Response = f32;
+    type Query = ();
+    type Answer = ();
+    type Event = f64;
+
+    fn apply(&mut self, context: &mut Context<'_, '_, Self>, (): ()) -> Result<f32, Rejection> {
+        let is_other_processor = context.member_id() == Some(1);
+        self.0 = if is_other_processor {
+            -f64::NAN
+        } else {
+            f64::NAN
+        };
+        context.publish(&self.0)?;
+        Ok(self.0 as f32)
+    }
+}
+
+#[test]
+fn members_whose_nans_differ_agree_in_their_state_and_in_their_output() -> Result<(), Failure> {
+    service_test(Typed::<Mean>::default).run(|cluster| {
+        let client = TestClient::<Mean>::connect(cluster)?;
+        assert!(client.request(cluster, &())?.is_nan());
+        cluster.snapshot()?;
+        client.request(cluster, &())?;
+        restart_all(cluster)
     })
 }

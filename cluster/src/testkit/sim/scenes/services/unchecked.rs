@@ -42,7 +42,6 @@ impl<const IS_CHECKED: bool> TypedService for Hashed<IS_CHECKED> {
         let hash = IS_CHECKED.then(|| StateHash {
             value: self.0.count.get().cast_unsigned(),
             length: 8,
-            is_as_released: true,
         });
         Some(hash.ok_or_else(|| Verdict::not_checked("the test says so")))
     }

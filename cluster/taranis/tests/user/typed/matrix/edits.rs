@@ -10,11 +10,10 @@ use std::{
 };
 
 use fastrand::Rng;
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use taranis::{
     cluster::{ClusteredService as _, Rejection},
     testing::{Failure, FailureKind, TestCluster},
-    typed::{Context, Service, TestClient, Typed, decode, encode, service_test},
+    typed::{Context, Data, Service, TestClient, Typed, decode, encode, service_test},
 };
 use taranis_cluster::__private::{Exchange, Verdict};
 
@@ -32,11 +31,11 @@ enum Outcome {
     Differs,
 }
 
-trait Type: Serialize + DeserializeOwned + Clone + Debug + PartialEq + Send + 'static {}
-impl<T: Serialize + DeserializeOwned + Clone + Debug + PartialEq + Send + 'static> Type for T {}
+trait Type: Data + Clone + Debug + PartialEq + Send {}
+impl<T: Data + Clone + Debug + PartialEq + Send> Type for T {}
 
 /// Keeps and publishes its requests.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Data)]
 struct Keeper<T, const DIGEST_VERSION: u16>(Vec<T>);
 
 impl<T, const DIGEST_VERSION: u16> Default for Keeper<T, DIGEST_VERSION> {
@@ -61,7 +60,7 @@ impl<T: Type, const DIGEST_VERSION: u16> Service for Keeper<T, DIGEST_VERSION> {
 }
 
 macro_rules! types {
-    ($($item:item)*) => {$(#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)] $item)*};
+    ($($item:item)*) => {$(#[derive(Clone, Debug, PartialEq, Data)] $item)*};
 }
 
 types! {
@@ -70,8 +69,8 @@ types! {
     struct Wrapper<A> { amount: A }
     struct Swapped { amount: i64, currency: u16 }
     struct Longer { currency: u16, amount: i64, fee: u8 }
-    enum Side { Buy, Sell, #[serde(other)] Unknown }
-    enum Quote { #[serde(alias = "Buy")] Bid, Ask, #[serde(other)] Unknown }
+    enum Side { Buy, Sell, #[data(other)] Unknown }
+    enum Quote { Bid, Ask, #[data(other)] Unknown }
     enum Order<A = u8> { Buy(A), Sell(A) }
     enum Extended<A = u8> { Buy(A), Sell(A), Lend(A) }
     enum Sorted<A = u8> { Sell(A), Buy(A) }
@@ -184,7 +183,7 @@ fn judge(expected: Outcome, result: Result<(), Failure>, refusal: FailureKind) {
 }
 
 /// A service that only has a type of requests.
-#[derive(Serialize, Deserialize)]
+#[derive(Data)]
 struct Taking<T>(PhantomData<fn() -> T>);
 
 impl<T> Clone for Taking<T> {
@@ -199,7 +198,7 @@ impl<T> Default for Taking<T> {
     }
 }
 
-impl<T: Serialize + DeserializeOwned + 'static> Service for Taking<T> {
+impl<T: Data> Service for Taking<T> {
     type Request = T;
     type Response = ();
     type Query = ();
@@ -219,7 +218,7 @@ types! {
 }
 
 /// Returns the verdicts on a build and on a client whose requests were `recorded` otherwise.
-fn verdicts<T: Serialize + DeserializeOwned + 'static>(recorded: &[u8]) -> [Verdict; 2] {
+fn verdicts<T: Data>(recorded: &[u8]) -> [Verdict; 2] {
     let service = Typed::<Taking<T>>::default();
     let typed = service.__typed(1).unwrap();
     let [_, client] = typed.compare_with_client(recorded, Exchange::Requests);
@@ -235,12 +234,7 @@ fn cross<T: Row>(expected: Expected) {
         .into_iter()
         .chain([wider_client])
     {
-        let is_unchecked =
-            matches!(&verdict, Verdict::NotChecked { reason } if reason.contains("`Request."));
-        assert!(
-            verdict == Verdict::Equal || is_unchecked && !is_sound,
-            "{verdict}"
-        );
+        assert_eq!(verdict, Verdict::Equal);
     }
     let [moved_build, moved_client] = verdicts::<Reordered<T>>(recorded);
     let moved = "Request.orders[]::Buy";

@@ -1,8 +1,8 @@
 //! Crosses the types that services use with all that happens to a value.
 //!
 //! Each type is a state, a request, a response and an event of a simulated cluster. It passes snapshots and loads,
-//! and a member restarts beside two that do not. Either the values keep their meaning without a warning, or the log
-//! or the test kit names the path of what is wrong. The manual's tables of types state these results.
+//! and a member restarts beside two that do not. Either the values keep their meaning without a warning, or a
+//! conversion is wrong and the kit finds that. The manual's table of types states these results.
 //!
 //! | File | Contents |
 //! |---|---|
@@ -16,11 +16,10 @@ mod types;
 mod values;
 
 use fastrand::Rng;
-use serde::{Deserialize, Serialize};
 use taranis::{
     cluster::{Query, QueryError, Rejection},
     testing::{Failure, TestCluster},
-    typed::{Context, Service, TestClient, Typed, service_test},
+    typed::{Context, Data, Service, TestClient, Typed, service_test},
 };
 use tracing::Level;
 
@@ -33,9 +32,7 @@ use super::restart_all;
 enum Expected {
     /// Its values keep their meaning, and nothing warns of them.
     Sound,
-    /// A warning at the start names this path.
-    Warned(&'static str),
-    /// The type does not show the fault, but its snapshot fails at this path.
+    /// The type does not show the fault, but the kit fails with this text, which for a snapshot is the path.
     Refused(&'static str),
 }
 
@@ -51,23 +48,11 @@ macro_rules! table {
             container_and_variant_attributes: ContainerAttributes => Sound,
             field_attributes: FieldAttributes => Sound,
             negative_zero: NegativeZeros => Sound,
-            decimal_without_serde_str: PlainDecimal => Warned("`State.values[].it`"),
-            fx_hash_map: FixedMap => Warned("`Event.it`"),
-            fx_hash_set: FixedSet => Warned("`Event.it`"),
-            slab: Slots => Warned("`State.values[].it`"),
-            transparent_imbl_map: HiddenMap => Warned("`Event.it`"),
-            flatten: Flattened => Warned("`State.values[]"),
-            skip_serializing_if: Sparse => Refused("`State.values[].it`"),
-            skip_serializing_if_on_a_number: SparseNumber => Refused("`State.values[].it`"),
-            skip_serializing_if_in_a_tuple: SparseTuple => Refused("`State.values[].it"),
-            skip_serializing: Unwritten => Warned("`Event`"),
-            skip_deserializing: Unread => Warned("`Event`"),
-            untagged: WithUntagged => Warned("`State.values[].it`"),
-            tag: WithTag => Warned("`State.values[].it`"),
-            tag_and_content: WithContent => Warned("`State.values[].it"),
-            skipped_variant: WithSkippedVariant => Warned("`Event`"),
+            fixed_hashers: FixedHashers => Sound,
+            hash_maps_in_wrappers: Wrapped => Sound,
             lossy_conversion: Lossy => Refused("`State.values[].it`"),
             zero_parsed_from_a_string: ParsedZero => Refused("`State.values[].it`"),
+            hash_map_stored_as_a_list: Listed => Refused("its digest differs"),
         }
     };
 }
@@ -86,12 +71,12 @@ table!(tests);
 // It follows the macro that it uses.
 mod edits;
 
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Data)]
 struct Store<T> {
     values: Vec<T>,
 }
 
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Data)]
 enum Request<T> {
     Put(T),
     /// Makes values from a seed, which have therefore never been encoded.
@@ -188,12 +173,9 @@ fn check<T: Row>(expected: Expected) {
 }
 
 fn judge(expected: Expected, result: Result<(), String>, log: &[(Level, String)]) {
-    let names = |level, path| log.iter().any(|it| it.0 == level && it.1.contains(path));
     let is_quiet = log.iter().all(|it| it.0 > Level::WARN);
     let holds = match expected {
         Sound => result.is_ok() && is_quiet,
-        // The warning is no false alarm.
-        Warned(path) => names(Level::WARN, path) && result.is_err(),
         Refused(path) => result.as_ref().is_err_and(|it| it.contains(path)),
     };
     let mut lines: Vec<_> = log

@@ -12,7 +12,7 @@ use chrono::{DateTime, FixedOffset, NaiveDate, TimeDelta, Utc};
 use fastrand::Rng;
 use ordered_float::{NotNan, OrderedFloat};
 use rust_decimal::Decimal;
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use taranis::typed::Data;
 
 use super::values::{Value, leaves, one_of, record};
 
@@ -36,60 +36,33 @@ record! {
         bytes: bytes::Bytes, mutable: bytes::BytesMut, buffer: serde_bytes::ByteBuf,
     }
     Scalars {
-        #[serde(with = "rust_decimal::serde::str")] price: Decimal,
-        #[serde(with = "rust_decimal::serde::str_option")] limit: Option<Decimal>,
+        price: Decimal,
+        limit: Option<Decimal>,
         id: uuid::Uuid, ordered: OrderedFloat<f64>, number: NotNan<f64>,
         utc: DateTime<Utc>, local: DateTime<FixedOffset>, day: NaiveDate, delta: TimeDelta,
         instant: time::OffsetDateTime, date: time::Date, span: time::Duration,
     }
 
-    #[serde(rename = "Other", rename_all = "camelCase", deny_unknown_fields, expecting = "anything")]
-    #[serde(crate = "serde", bound = "")]
-    ContainerAttributes {
-        with_default: Defaulted, transparent: Transparent, converted: Converted, checked: Checked,
-        #[serde(with = "Remote")] remote: Foreign,
-        variant: Variant,
-    }
-    #[derive(Default)]
-    #[serde(default)]
-    Defaulted { count: u32 }
-    #[serde(transparent)]
+    ContainerAttributes { transparent: Transparent, converted: Converted, checked: Checked, variant: Variant }
+    #[data(transparent)]
     Transparent { inner: HashMap<u32, f64> }
-    FieldAttributes {
-        #[serde(rename = "other", alias = "former")] renamed: u32,
-        #[serde(default)] defaulted: u32,
-        #[serde(default = "String::new", bound = "")] made: String,
-        #[serde(serialize_with = "write_inverted", deserialize_with = "read_inverted")] inverted: u32;
-        #[serde(skip)] _cache: u32,
-    }
+    FieldAttributes { #[data(via = Inverted)] inverted: u32, #[data(via = Size)] foreign: Foreign; #[data(skip)] _cache: u32 }
 
     NegativeZeros {
-        it: Fee, optional: OptionalFee, keys: BTreeMap<Fee, Fee>, set: HashSet<Fee>, map: imbl::HashMap<u32, Fee>,
+        it: Fee, optional: Option<Fee>, keys: BTreeMap<Fee, Fee>, set: HashSet<Fee>, map: imbl::HashMap<u32, Fee>,
     }
-    PlainDecimal { it: Decimal }
-    FixedMap { it: rustc_hash::FxHashMap<u32, f64> }
-    FixedSet { it: rustc_hash::FxHashSet<u32> }
-    Slots { it: slab::Slab<u32> }
-    HiddenMap { it: Hiding }
-    #[serde(transparent)]
+    FixedHashers { map: rustc_hash::FxHashMap<u32, f64>, set: rustc_hash::FxHashSet<u32> }
+    Wrapped { hidden: Hiding, #[data(via = Hiding)] adapted: HashMap<u32, f64> }
+    #[data(transparent)]
     Hiding { inner: imbl::HashMap<u32, f64> }
-    Flattened { #[serde(flatten)] it: Defaulted }
-    Sparse { #[serde(skip_serializing_if = "Option::is_none")] it: Option<u32>, last: u32 }
-    SparseNumber { #[serde(skip_serializing_if = "is_zero", default)] it: u32, last: u32 }
-    SparseTuple { it: Unnamed }
-    Unwritten { #[serde(skip_serializing)] it: u32, last: u32 }
-    Unread { #[serde(skip_deserializing)] it: u32, last: u32 }
-    WithUntagged { it: Untagged }
-    WithTag { it: Tagged }
-    WithContent { it: Adjacent }
-    WithSkippedVariant { it: SkippedFirst }
     Lossy { it: Rounded }
     ParsedZero { it: Parsed }
+    Listed { #[data(via = Pairs)] it: HashMap<u32, f64> }
 }
 
 /// It is often a negative zero.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Fee(#[serde(with = "rust_decimal::serde::str")] Decimal);
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Data)]
+pub struct Fee(Decimal);
 
 impl Fee {
     pub fn of(cents: u32) -> Self {
@@ -107,24 +80,10 @@ impl Value for Fee {
     }
 }
 
-#[derive(Clone, Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct OptionalFee(#[serde(with = "rust_decimal::serde::str_option")] Option<Decimal>);
-
-impl Value for OptionalFee {
-    fn random(rng: &mut Rng) -> Self {
-        Self(Option::<Fee>::random(rng).map(|it| it.0))
-    }
-
-    fn meaning(&self) -> String {
-        self.0.meaning()
-    }
-}
-
 /// A negative zero whose own code reads it from a string, and so loses the sign.
-#[derive(Clone, Serialize, Deserialize)]
-#[serde(try_from = "String")]
-pub struct Parsed(#[serde(with = "rust_decimal::serde::str")] Decimal);
+#[derive(Clone, Debug, Data)]
+#[data(via = String)]
+pub struct Parsed(Decimal);
 
 impl TryFrom<String> for Parsed {
     type Error = rust_decimal::Error;
@@ -134,151 +93,91 @@ impl TryFrom<String> for Parsed {
     }
 }
 
-impl Value for Parsed {
-    fn random(rng: &mut Rng) -> Self {
-        Self(-Decimal::new(0, rng.u32(..=28)))
-    }
-
-    fn meaning(&self) -> String {
-        self.0.meaning()
-    }
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(from = "String", into = "String")]
+#[derive(Clone, Debug, Data)]
+#[data(via = String)]
 pub struct Converted(Vec<char>);
 
-impl From<String> for Converted {
-    fn from(text: String) -> Self {
-        Self(text.chars().collect())
-    }
-}
+/// Its length is left out, and rebuilt.
+#[derive(Clone, Debug, Data)]
+#[data(rebuild = Self::check)]
+pub struct Checked(String, #[data(skip = || usize::MAX)] usize);
 
-impl From<Converted> for String {
-    fn from(it: Converted) -> Self {
-        it.0.into_iter().collect()
-    }
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(try_from = "u8")]
-pub struct Checked(u8);
-
-impl TryFrom<u8> for Checked {
-    type Error = &'static str;
-
-    fn try_from(percent: u8) -> Result<Self, Self::Error> {
-        (percent <= 100).then_some(Self(percent)).ok_or("too high")
+impl Checked {
+    fn check(&mut self) -> Result<(), &'static str> {
+        self.1 = self.0.len();
+        (self.1 < 100).then_some(()).ok_or("too long")
     }
 }
 
 /// A load rounds it, and a second one changes nothing more.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(from = "u32")]
+#[derive(Clone, Debug, Data)]
+#[data(via = u32)]
 pub struct Rounded(u32);
-
-impl From<u32> for Rounded {
-    fn from(amount: u32) -> Self {
-        Self(if amount > 1_000 {
-            amount / 10 * 10
-        } else {
-            amount
-        })
-    }
-}
 
 #[derive(Clone, Debug)]
 pub struct Foreign {
     size: u32,
 }
 
-#[derive(Serialize, Deserialize)]
-#[serde(remote = "Foreign")]
-struct Remote {
-    #[serde(getter = "size_of")]
-    size: u32,
-}
+#[derive(Data)]
+struct Size(u32);
 
-const fn size_of(it: &Foreign) -> u32 {
-    it.size
-}
+#[derive(Data)]
+struct Inverted(u32);
 
-impl From<Remote> for Foreign {
-    fn from(Remote { size }: Remote) -> Self {
-        Self { size }
-    }
-}
+/// It has the order of a hash map, which differs after a load.
+#[derive(Data)]
+struct Pairs(Vec<(u32, f64)>);
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case", rename_all_fields = "UPPERCASE")]
+#[derive(Clone, Debug, Data)]
 pub enum Variant {
-    #[serde(rename = "none", alias = "nothing")]
     Unit,
-    #[serde(serialize_with = "write_inverted", deserialize_with = "read_inverted")]
-    Newtype(u32),
+    Newtype(#[data(via = Inverted)] u32),
     Tuple(u8, bool),
     Struct {
         size: u32,
     },
-    #[serde(other)]
+    #[data(other)]
     Unknown,
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(untagged)]
-pub enum Untagged {
-    Number(u32),
+macro_rules! conversions {
+    ($($from:ty => $into:ty: |$it:ident| $value:expr;)*) => {$(
+        impl From<$from> for $into {
+            fn from($it: $from) -> Self {
+                $value
+            }
+        }
+    )*};
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(tag = "type")]
-pub enum Tagged {
-    Struct { size: u32 },
+conversions! {
+    Parsed => String: |it| it.0.to_string();
+    String => Converted: |it| Self(it.chars().collect());
+    Converted => String: |it| it.0.into_iter().collect();
+    u32 => Rounded: |it| Self(it - it % 10);
+    Rounded => u32: |it| it.0;
+    Foreign => Size: |it| Self(it.size);
+    Size => Foreign: |it| Self { size: it.0 };
+    u32 => Inverted: |it| Self(!it);
+    Inverted => u32: |it| !it.0;
+    HashMap<u32, f64> => Hiding: |it| Self { inner: it.into_iter().collect() };
+    Hiding => HashMap<u32, f64>: |it| it.inner.into_iter().collect();
+    HashMap<u32, f64> => Pairs: |it| Self(it.into_iter().collect());
+    Pairs => HashMap<u32, f64>: |it| it.0.into_iter().collect();
 }
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(tag = "type", content = "content")]
-pub enum Adjacent {
-    Number(u32),
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub enum SkippedFirst {
-    #[serde(skip)]
-    #[expect(dead_code, reason = "it only takes an index")]
-    Internal,
-    Buy,
-    Sell,
-}
-
-/// Without its first field, its bytes are those of another value.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Unnamed(#[serde(skip_serializing_if = "is_zero")] u32, u32, Vec<u32>);
 
 leaves! {
-    Unnamed: |rng| Self(0, u32::random(rng), vec![1, 7]);
+    Parsed: |rng| Self(-Decimal::new(0, rng.u32(..=28)));
     Converted: |rng| String::random(rng).into();
-    Checked: |rng| Self(rng.u8(..=100));
+    Checked: |rng| {
+        let length = rng.usize(..5);
+        Self("x".repeat(length), length)
+    };
     Rounded: |rng| Self(rng.u32(..));
     Foreign: |rng| Self { size: u32::random(rng) };
     Variant: |rng| {
         let size = u32::random(rng);
         one_of(rng, [Self::Unit, Self::Newtype(size), Self::Tuple(1, true), Self::Struct { size }, Self::Unknown])
     };
-    Untagged: |rng| Self::Number(u32::random(rng));
-    Tagged: |rng| Self::Struct { size: u32::random(rng) };
-    Adjacent: |rng| Self::Number(u32::random(rng));
-    SkippedFirst: |rng| one_of(rng, [Self::Buy, Self::Sell]);
-}
-
-fn write_inverted<S: Serializer>(value: &u32, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.serialize_u32(!value)
-}
-
-fn read_inverted<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u32, D::Error> {
-    u32::deserialize(deserializer).map(|it| !it)
-}
-
-const fn is_zero(value: &u32) -> bool {
-    *value == 0
 }

@@ -1,4 +1,4 @@
-//! Random values of each type, and what they mean. The meaning does not depend on serde.
+//! Random values of each type, and what they mean. The meaning does not depend on their encoding.
 
 use std::{
     collections::{BTreeMap, BTreeSet, BinaryHeap, HashMap, HashSet, LinkedList, VecDeque},
@@ -13,9 +13,8 @@ use fastrand::Rng;
 use indexmap::{IndexMap, IndexSet};
 use ordered_float::{NotNan, OrderedFloat};
 use rustc_hash::{FxHashMap, FxHashSet};
-use serde::{Serialize, de::DeserializeOwned};
-use slab::Slab;
 use smallvec::SmallVec;
+use taranis::typed::Data;
 
 use super::types::Fee;
 
@@ -30,9 +29,9 @@ pub trait Value: Sized + Clone + Send + 'static {
 }
 
 /// A type that can be a row of the table.
-pub trait Row: Value + Serialize + DeserializeOwned {}
+pub trait Row: Value + Data {}
 
-impl<T: Value + Serialize + DeserializeOwned> Row for T {}
+impl<T: Value + Data> Row for T {}
 
 /// Declares a struct whose fields are all random. Those after `;` have no meaning, and are their defaults.
 macro_rules! record {
@@ -40,7 +39,7 @@ macro_rules! record {
         $($(#[$inner:meta])* $field:ident: $type:ty),*
         $(; $(#[$other:meta])* $cache:ident: $cached:ty)? $(,)?
     })*) => {$(
-        #[derive(Clone, serde::Serialize, serde::Deserialize)]
+        #[derive(Clone, Data)]
         $(#[$outer])*
         pub struct $name {
             $($(#[$inner])* pub $field: $type,)*
@@ -122,7 +121,7 @@ leaves! {
     uuid::Uuid: |rng| Self::from_u128(i128::random(rng).cast_unsigned());
     DateTime<Utc>: |rng| Self::from_timestamp_nanos(i64::random(rng));
     DateTime<FixedOffset>: |rng| {
-        let offset = FixedOffset::east_opt(rng.i32(-720..=720) * 60).unwrap();
+        let offset = FixedOffset::east_opt(rng.i32(-720..=720) * one_of(rng, [0, 1, 60])).unwrap();
         DateTime::<Utc>::random(rng).with_timezone(&offset)
     };
     NaiveDate: |rng| DateTime::<Utc>::random(rng).date_naive();
@@ -135,7 +134,7 @@ leaves! {
     time::Duration: |rng| Self::nanoseconds(i64::random(rng));
 }
 
-/// Implements [`Value`] for floats, which mean their bits.
+/// Implements [`Value`] for floats, which mean their bits unless they are NaN.
 macro_rules! floats {
     ($($type:ty: $make:expr;)*) => {$(
         impl Value for $type {
@@ -144,7 +143,7 @@ macro_rules! floats {
             }
 
             fn meaning(&self) -> String {
-                format!("{:#x}", self.to_bits())
+                format!("{:x?}", (!self.is_nan()).then(|| self.to_bits()))
             }
         }
     )*};
@@ -158,13 +157,12 @@ floats! {
 }
 
 impl Value for rust_decimal::Decimal {
-    /// A zero is positive.
     fn random(rng: &mut Rng) -> Self {
-        Self::new(i64::random(rng), rng.u32(..=28))
+        -Self::new(i64::random(rng), rng.u32(..=28))
     }
 
     fn meaning(&self) -> String {
-        if self.is_zero() { self.abs() } else { *self }.to_string()
+        self.to_string()
     }
 }
 
@@ -245,16 +243,6 @@ macro_rules! collections {
     )*};
 }
 
-impl Value for usize {
-    fn random(rng: &mut Rng) -> Self {
-        rng.usize(..)
-    }
-
-    fn meaning(&self) -> String {
-        self.to_string()
-    }
-}
-
 collections! {
     Vec<f64>, ordered, |it, _, rng| it.push(float(rng)), it.pop();
     VecDeque<i64>, ordered, |it, _, rng| it.push_back(i64::random(rng)), it.pop_front();
@@ -279,5 +267,4 @@ collections! {
     BTreeMap<Fee, Fee>, ordered, |it, key, rng| it.insert(Fee::of(key), Fee::random(rng)), it.remove(&Fee::of(key));
     HashSet<Fee>, sorted, |it, key, _| it.insert(Fee::of(key)), it.remove(&Fee::of(key));
     imbl::HashMap<u32, Fee>, sorted, |it, key, rng| it.insert(key, Fee::random(rng)), it.remove(&key);
-    Slab<u32>, ordered, |it, key, _| it.insert(key), it.try_remove(key as usize / 7_919);
 }

@@ -1,0 +1,242 @@
+//! The types of other crates, except for their collections. Each has the bytes that its crate gives postcard
+//! through serde, whatever features that crate has.
+
+/// Implements `Data` for a buffer that dereferences to its bytes.
+#[cfg(any(feature = "bytes", feature = "serde_bytes"))]
+macro_rules! buffer {
+    ($type:ty, $from:expr) => {
+        const _: () = {
+            use super::{
+                Data, Depth, Invalid, Reader, Writer,
+                standard::{data, write_bytes},
+            };
+            use crate::typed::shape::ShapeBuilder;
+
+            data! {
+                impl[] $type,
+                |it, to| write_bytes(it, to),
+                |from, _| from.slice().map($from),
+                |shapes| Vec::<u8>::shape(shapes)
+            }
+        };
+    };
+}
+
+#[cfg(feature = "bytes")]
+buffer!(bytes::Bytes, Self::copy_from_slice);
+#[cfg(feature = "bytes")]
+buffer!(bytes::BytesMut, Self::from);
+#[cfg(feature = "serde_bytes")]
+buffer!(serde_bytes::ByteBuf, Self::from);
+
+#[cfg(feature = "uuid")]
+mod of_uuid {
+    use crate::typed::{
+        data::{
+            Data, Depth, Invalid, Reader, Writer,
+            standard::{data, write_bytes},
+        },
+        shape::ShapeBuilder,
+    };
+
+    data! {
+        impl[] uuid::Uuid,
+        |it, to| write_bytes(it.as_bytes(), to),
+        |from, _| Self::from_slice(from.slice()?).map_err(|_| Invalid::Value),
+        |shapes| shapes.uuid()
+    }
+}
+
+#[cfg(feature = "ordered-float")]
+mod of_ordered_float {
+    use ordered_float::{FloatCore, NotNan, OrderedFloat};
+
+    use crate::typed::{
+        data::{
+            Data, Depth, Invalid, Reader, Writer,
+            standard::{data, stored_as},
+        },
+        shape::ShapeBuilder,
+    };
+
+    stored_as!(impl[T: Data + FloatCore] OrderedFloat<T>, T, |it| it.0, |float| Some(Self(float)));
+    stored_as!(impl[T: Data + FloatCore] NotNan<T>, T, |it| it.into_inner(), |float| Self::new(float).ok());
+}
+
+#[cfg(feature = "rust_decimal")]
+mod of_rust_decimal {
+    use rust_decimal::Decimal;
+
+    use crate::typed::{
+        data::{Data, Depth, Invalid, Reader, Writer, standard::data},
+        shape::ShapeBuilder,
+    };
+
+    data! {
+        impl[] Decimal,
+        |it, to| {
+            let bits = u128::from_le_bytes(it.serialize());
+            to.text([bits as u64, (bits >> 64) as u64], it);
+        },
+        |from, _| {
+            let text = from.text()?;
+            let parsed = text.parse().or_else(|_| Self::from_scientific(text));
+            let mut decimal = parsed.map_err(|_| Invalid::Value)?;
+            // `rust_decimal` writes the sign of a zero, and does not read it.
+            if decimal.is_zero() && !from.is_former {
+                decimal.set_sign_negative(text.starts_with('-'));
+            }
+            Ok(decimal)
+        },
+        |shapes| String::shape(shapes)
+    }
+}
+
+#[cfg(feature = "chrono")]
+mod of_chrono {
+    use chrono::{
+        DateTime, Datelike as _, FixedOffset, NaiveDate, NaiveDateTime, NaiveTime, SecondsFormat,
+        TimeDelta, Timelike as _, Utc,
+    };
+
+    use crate::typed::{
+        data::{
+            Data, Depth, Form, Invalid, Reader, Writer,
+            standard::{data, stored_as},
+        },
+        shape::ShapeBuilder,
+    };
+
+    /// The length of an offset with seconds, such as `+05:30:15`.
+    const OFFSET_LENGTH: usize = 9;
+
+    fn day(date: NaiveDate) -> u64 {
+        date.num_days_from_ce().cast_unsigned().into()
+    }
+
+    fn nanosecond(time: NaiveTime) -> u64 {
+        u64::from(time.num_seconds_from_midnight()) << 32 | u64::from(time.nanosecond())
+    }
+
+    fn words(instant: NaiveDateTime, offset: i32) -> [u64; 2] {
+        let offset = u64::from(offset.cast_unsigned()) << 32;
+        [offset | day(instant.date()), nanosecond(instant.time())]
+    }
+
+    /// Implements `Data` for types that parse what their `Debug` writes.
+    macro_rules! texts {
+        ($($type:ty, |$it:ident| $words:expr;)*) => {$(
+            data! {
+                impl[] $type,
+                |$it, to| to.text($words, format_args!("{:?}", $it)),
+                |from, _| from.text()?.parse().map_err(|_| Invalid::Value),
+                |shapes| String::shape(shapes)
+            }
+        )*};
+    }
+
+    texts! {
+        NaiveDate, |it| [day(*it), 0];
+        NaiveTime, |it| [0, nanosecond(*it)];
+        NaiveDateTime, |it| words(*it, 0);
+        DateTime<Utc>, |it| words(it.naive_utc(), 0);
+    }
+
+    data! {
+        impl[] DateTime<FixedOffset>,
+        |it, to| {
+            let offset = it.offset().local_minus_utc();
+            let words = words(it.naive_utc(), offset);
+            match to.form() {
+                _ if offset == 0 => to.text(words, format_args!("{:?}", it.to_utc())),
+                // This rounds the offset to minutes, and so changes the instant.
+                Form::Former => to.text(words, it.to_rfc3339_opts(SecondsFormat::AutoSi, true)),
+                _ => to.text(words, format_args!("{it:?}")),
+            }
+        },
+        |from, _| {
+            let text = from.text()?;
+            let with_seconds = || parse_with_seconds(text).filter(|_| !from.is_former);
+            text.parse().ok().or_else(with_seconds).ok_or(Invalid::Value)
+        },
+        |shapes| String::shape(shapes)
+    }
+
+    /// Parses an instant whose offset has seconds, which `chrono` writes and does not read.
+    fn parse_with_seconds(text: &str) -> Option<DateTime<FixedOffset>> {
+        let (local, offset) = text.split_at_checked(text.len().checked_sub(OFFSET_LENGTH)?)?;
+        let sign = [("+", 1), ("-", -1)]
+            .into_iter()
+            .find(|it| offset.starts_with(it.0))?;
+        let seconds = offset[1..]
+            .parse::<NaiveTime>()
+            .ok()?
+            .num_seconds_from_midnight();
+        let offset = FixedOffset::east_opt(sign.1 * seconds.cast_signed())?;
+        local
+            .parse::<NaiveDateTime>()
+            .ok()?
+            .and_local_timezone(offset)
+            .single()
+    }
+
+    stored_as! {
+        impl[] TimeDelta, (i64, i32),
+        |it| match it.subsec_nanos() {
+            nanos @ ..0 => (it.num_seconds() - 1, nanos + 1_000_000_000),
+            nanos => (it.num_seconds(), nanos),
+        },
+        |(seconds, nanos)| Self::new(seconds, nanos.cast_unsigned())
+    }
+}
+
+#[cfg(feature = "time")]
+mod of_time {
+    use time::{Date, Duration, OffsetDateTime, PrimitiveDateTime, Time, UtcDateTime, UtcOffset};
+
+    use crate::typed::{
+        data::{
+            Data, Depth, Invalid, Reader, Writer,
+            standard::{data, stored_as},
+        },
+        shape::ShapeBuilder,
+    };
+
+    /// The year, the day of the year, the hour, the minute, the second and the nanosecond.
+    type Parts = (i32, u16, u8, u8, u8, u32);
+
+    fn parts(date: Date, time: Time) -> Parts {
+        let (hour, minute, second, nanos) = time.as_hms_nano();
+        (date.year(), date.ordinal(), hour, minute, second, nanos)
+    }
+
+    fn from_parts((year, day, hour, minute, second, nanos): Parts) -> Option<PrimitiveDateTime> {
+        let date = Date::from_ordinal_date(year, day).ok()?;
+        date.with_hms_nano(hour, minute, second, nanos).ok()
+    }
+
+    stored_as!(impl[] Date, (i32, u16), |it| it.to_ordinal_date(), |it| Self::from_ordinal_date(it.0, it.1).ok());
+    stored_as! {
+        impl[] Time, (u8, u8, u8, u32), |it| it.as_hms_nano(), |it| Self::from_hms_nano(it.0, it.1, it.2, it.3).ok()
+    }
+    stored_as!(impl[] UtcOffset, (i8, i8, i8), |it| it.as_hms(), |it| Self::from_hms(it.0, it.1, it.2).ok());
+    stored_as!(impl[] PrimitiveDateTime, Parts, |it| parts(it.date(), it.time()), |it| from_parts(it));
+    stored_as! {
+        impl[] UtcDateTime, Parts, |it| parts(it.date(), it.time()), |it| from_parts(it).map(PrimitiveDateTime::as_utc)
+    }
+    stored_as! {
+        impl[] OffsetDateTime, (i32, u16, u8, u8, u8, u32, i8, i8, i8),
+        |it| {
+            let (own, offset) = (parts(it.date(), it.time()), it.offset().as_hms());
+            (own.0, own.1, own.2, own.3, own.4, own.5, offset.0, offset.1, offset.2)
+        },
+        |it| from_parts((it.0, it.1, it.2, it.3, it.4, it.5))
+            .zip(UtcOffset::from_hms(it.6, it.7, it.8).ok())
+            .map(|(local, offset)| local.assume_offset(offset))
+    }
+    stored_as! {
+        impl[] Duration, (i64, i32),
+        |it| (it.whole_seconds(), it.subsec_nanoseconds()),
+        |(seconds, nanos)| (nanos.unsigned_abs() < 1_000_000_000).then(|| Self::new(seconds, nanos))
+    }
+}

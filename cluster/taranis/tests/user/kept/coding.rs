@@ -1,0 +1,90 @@
+//! Checks that a log of 0.1.6 replays in that release's coding, and continues in the exact one.
+
+use std::{error::Error, process::ExitCode};
+
+use rust_decimal::Decimal;
+use taranis::{
+    Program,
+    cluster::{Output, QueryOptions},
+    replay::Replay,
+    runtime::testing::{kept, until},
+    typed::{Client, Typed},
+};
+
+use super::{SETTINGS, assert_no_complaint, lines_of, open, quotes::Quotes, write_settings};
+use crate::dev_cluster::{Project, run_child};
+
+/// The directories `node-0` to `node-2`, written by the unchanged libraries of the commit `aca669ba`.
+///
+/// Three static members ran [`Quotes`] with [`SETTINGS`]. A client sent a negative zero before a snapshot, and
+/// another after it. They stored digests after each.
+const RELEASED: &[u8] = include_bytes!("../../../../tests/kept/0.1.6-aca669ba-coding.cluster");
+/// The table in its own order, a negative NaN, and a zero without its sign.
+const FORMER: &[u8] = b"\x03\x03\x02\x01\x00\x00\xC0\xFF\x040.00";
+const EXACT: &[u8] = b"\x03\x01\x02\x03\x00\x00\xC0\x7F\x05-0.00";
+
+fn run(arguments: &[String]) -> Result<ExitCode, Box<dyn Error>> {
+    match arguments {
+        [_, command, endpoints] if command == "quote" => {
+            let price = -Decimal::new(0, 2);
+            println!(
+                "read {}",
+                Client::<Quotes>::connect(endpoints)?.request(&price)?
+            );
+        }
+        [_, command, endpoints] if command == "states" => {
+            let mut client = Client::<Quotes>::connect(endpoints)?;
+            for member in 0..3 {
+                let options = QueryOptions::default().with_member(member);
+                println!("state {}", client.query_with(options, &())?.0.join(" "));
+            }
+        }
+        _ => return Ok(Program::new(Typed::<Quotes>::default).run(arguments)),
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+#[test]
+#[ignore = "run by the test below, in a process of its own"]
+fn child() {
+    run_child(run);
+}
+
+#[test]
+fn the_coding_changes_at_one_position_on_all_members_and_in_every_replay() {
+    let mut project = Project::new("kept::coding");
+    let data = project.disk.join("data");
+    kept::unpack(RELEASED, &data).unwrap();
+    project.endpoints = write_settings(&data);
+    let dev = format!("dev --dir data {SETTINGS}");
+
+    project.start_dev(&dev);
+    assert_eq!(lines_of(&project, "states", "state "), ["0.00 0.00"; 3]);
+    let mut prices = vec!["0.00".to_owned(); 2];
+    until("a request keeps its sign", || {
+        prices.extend(lines_of(&project, "quote", "read "));
+        prices.last().filter(|it| *it == "-0.00").map(drop)
+    });
+    let states = vec![prices.join(" "); 3];
+    assert_eq!(lines_of(&project, "states", "state "), states);
+    assert!(project.stop_dev());
+
+    project.start_dev(&dev);
+    assert_eq!(lines_of(&project, "states", "state "), states);
+    assert!(project.stop_dev());
+    let mut expected = vec![FORMER; prices.len() - 1];
+    expected.push(EXACT);
+    for member in 0..3 {
+        assert_no_complaint(&project.read(&format!("data/node-{member}.log")));
+        let log = open(&data, member);
+        let mut replay = Replay::new(&log, Typed::<Quotes>::default()).unwrap();
+        let mut events = Vec::new();
+        while let Some(step) = replay.step().unwrap() {
+            events.extend(step.outputs.iter().filter_map(|output| match output {
+                Output::Published(event) => Some(event.to_vec()),
+                _ => None,
+            }));
+        }
+        assert_eq!(events, expected, "member {member}");
+    }
+}

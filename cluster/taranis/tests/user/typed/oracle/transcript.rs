@@ -1,0 +1,73 @@
+//! What a release makes of the types and of their values, as a text.
+
+use taranis::{
+    cluster::{ClusteredService as _, Rejection},
+    typed::{Context, Service, Typed, decode, encode},
+};
+use taranis_cluster::__private::hash;
+
+use super::{
+    random::Random,
+    types::{Drawn, Named, Newtype, Tree, Unit},
+};
+
+pub const SEEDS: u64 = 2_000;
+/// The number of seeds in one line.
+const BATCH: u64 = 20;
+
+impl Default for Unit {
+    fn default() -> Self {
+        Self
+    }
+}
+
+impl Service for Unit {
+    type Request = Tree;
+    type Response = Drawn;
+    type Query = Named<Newtype<u8>>;
+    type Answer = ();
+    type Event = Vec<Tree>;
+
+    fn apply(&mut self, _: &mut Context<'_, '_, Self>, _: Tree) -> Result<Drawn, Rejection> {
+        Err("only its types count".into())
+    }
+}
+
+/// Returns a seed's value, and its bytes followed by damaged copies of them.
+pub fn sample(seed: u64) -> (Tree, Vec<Vec<u8>>) {
+    let mut random = Random::new(seed << 32);
+    let value: Tree = random.value();
+    let mut inputs = vec![encode(&value).unwrap(); 16];
+    for input in &mut inputs[1..] {
+        let at = random.below(input.len() as u64) as usize;
+        let byte = [0, 1, 2, 0x7F, 0x80, 0xFF, random.below(256) as u8][random.below(7) as usize];
+        match random.below(8) {
+            0 => input.truncate(at),
+            1 => input.insert(at, byte),
+            2 => _ = input.splice(at..at, [0xFF; 9][random.below(9) as usize..].to_vec()),
+            _ => input[at] = byte,
+        }
+    }
+    (value, inputs)
+}
+
+/// Returns the shapes, and then a line for each batch of seeds: its first seed, a hash of its inputs, how many
+/// values and how many damaged copies decode, and a hash of what they decode to.
+pub fn transcript() -> String {
+    let service = Typed::<Unit>::default();
+    let shapes = service.__typed(1).unwrap().shapes();
+    let line = |bytes: &[u8]| format!("{}\n", bytes.escape_ascii());
+    let mut text: String = shapes.chunks(32).map(line).collect();
+    for first in (0..SEEDS).step_by(BATCH as usize) {
+        let (mut given, mut accepted, mut read) = (0, [0; 2], 0);
+        for seed in first..first + BATCH {
+            for (index, input) in sample(seed).1.into_iter().enumerate() {
+                let again = decode::<Tree>(&input).map(|it| encode(&it).unwrap());
+                accepted[index.min(1)] += usize::from(again.is_ok());
+                (given, read) = (hash(given, &input), hash(read, &again.unwrap_or_default()));
+            }
+        }
+        text += &format!("{first} {given:016x} {accepted:?} {read:016x}\n");
+    }
+    text
+}
