@@ -127,6 +127,14 @@ impl Trail {
         is_same
     }
 
+    /// Returns whether another frame is remembered at this fragment's position.
+    pub(crate) fn contradicts(&self, Fragment { header, payload }: &Fragment<'_>) -> bool {
+        let position = header.frame_position();
+        let index = (self.prints).binary_search_by_key(&position, |it| it.position);
+        let found = self.fingerprint(position, header.term_id, header.flags, payload);
+        index.is_ok_and(|it| self.prints[it] != found)
+    }
+
     /// Returns the position after the newest frame.
     pub(crate) fn end(&self) -> Option<i64> {
         let last = self.prints.back()?;

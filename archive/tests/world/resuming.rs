@@ -193,6 +193,74 @@ fn a_persistent_reader_goes_on_only_if_the_recording_continues_what_it_has_read(
     }
 }
 
+/// A publisher has restarted with a new recording, and has reached a position that the old one has too.
+#[test]
+fn a_persistent_reader_does_not_go_live_on_the_stream_of_another_recording() {
+    const RECORDED: usize = 200;
+    let [old, new] = [1, 2].map(|id| Run { id, lengths: 1 });
+    let with_session = format!("{CHANNEL}|session-id=5");
+    for (channel, sent) in [
+        (CONTROL, 150),
+        (CONTROL, RECORDED),
+        (CHANNEL, 150),
+        (CHANNEL, RECORDED),
+        (&with_session, 150),
+    ] {
+        let mut world = World::with_long_idle(1);
+        let (mut publication, _, subscription_id) = world.record_on(channel);
+        let end = old.send(&mut world, &mut publication, 0..RECORDED);
+        world.until_recorded(0, end);
+        world.ask(|it| it.stop_recording(subscription_id)).unwrap();
+        close(&mut world, publication);
+        let mut publication = world.record_on(channel).0;
+        new.send(&mut world, &mut publication, 0..sent);
+
+        let mut reader = PersistentSubscription::new(&world.aeron, context(LIVE, CONTROL)).unwrap();
+        let mut read = 0;
+        for turn in 0..1_000 {
+            world.run_for(MS);
+            if turn > 600 {
+                publication.offer(&new.message(turn)).unwrap();
+            }
+            // The live stream appears while the replay has far to go.
+            let polled = reader.poll(world.host_view().1, usize::from(turn > 200), |it| {
+                assert!(
+                    it.payload == old.message(read),
+                    "{channel} {sent}: not {read}"
+                );
+                read += 1;
+            });
+            assert!(!reader.is_live(), "{channel} {sent}: live after {read}");
+            if polled.is_err() {
+                break;
+            }
+        }
+        assert_eq!(read, RECORDED, "{channel} {sent}");
+    }
+}
+
+/// The other publisher has begun first, and is not held back by the reader.
+#[test]
+fn a_persistent_reader_finds_its_stream_among_those_of_other_publishers() {
+    let [own, other] = [1, 2].map(|id| Run { id, lengths: 300 });
+    for channel in [CONTROL, CHANNEL] {
+        let mut world = World::with_long_idle(1);
+        let mut first = world.record_on(channel).0;
+        let pending = world.aeron.async_add_exclusive_publication(channel, STREAM);
+        let mut second = world.wait(pending.unwrap());
+        world.signal(RecordingSignal::Start);
+        let context = PersistentContext {
+            recording_id: 1,
+            ..context("aeron:ipc", CONTROL)
+        };
+        let mut reader = Reader::live_with(&mut world, context);
+        for number in 0..1_000 {
+            other.send(&mut world, &mut first, number..number + 1);
+            reader.follow(&mut world, own, &mut second, number..number + 1);
+        }
+    }
+}
+
 /// The extension has other messages at that place, has no frame there, or never gets so far.
 #[test]
 fn a_persistent_reader_fails_if_more_is_lost_than_it_remembers() {

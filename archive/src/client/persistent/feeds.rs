@@ -7,11 +7,11 @@ use taranis_transport::{
 
 use super::PersistentContext;
 use crate::client::{
-    ArchiveError, Incoming, Replay, Response, ResponseRoute, Session,
+    ArchiveError, Incoming, Recording, Replay, Response, ResponseRoute, Session,
     request_tracker::{RequestTracker, sent},
 };
 
-/// A subscription and its first image.
+/// A subscription and one of its images.
 #[derive(Debug)]
 pub(super) struct Feed {
     pending: Pending<Subscription>,
@@ -33,21 +33,70 @@ impl Feed {
         self.subscription.is_some()
     }
 
-    /// Polls the subscription, and returns its first image once there is one. The image is kept
-    /// even after it has closed.
-    pub(super) fn poll(&mut self) -> Result<Option<&mut Image>, ArchiveError> {
-        match &mut self.subscription {
-            None => self.subscription = self.pending.poll()?,
-            Some(subscription) if self.image.is_none() => {
-                let first = subscription
-                    .images()
-                    .first()
-                    .map(|image| image.info().correlation_id());
-                self.image = first.and_then(|id| subscription.take_image(id));
-            }
-            Some(_) => {}
+    /// Polls the subscription, and returns the image that `choose` has once selected. The image is kept even
+    /// after it has closed. All others are discarded, so that they hold no publisher back.
+    pub(super) fn poll(
+        &mut self,
+        choose: impl FnOnce(&[Image]) -> Option<&Image>,
+    ) -> Result<Option<&mut Image>, ArchiveError> {
+        let Some(subscription) = &mut self.subscription else {
+            self.subscription = self.pending.poll()?;
+            return Ok(None);
+        };
+        let images = subscription.images();
+        let wanted = self.image.is_none().then(|| choose(images)).flatten();
+        let wanted = wanted.map(|it| it.info().correlation_id());
+        for image in images
+            .iter_mut()
+            .filter(|it| Some(it.info().correlation_id()) != wanted)
+        {
+            image.bounded_poll_fragments(i64::MAX, usize::MAX, |_| {});
+        }
+        if let Some(id) = wanted {
+            self.image = subscription.take_image(id);
         }
         Ok(self.image.as_mut())
+    }
+}
+
+/// What a recording's last descriptor says about its stream.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Origin {
+    /// These two stay the same if the recording is extended or replicated.
+    initial_term_id: i32,
+    term_length: i32,
+    session_id: i32,
+    /// The stop position, or -1 while the recording is active.
+    pub(super) stop_position: i64,
+}
+
+impl Origin {
+    pub(super) const fn of(recording: &Recording) -> Self {
+        Self {
+            initial_term_id: recording.initial_term_id,
+            term_length: recording.term_buffer_length,
+            session_id: recording.session_id,
+            stop_position: recording.stop_position,
+        }
+    }
+
+    /// Returns the image that may be of this stream, and among several the one with its session id.
+    pub(super) fn choose(self, images: &[Image]) -> Option<&Image> {
+        let fits = |image: &&Image| {
+            let shape = image.info().shape();
+            (shape.initial_term_id(), shape.term_length())
+                == (self.initial_term_id, self.term_length)
+        };
+        let fitting = images.iter().filter(fits);
+        fitting.min_by_key(|it| it.info().session_id() != self.session_id)
+    }
+
+    /// Returns whether a chosen image goes on with the recording at its position. Only the publication that was
+    /// recorded last continues a stopped recording, and only from its end.
+    pub(super) fn is_continued_by(self, image: &Image) -> bool {
+        self.stop_position < 0
+            || image.info().session_id() == self.session_id
+                && image.position() >= self.stop_position
     }
 }
 
@@ -63,6 +112,10 @@ pub(super) struct ReplayFeed {
     position_query: RequestTracker,
     /// The recorded position that the archive last reported.
     recorded: i64,
+    stop_query: RequestTracker,
+    /// The correlation id of the live image for which the stop position has been asked.
+    live_image_id: Option<i64>,
+    stop_position: Option<i64>,
 }
 
 impl ReplayFeed {
@@ -87,6 +140,9 @@ impl ReplayFeed {
             id: None,
             position_query: RequestTracker::default(),
             recorded: 0,
+            stop_query: RequestTracker::default(),
+            live_image_id: None,
+            stop_position: None,
         })
     }
 
@@ -107,6 +163,7 @@ impl ReplayFeed {
 
     pub(super) fn on_incoming(&mut self, incoming: Incoming<'_>) {
         self.position_query.on_incoming(&incoming);
+        self.stop_query.on_incoming(&incoming);
         if let Some(route) = &mut self.route {
             route.on_incoming(&incoming);
         }
@@ -126,7 +183,7 @@ impl ReplayFeed {
         position: i64,
     ) -> Result<(), ArchiveError> {
         if let Some(feed) = &mut self.feed {
-            feed.poll()?;
+            feed.poll(<[_]>::first)?;
         }
         if self.correlation_id.is_none() {
             self.correlation_id = self.ask(session, context, position)?;
@@ -178,6 +235,26 @@ impl ReplayFeed {
                 .poll(session, &replay, None),
             None => sent(session.replay(&replay)),
         }
+    }
+
+    /// Returns the stop position of the recording, once it has been asked for after `live` had appeared. The
+    /// publisher may have restarted since the descriptor was read.
+    pub(super) fn stop_position_beside(
+        &mut self,
+        live: &Image,
+        session: &mut Session,
+        recording_id: i64,
+    ) -> Result<Option<i64>, ArchiveError> {
+        let id = live.info().correlation_id();
+        if self.live_image_id.replace(id) != Some(id) {
+            (self.stop_query, self.stop_position) = Default::default();
+        }
+        if self.stop_position.is_none() {
+            self.stop_position = self
+                .stop_query
+                .ask(|| session.stop_position(recording_id))?;
+        }
+        Ok(self.stop_position)
     }
 
     /// Returns whether the replay is within a quarter of a term of the recorded position, so that

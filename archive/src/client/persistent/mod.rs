@@ -31,7 +31,7 @@ use taranis_transport::{
     uri::ChannelUri,
 };
 
-use self::feeds::{Feed, ReplayFeed};
+use self::feeds::{Feed, Origin, ReplayFeed};
 use super::{ArchiveError, Connect, Session};
 use crate::{gauge::Gauge, trail::Trail};
 
@@ -53,6 +53,9 @@ mod state {
 ///
 /// It reads the live stream while it keeps up, and a replay otherwise. It has its own control
 /// session with the archive, and reconnects if that session is lost. It never blocks.
+///
+/// It goes live only on the stream that the recording belongs to. If the publisher has restarted with another
+/// recording, it delivers all of its own, and then waits or fails.
 ///
 /// It fails if the recording has lost messages that were read, even if it has been extended since.
 /// To detect that, it keeps a checksum of each of its last 1,024 fragments.
@@ -92,6 +95,9 @@ pub struct PersistentSubscription {
     /// The assembler shared by all images, because a message may begin in one and end in the next.
     assembler: ImageAssembler,
     trail: Trail,
+    origin: Option<Origin>,
+    /// Whether a live image with the recording's ids has had another message than the replay.
+    is_contradicted: bool,
     /// The recording's session id in its last descriptor, or `None` if it may have been rewritten
     /// since.
     recorded_session: Option<i32>,
@@ -177,6 +183,8 @@ impl PersistentSubscription {
             live_position: None,
             assembler: ImageAssembler::default(),
             trail,
+            origin: None,
+            is_contradicted: false,
             recorded_session: None,
             live_session: None,
             failed_at: None,

@@ -6,7 +6,7 @@ use taranis_runtime::clock::Now;
 
 use super::{
     PersistentError, PersistentEvent, PersistentSubscription, Phase, StartFrom,
-    feeds::{Feed, ReplayFeed},
+    feeds::{Feed, Origin, ReplayFeed},
 };
 use crate::{
     client::{ArchiveError, Connect, Incoming, Recording, request_tracker::sent},
@@ -101,7 +101,7 @@ impl PersistentSubscription {
             Phase::Describing { .. } => self.describe(now)?,
             Phase::Replaying(_) => self.replay(now)?,
             Phase::AwaitingLive => self.await_live(now)?,
-            Phase::Live => self.stay_live(now),
+            Phase::Live => self.stay_live(now)?,
         }
         Ok(())
     }
@@ -203,6 +203,11 @@ impl PersistentSubscription {
             recording.stop_position,
         );
         self.trail.passes(&recording.original_channel);
+        self.origin = Some(Origin::of(recording));
+        if self.is_contradicted && recording.stop_position >= 0 && self.position >= Some(stop) {
+            let reason = format!("the live stream has other messages than recording {id}");
+            return Err(PersistentError::Other(reason));
+        }
         let session_id = Some(recording.session_id);
         let is_in_doubt = std::mem::replace(&mut self.recorded_session, session_id) != session_id;
         if is_in_doubt || self.trail.awaited().is_some() {
@@ -254,7 +259,7 @@ impl PersistentSubscription {
         {
             self.add_live(now)?;
         }
-        if self.live_at(now)?.is_some() && self.meets_live(position) {
+        if self.live_at(now)?.is_some() && self.meets_live(position)? {
             self.join();
         } else if is_over {
             self.begin_again(now);
@@ -263,21 +268,31 @@ impl PersistentSubscription {
     }
 
     /// Skips the part of the live image that was already replayed. Returns whether the live image
-    /// is then exactly at `position`.
-    fn meets_live(&mut self, position: i64) -> bool {
-        let Some(image) = self
-            .live
-            .as_mut()
-            .and_then(|live| live.image.as_mut())
-            .filter(|image| !image.is_closed())
-        else {
+    /// is then exactly at `position`, and continues the recording there.
+    fn meets_live(&mut self, position: i64) -> Result<bool, ArchiveError> {
+        let live = self.live.as_mut().and_then(|live| live.image.as_mut());
+        let (Some(image), Phase::Replaying(replay), Some(session), Some(origin)) = (
+            live.filter(|image| !image.is_closed()),
+            &mut self.phase,
+            &mut self.session,
+            &mut self.origin,
+        ) else {
             (self.live, self.join_difference) = (None, None);
-            return false;
+            return Ok(false);
         };
         self.join_difference
             .get_or_insert_with(|| image.position() - position);
-        image.bounded_poll_fragments(position, usize::MAX, |_| {});
-        image.position() == position
+        let mut differs = false;
+        image.bounded_poll_fragments(position, usize::MAX, |it| {
+            differs |= self.trail.contradicts(&it)
+        });
+        self.is_contradicted |= differs;
+        let Some(stop) = replay.stop_position_beside(image, session, self.context.recording_id)?
+        else {
+            return Ok(false);
+        };
+        origin.stop_position = stop;
+        Ok(image.position() == position && origin.is_continued_by(image) && !self.is_contradicted)
     }
 
     fn add_live(&mut self, now: Now) -> Result<(), ArchiveError> {
@@ -293,10 +308,12 @@ impl PersistentSubscription {
     /// Returns the position of the live image, once there is one. A timeout is reported to the
     /// listener once, and the wait continues.
     fn live_at(&mut self, now: Now) -> Result<Option<i64>, ArchiveError> {
-        let Some(live) = &mut self.live else {
+        let (Some(live), Some(origin)) = (&mut self.live, self.origin) else {
             return Ok(None);
         };
-        let position = live.poll()?.map(|image| image.position());
+        let position = live
+            .poll(|it| origin.choose(it))?
+            .map(|image| image.position());
         self.live_position = self.live_position.max(position);
         if position.is_none()
             && let Err(late) = self.must_be_in_time("waiting for the live stream", now)
@@ -312,9 +329,20 @@ impl PersistentSubscription {
         let Some(live) = self.live_at(now)? else {
             return Ok(());
         };
-        let position = *self.position.get_or_insert(live);
+        let position = self.position.unwrap_or(live);
+        let image = self.live.as_ref().and_then(|live| live.image.as_ref());
+        let continues =
+            (self.origin.zip(image)).is_some_and(|(origin, it)| origin.is_continued_by(it));
         match live.cmp(&position) {
-            Ordering::Equal => self.join(),
+            Ordering::Equal if continues => {
+                self.position = Some(position);
+                self.join();
+            }
+            // The next descriptor shows whether this publication extends the recording.
+            Ordering::Equal => {
+                self.disconnect(Phase::BackingOff);
+                self.deadline_ns = now.mono_ns + RETRY_DELAY_NS;
+            }
             Ordering::Greater => self.begin_again(now),
             Ordering::Less => {
                 let reason = format!(
@@ -338,9 +366,10 @@ impl PersistentSubscription {
         (self.listener)(PersistentEvent::LiveJoined);
     }
 
-    fn stay_live(&mut self, now: Now) {
+    fn stay_live(&mut self, now: Now) -> Result<(), ArchiveError> {
         self.keep_session();
-        let image = self.live.as_ref().and_then(|live| live.image.as_ref());
+        let polled = self.live.as_mut().map(|live| live.poll(|_| None));
+        let image = polled.transpose()?.flatten().map(|image| &*image);
         if image.is_none_or(|image| image.is_closed()) {
             // The next publication may have the same session id.
             if image.is_some_and(|image| image.info().end_of_stream_position() < i64::MAX) {
@@ -349,6 +378,7 @@ impl PersistentSubscription {
             self.begin_again(now);
             (self.listener)(PersistentEvent::LiveLeft);
         }
+        Ok(())
     }
 
     /// Polls the control session, because an archive closes a session whose pings are not read. A
