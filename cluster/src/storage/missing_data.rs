@@ -98,6 +98,11 @@ impl MissingData {
         Some(note.position)
     }
 
+    /// Returns whether the member has found data missing, and has not recovered since.
+    pub(crate) const fn is_noted(&self) -> bool {
+        self.note.is_some()
+    }
+
     pub(crate) fn kept_log(&self) -> Option<&KeptLog> {
         self.note.as_ref()?.log.as_ref()
     }

@@ -30,7 +30,8 @@ use crate::{
     },
     storage::{
         identity_files::{self, IdentityFiles},
-        member_ids, missing_data,
+        member_ids,
+        missing_data::{self, MissingData},
         node_state::{self, Format},
         recording_log, roster_file,
     },
@@ -137,7 +138,7 @@ impl<'a> StoppedMember<'a> {
     /// holds until the member has next followed or been a leader.
     ///
     /// # Errors
-    /// [`OperatorError::Refused`] if the member has not run in its `cluster.dir`, or has lost its roster,
+    /// [`OperatorError::Refused`] if the member has not found data missing, or has lost its roster,
     /// and otherwise as [`Self::hold`].
     pub fn accept_loss(settings: &'a NodeSettings) -> Result<String, OperatorError> {
         let this = Self::hold(settings)?;
@@ -146,6 +147,13 @@ impl<'a> StoppedMember<'a> {
             return Err(refused(format!(
                 "member {id} has no roster, so it votes in no election. If a member still has data, \
                  run `taranis cluster force` there. Otherwise restore a backup, or found a new cluster"
+            )));
+        }
+        // An acceptance in advance would cover the next mistake.
+        if !MissingData::open(&OsDisk, dir)?.is_noted() {
+            return Err(refused(format!(
+                "member {id} has not found any data missing, so there is no loss to accept. If it \
+                 does not serve after a start, its log says why"
             )));
         }
         this.write(&[Edit::AcceptLoss])?;

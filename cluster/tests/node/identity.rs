@@ -1,7 +1,7 @@
 //! Tests of the cluster identity, an id that each member stores in its cluster and archive
 //! directories to detect mismatched directories and settings (09 §19.4 I).
 
-use std::{fs, path::Path};
+use std::{fs, path::Path, process::Output};
 
 use taranis_runtime::testing::until;
 
@@ -40,10 +40,14 @@ fn await_line(nodes: &Nodes, id: usize, texts: &[&str]) {
 }
 
 /// Runs a subcommand of `taranis cluster` with a stopped member's settings.
-fn run_stopped(nodes: &Nodes, id: usize, subcommand: &str) {
+fn output_of_stopped(nodes: &Nodes, id: usize, subcommand: &str) -> Output {
     let mut command = nodes.command(id);
     command.args(["cluster", subcommand, "--config"]);
-    let output = command.arg(nodes.config(id)).output().unwrap();
+    command.arg(nodes.config(id)).output().unwrap()
+}
+
+fn run_stopped(nodes: &Nodes, id: usize, subcommand: &str) {
+    let output = output_of_stopped(nodes, id, subcommand);
     assert!(output.status.success(), "{output:?}");
 }
 
@@ -114,6 +118,26 @@ fn a_member_exits_when_its_files_are_deleted_and_begins_anew_only_once_that_is_a
     run_stopped(&nodes, 0, "accept-loss");
     nodes.start_node(0);
     nodes.await_first_leader();
+}
+
+/// The acceptance would otherwise cover a later mistake.
+#[test]
+fn a_member_that_lacks_nothing_accepts_no_loss() {
+    let mut nodes = Nodes::start("node-whole", 1, &[]);
+    await_identity(&nodes, &[0]);
+    nodes.terminate(0);
+    let output = output_of_stopped(&nodes, 0, "accept-loss");
+    let text = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        text.contains("has not found any data missing"),
+        "{output:?}"
+    );
+    assert_eq!(output.status.code(), Some(1));
+
+    let archive = nodes.archive_dir(0);
+    fs::rename(&archive, archive.with_extension("aside")).unwrap();
+    nodes.start_node(0);
+    await_line(&nodes, 0, &["`taranis cluster accept-loss`"]);
 }
 
 fn swap(one: &Path, other: &Path) {
