@@ -22,6 +22,8 @@ pub(super) struct Watch {
     furthest: Report,
     /// A reported position that the copy has not reached, and when it was reported.
     goal: Option<(i64, i64)>,
+    /// Whether the copy has reached a reported position since this process began.
+    has_caught_up: bool,
 }
 
 /// Why the backup cannot rely on its source.
@@ -43,7 +45,7 @@ impl Watch {
         if std::mem::replace(&mut self.recorded, position) != position {
             self.on_following(now_ns);
         }
-        self.goal.take_if(|(goal, _)| *goal <= position);
+        self.has_caught_up |= self.goal.take_if(|(goal, _)| *goal <= position).is_some();
     }
 
     /// A cluster can go back, by a restore or a loss of data. A later term and a member's own later
@@ -56,15 +58,18 @@ impl Watch {
         let committed = self.furthest.committed;
         let (goal, since_ns) = self.goal.unwrap_or((committed, now_ns));
         self.goal = Some((goal.min(committed), since_ns)).filter(|it| it.0 > self.recorded);
+        self.has_caught_up |= self.goal.is_none();
     }
 
     pub(super) const fn on_source_heard(&mut self, now_ns: i64) {
         self.source_heard_ns = now_ns;
     }
 
-    /// Returns the committed bytes that the copy lacks, or 0 unless it has lacked some for `timeout_ns`.
+    /// Returns the committed bytes that the copy lacks. Once it has caught up, that is 0 unless it has lacked some
+    /// for `timeout_ns`.
     pub(super) fn lag(&self, timeout_ns: i64, now_ns: i64) -> i64 {
-        let is_late = self.goal.is_some_and(|(_, ns)| now_ns - ns > timeout_ns);
+        let is_late =
+            (self.goal).is_some_and(|(_, ns)| !self.has_caught_up || now_ns - ns > timeout_ns);
         i64::from(is_late) * self.furthest.committed.saturating_sub(self.recorded)
     }
 
@@ -113,8 +118,20 @@ mod tests {
     }
 
     #[test]
+    fn a_copy_that_has_never_caught_up_lags_at_once() {
+        let mut watch = Watch::default();
+        watch.on_recorded(64, 0);
+        watch.on_report(report("a:1", 0, 100), 0);
+        assert_eq!(watch.lag(TIMEOUT, 0), 36);
+        watch.on_recorded(100, 1);
+        watch.on_report(report("a:1", 0, 200), 2);
+        assert_eq!(watch.lag(TIMEOUT, 2), 0);
+    }
+
+    #[test]
     fn a_copy_that_grows_too_slowly_lags_but_keeps_its_source() {
         let mut watch = Watch::default();
+        watch.on_report(report("a:1", 0, 0), 0);
         for now in 1..=20 {
             watch.on_report(report("a:1", 0, 1_000 + now), now);
             watch.on_recorded(now, now);
