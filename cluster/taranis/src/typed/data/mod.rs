@@ -69,8 +69,8 @@ use super::shape::ShapeBuilder;
     note = "if it is your own type, add `#[derive(taranis::typed::Data)]`",
     note = "if it is from bytes, chrono, hashbrown, imbl, indexmap, ordered-float, rust_decimal, serde_bytes, \
             smallvec, time or uuid, turn on the feature of `taranis` with that name",
-    note = "in place of a slab or a slot map, use a map and a counter, because a snapshot would not keep the order \
-            of their free keys",
+    note = "in place of a clock's instant, store `context.time()`; in place of a lock, a cell or a reference, the \
+            value itself; in place of a slab or a slot map, use a map and a counter",
     note = "otherwise store the field as another type with `#[data(via = Type)]`, or leave it out with \
             `#[data(skip)]`"
 )]

@@ -25,7 +25,7 @@ const CASES: [(&str, &str, [&str; 2]); 14] = [
     (
         "#[derive(Data)] enum Event { At(u8, std::time::Instant) }",
         "std::time::Instant",
-        ["Instant` cannot be replicated", "#[data(via = Type)]"],
+        ["Instant` cannot be replicated", "store `context.time()`"],
     ),
     (
         "#[derive(Data)] struct Trade { #[serde(default, skip_serializing_if = \"is_zero\")] fee: u32 }",

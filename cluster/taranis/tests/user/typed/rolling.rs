@@ -47,7 +47,7 @@ impl Site {
 
     fn start(&self, build: &Build, id: usize) -> Child {
         let arguments = format!(
-            "first node {} --set archive.dir={id}/archive --set cluster.dir={id}/cluster --set cluster.member_id={id} \
+            "first node --log-level info {} --set archive.dir={id}/archive --set cluster.dir={id}/cluster --set cluster.member_id={id} \
              --set cluster.members={} --set process.threading_mode=SHARED \
              --set cluster.log_channel=aeron:udp?term-length=4m --set driver.ipc_term_buffer_length=4m",
             self.driver(id),
