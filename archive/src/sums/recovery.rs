@@ -263,7 +263,7 @@ pub(crate) fn complete(
             changes
                 .entry(recording.segment_of(sector.position))
                 .or_default()
-                .push((sector.position, new));
+                .push((sector.position, new, sector.is_short));
         }
     })?;
     let first = changes.values().next().map(|entries| entries[0].0);
@@ -287,8 +287,13 @@ pub(crate) fn complete(
             }
         };
         let mut words = stored.unwrap_or_else(|| sectors(whole).map(unchecked).collect());
-        for &(at, entry) in &entries {
-            let crc = entry.crc ^ u32::from(has_damage && !crash.recent.confirms(at, entry.crc));
+        for &(at, entry, is_short) in &entries {
+            let crc = match crash.recent.saved(at) {
+                _ if !has_damage || crash.recent.confirms(at, entry.crc) => entry.crc,
+                // The file may return, and its bytes then match again.
+                Some(saved) if is_short => saved,
+                _ => entry.crc ^ 1,
+            };
             words[((at - segment.base) / SECTOR) as usize] = Entry {
                 crc,
                 is_adopted: crash.is_adopted,

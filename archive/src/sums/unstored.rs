@@ -69,8 +69,13 @@ impl CrcRing {
 impl RecentCrcs {
     /// Returns whether the sector at `position` was recorded with this CRC.
     pub(super) fn confirms(&self, position: i64, crc: u32) -> bool {
-        let (index, word) = word_of(position, crc);
-        self.0.get(index) == Some(&word)
+        self.saved(position) == Some(crc)
+    }
+
+    /// Returns the CRC with which the sector at `position` was recorded. That of an outdated word matches nothing.
+    pub(super) fn saved(&self, position: i64) -> Option<u32> {
+        let (index, number) = word_of(position, 0);
+        Some((self.0.get(index)? ^ number).cast_unsigned())
     }
 }
 

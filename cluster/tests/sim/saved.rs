@@ -35,6 +35,7 @@ plans! {
     damaged_tail_is_compared,
     departed_leader_hears_its_service,
     disk_fills_as_a_node_starts,
+    emptied_segments_return,
     failed_checksums_are_stored_later,
     failed_starts_forget_the_owner,
     first_recording_on_a_full_disk,
