@@ -213,7 +213,7 @@ fn only_an_authenticated_backup_can_copy_members_that_have_users() {
 }
 
 /// A cluster may be restored from an older backup than the latest one. The running backup must
-/// notice that the cluster no longer continues its copy, and keep that.
+/// notice that the cluster has a new identity, and keep its copy.
 #[test]
 #[ignore = "long"]
 fn a_backup_keeps_its_copy_if_its_cluster_was_restored_from_an_older_backup() {
@@ -249,10 +249,10 @@ fn a_backup_keeps_its_copy_if_its_cluster_was_restored_from_an_older_backup() {
     nodes.await_first_leader();
     take_snapshot(&nodes, &ALL, taken(&nodes, 0));
     backup.start_again();
-    nodes.until("the backup has compared the logs", || {
+    nodes.until("the backup has refused the cluster", || {
         backup
             .log()
-            .contains("does not continue the copy")
+            .contains("but this node holds a backup")
             .then_some(())
     });
     backup.terminate();

@@ -112,12 +112,21 @@ fn a_member_exits_when_its_files_are_deleted_and_begins_anew_only_once_that_is_a
         |it: &str| it.contains(archive.to_str().unwrap()) && it.contains("deleted, moved");
     assert!(log.lines().any(is_named), "{log}");
 
-    nodes.start_node(0);
-    await_line(&nodes, 0, &["`taranis cluster accept-loss`"]);
-    nodes.terminate(0);
-    run_stopped(&nodes, 0, "accept-loss");
-    nodes.start_node(0);
+    start_and_accept_loss(&mut nodes, &[0]);
     nodes.await_first_leader();
+}
+
+/// Starts members that lack data, accepts that loss once they have found it, and starts them again.
+pub(crate) fn start_and_accept_loss(nodes: &mut Nodes, ids: &[usize]) {
+    ids.iter().for_each(|id| nodes.start_node(*id));
+    for id in ids {
+        await_line(nodes, *id, &["`taranis cluster accept-loss`"]);
+    }
+    for id in ids {
+        nodes.terminate(*id);
+        run_stopped(nodes, *id, "accept-loss");
+    }
+    ids.iter().for_each(|id| nodes.start_node(*id));
 }
 
 /// The acceptance would otherwise cover a later mistake.

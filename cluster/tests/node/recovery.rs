@@ -92,7 +92,7 @@ fn members_elect_a_leader_after_an_application_has_purged_their_logs() {
     for id in 0..3 {
         fs::remove_dir_all(nodes.archive_dir(id)).unwrap();
     }
-    (0..3).for_each(|id| nodes.start_node(id));
+    crate::identity::start_and_accept_loss(&mut nodes, &[0, 1, 2]);
     nodes.until("all have settled", || {
         (0..3).all(|id| nodes.has_settled(id)).then_some(())
     });

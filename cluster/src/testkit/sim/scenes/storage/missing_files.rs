@@ -236,14 +236,15 @@ fn assert_survives(suffix: &str, wrong: &[usize], is_emptied: bool) {
     for (at, files) in taken.iter().filter(|_| is_emptied) {
         (files.iter()).for_each(|(path, _)| stage.write_file(*at, path, &[]));
     }
-    for at in ALL {
-        let _ = stage.try_start_member(at);
-    }
+    let started = Vec::from_iter(
+        ALL.into_iter()
+            .filter(|at| stage.try_start_member(*at).is_ok()),
+    );
     stage.pass(SECOND_NS);
     if let Some(leader) = stage.leader() {
         assert_eq!(stage.count_of(leader), ANSWERED);
     }
-    stage.kill_each(ALL);
+    stage.kill_each(started);
     for (at, files) in taken {
         swap(&mut stage, at, selection, files);
     }
