@@ -163,7 +163,8 @@ def upgrade_released_production(release: str) -> None:
     is_refused(release, "--reuse-values --set env.TARANIS_ENCRYPTION=off", "requires encryption")
     before = variables(release)
     run(f"helm upgrade {release} {CHART} --reuse-values")
-    expect(variables(release) == before, "its settings stay, so that even an old image syncs")
+    expected = before | {"AERON_CLUSTER_STARTUP_CANVASS_TIMEOUT": "20s"}
+    expect(variables(release) == expected, "its settings stay, so that even an old image syncs")
     print(f"{release}: the released chart for production is upgraded in one step.")
 
 

@@ -75,6 +75,7 @@ class Site:
     def start_members(self):
         udp = free_endpoints(12, socket.SOCK_DGRAM)
         self.ingress = ",".join(f"{n}={udp[4 * n]}" for n in range(3))
+        self.consensus = ",".join(udp[1::4])
         members = "|".join(
             f"{n},{','.join(udp[4 * n : 4 * n + 3])},127.0.0.1:0,{udp[4 * n + 3]}" for n in range(3)
         )
@@ -94,6 +95,23 @@ class Site:
             }
             flags = [f"--set={key}={value}" for key, value in settings.items()]
             self.members.append(self.start(f"member-{n}", TARANIS, "node", *flags))
+
+    def start_backup(self) -> None:
+        """Members have the metric of a backup only once one has queried them."""
+        endpoint, catchup, archive = free_endpoints(3, socket.SOCK_DGRAM)
+        settings = {
+            "process.threading_mode": "SHARED",
+            "driver.dir": self.shm / "backup",
+            "driver.term_buffer_length": "1m",
+            "driver.ipc_term_buffer_length": "1m",
+            "archive.dir": self.disk / "archive-backup",
+            "archive.control_channel": f"aeron:udp?endpoint={archive}",
+            "cluster.dir": self.disk / "cluster-backup",
+            "backup.endpoint": endpoint,
+            "backup.catchup_endpoint": catchup,
+            "backup.consensus_endpoints": self.consensus,
+        }
+        self.start("backup", TARANIS, "backup", *(f"--set={key}={value}" for key, value in settings.items()))
 
     def start_prometheus(self):
         """Uses the shipped configuration, with this run's targets and shorter intervals."""
@@ -184,6 +202,7 @@ def check_failure(site, follower):
 def main(stack):
     site = Site(stack)
     site.start_members()
+    site.start_backup()
     site.start_prometheus()
     until("all members are ready", lambda: all(get(one, "/readyz") for one in site.targets))
     (leader,) = until("a member leads", lambda: site.query("taranis_cluster_leader == 1"))
