@@ -224,8 +224,11 @@ impl BlockingClient {
         self.backlog.report(&mut handler);
         let mut deadline_ns = None;
         loop {
-            match self.inner.offer(message, Now::read()) {
+            let now = Now::read();
+            match self.inner.offer(message, now) {
                 Ok(position) => {
+                    // The application may not poll soon. If this is refused, a poll sends the offer.
+                    let _ = self.inner.session().map(|it| it.resend_offers(now));
                     self.client.expect_answer();
                     return Ok(position);
                 }

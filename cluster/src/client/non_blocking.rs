@@ -116,7 +116,11 @@ impl ClusterClient {
     ///
     /// The client keeps each offer until it is [committed](Self::committed), and a full window is back
     /// pressure. After a change of leader or session, it sends again exactly those that were not
-    /// applied. [`ClientEvent::ResponsesLost`] names those whose responses will not arrive.
+    /// applied, and the cluster repeats the responses and rejections that it has missed.
+    /// [`ClientEvent::ResponsesLost`] names the offers whose responses are no longer kept.
+    ///
+    /// A client with 32 or more offers in flight that fills its window or polls without a pause packs its
+    /// offers. They are then sent when they fill a frame, or else by the next poll.
     ///
     /// Such a client sends offers and queries, but no requests. It ends for good with
     /// [`ClusterError::Expired`], [`ClusterError::RolledBack`] or [`ClusterError::Superseded`]. The

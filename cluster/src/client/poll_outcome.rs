@@ -14,6 +14,7 @@ use super::{
 use crate::consensus::codecs::{
     EgressMessage, EventCode,
     callers::ResponseTag,
+    pack::Pack,
     resumption::AnswersPending,
     session::SessionMessage,
     transfer::{HandingOver, Invitation},
@@ -29,6 +30,8 @@ pub(crate) struct PollOutcome {
     pub(super) defers_new_leader: bool,
     /// Whether a `NewLeaderEvent` was left unread because of `defers_new_leader`.
     pub(super) has_deferred: bool,
+    /// Whether responses were found to be lost. The application learns that before any later message.
+    pub(super) has_lost: bool,
 }
 
 /// Where a message of the egress comes from.
@@ -76,12 +79,17 @@ impl PollOutcome {
     ) -> Action {
         // The session must apply a change of its state, such as a new leader, before it reads any
         // further message from any leader's image.
-        if self.change.is_some() {
+        if self.change.is_some() || self.has_lost {
             return Action::Abort;
         }
         let image_id = message.header.session_id;
         let decoded = match SessionMessage::decode_usual(message.payload) {
             Some(usual) => Ok(EgressMessage::SessionMessage(usual)),
+            None if Pack::is_pack(message.payload) => {
+                let taken = numbering.map(|it| on_pack(message, known, it, handler));
+                self.malformed = taken.and_then(Result::err).or(self.malformed);
+                return Action::Continue;
+            }
             None => EgressMessage::decode(message.payload),
         };
         match decoded {
@@ -97,35 +105,37 @@ impl PollOutcome {
                 resumption.on_message(token);
             }
             Ok(EgressMessage::Unknown(_)) => {
-                let taken =
-                    numbering.map(|(it, queue)| it.on_message(message.payload, known, queue));
-                self.malformed = taken.and_then(Result::err).or(self.malformed);
+                if let Some((numbering, queue)) = numbering {
+                    let taken = numbering.on_message(message.payload, known, queue);
+                    self.malformed = taken.err().or(self.malformed);
+                    self.has_lost = numbering.has_lost_responses();
+                }
             }
             // An exactly-once session reports its new leader once it knows what was lost.
             Ok(egress @ EgressMessage::NewLeaderEvent(_)) if numbering.is_some() => {
                 dispatch(&egress, (known, image_id), self, &mut |_, _| {});
             }
             Ok(egress) => {
-                let (mine, tag) = (known.cluster_session_id, message.header.reserved_value);
-                let count = Some(ResponseTag::decode(tag).count).filter(|it| *it > 0);
+                let mine = known.cluster_session_id;
+                let tag = ResponseTag::decode(message.header.reserved_value);
+                let count = Some(tag.count).filter(|it| *it > 0);
                 let caller = numbering.as_ref().map(|(it, _)| &it.caller);
                 let is_before_request = caller.zip(count).map(|(it, n)| it.is_before_request(n));
-                match (&egress, numbering) {
-                    (EgressMessage::SessionMessage(it), Some((numbering, queue)))
-                        if it.header.cluster_session_id == mine =>
-                    {
-                        if numbering.is_overtaken(it.header.leadership_term_id) {
-                            return Action::Continue;
-                        }
-                        numbering.on_response(tag, queue);
-                        numbering.on_reply(tag, Ok(it.payload));
+                let reply = match &egress {
+                    EgressMessage::SessionMessage(it) if it.header.cluster_session_id == mine => {
+                        Some((it.header.leadership_term_id, Ok(it.payload)))
                     }
-                    (EgressMessage::SessionEvent(it), Some((numbering, _)))
+                    EgressMessage::SessionEvent(it)
                         if it.cluster_session_id == mine && it.code == EventCode::Error =>
                     {
-                        numbering.on_reply(tag, Err(it.detail));
+                        count.map(|_| (it.leadership_term_id, Err(it.detail)))
                     }
-                    _ => {}
+                    _ => None,
+                };
+                if let Some(((term, reply), (numbering, queue))) = reply.zip(numbering)
+                    && !numbering.on_reply((term, tag), reply, queue)
+                {
+                    return Action::Continue;
                 }
                 dispatch(
                     &egress,
@@ -146,6 +156,33 @@ impl PollOutcome {
         }
         Action::Continue
     }
+}
+
+/// Passes the new responses in a pack to `handler`, if it is for this session.
+#[inline(never)]
+fn on_pack(
+    message: &Fragment<'_>,
+    known: &SessionInfo,
+    (numbering, queue): (&mut Numbering, &mut Unconfirmed),
+    handler: &mut impl FnMut(Origin, Egress<'_>),
+) -> Result<(), Malformed> {
+    let Pack { header, items } = Pack::decode(message.payload)?;
+    if header.cluster_session_id != known.cluster_session_id {
+        return Ok(());
+    }
+    let (term, timestamp) = (header.leadership_term_id, header.timestamp);
+    let mut tag = ResponseTag::decode(message.header.reserved_value);
+    tag.count = header.first;
+    for (step, payload) in items.filter_map(<[u8]>::split_first) {
+        tag.count = tag.count.wrapping_add((*step).into());
+        if numbering.on_reply((term, tag), Ok(payload), queue) {
+            handler(
+                Origin::untagged(term),
+                Egress::Message { timestamp, payload },
+            );
+        }
+    }
+    Ok(())
 }
 
 /// Passes this session's messages to `handler`, and records state changes. Messages for other

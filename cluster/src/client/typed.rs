@@ -100,13 +100,10 @@ pub fn take_replies(client: &mut ClusterClient, mut handler: impl FnMut(u64, Res
         return;
     };
     let Replies(queue) = numbering.replies.get_or_insert_default();
-    while let Some((tag, _)) = queue.front() {
-        match (tag > 0, queue.get(0, 0)) {
-            (true, response) => handler(tag.unsigned_abs(), Ok(response)),
-            (false, detail) => handler(tag.unsigned_abs(), Err(&String::from_utf8_lossy(detail))),
-        }
-        queue.remove(1);
-    }
+    queue.drain(|tag, bytes| match tag > 0 {
+        true => handler(tag.unsigned_abs(), Ok(bytes)),
+        false => handler(tag.unsigned_abs(), Err(&String::from_utf8_lossy(bytes))),
+    });
 }
 
 /// Returns the client of a consumer, and the id of the service that it reads.

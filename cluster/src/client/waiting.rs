@@ -86,7 +86,7 @@ impl ClusterClient {
     /// Returns how long the application may wait for the [descriptor](Self::descriptor) before it polls
     /// the client again. Call it after the poll and the offers, directly before each wait.
     ///
-    /// The timeout is zero while messages are unread. It is a polling interval of 1 ms while the client
+    /// The timeout is zero while messages are unread, or offers wait to be packed. It is a polling interval of 1 ms while the client
     /// connects or is back pressured, and if the media driver cannot signal the descriptor. That holds
     /// for Aeron's drivers, and for egress over IPC.
     ///
@@ -94,6 +94,9 @@ impl ClusterClient {
     /// the `Invoked` node, and call this after the node's `prepare_to_wait`.
     pub fn prepare_to_wait(&mut self, aeron: &Aeron, now: Now) -> Duration {
         let (is_armed, is_invoked) = (self.waiter.arm(aeron, now), self.waiter.is_invoked);
+        if self.session().is_some_and(|it| it.packing.awaits_poll()) {
+            return Duration::ZERO;
+        }
         let Some(egress) = self.session().and_then(|it| it.egress()) else {
             return POLL_INTERVAL;
         };

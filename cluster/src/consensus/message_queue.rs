@@ -38,10 +38,31 @@ impl MessageQueue {
     /// Returns the oldest message's tag, and its bytes in two parts.
     #[inline]
     pub(crate) fn front(&self) -> Option<(i64, [&[u8]; 2])> {
-        let &(length, tag) = self.messages.front()?;
+        Some((self.messages.front()?.1, self.parts(0, 0)?))
+    }
+
+    /// Returns the message with this index in two parts. `offset` is the length of those before it.
+    #[inline]
+    pub(crate) fn parts(&self, index: usize, offset: usize) -> Option<[&[u8]; 2]> {
+        let end = offset + self.messages.get(index)?.0;
         let (first, second) = self.bytes.as_slices();
-        let first = &first[..length.min(first.len())];
-        Some((tag, [first, &second[..length - first.len()]]))
+        let split = first.len();
+        Some([
+            &first[offset.min(split)..end.min(split)],
+            &second[offset.max(split) - split..end.max(split) - split],
+        ])
+    }
+
+    /// Passes each message with its tag to `handler`, and removes all.
+    #[inline]
+    pub(crate) fn drain(&mut self, mut handler: impl FnMut(i64, &[u8])) {
+        let mut rest = &*self.bytes.make_contiguous();
+        for (length, tag) in self.messages.drain(..) {
+            let message;
+            (message, rest) = rest.split_at(length);
+            handler(tag, message);
+        }
+        self.bytes.clear();
     }
 
     /// Returns the message with this index, or no bytes. `offset` is the length of those before it.

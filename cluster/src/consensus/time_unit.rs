@@ -3,7 +3,10 @@
 
 use taranis_runtime::config::Setting;
 
-use super::{codecs::ClusterTimeUnit, versions::Validator};
+use super::{
+    codecs::ClusterTimeUnit,
+    versions::{LogFormat, Validator},
+};
 
 impl ClusterTimeUnit {
     /// Returns the number of nanoseconds in one unit.
@@ -60,8 +63,8 @@ impl Setting for ClusterTimeUnit {
 pub(crate) struct LogCompatibility {
     pub(crate) app_version: i32,
     pub(crate) validator: Validator,
-    /// The service version that is in force.
-    pub(crate) service_version: u16,
+    /// What is in force.
+    pub(crate) format: LogFormat,
     pub(crate) time_unit: ClusterTimeUnit,
 }
 

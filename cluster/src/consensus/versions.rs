@@ -4,9 +4,10 @@
 //! The service version has no field of its own, because Aeron and earlier releases would skip one.
 //! From the second version on, it replaces the minor and patch numbers in the `appVersion` of a
 //! snapshot and of the event that activates it. The major number is changed too, so they refuse both.
+//! A log that may hold packs is marked in the same way, with one more bit that 0.1.6 refuses too.
 //!
 //! ```text
-//!   bit 24: set     bits 23 to 16: the major number XOR 128     bits 15 to 0: the service version
+//!   bit 25: packs     bit 24: set     bits 23 to 16: the major number XOR 128     bits 15 to 0: the service version
 //! ```
 
 use std::{borrow::Cow, fmt, ops::RangeInclusive, ptr};
@@ -19,6 +20,7 @@ use super::codecs::{CLUSTER, log::NewLeadershipTermEvent};
 pub(crate) const FIRST_VERSION: u16 = 1;
 
 const HAS_VERSION: i32 = 1 << 24;
+const HAS_PACKS: i32 = 1 << 25;
 const MAJOR: i32 = 0xFF_00_00;
 const MAJOR_CHANGE: i32 = 0x80_00_00;
 const VERSION: i32 = 0xFF_FF;
@@ -29,10 +31,11 @@ sbe::messages! {
     schema CLUSTER;
 
     /// The versions that a service supports. It is the trailer of the ack of a successful start.
-    ServiceVersions = 1063, block 8 {
+    ServiceVersions = 1063 version 17, block 12 {
         service_id: i32,
         lowest: u16,
         highest: u16,
+        packs: bool = since 17 or false,
     }
 
     /// A leader's request for the versions that a member supports.
@@ -42,25 +45,67 @@ sbe::messages! {
     }
 
     /// The answer to a [`VersionsQuery`].
-    VersionsAnswer = 1065, block 16 {
+    VersionsAnswer = 1065 version 17, block 20 {
         correlation_id: i64,
         member_id: i32,
         lowest: u16,
         highest: u16,
+        packs: bool = since 17 or false,
     }
 }
 
-/// Returns the `appVersion` that carries a service version.
-pub(crate) const fn with_service_version(app_version: i32, version: u16) -> i32 {
-    if version <= FIRST_VERSION {
-        return app_version;
+impl VersionsAnswer {
+    pub(crate) const fn supported(&self) -> Supported {
+        Supported {
+            lowest: self.lowest,
+            highest: self.highest,
+            packs: self.packs,
+        }
     }
-    HAS_VERSION | (app_version & MAJOR ^ MAJOR_CHANGE) | version as i32
+}
+
+/// What a reader of the log must support at some position.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LogFormat {
+    /// The service version.
+    pub(crate) version: u16,
+    /// Whether the log may hold packs. That never ends.
+    pub(crate) has_packs: bool,
+}
+
+impl LogFormat {
+    /// The format of a log in which nothing has been activated.
+    pub(crate) const FIRST: Self = Self::of_version(FIRST_VERSION);
+
+    /// Returns what the event carries that activates a service version. It says nothing about packs.
+    pub(crate) const fn of_version(version: u16) -> Self {
+        Self {
+            version,
+            has_packs: false,
+        }
+    }
+
+    /// Returns the format after an event or a snapshot's marker with this `appVersion`.
+    pub(crate) fn after(self, app_version: i32) -> Self {
+        service_version(app_version).map_or(self, |version| Self {
+            version,
+            has_packs: self.has_packs || app_version & HAS_PACKS != 0,
+        })
+    }
+
+    /// Returns the `appVersion` that carries this format.
+    pub(crate) const fn mark(self, app_version: i32) -> i32 {
+        if self.version <= FIRST_VERSION && !self.has_packs {
+            return app_version;
+        }
+        let packs = if self.has_packs { HAS_PACKS } else { 0 };
+        packs | HAS_VERSION | (app_version & MAJOR ^ MAJOR_CHANGE) | self.version as i32
+    }
 }
 
 /// Returns the service version that an `appVersion` carries, if any.
 pub(crate) const fn service_version(app_version: i32) -> Option<u16> {
-    if app_version >> 24 != HAS_VERSION >> 24 {
+    if (app_version & !HAS_PACKS) >> 24 != HAS_VERSION >> 24 {
         return None;
     }
     Some((app_version & VERSION) as u16)
@@ -74,10 +119,15 @@ pub(crate) const fn without_service_version(app_version: i32, own: i32) -> i32 {
     }
 }
 
-/// Returns whether an event only activates a service version, in the middle of its term. The first
+/// Returns whether an event only activates a service version or packs, in the middle of its term. The first
 /// event of a log can also carry a version, and begins a term as usual.
 pub(crate) const fn is_activation(event: &NewLeadershipTermEvent) -> bool {
     service_version(event.app_version).is_some() && event.log_position > FIRST_EVENT_END
+}
+
+/// Returns whether an event only marks the log as one that may hold packs.
+pub(crate) fn begins_packing(event: &NewLeadershipTermEvent) -> bool {
+    LogFormat::FIRST.after(event.app_version).has_packs
 }
 
 /// Converts `MAJOR.MINOR.PATCH` to the packed number, and leaves any other text as it is.
@@ -118,6 +168,8 @@ impl PartialEq for Validator {
 pub(crate) struct Supported {
     pub(crate) lowest: u16,
     pub(crate) highest: u16,
+    /// Whether it reads packs, and keeps a window's outcomes.
+    pub(crate) packs: bool,
 }
 
 impl Supported {
@@ -125,12 +177,15 @@ impl Supported {
     pub(crate) const FIRST: Self = Self {
         lowest: FIRST_VERSION,
         highest: FIRST_VERSION,
+        packs: false,
     };
 
+    /// Returns what a service of this release supports.
     pub(crate) const fn of(versions: &RangeInclusive<u16>) -> Self {
         Self {
             lowest: *versions.start(),
             highest: *versions.end(),
+            packs: true,
         }
     }
 
@@ -143,13 +198,14 @@ impl Supported {
         Self {
             lowest: self.lowest.max(other.lowest),
             highest: self.highest.min(other.highest),
+            packs: self.packs && other.packs,
         }
     }
 }
 
 impl fmt::Display for Supported {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { lowest, highest } = *self;
+        let (lowest, highest) = (self.lowest, self.highest);
         match highest.checked_sub(lowest) {
             None => f.write_str("no version"),
             Some(0) => write!(f, "only version {lowest}"),
@@ -165,10 +221,20 @@ mod tests {
     #[test]
     fn a_service_version_survives_and_changes_the_major_number_that_others_compare() {
         for own in [1, 0x01_02_03, 0x80_00_00, 0xFF_FF_FF] {
-            assert_eq!(with_service_version(own, FIRST_VERSION), own);
+            assert_eq!(LogFormat::FIRST.mark(own), own);
             assert_eq!(service_version(own), None);
-            for version in [2, 256, u16::MAX] {
-                let written = with_service_version(own, version);
+            for (version, has_packs) in [
+                (2, false),
+                (256, false),
+                (u16::MAX, false),
+                (1, true),
+                (9, true),
+            ] {
+                let format = LogFormat { version, has_packs };
+                let written = format.mark(own);
+                assert_eq!(LogFormat::FIRST.after(written).after(own), format);
+                // This is how 0.1.6 recognises a service version.
+                assert_eq!(written >> 24 == 1, !has_packs);
                 assert_eq!(service_version(written), Some(version));
                 assert_eq!(without_service_version(written, own), own);
                 assert_ne!(written & MAJOR, own & MAJOR);

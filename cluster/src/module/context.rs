@@ -12,7 +12,7 @@ use crate::{
         members::Members,
         rules::Rules,
         time_unit::LogCompatibility,
-        versions::{FIRST_VERSION, Validator},
+        versions::{LogFormat, Validator},
     },
     storage::mark::{MarkSpec, NONE},
 };
@@ -307,7 +307,7 @@ impl ModuleContext {
         LogCompatibility {
             app_version: self.app_version,
             validator,
-            service_version: FIRST_VERSION,
+            format: LogFormat::FIRST,
             time_unit: self.time_unit,
         }
     }

@@ -14,7 +14,7 @@ use crate::{
         election::{Code, Effect, ExecutorInput, Outcome, Reason, Report, Role, Ticket, To},
         quorum::Committed,
         term_history::Change,
-        versions::with_service_version,
+        versions::LogFormat,
     },
     storage::recording_log::TermMetadata,
 };
@@ -157,13 +157,15 @@ impl RunningMember {
             term_base_log_position: base,
             leader_member_id: all.own.id,
             time_unit: all.context.time_unit,
-            app_version: version.map_or(app_version, |it| with_service_version(app_version, it)),
+            app_version: version.map_or(app_version, |it| {
+                LogFormat::of_version(it).mark(app_version)
+            }),
         };
         let publisher = all.leader_log.publisher_mut();
         let outcome = match publisher.map(|publisher| publisher.begin_term(&beginning)) {
             Some(Ok(end)) => {
-                if let Some(version) = version {
-                    all.log.on_activation(end, version);
+                if version.is_some() {
+                    all.log.on_activation(end, beginning.app_version);
                 }
                 return all
                     .outbox

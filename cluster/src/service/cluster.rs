@@ -76,7 +76,8 @@ impl<'a> Cluster<'a> {
         self.state.standing().leadership_term_id
     }
 
-    /// Returns the log position at the end of the event that is being processed.
+    /// Returns the log position at the end of the event that is being processed. Requests that share a log entry
+    /// have rising positions within it.
     pub fn log_position(&self) -> i64 {
         self.state.standing().log_position
     }

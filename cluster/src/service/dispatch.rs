@@ -1,7 +1,7 @@
 //! Dispatch of log events to a service (09 §14.4). Each event first updates the service's position
 //! in the log and then invokes the matching callback.
 
-use taranis_runtime::sbe::Decode as _;
+use taranis_runtime::sbe::{Decode as _, Malformed};
 use taranis_transport::log::Action;
 
 use super::{
@@ -17,14 +17,15 @@ use super::{
 };
 use crate::{
     consensus::codecs::{
-        ClusterAction, LogEvent, SessionMessage,
+        ClusterAction, LogEvent,
         log::{
             ClusterActionRequest, NewLeadershipTermEvent, SessionCloseEvent, SessionOpenEvent,
             TimerEvent,
         },
+        pack::Pack,
     },
     consensus::types::TypesPart,
-    consensus::versions::{is_activation, service_version, without_service_version},
+    consensus::versions::{begins_packing, is_activation, without_service_version},
     storage::recording_log::At,
 };
 
@@ -38,6 +39,10 @@ pub(crate) struct Dispatch<'a> {
     pub(super) service: &'a mut dyn ClusteredService,
     pub(super) peers: &'a mut dyn PeerRunner,
     pub(super) snapshots: &'a mut Snapshots,
+    /// The number of events so far. Each request of a pack is one.
+    pub(super) events: usize,
+    /// Whether the callbacks take so long that a response must not wait for the next request.
+    pub(super) is_slow: bool,
 }
 
 impl Dispatch<'_> {
@@ -50,8 +55,16 @@ impl Dispatch<'_> {
         event: &[u8],
         position: i64,
     ) -> Result<Action, CallbackFailure> {
+        if Pack::is_pack(event) {
+            return self.on_pack(event, position);
+        }
+        self.events = self.events.saturating_add(1);
         match LogEvent::decode_fast(event) {
-            Ok(LogEvent::SessionMessage(message)) => self.on_message(&message, position),
+            Ok(LogEvent::SessionMessage(message)) => {
+                let (id, timestamp) = (message.header.cluster_session_id, message.header.timestamp);
+                self.on_message(id, (position, timestamp), message.payload)?;
+                Ok(self.next_action())
+            }
             Ok(LogEvent::Unknown(_)) => {
                 repeats::on_entry(self.state, self.peers, event, position)?;
                 if TypesPart::decode(event)
@@ -63,24 +76,37 @@ impl Dispatch<'_> {
                 Ok(self.next_action())
             }
             Ok(event) => self.on_other(&event, position),
-            Err(malformed) => Err(CallbackFailure::Failed(ContainerError::Log {
-                log_position: position,
-                malformed,
-            })),
+            Err(malformed) => Err(unreadable(position, malformed)),
         }
     }
 
-    #[inline]
+    /// Applies all requests of a pack, so that nothing falls between them.
+    #[inline(never)]
+    fn on_pack(&mut self, entry: &[u8], end: i64) -> Result<Action, CallbackFailure> {
+        let pack = Pack::decode(entry).map_err(|malformed| unreadable(end, malformed))?;
+        let (id, timestamp) = (pack.header.cluster_session_id, pack.header.timestamp);
+        self.events = self.events.saturating_add(pack.items.len());
+        if !self.is_slow {
+            self.state.sending().0.begin_pack(id);
+        }
+        for (request, position) in pack.requests(end) {
+            self.on_message(id, (position, timestamp), request)?;
+        }
+        let (sessions, mut sending, _) = self.state.sending();
+        sessions.end_pack(&mut sending);
+        Ok(self.next_action())
+    }
+
+    #[inline(always)]
     fn on_message(
         &mut self,
-        message: &SessionMessage<'_>,
-        position: i64,
-    ) -> Result<Action, CallbackFailure> {
+        id: i64,
+        (position, timestamp): (i64, i64),
+        message: &[u8],
+    ) -> Result<(), CallbackFailure> {
         let state = &mut *self.state;
-        let timestamp = message.header.timestamp;
         self.safeguards
             .enter(state, (position, timestamp), self.service);
-        let id = message.header.cluster_session_id;
         let session = state.on_message(id).then(|| ClientSession::of(id));
         let mismatch = self.safeguards.mismatch(state, id, Exchange::Requests);
         state.apply(self.peers, "on_session_message", session, |cluster| {
@@ -88,9 +114,8 @@ impl Dispatch<'_> {
                 return Err(Rejection::new(reason).into());
             }
             self.service
-                .on_session_message(cluster, session, timestamp, message.payload)
-        })?;
-        Ok(self.next_action())
+                .on_session_message(cluster, session, timestamp, message)
+        })
     }
 
     #[cold]
@@ -166,12 +191,16 @@ impl Dispatch<'_> {
         if !convention.validator.accepts(own, actual) {
             return Err(ContainerError::AppVersion { actual, own }.into());
         }
-        let version = service_version(event.app_version).unwrap_or(previous);
-        ensure_supported(self.service, version, event.log_position)?;
+        let format = convention.format.after(event.app_version);
+        ensure_supported(self.service, format.version, event.log_position)?;
         state.begin_term(event);
         self.safeguards
             .enter(state, (event.log_position, event.timestamp), self.service);
-        state.set_version(version);
+        state.set_format(format);
+        if begins_packing(event) {
+            // The service cannot tell that requests are packed.
+            return Ok(());
+        }
         if is_activation(event) {
             self.safeguards.on_activation(state, self.service);
         }
@@ -222,6 +251,13 @@ impl Dispatch<'_> {
             Action::Continue
         }
     }
+}
+
+fn unreadable(log_position: i64, malformed: Malformed) -> CallbackFailure {
+    CallbackFailure::Failed(ContainerError::Log {
+        log_position,
+        malformed,
+    })
 }
 
 /// Fails unless the service supports the version that is in force at a log position.

@@ -9,13 +9,8 @@ use taranis_transport::{
 };
 
 use super::{
-    clustered_service::Role,
-    context::ServiceContext,
-    error::ContainerError,
-    failure::ServiceFailure,
-    output::Source,
-    queries::Queries,
-    session::{MOCKED_OFFER, encoded},
+    clustered_service::Role, context::ServiceContext, error::ContainerError,
+    failure::ServiceFailure, output::Source, queries::Queries, session::MOCKED_OFFER,
 };
 use crate::consensus::{
     checkpoint::{Checkpoint, CheckpointQuery},
@@ -203,11 +198,19 @@ impl ModuleProxy {
     }
 
     /// Attaches the versions that the service supports to the next ack, which is that of its start.
-    pub(super) fn declare(&mut self, Supported { lowest, highest }: Supported) {
+    pub(super) fn declare(
+        &mut self,
+        Supported {
+            lowest,
+            highest,
+            packs,
+        }: Supported,
+    ) {
         let versions = ServiceVersions {
             service_id: self.service_id,
             lowest,
             highest,
+            packs,
         };
         self.ack_trailer = versions.to_vec();
     }
@@ -243,7 +246,7 @@ impl ModuleProxy {
         header: &SessionMessageHeader,
         message: &[u8],
     ) -> Result<i64, Refused> {
-        self.offer(&[&encoded(header), message])
+        self.offer(&[&header.encoded(), message])
     }
 
     pub(super) fn send(&self, message: &impl Message) -> Result<i64, Refused> {

@@ -21,7 +21,7 @@ use crate::{
     archive_ops::{login::ArchiveLogin, snapshot::SnapshotReplay},
     consensus::{
         codecs::log::NewLeadershipTermEvent,
-        versions::{Validator, with_service_version},
+        versions::{LogFormat, Validator},
     },
     storage::recording_log::At,
 };
@@ -95,6 +95,8 @@ impl OfflineContainer {
             service,
             peers,
             snapshots: &mut self.snapshots,
+            events: 0,
+            is_slow: false,
         };
         let applied = dispatch.on_event(entry, position);
         // A member would only log these errors.
@@ -125,7 +127,7 @@ impl OfflineContainer {
             leader_member_id: 0,
             log_session_id: 0,
             time_unit: convention.time_unit,
-            app_version: with_service_version(convention.app_version, version),
+            app_version: LogFormat::of_version(version).mark(convention.app_version),
         };
         self.apply((&event.to_vec(), event.log_position), service, peers)
     }

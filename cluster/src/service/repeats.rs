@@ -35,7 +35,13 @@ pub(super) fn on_entry(
                 repeat(state, peers, &bound).map_err(|Stopping| CallbackFailure::Stopped)?;
             }
         }
-        Ok(CallerEntry::CallerGone(gone)) => state.kept_answers().on_gone(gone.caller),
+        Ok(CallerEntry::CallerGone(gone)) => {
+            state.kept_answers().on_gone(gone.caller);
+            state.kept_outcomes().on_gone(gone.caller);
+        }
+        Ok(CallerEntry::Receipt(it)) => {
+            (state.kept_outcomes()).on_received(it.cluster_session_id, it.count);
+        }
         Ok(CallerEntry::Unknown(_)) => {}
         Err(malformed) => {
             return Err(CallbackFailure::Failed(ContainerError::Log {
@@ -77,10 +83,12 @@ fn repeat(
     Ok(())
 }
 
-/// Loads a snapshot record that Aeron does not define, if it holds kept answers.
+/// Loads a snapshot record that Aeron does not define, if it holds kept answers or outcomes.
 pub(super) fn load(state: &mut ServiceState, record: &[u8]) -> Result<(), Malformed> {
-    if let CallerSnapshot::AnswersRecord(answers) = CallerSnapshot::decode(record)? {
-        state.kept_answers().load(&answers);
+    match CallerSnapshot::decode(record)? {
+        CallerSnapshot::AnswersRecord(answers) => state.kept_answers().load(&answers),
+        CallerSnapshot::OutcomesRecord(outcomes) => state.kept_outcomes().load(&outcomes),
+        CallerSnapshot::CallerRecord(_) | CallerSnapshot::Unknown(_) => {}
     }
     Ok(())
 }

@@ -453,16 +453,25 @@ impl Running {
             service,
             peers: cycle,
             snapshots: &mut self.snapshots,
+            events: 0,
+            is_slow: self.burst.has_slow_callbacks(),
         };
         let polled = catch_unwind(AssertUnwindSafe(|| {
-            log.poll(committed, share, &mut self.assembler, |event| {
-                let applied = dispatch.on_event(event.payload, event.header.position);
-                applied.unwrap_or_else(|cause| {
-                    broken = Some(cause);
-                    Action::Abort
-                })
-            })
+            log.poll(
+                committed,
+                share,
+                &mut self.assembler,
+                |event| match dispatch.on_event(event.payload, event.header.position) {
+                    Ok(_) if dispatch.events >= share => Action::Break,
+                    Ok(action) => action,
+                    Err(cause) => {
+                        broken = Some(cause);
+                        Action::Abort
+                    }
+                },
+            )
         }));
+        let events = dispatch.events;
         let polled =
             polled.unwrap_or_else(|panic| name_entry(&mut self.state, cycle.now, &*panic))?;
         if let Some(cause) = broken {
@@ -477,7 +486,7 @@ impl Running {
             }
             return Err(cause.into());
         }
-        self.burst.end(began_ns, polled);
+        self.burst.end(began_ns, polled.max(events));
         if polled > 0 {
             self.safeguards.on_progress(cycle.now.mono_ns);
         }

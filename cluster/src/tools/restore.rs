@@ -100,6 +100,8 @@ struct Cut {
     first_dropped: Option<Event>,
     entries: i64,
     messages: i64,
+    /// The requests up to the chosen point that are dropped, because a later one is in the same pack.
+    packed: i64,
     snapshots: i64,
     /// Whether damage has ended the count.
     is_damaged: bool,
@@ -183,6 +185,12 @@ impl<'a> Restore<'a> {
                     format!("{} {it}", it.position)
                 )
             });
+        let packed = match self.cut.packed {
+            0 => String::new(),
+            count => format!(
+                "A pack is dropped whole, and {count} of its requests precede the chosen point.\n"
+            ),
+        };
         let time = self.cut.end_time;
         let date = (self.unit).map_or_else(String::new, |it| {
             format!(", which is {}", date::text(it.to_millis(time)))
@@ -195,6 +203,7 @@ impl<'a> Restore<'a> {
              {first}\
              \x20 snapshots          {snapshots}\n\
              \x20 the output that those entries have published, and all checkpoints\n\
+             {packed}\
              Clients may have had answers to the dropped entries.\n"
         )
     }
@@ -367,11 +376,13 @@ impl Cut {
         };
         cut.is_damaged = loop {
             match events.read() {
-                Ok(Some(it)) if cut.entries == 0 && point.keeps(it.position, it.time) => {
-                    (cut.end, cut.end_time) = (it.position, it.time);
+                Ok(Some(it)) if cut.entries == 0 && point.keeps(it.entry_end, it.time) => {
+                    (cut.end, cut.end_time) = (it.entry_end, it.time);
                 }
                 Ok(Some(it)) => {
                     cut.first_dropped.get_or_insert_with(|| it.clone());
+                    cut.packed +=
+                        i64::from(cut.packed == cut.entries && point.keeps(it.position, it.time));
                     cut.entries += 1;
                     cut.messages += i64::from(it.kind == EventKind::Message);
                 }

@@ -1,4 +1,4 @@
-//! The rows of each production cluster: round trips at two rates, and a flood.
+//! The rows of each production cluster: round trips at fixed rates, and a flood.
 
 use super::{
     Deployment,
@@ -17,12 +17,16 @@ const AT_20K: Commands = [
     "rtt access=gateway case=typed rate=20000 size=32 warmup_ms=1000 steady_ms=2000",
     "rtt rate=20000 size=32 warmup_ms=1000 steady_ms=2000",
 ];
+const AT_500K: Commands = [
+    "rtt access=gateway case=typed rate=500000 size=32 warmup_ms=1000 steady_ms=2000",
+    "rtt rate=500000 size=32 warmup_ms=1000 steady_ms=2000",
+];
 const FLOOD: Commands = [
     "throughput access=gateway case=typed size=32 steady_ms=1000",
     "throughput size=32 steady_ms=1000",
 ];
 
-pub(in crate::compare) static ROWS: [Row; 12] = [
+pub(in crate::compare) static ROWS: [Row; 13] = [
     row(
         "synced-1-1000-ext4",
         "one production member on ext4, 1,000/s",
@@ -52,6 +56,12 @@ pub(in crate::compare) static ROWS: [Row; 12] = [
         "three production members on ext4, 20,000/s",
         stage(3, Ext4),
         AT_20K,
+    ),
+    row(
+        "synced-3-500k-ext4",
+        "three production members on ext4, 500,000/s",
+        stage(3, Ext4),
+        AT_500K,
     ),
     row(
         "synced-3-flood-ext4",

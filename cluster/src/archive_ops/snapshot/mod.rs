@@ -27,7 +27,7 @@ use crate::{
     consensus::{
         codecs::{ClusterTimeUnit, SnapshotMark, snapshot::SnapshotMarker},
         time_unit::LogCompatibility,
-        versions::{Validator, with_service_version, without_service_version},
+        versions::{Validator, without_service_version},
     },
     storage::recording_log::At,
 };
@@ -62,7 +62,7 @@ impl At {
             index: 0,
             mark,
             time_unit: convention.time_unit,
-            app_version: with_service_version(convention.app_version, convention.service_version),
+            app_version: convention.format.mark(convention.app_version),
         }
         .to_vec()
     }

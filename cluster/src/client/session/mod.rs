@@ -3,6 +3,7 @@
 
 mod link;
 pub(super) mod numbering;
+mod packing;
 pub(super) mod resumption;
 #[cfg(test)]
 mod tests;
@@ -45,6 +46,7 @@ use link::Link;
 pub(crate) use link::SessionInfo;
 pub use link::State;
 use numbering::Numbering;
+use packing::Packing;
 use resumption::Resumption;
 use transfer::{NOT_CARRIED, Transfer};
 use unconfirmed::Unconfirmed;
@@ -85,6 +87,7 @@ pub struct ClusterSession {
     link: Link,
     transfer: Transfer,
     pub(super) unconfirmed: Unconfirmed,
+    pub(super) packing: Packing,
     resumption: Resumption,
     may_have_lost: bool,
     /// Whether messages are back pressured, because a typed client has yet to compare its types.
@@ -130,6 +133,7 @@ impl ClusterSession {
             link: Link::Connected,
             transfer: Transfer::default(),
             unconfirmed: Unconfirmed::default(),
+            packing: Packing::default(),
             resumption: Resumption::default(),
             may_have_lost: false,
             is_held: false,
@@ -203,6 +207,10 @@ impl ClusterSession {
     /// Returns [`Refused`]. The refusal is temporary during back pressure or a leader change, and
     /// permanent if the message is too long or the session is closed.
     pub fn offer(&mut self, message: &[u8], now: Now) -> Result<i64, Refused> {
+        if let Some(position) = packing::delay(self, message, now) {
+            self.offered += 1;
+            return Ok(position);
+        }
         self.resend_offers(now)?;
         if self.unconfirmed.is_full() && self.ingress.is_some() {
             return Err(Refused::BackPressured);
@@ -221,10 +229,22 @@ impl ClusterSession {
         self.send_queued(if is_marked { NOT_CARRIED } else { 0 }, now)
     }
 
-    /// Sends the offers that an earlier leader or session has lost.
+    /// Sends the offers that wait to be packed, or that an earlier leader or session has lost.
     #[inline]
-    fn resend_offers(&mut self, now: Now) -> Result<(), Refused> {
+    pub(super) fn resend_offers(&mut self, now: Now) -> Result<(), Refused> {
         while self.unconfirmed.has_unsent() {
+            match self.send_unsent(now) {
+                // The publication has rotated to its next term buffer.
+                Ok(()) | Err(Refused::AdminAction) => {}
+                Err(refused) => return Err(refused),
+            }
+        }
+        Ok(())
+    }
+
+    #[inline(never)]
+    fn send_unsent(&mut self, now: Now) -> Result<(), Refused> {
+        if !packing::send(self, now)? {
             self.send_queued(0, now)?;
             self.unconfirmed.on_resent();
         }
@@ -257,11 +277,7 @@ impl ClusterSession {
             cluster_session_id: self.opened.cluster_session_id,
             timestamp,
         };
-        let mut bytes = [0; SessionMessageHeader::LENGTH];
-        header
-            .encode(&mut bytes)
-            .expect("a session header has 32 bytes");
-        let position = self.send(&[&bytes, message], now)?;
+        let position = self.send(&[&header.encoded(), message], now)?;
         self.numbering
             .iter_mut()
             .for_each(|it| it.on_sent(is_request));
@@ -358,6 +374,11 @@ impl ClusterSession {
         self.numbering.as_mut().map_or(Ok(()), |it| it.check())?;
         // A new leader's messages arrive on a new image, so wake up for client events too.
         self.aeron.wake_for_events();
+        if self.packing.awaits_poll() {
+            // Refused offers stay queued.
+            let _ = self.resend_offers(now);
+        }
+        let had_filled = self.unconfirmed.is_full().then(|| self.unconfirmed.sent());
         let defers_new_leader = self.context.carry_over || self.window().is_some();
         let (mut polled, mut poll_outcome) = self.read(defers_new_leader, &mut handler);
         if poll_outcome.has_deferred
@@ -382,6 +403,7 @@ impl ClusterSession {
         self.advance(now)?;
         numbering::advance(self, now, &mut handler);
         self.follow_transfer(polled, now);
+        self.packing.on_polled(had_filled, &self.unconfirmed, now);
         QueryState::flush(self, now);
         if let (Some(spares), Some(ingress)) = (&mut self.spares, &mut self.ingress) {
             spares.send(ingress);
@@ -505,6 +527,7 @@ impl ClusterSession {
 
     pub(super) fn send_close(&mut self, now: Now) {
         let _ = self.resend_offers(now);
+        numbering::send_receipt(self, true, now);
         let message = SessionCloseRequest {
             leadership_term_id: self.opened.leadership_term_id,
             cluster_session_id: self.opened.cluster_session_id,

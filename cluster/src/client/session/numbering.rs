@@ -13,7 +13,10 @@ use super::{
 use crate::{
     client::{egress::Egress, error::ClusterError, poll_outcome::Origin, typed::Replies},
     consensus::{
-        codecs::callers::{AnswerKind, Applied, BindCode, Bound, CallerId, ResponseTag, ToCaller},
+        codecs::callers::{
+            AnswerKind, Applied, BindCode, Bound, CallerId, NotKept, Receipt, Repeating,
+            ResponseTag, ToCaller,
+        },
         exactly_once::{Caller, Fate, RolledBack},
     },
 };
@@ -27,6 +30,7 @@ const SILENT: &str = "the leader does not respond to the request for them; it ru
 const NO_REPORT: &str = "the leader's service does not report to a client with a window; it runs in \
     Aeron's Java container or an older release of Taranis, or it does not respond to clients";
 const FULL: &str = "the cluster has as many such clients as its cluster.max_callers allows";
+const NOT_KEPT: &str = "the request was applied, but the members have not kept its response";
 const NOT_STRICT: &str = "they need cluster.rules = \"strict\" on the members";
 
 /// The state of an exactly-once client, which passes from each of its sessions to the next.
@@ -64,8 +68,10 @@ pub(crate) struct Numbering {
     consent: Option<Bound>,
     /// The latest attempt in which a service has reported.
     reported_attempt: Option<i64>,
-    /// With a window, the leadership term of the latest binding.
-    bound_term: Option<i64>,
+    /// With a window, the leadership term and the attempt of the latest binding that has been answered.
+    bound_in: Option<(i64, i64)>,
+    /// Whether the leader of that binding takes packs.
+    supports_packs: bool,
 }
 
 /// Whether a client needs the leader to count its messages.
@@ -161,7 +167,7 @@ impl Numbering {
         } else if is_request {
             self.caller.on_request();
         } else {
-            self.caller.on_offer();
+            self.caller.on_offers(1);
         }
     }
 
@@ -182,27 +188,37 @@ impl Numbering {
         self.is_ready() && self.trouble.is_none()
     }
 
-    /// Returns whether a response of this term comes too late for a window. The binding has reported
-    /// it as lost, and responses to later messages may have been delivered.
+    /// Returns whether the client has a window, and its leader takes packs.
     #[inline]
-    pub(crate) fn is_overtaken(&self, leadership_term_id: i64) -> bool {
-        Some(leadership_term_id) < self.bound_term
+    pub(super) const fn may_pack(&self) -> bool {
+        self.supports_packs && self.window.is_some()
     }
 
-    /// Takes the reserved value of a response's frame.
+    /// Takes a response or an error that a service has sent in this term with this tag. Returns whether it is for the
+    /// application.
     #[inline]
-    pub(crate) fn on_response(&mut self, reserved_value: i64, queue: &Unconfirmed) {
-        if let Some(window) = &mut self.window {
-            window.on_response(ResponseTag::decode(reserved_value), queue);
+    pub(in crate::client) fn on_reply(
+        &mut self,
+        (leadership_term_id, tag): (i64, ResponseTag),
+        reply: Result<&[u8], &str>,
+        queue: &Unconfirmed,
+    ) -> bool {
+        let Some(window) = &mut self.window else {
+            return true;
+        };
+        // A later leader has repeated it or reported it as lost, and later responses may have been delivered.
+        let is_overtaken = self.bound_in.is_some_and(|it| leadership_term_id < it.0);
+        let is_new = !is_overtaken && window.on_response(tag, reply, queue);
+        if let Some(replies) = self.replies.as_mut().filter(|_| is_new) {
+            replies.push(tag.count, reply);
         }
+        is_new
     }
 
-    /// Keeps a response or an error, if the client pairs them with its offers.
+    /// Returns whether the application has yet to be told of lost responses.
     #[inline]
-    pub(in crate::client) fn on_reply(&mut self, reserved_value: i64, reply: Result<&[u8], &str>) {
-        if let Some(replies) = &mut self.replies {
-            replies.push(ResponseTag::decode(reserved_value).count, reply);
-        }
+    pub(in crate::client) fn has_lost_responses(&self) -> bool {
+        self.window.as_ref().is_some_and(|it| it.lost.is_some())
     }
 
     /// Notes that every offer so far is either committed or queued for the next leader.
@@ -251,22 +267,52 @@ impl Numbering {
             {
                 self.repeated.push((it.kind, it.answer.to_vec()));
             }
+            ToCaller::Repeating(it) if it.cluster_session_id == session => {
+                self.on_repeating(&it, queue);
+            }
+            ToCaller::NotKept(it) if it.cluster_session_id == session => {
+                self.on_not_kept(&it, queue)
+            }
             ToCaller::Bound(_)
+            | ToCaller::Repeating(_)
+            | ToCaller::NotKept(_)
             | ToCaller::Repeated(_)
             | ToCaller::Applied(_)
             | ToCaller::Unknown(_) => {}
         }
         if self.window.is_some() && self.caller.is_bound() {
-            self.bound_term = Some(known.leadership_term_id);
+            self.bound_in = Some((known.leadership_term_id, self.caller.attempt()));
         }
         Ok(())
     }
 
+    /// Returns the window, unless a later attempt than this one has been answered.
+    fn window_of(&mut self, attempt: i64) -> Option<&mut Window> {
+        let is_overtaken = self.bound_in.is_some_and(|it| attempt < it.1);
+        self.window.as_mut().filter(|_| !is_overtaken)
+    }
+
+    fn on_repeating(&mut self, notice: &Repeating, queue: &Unconfirmed) {
+        if let Some(window) = self.window_of(notice.attempt) {
+            window.on_repeating(notice.service_id, notice.first, queue);
+            self.bound_in = Some((notice.leadership_term_id, notice.attempt));
+        }
+    }
+
+    fn on_not_kept(&mut self, notice: &NotKept, queue: &Unconfirmed) {
+        let (window, numbers) = (self.window_of(notice.attempt), notice.first..=notice.last);
+        let lost = window.and_then(|it| it.on_not_kept(notice.service_id, numbers, queue));
+        if let Some((lost, replies)) = lost.zip(self.replies.as_mut()) {
+            lost.for_each(|number| replies.push(number, Err(NOT_KEPT)));
+        }
+    }
+
     fn on_applied(&mut self, report: &Applied, queue: &mut Unconfirmed) {
-        let Some(window) = &mut self.window else {
+        let is_first = !self.caller.is_bound() && report.attempt == self.caller.attempt();
+        let Some(window) = self.window_of(report.attempt) else {
             return;
         };
-        if self.caller.is_bound() || report.attempt != self.caller.attempt() {
+        if !is_first {
             return window.on_applied(report.service_id, report.count, queue);
         }
         window.on_service(report.service_id, report.count);
@@ -291,7 +337,8 @@ impl Numbering {
                 self.consent = Some(*bound);
             }
             BindCode::Ok => {
-                window.settle(count, queue);
+                window.settle(count, bound.supports_packs, queue);
+                self.supports_packs = bound.supports_packs;
                 self.on_bound(bound);
             }
             BindCode::Expired if window.may_renew && window.committed().is_none() => {
@@ -398,6 +445,26 @@ pub(crate) fn advance(
         };
         handler(Origin::untagged(leadership_term_id), event);
     }
+    send_receipt(session, false, now);
+}
+
+/// Tells the members which outcomes they may forget, if that is due. A receipt that is lost is made up for by the
+/// next one.
+#[inline]
+pub(super) fn send_receipt(session: &mut ClusterSession, is_last: bool, now: Now) {
+    let window = session.window();
+    let Some(count) = window.and_then(|it| it.due_receipt(is_last, now.mono_ns)) else {
+        return;
+    };
+    let receipt = Receipt {
+        cluster_session_id: session.cluster_session_id(),
+        count,
+    };
+    if session.send_control(&receipt, now).is_ok()
+        && let Some(window) = session.window()
+    {
+        window.on_receipt_sent(now.mono_ns);
+    }
 }
 
 #[cold]
@@ -411,7 +478,10 @@ fn ask(session: &mut ClusterSession, now: Now) {
     if numbering.window.is_some() {
         numbering.caller.own_from(id);
     }
-    let bind = numbering.caller.bind(term, id);
+    let mut bind = numbering.caller.bind(term, id);
+    if let Some(window) = &numbering.window {
+        bind.wanted = window.received().map_or(i64::MAX, |it| it + 1);
+    }
     if session.send_control(&bind, now).is_err() {
         return;
     }

@@ -8,7 +8,7 @@
 //! | an offer with a window | until it is committed | after each new binding |
 //! | a request | until the next one begins | when the client's state machine decides so |
 
-use crate::consensus::message_queue::MessageQueue;
+use crate::consensus::{codecs::pack::PackBuffer, message_queue::MessageQueue};
 
 /// The kept offers, oldest first, and then the request.
 #[derive(Debug, Default)]
@@ -38,7 +38,8 @@ impl Unconfirmed {
 
     #[inline]
     pub(crate) fn is_full(&self) -> bool {
-        self.window.is_some_and(|capacity| self.sent >= capacity)
+        self.window
+            .is_some_and(|capacity| self.messages.len() >= capacity)
     }
 
     /// Returns whether there are offers that must be sent before any other message.
@@ -51,6 +52,32 @@ impl Unconfirmed {
     #[inline]
     pub(super) fn next(&mut self) -> &[u8] {
         self.messages.get(self.sent, self.sent_length)
+    }
+
+    /// Fills `pack` with a window's unsent offers, as far as they fit into a frame of `payload_max` bytes.
+    #[inline]
+    pub(super) fn pack_unsent(&self, pack: &mut PackBuffer, payload_max: usize) {
+        pack.clear();
+        let mut offset = self.sent_length;
+        while let Some([head, rest]) = self.messages.parts(self.sent + pack.count(), offset)
+            && pack.has_room(head.len() + rest.len(), payload_max)
+        {
+            pack.push(head, rest);
+            offset += head.len() + rest.len();
+        }
+    }
+
+    /// Notes that the first unsent offers have been sent in this pack.
+    #[inline]
+    pub(super) const fn on_packed(&mut self, pack: &PackBuffer) {
+        self.sent += pack.count();
+        self.sent_length += pack.items_length();
+    }
+
+    /// Keeps a window's new offer, which is sent later.
+    #[inline]
+    pub(super) fn add_unsent(&mut self, message: &[u8]) {
+        self.messages.push(0, &[message]);
     }
 
     /// Notes that the first unsent offer has been sent.

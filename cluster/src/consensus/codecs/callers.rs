@@ -107,7 +107,8 @@ sbe::messages! {
         attempt: i64,
         /// The caller, or `None` to ask for a new one.
         caller: Option<CallerId>,
-        /// The number of the message whose answer the client lacks, or 0.
+        /// The number of the message whose answer the client lacks, or 0. With a window, it is the first whose
+        /// outcome the client lacks, or `i64::MAX` before the first binding. A client of 0.1.6 sends 0 then.
         wanted: i64,
         /// Set if the client has a window. It is the id of the first session of the client's process.
         owner: Option<i64> = since 17 or None,
@@ -133,6 +134,44 @@ sbe::messages! {
         kind: AnswerKind,
         ;
         answer: &'a [u8],
+    }
+
+    /// A container's notice to a caller with a window that it repeats its outcomes from the number `first` on,
+    /// on the egress. They are sent like new ones, and end with an [`Applied`].
+    Repeating = 1090, block 36 {
+        leadership_term_id: i64,
+        cluster_session_id: i64,
+        attempt: i64,
+        first: i64,
+        service_id: i32,
+    }
+
+    /// Stands among repeated outcomes for requests that were applied, but whose responses are not kept.
+    NotKept = 1091, block 36 {
+        cluster_session_id: i64,
+        attempt: i64,
+        first: i64,
+        last: i64,
+        service_id: i32,
+    }
+
+    /// A caller's notice that it has the outcomes of `count` requests, on the ingress and then in the log.
+    Receipt = 1092, block 16 {
+        cluster_session_id: i64,
+        count: i64,
+    }
+
+    /// A part of the outcomes that are kept for a caller with a window, in the container's snapshot.
+    OutcomesRecord<'a> = 1093, block 48 {
+        cluster_session_id: i64,
+        caller: CallerId,
+        count: i64,
+        /// The first request of the chunk that this is a part of, or 0 for the flags that precede the chunks.
+        first: i64,
+        /// The cluster time of the chunk's last request.
+        time: i64,
+        ;
+        part: &'a [u8],
     }
 
     /// The log entry by which all members forget a caller.
@@ -175,7 +214,7 @@ sbe::messages! {
     }
 
     /// The response to a `Bind`, on the egress. The fields after `code` are set only with `Ok`.
-    Bound = 1028, block 48 {
+    Bound = 1028 version 17, block 52 {
         cluster_session_id: i64,
         attempt: i64,
         code: BindCode,
@@ -183,6 +222,8 @@ sbe::messages! {
         max_message_length: i32,
         caller: Option<CallerId>,
         count: i64,
+        /// Whether the leader takes packs, and all its services repeat a window's outcomes.
+        supports_packs: bool = since 17 or false,
     }
 }
 
@@ -192,6 +233,7 @@ sbe::dispatch! {
     pub enum CallerEntry<'a> {
         CallerBound<'a>,
         CallerGone,
+        Receipt,
     }
 }
 
@@ -201,6 +243,7 @@ sbe::dispatch! {
     pub enum CallerSnapshot<'a> {
         CallerRecord<'a>,
         AnswersRecord<'a>,
+        OutcomesRecord<'a>,
     }
 }
 
@@ -211,13 +254,20 @@ sbe::dispatch! {
         Bound,
         Repeated<'a>,
         Applied,
+        Repeating,
+        NotKept,
     }
 }
 
 impl CallerBound<'_> {
-    /// Returns whether the message whose answer the client lacks has been applied.
+    /// Returns whether the client has no window, and the message whose answer it lacks has been applied.
     pub(crate) const fn has_wanted(&self) -> bool {
-        0 < self.wanted && self.wanted <= self.count
+        self.owner.is_none() && 0 < self.wanted && self.wanted <= self.count
+    }
+
+    /// Returns whether the client has a window, asks for its outcomes again, and reads packs.
+    pub(crate) const fn keeps_outcomes(&self) -> bool {
+        self.owner.is_some() && self.wanted > 0
     }
 }
 
@@ -231,11 +281,16 @@ impl Bound {
             max_message_length: 0,
             caller: None,
             count: 0,
+            supports_packs: false,
         }
     }
 
     /// Returns the response that is due once `entry` is committed.
-    pub(crate) fn confirming(entry: &CallerBound<'_>, max_message_length: usize) -> Self {
+    pub(crate) fn confirming(
+        entry: &CallerBound<'_>,
+        max_message_length: usize,
+        supports_packs: bool,
+    ) -> Self {
         Self {
             cluster_session_id: entry.cluster_session_id,
             attempt: entry.attempt,
@@ -243,6 +298,7 @@ impl Bound {
             max_message_length: i32::try_from(max_message_length).unwrap_or(i32::MAX),
             caller: Some(entry.caller),
             count: entry.count,
+            supports_packs,
         }
     }
 }

@@ -2,8 +2,8 @@
 
 use taranis_runtime::sbe::{self, Malformed};
 
-use super::session::SessionMessage;
 use super::{CLUSTER, ChangeType, CloseReason, ClusterAction, ClusterTimeUnit};
+use super::{pack::Pack, session::SessionMessage};
 
 sbe::messages! {
     schema CLUSTER;
@@ -96,8 +96,11 @@ impl<'a> LogEvent<'a> {
         }
     }
 
-    /// Returns the leadership term in which an encoded event was appended, if it is one of Aeron's.
+    /// Returns the leadership term in which an encoded event was appended, if it is a pack or one of Aeron's.
     pub(crate) fn term_of(event: &'a [u8]) -> Option<i64> {
+        if Pack::is_pack(event) {
+            return Some(Pack::decode(event).ok()?.header.leadership_term_id);
+        }
         Some(match Self::decode_fast(event).ok()? {
             Self::SessionMessage(it) => it.header.leadership_term_id,
             Self::TimerEvent(it) => it.leadership_term_id,

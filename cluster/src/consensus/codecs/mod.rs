@@ -14,6 +14,7 @@
 //! | `repair` | The repair of damaged data, between members (Taranis only) | |
 //! | `resumption` | Leader changes, between a leader and its clients (Taranis only) | |
 //! | `callers` | Exactly-once requests, on the ingress, the egress, the log and in snapshots (Taranis only) | |
+//! | `pack` | Several requests or responses, on the ingress, the log and the egress (Taranis only) | |
 //! | `identity` | Cluster identity, between members (Taranis only) | |
 //! | `roster` | Membership changes, between members and with tools (Taranis only) | |
 //! | `query`, `read_index` | Queries and their answers; the read index, between members (Taranis only) | |
@@ -51,6 +52,7 @@ pub mod log;
 pub mod mark;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod node_state;
+pub(crate) mod pack;
 pub(crate) mod query;
 pub(crate) mod read_index;
 pub(crate) mod repair;

@@ -34,6 +34,14 @@ impl SessionMessageHeader {
     /// application message begins at this offset even if the sender declares a longer block
     /// (08 §1.1).
     pub const LENGTH: usize = 32;
+
+    #[inline]
+    pub(crate) fn encoded(&self) -> [u8; Self::LENGTH] {
+        let mut bytes = [0; Self::LENGTH];
+        let encoded = self.encode(&mut bytes);
+        debug_assert_eq!(encoded.ok(), Some(Self::LENGTH));
+        bytes
+    }
 }
 
 impl<'a> SessionMessage<'a> {

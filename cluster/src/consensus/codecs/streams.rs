@@ -10,7 +10,7 @@ use super::{
         HeartbeatResponse, JoinCluster, SnapshotRecordingQuery, SnapshotRecordings,
         StandbySnapshot,
     },
-    callers::Bind,
+    callers::{Bind, Receipt},
     consensus::{
         AppendPosition, CanvassPosition, CatchupPosition, CommitPosition, NewLeadershipTerm,
         RequestVote, StopCatchup, TerminationAck, TerminationPosition, Vote,
@@ -112,6 +112,7 @@ sbe::dispatch! {
         Query<'a>,
         AdminRequest<'a>,
         Bind,
+        Receipt,
         ResumeToken,
     }
 }

@@ -131,10 +131,10 @@ impl Caller {
         self.request.is_some_and(|it| count < it.number)
     }
 
-    /// Notes that a plain offer has been sent with the next number.
+    /// Notes that plain offers have been sent with the next numbers.
     #[inline]
-    pub(crate) const fn on_offer(&mut self) {
-        self.sent = self.sent.wrapping_add(1);
+    pub(crate) const fn on_offers(&mut self, count: usize) {
+        self.sent = self.sent.wrapping_add(count as i64);
         self.last_offer = self.sent;
     }
 

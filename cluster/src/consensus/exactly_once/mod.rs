@@ -16,14 +16,17 @@
 //! | `caller` | [`Caller`], the client's side | `client/session/numbering.rs` |
 //! | `table` | [`Table`], the counts | `module/sessions/callers` |
 //! | `kept` | [`KeptAnswers`], the latest answers of a service | `service/repeats.rs` |
+//! | `outcomes` | [`KeptOutcomes`], what a client with a window has yet to receive | `service/repeats.rs` |
 //!
 //! `model_test/callers` drives `caller`, `table` and `kept` through random faults.
 
 mod caller;
 mod directory;
 mod kept;
+mod outcomes;
 mod table;
 
 pub(crate) use caller::{Caller, Fate, RolledBack};
 pub(crate) use kept::KeptAnswers;
+pub(crate) use outcomes::{KeptOutcomes, Outcome};
 pub(crate) use table::{Change, Table, TornEntry};

@@ -34,8 +34,8 @@ impl Holder {
 /// What an entry of the log does to the table.
 #[derive(Clone, Debug)]
 pub(crate) enum Change {
-    /// A message of this session.
-    Message(i64),
+    /// Messages of this session, and their number.
+    Messages(i64, i64),
     Bound(Box<Binding>),
     Gone(CallerId),
 }
@@ -118,9 +118,9 @@ impl Change {
     #[inline]
     fn apply_to(&self, callers: &mut Callers) {
         match self {
-            Self::Message(session) => {
+            Self::Messages(session, count) => {
                 if let Some(caller) = callers.of_session_mut(*session) {
-                    caller.count = caller.count.wrapping_add(1);
+                    caller.count = caller.count.wrapping_add(*count);
                 }
             }
             Self::Bound(binding) => binding.apply_to(callers),
@@ -340,7 +340,7 @@ mod tests {
         let (mut table, first) = (Table::default(), bind(1, None));
         let grant = table.judge(&first, b"ann", 1, || ID).unwrap();
         table.apply(&Change::bound(&grant.entry(&first)));
-        table.apply(&Change::Message(1));
+        table.apply(&Change::Messages(1, 1));
         table
     }
 
@@ -408,7 +408,7 @@ mod tests {
         let mut table = table();
         let mut count = |positions: Range<i64>| {
             for end in positions {
-                table.on_appended(end - 1..end, Change::Message(1));
+                table.on_appended(end - 1..end, Change::Messages(1, 1));
                 table.commit(end - 8);
             }
         };

@@ -6,12 +6,12 @@
 use taranis_runtime::clock::Now;
 use taranis_transport::client::{Adding, Counter};
 
-use super::toggles::Toggle;
+use super::{toggles::Toggle, versions_round::Round};
 use crate::{
     NOTICE,
     consensus::{
         election::To,
-        versions::{Supported, VersionsAnswer, VersionsQuery, with_service_version},
+        versions::{LogFormat, Supported, VersionsAnswer, VersionsQuery},
     },
     module::{
         component::{Component, Create, Due, needs},
@@ -25,9 +25,6 @@ use crate::{
 /// The type id of the counter whose label says why the last activation was refused. Its key is the
 /// cluster id.
 pub(crate) const ACTIVATION_REFUSAL: i32 = 2_121;
-/// The interval at which members are asked again, and how long they have to answer.
-const RETRY_NS: i64 = 100_000_000;
-const TIMEOUT_NS: i64 = 2_000_000_000;
 
 /// Returns the value of the control toggle that requests a version. Aeron's values are not negative.
 pub(crate) fn toggle_of(version: u16) -> i64 {
@@ -37,7 +34,7 @@ pub(crate) fn toggle_of(version: u16) -> i64 {
 needs! {
     struct ActivationNeeds;
     mut: leader_log, log, outbox;
-    ref: aeron, context, own, members, services, now, counters, control, election;
+    ref: aeron, context, own, members, services, now, counters, control, election, sessions;
 }
 
 /// A message about versions from another member.
@@ -63,15 +60,6 @@ enum Step {
     Commit,
     /// The counter with the reason is being added.
     Refuse,
-}
-
-/// One round of asking all members.
-#[derive(Debug)]
-struct Round {
-    correlation_id: i64,
-    answers: Vec<(i32, Supported)>,
-    retry_ns: i64,
-    until_ns: i64,
 }
 
 impl Create for Activation {
@@ -108,7 +96,10 @@ impl Component for Activation {
         }
         let (version, step) = match (self.request.take(), needs.requested()) {
             (Some(request), _) => request,
-            (None, Some(version)) if version > active => (version, Step::Ask(Round::new(needs))),
+            (None, Some(version)) if version > active => {
+                let round = Round::new(needs.own.id, needs.supported(), *needs.now);
+                (version, Step::Ask(round))
+            }
             (None, Some(version)) => (version, Step::Commit),
             (None, None) => return Ok(0),
         };
@@ -133,24 +124,22 @@ impl Component for Activation {
     ) -> Result<(), ModuleError> {
         match (event, &mut self.request) {
             (Event::Versions(VersionsMessage::Query(query)), _) => {
-                let Supported { lowest, highest } = needs.supported();
+                let Supported {
+                    lowest,
+                    highest,
+                    packs,
+                } = needs.supported();
                 let answer = VersionsAnswer {
                     correlation_id: query.correlation_id,
                     member_id: needs.own.id,
                     lowest,
                     highest,
+                    packs,
                 };
                 needs.outbox.send(To::Member(query.member_id), &answer);
             }
-            (Event::Versions(VersionsMessage::Answer(answer)), Some((_, Step::Ask(round))))
-                if answer.correlation_id == round.correlation_id
-                    && needs.members.get(answer.member_id).is_some() =>
-            {
-                let (lowest, highest) = (answer.lowest, answer.highest);
-                round.answers.retain(|(id, _)| *id != answer.member_id);
-                round
-                    .answers
-                    .push((answer.member_id, Supported { lowest, highest }));
+            (Event::Versions(VersionsMessage::Answer(answer)), Some((_, Step::Ask(round)))) => {
+                round.on_answer(answer, needs.members);
             }
             _ => {}
         }
@@ -167,7 +156,7 @@ impl Activation {
         needs: &mut ActivationNeeds<'_>,
     ) -> Result<Option<Step>, ModuleError> {
         Ok(match step {
-            Step::Ask(mut round) => Some(match round.poll(version, needs) {
+            Step::Ask(mut round) => Some(match ask(&mut round, version, needs) {
                 None => Step::Ask(round),
                 Some(Ok(())) => Step::Append,
                 Some(Err(why)) => {
@@ -182,7 +171,7 @@ impl Activation {
                     Step::Refuse
                 }
             }),
-            Step::Append if needs.append(version)? => Some(Step::Commit),
+            Step::Append if needs.append(LogFormat::of_version(version))? => Some(Step::Commit),
             Step::Append => Some(step),
             Step::Commit => (self.shown < version).then_some(step),
             Step::Refuse => {
@@ -196,56 +185,26 @@ impl Activation {
 /// The maximum length of a counter's label.
 const LABEL_MAX: usize = 380;
 
-impl Round {
-    fn new(needs: &ActivationNeeds<'_>) -> Self {
-        Self {
-            correlation_id: needs.now.epoch_ns,
-            answers: vec![(needs.own.id, needs.supported())],
-            retry_ns: i64::MIN,
-            until_ns: needs.now.mono_ns + TIMEOUT_NS,
-        }
-    }
-
-    /// Returns whether all members support the version, or else which do not, once that is known.
-    fn poll(
-        &mut self,
-        version: u16,
-        needs: &mut ActivationNeeds<'_>,
-    ) -> Option<Result<(), String>> {
-        let answer_of = |id| self.answers.iter().find(|it| it.0 == id).map(|it| it.1);
-        let members = || {
-            needs
-                .members
-                .all()
-                .iter()
-                .map(|it| (it.id, answer_of(it.id)))
-        };
-        let now_ns = needs.now.mono_ns;
-        if now_ns < self.until_ns && members().any(|(_, answer)| answer.is_none()) {
-            if now_ns >= self.retry_ns {
-                self.retry_ns = now_ns + RETRY_NS;
-                let query = VersionsQuery {
-                    correlation_id: self.correlation_id,
-                    member_id: needs.own.id,
-                };
-                needs.outbox.send(To::All, &query);
-            }
-            return None;
-        }
-        let obstacles = members().filter_map(|(id, answer)| match answer {
-            Some(supported) if supported.contains(version) => None,
-            Some(supported) => Some(format!("member {id} supports {supported}")),
-            None => Some(format!(
-                "member {id} is down, or runs Java or an older release"
-            )),
-        });
-        let why = obstacles.collect::<Vec<_>>().join("; ");
-        Some(if why.is_empty() { Ok(()) } else { Err(why) })
-    }
+/// Returns whether all members support the version, or else which do not, once that is known.
+fn ask(
+    round: &mut Round,
+    version: u16,
+    needs: &mut ActivationNeeds<'_>,
+) -> Option<Result<(), String>> {
+    let answers = round.poll(needs.members, needs.outbox, needs.now.mono_ns)?;
+    let obstacles = answers.into_iter().filter_map(|(id, answer)| match answer {
+        Some(supported) if supported.contains(version) => None,
+        Some(supported) => Some(format!("member {id} supports {supported}")),
+        None => Some(format!(
+            "member {id} is down, or runs Java or an older release"
+        )),
+    });
+    let why = obstacles.collect::<Vec<_>>().join("; ");
+    Some(if why.is_empty() { Ok(()) } else { Err(why) })
 }
 
 impl ActivationNeeds<'_> {
-    fn supported(&self) -> Supported {
+    pub(super) fn supported(&self) -> Supported {
         self.services.reports().supported()
     }
 
@@ -258,7 +217,7 @@ impl ActivationNeeds<'_> {
     }
 
     /// Appends the activation, and returns whether the log has taken it.
-    fn append(&mut self, version: u16) -> Result<bool, ModuleError> {
+    pub(super) fn append(&mut self, format: LogFormat) -> Result<bool, ModuleError> {
         let may_append = self.control.is_active() && !self.control.has(Activity::Transfer);
         let leading = self.election.leading().filter(|_| may_append);
         let (Some(leading), Some(publisher)) = (leading, self.leader_log.publisher_mut()) else {
@@ -269,10 +228,10 @@ impl ActivationNeeds<'_> {
             term_base_log_position: leading.base,
             leader_member_id: self.own.id,
             time_unit: self.context.time_unit,
-            app_version: with_service_version(self.context.app_version, version),
+            app_version: format.mark(self.context.app_version),
         };
         match publisher.append_activation(&term) {
-            Ok(end) => self.log.on_activation(end, version),
+            Ok(end) => self.log.on_activation(end, term.app_version),
             Err(refused) if refused.is_temporary() => return Ok(false),
             Err(_) => return Err(ModuleError::LogEnded),
         }

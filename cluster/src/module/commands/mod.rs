@@ -4,5 +4,7 @@ pub(super) mod activation;
 pub(super) mod member_queries;
 pub(super) mod node_control;
 pub(super) mod outcome;
+pub(super) mod packing;
 pub(super) mod termination;
 pub(super) mod toggles;
+mod versions_round;

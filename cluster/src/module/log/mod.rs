@@ -32,13 +32,14 @@ use crate::{
         codecs::{
             LogEvent,
             log::{ClusterActionRequest, NewLeadershipTermEvent},
+            pack::Pack,
         },
         election,
         quorum::Committed,
         rules::Rules,
         term_history::TermEvent,
         time_unit::LogCompatibility,
-        versions::{is_activation, service_version, without_service_version},
+        versions::{LogFormat, is_activation, without_service_version},
     },
     storage::recording_log::At,
 };
@@ -130,7 +131,7 @@ impl Log {
     ) -> Self {
         Self {
             convention,
-            version: LogVersion::new(convention.service_version),
+            version: LogVersion::new(convention.format),
             fragment_limit: context.log_fragment_limit,
             applied: snapshot.map_or(0, |at| at.log_position),
             latest_time: snapshot.map_or(0, |at| at.timestamp),
@@ -155,21 +156,33 @@ impl Log {
 
     /// Returns the service version that is in force at the applied position.
     #[inline]
-    pub(crate) const fn version(&self) -> u16 {
+    pub(crate) fn version(&self) -> u16 {
+        self.format().version
+    }
+
+    /// Returns the format at the applied position.
+    #[inline]
+    pub(crate) fn format(&self) -> LogFormat {
         self.version.at(self.applied)
     }
 
+    /// Returns the format after all that this leader has appended.
+    #[inline]
+    pub(crate) fn latest_format(&self) -> LogFormat {
+        self.version.at(i64::MAX)
+    }
+
     /// Returns the versions and the time unit at the applied position.
-    pub(crate) const fn convention(&self) -> LogCompatibility {
+    pub(crate) fn convention(&self) -> LogCompatibility {
         LogCompatibility {
-            service_version: self.version(),
+            format: self.format(),
             ..self.convention
         }
     }
 
-    /// Notes that this leader has appended an event that activates a version, and ends at `end`.
-    pub(crate) const fn on_activation(&mut self, end: i64, version: u16) {
-        self.version.on_appended(self.applied, end, version);
+    /// Notes that this leader has appended an activation that ends at `end`.
+    pub(crate) fn on_activation(&mut self, end: i64, app_version: i32) {
+        (self.version).on_appended(end, self.latest_format().after(app_version));
     }
 
     /// Advances the applied position of a leader, which does not read its own log.
@@ -289,7 +302,7 @@ impl Log {
         }
         self.is_overrun = false;
         // An uncommitted activation is read from the log, if it survives.
-        self.version = LogVersion::new(self.version());
+        self.version = LogVersion::new(self.format());
         Leaving {
             removals: mem::take(&mut self.changes),
             subscription: self.subscription.take(),
@@ -450,21 +463,26 @@ fn follow(
         log_position,
         malformed,
     };
+    if Pack::is_pack(event.payload) {
+        let Pack { header, items } = Pack::decode(event.payload).map_err(unreadable)?;
+        *time = header.timestamp.max(*time);
+        sessions.on_session_messages(header.cluster_session_id, header.timestamp, items.len());
+        return Ok(None);
+    }
     let decoded = LogEvent::decode_fast(event.payload).map_err(unreadable)?;
     *time = time_of(&decoded).map_or(*time, |its| its.max(*time));
     match decoded {
         LogEvent::SessionMessage(message) => {
-            sessions.on_session_message(&message.header);
-            requests.on_log_message(&message.header, log_position);
+            let header = &message.header;
+            sessions.on_session_messages(header.cluster_session_id, header.timestamp, 1);
+            requests.on_log_message(header, log_position);
         }
         LogEvent::SessionOpenEvent(open) => sessions.on_session_open(&open, log_position),
         LogEvent::SessionCloseEvent(close) => sessions.on_session_close(&close),
         LogEvent::TimerEvent(timer) => requests.on_timer_event(&timer, log_position),
         LogEvent::NewLeadershipTermEvent(term) => {
             let begun = begin(&term, convention)?;
-            if let Some(activated) = service_version(term.app_version) {
-                *version = LogVersion::new(activated);
-            }
+            *version = LogVersion::new(version.at(log_position).after(term.app_version));
             return Ok((!is_activation(&term)).then_some(Event::Term(begun)));
         }
         LogEvent::ClusterActionRequest(action) => return Ok(Some(Event::Action(action))),

@@ -1,33 +1,32 @@
-//! The service version that is in force in the log.
+//! The service version and the packing that are in force in the log.
 
-/// The version at the applied position, and an activation that a leader has appended.
+use crate::consensus::versions::LogFormat;
+
+/// The format at the applied position, and the changes that a leader has appended.
 #[derive(Debug)]
 pub(super) struct LogVersion {
-    applied: u16,
-    /// The position after the leader's activation, and its version.
-    appended: Option<(i64, u16)>,
+    applied: LogFormat,
+    /// The position after each of the leader's activations, and its format.
+    appended: Vec<(i64, LogFormat)>,
 }
 
 impl LogVersion {
-    pub(super) const fn new(applied: u16) -> Self {
+    pub(super) const fn new(applied: LogFormat) -> Self {
         Self {
             applied,
-            appended: None,
+            appended: Vec::new(),
         }
     }
 
-    /// Returns the version once the log is applied up to `position`.
+    /// Returns the format once the log is applied up to `position`.
     #[inline]
-    pub(super) const fn at(&self, position: i64) -> u16 {
-        match self.appended {
-            Some((end, version)) if end <= position => version,
-            _ => self.applied,
-        }
+    pub(super) fn at(&self, position: i64) -> LogFormat {
+        let last = self.appended.iter().rfind(|(end, _)| *end <= position);
+        last.map_or(self.applied, |(_, format)| *format)
     }
 
-    /// Notes an activation that ends at `end`, in a log that is applied up to `position`.
-    pub(super) const fn on_appended(&mut self, position: i64, end: i64, version: u16) {
-        self.applied = self.at(position);
-        self.appended = Some((end, version));
+    /// Notes an activation that ends at `end`.
+    pub(super) fn on_appended(&mut self, end: i64, format: LogFormat) {
+        self.appended.push((end, format));
     }
 }

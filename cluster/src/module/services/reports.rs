@@ -48,12 +48,19 @@ impl ServiceReports {
 
     pub(super) fn on_versions(&mut self, versions: ServiceVersions) {
         let ServiceVersions {
-            lowest, highest, ..
+            lowest,
+            highest,
+            packs,
+            ..
         } = versions;
         if let Ok(id) = usize::try_from(versions.service_id)
             && let Some(supported) = self.versions.get_mut(id)
         {
-            *supported = Some(Supported { lowest, highest });
+            *supported = Some(Supported {
+                lowest,
+                highest,
+                packs,
+            });
         }
     }
 

@@ -31,6 +31,8 @@ pub struct LogPublisher {
     has_begun: bool,
     /// Which of the clients' messages must wait, because the services are too far behind.
     pub(super) allowance: Allowance,
+    /// Whether requests may be packed.
+    pub(super) may_pack: bool,
     /// The number of clients' messages in this term.
     pub(super) messages: i64,
     /// The reserved value of the last client message, in which a driver can note its arrival.
@@ -96,6 +98,7 @@ impl LogPublisher {
             leadership_term_id,
             has_begun: false,
             allowance: Allowance::UNLIMITED,
+            may_pack: false,
             messages: 0,
             arrived_ns: 0,
         }
@@ -187,15 +190,12 @@ impl LogPublisher {
         timestamp: i64,
         payload: &[u8],
     ) -> Result<i64, NotAppended> {
-        let mut header = [0; SessionMessageHeader::LENGTH];
-        SessionMessageHeader {
+        let header = SessionMessageHeader {
             leadership_term_id: self.leadership_term_id,
             cluster_session_id,
             timestamp,
-        }
-        .encode(&mut header)
-        .expect("a session header has 32 bytes");
-        self.offer(&[&header, payload])
+        };
+        self.offer(&[&header.encoded(), payload])
     }
 
     /// Appends a session open event, replacing its leadership term id with this publisher's.

@@ -19,6 +19,7 @@
 //! | `answers` | Redirects and rejections |
 //! | `admin`, `backups` | Admin requests of clients; requests of backup and standby nodes |
 //! | `queries` | The queries that have arrived, and their refusal |
+//! | `packer` | Appending clients' requests, several in one entry |
 //! | `callers/` | The clients that use exactly-once requests |
 //! | `transfer` | The messages to clients during a leadership transfer |
 //! | `messenger` | What all parts need to send an event or to report an error |
@@ -34,6 +35,7 @@ pub(super) mod ingress;
 mod log_publisher;
 mod messenger;
 mod open;
+mod packer;
 mod pending;
 mod queries;
 mod requests;

@@ -1,5 +1,7 @@
 //! Handles the requests and messages that clients send on the ingress (09 §6.3, §6.4).
 
+use std::iter;
+
 use taranis_transport::{
     client::ImageInfo,
     log::{Action, Fragment, Refused},
@@ -11,6 +13,7 @@ use super::{
     fault::SessionFault,
     ingress::Ingress,
     log_publisher::{LogPublisher, NotAppended},
+    packer::{Appending, NotTaken},
     pending::ConnectRequest,
     session::IngressPosition,
     table::{SessionRole, Sessions, Time},
@@ -20,10 +23,9 @@ use crate::{
     consensus::{
         codecs::{
             CloseReason, EventCode, IngressMessage, SessionMessage, SessionMessageHeader,
-            ingress::SessionConnectRequest, resumption,
+            ingress::SessionConnectRequest, pack::Pack, resumption,
         },
         dropped,
-        exactly_once::Change,
         identity::{Identity, Trailer},
     },
 };
@@ -53,9 +55,33 @@ impl Sessions {
             }
         });
         let limit = self.messenger.settings().ingress_fragment_limit;
-        ingress.poll(limit, |image, fragment| {
+        let polled = ingress.poll(limit, |image, fragment| {
             self.on_ingress(&fragment, image, &mut role, time)
-        })
+        });
+        if let SessionRole::Leader(log) = role {
+            self.flush_pack(log, time);
+        }
+        polled
+    }
+
+    /// Appends the requests that wait to be packed. Every other entry must follow them.
+    #[inline]
+    fn flush_pack(&mut self, log: &mut LogPublisher, time: Time) {
+        let Some(id) = self.packer.session_id() else {
+            return;
+        };
+        let session = self.open.get_mut(id);
+        let mut to = Appending {
+            id,
+            session: session.expect("a session is removed only after its requests"),
+            table: Some(&mut self.callers.table),
+            log,
+            timestamp: time.timestamp,
+        };
+        if let Err(refused) = self.packer.flush(&mut to) {
+            self.upkeep.close(to.session, CloseReason::Timeout);
+            self.messenger.report_lasting(refused);
+        }
     }
 
     /// Closes the sessions of an unavailable image. Messages may have been lost with the image, and
@@ -77,6 +103,9 @@ impl Sessions {
         let is_leader = matches!(role, SessionRole::Leader(_));
         let decoded = match SessionMessage::decode_usual(fragment.payload) {
             Some(message) => Ok(IngressMessage::SessionMessage(message)),
+            None if Pack::is_pack(fragment.payload) => {
+                return self.on_pack(fragment, image, role, time);
+            }
             None => IngressMessage::decode(fragment.payload),
         };
         let message = match decoded {
@@ -86,11 +115,20 @@ impl Sessions {
                 return Action::Continue;
             }
         };
+        if let SessionRole::Leader(log) = role
+            && !matches!(message, IngressMessage::SessionMessage(_))
+        {
+            self.flush_pack(log, time);
+        }
         match (message, role) {
-            (IngressMessage::SessionMessage(message), SessionRole::Leader(log)) => {
+            (
+                IngressMessage::SessionMessage(SessionMessage { header, payload }),
+                SessionRole::Leader(log),
+            ) => {
                 log.set_arrival(fragment.header.reserved_value);
-                let action = self.on_message(&message, (image, taken), (log, time));
-                return self.note_hold(action, message.header.cluster_session_id, time);
+                let action =
+                    self.on_messages(&header, iter::once(payload), (image, taken), (log, time));
+                return self.note_hold(action, header.cluster_session_id, time);
             }
             (IngressMessage::SessionConnectRequest(request), _) => {
                 let cluster = Trailer::of(fragment.payload).and_then(|it| it.identity);
@@ -153,6 +191,12 @@ impl Sessions {
                     self.callers.on_bind(bind);
                 }
             }
+            (IngressMessage::Receipt(receipt), SessionRole::Leader(_)) => {
+                let id = receipt.cluster_session_id;
+                if (self.open.of_sender(id, image, &mut self.messenger)).is_some() {
+                    self.callers.on_receipt(receipt);
+                }
+            }
             // Ignore messages for another term, leader-only messages on a follower, and unknown
             // messages from newer clients.
             (
@@ -163,6 +207,7 @@ impl Sessions {
                 | IngressMessage::ChallengeResponse(_)
                 | IngressMessage::ResumeToken(_)
                 | IngressMessage::Bind(_)
+                | IngressMessage::Receipt(_)
                 | IngressMessage::Unknown(_),
                 _,
             ) => {}
@@ -180,76 +225,120 @@ impl Sessions {
         action
     }
 
-    #[inline]
-    fn on_message(
+    #[inline(never)]
+    fn on_pack(
         &mut self,
-        message: &SessionMessage<'_>,
+        fragment: &Fragment<'_>,
+        image: &ImageInfo,
+        role: &mut SessionRole<'_>,
+        time: Time,
+    ) -> Action {
+        match (Pack::decode(fragment.payload), role) {
+            (Ok(Pack { header, items }), SessionRole::Leader(log)) => {
+                let header = SessionMessageHeader {
+                    leadership_term_id: header.leadership_term_id,
+                    cluster_session_id: header.cluster_session_id,
+                    timestamp: header.first,
+                };
+                log.set_arrival(fragment.header.reserved_value);
+                let taken = IngressPosition::from(&fragment.header);
+                let action = self.on_messages(&header, items, (image, taken), (log, time));
+                return self.note_hold(action, header.cluster_session_id, time);
+            }
+            (Ok(_), SessionRole::Follower) => {}
+            (Err(malformed), _) => self.messenger.report(SessionFault::Ingress(malformed)),
+        }
+        Action::Continue
+    }
+
+    /// Takes the requests of one message. If it must be read again, those that were taken are then skipped.
+    #[inline]
+    fn on_messages<'a>(
+        &mut self,
+        header: &SessionMessageHeader,
+        mut requests: impl ExactSizeIterator<Item = &'a [u8]>,
         (image, taken): (&ImageInfo, IngressPosition),
         (log, time): (&mut LogPublisher, Time),
     ) -> Action {
-        let id = message.header.cluster_session_id;
-        if message.header.leadership_term_id != log.leadership_term_id() {
+        let id = header.cluster_session_id;
+        if header.leadership_term_id != log.leadership_term_id() {
             return Action::Continue;
+        }
+        if self.packer.session_id().is_some_and(|it| it != id) {
+            self.flush_pack(log, time);
         }
         let Some(session) = self.open.of_sender(id, image, &mut self.messenger) else {
             return Action::Continue;
         };
         if session.is_for_queries {
-            return self.queries.on_plain(session, message.payload, taken, time);
-        }
-        let start = log.position();
-        if !log
-            .allowance
-            .admits(start, log.messages, session.last_message_end)
-        {
-            session.heard_ns = time.mono_ns;
-            return Action::Abort;
+            let query = requests.next().unwrap_or_default();
+            return self.queries.on_plain(session, query, taken, time);
         }
         // An exactly-once client puts each message's number into the timestamp (09 §19.4 O 3).
-        let number = message.header.timestamp.wrapping_abs();
-        let expected = self.callers.table.next_number(id);
-        if let Some(expected) = expected.filter(|expected| *expected != number) {
+        let (table, number) = (&mut self.callers.table, header.timestamp.wrapping_abs());
+        let next = table.next_number(id);
+        let expected = next.map_or(number, |it| it.wrapping_add(self.packer.count() as i64));
+        let skipped = usize::try_from(expected.wrapping_sub(number)).unwrap_or(usize::MAX);
+        // Only numbers show how much of a pack has been taken.
+        if skipped >= requests.len() || next.is_none() && requests.len() > 1 {
             self.upkeep.close(session, CloseReason::ClientAction);
             self.messenger.report(SessionFault::OutOfOrder {
                 id,
                 number,
-                expected,
+                expected: next.map_or(0, |_| expected),
             });
             return Action::Continue;
         }
-        match log.append_message(id, time.timestamp, message.payload) {
-            Ok(end) => {
-                if expected.is_some() {
-                    self.callers
-                        .table
-                        .on_appended(start..end, Change::Message(id));
-                }
-                session.heard_ns = time.mono_ns;
-                session.taken = taken;
-                session.time_of_last_activity = time.timestamp;
-                session.last_message_end = end;
-                log.messages += 1;
-                Action::Continue
-            }
-            // The message can never fit, so it is dropped, but only once the client has been
-            // notified. If the client is not connected, its session times out meanwhile.
-            Err(NotAppended::Refused(refused @ Refused::MessageTooLong { max, .. })) => {
-                if !self.notify_too_long(id, message.payload.len(), max) {
-                    return Action::Abort;
-                }
-                if let Some(session) = self.open.of_sender(id, image, &mut self.messenger) {
-                    session.heard_ns = time.mono_ns;
-                    session.taken = taken;
-                }
-                self.messenger.report(SessionFault::Message { id, refused });
-                Action::Continue
-            }
-            Err(not_appended) => {
-                session.heard_ns = time.mono_ns;
-                self.messenger.report_lasting(not_appended);
-                Action::Abort
+        let may_pack = log.may_pack && next.is_some() && !table.ends_with(id);
+        let mut to = Appending {
+            id,
+            session,
+            table: next.map(|_| table),
+            log,
+            timestamp: time.timestamp,
+        };
+        for request in requests.skip(skipped) {
+            if let Err(why) = self.packer.take(request, may_pack, &mut to) {
+                return self.on_not_taken(why, (id, request.len()), taken, time);
             }
         }
+        (to.session.heard_ns, to.session.taken) = (time.mono_ns, taken);
+        Action::Continue
+    }
+
+    #[cold]
+    fn on_not_taken(
+        &mut self,
+        why: NotTaken,
+        (id, length): (i64, usize),
+        taken: IngressPosition,
+        time: Time,
+    ) -> Action {
+        // The message can never fit, so it is dropped, but only once the client has been
+        // notified. If the client is not connected, its session times out meanwhile.
+        if let NotTaken::Refused(NotAppended::Refused(Refused::MessageTooLong { max, .. })) = why
+            && !self.notify_too_long(id, length, max)
+        {
+            return Action::Abort;
+        }
+        let Some(session) = self.open.get_mut(id) else {
+            return Action::Continue;
+        };
+        session.heard_ns = time.mono_ns;
+        match why {
+            NotTaken::Throttled => {}
+            NotTaken::Refused(NotAppended::Refused(refused @ Refused::MessageTooLong { .. })) => {
+                session.taken = taken;
+                self.messenger.report(SessionFault::Message { id, refused });
+                return Action::Continue;
+            }
+            NotTaken::Refused(refused) => self.messenger.report_lasting(refused),
+            NotTaken::Dropped(refused) => {
+                self.upkeep.close(session, CloseReason::Timeout);
+                self.messenger.report_lasting(refused);
+            }
+        }
+        Action::Abort
     }
 
     /// Notifies a client that its message is dropped, and returns whether the event was sent. `max`

@@ -12,6 +12,7 @@ use super::{
     log_publisher::LogPublisher,
     messenger::Messenger,
     open::{OpenSessions, check::Upkeep},
+    packer::Packer,
     pending::{
         ConnectRequests, admission::Authentication, ids::SessionIds, member_streams::MemberStreams,
     },
@@ -23,7 +24,7 @@ use super::{
 use crate::{
     consensus::{
         codecs::{
-            CloseReason, SessionMessageHeader,
+            CloseReason,
             log::{SessionCloseEvent, SessionOpenEvent},
             resumption, snapshot,
         },
@@ -57,7 +58,7 @@ pub enum SessionRole<'a> {
 ///
 /// # Calls
 ///
-/// * When following or replaying: `on_session_open`, `on_session_close` and `on_session_message`.
+/// * When following or replaying: `on_session_open`, `on_session_close` and `on_session_messages`.
 /// * In each duty cycle outside elections: [`Sessions::poll_ingress`] (a leader only in ACTIVE).
 /// * On each slow tick: [`Sessions::send_answers`], and on an ACTIVE leader [`Sessions::check`].
 /// * When the leader's commit position advances: [`Sessions::sweep`].
@@ -86,6 +87,7 @@ pub struct Sessions {
     pub(super) nodes: NodeRequests,
     pub(super) handover: Handover,
     pub(super) callers: Callers,
+    pub(super) packer: Packer,
 }
 
 impl Sessions {
@@ -104,6 +106,7 @@ impl Sessions {
             nodes: NodeRequests::new(),
             handover: Handover::default(),
             callers: Callers::default(),
+            packer: Packer::default(),
         }
     }
 
@@ -183,15 +186,13 @@ impl Sessions {
         self.open.remove(event.cluster_session_id);
     }
 
-    /// Updates a session's last activity time from a message in the log. Service messages, which
-    /// have negative ids, are ignored.
-    pub fn on_session_message(&mut self, header: &SessionMessageHeader) {
-        if let Some(session) = self.open.get_mut(header.cluster_session_id) {
-            session.time_of_last_activity = header.timestamp;
+    /// Updates a session's last activity time from an entry of the log with `count` messages. Service
+    /// messages, which have negative ids, are ignored.
+    pub fn on_session_messages(&mut self, id: i64, timestamp: i64, count: usize) {
+        if let Some(session) = self.open.get_mut(id) {
+            session.time_of_last_activity = timestamp;
         }
-        self.callers
-            .table
-            .apply(&Change::Message(header.cluster_session_id));
+        (self.callers.table).apply(&Change::Messages(id, count as i64));
     }
 
     /// Loads a session from a snapshot. A record with a close reason is loaded as closing.

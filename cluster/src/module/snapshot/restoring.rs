@@ -14,7 +14,7 @@ use crate::{
     consensus::{
         codecs::{SnapshotMark, SnapshotRecord},
         time_unit::LogCompatibility,
-        versions::service_version,
+        versions::LogFormat,
     },
     module::{error::ModuleError, faults::Faults},
     storage::recording_log::{At, Part, SnapshotSet, layout::NO_SERVICE},
@@ -28,11 +28,11 @@ pub(crate) struct LoadedSnapshot {
 }
 
 impl LoadedSnapshot {
-    /// Returns the service version of the snapshot, unless it is the first.
-    pub(crate) fn service_version(&self) -> Option<u16> {
-        match SnapshotRecord::decode(self.pieces.first()?) {
-            Ok(SnapshotRecord::SnapshotMarker(marker)) => service_version(marker.app_version),
-            _ => None,
+    /// Returns the format of the log at the snapshot.
+    pub(crate) fn format(&self) -> LogFormat {
+        match self.pieces.first().map(|it| SnapshotRecord::decode(it)) {
+            Some(Ok(SnapshotRecord::SnapshotMarker(it))) => LogFormat::FIRST.after(it.app_version),
+            _ => LogFormat::FIRST,
         }
     }
 }

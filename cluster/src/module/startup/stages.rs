@@ -37,7 +37,7 @@ use crate::{
         proposed::TermProposed,
         quorum::Committed,
         roster::{Membership, Options},
-        versions::{FIRST_VERSION, Validator},
+        versions::Validator,
     },
     module::repair::RepairStart,
     module::{
@@ -613,8 +613,7 @@ impl Starting {
 
     fn log_at(&self, snapshot: Option<&LoadedSnapshot>) -> Log {
         let mut convention = self.context.convention(self.validator);
-        let version = snapshot.and_then(LoadedSnapshot::service_version);
-        convention.service_version = version.unwrap_or(FIRST_VERSION);
+        convention.format = snapshot.map_or(convention.format, LoadedSnapshot::format);
         Log::new(&self.context, convention, snapshot.map(|it| it.set.at))
     }
 

@@ -1,7 +1,7 @@
 //! The adaptive limit on the number of log fragments that a service processes in one duty cycle.
 //!
 //! The limit is high while the callbacks are fast and low while they are slow, because other agents
-//! on the same thread have to wait for them.
+//! on the same thread have to wait for them. Each request of a pack counts as a fragment.
 
 use taranis_runtime::clock::Now;
 use taranis_transport::{__private::is_simulated, client::Aeron};
@@ -79,6 +79,11 @@ impl Burst {
             }
             self.share = self.share.min(self.most.max(MIN_FRAGMENTS));
         }
+    }
+
+    /// Returns whether the last duty cycle was slow even with few fragments.
+    pub(crate) const fn has_slow_callbacks(&self) -> bool {
+        self.is_slow && self.share <= MIN_FRAGMENTS
     }
 
     /// Records the number of fragments that the duty cycle processed.

@@ -12,7 +12,7 @@ use crate::{
         ClusteredService, ContainerError, Query, QueryError,
         panics::read_only,
         safeguards::Safeguards,
-        session::{Session, encoded, error_event},
+        session::{Session, error_event},
         state::{QueryingSession, ServiceState, Standing},
         typed::{self, EVENT_TYPES_QUERY, TYPES_QUERY},
     },
@@ -223,12 +223,12 @@ impl Exchange<'_> {
         let (_, message_max) = self.sink.limits();
         let answer_max = message_max.saturating_sub(SessionMessageHeader::LENGTH);
         let is_sent = if self.call(query, answer, answer_max) == AnswerCode::Answered {
-            let header = encoded(&SessionMessageHeader {
+            let header = SessionMessageHeader {
                 leadership_term_id: self.standing.leadership_term_id,
                 cluster_session_id: self.query.session_id,
                 timestamp: self.query.time,
-            });
-            self.sink.offer(&[&header, answer])
+            };
+            self.sink.offer(&[&header.encoded(), answer])
         } else {
             // The text of a session event must be ASCII.
             let printable = |byte: &u8| if byte.is_ascii() { *byte } else { b'?' };

@@ -1,5 +1,7 @@
 //! Client sessions (08 §5.3). This file has the handle that a service uses.
 
+mod pack;
+mod progress;
 mod queue;
 mod table;
 
@@ -237,14 +239,4 @@ pub(super) fn error_event(session_id: i64, standing: &Standing, detail: &str) ->
         detail,
     }
     .to_vec()
-}
-
-/// Encodes the header that precedes an application's message.
-#[inline]
-pub(super) fn encoded(header: &SessionMessageHeader) -> [u8; SessionMessageHeader::LENGTH] {
-    let mut bytes = [0; SessionMessageHeader::LENGTH];
-    header
-        .encode(&mut bytes)
-        .expect("a session header has 32 bytes");
-    bytes
 }

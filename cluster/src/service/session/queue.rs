@@ -2,7 +2,6 @@
 
 use std::mem;
 
-use taranis_runtime::sbe::Message as _;
 use taranis_transport::{
     __private::offer_with_reserved_value,
     client::{Aeron, Publication, Refused},
@@ -10,14 +9,13 @@ use taranis_transport::{
 
 use super::{
     error_event,
+    progress::Progress,
     table::{Session, Sessions},
 };
 use crate::{
     consensus::{
-        codecs::{
-            SessionMessageHeader,
-            callers::{Applied, ResponseTag},
-        },
+        codecs::{SessionMessageHeader, callers::ResponseTag},
+        exactly_once::KeptOutcomes,
         message_queue::MessageQueue,
     },
     service::{
@@ -43,6 +41,7 @@ pub(in crate::service) struct Sending<'a> {
     pub(in crate::service) faults: &'a mut Vec<ContainerError>,
     pub(in crate::service) standing: &'a Standing,
     pub(in crate::service) settings: &'a OutputSettings,
+    pub(in crate::service) outcomes: &'a KeptOutcomes,
     pub(in crate::service) service_id: i32,
 }
 
@@ -51,6 +50,10 @@ pub(in crate::service) struct Sending<'a> {
 pub(super) struct Queue {
     messages: MessageQueue,
     longest: usize,
+    /// The length of repeated outcomes, which the limits leave out because the kept ones have their own.
+    pub(super) repeated: usize,
+    /// Whether outcomes are being repeated.
+    pub(super) is_repeating: bool,
     ending: Option<Ending>,
     /// Whether the session is in [`Backlog::sessions`].
     is_listed: bool,
@@ -67,14 +70,6 @@ enum Ending {
     Closing,
 }
 
-/// How far a service has got with the messages of a caller.
-#[derive(Clone, Copy, Debug)]
-pub(in crate::service) struct Progress {
-    pub(in crate::service) attempt: i64,
-    pub(in crate::service) count: i64,
-    pub(in crate::service) is_reported: bool,
-}
-
 /// The sessions that have something to send.
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
@@ -82,11 +77,15 @@ pub(super) struct Backlog {
     /// At least the length of all queues.
     length: usize,
     /// The sessions whose progress is to be reported.
-    unreported: Vec<i64>,
+    pub(super) unreported: Vec<i64>,
 }
 
 impl Queue {
     fn length(&self) -> usize {
+        self.whole_length().saturating_sub(self.repeated)
+    }
+
+    fn whole_length(&self) -> usize {
         let overhead = self.messages.len().saturating_mul(OVERHEAD);
         self.messages.byte_len().saturating_add(overhead)
     }
@@ -170,6 +169,9 @@ impl Session {
                 .ok_or(Refused::BackPressured)
         });
         self.was_reported = was_reported;
+        if messages.is_empty() {
+            self.queue.repeated = 0;
+        }
         if !messages.is_empty() || self.queue.longest <= KEPT_LENGTH {
             self.queue.messages = messages;
         } else {
@@ -234,6 +236,13 @@ impl Sessions {
         parts: &[&[u8]],
         sending: &mut Sending<'_>,
     ) {
+        self.send_pack(id, sending);
+        self.send_or_keep(id, parts, sending);
+    }
+
+    /// Like [`Self::enqueue`], if no packed responses wait.
+    #[inline]
+    pub(super) fn send_or_keep(&mut self, id: i64, parts: &[&[u8]], sending: &mut Sending<'_>) {
         if let Some(session) = self.by_id.get_mut(&id)
             && session.send(id, parts, sending).is_err()
         {
@@ -251,10 +260,14 @@ impl Sessions {
         if !mem::replace(&mut queue.is_listed, true) {
             self.backlog.sessions.push(id);
         }
-        let before = queue.length();
+        let before = queue.whole_length();
         queue.messages.push(stamp, parts);
-        queue.longest = queue.longest.max(queue.length());
-        let added = queue.length().saturating_sub(before);
+        queue.longest = queue.longest.max(queue.whole_length());
+        let added = queue.whole_length().saturating_sub(before);
+        if queue.is_repeating {
+            queue.repeated = queue.repeated.saturating_add(added);
+            return;
+        }
         self.backlog.length = self.backlog.length.saturating_add(added);
         let (own_max, total_max) = (
             sending.settings.session_queue_length,
@@ -297,50 +310,6 @@ impl Sessions {
             .is_some()
     }
 
-    /// Counts a message of a session, and returns whether that session is open.
-    #[inline]
-    pub(in crate::service) fn on_message(&mut self, id: i64, responds: bool) -> bool {
-        let Some(session) = self.by_id.get_mut(&id) else {
-            return false;
-        };
-        if let Some(progress) = &mut session.progress {
-            progress.count = progress.count.wrapping_add(1);
-            if responds && mem::take(&mut progress.is_reported) {
-                self.backlog.unreported.push(id);
-            }
-        }
-        true
-    }
-
-    /// Begins to tag the responses to a session whose caller has no window, and so gets no reports.
-    pub(in crate::service) fn tag_from(&mut self, id: i64, attempt: i64, count: i64) {
-        if let Some(session) = self.by_id.get_mut(&id) {
-            session.progress = Some(Progress {
-                attempt,
-                count,
-                is_reported: false,
-            });
-        }
-    }
-
-    /// Begins to report to a session whose caller has a window.
-    pub(in crate::service) fn report_from(
-        &mut self,
-        id: i64,
-        attempt: i64,
-        count: i64,
-        responds: bool,
-    ) {
-        if let Some(session) = self.by_id.get_mut(&id) {
-            session.progress = Some(Progress {
-                attempt,
-                count,
-                is_reported: !responds,
-            });
-            self.backlog.unreported.extend(responds.then_some(id));
-        }
-    }
-
     #[inline]
     pub(in crate::service) const fn has_backlog(&self) -> bool {
         !self.backlog.sessions.is_empty() || !self.backlog.unreported.is_empty()
@@ -364,19 +333,7 @@ impl Sessions {
     ) -> usize {
         let mut work = self.backlog.unreported.len();
         while let Some(id) = self.backlog.unreported.pop() {
-            let Some(progress) = self.get_mut(id).and_then(|it| it.progress.as_mut()) else {
-                continue;
-            };
-            progress.is_reported = true;
-            let report = Applied {
-                cluster_session_id: id,
-                attempt: progress.attempt,
-                count: progress.count,
-                service_id: sending.service_id,
-            };
-            let mut bytes = [0; 36];
-            report.encode(&mut bytes).expect("a report has 36 bytes");
-            self.enqueue(id, &[&bytes], sending);
+            self.report(id, sending);
         }
         self.backlog.sessions.retain(|id| {
             self.by_id.get_mut(id).is_some_and(|session| {

@@ -7,7 +7,11 @@ use taranis_transport::{
     command::ErrorCode,
 };
 
-use super::queue::{Backlog, Progress, Queue};
+use super::{
+    pack::Responses,
+    progress::Progress,
+    queue::{Backlog, Queue},
+};
 use crate::{
     client::local::ipc_egress,
     consensus::{
@@ -25,6 +29,7 @@ use crate::{
 pub(crate) struct Sessions {
     pub(super) by_id: BTreeMap<i64, Session>,
     pub(super) backlog: Backlog,
+    pub(super) responses: Responses,
 }
 
 #[derive(Debug)]
@@ -163,6 +168,17 @@ impl Session {
 
     pub(super) fn is_back_pressured(&self) -> bool {
         matches!(&self.egress, Egress::Open(it) if it.available_window().is_some_and(|it| it <= 0))
+    }
+
+    /// Returns the position of the egress publication, if that would accept a message now.
+    #[inline]
+    pub(super) fn position_with_room(&self) -> Option<i64> {
+        match &self.egress {
+            Egress::Open(it) if !self.has_queue() && it.available_window() > Some(0) => {
+                it.position()
+            }
+            _ => None,
+        }
     }
 
     /// Returns whether the egress publication exists or is being added.

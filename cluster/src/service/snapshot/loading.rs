@@ -14,7 +14,7 @@ use crate::{
         codecs::{SnapshotMark, SnapshotRecord, log::SessionOpenEvent},
         output::OutputState,
         types::TypesPart,
-        versions::{FIRST_VERSION, service_version},
+        versions::LogFormat,
     },
     service::{repeats, running::Running, safeguards::Safeguards, state::ServiceState},
 };
@@ -100,8 +100,7 @@ impl StoredState {
                     SnapshotMark::Begin if !self.has_begun => {
                         self.has_begun = true;
                         state.set_time_unit(marker.time_unit);
-                        let version = service_version(marker.app_version);
-                        state.set_version(version.unwrap_or(FIRST_VERSION));
+                        state.set_format(LogFormat::FIRST.after(marker.app_version));
                     }
                     SnapshotMark::End if self.has_begun => return Ok(true),
                     SnapshotMark::Section => {}

@@ -332,6 +332,7 @@ fn section(
     pieces.extend(state.sessions().snapshot().map(|session| session.to_vec()));
     let kept = state.kept_answers().snapshot();
     pieces.extend(kept.map(|answers| answers.to_vec()));
+    (state.kept_outcomes()).snapshot(|record| pieces.push(record.to_vec()));
     pieces.extend(state.output().on_snapshot());
     pieces.extend(safeguards.types_for_snapshot(state, service));
     pieces.push(mark(SnapshotMark::End));

@@ -4,7 +4,10 @@ use std::mem;
 
 use super::{CallbackFailure, ServiceState};
 use crate::{
-    consensus::codecs::{ClusterTimeUnit, log::NewLeadershipTermEvent},
+    consensus::{
+        codecs::{ClusterTimeUnit, log::NewLeadershipTermEvent},
+        versions::LogFormat,
+    },
     service::{
         cluster::PeerRunner,
         clustered_service::{ClusteredService, Role},
@@ -54,8 +57,8 @@ impl ServiceState {
         self.set_time_unit(event.time_unit);
     }
 
-    pub(in crate::service) const fn set_version(&mut self, version: u16) {
-        self.standing.version = version;
+    pub(in crate::service) const fn set_format(&mut self, format: LogFormat) {
+        (self.standing.version, self.standing.has_packs) = (format.version, format.has_packs);
     }
 
     pub(in crate::service) const fn set_exact_coding(&mut self, has_exact_coding: bool) {

@@ -3,12 +3,14 @@
 
 mod advance;
 pub(super) mod rejection;
+mod views;
 
 use std::mem;
 
 use taranis_runtime::{clock::Now, sbe::Message};
 use taranis_transport::client::{Aeron, Refused};
 
+pub(super) use self::views::{Publishing, QueryingSession, Standing};
 use crate::{
     consensus::{
         codecs::{
@@ -16,7 +18,7 @@ use crate::{
             callers::{AnswerKind, CallerBound},
             log::SessionOpenEvent,
         },
-        exactly_once::KeptAnswers,
+        exactly_once::{KeptAnswers, KeptOutcomes},
         output::{Cursor, MESSAGE_MAX},
         time_unit::LogCompatibility,
         versions::{FIRST_VERSION, Validator},
@@ -31,7 +33,7 @@ use crate::{
         output::{OutputSettings, OutputStream},
         panics::Panics,
         recovery::RecoveryState,
-        session::{MOCKED_OFFER, Sending, Session, Sessions, encoded},
+        session::{MOCKED_OFFER, Sending, Sessions},
         typed::{Attempts, Helper},
     },
     storage::mark::ClusterMark,
@@ -52,6 +54,8 @@ pub(crate) struct ServiceState {
     has_clients: bool,
     /// The latest answers to exactly-once clients.
     kept: KeptAnswers,
+    /// What clients with a window have yet to receive.
+    outcomes: KeptOutcomes,
     /// The name of the running callback, if that callback may not send.
     no_send_callback: Option<&'static str>,
     /// The name of the running callback, if it takes a snapshot.
@@ -65,41 +69,6 @@ pub(crate) struct ServiceState {
     mark: Option<ClusterMark>,
     /// Non-fatal errors to report in later duty cycles. Each event adds at most one.
     faults: Vec<ContainerError>,
-}
-
-/// A service's place in the cluster and in the log.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Standing {
-    pub(super) member_id: Option<i32>,
-    pub(super) role: Role,
-    pub(super) leadership_term_id: i64,
-    pub(super) log_position: i64,
-    pub(super) time: i64,
-    pub(super) time_unit: Option<ClusterTimeUnit>,
-    pub(super) version: u16,
-    /// The position of the last snapshot request that the service has passed, or -1.
-    pub(super) snapshot_position: i64,
-    /// What the last record of types says about a typed service's messages.
-    pub(super) has_exact_coding: bool,
-}
-
-/// What answering a session's queries needs.
-pub(super) struct QueryingSession<'a> {
-    pub(super) session: &'a mut Session,
-    pub(super) aeron: &'a Aeron,
-    pub(super) faults: &'a mut Vec<ContainerError>,
-}
-
-/// What recording the output stream and sending it to consumers need.
-pub(super) struct Publishing<'a> {
-    pub(super) stream: &'a mut OutputStream,
-    pub(super) sessions: &'a mut Sessions,
-    pub(super) aeron: &'a Aeron,
-    pub(super) faults: &'a mut Vec<ContainerError>,
-    pub(super) context: &'a ServiceContext,
-    pub(super) settings: &'a OutputSettings,
-    pub(super) standing: &'a Standing,
-    pub(super) module: &'a ModuleProxy,
 }
 
 /// The reason why a callback did not complete.
@@ -139,6 +108,7 @@ impl ServiceState {
                 time: recovery.timestamp,
                 time_unit: None,
                 version: FIRST_VERSION,
+                has_packs: false,
                 snapshot_position: -1,
                 has_exact_coding: false,
             },
@@ -149,6 +119,7 @@ impl ServiceState {
             validator: Validator::default(),
             has_clients: false,
             kept: KeptAnswers::default(),
+            outcomes: KeptOutcomes::default(),
             no_send_callback: None,
             snapshot_callback: None,
             output: OutputStream::default(),
@@ -193,6 +164,10 @@ impl ServiceState {
 
     pub(super) const fn kept_answers(&mut self) -> &mut KeptAnswers {
         &mut self.kept
+    }
+
+    pub(super) const fn kept_outcomes(&mut self) -> &mut KeptOutcomes {
+        &mut self.outcomes
     }
 
     pub(super) const fn digest(&mut self) -> &mut OutputDigest {
@@ -291,7 +266,7 @@ impl ServiceState {
         LogCompatibility {
             app_version: self.context.app_version,
             validator: self.validator,
-            service_version: self.standing.version,
+            format: self.standing.format(),
             time_unit: self.standing.time_unit.unwrap_or(ClusterTimeUnit::Millis),
         }
     }
@@ -365,9 +340,16 @@ impl ServiceState {
     #[inline]
     fn count_response(&mut self, session_id: i64, message: &[u8]) -> u64 {
         let (position, to) = (self.standing.log_position, Destination::Session(session_id));
-        self.kept
-            .on_offer(session_id, position, AnswerKind::Message, message);
+        self.keep(session_id, AnswerKind::Message, message);
         self.answers.on_offer(position, to, message)
+    }
+
+    /// Keeps a response or a rejection, in case its client asks for it again.
+    #[inline]
+    fn keep(&mut self, session_id: i64, kind: AnswerKind, bytes: &[u8]) {
+        let position = self.standing.log_position;
+        self.kept.on_offer(session_id, position, kind, bytes);
+        self.outcomes.on_offer(session_id, position, kind, bytes);
     }
 
     #[inline]
@@ -380,8 +362,9 @@ impl ServiceState {
     }
 
     #[inline]
-    const fn sending(&mut self) -> (&mut Sessions, Sending<'_>, &ModuleProxy) {
+    pub(super) const fn sending(&mut self) -> (&mut Sessions, Sending<'_>, &ModuleProxy) {
         let sending = Sending {
+            outcomes: &self.outcomes,
             aeron: &self.aeron,
             faults: &mut self.faults,
             standing: &self.standing,
@@ -395,8 +378,9 @@ impl ServiceState {
     pub(super) fn queue_to(&mut self, session_id: i64, message: &[u8]) {
         self.count_response(session_id, message);
         if self.has_clients {
-            let header = encoded(&self.header(session_id));
-            self.queue_encoded(session_id, &[&header, message]);
+            let header = self.header(session_id);
+            let (sessions, mut sending, _) = self.sending();
+            sessions.respond(&header, message, &mut sending);
         }
     }
 
@@ -420,21 +404,23 @@ impl ServiceState {
     /// open.
     #[inline]
     pub(super) fn on_message(&mut self, session_id: i64) -> bool {
-        self.kept.on_message(session_id, self.standing.log_position);
+        let (position, time) = (self.standing.log_position, self.standing.time);
+        self.kept.on_message(session_id, position);
+        self.outcomes.on_message(session_id, position, time);
         self.sessions.on_message(session_id, self.responds())
     }
 
     /// Notes that a session is bound to its caller.
     pub(super) fn on_bound(&mut self, entry: &CallerBound<'_>) {
+        self.outcomes.on_bound(entry);
         if entry.owner.is_none() {
             self.kept.on_bound(entry);
             (self.sessions).tag_from(entry.cluster_session_id, entry.attempt, entry.count);
         } else {
-            // A client with a window never asks for an answer again.
             self.kept.on_gone(entry.caller);
-            let (id, responds) = (entry.cluster_session_id, self.responds());
-            self.sessions
-                .report_from(id, entry.attempt, entry.count, responds);
+            let responds = self.responds();
+            let (sessions, mut sending, _) = self.sending();
+            sessions.report_from(entry, responds, &mut sending);
         }
     }
 
@@ -444,14 +430,13 @@ impl ServiceState {
         if !self.has_clients {
             return Ok(MOCKED_OFFER);
         }
-        let header = encoded(&self.header(session_id));
+        let header = self.header(session_id);
         let (sessions, mut sending, _) = self.sending();
-        let Some(session) = sessions.get_mut(session_id) else {
-            return Err(NotSent::UnknownSession { id: session_id });
-        };
-        let sent = session.send(session_id, &[&header, message], &mut sending);
+        let sent = sessions.offer(&header, message, &mut sending);
+        let sent = sent.ok_or(NotSent::UnknownSession { id: session_id })?;
         if sent.is_err_and(Refused::is_temporary) {
             self.kept.on_refused();
+            self.outcomes.on_refused();
         }
         self.offered(name, sent)
     }
@@ -469,7 +454,9 @@ impl ServiceState {
     }
 
     pub(super) fn close_session(&mut self, session_id: i64) -> Result<(), NotSent> {
-        let is_delayed = self.sessions.close_after_queue(session_id);
+        let (sessions, mut sending, _) = self.sending();
+        sessions.send_pack(session_id, &mut sending);
+        let is_delayed = sessions.close_after_queue(session_id);
         let Some(session) = self.sessions.get_mut(session_id) else {
             return Err(NotSent::UnknownSession { id: session_id });
         };
@@ -508,6 +495,7 @@ impl ServiceState {
     /// Sends a message of the container's own, which is not part of the service's output.
     pub(super) fn send_encoded(&mut self, id: i64, message: &[u8]) -> Result<i64, NotSent> {
         let (sessions, mut sending, _) = self.sending();
+        sessions.send_pack(id, &mut sending);
         let session = sessions.get_mut(id).ok_or(NotSent::UnknownSession { id })?;
         Ok(session.send(id, &[message], &mut sending)?)
     }

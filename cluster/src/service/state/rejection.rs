@@ -141,9 +141,7 @@ impl ServiceState {
 
     /// Answers a client's message with an error, which an exactly-once client can ask for again.
     fn send_error(&mut self, sender: ClientSession, reason: &str) {
-        let (position, kind) = (self.standing.log_position, AnswerKind::Rejection);
-        self.kept
-            .on_offer(sender.id(), position, kind, reason.as_bytes());
+        self.keep(sender.id(), AnswerKind::Rejection, reason.as_bytes());
         let event = error_event(sender.id(), &self.standing, reason);
         self.queue_encoded(sender.id(), &[&event]);
     }

@@ -25,7 +25,7 @@ listed! {
         RollbackAllowed,
         VersionActivated,
         SessionLost,
-        ResponsesLost,
+        RequestsPacked,
         /// The service has had to wait for the client.
         EgressBackPressured,
         BackupRestored,

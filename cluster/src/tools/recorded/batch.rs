@@ -1,7 +1,11 @@
 //! A batch of reassembled log entries. Reading many at once spares most of the cost of a poll.
+//!
+//! Each request of a pack becomes an entry of its own.
 
 use taranis_archive::client::{ReadError, RecordingReader};
 use taranis_transport::log::{Action, frame::aligned};
+
+use crate::consensus::codecs::{SessionMessageHeader, pack::Pack};
 
 /// A batch ends with the first fragment that brings it to this length.
 const LENGTH: usize = 8 << 10;
@@ -11,8 +15,10 @@ const FRAGMENTS: usize = 256;
 #[derive(Debug, Default)]
 pub(super) struct Batch {
     bytes: Vec<u8>,
-    /// Where each entry ends, in `bytes` and in the log.
-    ends: Vec<(usize, i64)>,
+    /// Where each entry ends in `bytes`, its position, and where it or its pack ends in the log.
+    ends: Vec<(usize, i64, i64)>,
+    /// A copy of the pack that is being replaced with its requests.
+    pack: Vec<u8>,
     /// The number of entries that have been handed out, and where the last of them lies in `bytes`.
     taken: usize,
     current: (usize, usize),
@@ -26,10 +32,11 @@ impl Batch {
         self.taken < self.ends.len()
     }
 
-    /// Returns the log position after the next entry, which must exist.
+    /// Returns the position of the next entry, which must exist, and the log position after it or its pack.
     #[inline]
-    pub(super) fn next_position(&self) -> i64 {
-        self.ends[self.taken].1
+    pub(super) fn next_positions(&self) -> (i64, i64) {
+        let (_, position, end) = self.ends[self.taken];
+        (position, end)
     }
 
     /// Moves to the next entry, which must exist, and returns it.
@@ -68,7 +75,7 @@ impl Batch {
             if self.is_open {
                 self.bytes.extend_from_slice(fragment.payload);
                 if header.is_end() {
-                    self.ends.push((self.bytes.len(), header.position));
+                    self.end_entry(header.position);
                     self.is_open = false;
                 }
             }
@@ -79,7 +86,31 @@ impl Batch {
             }
         });
         // The last fragment may have been read from a page that has failed.
-        self.ends.retain(|end| end.1 <= reader.position());
+        self.ends.retain(|end| end.2 <= reader.position());
         polled.map(drop)
+    }
+
+    /// Notes that the last entry is whole. A malformed pack stays as it is, and so fails to decode.
+    #[inline]
+    fn end_entry(&mut self, end: i64) {
+        let begin = self.ends.last().map_or(0, |end| end.0);
+        if Pack::is_pack(&self.bytes[begin..]) {
+            self.bytes[begin..].clone_into(&mut self.pack);
+            if let Ok(pack) = Pack::decode(&self.pack) {
+                let header = SessionMessageHeader {
+                    leadership_term_id: pack.header.leadership_term_id,
+                    cluster_session_id: pack.header.cluster_session_id,
+                    timestamp: pack.header.timestamp,
+                };
+                self.bytes.truncate(begin);
+                for (payload, position) in pack.requests(end) {
+                    self.bytes.extend_from_slice(&header.encoded());
+                    self.bytes.extend_from_slice(payload);
+                    self.ends.push((self.bytes.len(), position, end));
+                }
+                return;
+            }
+        }
+        self.ends.push((self.bytes.len(), end, end));
     }
 }

@@ -6,7 +6,7 @@ use taranis_runtime::sbe::Malformed;
 
 use crate::consensus::{
     codecs::{CloseReason, ClusterAction, LogEvent},
-    versions::{is_activation, service_version},
+    versions::{begins_packing, is_activation, service_version},
 };
 
 /// An event of the log.
@@ -23,6 +23,8 @@ pub struct Event {
     pub session_id: Option<i64>,
     /// The bytes of a message, or the principal of a session that opens. It is empty otherwise.
     pub payload: Vec<u8>,
+    /// The position after the log entry. Only the last request of a pack has it as its own.
+    pub(crate) entry_end: i64,
 }
 
 /// The kind of an [`Event`].
@@ -49,6 +51,8 @@ pub enum EventKind {
     },
     /// This service version has been activated.
     Version(u16),
+    /// From here on, one entry may hold several requests. Aeron and releases before 0.2.0 cannot read on.
+    Packing,
     /// The members were to take a snapshot.
     Snapshot,
     /// The cluster was suspended.
@@ -68,12 +72,17 @@ impl Event {
             kind,
             session_id: None,
             payload: Vec::new(),
+            entry_end: position,
         }
     }
 
     /// Replaces this event with the next one.
     #[inline]
-    pub(super) fn decode(&mut self, entry: &[u8], position: i64) -> Result<(), Malformed> {
+    pub(super) fn decode(
+        &mut self,
+        entry: &[u8],
+        (position, entry_end): (i64, i64),
+    ) -> Result<(), Malformed> {
         use {EventKind as K, LogEvent as E};
         let mut payload: &[u8] = &[];
         (self.kind, self.time, self.session_id) = match LogEvent::decode_fast(entry)? {
@@ -93,6 +102,7 @@ impl Event {
             E::TimerEvent(timer) => (K::Timer(timer.correlation_id), timer.timestamp, None),
             E::NewLeadershipTermEvent(term) => {
                 let kind = match service_version(term.app_version) {
+                    _ if begins_packing(&term) => K::Packing,
                     Some(version) if is_activation(&term) => K::Version(version),
                     version => K::Term {
                         id: term.leadership_term_id,
@@ -114,7 +124,7 @@ impl Event {
             }
             E::MembershipChangeEvent(_) | E::Unknown(_) => (K::Other, self.time, None),
         };
-        self.position = position;
+        (self.position, self.entry_end) = (position, entry_end);
         self.payload.clear();
         self.payload.extend_from_slice(payload);
         Ok(())
@@ -131,6 +141,7 @@ impl EventKind {
             Self::Timer(_) => "timer",
             Self::Term { .. } => "term",
             Self::Version(_) => "version",
+            Self::Packing => "packing",
             Self::Snapshot => "snapshot",
             Self::Suspend => "suspend",
             Self::Resume => "resume",

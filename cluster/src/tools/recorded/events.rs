@@ -112,11 +112,11 @@ impl Events {
         if !self.batch.has_next() && !self.fill()? {
             return Ok(false);
         }
-        let (begin, end) = (self.event.position, self.batch.next_position());
+        let (begin, (position, end)) = (self.event.entry_end, self.batch.next_positions());
         if end > self.verified {
             self.verify(end)?;
         }
-        let decoded = self.event.decode(self.batch.advance(), end);
+        let decoded = self.event.decode(self.batch.advance(), (position, end));
         let failed = |cause| self.log.files.damaged_log(begin, Some(end), cause);
         decoded.map(|()| true).map_err(failed)
     }

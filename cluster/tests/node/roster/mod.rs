@@ -5,6 +5,7 @@ mod history;
 #[cfg(feature = "encryption")]
 mod manual;
 mod offline;
+mod packing;
 mod under_load;
 mod upgrade;
 

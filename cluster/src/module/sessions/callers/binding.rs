@@ -31,8 +31,17 @@ needs! {
 pub(crate) struct CallerBinding {
     replies: Replies,
     departures: Departures,
+    /// The buffer in which entries are encoded.
+    encoded: Vec<u8>,
     /// The log position after this leader's last entry about callers, until another entry follows.
     last_entry_end: Option<i64>,
+}
+
+/// What a leader can offer to callers.
+#[derive(Clone, Copy)]
+struct Terms {
+    rules: Rules,
+    supports_packs: bool,
 }
 
 impl Component for CallerBinding {
@@ -60,7 +69,7 @@ impl Component for CallerBinding {
     }
 
     fn poll(&mut self, needs: &mut CallerBindingNeeds<'_>) -> Result<usize, ModuleError> {
-        let (time, rules) = (needs.log.time(*needs.now), needs.context.rules);
+        let time = needs.log.time(*needs.now);
         let Sessions { callers, open, .. } = &mut *needs.sessions;
         if !callers.table.is_empty() {
             self.departures
@@ -70,7 +79,11 @@ impl Component for CallerBinding {
         if self.can_append(needs)
             && let Some(log) = needs.leader_log.publisher_mut()
         {
-            work += self.append(needs.sessions, log, time, rules);
+            let terms = Terms {
+                rules: needs.context.rules,
+                supports_packs: needs.services.reports().supported().packs,
+            };
+            work += self.append(needs.sessions, log, time, terms);
         }
         let services_position = || needs.services.slowest_position(needs.log);
         Ok(work + self.replies.send(&needs.sessions.open, services_position))
@@ -82,6 +95,8 @@ impl Component for CallerBinding {
         callers.table.roll_back(log_position);
         callers.binds.clear();
         callers.gone.clear();
+        callers.receipts.clear();
+        callers.wants_packing = false;
         (self.replies, self.last_entry_end) = (Replies::default(), None);
     }
 
@@ -102,7 +117,9 @@ impl CallerBinding {
     #[inline]
     fn can_append(&self, needs: &CallerBindingNeeds<'_>) -> bool {
         let callers = &needs.sessions.callers;
-        if callers.binds.is_empty() && callers.gone.is_empty() && self.last_entry_end.is_none() {
+        let is_empty =
+            callers.binds.is_empty() && callers.gone.is_empty() && callers.receipts.is_empty();
+        if is_empty && self.last_entry_end.is_none() {
             return false;
         }
 
@@ -115,12 +132,12 @@ impl CallerBinding {
         sessions: &mut Sessions,
         log: &mut LogPublisher,
         time: Time,
-        rules: Rules,
+        terms: Terms,
     ) -> usize {
         let mut work = 0;
         while work < SLICE
             && let Some((session, &bind)) = sessions.callers.binds.first()
-            && self.bind(&bind, sessions, log, time, rules)
+            && self.bind(&bind, sessions, log, time, terms)
         {
             sessions.callers.binds.remove(session);
             work += 1;
@@ -130,6 +147,13 @@ impl CallerBinding {
             && self.forget(session, sessions, log)
         {
             sessions.callers.gone.pop_front();
+            work += 1;
+        }
+        while work < SLICE
+            && let Some((session, &receipt)) = sessions.callers.receipts.first()
+            && self.append_entry(&receipt, None, sessions, log).is_some()
+        {
+            sessions.callers.receipts.remove(session);
             work += 1;
         }
         work + usize::from(self.end_with_known_entry(sessions, log, time))
@@ -142,7 +166,7 @@ impl CallerBinding {
         sessions: &mut Sessions,
         log: &mut LogPublisher,
         time: Time,
-        rules: Rules,
+        terms: Terms,
     ) -> bool {
         let session = sessions.open.get(bind.cluster_session_id);
         let Some(session) = session.filter(|it| it.is_open() && !self.replies.is_answering(bind))
@@ -152,7 +176,7 @@ impl CallerBinding {
         let (callers, ids) = (&sessions.callers, &mut sessions.ids);
         let mut half = || ids.draw_token().unwrap_or_default();
         let (principal, max) = (session.encoded_principal(), callers.max_callers);
-        let judged = match rules {
+        let judged = match terms.rules {
             Rules::Strict => callers
                 .table
                 .judge(bind, principal, max, || CallerId(half(), half())),
@@ -172,11 +196,14 @@ impl CallerBinding {
             return false;
         }
         let entry = grant.entry(bind);
-        let Some(end) = self.append_entry(&entry, Change::bound(&entry), sessions, log) else {
+        let Some(end) = self.append_entry(&entry, Some(Change::bound(&entry)), sessions, log)
+        else {
             return false;
         };
         let longest = log.publication().max_message_length();
-        let bound = Bound::confirming(&entry, longest.saturating_sub(SessionMessageHeader::LENGTH));
+        let longest = longest.saturating_sub(SessionMessageHeader::LENGTH);
+        let bound = Bound::confirming(&entry, longest, terms.supports_packs);
+        sessions.callers.wants_packing |= entry.keeps_outcomes();
         self.replies.confirm(bound, end, entry.has_wanted());
         true
     }
@@ -187,21 +214,26 @@ impl CallerBinding {
         let caller = sessions.callers.table.caller_of(session);
         caller.is_none_or(|caller| {
             let (entry, change) = (CallerGone { caller }, Change::Gone(caller));
-            self.append_entry(&entry, change, sessions, log).is_some()
+            self.append_entry(&entry, Some(change), sessions, log)
+                .is_some()
         })
     }
 
     fn append_entry(
         &mut self,
         entry: &impl Message,
-        change: Change,
+        change: Option<Change>,
         sessions: &mut Sessions,
         log: &mut LogPublisher,
     ) -> Option<i64> {
         let start = log.position();
-        let appended = log.offer(&[&entry.to_vec()]);
+        self.encoded.resize(entry.encoded_len(), 0);
+        (entry.encode(&mut self.encoded)).expect("the buffer has the entry's length");
+        let appended = log.offer(&[&self.encoded]);
         let end = (appended.map_err(|refused| sessions.messenger.report_lasting(refused))).ok()?;
-        sessions.callers.table.on_appended(start..end, change);
+        if let Some(change) = change {
+            sessions.callers.table.on_appended(start..end, change);
+        }
         self.last_entry_end = Some(end);
         Some(end)
     }

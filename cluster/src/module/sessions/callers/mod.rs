@@ -17,7 +17,7 @@ use taranis_runtime::{
 pub(crate) use binding::CallerBinding;
 
 use crate::consensus::{
-    codecs::callers::{Bind, CallerEntry, CallerSnapshot},
+    codecs::callers::{Bind, CallerEntry, CallerSnapshot, Receipt},
     exactly_once::{Change, Table, TornEntry},
 };
 
@@ -31,6 +31,10 @@ pub(crate) struct Callers {
     binds: IdMap<Bind>,
     /// The closed sessions whose callers are to be forgotten.
     gone: VecDeque<i64>,
+    /// The latest receipt of each session.
+    receipts: IdMap<Receipt>,
+    /// Whether this leader has bound a client that can use packs.
+    wants_packing: bool,
 }
 
 impl Callers {
@@ -55,6 +59,16 @@ impl Callers {
         self.binds.insert(bind.cluster_session_id, bind);
     }
 
+    /// Queues a receipt that has come from the owner of its session.
+    pub(super) fn on_receipt(&mut self, receipt: Receipt) {
+        self.receipts.insert(receipt.cluster_session_id, receipt);
+    }
+
+    #[inline]
+    pub(in crate::module) const fn wants_packing(&self) -> bool {
+        self.wants_packing
+    }
+
     /// Notes that a client has closed its session, and with that has given up a caller that has no
     /// window.
     pub(super) fn on_client_close(&mut self, session: i64) {
@@ -69,7 +83,7 @@ impl Callers {
         match CallerEntry::decode(entry)? {
             CallerEntry::CallerBound(bound) => self.table.apply(&Change::bound(&bound)),
             CallerEntry::CallerGone(gone) => self.table.apply(&Change::Gone(gone.caller)),
-            CallerEntry::Unknown(_) => {}
+            CallerEntry::Receipt(_) | CallerEntry::Unknown(_) => {}
         }
         Ok(())
     }

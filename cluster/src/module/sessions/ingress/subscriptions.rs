@@ -27,7 +27,7 @@ needs! {
     struct ClientIngressNeeds;
     mut: leader_log, sessions, notices, faults;
     ref: aeron, context, own, local_stream_id, services, log, now, control, counters, election,
-        comparison;
+        comparison, members;
 }
 
 /// The component that receives the clients' messages.
@@ -143,6 +143,7 @@ impl Component for ClientIngress {
             };
             let slowest = || needs.services.least_position(progress.committed);
             log.allowance = self.throttle.allowance(progress, log.messages, slowest);
+            log.may_pack = needs.log.format().has_packs && needs.members.roster().is_some();
         }
         let polled = sessions.poll_ingress(ingress, role, time);
         // An authorised client requests a snapshot as an operator would.

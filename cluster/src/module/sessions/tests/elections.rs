@@ -3,7 +3,7 @@
 use super::world::{TERM, World};
 use crate::{
     consensus::codecs::{
-        CloseReason, SessionMessageHeader,
+        CloseReason,
         log::{SessionCloseEvent, SessionOpenEvent},
     },
     module::sessions::{SessionRole, SessionState},
@@ -38,11 +38,7 @@ fn the_table_follows_the_log() {
     sessions.on_session_open(&open_event(4), 512);
     sessions.on_session_close(&close_event(1));
     sessions.on_session_close(&close_event(99));
-    sessions.on_session_message(&SessionMessageHeader {
-        leadership_term_id: 3,
-        cluster_session_id: 4,
-        timestamp: 5_000,
-    });
+    sessions.on_session_messages(4, 5_000, 1);
     assert_eq!(sessions.len(), 1);
     let session = sessions.get(4).unwrap();
     assert_eq!(
@@ -164,11 +160,7 @@ fn an_election_reopens_the_sessions_that_a_partitioned_leader_had_timed_out() {
     let sessions = &mut world.sessions;
     sessions.prepare_for_election(position);
     sessions.follow(TERM + 1, 2);
-    sessions.on_session_message(&SessionMessageHeader {
-        leadership_term_id: TERM + 1,
-        cluster_session_id: id,
-        timestamp: world.time.timestamp,
-    });
+    sessions.on_session_messages(id, world.time.timestamp, 1);
     sessions.lead(TERM + 2, world.time);
     let session = sessions.get(id).unwrap();
     assert_eq!(session.state(), SessionState::Open);

@@ -119,7 +119,7 @@ mod tests {
             (2, 2, Choice::Replay),
             (2, 1, Choice::Install),
         ] {
-            let supported = Supported { lowest, highest: 2 };
+            let supported = Supported::of(&(lowest..=2));
             let mut start = EmptyStart::new(FirstSource::Snapshot, supported, false);
             for _ in 0..ATTEMPTS_MAX {
                 start.on_attempt();

@@ -75,7 +75,7 @@ impl Client {
             self.last_id += 1;
             let (stream, id) = (cluster.ingress.entry(link).or_default(), self.last_id);
             stream.push_back(Ingress::Message { number, id });
-            self.caller.on_offer();
+            self.caller.on_offers(1);
             self.offers.push(id);
         }
     }

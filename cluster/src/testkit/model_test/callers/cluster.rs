@@ -190,7 +190,7 @@ impl Cluster {
         };
         let position = self.append(Entry::Bound(entry), rng.usize(1..=2));
         if self.planted == Some(Planted::BoundBeforeCommit) {
-            let early = Egress::Bound(Bound::confirming(&entry, 0));
+            let early = Egress::Bound(Bound::confirming(&entry, 0, false));
             self.send(entry.cluster_session_id, early);
         }
         self.unconfirmed.push_back((position, entry));
@@ -209,7 +209,7 @@ impl Cluster {
             && end <= position
         {
             self.unconfirmed.pop_front();
-            let bound = Egress::Bound(Bound::confirming(&entry, 0));
+            let bound = Egress::Bound(Bound::confirming(&entry, 0, false));
             self.send(entry.cluster_session_id, bound);
             self.unended
                 .extend(entry.has_wanted().then_some((end, entry)));

@@ -45,7 +45,7 @@ pub(super) struct CallersMember {
 impl Entry {
     pub(super) fn change(&self) -> Option<Change> {
         match self {
-            Self::Message { session, .. } => Some(Change::Message(*session)),
+            Self::Message { session, .. } => Some(Change::Messages(*session, 1)),
             Self::Bound(bound) => Some(Change::bound(bound)),
             Self::Gone(caller) => Some(Change::Gone(*caller)),
             Self::Term | Self::Open(_) | Self::Close(_) => None,

@@ -62,7 +62,7 @@ impl Plan {
         };
         plan.draw_production();
         for &feature in Feature::ALL {
-            let Some(percent) = percent_with(feature) else {
+            let Some(percent) = percent_with(feature, plan.has(Feature::Roster)) else {
                 continue;
             };
             let is_drawn = rng.u8(..100) < percent;
@@ -358,10 +358,13 @@ fn shape(rng: &mut Rng, constraints: &Constraints) -> Shape {
 }
 
 /// Returns the percentage of the plans that have a feature, if it is possible in them and is drawn alone.
-const fn percent_with(feature: Feature) -> Option<u8> {
+const fn percent_with(feature: Feature, has_roster: bool) -> Option<u8> {
     use Feature::*;
     Some(match feature {
-        Roster | ExactlyOnce | Gateway | Purges | ImpatientPurges | LimitedIcmp => 50,
+        // A gateway's requests are packed only under a roster.
+        Gateway if has_roster => 90,
+        Gateway => 30,
+        Roster | ExactlyOnce | Purges | ImpatientPurges | LimitedIcmp => 50,
         Learner | AutomaticSnapshots | Zeros => 35,
         Backup | Encryption | ServiceProcesses | Hostnames | SmallMtu => 25,
         LateRoster | ShortWrites => 20,

@@ -39,8 +39,10 @@ const BURST_WITHIN_NS: u64 = 1_500_000;
 const TRICKLE_NS: u64 = 2_000_000;
 /// The exactly-once client may send one request for this many answered bids.
 const BIDS_PER_REQUEST: usize = 3;
-/// The gateway's process is replaced after this many orders. It may send one for each answered bid.
-const RESUME_EVERY: u64 = 72;
+/// The gateway may send this many orders for each answered bid. They leave together, and so can be packed.
+const ORDERS_PER_BID: u64 = 3;
+/// The gateway's process is replaced after this many orders.
+const RESUME_EVERY: u64 = 72 * ORDERS_PER_BID;
 /// The length of a long fill, which exceeds the longest message on the consumer's egress.
 const LONG: usize = 9_000;
 
@@ -262,7 +264,7 @@ impl<'p> Clients<'p> {
                 .into_iter()
                 .for_each(|it| observer.rules.on_violation(it));
         }
-        self.allow_orders(self.answered as u64);
+        self.allow_orders(self.answered as u64 * ORDERS_PER_BID);
         if let Some(violation) = self.poll_gateway() {
             observer.rules.on_violation(violation);
         }

@@ -216,8 +216,8 @@ fn await_last_fill(scenario: &mut Scenario<'_>, what: &'static str) -> Result<()
             return true;
         };
         let report = gateway.report().clone();
-        if report.lost_responses > 0 {
-            it.coverage.on_branch(Branch::ResponsesLost);
+        if report.packed > 0 {
+            it.coverage.on_branch(Branch::RequestsPacked);
         }
         if let Some(Refusal::Purged(oldest)) = report.refusal {
             gateway.consume(report.cursor, None);

@@ -38,9 +38,11 @@ pub(crate) enum Command {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Report {
     pub(crate) committed: u64,
-    /// The id of the last order that is answered or whose response is reported as lost.
+    /// The id of the last order that is answered, and its log position if this process has had the response.
     pub(crate) answered: u64,
-    pub(crate) lost_responses: u64,
+    position: i64,
+    /// The number of orders that have shared their log entry with a later one.
+    pub(crate) packed: u64,
     /// The number of former clients that were shut out.
     pub(crate) superseded: u64,
     /// The ids of the first and the last fill of the current consumer.
@@ -203,7 +205,7 @@ impl Gateway {
             return Ok(0);
         };
         if self.offered.is_none() {
-            self.report.answered = committed;
+            (self.report.answered, self.report.position) = (committed, 0);
         }
         self.report.committed = committed;
         let (offered, (last_id, long)) = (self.offered.get_or_insert(committed), self.allowed);
@@ -260,22 +262,20 @@ impl Report {
     fn on_event(&mut self, event: ClientEvent<'_>) -> Result<(), String> {
         let next = self.answered + 1;
         match event {
-            // A former leader may still send a response that was reported as lost.
-            ClientEvent::Message { payload, .. } => match Fill::decode(payload) {
-                Some(Fill { id, count }) if id == count && id <= next => {
-                    self.answered = self.answered.max(id);
+            ClientEvent::Message { payload, .. } => {
+                let (fill, position) = (Fill::decode(payload), Orders::position(payload));
+                if fill.is_none_or(|it| (it.id, it.count) != (next, next))
+                    || position <= self.position
+                {
+                    return Err(format!(
+                        "order {next} has the response {fill:?} from position {position}"
+                    ));
                 }
-                fill => return Err(format!("order {next} has the response {fill:?}")),
-            },
-            // Only the first of these orders may have been answered.
-            ClientEvent::ResponsesLost { first, last } if (next - 1..=next).contains(&first) => {
-                self.lost_responses += last.saturating_sub(self.answered);
-                self.answered = last;
+                self.packed += u64::from(position % 32 != 0);
+                (self.answered, self.position) = (next, position);
             }
             ClientEvent::ResponsesLost { first, last } => {
-                return Err(format!(
-                    "the responses {first} to {last} are lost; expected from {next}"
-                ));
+                return Err(format!("the responses {first} to {last} are lost"));
             }
             _ if event.may_have_lost() => return Err(format!("{event:?} may have lost orders")),
             _ => {}

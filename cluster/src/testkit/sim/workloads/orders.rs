@@ -34,6 +34,11 @@ impl Orders {
         [MARK, &id.to_le_bytes(), &fill_length.to_le_bytes()].concat()
     }
 
+    /// Returns the log position of the order that has this response.
+    pub(super) fn position(response: &[u8]) -> i64 {
+        response.last_chunk().copied().map_or(0, i64::from_le_bytes)
+    }
+
     pub(super) fn is_order(message: &[u8]) -> bool {
         message.starts_with(MARK)
     }
@@ -58,7 +63,8 @@ impl ClusteredService for Orders {
         self.0 += 1;
         // The timestamp tells apart two histories with the same orders.
         let mut fill = [id, self.0.to_le_bytes(), timestamp.to_le_bytes()].concat();
-        session.send(cluster, &fill)?;
+        let position = cluster.log_position().to_le_bytes();
+        session.send(cluster, &[&fill[..], &position].concat())?;
         fill.resize(fill.len().max(usize::from_le_bytes(length)), 0xA5);
         cluster.publish(&fill)?;
         Ok(())

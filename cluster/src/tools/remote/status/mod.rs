@@ -366,7 +366,10 @@ impl ClusterStatus {
         let active = known.clone().map(|(_, [active, ..])| active).max();
         let lines = known.map(|(id, [_, lowest, highest])| {
             let [lowest, highest] = [lowest, highest].map(|it| u16::try_from(it).unwrap_or(0));
-            format!("member {id} supports {}\n", Supported { lowest, highest })
+            format!(
+                "member {id} supports {}\n",
+                Supported::of(&(lowest..=highest))
+            )
         });
         let active = active.unwrap_or_default();
         format!("\nservice version {active} is active\n") + &lines.collect::<String>()

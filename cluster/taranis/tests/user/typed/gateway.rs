@@ -31,7 +31,6 @@ service!(Sequence, u64 => (u64, Vec<u8>), |this, _, number| {
 
 #[test]
 fn each_request_comes_back_once_in_order_and_with_its_own_outcome() -> Result<(), Failure> {
-    let mut lost = 0;
     service_test(Typed::<Sequence>::default)
         .with_seeds(1..=3)
         .run(|cluster| {
@@ -66,7 +65,6 @@ fn each_request_comes_back_once_in_order_and_with_its_own_outcome() -> Result<()
             for (number, outcome) in all {
                 match outcome {
                     Ok((response, _)) => assert_eq!(response, number),
-                    Err(ClusterError::AppliedUnanswered) => lost += 1,
                     Err(error) if number == 100 => assert!(error.to_string().contains("too long")),
                     Err(error) => assert_eq!(error.rejection(), Some(&*format!("not {number}"))),
                 }
@@ -74,9 +72,7 @@ fn each_request_comes_back_once_in_order_and_with_its_own_outcome() -> Result<()
             let last = TestClient::<Sequence>::connect(cluster)?.request(cluster, &0)?;
             assert_eq!(last.0, REQUESTS);
             Ok(())
-        })?;
-    assert!(lost > 0, "no kill has lost a response");
-    Ok(())
+        })
 }
 
 /// Counts its requests, and answers each with the count.

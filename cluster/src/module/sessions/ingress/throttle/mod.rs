@@ -27,6 +27,8 @@ const MESSAGE_WEIGHT: i64 = 128;
 /// A window grows to at most this many times the bytes that the services have recently applied, or to half
 /// of that while they are behind.
 const GROWTH: i64 = 4;
+/// A pack holds at most this part of the window of messages, because a service applies it in one duty cycle.
+const PACKS_PER_WINDOW: i64 = 8;
 /// How often the leader looks at its services within the allowed wait, unless the window is full.
 const LOOKS_PER_WAIT: i64 = 64;
 /// The number of samples of the round trip. A stall of the commits lengthens only one.
@@ -47,6 +49,8 @@ pub(in crate::module::sessions) struct Allowance {
     limit: i64,
     /// The most messages that may precede one in this term.
     message_limit: i64,
+    /// The most messages in one entry.
+    pub(in crate::module::sessions) pack_limit: usize,
     applied: i64,
 }
 
@@ -55,6 +59,7 @@ impl Allowance {
     pub(in crate::module::sessions) const UNLIMITED: Self = Self {
         limit: i64::MAX,
         message_limit: i64::MAX,
+        pack_limit: usize::MAX,
         applied: 0,
     };
 
@@ -276,6 +281,7 @@ impl Throttle {
             allowance: Allowance {
                 limit: -1,
                 message_limit: -1,
+                pack_limit: 0,
                 applied: 0,
             },
             next_look_ns: i64::MIN,
@@ -321,6 +327,7 @@ impl Throttle {
         self.allowance = Allowance {
             limit: of_bytes.limit(applied),
             message_limit: of_messages.limit(applied_weight) / MESSAGE_WEIGHT,
+            pack_limit: (of_messages.window / MESSAGE_WEIGHT / PACKS_PER_WINDOW) as usize,
             applied,
         };
         self.next_look_ns = log.now_ns + self.wait_ns / LOOKS_PER_WAIT;

@@ -385,6 +385,7 @@ fn a_session_without_unapplied_messages_is_admitted_beyond_the_limit() {
     let allowance = Allowance {
         limit: 2_000,
         message_limit: 10,
+        pack_limit: 1,
         applied: 1_000,
     };
     assert!(allowance.admits(2_000, 10, 1_900) && allowance.admits(3_000, 20, 1_000));

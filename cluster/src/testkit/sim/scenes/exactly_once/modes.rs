@@ -209,7 +209,7 @@ fn cross_with_all_losses(mode: Mode, with_session: &[News], without_session: &[N
 
 #[test]
 fn every_kind_of_client_keeps_its_promise_after_every_loss() {
-    use News::{Answer, Closed, Reconnected, ResponseLost};
+    use News::{Answer, Closed, Reconnected};
     let (once, twice) = (Answer(2), Answer(3));
     let [kept, resent] = [false, true].map(|resends_request| Reconnected { resends_request });
     for (mode, with_session, without_session) in [
@@ -220,7 +220,7 @@ fn every_kind_of_client_keeps_its_promise_after_every_loss() {
         (Mode::AtLeastOnceOnOneSession, twice, &[Closed]),
         (Mode::ExactlyOnce, once, &[kept, once]),
         (Mode::ExactlyOnceOnOneSession, once, &[Closed]),
-        (Mode::Window, ResponseLost, &[kept, ResponseLost]),
+        (Mode::Window, once, &[once, kept]),
     ] {
         cross_with_all_losses(mode, &[with_session], without_session);
     }

@@ -3,14 +3,18 @@
 mod absent_members;
 mod backfill;
 mod crowd;
+mod outcomes;
+mod packing;
 mod panics;
 mod queues;
 mod stream;
+mod trader;
 mod window;
 
 use super::*;
 use crate::{
     client::Cursor,
+    module::membership::settings::Mode,
     testkit::sim::{
         scenario::files::{Stream, segments},
         workloads::{
@@ -19,6 +23,24 @@ use crate::{
         },
     },
 };
+
+/// Founds a cluster with a roster, and waits until all members vote.
+fn with_roster(stage: &mut Stage) {
+    stage.set = |it| it.membership.mode = Mode::Roster;
+    let (host, members) = (stage.host(0), stage.members.clone());
+    found(&mut stage.simulation, host, &members, 1);
+    stage.start_all();
+    stage.until("all members vote", |stage| {
+        let stored = ALL.map(|at| stored_on(&stage.simulation, stage.host(at)));
+        let voters = stored.map(|it| Some(it?.roster()?.voters().count()));
+        voters == [Some(ALL.len()); 3]
+    });
+    stage.settle();
+}
+
+fn with_static_members(stage: &mut Stage) {
+    stage.start_all();
+}
 
 /// Members that run [`Orders`], with a gateway and a consumer.
 struct Exchange {
@@ -32,11 +54,15 @@ extends!(Exchange, stage: Stage);
 impl Exchange {
     /// `prepare` customizes the stage before anything starts.
     fn start(prepare: impl FnOnce(&mut Stage)) -> Self {
+        Self::start_with(prepare, with_static_members)
+    }
+
+    fn start_with(prepare: impl FnOnce(&mut Stage), start_members: fn(&mut Stage)) -> Self {
         let mut stage = Stage::with_service(|_| Box::new(Orders::default()));
         prepare(&mut stage);
         let mut context = stage.context();
         context.keep_alive_interval = Nanos(100_000_000);
-        stage.start_all();
+        start_members(&mut stage);
         let gateway = stage.start_gateway(context);
         Self {
             stage,

@@ -4,9 +4,20 @@ use super::*;
 
 #[test]
 fn orders_in_flight_survive_a_kill_a_partition_a_transfer_and_a_restart_of_all_members() {
-    let mut exchange = Exchange::start(|stage| {
+    assert_eq!(trade_through_faults(with_static_members).packed, 0);
+}
+
+#[test]
+fn packed_orders_survive_the_same() {
+    let packed = trade_through_faults(with_roster).packed;
+    assert!(packed > 9_000, "{packed}");
+}
+
+fn trade_through_faults(start_members: fn(&mut Stage)) -> Report {
+    let prepare = |stage: &mut Stage| {
         stage.set_client = |it| it.driver.image_liveness_timeout = Nanos(2_000_000_000);
-    });
+    };
+    let mut exchange = Exchange::start_with(prepare, start_members);
     exchange.begin_burst();
     let killed = exchange.stage.leader().unwrap();
     exchange.stage.kill(killed);
@@ -21,20 +32,21 @@ fn orders_in_flight_survive_a_kill_a_partition_a_transfer_and_a_restart_of_all_m
 
     exchange.stage.settle();
     exchange.begin_burst();
-    let before = exchange.gateway.report().lost_responses;
     let former = exchange.stage.order_transfer(None);
-    assert_eq!(exchange.await_fills().lost_responses, before);
+    exchange.await_fills();
     assert_ne!(Some(exchange.stage.settle()), former);
 
     exchange.stage.snapshot(&ALL);
     exchange.begin_burst();
     exchange.stage.kill_each(ALL);
     exchange.stage.start_each(ALL);
-    assert_eq!(exchange.await_fills().fills, Some((1, 12_000)));
+    let report = exchange.await_fills();
+    assert_eq!(report.fills, Some((1, 12_000)));
+    report
 }
 
 #[test]
-fn exactly_the_responses_that_did_not_arrive_are_reported_as_lost() {
+fn the_next_leader_repeats_the_responses_that_did_not_arrive() {
     let mut exchange = Exchange::traded(10, 0);
     let leader = exchange.settle();
     let is_data = |it: &OnWire<'_>| it.bytes.get(6) == Some(&1);
@@ -42,13 +54,14 @@ fn exactly_the_responses_that_did_not_arrive_are_reported_as_lost() {
     // The window stays full, so only that many are applied.
     exchange.allow(100, 0);
     exchange.stage.run_for(50 * MS);
+    assert_eq!(exchange.gateway.report().answered, 10);
     exchange.stage.kill(leader);
     exchange.stage.mend_wire();
-    assert_eq!(exchange.await_fills().lost_responses, 64);
+    assert_eq!(exchange.await_fills().answered, 110);
 }
 
 #[test]
-fn responses_that_were_reported_as_lost_do_not_arrive_when_a_cut_heals() {
+fn responses_that_were_repeated_do_not_arrive_again_when_a_cut_heals() {
     let mut exchange = Exchange::start(|stage| {
         stage.set_client = |it| it.driver.image_liveness_timeout = Nanos(10_000_000_000);
     });
@@ -58,14 +71,14 @@ fn responses_that_were_reported_as_lost_do_not_arrive_when_a_cut_heals() {
     exchange.act(Act::Cut(from, to));
     exchange.allow(100, 0);
     exchange.stage.run_for(50 * MS);
+    assert_eq!(exchange.gateway.report().answered, 10);
     exchange.stage.set_links(leader, Act::Cut);
-    let lost = exchange.await_fills().lost_responses;
-    assert!(lost > 0);
+    exchange.await_fills();
     exchange.stage.set_links(leader, Act::Heal);
     exchange.stage.act(Act::Heal(from, to));
     exchange.stage.run_for(1_000 * MS);
     exchange.allow(10, 0);
-    assert_eq!(exchange.await_fills().lost_responses, lost);
+    assert_eq!(exchange.await_fills().answered, 120);
 }
 
 #[test]

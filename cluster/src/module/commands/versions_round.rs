@@ -1,0 +1,66 @@
+//! A leader's question to all members about what they support (09 §19.4 Y 5).
+
+use taranis_runtime::clock::Now;
+
+use crate::{
+    consensus::{
+        election::To,
+        versions::{Supported, VersionsAnswer, VersionsQuery},
+    },
+    module::{events::Outbox, member_list::MemberList},
+};
+
+/// The interval at which members are asked again, and how long they have to answer.
+const RETRY_NS: i64 = 100_000_000;
+const TIMEOUT_NS: i64 = 2_000_000_000;
+
+/// One round of asking all members.
+#[derive(Debug)]
+pub(super) struct Round {
+    query: VersionsQuery,
+    answers: Vec<(i32, Supported)>,
+    retry_ns: i64,
+    until_ns: i64,
+}
+
+impl Round {
+    /// Begins with this member's own answer.
+    pub(super) fn new(member_id: i32, supported: Supported, now: Now) -> Self {
+        Self {
+            query: VersionsQuery {
+                correlation_id: now.epoch_ns,
+                member_id,
+            },
+            answers: vec![(member_id, supported)],
+            retry_ns: i64::MIN,
+            until_ns: now.mono_ns + TIMEOUT_NS,
+        }
+    }
+
+    pub(super) fn on_answer(&mut self, answer: &VersionsAnswer, members: &MemberList) {
+        let id = answer.member_id;
+        if answer.correlation_id == self.query.correlation_id && members.get(id).is_some() {
+            self.answers.retain(|it| it.0 != id);
+            self.answers.push((id, answer.supported()));
+        }
+    }
+
+    /// Returns each member's id and answer, once all have answered or their time is over.
+    pub(super) fn poll(
+        &mut self,
+        members: &MemberList,
+        outbox: &mut Outbox,
+        now_ns: i64,
+    ) -> Option<Vec<(i32, Option<Supported>)>> {
+        let answer_of = |id| self.answers.iter().find(|it| it.0 == id).map(|it| it.1);
+        let answers = || members.all().iter().map(|it| (it.id, answer_of(it.id)));
+        if now_ns >= self.until_ns || answers().all(|(_, answer)| answer.is_some()) {
+            return Some(answers().collect());
+        }
+        if now_ns >= self.retry_ns {
+            self.retry_ns = now_ns + RETRY_NS;
+            outbox.send(To::All, &self.query);
+        }
+        None
+    }
+}

@@ -1,0 +1,174 @@
+//! Tells callers how far the service has come with their messages, and repeats the outcomes that one with a
+//! window has missed (09 §19.4 O 8, O 11).
+
+use std::mem;
+
+use taranis_runtime::sbe::Message as _;
+
+use super::{error_event, queue::Sending, table::Sessions};
+use crate::{
+    client::REJECTED,
+    consensus::{
+        codecs::{
+            SessionMessageHeader,
+            callers::{Applied, CallerBound, NotKept, Repeating},
+        },
+        exactly_once::Outcome,
+    },
+};
+
+/// How far a service has got with the messages of a caller.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Progress {
+    attempt: i64,
+    pub(super) count: i64,
+    is_reported: bool,
+    pub(super) reads_packs: bool,
+}
+
+impl Sessions {
+    /// Counts a message of a session, and returns whether that session is open.
+    #[inline]
+    pub(in crate::service) fn on_message(&mut self, id: i64, responds: bool) -> bool {
+        let Some(session) = self.by_id.get_mut(&id) else {
+            return false;
+        };
+        if let Some(progress) = &mut session.progress {
+            progress.count = progress.count.wrapping_add(1);
+            self.responses.number = progress.count;
+            if responds && mem::take(&mut progress.is_reported) {
+                self.backlog.unreported.push(id);
+            }
+        }
+        true
+    }
+
+    /// Begins to tag the responses to a session whose caller has no window, and so gets no reports.
+    pub(in crate::service) fn tag_from(&mut self, id: i64, attempt: i64, count: i64) {
+        if let Some(session) = self.by_id.get_mut(&id) {
+            session.progress = Some(Progress {
+                attempt,
+                count,
+                is_reported: false,
+                reads_packs: false,
+            });
+        }
+    }
+
+    /// Begins to report to a session whose caller has a window. The outcomes that it lacks precede the first report.
+    pub(in crate::service) fn report_from(
+        &mut self,
+        entry: &CallerBound<'_>,
+        responds: bool,
+        sending: &mut Sending<'_>,
+    ) {
+        let id = entry.cluster_session_id;
+        let Some(session) = self.by_id.get_mut(&id) else {
+            return;
+        };
+        let former = session.progress.replace(Progress {
+            attempt: entry.attempt,
+            count: entry.count,
+            is_reported: true,
+            reads_packs: responds && entry.keeps_outcomes(),
+        });
+        if !responds {
+            return;
+        }
+        // A client repeats a `Bind` whose response is late.
+        if entry.keeps_outcomes() && former.is_none_or(|it| it.attempt != entry.attempt) {
+            (session.queue.repeated, session.queue.is_repeating) = (0, true);
+            self.repeat(entry, sending);
+        }
+        self.report(id, sending);
+        self.by_id
+            .entry(id)
+            .and_modify(|it| it.queue.is_repeating = false);
+    }
+
+    pub(super) fn report(&mut self, id: i64, sending: &mut Sending<'_>) {
+        let Some(progress) = self.get_mut(id).and_then(|it| it.progress.as_mut()) else {
+            return;
+        };
+        progress.is_reported = true;
+        let report = Applied {
+            cluster_session_id: id,
+            attempt: progress.attempt,
+            count: progress.count,
+            service_id: sending.service_id,
+        };
+        let mut bytes = [0; 36];
+        report.encode(&mut bytes).expect("a report has 36 bytes");
+        self.enqueue(id, &[&bytes], sending);
+    }
+
+    fn repeat(&mut self, entry: &CallerBound<'_>, sending: &mut Sending<'_>) {
+        let (id, standing) = (entry.cluster_session_id, sending.standing);
+        let mut outcomes = sending.outcomes.since(id, entry.wanted).peekable();
+        let notice = Repeating {
+            leadership_term_id: standing.leadership_term_id,
+            cluster_session_id: id,
+            attempt: entry.attempt,
+            first: (outcomes.peek()).map_or(entry.count.wrapping_add(1), |it| it.0),
+            service_id: sending.service_id,
+        };
+        self.enqueue(id, &[&notice.to_vec()], sending);
+        self.begin_pack(id);
+        // A client takes a request for complete once it hears of this, so it follows the request's other outcomes.
+        let mut not_kept: Option<(i64, i64)> = None;
+        for (number, outcome) in outcomes {
+            if let Some((first, last)) =
+                not_kept.filter(|it| it.0 < number && outcome != Outcome::NotKept)
+            {
+                self.send_not_kept(entry, (first, last.min(number.wrapping_sub(1))), sending);
+                not_kept = (last == number).then_some((number, number));
+            }
+            self.set_count(id, number);
+            match outcome {
+                Outcome::Response { timestamp, bytes } => {
+                    let header = SessionMessageHeader {
+                        leadership_term_id: standing.leadership_term_id,
+                        cluster_session_id: id,
+                        timestamp,
+                    };
+                    self.respond(&header, bytes, sending);
+                }
+                Outcome::Rejection(reason) => {
+                    let unknown = || format!("{REJECTED}the reason is no longer kept").into();
+                    let reason = reason.map_or_else(unknown, String::from_utf8_lossy);
+                    self.enqueue(id, &[&error_event(id, standing, &reason)], sending);
+                }
+                Outcome::NotKept => not_kept.get_or_insert((number, number)).1 = number,
+            }
+        }
+        if let Some(numbers) = not_kept {
+            self.send_not_kept(entry, numbers, sending);
+        }
+        self.end_pack(sending);
+        self.set_count(id, entry.count);
+    }
+
+    /// Sets the number with which a session's messages are tagged.
+    fn set_count(&mut self, id: i64, count: i64) {
+        self.responses.number = count;
+        if let Some(progress) = self.get_mut(id).and_then(|it| it.progress.as_mut()) {
+            progress.count = count;
+        }
+    }
+
+    fn send_not_kept(
+        &mut self,
+        entry: &CallerBound<'_>,
+        (first, last): (i64, i64),
+        sending: &mut Sending<'_>,
+    ) {
+        let notice = NotKept {
+            cluster_session_id: entry.cluster_session_id,
+            attempt: entry.attempt,
+            first,
+            last,
+            service_id: sending.service_id,
+        };
+        self.enqueue(entry.cluster_session_id, &[&notice.to_vec()], sending);
+    }
+}
