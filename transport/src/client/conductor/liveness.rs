@@ -65,6 +65,11 @@ impl Liveness {
         }
     }
 
+    /// Counts both timeouts from now.
+    pub(super) const fn restart(&mut self, now_ns: i64) {
+        (self.last_service_ns, self.heartbeat_changed_ns) = (now_ns, now_ns);
+    }
+
     /// Returns how long the conductor was stalled before this duty cycle, if another thread wrote
     /// the client's heartbeat during the stall (most recently at `stand_in_ns`). Otherwise returns
     /// 0.

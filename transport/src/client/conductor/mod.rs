@@ -106,6 +106,7 @@ struct ConductorState {
     /// The time of the last stand-in heartbeat, which another thread writes while this one is
     /// stalled. `None` until a stand-in is registered.
     stand_in: Option<StandInTimestamp>,
+    has_run: bool,
     now_ns: i64,
     scratch: Vec<u8>,
     phase: Phase,
@@ -179,6 +180,7 @@ impl ClientConductor {
             liveness,
             heartbeat: Heartbeat::new(client_id, context.client_name.clone()),
             stand_in: None,
+            has_run: false,
             now_ns: now.mono_ns,
             scratch: Vec::new(),
             phase: Phase::Running,
@@ -217,6 +219,10 @@ impl ClientConductor {
             let stand_in = StandInTimestamp::never();
             cycle.heartbeats.keep(stand_in.writer(&self.core.link));
             self.core.stand_in = Some(stand_in);
+            // The driver times a client out only after its first command, so an agent may start at any time.
+            if !self.core.has_run {
+                self.core.liveness.restart(cycle.now.mono_ns);
+            }
         }
         self.core.logs.take_arrivals(cycle.mail, cycle.chores);
         self.turn_with(cycle.now, Mapper::Later(cycle.chores))
@@ -228,7 +234,7 @@ impl ClientConductor {
     }
 
     fn run_cycle(&mut self, now: Now, mapper: &mut Mapper<'_>) -> WorkStatus {
-        self.core.now_ns = now.mono_ns;
+        (self.core.now_ns, self.core.has_run) = (now.mono_ns, true);
         match self.core.phase {
             Phase::Running => {}
             Phase::Closing { cycles_left } => {
