@@ -25,10 +25,13 @@ pub struct TurnTimes {
     pub long_count: Word64,
     /// The duration of the last of those.
     pub last_long_ns: Word64,
+    /// The number of duty cycles that have returned a fault.
+    pub faults: Word64,
 }
 
 impl TurnTimes {
-    /// Returns the times in the first 32 bytes of a region, unless it is too short or misaligned.
+    /// Returns the times in the first 32 bytes of a region and the faults in its last 8, unless it is too short
+    /// or misaligned.
     pub fn in_region(region: &Region) -> Option<Self> {
         let word = |index: usize| region.word64(8 * index).ok();
         Some(Self {
@@ -36,6 +39,7 @@ impl TurnTimes {
             longest_ns: word(1)?,
             long_count: word(2)?,
             last_long_ns: word(3)?,
+            faults: word((region.len() / 8).checked_sub(1)?)?,
         })
     }
 
@@ -55,12 +59,13 @@ impl TurnTimes {
 
 impl Default for TurnTimes {
     fn default() -> Self {
-        let [busy_ns, longest_ns, long_count, last_long_ns] = [0; 4].map(Word64::alone);
+        let [busy_ns, longest_ns, long_count, last_long_ns, faults] = [0; 5].map(Word64::alone);
         Self {
             busy_ns,
             longest_ns,
             long_count,
             last_long_ns,
+            faults,
         }
     }
 }

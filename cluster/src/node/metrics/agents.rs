@@ -5,9 +5,10 @@
 //!
 //! | Offset | Field |
 //! |---|---|
-//! | 0 | The four words of [`TurnTimes`] |
+//! | 0 | The four times of [`TurnTimes`] |
 //! | 32 | A word that is 1 for an agent that must not block, 2 for one that may, and 0 in an unused row |
 //! | 40 | The role and the thread's name, each followed by a zero byte |
+//! | 120 | The number of its faults |
 
 use std::path::Path;
 
@@ -26,6 +27,7 @@ const ROW: usize = 128;
 const ROWS: usize = 64;
 const KIND: usize = 32;
 const NAMES: usize = 40;
+const NAMES_LENGTH: usize = 80;
 const MUST_NOT_BLOCK: i64 = 1;
 const MAY_BLOCK: i64 = 2;
 /// The least time between two messages about one agent.
@@ -48,6 +50,8 @@ pub struct AgentTimes {
     pub longest_ns: i64,
     /// The number of those that have taken over 10 ms.
     pub long_count: i64,
+    /// The number of those that have returned a fault.
+    pub faults: i64,
 }
 
 impl AgentTable {
@@ -75,7 +79,7 @@ impl AgentTable {
         let mut names = [role.to_owned()].into_iter().chain(numbered);
         let role = names.find(|name| all.iter().all(|it| it.role != *name));
         let mut text = format!("{}\0{thread}", role.unwrap_or_default()).into_bytes();
-        text.resize(ROW - NAMES, 0);
+        text.resize(NAMES_LENGTH, 0);
         let fill = |row: Region| {
             row.write(NAMES, &text).ok()?;
             let kind = if may_block { MAY_BLOCK } else { MUST_NOT_BLOCK };
@@ -93,7 +97,7 @@ impl AgentTable {
     }
 
     fn read_row(&self, at: usize) -> Option<AgentTimes> {
-        let ((_, times), mut text) = (self.row(at)?, [0; ROW - NAMES]);
+        let ((_, times), mut text) = (self.row(at)?, [0; NAMES_LENGTH]);
         self.0.read(at * ROW + NAMES, &mut text).ok()?;
         let mut names = text.split(|byte| *byte == 0).map(String::from_utf8_lossy);
         Some(AgentTimes {
@@ -102,6 +106,7 @@ impl AgentTable {
             busy_ns: times.busy_ns.load_relaxed(),
             longest_ns: times.longest_ns.load_relaxed(),
             long_count: times.long_count.load_relaxed(),
+            faults: times.faults.load_relaxed(),
         })
     }
 
@@ -131,6 +136,11 @@ impl AgentTable {
                     "taranis_agent_long_turns",
                     "The number of the agent's duty cycles that have taken over 10 ms.",
                     Value::Total(agent.long_count),
+                ),
+                (
+                    "taranis_agent_errors",
+                    "The number of the agent's duty cycles that have returned a fault.",
+                    Value::Total(agent.faults),
                 ),
             ] {
                 metrics.add(name, help, labels.clone(), value);

@@ -17,6 +17,7 @@ use taranis::{
         testing::{TIMEOUT, until},
     },
 };
+use taranis_cluster::__private::AgentTable;
 
 use crate::programs::Fixture;
 
@@ -200,6 +201,49 @@ fn the_data_path_is_neither_split_nor_shares_its_core() {
         let refusal = refusal.unwrap().to_string();
         assert!(refusal.contains(expected), "{refusal}");
     }
+}
+
+/// Fails in its first three duty cycles.
+struct Troubled(u8);
+
+impl Agent for Troubled {
+    fn name(&self) -> &str {
+        "troubled"
+    }
+
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
+        cycle.wake.tick(cycle.now);
+        self.0 = self.0.saturating_add(1);
+        match self.0 {
+            ..=3 => Err(Fault::count("the feed has a gap")),
+            _ => Ok(WorkStatus::Worked(0)),
+        }
+    }
+}
+
+#[test]
+fn the_errors_of_each_agent_are_counted_under_its_role() {
+    let fixture = Fixture::new("user-agent-errors");
+    let settings = settings(&fixture, ThreadingMode::Shared);
+    let mut builder = NodeBuilder::for_member(&settings, Reporter(None, 0)).unwrap();
+    for (role, thread, cycles) in [
+        ("beside", AgentThread::Beside("service"), 0),
+        ("namesake", AgentThread::Beside("service"), 2),
+        ("own", AgentThread::Own(IdleStrategy::BACKOFF), 1),
+    ] {
+        let added = builder.add_agent(&settings, role, thread, |_| Troubled(cycles));
+        added.unwrap();
+    }
+    let node = builder.run(&settings.process).unwrap();
+    let table = AgentTable::open(&fixture.shm.join("driver")).unwrap();
+    until("all errors are counted", || {
+        let failed = table.read().into_iter().filter(|it| it.faults > 0);
+        let counts: Vec<_> = failed
+            .map(|it| format!("{} {}", it.role, it.faults))
+            .collect();
+        (counts == ["beside 3", "namesake 1", "own 2"]).then_some(())
+    });
+    node.stop().unwrap();
 }
 
 #[test]
