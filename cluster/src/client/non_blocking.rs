@@ -11,6 +11,7 @@ use super::{
     machine::{Machine, Matcher},
     queries::{Querier, QueryAnswer, QueryOptions},
     session::ClusterSession,
+    shutdown::{Drain, ShutdownHold},
     waiting::Waiter,
 };
 use crate::{archive_ops::login::Credentials, consensus::codecs::callers::CallerId};
@@ -43,6 +44,8 @@ pub struct ClusterClient {
     querier: Querier,
     pub(super) waiter: Waiter,
     absence: Absence,
+    /// Set for a member's own client.
+    drain: Option<Drain>,
 }
 
 /// Continues a session that [`Connect`](super::Connect) has opened.
@@ -69,6 +72,7 @@ impl ClusterClient {
             machine,
             waiter: Waiter::default(),
             absence: Absence::default(),
+            drain: None,
         }
     }
 
@@ -125,6 +129,8 @@ impl ClusterClient {
     /// Such a client sends offers and queries, but no requests. It ends for good with
     /// [`ClusterError::Expired`], [`ClusterError::RolledBack`] or [`ClusterError::Superseded`]. The
     /// members and the service must run Taranis, with `cluster.rules = "strict"`.
+    ///
+    /// A later call drops the offers in flight, and has the client begin again as a new caller of the same cluster.
     #[must_use]
     pub fn with_window(mut self, window: usize) -> Self {
         self.machine.set_window(window, None);
@@ -264,6 +270,17 @@ impl ClusterClient {
     /// among the callers until their timeouts.
     pub fn close(mut self, now: Now) {
         self.machine.close(now);
+    }
+
+    /// Returns a hold on its node's shutdown if this is a member's own client, and otherwise `None`.
+    pub fn shutdown_hold(&self) -> Option<ShutdownHold> {
+        self.drain.as_ref().map(Drain::hold)
+    }
+
+    /// Marks the client as that of a member, whose node waits for `drain`.
+    pub(crate) fn of_member(mut self, drain: Drain) -> Self {
+        self.drain = Some(drain);
+        self.printing_warnings()
     }
 
     /// Has the warnings about a long wait printed, if the program logs nothing.

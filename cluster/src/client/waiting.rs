@@ -90,8 +90,8 @@ impl ClusterClient {
     /// connects or is back pressured, and if the media driver cannot signal the descriptor. That holds
     /// for Aeron's drivers, and for egress over IPC.
     ///
-    /// A client from `NodeBuilder::add_invoked_client` needs no descriptor of its own. Wait for that of
-    /// the `Invoked` node, and call this after the node's `prepare_to_wait`.
+    /// A client of an `Invoked` node needs no descriptor of its own. Wait for that of the node, and call
+    /// this after the node's `prepare_to_wait`.
     pub fn prepare_to_wait(&mut self, aeron: &Aeron, now: Now) -> Duration {
         let (is_armed, is_invoked) = (self.waiter.arm(aeron, now), self.waiter.is_invoked);
         if self.session().is_some_and(|it| it.packing.awaits_poll()) {

@@ -254,7 +254,12 @@ impl Agent for ConsensusModule {
 
     fn has_work(&mut self, probe: Probe) -> bool {
         match &mut self.stage {
-            Stage::Member(member) => member.has_work(probe) || self.leaving.has_work(member),
+            Stage::Member(member) => {
+                member.has_work(probe)
+                    || self.leaving.has_work(member)
+                    || probe.depth != Depth::Brief
+                        && member.all.local_stream_id != self.embedding.local_stream_id()
+            }
             Stage::Starting(_) | Stage::Closing(_) | Stage::Ended => true,
         }
     }
@@ -274,7 +279,6 @@ impl Agent for ConsensusModule {
                     if self.samples_stages {
                         member.sample_stages();
                     }
-                    member.all.local_stream_id = self.embedding.local_stream_id();
                     self.stage = Stage::Member(member);
                     Ok(1)
                 }
@@ -285,7 +289,8 @@ impl Agent for ConsensusModule {
             Stage::Closing(_) => return self.terminate(cycle),
             Stage::Ended => return Ok(WorkStatus::Finished),
         };
-        if let Stage::Member(member) = &self.stage {
+        if let Stage::Member(member) = &mut self.stage {
+            member.all.local_stream_id = self.embedding.local_stream_id();
             self.embedding.publish(&member.all);
         }
         if let (Stage::Member(member), Some(halt)) = (&self.stage, &self.on_termination) {

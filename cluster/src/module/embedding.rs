@@ -17,10 +17,14 @@ const TERM_SHIFT: u32 = 3;
 /// The words that a consensus module shares with the other threads of its process. Clones share them.
 #[derive(Clone, Debug)]
 pub(crate) struct Embedding {
-    /// The module writes these two after each of its duty cycles.
+    /// The module writes these four after each of its duty cycles.
     state: Word64,
     commit_position: Word64,
-    /// The IPC stream for the application's clients, or 0 if it has none. It is set before the node starts.
+    /// It is negative during an election.
+    leader_id: Word64,
+    /// It is 0 while the module starts.
+    version: Word64,
+    /// The IPC stream for the application's clients, or 0 until it has one.
     local_stream_id: Word64,
 }
 
@@ -29,6 +33,8 @@ impl Default for Embedding {
         Self {
             state: Word64::alone(-1 << TERM_SHIFT),
             commit_position: Word64::alone(0),
+            leader_id: Word64::alone(-1),
+            version: Word64::alone(0),
             local_stream_id: Word64::alone(0),
         }
     }
@@ -64,6 +70,8 @@ impl Embedding {
         let has_term = term > 0 || all.election.is_closed() || all.counters.commit() > 0;
         let term = if has_term { term } else { -1 };
         self.publish_commit(all);
+        self.leader_id.store_release(all.election.leader().into());
+        self.version.store_release(all.log.version().into());
         let serving = if is_serving { SERVING } else { 0 };
         self.state
             .store_release(term << TERM_SHIFT | serving | role & ROLE_MASK);
@@ -72,6 +80,7 @@ impl Embedding {
     /// Publishes that the member has ended, and so neither leads nor serves.
     pub(super) fn publish_end(&self) {
         let state = self.state.load_relaxed();
+        self.leader_id.store_release(-1);
         self.state.store_release(state & !(SERVING | ROLE_MASK));
     }
 
@@ -81,6 +90,19 @@ impl Embedding {
         let state = self.state.load_acquire();
         let role = Role::from_code((state & ROLE_MASK) as i32).unwrap_or(Role::Follower);
         (role, state >> TERM_SHIFT, state & SERVING != 0)
+    }
+
+    #[inline]
+    pub(crate) fn leader_id(&self) -> Option<i32> {
+        let leader_id = i32::try_from(self.leader_id.load_acquire()).ok();
+        leader_id.filter(|it| *it >= 0)
+    }
+
+    /// Returns the service version in force.
+    #[inline]
+    pub(crate) fn version(&self) -> Option<u16> {
+        let version = u16::try_from(self.version.load_acquire()).ok();
+        version.filter(|it| *it > 0)
     }
 
     #[inline]

@@ -448,7 +448,9 @@ impl NodeBuilder {
         let files = agents::module_files(settings, &mut self.environment, archive_directory)?;
         let links = agents::ModuleLinks {
             departure: self.departure.clone(),
-            embedding: self.own_member.add_module(connected.0.client_id()),
+            embedding: self
+                .own_member
+                .add_module(settings, connected.0.client_id()),
             single_read: self.single_read.clone(),
             repair: self.repair.take(),
         };

@@ -5,19 +5,21 @@ use std::{io, os::fd::BorrowedFd, time::Duration};
 
 use taranis_runtime::{
     __private::{allow_brief_cycles, invoked_state},
+    cycle::Rng,
     halt::HaltReason,
     invoker::{CycleStatus, Invoker, WrongThread},
     io::IoWork,
     layout::LayoutError,
 };
+use taranis_transport::client::Aeron;
 
 use super::{
     agents::{Agents, MODULE_ROLE},
-    application::{MemberStatus, StatusReader},
+    application::{MemberStatus, OwnMember, StatusReader},
     error::NodeError,
     run::Running,
 };
-use crate::admin::AdminAgent;
+use crate::{admin::AdminAgent, client::ClusterClient};
 
 /// The longest time for which [`Invoked::wait`] parks between duty cycles.
 const PARK_NS: u64 = 1_000_000;
@@ -50,6 +52,7 @@ pub struct Invoked {
     layer: usize,
     running: Running,
     status: Option<StatusReader>,
+    member: OwnMember,
 }
 
 /// Returns the invoker of the agents that the caller drives.
@@ -62,7 +65,7 @@ impl Invoked {
     pub(super) fn new(
         running: Running,
         agents: Agents,
-        status: Option<StatusReader>,
+        member: OwnMember,
     ) -> Result<Self, NodeError> {
         let (layer, mut invoker) = running.invoker("invoker", agents)?;
         allow_brief_cycles(&mut invoker);
@@ -70,8 +73,21 @@ impl Invoked {
             invoker,
             layer,
             running,
-            status,
+            status: member.status_reader(),
+            member,
         })
+    }
+
+    /// Returns a new client of this node's member, and the Aeron client to poll it with, which [`Self::cycle`]
+    /// keeps running. Use both only in the loop that invokes the node, until that [is stopping](Self::is_stopping).
+    ///
+    /// It works like one from [`member_client`](super::NodeBuilder::member_client). For a typed service, the
+    /// `on_node` of a gateway or a consumer calls this.
+    ///
+    /// # Errors
+    /// [`NodeError::Settings`] if this process runs no consensus module, or if `cluster.members` lacks it.
+    pub fn client(&self) -> Result<(Aeron, ClusterClient), NodeError> {
+        self.member.invoked_client(None, &mut Rng::new())
     }
 
     /// Runs one duty cycle of each invoked agent.
@@ -125,7 +141,7 @@ impl Invoked {
     pub fn prepare_to_wait(&mut self) -> io::Result<Duration> {
         let timeout = self.invoker.prepare_to_wait()?;
         // No wake-up says that a thread has ended, or that the leadership has been handed over.
-        Ok(match self.is_stopping() {
+        Ok(match self.running.is_ending() {
             true => timeout.min(Duration::from_nanos(PARK_NS)),
             false => timeout,
         })
@@ -136,7 +152,7 @@ impl Invoked {
     #[inline]
     pub fn status(&self) -> Option<MemberStatus> {
         let mut status = self.status.as_ref()?.read();
-        status.is_serving &= !self.is_stopping();
+        status.is_serving &= !self.running.is_ending();
         Some(status)
     }
 
@@ -153,9 +169,12 @@ impl Invoked {
 
     /// Returns whether a request or an error stops the node. It takes a few loads. The caller may then
     /// leave its loop and call [`Self::wait`].
+    ///
+    /// After a request, such as SIGTERM, it stays false for up to 5 s while the member's own gateways finish their
+    /// requests. [`Self::reason`] shows the request at once.
     #[inline]
     pub fn is_stopping(&self) -> bool {
-        self.running.is_ending()
+        self.running.is_ending() && !self.running.awaits_clients()
     }
 
     /// Returns the name of the invoked agents' I/O backend, and counts of the I/O that they have
@@ -182,6 +201,7 @@ impl Invoked {
     /// another thread ran the first duty cycle. `NodeError::Directory` if the driver's directory
     /// cannot be removed.
     pub fn wait(mut self) -> Result<HaltReason, NodeError> {
+        self.member.leave_loop();
         let failed = |error: WrongThread| NodeError::Fault {
             by: "invoker".to_owned(),
             why: error.to_string(),
@@ -233,7 +253,7 @@ pub(super) fn is_on_data_path(role: &str) -> bool {
 }
 
 /// Returns whether a layout entry, which may end in `*`, matches a role.
-fn matches_role(entry: &str, role: &str) -> bool {
+pub(super) fn matches_role(entry: &str, role: &str) -> bool {
     match entry.strip_suffix('*') {
         Some(beginning) => role.starts_with(beginning),
         None => role == entry,

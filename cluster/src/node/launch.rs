@@ -57,15 +57,10 @@ impl NodeBuilder {
     /// # Errors
     /// [`NodeError::Settings`] if no consensus module has been added, or if `cluster.members` lacks it.
     pub fn member_client(&mut self, settings: &NodeSettings) -> Result<ClusterClient, NodeError> {
-        let random = self.environment.rng.i32(..);
-        self.own_member.client(&settings.filled(), random)
+        (self.own_member).client(&settings.filled(), &mut self.environment.rng)
     }
 
-    /// Like [`Self::member_client`], for the loop that will [invoke](Self::invoke) the node. It also returns
-    /// the Aeron client to poll it with, which [`Invoked::cycle`] keeps running. Use both only in that loop.
-    ///
-    /// The Aeron client closes during the shutdown, so leave the loop when the node
-    /// [is stopping](Invoked::is_stopping).
+    /// Like [`Invoked::client`], before the node has started.
     ///
     /// # Errors
     /// Fails like [`Self::member_client`], and with [`NodeError::Client`] if the driver cannot be reached.
@@ -73,10 +68,17 @@ impl NodeBuilder {
         &mut self,
         settings: &NodeSettings,
     ) -> Result<(Aeron, ClusterClient), NodeError> {
-        let client = self.member_client(settings)?.invoked();
-        let (aeron, conductor) = self.connect(settings, "invoker")?;
-        self.own_member.add_invoked(conductor);
-        Ok((aeron, client))
+        self.connect_invoker()?;
+        (self.own_member).invoked_client(Some(&settings.filled()), &mut self.environment.rng)
+    }
+
+    /// Gives the caller's loop an Aeron client, if there is a member and it has none yet.
+    fn connect_invoker(&mut self) -> Result<(), NodeError> {
+        if let Some(settings) = self.own_member.settings_to_connect() {
+            let connected = self.connect(settings, "invoker")?;
+            self.own_member.set_invoked(connected);
+        }
+        Ok(())
     }
 
     /// Replaces the default [scheduler](taranis_runtime::scheduler). `make` is called once for each
@@ -104,7 +106,8 @@ impl NodeBuilder {
         self.own_member.check_none_invoked()?;
         let may_be_held_up = self.may_be_held_up();
         let threading = process.resolve_here().map_err(NodeError::Settings)?;
-        Running::start(self, &threading, may_be_held_up)
+        let drains = self.own_member.drains();
+        Running::start(self, &threading, may_be_held_up, drains)
     }
 
     /// Starts the node as [`Self::run`] does, except that the agents with the given roles get no
@@ -120,6 +123,9 @@ impl NodeBuilder {
     /// its Aeron client, as `consensus*` does. `["*"]` also selects the agents that wait for the
     /// disk, so prefer [`Self::invoke_data_path`]. The `pulse` thread always runs, so that
     /// heartbeats continue while a callback or a disk blocks the caller.
+    ///
+    /// Of the settings for cores, only `process.data_path_core` pins the caller. A warning names any other that
+    /// has no effect.
     ///
     /// ```no_run
     /// use taranis_cluster::node::{NodeSettings, NodeBuilder};
@@ -155,10 +161,18 @@ impl NodeBuilder {
         self.placements.take_along(&mut mine, &mut self.agents);
         let threading = process.resolve_here().map_err(NodeError::Settings)?;
         threading.check_invoked(&roles_of(&mine), &roles_of(&self.agents), pinned_core())?;
-        let (status, conductors) = std::mem::take(&mut self.own_member).into_parts();
-        mine.extend(conductors);
-        let running = Running::start(self, &threading, may_be_held_up)?;
-        Invoked::new(running, mine, status)
+        let roles = [roles_of(&mine), roles_of(&self.agents)];
+        for what in threading.unused_when_invoked(&roles, self.placements.pinned(), pinned_core()) {
+            tracing::warn!(
+                "{what} pins nothing, because the application invokes that agent. Pin the invoking \
+                 thread, or use process.data_path_core with `invoke_data_path`"
+            );
+        }
+        self.connect_invoker()?;
+        let mut member = std::mem::take(&mut self.own_member);
+        member.invoke_with(&mut mine);
+        let running = Running::start(self, &threading, may_be_held_up, member.drains())?;
+        Invoked::new(running, mine, member)
     }
 
     /// Like [`Self::invoke`], for the agents that a message passes through: those of the driver, the

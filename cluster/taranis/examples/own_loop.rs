@@ -39,10 +39,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     let (key, flags) = (EventData::new_u64(0), EventFlags::IN | EventFlags::ET);
     epoll::add(&epoll, &socket, key, flags)?;
     let reason = Supervisor::new()?.run(|builder| {
-        let mut builder = builder.with_member(&settings, Typed::<Total>::default())?;
-        let (aeron, client) = builder.add_invoked_client(&settings)?;
-        let mut gateway = Gateway::<Total>::new(&aeron, client, 64);
+        let builder = builder.with_member(&settings, Typed::<Total>::default())?;
         let mut node = builder.invoke_data_path(&settings.process)?;
+        let mut gateway = Gateway::<Total>::on_node(&node, 64)?;
         epoll::add(&epoll, node.descriptor()?, key, flags)?;
         while node.cycle()? != CycleStatus::Ended && !node.is_stopping() {
             let now = Now::read();

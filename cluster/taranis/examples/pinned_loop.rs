@@ -31,10 +31,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     // Threads that the node starts later do not inherit this affinity.
     pin::pin_current_thread(*pin::allowed_cores().last().ok_or("no core is allowed")?)?;
     let reason = Supervisor::new()?.run(|builder| {
-        let mut builder = builder.with_member(&settings, Typed::<Total>::default())?;
-        let (aeron, client) = builder.add_invoked_client(&settings)?;
-        let mut gateway = Gateway::<Total>::new(&aeron, client, 64);
+        let builder = builder.with_member(&settings, Typed::<Total>::default())?;
         let mut node = builder.invoke_data_path(&settings.process)?;
+        let mut gateway = Gateway::<Total>::on_node(&node, 64)?;
         while node.cycle()? != CycleStatus::Ended && !node.is_stopping() {
             let now = Now::read();
             gateway.poll(now, |amount, total| println!("added {amount}: {total:?}"))?;

@@ -106,9 +106,23 @@ impl Machine {
 
     /// Starts again as a client with a window, which itself sends again what a transfer has lost.
     pub(super) fn set_window(&mut self, capacity: usize, caller: Option<CallerId>) {
-        let numbering = Numbering::with_window(caller);
-        (self.context.carry_over, self.unconfirmed) = (false, Unconfirmed::with_window(capacity));
-        (self.session, self.numbering) = (None, Some(Box::new(numbering)));
+        let numbering = Some(Box::new(Numbering::with_window(caller)));
+        let unconfirmed = Unconfirmed::with_window(capacity);
+        self.context.carry_over = false;
+        if let Some(old) = self.session.as_deref_mut()
+            && old.window().is_some()
+        {
+            // The next session takes over the cluster's identity and endpoints.
+            (old.numbering, old.unconfirmed) = (numbering, unconfirmed);
+            // The time would only set deadlines, which end with the session.
+            old.send_close(Now {
+                mono_ns: 0,
+                epoch_ns: 0,
+            });
+            old.end("the client begins again as a new caller");
+        } else {
+            (self.session, self.numbering, self.unconfirmed) = (None, numbering, unconfirmed);
+        }
     }
 
     #[inline]

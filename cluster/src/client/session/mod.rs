@@ -672,7 +672,7 @@ impl ClusterSession {
         Ok(())
     }
 
-    fn end(&mut self, why: &'static str) {
+    pub(super) fn end(&mut self, why: &'static str) {
         (self.ingress, self.egress) = (None, None);
         self.transfer = Transfer::default();
         self.link = Link::Closed { why };

@@ -13,7 +13,10 @@ use taranis_runtime::{
 };
 
 pub use self::status::MemberStatus;
-pub(super) use self::{own_member::OwnMember, status::StatusReader};
+pub(super) use self::{
+    own_member::{INVOKED_CLIENT_ROLE, OwnMember},
+    status::StatusReader,
+};
 use super::{agents::Agents, error::NodeError, settings::process::AgentGroup};
 
 /// The node's own roles begin with these words.
@@ -143,6 +146,12 @@ impl Placements {
                 invoked.extend(own);
             }
         }
+    }
+
+    /// Returns the roles and the cores of the agents that are to have pinned threads.
+    pub(super) fn pinned(&self) -> impl Iterator<Item = (&'static str, Core)> {
+        let core = |it: &Placement| Some((it.role, own_thread(it.role, it.thread)?.core?));
+        self.agents.iter().filter_map(core)
     }
 
     /// Has `place` assign the node's own agents to threads, and then adds the application's.

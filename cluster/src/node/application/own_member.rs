@@ -1,37 +1,62 @@
 //! What a builder keeps of its member, so that the application can read its status and be its client.
 
-use taranis_runtime::mem::Word64;
+use taranis_runtime::{cycle::Rng, mem::Word64};
 use taranis_transport::{
-    client::ClientConductor,
+    client::{Aeron, ClientConductor},
     uri::{ChannelUri, Media, keys},
 };
 
 use super::status::StatusReader;
 use crate::{
-    client::{ClusterClient, ClusterContext, ClusterError, EGRESS_TERM_LENGTH, INGRESS, local},
+    client::{
+        ClusterClient, ClusterContext, ClusterError, Drain, EGRESS_TERM_LENGTH, INGRESS, local,
+    },
     consensus::members::{Member, Members},
     module::{Embedding, ModuleContext, channels},
-    node::{agents::Agents, checks::listeners::host_of, error::NodeError, settings::NodeSettings},
+    node::{
+        agents::{Agents, Connected},
+        checks::listeners::host_of,
+        error::NodeError,
+        settings::NodeSettings,
+    },
 };
 
 /// The role of the Aeron client of the caller's loop. By this name, it may stop with the services.
-const INVOKED_CLIENT_ROLE: &str = "service-caller";
+pub(in crate::node) const INVOKED_CLIENT_ROLE: &str = "service-caller";
 
 /// The parts of a member that a builder has been given.
 #[derive(Default)]
 pub(in crate::node) struct OwnMember {
-    /// The consensus module, and the IPC stream on which it can listen.
-    module: Option<(Embedding, i32)>,
+    module: Option<OwnModule>,
+    /// The Aeron client of the caller's loop, and its conductor until that runs.
+    aeron: Option<Aeron>,
+    conductor: Option<ClientConductor>,
     applied_positions: Vec<Word64>,
-    /// The conductors of the Aeron clients that the caller's loop uses.
-    conductors: Agents,
+    /// What a shutdown awaits of the clients in the caller's loop, and of all others.
+    loop_drain: Drain,
+    drain: Drain,
+}
+
+struct OwnModule {
+    embedding: Embedding,
+    /// The IPC stream on which it can listen.
+    stream_id: i32,
+    settings: Box<NodeSettings>,
 }
 
 impl OwnMember {
     /// Notes a consensus module whose Aeron client has this id.
-    pub(in crate::node) fn add_module(&mut self, client_id: i64) -> Embedding {
+    pub(in crate::node) fn add_module(
+        &mut self,
+        settings: &NodeSettings,
+        client_id: i64,
+    ) -> Embedding {
         let embedding = Embedding::default();
-        self.module = Some((embedding.clone(), local::ingress_stream_id(client_id)));
+        self.module = Some(OwnModule {
+            embedding: embedding.clone(),
+            stream_id: local::ingress_stream_id(client_id),
+            settings: Box::new(settings.clone()),
+        });
         embedding
     }
 
@@ -42,12 +67,25 @@ impl OwnMember {
         word
     }
 
-    pub(in crate::node) fn add_invoked(&mut self, conductor: ClientConductor) {
-        (self.conductors).push((INVOKED_CLIENT_ROLE, Box::new(conductor)));
+    /// Returns the member's settings, if the caller's loop has no Aeron client yet.
+    pub(in crate::node) fn settings_to_connect(&self) -> Option<&NodeSettings> {
+        let module = self.module.as_ref().filter(|_| self.aeron.is_none());
+        module.map(|it| &*it.settings)
+    }
+
+    pub(in crate::node) fn set_invoked(&mut self, (aeron, conductor): Connected) {
+        (self.aeron, self.conductor) = (Some(aeron), Some(conductor));
+    }
+
+    /// Adds the conductor of the loop's Aeron client to the agents that the loop invokes.
+    pub(in crate::node) fn invoke_with(&mut self, agents: &mut Agents) {
+        if let Some(conductor) = self.conductor.take() {
+            agents.push((INVOKED_CLIENT_ROLE, Box::new(conductor)));
+        }
     }
 
     pub(in crate::node) fn check_none_invoked(&self) -> Result<(), NodeError> {
-        if self.conductors.is_empty() {
+        if self.aeron.is_none() {
             return Ok(());
         }
         Err(NodeError::contradiction(
@@ -57,45 +95,81 @@ impl OwnMember {
         ))
     }
 
-    /// Returns the reader of the status, if there is a consensus module, and the agents for the caller.
-    pub(in crate::node) fn into_parts(self) -> (Option<StatusReader>, Agents) {
-        let status = self.module.map(|(module, _)| StatusReader {
-            module,
-            applied_positions: self.applied_positions,
-        });
-        (status, self.conductors)
+    pub(in crate::node) fn drains(&self) -> [Drain; 2] {
+        [self.loop_drain.clone(), self.drain.clone()]
     }
 
-    /// Creates a client, and has the consensus module listen for it.
+    /// Notes that the caller has left its loop, and so polls its clients no more.
+    pub(in crate::node) fn leave_loop(&self) {
+        self.loop_drain.end();
+    }
+
+    /// Returns the reader of the status, if there is a consensus module.
+    pub(in crate::node) fn status_reader(&self) -> Option<StatusReader> {
+        self.module.as_ref().map(|module| StatusReader {
+            member_id: module.settings.cluster.context.member_id,
+            module: module.embedding.clone(),
+            applied_positions: self.applied_positions.clone(),
+        })
+    }
+
+    /// Creates a client for an agent or another thread.
     pub(in crate::node) fn client(
         &self,
         settings: &NodeSettings,
-        random: i32,
+        rng: &mut Rng,
+    ) -> Result<ClusterClient, NodeError> {
+        Ok(self
+            .listened_client(settings, rng)?
+            .of_member(self.drain.clone()))
+    }
+
+    /// Creates a client for the caller's loop, with the member's settings unless there are others. Also returns
+    /// the Aeron client to poll it with.
+    pub(in crate::node) fn invoked_client(
+        &self,
+        settings: Option<&NodeSettings>,
+        rng: &mut Rng,
+    ) -> Result<(Aeron, ClusterClient), NodeError> {
+        let (module, aeron) =
+            (self.module.as_ref().zip(self.aeron.clone())).ok_or_else(no_member)?;
+        let client = self.listened_client(settings.unwrap_or(&module.settings), rng)?;
+        Ok((aeron, client.of_member(self.loop_drain.clone()).invoked()))
+    }
+
+    /// Creates a client, and has the consensus module listen for it.
+    fn listened_client(
+        &self,
+        settings: &NodeSettings,
+        rng: &mut Rng,
     ) -> Result<ClusterClient, NodeError> {
         let module = &settings.cluster.context;
         let members = module.members.as_ref();
         let own = members.and_then(|it| Some((it, it.get(module.member_id)?)));
-        let (Some((embedding, stream_id)), Some(own)) = (&self.module, own) else {
-            return Err(NodeError::contradiction(format!(
-                "this process has no member {} for a client; expected an earlier `add_member` with \
-                 cluster.module=`own` and these settings",
-                module.member_id
-            )));
-        };
+        let (own_module, own) = self.module.as_ref().zip(own).ok_or_else(no_member)?;
         // A service in another process may be Aeron's, which would not respond over IPC as the module does.
         let has_all_services = self.applied_positions.len() >= module.service_count;
-        let client = context(module, own, *stream_id, has_all_services).and_then(|context| {
+        let context = context(module, own, own_module.stream_id, has_all_services);
+        let client = context.and_then(|context| {
             ClusterClient::new(ClusterContext {
-                egress_stream_id: local::egress_stream_id(random),
+                egress_stream_id: local::egress_stream_id(rng.i32(..)),
                 ..context
             })
         });
         let client = client.map_err(|error| {
             NodeError::contradiction(format!("the member can have no client: {error}"))
         })?;
-        embedding.listen_on(*stream_id);
-        Ok(client.printing_warnings())
+        own_module.embedding.listen_on(own_module.stream_id);
+        Ok(client)
     }
+}
+
+fn no_member() -> NodeError {
+    NodeError::contradiction(
+        "this process has no member for a client; expected an earlier `add_member` with cluster.module=`own`, \
+         and cluster.member_id among cluster.members"
+            .to_owned(),
+    )
 }
 
 /// Derives a client's settings from those of its member, which listens on the IPC stream `stream_id`.

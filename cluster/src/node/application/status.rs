@@ -11,6 +11,13 @@ use crate::{module::Embedding, service::Role};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MemberStatus {
+    /// The member's own id.
+    pub member_id: i32,
+    /// The id of the leader, or `None` while the member starts or takes part in an election.
+    pub leader_id: Option<i32>,
+    /// The service version in force at the member's place in the log, or `None` while it starts. It may be an
+    /// earlier one during a replay, and a service follows it a moment later.
+    pub active_version: Option<u16>,
     /// The member's role. A new leader has its role shortly before it serves.
     pub role: Role,
     /// The latest leadership term that the member has joined, replayed or loaded a snapshot of, or -1
@@ -29,6 +36,7 @@ pub struct MemberStatus {
 /// The words from which the status is read.
 #[derive(Debug)]
 pub(in crate::node) struct StatusReader {
+    pub(super) member_id: i32,
     pub(super) module: Embedding,
     pub(super) applied_positions: Vec<Word64>,
 }
@@ -41,7 +49,15 @@ impl StatusReader {
         let applied_position = applied.map(Word64::load_acquire).min();
         // A service on another thread can apply what the module commits before that duty cycle has ended.
         let commit_position = (self.module.commit_position()).max(applied_position.unwrap_or(0));
+        // The role decides, because it can change between the loads.
+        let leader_id = match role {
+            Role::Leader => Some(self.member_id),
+            _ => self.module.leader_id().filter(|it| *it != self.member_id),
+        };
         MemberStatus {
+            member_id: self.member_id,
+            leader_id,
+            active_version: self.module.version(),
             role,
             leadership_term_id,
             commit_position,

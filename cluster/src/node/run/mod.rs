@@ -55,7 +55,10 @@ use super::{
     },
     wakers,
 };
-use crate::module::{Departure, NEEDS_CHECK, NEEDS_RESTART, SingleRead};
+use crate::{
+    client::Drain,
+    module::{Departure, NEEDS_CHECK, NEEDS_RESTART, SingleRead},
+};
 
 /// The role prefixes of the layers above the driver, in dependency order. A layer is a group of
 /// threads that are stopped together, before the layers that they depend on. All other roles belong
@@ -81,6 +84,7 @@ pub struct Running {
     layers: Vec<Layer>,
     shutdown_request: Halt,
     supervisor: Halt,
+    drains: [Drain; 2],
     departure: Departure,
     single_read: SingleRead,
     /// The cause of the shutdown, once the shutdown has begun.
@@ -142,6 +146,7 @@ impl Running {
         mut builder: NodeBuilder,
         threading: &Threading,
         may_be_held_up: bool,
+        drains: [Drain; 2],
     ) -> Result<Self, NodeError> {
         let process = &threading.process;
         builder.add_file_agents();
@@ -179,6 +184,7 @@ impl Running {
                 .collect(),
             shutdown_request: builder.halt,
             supervisor: builder.supervisor,
+            drains,
             departure: builder.departure,
             single_read: builder.single_read,
             ending: None,
@@ -414,12 +420,20 @@ impl Running {
         }
     }
 
-    /// Returns whether a planned shutdown is still waiting for a leadership transfer. All agents
-    /// keep running meanwhile.
+    /// Returns whether a planned shutdown is still waiting for the member's own clients, and then for a leadership
+    /// transfer. All agents keep running meanwhile.
     fn awaits_departure(&self) -> bool {
-        self.ending.is_none()
-            && self.cause().is_some_and(|it| it.kind == Ending::Planned)
-            && !self.departure.request(Now::read().mono_ns)
+        self.awaits_clients() || self.is_planned() && !self.departure.request(Now::read().mono_ns)
+    }
+
+    pub(super) fn awaits_clients(&self) -> bool {
+        let is_awaited = |drain: &Drain| drain.is_awaited(Now::read().mono_ns);
+        self.is_planned() && self.drains.each_ref().map(is_awaited).contains(&true)
+    }
+
+    /// Returns whether a planned shutdown has yet to begin.
+    fn is_planned(&self) -> bool {
+        self.ending.is_none() && self.cause().is_some_and(|it| it.kind == Ending::Planned)
     }
 
     /// Records and returns the cause of the shutdown, if there is one. After a failure, it also

@@ -29,10 +29,15 @@ pub use self::{
 /// The beginning of the reason with which a container refuses a client that no longer matches.
 const OTHER_TYPES: &str = "this client has the types of version";
 
-/// Returns whether the error in a session event is that refusal. Aeron's event has no other field that could say so.
+/// The same for a consumer.
+const OTHER_EVENTS: &str = "this consumer has the types of version";
+
+/// Returns whether the error in a session event is that refusal, or a consumer's is for the events after an
+/// activation. Neither message has another field that could say so.
 pub fn is_for_other_types(detail: &str) -> bool {
     let reason = detail.strip_prefix(crate::client::REJECTED);
     reason.is_some_and(|it| it.starts_with(OTHER_TYPES))
+        || detail.starts_with(OTHER_EVENTS) && detail.contains("the events after")
 }
 
 /// The query to which a container answers with the version of its service's types, as a little-endian `u16`,

@@ -8,7 +8,7 @@
 
 use taranis_runtime::sbe::{Decode as _, Message as _};
 
-use super::{Exchange, OTHER_TYPES, TypedService, Verdict};
+use super::{Exchange, OTHER_EVENTS, OTHER_TYPES, TypedService, Verdict};
 use crate::consensus::{
     output::Cursor,
     types::{ExactCoding, TypeChange, TypeShapes, TypesPart},
@@ -269,7 +269,7 @@ impl TypeRecords {
             let (is_older, at) = (declared < change.version, change.cursor.position);
             if is_older == (position >= at) {
                 return Err(format!(
-                    "this consumer has the types of version {declared}, and cannot read the events {} cursor \
+                    "{OTHER_EVENTS} {declared}, and cannot read the events {} cursor \
                      {}, where version {} has changed them: {}",
                     if is_older { "after" } else { "before" },
                     change.cursor,

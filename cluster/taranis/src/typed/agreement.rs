@@ -5,6 +5,7 @@
 //! activation leaves behind.
 
 use std::{
+    cmp::Ordering,
     fmt::Display,
     io::{self, Write as _},
 };
@@ -14,11 +15,14 @@ use taranis_cluster::__private::{
     session_count,
 };
 
-use super::{CodecError, types::Types};
+use super::{ClientState, CodecError, types::Types};
 use crate::{
     Now,
     cluster::{BlockingClient, ClusterClient, ClusterError, QueryOptions},
 };
+
+/// The pause before a polled client compares its types again, after they have differed.
+pub(super) const RETRY_NS: i64 = 100_000_000;
 
 /// How far the comparison for one kind of message has come.
 pub(super) struct Agreement {
@@ -32,6 +36,9 @@ pub(super) struct Agreement {
     search: Option<Search>,
     /// The last result that has allowed them.
     verdict: Option<Verdict>,
+    /// What follows from the last difference.
+    conflict_state: ClientState,
+    retry_ns: i64,
 }
 
 /// The questions to the cluster so far.
@@ -60,6 +67,8 @@ impl Agreement {
             allowed_session: None,
             search: Some(Search::default()),
             verdict: None,
+            conflict_state: ClientState::Retrying,
+            retry_ns: i64::MIN,
         }
     }
 
@@ -89,6 +98,16 @@ impl Agreement {
     /// Has the types compared again, because the cluster has refused a message for them.
     pub(super) fn reopen(&mut self) {
         self.search.get_or_insert_default();
+    }
+
+    /// Returns the state of a client whose poll has failed with [`ClusterError::Codec`].
+    pub(super) const fn conflict_state(&self) -> ClientState {
+        self.conflict_state
+    }
+
+    /// Lets the messages from an earlier session go to a cluster that has replaced their types, and so rejects them.
+    pub(super) const fn release_outdated(&mut self) {
+        self.allowed_session = Some(self.session);
     }
 
     /// Asks the cluster, unless messages are allowed. A query is compared at the level of its `options`.
@@ -139,6 +158,9 @@ impl Agreement {
         types: &Types,
         now: Now,
     ) -> Result<(), ClusterError> {
+        if now.mono_ns < self.retry_ns {
+            return Ok(());
+        }
         let (options, query) = self.question();
         let search = self.search.get_or_insert_default();
         if !std::mem::replace(&mut search.is_asking, true) {
@@ -148,14 +170,24 @@ impl Agreement {
             return Ok(());
         };
         search.is_asking = false;
-        match answer.map(|it| it.bytes.to_vec()) {
+        let concluded = self.on_outcome(answer.map(|it| it.bytes.to_vec()), types);
+        concluded.inspect_err(|_| self.retry_ns = now.mono_ns.saturating_add(RETRY_NS))
+    }
+
+    /// Takes the outcome of the [question](Self::question). It must be asked again unless messages are allowed.
+    pub(super) fn on_outcome(
+        &mut self,
+        outcome: Result<Vec<u8>, ClusterError>,
+        types: &Types,
+    ) -> Result<(), ClusterError> {
+        match outcome {
             Err(ClusterError::QueryUnanswered { .. }) => Ok(()),
             Err(error) if !is_refusal(&error) => Err(error),
             answer => self.on_answer(answer, types),
         }
     }
 
-    fn question(&self) -> (QueryOptions, &'static [u8]) {
+    pub(super) fn question(&self) -> (QueryOptions, &'static [u8]) {
         match &self.search {
             Some(search) if search.asks_for_events => (self.target, EVENT_TYPES_QUERY),
             Some(search) if self.exchange == Exchange::Requests => {
@@ -189,7 +221,15 @@ impl Agreement {
                     self.allow(verdict);
                     return Ok(());
                 }
-                Err(conflict) => _ = search.conflict.get_or_insert(conflict),
+                Err(conflict) if search.conflict.is_none() => {
+                    search.conflict = Some(conflict);
+                    self.conflict_state = match types.version.cmp(&service.version) {
+                        Ordering::Less => ClientState::Outdated,
+                        Ordering::Equal => ClientState::Retrying,
+                        Ordering::Greater => ClientState::AwaitingActivation,
+                    };
+                }
+                Err(_) => {}
             },
             Err(why) => _ = search.silence.get_or_insert(why),
         }
@@ -208,7 +248,7 @@ impl Agreement {
         if self.verdict.as_ref() != Some(&verdict) {
             log(&verdict, self.exchange);
         }
-        (self.search, self.verdict) = (None, Some(verdict));
+        (self.search, self.verdict, self.retry_ns) = (None, Some(verdict), i64::MIN);
         self.allowed_session = Some(self.session);
     }
 }

@@ -3,18 +3,22 @@
 use std::{collections::VecDeque, io, os::fd::BorrowedFd, time::Duration};
 
 use rustix::event::{PollFd, PollFlags, poll};
-use taranis_cluster::__private::{Exchange, client_of_consumer, declare_version};
+use taranis_cluster::__private::{
+    Exchange, client_of_consumer, declare_version, is_for_other_types,
+};
 
 use super::{
-    agreement::Agreement,
+    agreement::{Agreement, RETRY_NS},
     codec::decode,
     service::{Service, last_version},
+    state::{ClientState, Trouble},
     types::Types,
 };
 use crate::{
     Now,
     client::{Aeron, ClientError, SharedClient},
     cluster::{self, ClientDriver, ClusterError, Cursor, QueryOptions, client_of},
+    node::{Invoked, NodeError},
 };
 
 /// A reader of the events that the service `S` publishes. As an iterator, it blocks and never ends. An agent or a
@@ -28,6 +32,7 @@ pub struct Consumer<S: Service> {
     received: VecDeque<Result<(S::Event, Cursor), ClusterError>>,
     types: Types,
     agreement: Agreement,
+    trouble: Trouble,
     aeron: Aeron,
     _own: Option<(SharedClient, ClientDriver)>,
 }
@@ -54,13 +59,24 @@ impl<S: Service> Consumer<S> {
         Ok(consumer)
     }
 
-    /// Reads through your own Aeron client, such as an agent's or that of the builder's `add_invoked_client`. If your
-    /// thread runs that client's conductor, only [poll](Self::poll) the consumer.
+    /// Reads the events after `cursor` in the loop that invokes `node`, as its member's own client. Only
+    /// [poll](Self::poll) it.
+    ///
+    /// # Errors
+    /// Fails like [`Invoked::client`].
+    pub fn on_node(node: &Invoked, cursor: Cursor) -> Result<Self, NodeError> {
+        let (aeron, client) = node.client()?;
+        Ok(Self::new(&aeron, cluster::Consumer::new(client, cursor)))
+    }
+
+    /// Reads through your own Aeron client, such as an agent's. If your thread runs that client's conductor, only
+    /// [poll](Self::poll) the consumer.
     pub fn new(aeron: &Aeron, mut consumer: cluster::Consumer) -> Self {
         let (client, service_id) = client_of_consumer(&mut consumer);
         declare_version(client, last_version::<S>());
         let target = QueryOptions::default().with_service(service_id);
         Self {
+            trouble: Trouble::new(client.shutdown_hold().map(|_| "consumer")),
             consumer: Some(consumer),
             received: VecDeque::new(),
             types: Types::of::<S>(),
@@ -77,6 +93,9 @@ impl<S: Service> Consumer<S> {
     /// [`ClusterError::Codec`], the next call returns the event after the one that does not decode, unless the
     /// cluster has another type of events. [`ClusterError::QueryRejected`] names the cursor at which a version has
     /// changed that type, if the next event is on the other side of it.
+    ///
+    /// A member's own consumer fails only if its Aeron client is closed. It shows all else in its [state](Self::state),
+    /// and ends before an event that does not decode.
     pub fn next_within(
         &mut self,
         timeout: Duration,
@@ -112,6 +131,22 @@ impl<S: Service> Consumer<S> {
         Ok(count)
     }
 
+    /// Returns what the consumer can do. One that is [outdated](ClientState::Outdated) has read all events before the
+    /// activation.
+    pub fn state(&self) -> ClientState {
+        let member = self
+            .consumer
+            .as_ref()
+            .and_then(cluster::Consumer::member_id);
+        let state = member.map_or(ClientState::Connecting, |_| ClientState::Ready);
+        self.trouble.state().unwrap_or(state)
+    }
+
+    /// Returns the error behind the [state](Self::state) of a member's own consumer.
+    pub const fn error(&self) -> Option<&ClusterError> {
+        self.trouble.error()
+    }
+
     /// See [`ClusterClient::descriptor`](cluster::ClusterClient::descriptor).
     ///
     /// # Errors
@@ -123,8 +158,17 @@ impl<S: Service> Consumer<S> {
 
     /// See [`ClusterClient::prepare_to_wait`](cluster::ClusterClient::prepare_to_wait).
     pub fn prepare_to_wait(&mut self, now: Now) -> Duration {
+        if self.received.is_empty() && (self.has_stopped() || self.trouble.is_pausing(now)) {
+            return Duration::from_nanos(RETRY_NS.unsigned_abs());
+        }
         let idle = self.consumer.as_mut().filter(|_| self.received.is_empty());
         idle.map_or(Duration::ZERO, |it| it.prepare_to_wait(&self.aeron, now))
+    }
+
+    /// Returns whether this is a member's own consumer that can read nothing more.
+    fn has_stopped(&self) -> bool {
+        let state = self.trouble.state().filter(|_| self.trouble.is_own());
+        matches!(state, Some(ClientState::Outdated | ClientState::Ended))
     }
 
     /// Polls the cluster once, unless earlier events wait.
@@ -132,24 +176,65 @@ impl<S: Service> Consumer<S> {
         if !self.received.is_empty() {
             return Ok(());
         }
-        let aeron = &self.aeron;
-        let open = self.consumer.as_mut().filter(|_| !aeron.is_closed());
-        let consumer = open.ok_or(ClientError::Closed)?;
-        let (client, _) = client_of_consumer(consumer);
-        if !self.agreement.holds_for(client) {
-            client.poll(aeron, now, |_| {})?;
+        if self.aeron.is_closed() {
+            return Err(ClientError::Closed.into());
         }
-        if self.agreement.poll(client, &self.types, now)? {
-            let polled = consumer.poll(aeron, now, |bytes, cursor| {
-                let event = decode(bytes);
-                let event = event.map(|event| (event, cursor));
-                self.received.push_back(event.map_err(Into::into));
-            });
+        if !self.has_stopped()
+            && let Err((state, error)) = self.read(now)
+        {
             // The error comes after the events that have preceded it.
-            self.received.extend(polled.err().map(Err));
+            let noted = self.trouble.note(state, error, now);
+            self.received.extend(noted.err().map(Err));
         }
         Ok(())
     }
+
+    /// Returns an error with the state that follows from it.
+    fn read(&mut self, now: Now) -> Result<(), (ClientState, ClusterError)> {
+        let Some(consumer) = &mut self.consumer else {
+            return Ok(());
+        };
+        let (client, _) = client_of_consumer(consumer);
+        let is_pausing = self.trouble.is_pausing(now);
+        if !self.agreement.holds_for(client) || is_pausing {
+            client.poll(&self.aeron, now, |_| {}).map_err(classified)?;
+        }
+        match self.agreement.poll(client, &self.types, now) {
+            Ok(is_agreed) if !is_agreed || is_pausing => return Ok(()),
+            Ok(_) => {}
+            Err(error @ ClusterError::Codec(_)) => {
+                return Err((self.agreement.conflict_state(), error));
+            }
+            Err(error) => return Err(classified(error)),
+        }
+        let mut undecoded = None;
+        let polled = consumer.poll(&self.aeron, now, |bytes, cursor| match decode(bytes) {
+            _ if undecoded.is_some() => {}
+            // No poll would tell the application that it has missed this event.
+            Err(error) if self.trouble.is_own() => undecoded = Some(error),
+            event => (self.received).push_back(event.map(|it| (it, cursor)).map_err(Into::into)),
+        });
+        if let Some(error) = undecoded {
+            return Err((ClientState::Ended, error.into()));
+        }
+        polled.map_err(classified)?;
+        if consumer.member_id().is_some() {
+            self.trouble.clear();
+        }
+        Ok(())
+    }
+}
+
+/// Returns an error of the untyped consumer with the state that follows from it.
+fn classified(error: ClusterError) -> (ClientState, ClusterError) {
+    let state = match &error {
+        ClusterError::QueryRejected { detail } if is_for_other_types(detail) => {
+            ClientState::Outdated
+        }
+        ClusterError::Closed { .. } => ClientState::Ended,
+        _ => ClientState::Retrying,
+    };
+    (state, error)
 }
 
 impl<S: Service> Iterator for Consumer<S> {

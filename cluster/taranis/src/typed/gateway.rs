@@ -7,26 +7,31 @@ use taranis_cluster::__private::{
 };
 
 use super::{
-    agreement::Agreement,
+    agreement::{Agreement, RETRY_NS},
     codec::{decode, encode_into},
     consumer::wait,
     id_file::{Acceptance, IdFile, Refusal},
     queries::Queries,
     service::{Service, last_version},
+    state::{ClientState, Trouble},
     types::Types,
 };
 use crate::{
     Now,
     client::{Aeron, ClientError, Refused, SharedClient},
     cluster::{
-        CallerId, ClientDriver, ClientEvent, ClusterClient, ClusterError, QueryOptions, client_of,
+        CallerId, ClientDriver, ClientEvent, ClusterClient, ClusterError, QueryOptions,
+        ShutdownHold, client_of,
     },
+    node::{Invoked, NodeError},
 };
 
 /// A client of the service `S` with a window of requests in flight, for gateways and agents. It never blocks.
 ///
 /// Each request is applied exactly once and in order, whatever happens to the leader, and comes back once with
 /// its outcome. The members must have the default `cluster.rules = "strict"`.
+///
+/// A member's [own gateway](Self::on_node) never stops that member: its polls fail only once the node has stopped.
 ///
 /// ```no_run
 /// # use std::time::Duration;
@@ -61,6 +66,13 @@ pub struct Gateway<S: Service> {
     earlier: u64,
     /// Why the gateway has ended. The client does not know a refusal by the id file.
     refusal: Option<Refusal>,
+    trouble: Trouble,
+    /// The state after the last poll, unless there is trouble.
+    state: ClientState,
+    /// Whether the application has passed a caller id that it stores itself.
+    is_resumed: bool,
+    /// Set for a member's own gateway.
+    hold: Option<ShutdownHold>,
     aeron: Aeron,
     _own: Option<(SharedClient, ClientDriver)>,
 }
@@ -86,10 +98,26 @@ impl<S: Service> Gateway<S> {
         Ok(gateway)
     }
 
-    /// Creates a gateway with your own Aeron client, such as an agent's, and with the options of `client`. In a
-    /// member's process, get `client` from the builder's `member_client` or `add_invoked_client`.
+    /// Creates a gateway for the loop that invokes `node`, at any time. If its requests are those of a later
+    /// version, it waits for the activation.
+    ///
+    /// As its member's own gateway, it shows failures in its [state](Self::state) and in the outcomes of its requests.
+    /// If the cluster has forgotten it, the requests in flight end with [`ClusterError::Expired`], and it goes on
+    /// under a new [id](Self::caller_id). It ends instead if it was [resumed](Self::resume), or if the count in its
+    /// [file](Self::with_id_file) would be uncertain. An orderly shutdown waits up to 5 s for its requests.
+    ///
+    /// # Errors
+    /// Fails like [`Invoked::client`].
+    pub fn on_node(node: &Invoked, window: usize) -> Result<Self, NodeError> {
+        let (aeron, client) = node.client()?;
+        Ok(Self::new(&aeron, client, window))
+    }
+
+    /// Creates a gateway with your own Aeron client, such as an agent's, and with the options of `client`. If that
+    /// comes from a node or its builder, this is a member's [own gateway](Self::on_node).
     pub fn new(aeron: &Aeron, mut client: ClusterClient, window: usize) -> Self {
         declare_version(&mut client, last_version::<S>());
+        let hold = client.shutdown_hold();
         Self {
             client: Some(client.with_window(window)),
             window: window.max(1),
@@ -105,6 +133,10 @@ impl<S: Service> Gateway<S> {
             id_file: None,
             earlier: 0,
             refusal: None,
+            trouble: Trouble::new(hold.as_ref().map(|_| "gateway")),
+            state: ClientState::Connecting,
+            is_resumed: false,
+            hold,
             aeron: aeron.clone(),
             _own: None,
         }
@@ -114,10 +146,8 @@ impl<S: Service> Gateway<S> {
     /// send again, and [`Self::next_number`] follows its last request. Call it before the first poll.
     #[must_use]
     pub fn resume(mut self, caller_id: CallerId) -> Self {
-        self.client = self
-            .client
-            .take()
-            .map(|it| it.resume(caller_id, self.window));
+        self.begin_as(Some(caller_id));
+        self.is_resumed = true;
         self
     }
 
@@ -132,24 +162,29 @@ impl<S: Service> Gateway<S> {
     /// # Errors
     /// Fails if the file cannot be read, or holds no id.
     pub fn with_id_file(mut self, path: impl Into<PathBuf>) -> Result<Self, ClusterError> {
-        let file = IdFile::read(path.into())?;
-        if let Some(id) = file.id() {
-            self = self.resume(id);
-        }
-        if let Some(client) = self.client.as_mut().filter(|_| file.has_count()) {
-            renew_if_forgotten(client);
-        }
-        self.id_file = Some(file);
+        self.use_id_file(IdFile::read(path.into())?);
         Ok(self)
     }
 
-    /// Returns the number that the next request will have, or `None` while the gateway connects or its window is
-    /// full. The first request of a new gateway has the number 1.
+    /// Returns what the gateway can do. It finds out that it is [outdated](ClientState::Outdated) when a request is
+    /// rejected for that, or on a new session.
+    pub fn state(&self) -> ClientState {
+        self.trouble.state().unwrap_or(self.state)
+    }
+
+    /// Returns the error behind the [state](Self::state) of a member's own gateway.
+    pub const fn error(&self) -> Option<&ClusterError> {
+        self.trouble.error()
+    }
+
+    /// Returns the number that the next request will have, or `None` if the gateway takes none now, as when it
+    /// connects or its window is full. The first request of a new gateway has the number 1.
     #[inline]
     pub fn next_number(&self) -> Option<u64> {
         let length = self.flight.requests.len();
         let has_room = length < self.window && self.unsent.is_none() && self.agreement.is_reached();
-        Some(self.earlier + self.flight.first.filter(|_| has_room)? + length as u64)
+        let is_open = !matches!(self.state, ClientState::Closing | ClientState::Ended);
+        Some(self.earlier + self.flight.first.filter(|_| has_room && is_open)? + length as u64)
     }
 
     /// Returns the number of requests that have no outcome yet.
@@ -180,7 +215,9 @@ impl<S: Service> Gateway<S> {
             return Err(ClusterError::NotTaken(Refused::BackPressured));
         }
         encode_into(&request, &mut self.buffer);
-        self.offer(request, now).map_err(|(_, error)| error)
+        self.offer(request, now).map_err(|(_, error)| error)?;
+        self.hold.iter_mut().for_each(|it| it.set(true));
+        Ok(())
     }
 
     /// Does the gateway's work, and passes each request that has ended to `handler`, in order. Returns their number.
@@ -191,12 +228,14 @@ impl<S: Service> Gateway<S> {
     /// | An error with a [`rejection`](ClusterError::rejection) | rejected by the service |
     /// | [`ClusterError::AppliedUnanswered`] | applied or rejected, but a leader has failed before it could say which |
     /// | [`ClusterError::NotTaken`] | too long, and its number goes to the next one |
+    /// | [`ClusterError::Expired`], or the error that has ended a member's own gateway | applied at most once |
     /// | Any other error | applied, but its response is too long, or cannot be decoded |
     ///
     /// # Errors
     /// Fails like [`ClusterClient::poll`] with a [window](ClusterClient::with_window), with
     /// [`ClusterError::Codec`] if the cluster's types differ, and if the Aeron client is closed. After
-    /// [`ClusterError::ExactlyOnceUnavailable`], a later poll may succeed.
+    /// [`ClusterError::ExactlyOnceUnavailable`], a later poll may succeed. A member's [own gateway](Self::on_node) fails
+    /// only if its Aeron client is closed.
     pub fn poll(
         &mut self,
         now: Now,
@@ -208,12 +247,16 @@ impl<S: Service> Gateway<S> {
         if let Some(refusal) = self.refusal {
             return Err(refusal.into());
         }
+        if self.state == ClientState::Ended {
+            return Ok(0);
+        }
         let (flight, mut lost) = (&mut self.flight, 0);
-        let before = flight.requests.len();
-        let polled = client.poll(&self.aeron, now, |event| {
-            if let ClientEvent::ResponsesLost { last, .. } = event {
-                lost = last;
-            }
+        let before = flight.requests.len() + usize::from(self.unsent.is_some());
+        let mut is_bound = false;
+        let polled = client.poll(&self.aeron, now, |event| match event {
+            ClientEvent::ResponsesLost { last, .. } => lost = last,
+            ClientEvent::NewLeader { .. } | ClientEvent::Reconnected(_) => is_bound = true,
+            _ => {}
         });
         let polled = polled.map(drop);
         take_replies(client, |number, reply| {
@@ -233,20 +276,31 @@ impl<S: Service> Gateway<S> {
             }
         });
         flight.end_unanswered(lost, &mut handler);
-        let ended = before - flight.requests.len();
-        if let Err(error) = polled.and_then(|()| self.await_acceptance(now)) {
-            self.refusal = Refusal::of(&error);
-            self.id_file = self.id_file.take().and_then(|it| it.after(&error));
-            return Err(error);
+        let has_session = client.session().is_some();
+        let polled = polled.and_then(|()| self.await_acceptance(now));
+        let is_accepted = self.flight.first.is_some() && self.agreement.is_reached();
+        let is_stopping = self.hold.as_ref().is_some_and(ShutdownHold::is_stopping);
+        self.state = match is_accepted && has_session {
+            _ if is_stopping => ClientState::Closing,
+            true => ClientState::Ready,
+            false => ClientState::Connecting,
+        };
+        match polled {
+            Err(error) => self.on_error(error, now, &mut handler)?,
+            Ok(()) if is_accepted && (is_bound || self.in_flight() < before) => {
+                self.trouble.clear();
+            }
+            Ok(()) => {}
         }
         self.advance_query(now);
-        match self.unsent.take().map(|it| self.offer(it, now)) {
-            Some(Err((request, error))) => {
-                handler(request, Err(error));
-                Ok(ended + 1)
-            }
-            _ => Ok(ended),
+        if self.flight.first.is_some()
+            && let Some(Err((request, error))) = self.unsent.take().map(|it| self.offer(it, now))
+        {
+            handler(request, Err(error));
         }
+        let in_flight = self.in_flight();
+        self.hold.iter_mut().for_each(|it| it.set(in_flight > 0));
+        Ok(before - in_flight)
     }
 
     /// Starts a query, and abandons one that is still pending. By default, the leader answers, and the answer
@@ -296,23 +350,33 @@ impl<S: Service> Gateway<S> {
 
     /// See [`ClusterClient::prepare_to_wait`].
     pub fn prepare_to_wait(&mut self, now: Now) -> Duration {
-        let client = self.client.as_mut();
-        client.map_or(Duration::ZERO, |it| it.prepare_to_wait(&self.aeron, now))
+        let retry = Duration::from_nanos(RETRY_NS.unsigned_abs());
+        let client = self
+            .client
+            .as_mut()
+            .filter(|_| self.state != ClientState::Ended);
+        let timeout = client.map_or(retry, |it| it.prepare_to_wait(&self.aeron, now));
+        self.trouble.state().map_or(timeout, |_| timeout.min(retry))
     }
 
     /// Compares the types with the cluster's, and lets the gateway send once it is accepted and its id is stored.
     #[inline]
     fn await_acceptance(&mut self, now: Now) -> Result<(), ClusterError> {
         let client = self.client.as_mut().ok_or(ClientError::Closed)?;
+        let had_agreed = self.agreement.is_reached();
         let is_agreed = self.agreement.poll(client, &self.types, now);
+        if !had_agreed && self.agreement.is_reached() {
+            self.trouble.clear();
+        }
         if self.flight.first.is_some() {
             return is_agreed.map(drop);
         }
         let Some((committed, id)) = client.committed().zip(client.caller_id()) else {
             return is_agreed.map(drop);
         };
-        self.earlier = self.id_file.as_ref().map_or(0, |it| it.began_after(id));
-        if is_agreed? {
+        self.earlier = (self.id_file.as_ref()).map_or(self.earlier, |it| it.began_after(id));
+        // Writing the file blocks, so a failure is not repeated at once.
+        if is_agreed? && !(self.id_file.is_some() && self.trouble.is_pausing(now)) {
             let (cluster, accepts_other_cluster) = cluster_of(client);
             let acceptance = Acceptance {
                 id,
@@ -322,8 +386,84 @@ impl<S: Service> Gateway<S> {
             };
             (self.id_file.as_mut()).map_or(Ok(()), |it| it.begin(acceptance))?;
             self.flight.first = Some(committed + 1);
+            self.trouble.clear();
         }
         Ok(())
+    }
+
+    /// Has the client bind as this caller, or as a new one.
+    fn begin_as(&mut self, caller_id: Option<CallerId>) {
+        self.client = self.client.take().map(|client| match caller_id {
+            Some(id) => client.resume(id, self.window),
+            None => client.with_window(self.window),
+        });
+    }
+
+    fn use_id_file(&mut self, file: IdFile) {
+        if file.id().is_some() {
+            self.begin_as(file.id());
+        }
+        if let Some(client) = self.client.as_mut().filter(|_| file.has_count()) {
+            renew_if_forgotten(client);
+        }
+        self.id_file = Some(file);
+    }
+
+    /// Takes an error of a poll, and returns it unless this is a member's own gateway.
+    #[cold]
+    fn on_error(
+        &mut self,
+        error: ClusterError,
+        now: Now,
+        handler: &mut impl FnMut(S::Request, Result<S::Response, ClusterError>),
+    ) -> Result<(), ClusterError> {
+        let (refusal, is_own) = (Refusal::of(&error), self.trouble.is_own());
+        let is_expired = matches!(error, ClusterError::Expired);
+        let state = match error {
+            ClusterError::Codec(_) => self.agreement.conflict_state(),
+            ClusterError::Closed { .. } => ClientState::Ended,
+            _ if is_expired || refusal.is_some() => ClientState::Ended,
+            _ => ClientState::Retrying,
+        };
+        if is_own && state == ClientState::Outdated {
+            self.agreement.release_outdated();
+        } else if is_own && state == ClientState::Ended {
+            let committed = self.client.as_ref().and_then(ClusterClient::committed);
+            self.flight.end_unanswered(committed.unwrap_or(0), handler);
+            let is_count_known = self.flight.requests.is_empty();
+            let copy = || match (refusal, &error) {
+                (Some(refusal), _) => refusal.into(),
+                (None, ClusterError::Closed { why }) => ClusterError::Closed { why },
+                (None, _) => ClusterError::Expired,
+            };
+            self.flight.end_up_to(u64::MAX, copy, handler);
+            let may_renew = !self.is_resumed && (is_count_known || self.id_file.is_none());
+            if is_expired && may_renew && self.renew() {
+                return self.trouble.note(ClientState::Retrying, error, now);
+            }
+            if let Some(request) = self.unsent.take() {
+                handler(request, Err(ClusterError::NotTaken(Refused::Closed)));
+            }
+            self.state = state;
+        }
+        self.refusal = refusal.filter(|_| !is_own);
+        let file = self.id_file.take().and_then(|it| it.after(&error));
+        self.id_file = file.filter(|_| self.state != ClientState::Ended);
+        self.trouble.note(state, error, now)
+    }
+
+    /// Goes on under a new caller id, and returns whether that is possible.
+    fn renew(&mut self) -> bool {
+        let Some(next) = self.flight.first.take() else {
+            return false;
+        };
+        self.earlier += next - 1;
+        match self.id_file.take().map(|it| it.reopen(self.earlier)) {
+            None => self.begin_as(None),
+            Some(Ok(file)) if file.id().is_some() => self.use_id_file(file),
+            Some(_) => return false,
+        }
+        true
     }
 
     #[inline]
@@ -379,12 +519,22 @@ impl<R> Flight<R> {
         last: u64,
         handler: &mut impl FnMut(R, Result<T, ClusterError>),
     ) {
+        self.end_up_to(last, || ClusterError::AppliedUnanswered, handler);
+    }
+
+    #[inline]
+    fn end_up_to<T>(
+        &mut self,
+        last: u64,
+        error: impl Fn() -> ClusterError,
+        handler: &mut impl FnMut(R, Result<T, ClusterError>),
+    ) {
         while let Some(request) = self
             .first
             .filter(|it| *it <= last)
             .and_then(|it| self.take(it))
         {
-            handler(request, Err(ClusterError::AppliedUnanswered));
+            handler(request, Err(error()));
         }
     }
 }

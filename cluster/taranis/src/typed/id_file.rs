@@ -241,6 +241,13 @@ impl IdFile {
         }
     }
 
+    /// Stores an end after `count` requests, and reads the file as the next process would.
+    pub(super) fn reopen(self, count: u64) -> Result<Self, ClusterError> {
+        let path = self.path.clone();
+        self.end(count);
+        Self::read(path)
+    }
+
     /// Gives up the file if `error` ends the gateway for good, and tells the operator what to do. The errors
     /// themselves have no room for that.
     #[cold]

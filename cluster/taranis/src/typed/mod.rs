@@ -19,6 +19,7 @@
 //! | `types`, `shape/` | The shapes of the types, and their comparison |
 //! | `snapshot`, `digest`, `stack` | Saving and hashing the state, also a deep one |
 //! | `client`, `gateway`, `queries`, `consumer`, `agreement` | The clients, and their check of the cluster's types |
+//! | `state` | What a member's own client has in place of errors |
 //! | `testing` | The test kit and the replay with the same types |
 //!
 #![doc = concat!("```no_run\n", include_str!("../../examples/tutorial/main.rs"), "```")]
@@ -37,6 +38,7 @@ mod service;
 mod shape;
 mod snapshot;
 mod stack;
+mod state;
 mod testing;
 mod types;
 
@@ -50,6 +52,7 @@ pub use self::{
     data::Data,
     gateway::Gateway,
     service::{Context, Service},
+    state::ClientState,
     testing::{Step, TestClient, service_test},
 };
 

@@ -16,7 +16,7 @@ use taranis::{
     runtime::{
         agent::{Agent, Fault, WorkStatus},
         cycle::Cycle,
-        testing::TIMEOUT,
+        testing::{TIMEOUT, until},
     },
     typed::{Context, Data, Gateway, Service, Typed, decode, encode},
 };
@@ -43,7 +43,7 @@ impl Service for Count {
     }
 }
 
-fn settings(places: &[Fixture], id: usize) -> NodeSettings {
+pub fn settings(places: &[Fixture], id: usize) -> NodeSettings {
     let entry = |(id, it): (usize, &Fixture)| format!("{id}{}", &it.members[1..]);
     let members: Vec<_> = places.iter().enumerate().map(entry).collect();
     let mut settings = NodeSettings::default()
@@ -174,6 +174,7 @@ impl Loop {
             found = leader.map(|at| (at, all[at])).filter(|(_, leader)| {
                 all.iter().all(|it| {
                     it.is_serving
+                        && it.leader_id == Some(leader.member_id)
                         && it.leadership_term_id == leader.leadership_term_id
                         && it.applied_position == Some(leader.commit_position)
                 })
@@ -252,6 +253,7 @@ fn a_loop_reads_the_status_and_is_a_client_on_each_backend_and_with_any_share_of
         let mut it = Loop::new(builder, &settings, roles);
         let first = it.statuses()[0];
         assert!(!first.is_serving && first.applied_position == Some(0));
+        assert_eq!(first.member_id, 0);
         assert!(it.nodes[0].state::<Count>().is_none());
         assert!(!it.exchange(), "{roles:?}");
         let (_, status) = it.settle();
@@ -304,7 +306,7 @@ fn one_session_follows_the_leader_to_its_own_member_and_away_again() {
             let before = status;
             it.transfer(&places[leader], next);
             (leader, status) = it.settle();
-            assert_eq!(leader, next);
+            assert_eq!((leader, status.member_id), (next, next as i32));
             assert!(status.leadership_term_id > before.leadership_term_id);
         }
         assert_eq!(it.exchange(), leader != 0, "member {leader} leads");
@@ -378,6 +380,7 @@ fn each_start_under_a_supervisor_has_its_own_status_and_client() {
         let first = it.statuses()[0];
         let found = (first.is_serving, first.role, first.leadership_term_id);
         assert_eq!(found, (false, Role::Follower, -1));
+        assert_eq!((first.leader_id, first.active_version), (None, None));
         // The service goes on counting, whereas the gateway is new.
         it.ended = 100 * lives.len() as u64;
         let last = it.ended + 100;
@@ -484,8 +487,24 @@ fn a_node_without_a_member_has_a_descriptor_but_no_status_and_no_client() {
     node.descriptor().unwrap();
     node.cycle().unwrap();
     assert_eq!(node.status(), None);
+    assert!(node.client().is_err());
     node.stop("enough");
     node.wait().unwrap();
+}
+
+#[test]
+fn a_member_starts_after_a_setup_that_outlasts_its_clients_timeout() {
+    let places = [Fixture::new("invoked-slow-setup")];
+    let mut settings = settings(&places, 0);
+    settings
+        .set("driver.client_liveness_timeout", "3s")
+        .unwrap();
+    let builder = member(NodeBuilder::without_signals(), &settings);
+    let end_ns = Now::read().mono_ns + 3_100_000_000;
+    until("the setup ends", || {
+        (Now::read().mono_ns > end_ns).then_some(())
+    });
+    Loop::new(builder, &settings, &["service*"]).exchange();
 }
 
 #[test]

@@ -10,6 +10,7 @@ mod invoked;
 mod kept;
 mod large_states;
 mod ledger;
+mod own_clients;
 mod programs;
 mod reconnecting;
 mod reservations;

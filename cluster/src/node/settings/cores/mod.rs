@@ -19,8 +19,9 @@ use super::{
 };
 use crate::node::{
     agents::{ARCHIVE_WORKERS, Agents},
+    application::INVOKED_CLIENT_ROLE,
     error::NodeError,
-    invoked::is_on_data_path,
+    invoked::{is_on_data_path, matches_role},
 };
 
 /// The name of the thread that runs the data path.
@@ -38,7 +39,7 @@ pub(crate) struct Threading {
 /// dedicated archive keeps its own thread, because no commit waits for it.
 pub(in crate::node) fn follows_data_path_core(role: &str) -> bool {
     let [_, replayer] = ARCHIVE_WORKERS;
-    is_on_data_path(role) && role != replayer
+    is_on_data_path(role) && role != replayer && role != INVOKED_CLIENT_ROLE
 }
 
 /// Returns the threads that a process with these settings may start, if it may use these cores.
@@ -278,6 +279,42 @@ impl Threading {
                 group.thread.name, core.0
             )))
         })
+    }
+
+    /// Returns the settings and the application's `pinned` agents whose cores get no thread, because all agents of
+    /// that thread are among the invoked roles, and not among the others. The caller's own core counts as used.
+    pub(crate) fn unused_when_invoked(
+        &self,
+        [invoked, others]: &[Vec<&str>; 2],
+        pinned: impl Iterator<Item = (&'static str, Core)>,
+        callers_core: Option<Core>,
+    ) -> Vec<String> {
+        let threads = self
+            .layout(&self.cores())
+            .map_or_else(|_| Vec::new(), |it| it.threads);
+        let is_named = |role: &str| (threads.iter().flat_map(|it| &it.roles)).any(|it| it == role);
+        let runs_on = |core: Core, roles: &[&str]| {
+            let on_core = threads.iter().filter(|it| it.core == Some(core));
+            // A pattern leaves out the roles that another entry names.
+            let has =
+                |entry: &str, role| entry == role || !is_named(role) && matches_role(entry, role);
+            (on_core.flat_map(|it| &it.roles))
+                .any(|entry| roles.iter().any(|role| has(entry, role)))
+        };
+        let is_unused =
+            |core| Some(core) != callers_core && runs_on(core, invoked) && !runs_on(core, others);
+        let mut process = self.process.clone();
+        let settings = process.cores_mut().into_iter();
+        let settings =
+            settings.filter(|(_, core)| usize::try_from(**core).map(Core).is_ok_and(is_unused));
+        let callers_core = callers_core.or(self.data_path);
+        let agents =
+            pinned.filter(|(role, core)| invoked.contains(role) && Some(*core) != callers_core);
+        let agents = agents.map(|(role, _)| format!("`AgentThread::Pinned` of `{role}`"));
+        settings
+            .map(|(key, _)| format!("process.{key}"))
+            .chain(agents)
+            .collect()
     }
 
     /// Checks the roles that the application invokes and those that it leaves to the node. A thread

@@ -200,6 +200,36 @@ fn an_invoking_thread_takes_the_whole_data_path_or_none_of_it() {
 }
 
 #[test]
+fn a_core_whose_agents_are_all_invoked_is_named_unless_the_caller_is_on_it() {
+    let unused = |flags: &str, invoked: &[&'static str], caller: Option<usize>| {
+        let threading = resolve(flags, &POD, &POD).unwrap();
+        let others = MEMBER.split(' ').filter(|it| !invoked.contains(it));
+        let (roles, pinned) = ([invoked.to_vec(), others.collect()], [("feed", Core(4))]);
+        let found = threading.unused_when_invoked(&roles, pinned.into_iter(), caller.map(Core));
+        found.join(" ")
+    };
+    let dedicated = "threading_mode=DEDICATED consensus_core=5 sender_core=300";
+    let module = ["consensus-client", "consensus", "consensus-admin"];
+    assert_eq!(unused(dedicated, &module, None), "process.consensus_core");
+    assert_eq!(
+        unused(dedicated, &module, Some(4)),
+        "process.consensus_core"
+    );
+    assert_eq!(unused(dedicated, &module, Some(5)), "");
+    assert_eq!(unused(dedicated, &module[1..], None), "");
+    assert_eq!(unused(dedicated, &["sender"], None), "process.sender_core");
+    assert_eq!(
+        unused(dedicated, &["feed"], None),
+        "`AgentThread::Pinned` of `feed`"
+    );
+    assert_eq!(unused(dedicated, &["feed"], Some(4)), "");
+    let (shared, driver) = ("threading_mode=SHARED conductor_core=5", ["conductor"]);
+    assert_eq!(unused(shared, &driver, None), "");
+    let all: Vec<_> = MEMBER.split(' ').collect();
+    assert_eq!(unused(shared, &all, None), "process.conductor_core");
+}
+
+#[test]
 fn the_keys_are_printed_and_read_back_and_an_error_names_its_line() {
     let settings = load("data_path_core=8191 cpuset_offsets=true");
     let fresh = FreshDir::on_disk("node-core-keys");
