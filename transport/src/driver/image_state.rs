@@ -184,6 +184,11 @@ impl ConductorImageState {
     pub(crate) fn signal_eos(&self) {
         self.words.signal_eos.store_release(1);
     }
+
+    /// Returns whether [`Self::signal_eos`] has been called.
+    pub(crate) fn signals_eos(&self) -> bool {
+        self.words.signal_eos.load_relaxed() != 0
+    }
 }
 
 impl ReceiverImageState {
@@ -224,8 +229,9 @@ impl ReceiverImageState {
     }
 
     /// Records that all sources have signalled end of stream.
-    pub(crate) fn set_end_of_stream(&self) {
+    pub(crate) fn set_end_of_stream(&mut self) {
         self.words.end_of_stream.store_release(1);
+        self.notifier.notify();
     }
 
     /// Records the end position of the furthest packet received.

@@ -2,7 +2,7 @@
 //! (03 §2.6, 04 §2.10).
 
 use taranis_runtime::{config::Nanos, sim::Settings};
-use taranis_transport::client::Handlers;
+use taranis_transport::{client::Handlers, counters::SystemCounter};
 
 use crate::{
     loss::{CHANNEL, STREAM, StreamFixture},
@@ -119,4 +119,17 @@ fn an_untethered_reader_that_blocks_in_its_handler_gets_nothing_of_later_terms()
         });
         assert_eq!(read, [0], "{prefix}{channel}");
     }
+}
+
+/// A driver that is shutting down waits for that, and the receiver's timer runs only once per second.
+#[test]
+fn a_receiver_acknowledges_the_end_of_a_stream_at_once() {
+    let channel = format!("{CHANNEL}|linger=0");
+    let mut line = StreamFixture::new(Settings::seeded(4), &channel, CHANNEL);
+    line.exchange(1);
+    line.world.run_for(10 * MS);
+    let before = line.got(SystemCounter::StatusMessagesSent);
+    line.publication.close();
+    line.world.run_for(10 * MS);
+    assert_eq!(line.got(SystemCounter::StatusMessagesSent), before + 1);
 }

@@ -9,7 +9,6 @@ use std::{
 
 use taranis_runtime::{
     clock::Now,
-    idle::IdleStrategy,
     mem::{
         RegionMapper,
         dir_lock::{DirectoryLock, Owner},
@@ -18,8 +17,6 @@ use taranis_runtime::{
 use taranis_transport::{
     client::{ClientError, Context, DriverState, driver_state},
     cnc::CNC_FILE,
-    counters::type_id,
-    tools::stat::Stat,
 };
 use tempfile::TempDir;
 
@@ -38,8 +35,6 @@ const OWN_DRIVER: [&str; 5] = [
     "driver.timer_interval=50ms",
 ];
 
-/// How long a driver may take to send what its clients have offered, before it stops.
-const SEND_TIMEOUT_NS: i64 = 100_000_000;
 /// The beginning of a private directory's name, and the name of the driver's directory in it.
 const PREFIX: &str = "taranis-client-";
 const DRIVER: &str = "driver";
@@ -47,7 +42,6 @@ const DRIVER: &str = "driver";
 /// A driver in this process. Drop its clients first.
 pub(crate) struct OwnDriver {
     running: Option<Running>,
-    dir: PathBuf,
     _private: Option<TempDir>,
 }
 
@@ -100,34 +94,14 @@ impl OwnDriver {
         }
         Ok(Some(Self {
             running: Some(builder.run(&settings.process)?),
-            dir: dir.clone(),
             _private: private,
         }))
-    }
-
-    /// Gives the driver a moment to send what has been offered. A cluster has few sessions, and without
-    /// a client's last message it would keep that one until its timeout.
-    fn finish_sending(&self) {
-        let Ok(stat) = Stat::open(&RegionMapper::of_files_to_read(), &self.dir) else {
-            return;
-        };
-        let (deadline_ns, mut idle) =
-            (Now::read().mono_ns + SEND_TIMEOUT_NS, IdleStrategy::BACKOFF);
-        // The driver frees a closed publication's counters after it has sent all of it.
-        let is_sending = || {
-            let sample = stat.sample(Now::read());
-            sample.at.mono_ns < deadline_ns && sample.of_type(type_id::SENDER_POSITION).count() > 0
-        };
-        while is_sending() {
-            idle.pause(0);
-        }
     }
 }
 
 impl Drop for OwnDriver {
     fn drop(&mut self) {
-        self.finish_sending();
-        // Only `stop` removes the driver's files.
+        // The driver first sends what its clients have offered. Only `stop` removes the driver's files.
         if let Some(Err(error)) = self.running.take().map(Running::stop) {
             tracing::warn!("{error}");
         }

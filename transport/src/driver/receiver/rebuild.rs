@@ -117,6 +117,11 @@ impl Rebuild {
         Some(self.advertised)
     }
 
+    /// Has the next window update published, however small the change.
+    pub(crate) const fn make_urgent(&mut self) {
+        self.is_urgent = true;
+    }
+
     /// Returns whether congestion control will enlarge the window as time passes.
     pub(crate) fn is_growing(&self) -> bool {
         self.congestion.is_growing()

@@ -214,6 +214,11 @@ impl PublicationImage {
                 window.word.store_release(self.rebuild.window().into());
             }
         }
+        // A sender that is shutting down waits for this acknowledgement.
+        if self.is_complete() && !self.shared.signals_eos() {
+            self.shared.signal_eos();
+            self.rebuild.make_urgent();
+        }
         if let Some(window_update) = self.rebuild.window_update(slowest) {
             self.shared.window_update(window_update);
             work += 1;
@@ -236,12 +241,18 @@ impl PublicationImage {
         }
     }
 
+    /// Returns whether the stream has ended, and all of it has arrived.
+    fn is_complete(&self) -> bool {
+        // The receiver raises the high-water mark only after it has noted the end.
+        let end =
+            || (self.log.status().end_of_stream_position()).max(self.shared.high_water_mark());
+        self.shared.is_end_of_stream() && self.contiguous() >= end()
+    }
+
     fn is_at_end(&self, now_ns: i64, liveness_ns: i64) -> bool {
         let silent = now_ns - self.shared.last_packet_ns() > liveness_ns;
-        let complete =
-            self.shared.is_end_of_stream() && self.contiguous() >= self.shared.high_water_mark();
         let revoked = self.log.status().is_publication_revoked();
-        !self.subscribers.has_working() || silent || complete || revoked
+        !self.subscribers.has_working() || silent || self.is_complete() || revoked
     }
 
     /// Advances the lifecycle, and returns whether the image can be deleted. Runs once per timer
