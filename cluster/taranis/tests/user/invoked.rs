@@ -352,21 +352,45 @@ fn a_member_whose_state_differs_does_not_serve() {
         |builder: NodeBuilder, id: usize| builder.invoke_data_path(&all[id].process).unwrap();
     it.nodes
         .push(invoke(member(NodeBuilder::without_signals(), &all[1]), 1));
-    let other = NodeBuilder::without_signals().with_member(&all[2], Typed::<Doubled>::default());
-    it.nodes.push(invoke(other.unwrap(), 2));
+    let start_other = || {
+        let service = Typed::<Doubled>::default();
+        invoke(
+            NodeBuilder::without_signals()
+                .with_member(&all[2], service)
+                .unwrap(),
+            2,
+        )
+    };
+    it.nodes.push(start_other());
     if it.settle().0 == 2 {
         it.transfer(&places[2], 0);
     }
-    it.exchange();
-    it.until("only the other members serve", |it| {
-        let serving = it.statuses().into_iter().map(|it| it.is_serving);
-        serving.eq([true, true, false])
+
+    // A member that is outvoted exits, at any time after the first request.
+    let mut other = it.nodes.pop().unwrap();
+    it.until("the member exits", |it| {
+        it.send_if(|number| number <= 100);
+        other.cycle().unwrap() == CycleStatus::Ended && it.ended == 100
     });
-    let (last, statuses) = (it.ended + 100, |it: &Loop| it.statuses()[2]);
+    assert!(!other.status().unwrap().is_serving);
+    let error = other.wait().unwrap_err().to_string();
+    assert!(
+        error.contains("state") && error.contains("differs"),
+        "{error}"
+    );
+
+    // After a restart, it is unfit.
+    it.nodes.push(start_other());
     it.until("it goes on following", |it| {
-        it.send_if(|number| number <= last);
-        assert!(!statuses(it).is_serving);
-        it.ended == last
+        it.send_if(|number| number <= 200);
+        let all = it.statuses();
+        assert!(!all[2].is_serving);
+        it.ended == 200
+            && all[..2].iter().all(|it| it.is_serving)
+            && all[2].leader_id.is_some()
+            && all
+                .iter()
+                .all(|it| it.commit_position == all[2].commit_position)
     });
 }
 
