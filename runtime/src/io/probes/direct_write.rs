@@ -7,7 +7,7 @@ use std::{
     path::Path,
 };
 
-use super::statx::direct_alignments;
+use super::statx::{denies_direct_io, direct_alignments};
 use crate::{__private::file_refusals::explaining, io::files::FileAccess};
 
 /// The error is [`io::ErrorKind::Unsupported`] if the file system in `directory` refuses direct writes.
@@ -19,6 +19,10 @@ pub(crate) fn try_in(directory: &Path) -> io::Result<()> {
     // A file system without direct I/O reports that only after it has created the file.
     let _ = fs::remove_file(&path);
     let file = opened.map_err(refusal).map_err(explaining(directory))?;
+    if denies_direct_io(&file) {
+        let text = "direct I/O is not supported, as on ext4 with data=journal";
+        return Err(io::Error::new(io::ErrorKind::Unsupported, text));
+    }
     let (page, (memory, offset)) = (FileAccess::Direct.alignment(), direct_alignments(&file));
     if memory.max(offset) > page {
         let text = format!(

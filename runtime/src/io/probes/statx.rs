@@ -41,6 +41,12 @@ pub(crate) fn direct_alignments(file: &impl AsRawFd) -> (u32, u32) {
     })
 }
 
+/// Returns whether the file system says that it does no direct I/O on a file. It may still accept `O_DIRECT`, and
+/// use the page cache, as ext4 does with `data=journal`.
+pub(super) fn denies_direct_io(file: &impl AsRawFd) -> bool {
+    status(file, STATX_DIOALIGN).is_some_and(|it| it.direct_offset_alignment == 0)
+}
+
 /// Returns when a file was created, if its file system tells. The file need not be readable.
 pub fn creation_time_ns(path: &Path) -> Option<i64> {
     let path = CString::new(path.as_os_str().as_bytes()).ok()?;
