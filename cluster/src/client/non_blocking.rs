@@ -23,7 +23,7 @@ use crate::{archive_ops::login::Credentials, consensus::codecs::callers::CallerI
 /// Each new session is announced with [`ClientEvent::Reconnected`] before anything is sent on it.
 /// If the media driver restarts, the Aeron client closes. Pass a new one to [`Self::poll`] then.
 ///
-/// One request and one query can be pending at a time. Memory is allocated only for one that is
+/// One request and any number of queries can be pending at a time. Memory is allocated only for one that is
 /// longer than all earlier ones.
 ///
 /// ```no_run
@@ -245,7 +245,7 @@ impl ClusterClient {
     }
 
     /// Starts a query, which reads the service's state without writing to the log. A query that is
-    /// still pending is abandoned. [`ClusterSession::queries`] sends many at a time.
+    /// still pending is abandoned. [`Self::offer_query`] sends many at a time.
     pub fn begin_query(&mut self, options: QueryOptions, query: &[u8], now: Now) {
         self.querier.begin(options, query, now);
     }
@@ -264,6 +264,39 @@ impl ClusterClient {
     /// - [`ClusterError::QueryUnanswered`] after `request_timeout`.
     pub fn poll_query(&mut self, now: Now) -> Result<Option<QueryAnswer<'_>>, ClusterError> {
         Ok(self.advance_query(now)?.then(|| self.query_answer()))
+    }
+
+    /// Starts a query beside any others, and returns its number. The client keeps and repeats it until
+    /// [`Self::poll_answers`] has passed on its outcome, so the application must bound how many are open.
+    ///
+    /// The first query to a member after a poll leaves at once. Further ones share a message, which leaves when it
+    /// is full, with the next poll, or before a [wait](Self::prepare_to_wait).
+    #[inline]
+    pub fn offer_query(&mut self, options: QueryOptions, query: &[u8], now: Now) -> u64 {
+        let number = self.querier.add(options, query, now);
+        if let Some(session) = self.machine.session() {
+            self.querier.send(session, now);
+        }
+        number
+    }
+
+    /// Sends or repeats the [offered queries](Self::offer_query), and passes each that has ended to `handler`, with
+    /// its number. Returns how many have. Call it after each [`Self::poll`], which receives the answers.
+    ///
+    /// They end in any order, with an answer or with an error of [`Self::poll_query`].
+    #[inline]
+    pub fn poll_answers(
+        &mut self,
+        now: Now,
+        handler: impl FnMut(u64, Result<QueryAnswer<'_>, ClusterError>),
+    ) -> usize {
+        self.querier.advance(self.machine.session(), now);
+        self.querier.take_others(handler)
+    }
+
+    /// Gives up an [offered query](Self::offer_query), which then has no outcome.
+    pub fn abandon_query(&mut self, number: u64) {
+        self.querier.abandon(number);
     }
 
     /// Closes the session, if there is one. A client that is dropped instead keeps its session and its place
@@ -297,8 +330,7 @@ impl ClusterClient {
         matcher: &mut Matcher<'_>,
         mut handler: impl FnMut(ClientEvent<'_>),
     ) -> Result<usize, ClusterError> {
-        let has_session = self.machine.session().is_some();
-        (self.absence).on_poll(has_session, self.machine.context(), now);
+        self.absence.on_poll(&mut self.machine, now);
         let mut relay = EventRelay::to(&mut handler);
         let worked = (self.machine).work(aeron, now, matcher, |it| relay.on_egress(it));
         relay.finish(
@@ -318,7 +350,8 @@ impl ClusterClient {
     }
 
     pub(super) fn advance_query(&mut self, now: Now) -> Result<bool, ClusterError> {
-        self.querier.advance(self.machine.session(), now)
+        self.querier.advance(self.machine.session(), now);
+        self.querier.take_single()
     }
 
     pub(super) fn query_answer(&self) -> QueryAnswer<'_> {

@@ -12,7 +12,7 @@ use taranis_transport::{
     client::Aeron,
 };
 
-use super::{local::is_local, non_blocking::ClusterClient};
+use super::{local::is_local, non_blocking::ClusterClient, queries::QueryState};
 
 /// The timeout while the client waits for something that does not make its descriptor readable.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(1);
@@ -94,8 +94,11 @@ impl ClusterClient {
     /// this after the node's `prepare_to_wait`.
     pub fn prepare_to_wait(&mut self, aeron: &Aeron, now: Now) -> Duration {
         let (is_armed, is_invoked) = (self.waiter.arm(aeron, now), self.waiter.is_invoked);
-        if self.session().is_some_and(|it| it.packing.awaits_poll()) {
-            return Duration::ZERO;
+        if let Some(session) = self.session() {
+            QueryState::flush(session, now);
+            if session.packing.awaits_poll() {
+                return Duration::ZERO;
+            }
         }
         let Some(egress) = self.session().and_then(|it| it.egress()) else {
             return POLL_INTERVAL;

@@ -208,6 +208,11 @@ impl Machine {
         self.opener.take_failure()
     }
 
+    /// Returns the context, and the cluster's reason if it has refused the last attempt to connect.
+    pub(super) fn context_and_refusal(&mut self) -> (&ClusterContext, Option<&str>) {
+        (&self.context, self.opener.refusal())
+    }
+
     pub(super) fn close(&mut self, now: Now) {
         if let Some(session) = &mut self.session {
             session.send_close(now);

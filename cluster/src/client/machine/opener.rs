@@ -50,6 +50,14 @@ impl Opener {
         self.failure.get().take()
     }
 
+    /// Returns the cluster's reason, if it has refused the last attempt.
+    pub(super) fn refusal(&mut self) -> Option<&str> {
+        match self.failure.get() {
+            Some(ClusterError::Refused { detail }) => Some(detail),
+            _ => None,
+        }
+    }
+
     /// Begins or advances an attempt, and returns the session once it is open. The `old` session
     /// provides the endpoints and the cluster identity that it has learned, and its credentials if there are no others.
     ///

@@ -1,9 +1,10 @@
 //! Queries, which read a service's state without writing to the log (09 §19.4 Q).
 //!
 //! [`Queries`] sends any number of queries and repeats none. `Querier` builds on it, and repeats
-//! one query until it is answered. Each client has a `Querier`.
+//! each query until it is answered. Each client has a `Querier`.
 
 mod inbox;
+mod lane;
 mod link;
 mod options;
 mod querier;
@@ -86,8 +87,8 @@ impl QueryState {
 /// A session's interface for many queries at a time, from [`ClusterSession::queries`].
 ///
 /// An election, a timeout in the cluster or a lost connection loses a query without notice, so the
-/// application must ask again. [`ClusterClient::begin_query`](super::ClusterClient::begin_query)
-/// does that for one query at a time.
+/// application must ask again. [`ClusterClient::offer_query`](super::ClusterClient::offer_query)
+/// does that itself.
 ///
 /// ```no_run
 /// # use taranis_cluster::client::{ClusterError, ClusterSession, QueryOptions};

@@ -72,14 +72,6 @@ impl Agreement {
         }
     }
 
-    /// Has the next poll repeat an open question at the level of `options`, because another query has replaced it.
-    pub(super) fn ask_again_with(&mut self, options: QueryOptions) {
-        self.target = self.target.with_level(options.level);
-        if let Some(search) = &mut self.search {
-            search.is_asking = false;
-        }
-    }
-
     /// Returns whether messages were allowed at the end of the last call.
     #[inline]
     pub(super) const fn is_reached(&self) -> bool {
@@ -145,9 +137,7 @@ impl Agreement {
             return Ok(true);
         }
         let requested = self.ask(client, types, now);
-        if self.exchange != Exchange::Queries {
-            hold_messages(client, self.allowed_session != Some(self.session));
-        }
+        hold_messages(client, self.allowed_session != Some(self.session));
         requested.map(|()| self.is_reached())
     }
 
@@ -253,20 +243,27 @@ impl Agreement {
     }
 }
 
-/// A comparison for each member and service that a client has sent a query to.
+/// A comparison for each member and service that a client has sent a query to, and what else it keeps of them.
 #[derive(Default)]
-pub(super) struct QueryAgreements(Vec<Agreement>);
+pub(super) struct QueryAgreements<T = ()>(Vec<(Agreement, T)>);
 
-impl QueryAgreements {
-    pub(super) fn of(&mut self, options: QueryOptions) -> &mut Agreement {
+impl<T: Default> QueryAgreements<T> {
+    #[inline]
+    pub(super) fn of(&mut self, options: QueryOptions) -> &mut (Agreement, T) {
         let place = |it: QueryOptions| (it.member, it.service_id);
         let mut all = self.0.iter();
-        let known = all.position(|it| place(it.target) == place(options));
+        let known = all.position(|it| place(it.0.target) == place(options));
         let index = known.unwrap_or_else(|| {
-            (self.0).push(Agreement::with_target(Exchange::Queries, options));
+            let agreement = Agreement::with_target(Exchange::Queries, options);
+            self.0.push((agreement, T::default()));
             self.0.len() - 1
         });
         &mut self.0[index]
+    }
+
+    #[inline]
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut (Agreement, T)> {
+        self.0.iter_mut()
     }
 }
 

@@ -88,7 +88,7 @@ impl<S: Service> Client<S> {
     ) -> Result<(S::Answer, i64), ClusterError> {
         let (connection, types) = (&mut self.connection, &self.types);
         let query = encode_into(query, &mut self.buffer);
-        let agreement = self.queries.of(options);
+        let agreement = &mut self.queries.of(options).0;
         loop {
             agreement.reach(connection, types, options)?;
             let answer = connection

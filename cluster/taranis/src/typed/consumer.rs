@@ -158,11 +158,18 @@ impl<S: Service> Consumer<S> {
 
     /// See [`ClusterClient::prepare_to_wait`](cluster::ClusterClient::prepare_to_wait).
     pub fn prepare_to_wait(&mut self, now: Now) -> Duration {
-        if self.received.is_empty() && (self.has_stopped() || self.trouble.is_pausing(now)) {
-            return Duration::from_nanos(RETRY_NS.unsigned_abs());
+        let retry = Duration::from_nanos(RETRY_NS.unsigned_abs());
+        let has_stopped = self.has_stopped();
+        let is_waiting =
+            self.trouble.is_pausing(now) || self.state() == ClientState::AwaitingActivation;
+        match self.consumer.as_mut().filter(|_| self.received.is_empty()) {
+            None => Duration::ZERO,
+            Some(_) if has_stopped => retry,
+            Some(it) if is_waiting => {
+                retry.min(client_of_consumer(it).0.prepare_to_wait(&self.aeron, now))
+            }
+            Some(it) => it.prepare_to_wait(&self.aeron, now),
         }
-        let idle = self.consumer.as_mut().filter(|_| self.received.is_empty());
-        idle.map_or(Duration::ZERO, |it| it.prepare_to_wait(&self.aeron, now))
     }
 
     /// Returns whether this is a member's own consumer that can read nothing more.

@@ -56,7 +56,7 @@ pub struct Gateway<S: Service> {
     types: Types,
     agreement: Agreement,
     flight: Flight<S::Request>,
-    queries: Queries<S::Answer>,
+    queries: Queries<S>,
     /// The request that waits for room on the ingress. Its bytes are in `buffer`.
     unsent: Option<S::Request>,
     buffer: Vec<u8>,
@@ -227,7 +227,7 @@ impl<S: Service> Gateway<S> {
     /// | A response | applied |
     /// | An error with a [`rejection`](ClusterError::rejection) | rejected by the service |
     /// | [`ClusterError::AppliedUnanswered`] | applied or rejected, but a leader has failed before it could say which |
-    /// | [`ClusterError::NotTaken`] | too long, and its number goes to the next one |
+    /// | [`ClusterError::NotTaken`] | never sent. If it is too long, its number goes to the next one |
     /// | [`ClusterError::Expired`], or the error that has ended a member's own gateway | applied at most once |
     /// | Any other error | applied, but its response is too long, or cannot be decoded |
     ///
@@ -276,6 +276,7 @@ impl<S: Service> Gateway<S> {
             }
         });
         flight.end_unanswered(lost, &mut handler);
+        self.queries.advance(client, &self.types, now);
         let has_session = client.session().is_some();
         let polled = polled.and_then(|()| self.await_acceptance(now));
         let is_accepted = self.flight.first.is_some() && self.agreement.is_reached();
@@ -292,7 +293,6 @@ impl<S: Service> Gateway<S> {
             }
             Ok(()) => {}
         }
-        self.advance_query(now);
         if self.flight.first.is_some()
             && let Some(Err((request, error))) = self.unsent.take().map(|it| self.offer(it, now))
         {
@@ -303,8 +303,59 @@ impl<S: Service> Gateway<S> {
         Ok(before - in_flight)
     }
 
-    /// Starts a query, and abandons one that is still pending. By default, the leader answers, and the answer
+    /// Returns whether [`Self::send_query`] takes a query. Queries have a window of their own, as long as that of
+    /// the requests.
+    #[inline]
+    pub fn has_room_for_query(&self) -> bool {
+        self.queries.in_flight() < self.window
+    }
+
+    /// Returns the number of queries that [`Self::poll_answers`] has yet to pass on.
+    pub fn queries_in_flight(&self) -> usize {
+        self.queries.in_flight()
+    }
+
+    /// Sends a query beside others, and repeats it if it is lost. By default, the leader answers, and the answer
     /// reflects every request that has had its outcome. Requests go on meanwhile.
+    ///
+    /// # Errors
+    /// Fails with [`ClusterError::NotTaken`] unless there is [room](Self::has_room_for_query).
+    #[inline]
+    pub fn send_query(
+        &mut self,
+        options: QueryOptions,
+        query: S::Query,
+        now: Now,
+    ) -> Result<(), ClusterError> {
+        if !self.has_room_for_query() {
+            return Err(ClusterError::NotTaken(Refused::BackPressured));
+        }
+        let client = self.client.as_mut().ok_or(ClientError::Closed)?;
+        self.queries.add(client, options, Some(query), now);
+        Ok(())
+    }
+
+    /// Passes each query that has ended to `handler`, with its answer and the log position whose state that
+    /// reflects. Returns their number. Call it after each [poll](Self::poll), which receives the answers.
+    ///
+    /// Queries end in any order. An error is one of [`Self::poll_query`], and ends only its query.
+    #[inline]
+    pub fn poll_answers(
+        &mut self,
+        now: Now,
+        mut handler: impl FnMut(S::Query, Result<(S::Answer, i64), ClusterError>),
+    ) -> usize {
+        if let Some(client) = &mut self.client {
+            self.queries.advance(client, &self.types, now);
+        }
+        let ended = std::iter::from_fn(|| self.queries.take_next());
+        ended
+            .map(|(query, outcome)| handler(query, outcome))
+            .count()
+    }
+
+    /// Starts a query outside the window, and abandons the last such one if that is still pending. Otherwise it is
+    /// like [`Self::send_query`].
     ///
     /// # Errors
     /// Fails if the gateway is closed.
@@ -314,9 +365,9 @@ impl<S: Service> Gateway<S> {
         query: &S::Query,
         now: Now,
     ) -> Result<(), ClusterError> {
-        let client = self.client.as_ref().ok_or(ClientError::Closed)?;
-        self.queries.begin(client, options, query, now);
-        self.advance_query(now);
+        let client = self.client.as_mut().ok_or(ClientError::Closed)?;
+        self.queries.replace_single(client, query);
+        self.queries.add(client, options, None, now);
         Ok(())
     }
 
@@ -326,8 +377,9 @@ impl<S: Service> Gateway<S> {
     /// # Errors
     /// Fails like [`ClusterClient::poll_query`], or with [`ClusterError::Codec`]. An error ends only the query.
     pub fn poll_query(&mut self, now: Now) -> Result<Option<(S::Answer, i64)>, ClusterError> {
-        let client = self.client.as_ref().ok_or(ClientError::Closed)?;
-        self.queries.take(client, now).transpose()
+        let client = self.client.as_mut().ok_or(ClientError::Closed)?;
+        self.queries.advance(client, &self.types, now);
+        self.queries.take_single().transpose()
     }
 
     /// Sleeps until a poll may have work, or for `timeout`. An agent or an event loop does not call this.
@@ -464,14 +516,6 @@ impl<S: Service> Gateway<S> {
             Some(_) => return false,
         }
         true
-    }
-
-    #[inline]
-    fn advance_query(&mut self, now: Now) {
-        if let Some(client) = &mut self.client {
-            let is_free = self.agreement.holds_for(client);
-            self.queries.advance((client, &self.types), is_free, now);
-        }
     }
 
     /// Offers the request whose bytes are in the buffer, or keeps it for the next poll.

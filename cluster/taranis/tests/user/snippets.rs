@@ -282,6 +282,24 @@ pub fn add_in_either_version(
     Ok(())
 }
 
+fn query_many(
+    gateway: &mut Gateway<impl Service<Query = String, Answer = Option<String>>>,
+    mut keys: Vec<String>,
+) -> Result<(), ClusterError> {
+    while !keys.is_empty() || gateway.queries_in_flight() > 0 {
+        let now = Now::read();
+        while gateway.has_room_for_query()
+            && let Some(key) = keys.pop()
+        {
+            gateway.send_query(QueryOptions::default(), key, now)?;
+        }
+        gateway.wait(Duration::from_millis(10))?;
+        gateway.poll(now, |_, _| {})?;
+        gateway.poll_answers(now, |key, answer| println!("{key}: {answer:?}"));
+    }
+    Ok(())
+}
+
 fn pass_an_activation(mut node: Invoked) -> Result<(), Box<dyn Error>> {
     let mut old = Gateway::<Sum>::on_node(&node, 64)?;
     let mut new = Gateway::<WeightedSum>::on_node(&node, 64)?;

@@ -100,6 +100,99 @@ fn each_answer_is_that_of_the_latest_query_and_reflects_every_outcome_before_it(
     })
 }
 
+#[test]
+fn each_query_of_a_window_comes_back_once_with_its_own_recent_answer() -> Result<(), Failure> {
+    const QUERIES: u64 = 6_000;
+    let test = service_test(Typed::<Count<u64>>::default).with_seeds(1..=3);
+    test.run(|cluster| {
+        let (mut client, mut gateway) = (ClusterClient::new(cluster.client_context()).ok(), None);
+        // For each query that has been sent, the number of requests that had ended before it, until it is answered.
+        let (mut rng, mut open, mut ended) = (cluster.rng().fork(), Vec::new(), 0);
+        let (progress, progressed) = mpsc::channel();
+        cluster.start_client(move |aeron, now| {
+            let new = || Gateway::<Count<u64>>::new(aeron, client.take().unwrap(), 200);
+            let gateway = gateway.get_or_insert_with(new);
+            ended += gateway.poll(now, |(), _| {})? as u64;
+            gateway.poll_answers(now, |query, outcome| {
+                let before: Option<u64> = std::mem::take(&mut open[query as usize]);
+                let before = before.expect("the query has no earlier outcome");
+                match outcome {
+                    Ok(((echo, count), _)) => assert!(echo == query && count >= before),
+                    Err(error) => assert_eq!((query, error.rejection()), (0, Some("not that"))),
+                }
+                progress.send(()).unwrap();
+            });
+            while gateway.has_room_for_query() && (open.len() as u64) < QUERIES {
+                let options = match rng.u8(..50) {
+                    0 => QueryOptions::default().with_member(rng.i32(0..3)),
+                    _ => QueryOptions::default(),
+                };
+                gateway.send_query(options, open.len() as u64, now)?;
+                open.push(Some(ended));
+            }
+            if (open.len() as u64) < QUERIES {
+                assert_eq!(gateway.queries_in_flight(), 200);
+                assert!(gateway.send_query(QueryOptions::default(), 1, now).is_err());
+            }
+            if gateway.in_flight() == 0 && gateway.next_number().is_some() {
+                gateway.send((), now)?;
+            }
+            let is_done = gateway.queries_in_flight() == 0;
+            assert!(!is_done || open.iter().all(Option::is_none));
+            Ok(is_done)
+        });
+        for step in 0..3 {
+            for _ in 0..QUERIES / 4 {
+                while progressed.try_recv().is_err() {
+                    cluster.run_for(Duration::from_micros(100))?;
+                }
+            }
+            let victims = [
+                vec![cluster.leader()?],
+                vec![cluster.follower()?],
+                vec![0, 1, 2],
+            ];
+            victims[step].iter().try_for_each(|it| cluster.kill(*it))?;
+            victims[step]
+                .iter()
+                .try_for_each(|it| cluster.restart(*it))?;
+        }
+        cluster.wait_for_clients()
+    })
+}
+
+#[test]
+fn queries_to_a_member_that_is_down_hold_up_no_others() -> Result<(), Failure> {
+    let test = service_test(Typed::<Count<u64>>::default).with_seeds([1]);
+    test.run(|cluster| {
+        let (down, mut order) = (cluster.follower()?, Vec::new());
+        let (mut client, mut gateway) = (ClusterClient::new(cluster.client_context()).ok(), None);
+        cluster.kill(down)?;
+        cluster.start_client(move |aeron, now| {
+            if let Some(client) = client.take() {
+                let new = gateway.insert(Gateway::<Count<u64>>::new(aeron, client, 8));
+                let of = |member| QueryOptions::default().with_member(member);
+                new.send_query(of(down as i32), 1, now)?;
+                new.send_query(of(7), 2, now)?;
+                new.send_query(of(7), 3, now)?;
+                new.send_query(QueryOptions::default(), 4, now)?;
+            }
+            let gateway = gateway.as_mut().unwrap();
+            gateway.poll(now, |(), _| {})?;
+            gateway.poll_answers(now, |query, outcome| match (query, outcome) {
+                (1, Err(ClusterError::QueryUnanswered { .. }))
+                | (2 | 3, Err(ClusterError::UnknownMember { .. }))
+                | (4, Ok(_)) => order.push(query),
+                other => panic!("{other:?}"),
+            });
+            assert!(order.len() < 4 || order[3] == 1, "{order:?}");
+            Ok(order.len() == 4)
+        });
+        cluster.wait_for_clients()?;
+        cluster.restart(down)
+    })
+}
+
 /// Returns the error of a query, which a gateway sends to `member`. A request must still be applied afterwards.
 fn error_of<Q>(cluster: &mut TestCluster, member: i32, query: Q) -> Result<ClusterError, Failure>
 where
