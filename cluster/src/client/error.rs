@@ -26,6 +26,17 @@ fn likely_causes(waiting_for: &str) -> &'static str {
     }
 }
 
+/// Returns the settings that limit a message, if it was refused for its length.
+const fn limit_of(refused: Refused) -> &'static str {
+    match refused {
+        Refused::MessageTooLong { .. } => {
+            ". The limit is an eighth of the term-length in this client's ingress_channel \
+             (AERON_CLUSTER_INGRESS_CHANNEL), or in the members' cluster.log_channel if that is shorter"
+        }
+        _ => "",
+    }
+}
+
 /// What precedes a service's own reason in the error event for a rejected message.
 pub(crate) const REJECTED: &str = "the service rejected it: ";
 
@@ -187,7 +198,7 @@ pub enum ClusterError {
         found: u64,
     },
     /// The ingress publication permanently refused a message.
-    #[error("the message was not sent: {0}")]
+    #[error("the message was not sent: {}{}", .0, limit_of(*.0))]
     NotTaken(Refused),
     /// The cluster sent a malformed message.
     #[error("the cluster sent a malformed message: {0}")]

@@ -408,7 +408,8 @@ impl Membership {
             let (identity, own) = (roster.identity, own.show());
             return self.actions.push_back(Action::Notice(format!(
                 "the roster of cluster {identity} does not list this node. Run \
-                 `taranis cluster add {own}` on the leader, or `move` if the member has new endpoints"
+                 `taranis cluster add {own} --voter` on the leader, without that flag for a learner, or \
+                 `move` if the member has new endpoints"
             )));
         }
         // After `force`, the old cluster's members may still run, but only the new one has a leader.

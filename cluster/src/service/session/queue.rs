@@ -32,6 +32,8 @@ const CLOSE_TIMEOUT_NS: i64 = 5_000_000_000;
 const ROOM_TIMEOUT_NS: i64 = 1_000_000_000;
 /// A queue that has held more than this gives its memory back when it is empty.
 const KEPT_LENGTH: usize = 256 << 10;
+/// The longest message of any publication.
+const MESSAGE_MAX: usize = 16 << 20;
 /// What a queued message costs beyond its bytes.
 const OVERHEAD: usize = 16;
 
@@ -150,14 +152,8 @@ impl Session {
                 }
                 let offered = offer(publication, &parts, stamp);
                 if let Err(Refused::MessageTooLong { length, max }) = offered {
-                    let [length, max] =
-                        [length, max].map(|it| it.saturating_sub(SessionMessageHeader::LENGTH));
-                    let error = ContainerError::AnswerTooLong { id, length, max };
-                    let event = error_event(id, sending.standing, &error.to_string());
+                    let event = too_long(id, [length, max], &mut was_reported, sending);
                     offer(publication, &[&event], stamp)?;
-                    sending
-                        .faults
-                        .extend((!mem::replace(&mut was_reported, true)).then_some(error));
                 } else {
                     offered?;
                 }
@@ -178,6 +174,19 @@ impl Session {
             self.queue.longest = 0;
         }
         drained
+    }
+
+    /// Returns the error event that replaces a message which is too long for the egress, or for any that it may get.
+    fn event_if_too_long(
+        &mut self,
+        id: i64,
+        parts: &[&[u8]],
+        sending: &mut Sending<'_>,
+    ) -> Option<Vec<u8>> {
+        let egress = self.egress(id, sending.aeron, |error| sending.faults.push(error));
+        let max = egress.map_or(MESSAGE_MAX, Publication::max_message_length);
+        let length = parts.iter().map(|it| it.len()).sum();
+        (length > max).then(|| too_long(id, [length, max], &mut self.was_reported, sending))
     }
 
     /// Sends what is queued, and asks for the close if that is due. Returns whether anything is left.
@@ -212,6 +221,21 @@ impl Session {
             !queue.messages.is_empty() || matches!(queue.ending, Some(Ending::Overflowed(_)));
         queue.is_listed
     }
+}
+
+/// Returns the error event for a message's length and its limit, and reports the first such error of a session.
+#[cold]
+fn too_long(
+    id: i64,
+    lengths: [usize; 2],
+    was_reported: &mut bool,
+    sending: &mut Sending<'_>,
+) -> Vec<u8> {
+    let [length, max] = lengths.map(|it| it.saturating_sub(SessionMessageHeader::LENGTH));
+    let error = ContainerError::AnswerTooLong { id, length, max };
+    let event = error_event(id, sending.standing, &error.to_string());
+    (sending.faults).extend((!mem::replace(was_reported, true)).then_some(error));
+    event
 }
 
 #[inline]
@@ -256,6 +280,10 @@ impl Sessions {
         let Some(session) = self.by_id.get_mut(&id).filter(can_queue) else {
             return;
         };
+        // A message that can never be sent must not overflow the queue, which would close the session.
+        if let Some(event) = session.event_if_too_long(id, parts, sending) {
+            return self.keep(id, &[&event], sending);
+        }
         let (stamp, queue) = (session.stamp(sending.service_id), &mut session.queue);
         if !mem::replace(&mut queue.is_listed, true) {
             self.backlog.sessions.push(id);

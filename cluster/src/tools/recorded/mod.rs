@@ -121,6 +121,53 @@ impl RecordedLog {
         }
     }
 
+    /// Like [`Self::events`], but leaves out most of the events that end before `position` or are earlier than the
+    /// cluster time `time`, without reading them. Less than one term buffer of those remains.
+    ///
+    /// # Errors
+    /// Fails like [`Self::events`].
+    pub fn events_near(&self, position: i64, time: i64) -> Result<Events, ReplayError> {
+        let is_before = |at: i64, then: i64| at < position || then < time;
+        let mut start = self.chosen()?.map_or((self.start(), 0), |it| {
+            (it.at.log_position, it.at.timestamp)
+        });
+        let snapshots = self.files.snapshots(self.service_id).iter();
+        let snapshots = snapshots.map(|it| (it.at.log_position, it.at.timestamp));
+        let is_usable = |it: &(i64, i64)| is_before(it.0, it.1) && self.ensure_kept(it.0).is_ok();
+        start = snapshots.filter(is_usable).fold(start, Ord::max);
+        // Each term buffer begins with an entry, and the cluster time does not go back.
+        let length = self
+            .files
+            .log()
+            .map_or(i64::MAX, |it| it.geometry.shape().term_length().into());
+        let (mut low, mut high) = (start.0 / length, self.limit() / length);
+        if position <= 0 && time == i64::MIN {
+            high = low;
+        }
+        while low < high {
+            let middle = high - (high - low) / 2;
+            match self.first_timed_from(middle * length) {
+                Some((at, then)) if is_before(at, then) => {
+                    (low, start) = (middle, (middle * length, then))
+                }
+                _ => high = middle - 1,
+            }
+        }
+        Events::new(self, start.0, start.1)
+    }
+
+    /// Returns the position and the time of the first event from a position on that has a time of its own, if it can
+    /// be read. The reader that comes to damage reports it.
+    fn first_timed_from(&self, position: i64) -> Option<(i64, i64)> {
+        let mut events = Events::new(self, position, i64::MIN).ok()?;
+        loop {
+            let event = events.read().ok()??;
+            if event.time != i64::MIN {
+                return Some((event.position, event.time));
+            }
+        }
+    }
+
     /// Returns the position of the chosen snapshot.
     pub(super) const fn snapshot(&self) -> Option<i64> {
         self.snapshot

@@ -1,6 +1,6 @@
 //! Tests of clients that connect to a node in the same process.
 
-use std::{fs, thread, time::Duration};
+use std::{fs, iter, thread, time::Duration};
 
 use taranis::{
     Bytes, Now,
@@ -12,12 +12,14 @@ use taranis::{
         ServiceError, State,
     },
     node::{NodeBuilder, NodeSettings, Running, Supervisor, ThreadingMode},
+    replay::RecordedLog,
     runtime::testing::{TIMEOUT, free_ports, until, wait_for},
 };
 
 use crate::programs::Fixture;
 
-/// A service that responds to a number with that many bytes, and ignores other messages.
+/// A service that responds to a number with that many bytes, and ignores other messages. It queues the response if a
+/// space follows the number.
 struct Lengths;
 
 impl ClusteredService for Lengths {
@@ -28,8 +30,12 @@ impl ClusteredService for Lengths {
         _timestamp: i64,
         message: &[u8],
     ) -> Result<(), ServiceError> {
-        if let (Some(session), Ok(length)) = (session, str::from_utf8(message)?.parse()) {
-            session.offer_within(cluster, TIMEOUT, &vec![0; length])?;
+        let text = str::from_utf8(message)?;
+        if let (Some(session), Ok(length)) = (session, text.trim_end().parse()) {
+            match text.ends_with(' ') {
+                true => session.send(cluster, &vec![0; length])?,
+                false => _ = session.offer_within(cluster, TIMEOUT, &vec![0; length])?,
+            }
         }
         Ok(())
     }
@@ -89,6 +95,59 @@ pub fn connect(client: &SharedClient, place: &Fixture, timeout: Duration) -> Blo
 }
 
 #[test]
+fn a_request_that_is_too_long_names_the_setting_that_limits_it() {
+    let place = Fixture::new("user-long-request");
+    let (_node, client) = start(&place);
+    let mut cluster = connect(&client, &place, TIMEOUT);
+    let longest = "0".repeat(131_039) + "1";
+    assert_eq!(cluster.request(longest.as_bytes()).unwrap().len(), 1);
+    let error = cluster.request(&[b'1'; 131_041]).unwrap_err().to_string();
+    assert!(
+        error.contains("131040") && error.contains("ingress_channel"),
+        "{error}"
+    );
+}
+
+#[test]
+fn a_log_is_read_from_within_a_term_buffer_of_a_position_or_a_time() {
+    const TERM_LENGTH: i64 = 1 << 20;
+    let place = Fixture::new("user-near");
+    let (node, client) = start(&place);
+    let mut cluster = connect(&client, &place, TIMEOUT);
+    for _ in 0..60 {
+        cluster.request(&[b'0'; 100_000]).unwrap();
+    }
+    drop((cluster, client));
+    node.stop().unwrap();
+    let log = RecordedLog::open(place.disk.join("cluster"), place.disk.join("archive")).unwrap();
+    let read = |position, time| {
+        let mut events = log.events_near(position, time).unwrap();
+        Vec::from_iter(iter::from_fn(|| {
+            events.read().unwrap().map(|it| (it.position, it.time))
+        }))
+    };
+    let all = read(0, i64::MIN);
+    assert!(all.len() > 60 && all[0].0 < 1_000);
+    for &(position, time) in all.iter().step_by(3) {
+        let first_at_time = all.iter().find(|it| it.1 == time).unwrap().0;
+        for (found, wanted) in [
+            (read(position, i64::MIN), position),
+            (read(0, time), first_at_time),
+        ] {
+            let from_wanted = |events: &[(i64, i64)]| {
+                events[events.partition_point(|it| it.0 < wanted)..].to_vec()
+            };
+            assert_eq!(from_wanted(&found), from_wanted(&all));
+            assert!(
+                wanted - found[0].0 <= TERM_LENGTH + 110_000,
+                "{wanted} {:?}",
+                found[0]
+            );
+        }
+    }
+}
+
+#[test]
 fn an_answer_that_is_too_long_is_an_error_with_length_and_limit_and_the_session_goes_on() {
     let place = Fixture::new("user-long");
     let (_node, client) = start(&place);
@@ -96,6 +155,12 @@ fn an_answer_that_is_too_long_is_an_error_with_length_and_limit_and_the_session_
     let expected = "8161 bytes to clusterSessionId=1 is too long; the limit is 8160";
     let error = cluster.request(b"8161").unwrap_err().to_string();
     assert!(error.contains(expected), "{error}");
+    // This one is also longer than the session's queue may be.
+    let error = cluster.request(b"20000000 ").unwrap_err().to_string();
+    assert!(
+        error.contains("20000000 bytes to clusterSessionId=1 is too long"),
+        "{error}"
+    );
     assert_eq!(cluster.request(b"8160").unwrap().len(), 8_160);
     wait_for("the service's error log has it", || {
         let mark = fs::read(place.disk.join("cluster/cluster-mark-service-0.dat")).unwrap();

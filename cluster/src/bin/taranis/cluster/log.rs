@@ -126,7 +126,7 @@ impl Restore {
             "Stop all members, and move their directories aside. Then give each a copy of these \
              two that keeps their holes and owners, as `cp -a` and `rsync -aS` do, and start them \
              all. With a roster, run `taranis cluster force` on one copy \
-             instead, and add the others on empty directories. Backup nodes need empty ones too. \
+             instead, and add the others with --voter, on empty directories. Backup nodes need empty ones too. \
              The new identity does not keep out Java members, or \
              directories that had no identity.",
         );
@@ -269,17 +269,12 @@ impl Log {
                 crate::CLI.note(&purged.to_string());
             }
         }
-        // A snapshot is a place at which reading can begin.
-        let is_usable = |at: &i64| *at < from && log.ensure_kept(*at).is_ok();
-        if let Some(snapshot) = log.snapshots().into_iter().rfind(is_usable) {
-            log = log.with_snapshot(snapshot);
-        }
         log = log.until_position(self.to.unwrap_or(i64::MAX));
         log = log.until_time(self.until.map_or(i64::MAX, |it| it.range(unit).1));
         if self.uncommitted {
             log = log.with_uncommitted();
         }
-        let (mut events, mut last) = (log.events()?, 0);
+        let (mut events, mut last) = (log.events_near(from, since.unwrap_or(i64::MIN))?, 0);
         loop {
             while let Some(event) = events.read()? {
                 last = event.position;

@@ -115,7 +115,9 @@ impl Force {
                 return Ok(ExitCode::FAILURE);
             }
             CLI.print(&format!("{}\n", member.force()?))?;
-            CLI.note("Start this node, and then add the others with empty directories.");
+            CLI.note(
+                "Start this node, and then add the others with --voter, on empty directories.",
+            );
             Ok(ExitCode::SUCCESS)
         })
     }
