@@ -462,10 +462,7 @@ impl AgentGroup {
             // After a simulated kill, the queued I/O is discarded and the agent is dropped.
             return StepResult::default();
         }
-        let has_failed = result.is_err();
-        if has_failed {
-            self.slots[at].times.faults.add_release(1);
-        }
+        let has_failed = self.slots[at].times.count_fault(result.is_err());
         let (next, work) = self.handle_result(agent.name(), life, result, halt, on_fault);
         // The idle strategy must not act before the other agents have had their cycle.
         let work = work + usize::from(queues.wake.wakes_others && !has_failed);

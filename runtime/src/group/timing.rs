@@ -43,6 +43,15 @@ impl TurnTimes {
         })
     }
 
+    /// Counts a duty cycle if it has failed, and returns whether it has.
+    #[inline]
+    pub(super) fn count_fault(&self, has_failed: bool) -> bool {
+        if has_failed {
+            self.faults.add_release(1);
+        }
+        has_failed
+    }
+
     #[inline]
     fn add(&self, ns: i64) {
         self.busy_ns

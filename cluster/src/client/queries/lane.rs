@@ -163,7 +163,10 @@ impl Lane {
     }
 
     fn oldest(&self) -> Option<&Open> {
-        self.sent.front().map(|it| &it.1).or(self.unsent.front())
+        self.sent
+            .front()
+            .map(|it| &it.1)
+            .or_else(|| self.unsent.front())
     }
 
     #[inline]

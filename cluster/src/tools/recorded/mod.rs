@@ -128,13 +128,11 @@ impl RecordedLog {
     /// Fails like [`Self::events`].
     pub fn events_near(&self, position: i64, time: i64) -> Result<Events, ReplayError> {
         let is_before = |at: i64, then: i64| at < position || then < time;
-        let mut start = self.chosen()?.map_or((self.start(), 0), |it| {
-            (it.at.log_position, it.at.timestamp)
-        });
-        let snapshots = self.files.snapshots(self.service_id).iter();
-        let snapshots = snapshots.map(|it| (it.at.log_position, it.at.timestamp));
+        let place = |set: &SnapshotSet| (set.at.log_position, set.at.timestamp);
+        let first = self.chosen()?.map_or_else(|| (self.start(), 0), place);
+        let snapshots = self.files.snapshots(self.service_id).iter().map(place);
         let is_usable = |it: &(i64, i64)| is_before(it.0, it.1) && self.ensure_kept(it.0).is_ok();
-        start = snapshots.filter(is_usable).fold(start, Ord::max);
+        let mut start = snapshots.filter(is_usable).fold(first, Ord::max);
         // Each term buffer begins with an entry, and the cluster time does not go back.
         let length = self
             .files

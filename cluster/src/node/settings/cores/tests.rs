@@ -208,7 +208,7 @@ fn a_core_whose_agents_are_all_invoked_is_named_unless_the_caller_is_on_it() {
         let found = threading.unused_when_invoked(&roles, pinned.into_iter(), caller.map(Core));
         found.join(" ")
     };
-    let dedicated = "threading_mode=DEDICATED consensus_core=5 sender_core=300";
+    let dedicated = "threading_mode=DEDICATED consensus_core=5 sender_core=4";
     let module = ["consensus-client", "consensus", "consensus-admin"];
     assert_eq!(unused(dedicated, &module, None), "process.consensus_core");
     assert_eq!(
