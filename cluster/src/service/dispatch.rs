@@ -58,6 +58,7 @@ impl Dispatch<'_> {
         if Pack::is_pack(event) {
             return self.on_pack(event, position);
         }
+        self.end_pack();
         self.events = self.events.saturating_add(1);
         match LogEvent::decode_fast(event) {
             Ok(LogEvent::SessionMessage(message)) => {
@@ -87,14 +88,22 @@ impl Dispatch<'_> {
         let (id, timestamp) = (pack.header.cluster_session_id, pack.header.timestamp);
         self.events = self.events.saturating_add(pack.items.len());
         if !self.is_slow {
-            self.state.sending().0.begin_pack(id);
+            let (sessions, mut sending, _) = self.state.sending();
+            sessions.begin_pack(id, &mut sending);
         }
         for (request, position) in pack.requests(end) {
             self.on_message(id, (position, timestamp), request)?;
         }
-        let (sessions, mut sending, _) = self.state.sending();
-        sessions.end_pack(&mut sending);
         Ok(self.next_action())
+    }
+
+    /// Sends the responses that wait to be packed with later ones. Call it after the last event of a poll.
+    #[inline]
+    pub(super) fn end_pack(&mut self) {
+        if self.state.sessions().is_packing() {
+            let (sessions, mut sending, _) = self.state.sending();
+            sessions.end_pack(&mut sending);
+        }
     }
 
     #[inline(always)]

@@ -471,6 +471,7 @@ impl Running {
                 },
             )
         }));
+        dispatch.end_pack();
         let events = dispatch.events;
         let polled =
             polled.unwrap_or_else(|panic| name_entry(&mut self.state, cycle.now, &*panic))?;

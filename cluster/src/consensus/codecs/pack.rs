@@ -134,8 +134,12 @@ impl PackBuffer {
     #[inline]
     pub(crate) fn push(&mut self, head: &[u8], rest: &[u8]) {
         let length = head.len().saturating_add(rest.len()) as u16;
-        self.bytes.extend_from_slice(&length.to_le_bytes());
-        self.bytes.extend_from_slice(head);
+        self.bytes.extend(length.to_le_bytes());
+        match head {
+            [] => {}
+            [byte] => self.bytes.push(*byte),
+            _ => self.bytes.extend_from_slice(head),
+        }
         self.bytes.extend_from_slice(rest);
         self.count = self.count.saturating_add(1);
     }

@@ -1,4 +1,6 @@
-//! Packs the responses to the requests of one log entry, or those that are repeated (09 §19.4 O 10).
+//! Packs the responses to the requests of consecutive packs in the log, or those that are repeated (09 §19.4 O 10).
+//!
+//! A pack of responses does not end with its entry. Full ones have the same length, so the kernel sends many at once.
 
 use std::mem;
 
@@ -13,14 +15,15 @@ use crate::consensus::codecs::{
     pack::{PackBuffer, PackHeader},
 };
 
-/// The payload of a frame with the default MTU. A smaller MTU only fragments the pack.
-const PAYLOAD_MAX: usize = 1_376;
+/// The payload of a frame with the default MTU, for an egress that is still being added.
+const DEFAULT_PAYLOAD_MAX: usize = 1_376;
 
-/// The responses that wait for the end of their entry.
+/// The responses that wait for the end of a poll of the log.
 #[derive(Debug, Default)]
 pub(super) struct Responses {
     /// The session whose responses are being packed.
     session_id: Option<i64>,
+    payload_max: usize,
     /// The number of the request that is being answered.
     pub(super) number: i64,
     /// The header of the pack, and the request of its last response.
@@ -33,7 +36,7 @@ impl Responses {
     /// Adds a response, unless it cannot share the pack with the earlier ones.
     #[inline]
     fn push(&mut self, header: &SessionMessageHeader, response: &[u8]) -> bool {
-        if !(self.items).has_room(response.len().saturating_add(1), PAYLOAD_MAX) {
+        if !(self.items).has_room(response.len().saturating_add(1), self.payload_max) {
             return false;
         }
         let new = PackHeader {
@@ -55,9 +58,21 @@ impl Responses {
 
 impl Sessions {
     /// Packs the responses to a session from now on, if its client reads packs.
-    pub(in crate::service) fn begin_pack(&mut self, id: i64) {
-        let progress = self.get(id).and_then(|it| it.progress);
-        self.responses.session_id = progress.filter(|it| it.reads_packs).map(|_| id);
+    pub(in crate::service) fn begin_pack(&mut self, id: i64, sending: &mut Sending<'_>) {
+        if self.responses.session_id == Some(id) {
+            return;
+        }
+        self.end_pack(sending);
+        let reads_packs = |it: &&Session| it.progress.is_some_and(|it| it.reads_packs);
+        if let Some(session) = self.get(id).filter(reads_packs) {
+            let payload_max = session.max_payload_length().unwrap_or(DEFAULT_PAYLOAD_MAX);
+            (self.responses.session_id, self.responses.payload_max) = (Some(id), payload_max);
+        }
+    }
+
+    #[inline]
+    pub(in crate::service) const fn is_packing(&self) -> bool {
+        self.responses.session_id.is_some()
     }
 
     pub(in crate::service) fn end_pack(&mut self, sending: &mut Sending<'_>) {

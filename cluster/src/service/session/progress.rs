@@ -113,7 +113,7 @@ impl Sessions {
             service_id: sending.service_id,
         };
         self.enqueue(id, &[&notice.to_vec()], sending);
-        self.begin_pack(id);
+        self.begin_pack(id, sending);
         // A client takes a request for complete once it hears of this, so it follows the request's other outcomes.
         let mut not_kept: Option<(i64, i64)> = None;
         for (number, outcome) in outcomes {

@@ -170,6 +170,13 @@ impl Session {
         matches!(&self.egress, Egress::Open(it) if it.available_window().is_some_and(|it| it <= 0))
     }
 
+    pub(super) fn max_payload_length(&self) -> Option<usize> {
+        match &self.egress {
+            Egress::Open(it) => Some(it.max_payload_length()),
+            _ => None,
+        }
+    }
+
     /// Returns the position of the egress publication, if that would accept a message now.
     #[inline]
     pub(super) fn position_with_room(&self) -> Option<i64> {

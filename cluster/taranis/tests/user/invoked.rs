@@ -67,9 +67,8 @@ struct Loop {
     aeron: Aeron,
     /// A second client in that process, for queries.
     reader: Option<(Aeron, ClusterClient)>,
-    /// The number of requests that have ended, and of those among them whose response was lost.
+    /// The number of requests that have ended.
     ended: u64,
-    lost: u64,
     /// The longest timeout of the nodes and the gateway together.
     longest: Duration,
     nodes: Vec<Invoked>,
@@ -87,7 +86,6 @@ impl Loop {
             aeron,
             reader: None,
             ended: 0,
-            lost: 0,
             longest: Duration::ZERO,
             nodes: vec![node.unwrap()],
         }
@@ -103,10 +101,7 @@ impl Loop {
             assert!(now.mono_ns < deadline_ns, "{what}: {:?}", self.statuses());
             let polled = self.gateway.poll(now, |(), outcome| {
                 self.ended += 1;
-                match outcome {
-                    Err(ClusterError::AppliedUnanswered) => self.lost += 1,
-                    outcome => assert_eq!(outcome.unwrap(), self.ended),
-                }
+                assert_eq!(outcome.unwrap(), self.ended);
             });
             if !matches!(polled, Err(ClusterError::ExactlyOnceUnavailable { .. })) {
                 polled.unwrap();
@@ -146,12 +141,11 @@ impl Loop {
         self.until("the gateway is idle", |it| {
             it.gateway.next_number().is_some() && it.gateway.in_flight() == 0
         });
-        let (last, before, lost) = (self.ended + 100, udp_positions(&self.aeron), self.lost);
+        let (last, before) = (self.ended + 100, udp_positions(&self.aeron));
         self.until("the responses arrive", |it| {
             it.send_if(|number| number <= last);
             it.ended == last
         });
-        assert_eq!(self.lost, lost);
         // The few bytes of a stream that is just connecting or closing do not count.
         let after = udp_positions(&self.aeron);
         let growth = |(id, position): &(i32, i64)| {

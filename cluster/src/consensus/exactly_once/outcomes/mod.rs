@@ -229,7 +229,7 @@ impl KeptOutcomes {
         if bytes.len() <= self.limits.caller / 2 {
             let kind = if is_rejection { REJECTION } else { RESPONSE };
             let [a, b, c, d] = (bytes.len() as u32).to_le_bytes();
-            chunk.bytes.extend_from_slice(&[kind, a, b, c, d]);
+            chunk.bytes.extend([kind, a, b, c, d]);
             chunk.bytes.extend_from_slice(bytes);
         } else {
             chunk.bytes.push(TOO_LONG);
