@@ -1,7 +1,7 @@
 //! Tests of packed requests and kept outcomes, on real nodes and beside programs that know neither
 //! (09 §19.4 O 10, O 11).
 
-use std::fs;
+use std::{env, fs, os::unix::fs::symlink, process::Command};
 
 use taranis_cluster::{
     auction::Auction,
@@ -9,14 +9,18 @@ use taranis_cluster::{
     replay::{Event, EventKind, RecordedLog, Replay},
     service::ClusteredService as _,
 };
-use taranis_runtime::clock::Now;
+use taranis_runtime::{
+    clock::Now,
+    testing::{FreshDir, power, skip::left_out},
+};
 use taranis_transport::client::Client;
 
 use super::Cluster;
 use crate::{
     bid::{Answer, Bid, SESSIONS_OWN},
     bidder::{ClientDriver, context},
-    harness::{LONG_TIMEOUTS, Nodes},
+    harness::{LONG_TIMEOUTS, Nodes, SETTINGS, until},
+    remount::{run, with_image_in_mount_namespace},
     snapshots::{take_snapshot, taken},
     upgrade::{make_leader, released_binary, start_released},
     with_java_members::{forget_marks, program, start_java},
@@ -119,6 +123,10 @@ impl Gateway {
             let counts = ALL.iter().map(|id| nodes.auction(*id).map(|it| it.count));
             counts.min().flatten().filter(|count| *count == last)
         });
+        self.replace_driver();
+    }
+
+    fn replace_driver(&mut self) {
         let driver = ClientDriver::start("packing-client");
         (self.client, self.driver) = (driver.client(), driver);
     }
@@ -201,6 +209,78 @@ fn a_packed_log_survives_kills_and_shows_single_requests_to_every_tool() {
     );
 }
 
+#[test]
+#[ignore = "run by the test below, in a mount namespace of its own"]
+fn child_whose_disk_loses_its_power() {
+    let (image, disk) = (
+        env::var(SETTINGS).unwrap(),
+        FreshDir::on_disk("packing-power-disk"),
+    );
+    let mount = || {
+        run(Command::new("mount")
+            .args(["-o", "loop", &image])
+            .arg(disk.path()))
+    };
+    // The kernel closes a killed process's files with a delay.
+    let unmount = || {
+        until("the disk is unmounted", || {
+            run(Command::new("umount").arg(disk.path())).ok()
+        })
+    };
+    let made = run(Command::new("mkfs.ext4").args(["-q", &image]));
+    if let Err(refusal) = made.and_then(|()| mount()) {
+        return left_out(&format!("no disk can be mounted: {refusal}"));
+    }
+    let mut cluster = Cluster::configure("packing-power", None, 1, &[0], &LONG_TIMEOUTS);
+    for (name, dir) in [
+        ("archive", cluster.nodes.archive_dir(0)),
+        ("cluster", cluster.nodes.cluster_dir(0)),
+    ] {
+        fs::create_dir(disk.join(name)).unwrap();
+        symlink(disk.join(name), dir).unwrap();
+    }
+    cluster.found(&[0]);
+    let nodes = &mut cluster.nodes;
+    let mut gateway = Gateway::start("packing-power", nodes);
+    gateway.bid_until_packed(nodes, 0);
+    for cut in 0..env::var("TARANIS_POWER_CUTS").map_or(3, |it| it.parse().unwrap()) {
+        if cut % 3 == 1 {
+            take_snapshot(nodes, &[0], taken(nodes, 0));
+        }
+        let least = gateway.answered + 3_000 + 377 * cut;
+        nodes.until("bids are answered, and more are in flight", || {
+            (0..1_000).find(|_| {
+                gateway.poll();
+                gateway.offer_up_to(i64::MAX);
+                gateway.answered >= least
+            })
+        });
+        power::cut(disk.path()).unwrap();
+        // After the cut, the file system briefly reports success for writes that it loses, which a machine
+        // without power cannot do. So the client reads no further answer of this run.
+        nodes.kill(0);
+        gateway.replace_driver();
+        unmount();
+        mount().unwrap();
+        nodes.start_node(0);
+        gateway.bid(nodes, 1);
+    }
+    assert_eq!(
+        (gateway.lost, nodes.await_bids(gateway.sent)[0].count),
+        (0, gateway.sent)
+    );
+    nodes.terminate(0);
+    unmount();
+}
+
+#[test]
+fn packed_bids_are_applied_and_answered_once_across_power_cuts() {
+    with_image_in_mount_namespace(
+        "roster::packing::child_whose_disk_loses_its_power",
+        512 << 20,
+    );
+}
+
 /// Packs requests, makes the member static, and starts it with `start_other`: once before a snapshot, and once after
 /// it. Each time it must log a refusal, and leave the files usable.
 fn assert_refused_by(test: &str, refusal: &str, start_other: impl Fn(&mut Nodes)) {
@@ -223,7 +303,7 @@ fn assert_refused_by(test: &str, refusal: &str, start_other: impl Fn(&mut Nodes)
         let logged = nodes.log(0).len();
         start_other(nodes);
         let has_refused = || nodes.log(0)[logged..].contains(refusal).then_some(());
-        crate::harness::until("the other program refuses", has_refused);
+        until("the other program refuses", has_refused);
         assert!(!nodes.has_settled(0), "{}", nodes.logs());
         nodes.kill(0);
         forget_marks(nodes, 0);
@@ -249,7 +329,7 @@ fn a_java_member_refuses_a_packed_log_and_its_snapshots() {
 #[ignore = "needs TARANIS_RELEASED_BINARY"]
 fn the_release_refuses_a_packed_log_and_its_snapshots() {
     let released = released_binary();
-    assert_refused_by("packing-released", "version", |nodes| {
+    assert_refused_by("packing-released", "incompatible", |nodes| {
         start_released(nodes, 0, &released)
     });
 }

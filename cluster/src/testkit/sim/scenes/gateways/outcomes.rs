@@ -67,10 +67,10 @@ fn leaders_that_die_while_they_repeat_outcomes_lose_and_double_none() {
     };
     let (mut stage, mut trader) = start(with_roster, 4_000, wish);
     apply_unheard(&mut stage, &trader, 4_000);
-    for count in [0, 300, 900] {
+    for more in [0, 100, 100] {
+        let (leader, count) = (stage.await_leader(), trader.count() + more);
         stage.until("some have arrived", |_| trader.count() >= count);
         assert!(trader.count() < 4_000);
-        let leader = stage.leader().unwrap();
         stage.kill(leader);
         stage.mend_wire();
         stage.start(leader);
