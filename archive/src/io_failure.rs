@@ -1,11 +1,8 @@
 //! Maps unexpected I/O outcomes to `errno` values, and I/O failures to archive error codes.
 
-use std::{
-    io::{self, ErrorKind},
-    path::Path,
-};
+use std::io::{self, ErrorKind};
 
-use taranis_runtime::io::{Disk, IoFailure, Outcome};
+use taranis_runtime::io::{IoFailure, Outcome};
 
 use crate::error::ErrorCode;
 
@@ -55,17 +52,4 @@ pub(crate) fn is_full(kind: ErrorKind) -> bool {
 /// `EUCLEAN`, by which file systems report their own checksums.
 pub(crate) fn is_damage(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(5 | 61 | 74 | 84 | 117))
-}
-
-/// Reads a whole file of at most `limit` bytes. Damage to an inode can give a file any length.
-///
-/// # Errors
-/// Any I/O error, and [`ErrorKind::FileTooLarge`] for a longer file.
-pub fn read_at_most(disk: &dyn Disk, path: &Path, limit: u64) -> io::Result<Vec<u8>> {
-    if matches!(disk.read_at(path, limit, &mut [0]), Ok(1)) {
-        let name = path.file_name().unwrap_or_default().display();
-        let text = format!("{name} is damaged: it can have at most {limit} bytes, but is longer");
-        return Err(io::Error::new(ErrorKind::FileTooLarge, text));
-    }
-    disk.read(path)
 }

@@ -28,11 +28,7 @@ use taranis_runtime::{
 
 use taranis_transport::driver::save_errors;
 
-use crate::{
-    conductor::ArchiveSettings,
-    io_failure::{is_absent, read_at_most},
-    timers::next_period_ns,
-};
+use crate::{conductor::ArchiveSettings, io_failure::is_absent, timers::next_period_ns};
 
 const FILE_NAME: &str = "archive-mark.dat";
 /// The interval between heartbeats.
@@ -210,7 +206,7 @@ const ENDED_MS: i64 = -1;
 /// (`archive-mark.lnk`) points there.
 pub(crate) fn path_of(disk: &dyn Disk, directory: &Path) -> io::Result<PathBuf> {
     let mark = directory.join(FILE_NAME);
-    match read_at_most(disk, &link::path_of(&mark), LINK_LENGTH_MAX) {
+    match disk.read_at_most(&link::path_of(&mark), LINK_LENGTH_MAX) {
         Ok(text) => Ok(link::target(&mark, &text)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(mark),
         Err(error) => Err(error),

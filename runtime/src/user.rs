@@ -107,7 +107,7 @@ mod tests {
     fn the_user_name_matches_the_passwd_entry_of_the_uid() {
         // SAFETY: no memory is passed.
         let uid = unsafe { libc::getuid() }.to_string();
-        let Ok(list) = std::fs::read_to_string("/etc/passwd") else {
+        let Ok(list) = crate::io::whole_file::read_text("/etc/passwd") else {
             return;
         };
         let mut entries = list.lines().map(|line| line.split(':').collect::<Vec<_>>());

@@ -14,10 +14,7 @@ use super::{
     recording::{ChannelDamage, Recording},
 };
 use crate::{
-    checksum::Checksum,
-    io_failure::{is_full, read_at_most},
-    recorder::UNSYNCED_SEGMENTS,
-    segment::SegmentName,
+    checksum::Checksum, io_failure::is_full, recorder::UNSYNCED_SEGMENTS, segment::SegmentName,
     sums,
 };
 
@@ -77,7 +74,7 @@ pub fn open(
 ) -> Result<Catalog, CatalogError> {
     let path = directory.join(FILE_NAME);
     disk.create_directory(directory).map_err(at(directory))?;
-    let mut bytes = match read_at_most(disk, &path, layout::CAPACITY_MAX) {
+    let mut bytes = match disk.read_at_most(&path, layout::CAPACITY_MAX) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
         Err(error) => return Err(at(&path)(error)),

@@ -42,7 +42,6 @@ use crate::{
         setup::{self, at},
     },
     codecs::{RecordingState, catalog::RecordingDescriptor},
-    io_failure::read_at_most,
     mark::{ArchiveMarkError, check_not_running},
     segment::BadSegmentName,
 };
@@ -99,7 +98,7 @@ impl<'a> ArchiveTool<'a> {
         directory: &Path,
     ) -> Result<Self, ToolError> {
         let path = directory.join(FILE_NAME);
-        let file = read_at_most(disk, &path, CAPACITY_MAX).map_err(at(&path))?;
+        let file = disk.read_at_most(&path, CAPACITY_MAX).map_err(at(&path))?;
         let (catalog, damaged) =
             Catalog::decode_damaged(file).map_err(|problem| CatalogError::Bad { path, problem })?;
         Ok(Self {

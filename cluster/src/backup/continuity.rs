@@ -7,7 +7,10 @@ use std::{io::ErrorKind, path::Path};
 
 use taranis_runtime::io::{BlockingOps, Completion, Disk, FileOps};
 
-use crate::storage::file_writer::{AsyncFile, FileWriter, Step, WriteFailed};
+use crate::storage::{
+    file_writer::{AsyncFile, FileWriter, Step, WriteFailed},
+    whole_file::read_existing,
+};
 
 /// Any content stands for a difference, so damage cannot hide one. A comparison corrects the reverse.
 const FILE_NAME: &str = "backup-diverged.txt";
@@ -31,7 +34,7 @@ impl Continuity {
     }
 
     pub(super) fn open(disk: &dyn Disk, directory: &Path) -> Self {
-        let is_diverged = match disk.read(&directory.join(FILE_NAME)) {
+        let is_diverged = match read_existing(disk, &directory.join(FILE_NAME)) {
             Ok(file) => !file.is_empty(),
             Err(error) => error.kind() != ErrorKind::NotFound,
         };

@@ -16,6 +16,7 @@ use crate::{
     storage::{
         file_writer::{AsyncFile, FileWriter, Step, WriteFailed},
         recording_log::RecordingLog,
+        whole_file::read_existing,
     },
 };
 
@@ -48,7 +49,7 @@ impl FormerCopy {
     }
 
     fn read(disk: &dyn Disk, directory: &Path, name: &str) -> Result<Self, Box<dyn Error>> {
-        let file = disk.read(&directory.join(name))?;
+        let file = read_existing(disk, &directory.join(name))?;
         let log = RecordingLog::decode(directory, &file, Durability::Taken)?;
         Ok(Self::of(&log))
     }

@@ -11,6 +11,7 @@ use crate::{
     storage::{
         damage,
         file_writer::{AsyncFile, FileWriter, Step, WriteFailed},
+        whole_file::read_existing,
     },
 };
 
@@ -29,7 +30,7 @@ impl KnownMembers {
     /// suffice, and their first response replaces it.
     pub(crate) fn open(disk: &dyn Disk, directory: &Path) -> Self {
         let path = directory.join(FILE_NAME);
-        let endpoints = match disk.read(&path) {
+        let endpoints = match read_existing(disk, &path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
             Err(error) => Err(error.to_string()),
             Ok(bytes) => damage::before_line(&bytes)

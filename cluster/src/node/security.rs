@@ -2,6 +2,7 @@
 
 use std::{io::ErrorKind, path::Path};
 
+use taranis_runtime::io::whole_file::SMALL_FILE_MAX;
 use taranis_transport::{
     driver::encryption::{PlainTraffic, PlainTrafficChoice},
     security::{
@@ -88,7 +89,9 @@ impl Security {
         };
         let read = match environment.secrets.read(file) {
             // The file may be a pipe.
-            Err(error) if error.kind() == ErrorKind::InvalidInput => environment.disk.read(file),
+            Err(error) if error.kind() == ErrorKind::InvalidInput => {
+                environment.disk.read_at_most(file, SMALL_FILE_MAX)
+            }
             read => read,
         };
         let read = read.map_err(|error| refused(format!("{error}; expected a readable file")))?;

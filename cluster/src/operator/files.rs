@@ -1,8 +1,9 @@
 //! Readers for the recording log and the mark files in a cluster directory. They work whether or
 //! not the node is running.
 
-use std::{fs, io::ErrorKind, path::Path};
+use std::{io::ErrorKind, path::Path};
 
+use taranis_runtime::io::whole_file::read_text;
 use taranis_runtime::{
     io::OsDisk,
     mem::{
@@ -63,7 +64,7 @@ pub(crate) fn verified_log(cluster_dir: &Path) -> Result<Vec<u8>, OperatorError>
 pub(crate) fn mark_at(dir: &Path, name: &str) -> Result<Option<MarkFileReader>, OperatorError> {
     let mark = dir.join(format!("{name}.dat"));
     let link = link::path_of(&mark);
-    let path = match fs::read_to_string(&link) {
+    let path = match read_text(&link) {
         Ok(text) => link::target(&mark, text.as_bytes()),
         Err(error) if error.kind() == ErrorKind::PermissionDenied => {
             return Err(of_file(&link)(error));

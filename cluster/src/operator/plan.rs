@@ -4,7 +4,7 @@
 //! start.
 
 use std::{
-    fs, io,
+    io,
     path::{Path, PathBuf},
 };
 
@@ -44,7 +44,7 @@ pub(crate) struct ArchiveCatalog {
 impl ArchiveCatalog {
     pub(crate) fn read(archive_dir: &Path) -> Result<Self, OperatorError> {
         let path = archive_dir.join(layout::FILE_NAME);
-        let file = fs::read(&path).map_err(of_file(&path))?;
+        let file = OsDisk.read(&path).map_err(of_file(&path))?;
         let catalog = Catalog::decode(&file, None).map_err(of_file(&path))?;
         Ok(Self { path, catalog })
     }

@@ -33,6 +33,7 @@ use crate::storage::{
         layout::{Entry, FILE_NAME, image},
         offline_edits,
     },
+    whole_file::read_existing,
 };
 
 /// The locked `cluster.dir` of a stopped node. No Taranis node can start in the directory while
@@ -166,7 +167,7 @@ impl StoppedNode {
     /// command that changes nothing therefore keeps the earlier backup file.
     fn store(&self) -> Result<bool, OperatorError> {
         let path = self.dir.join(FILE_NAME);
-        let old = fs::read(&path).map_err(of_file(&path))?;
+        let old = read_existing(&OsDisk, &path).map_err(of_file(&path))?;
         let new = image(&self.entries);
         // Compare entries rather than bytes, because Aeron leaves arbitrary bytes in the padding.
         if old.len() == new.len() && entries_in(&self.dir)? == self.entries {

@@ -17,7 +17,7 @@ pub(crate) mod node_state;
 pub mod recording_log;
 pub(crate) mod roster_file;
 pub(crate) mod space;
-mod whole_file;
+pub(crate) mod whole_file;
 
 #[cfg(test)]
 pub(crate) mod damage_tests;

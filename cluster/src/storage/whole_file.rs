@@ -5,7 +5,6 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use taranis_archive::__private::read_at_most;
 use taranis_runtime::io::Disk;
 
 use super::error::StorageError;
@@ -15,7 +14,7 @@ const LENGTH_MAX: u64 = 256 << 20;
 
 /// Reads a file that must exist.
 pub(crate) fn read_existing(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
-    read_at_most(disk, path, LENGTH_MAX)
+    disk.read_at_most(path, LENGTH_MAX)
 }
 
 /// Reads a file, or returns `None` if there is none.

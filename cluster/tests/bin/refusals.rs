@@ -33,6 +33,18 @@ fn a_bad_flag_is_named() {
 }
 
 #[test]
+fn a_file_without_an_end_is_refused() {
+    let expected = "zero can have at most 16777216 bytes, but is longer";
+    for arguments in [
+        &["driver", "--config", "/dev/zero"][..],
+        &["driver", "/dev/zero"],
+        &["archive", "list", "--config", "/dev/zero"],
+    ] {
+        refused(arguments, expected);
+    }
+}
+
+#[test]
 fn a_bad_setting_is_reported_with_the_spelling_that_the_user_gave() {
     refused(
         &["driver", "--set", "driver.mtu_length=1000"],

@@ -64,6 +64,8 @@ pub use probes::interfaces::list as list_interfaces;
 pub use probes::statx::creation_time_ns;
 pub use queues::{IoQueues, Wake};
 pub use secrets::{OsSecrets, SecretSource};
+#[cfg_attr(not(clippy), doc(hidden))]
+pub use setup::whole_file;
 pub use setup::{Disk, MemoryDisk, OsDisk};
 pub use socket::{Interest, IoFailure, Multicast, Socket, SocketOptions, SocketToken};
 pub use ticket::{AgentId, Full, Ticket};

@@ -25,6 +25,9 @@ pub mod arena;
 mod atomic;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod broadcast;
+#[cfg(not(loom))]
+#[cfg_attr(not(clippy), doc(hidden))]
+pub mod buffer;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod bulk;
 mod byte_locks;

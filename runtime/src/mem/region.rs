@@ -10,7 +10,7 @@ use std::{
     slice,
     sync::{
         Arc,
-        atomic::{AtomicI32, AtomicI64, Ordering},
+        atomic::{AtomicI32, AtomicI64, Ordering, fence},
     },
 };
 
@@ -323,6 +323,16 @@ impl Region {
     /// synchronisation.
     pub fn as_ptr(&self) -> *mut u8 {
         self.base.as_ptr()
+    }
+
+    /// Returns whether no clone, span or word of this region exists. All accesses through former ones
+    /// have then ended.
+    #[inline]
+    pub(super) fn is_only_handle(&self) -> bool {
+        let is_only = Arc::strong_count(&self.backing) == 1;
+        // This pairs with the Release decrement by which `Arc` drops a handle.
+        fence(Ordering::Acquire);
+        is_only
     }
 
     /// Returns whether both regions refer to the same bytes of the same memory.

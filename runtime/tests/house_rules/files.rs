@@ -1,7 +1,15 @@
-//! The rule that files are created through `io::permissions`, which closes them to other users.
+//! The rules that files are created through `io::permissions`, which closes them to other users, and read
+//! through `io::whole_file`, which limits their length.
 
 use crate::sources;
 
+const PRODUCT: [&str; 5] = [
+    "runtime",
+    "transport",
+    "archive",
+    "cluster",
+    "cluster/taranis",
+];
 /// What creates a file or a directory with the permissions that the umask leaves.
 const OPEN_CREATIONS: [&str; 6] = [
     "fs::write(",
@@ -33,18 +41,47 @@ fn open_creation(text: &str) -> Option<&'static str> {
 fn no_product_code_leaves_the_access_of_other_users_to_the_umask() {
     assert!(open_creation("fs::write(path, bytes)").is_some());
     assert!(open_creation("\nmod tests { fs::write(path, bytes) }").is_none());
-    let all = [
-        "runtime",
-        "transport",
-        "archive",
-        "cluster",
-        "cluster/taranis",
-    ];
     let is_product =
         |name: &str| name.contains("/src/") && !EXCEPTIONS.iter().any(|it| name.contains(it));
-    let found: Vec<_> = (all.into_iter().flat_map(sources))
+    let found: Vec<_> = (PRODUCT.into_iter().flat_map(sources))
         .filter(|(name, _)| is_product(name))
         .filter_map(|(name, text)| Some(format!("{name}: {}", open_creation(&text)?)))
+        .collect();
+    assert_eq!(found, [""; 0]);
+}
+
+/// The code that reads only files of the kernel, and what serves only tests.
+const UNLIMITED_READERS: [&str; 13] = [
+    "/process_watch.rs",
+    "/huge_pages.rs",
+    "/group/timing.rs",
+    "/pin.rs",
+    "/probes/page_cache.rs",
+    "/uring/probe.rs",
+    "/io/setup/mod.rs",
+    "/checks/host.rs",
+    "/testing/",
+    "/testkit/",
+    "/tests.rs",
+    "/test_driver.rs",
+    "/suggestions.rs",
+];
+
+fn reads_without_limit(text: &str) -> bool {
+    let product = text.split("\nmod tests {").next().unwrap();
+    product.contains("fs::read(") || product.contains("fs::read_to_string(")
+}
+
+#[test]
+fn no_product_code_reads_a_file_without_a_limit() {
+    assert!(reads_without_limit("fs::read_to_string(path)"));
+    assert!(!reads_without_limit("\nmod tests { fs::read(path) }"));
+    let is_exempt = |name: &str| UNLIMITED_READERS.iter().any(|it| name.contains(it));
+    let found: Vec<_> = (PRODUCT.into_iter().flat_map(sources))
+        .filter(|(name, text)| {
+            name.contains("/src/") && !is_exempt(name) && reads_without_limit(text)
+        })
+        .map(|(name, _)| name)
         .collect();
     assert_eq!(found, [""; 0]);
 }

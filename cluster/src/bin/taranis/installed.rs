@@ -1,7 +1,6 @@
 //! Finds the member or the backup that is installed on this machine, for a command that names no node.
 
 use std::{
-    fs,
     path::{Path, PathBuf},
     sync::Once,
 };
@@ -10,6 +9,7 @@ use taranis_cluster::{
     __private::{BACKUP_FILE, PACKAGED_SETTINGS, SettingsFlags, settings_file},
     node::{Flag, NodeError, NodeSettings},
 };
+use taranis_runtime::io::whole_file::read_text;
 use taranis_runtime::{clock::Now, config::system_environment, mem::RegionMapper};
 use taranis_transport::{
     cnc::CNC_FILE,
@@ -74,7 +74,7 @@ impl Installed {
         let is_other = places(of_variables) != places(NodeSettings::default());
         let file = settings_file(SETTINGS_DIR.as_ref());
         // The package's own settings count once they have run.
-        let is_unused = fs::read_to_string(&file).is_ok_and(|it| it == PACKAGED_SETTINGS)
+        let is_unused = read_text(&file).is_ok_and(|it| it == PACKAGED_SETTINGS)
             && !may_exist(&Path::new(STATE_DIR).join("cluster"));
         let node = if file.ends_with(BACKUP_FILE) {
             Self::Backup
@@ -158,7 +158,7 @@ pub(crate) fn flags_or(given: &SettingsFlags) -> SettingsFlags {
 /// Like [`flags_or`], for a command that is of use without the node's settings too.
 pub(crate) fn readable_or(given: &SettingsFlags) -> SettingsFlags {
     match Installed::with_settings().filter(|_| given.is_empty()) {
-        Some((_, file)) if fs::read(&file).is_err() => {
+        Some((_, file)) if read_text(&file).is_err() => {
             crate::CLI.note(&format!(
                 "using the default settings, because {} is unreadable; use sudo for the installed node",
                 file.display()

@@ -2,7 +2,6 @@
 
 use std::{
     collections::BTreeMap,
-    fs,
     io::{self, BufWriter, Write},
     ops::RangeInclusive,
     path::PathBuf,
@@ -19,6 +18,7 @@ use taranis_cluster::{
     node::NodeError,
     sim::{Bug, Outcome, SimError},
 };
+use taranis_runtime::io::whole_file::read_text;
 use taranis_runtime::{
     clock::Now,
     config::{ConfigError, Nanos},
@@ -147,7 +147,7 @@ impl Sim {
             return Ok(self.draw(self.seed));
         };
         let file = path.display().to_string();
-        match fs::read_to_string(path) {
+        match read_text(path) {
             Ok(text) => Plan::parse(&file, &text),
             Err(error) => Err(ConfigError::Syntax {
                 file,

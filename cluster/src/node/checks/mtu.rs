@@ -1,11 +1,12 @@
 //! The default MTU of an encrypting driver, and the check that a member's datagrams fit its routes.
 
-use std::{fmt, fs, net::SocketAddr};
+use std::{fmt, net::SocketAddr};
 
 use taranis_archive::catalog::{self, Catalog};
 use taranis_runtime::{
     config::Bytes,
     io::__private::{interface_mtu, route_mtu},
+    io::{Disk as _, OsDisk},
 };
 use taranis_transport::{
     driver::{DriverSettings, encryption::EncryptionMode},
@@ -13,7 +14,10 @@ use taranis_transport::{
 };
 
 use super::listeners::address_of;
-use crate::{node::settings::NodeSettings, storage::recording_log::layout};
+use crate::{
+    node::settings::NodeSettings,
+    storage::{recording_log::layout, whole_file::read_existing},
+};
 
 /// The default MTU with encryption. Its datagrams fit the 1,450 bytes of a VXLAN overlay network,
 /// with IPv4 and with IPv6.
@@ -153,7 +157,11 @@ impl fmt::Display for MtuCheck {
 
 /// Reads the MTU of the member's log from its recording log and its archive's catalog.
 fn mtu_of_log(settings: &NodeSettings) -> Option<u64> {
-    let entries = fs::read(settings.cluster.context.dir.join(layout::FILE_NAME)).ok()?;
+    let entries = read_existing(
+        &OsDisk,
+        &settings.cluster.context.dir.join(layout::FILE_NAME),
+    )
+    .ok()?;
     let entries = layout::entries(&entries).ok()?;
     let term = entries.iter().rfind(|entry| entry.is_valid_term())?;
     let path = settings
@@ -161,7 +169,7 @@ fn mtu_of_log(settings: &NodeSettings) -> Option<u64> {
         .storage
         .dir
         .join(catalog::layout::FILE_NAME);
-    let catalog = Catalog::decode(&fs::read(path).ok()?, None).ok()?;
+    let catalog = Catalog::decode(&OsDisk.read(&path).ok()?, None).ok()?;
     u64::try_from(catalog.get(term.recording_id)?.mtu_length).ok()
 }
 

@@ -1,11 +1,9 @@
 //! Settings that come as a directory, together with the files that they name.
 
-use std::{
-    fs,
-    path::{self, Path, PathBuf},
-};
+use std::path::{self, Path, PathBuf};
 
 use taranis_runtime::config::TomlFile;
+use taranis_runtime::io::whole_file::read_text;
 
 use crate::node::encryption::EncryptionSection;
 
@@ -25,7 +23,7 @@ pub fn settings_file(path: &Path) -> PathBuf {
         return path.to_owned();
     }
     let (node, backup) = (path.join(NODE_FILE), path.join(BACKUP_FILE));
-    let is_packaged = || fs::read_to_string(&node).is_ok_and(|it| it == PACKAGED_SETTINGS);
+    let is_packaged = || read_text(&node).is_ok_and(|it| it == PACKAGED_SETTINGS);
     if backup.exists() && (!node.exists() || is_packaged()) {
         backup
     } else {
@@ -35,7 +33,7 @@ pub fn settings_file(path: &Path) -> PathBuf {
 
 /// Returns whether a settings file can be read, and its `encryption.key` begins with [`CONFIG_DIR`].
 pub fn has_key_in_config_dir(file: &Path) -> bool {
-    let (text, mut section) = (fs::read_to_string(file), EncryptionSection::default());
+    let (text, mut section) = (read_text(file), EncryptionSection::default());
     if let Ok(mut file) = TomlFile::parse("", &text.unwrap_or_default()) {
         file.take("encryption", &mut section);
     }
@@ -61,6 +59,8 @@ pub(super) fn expand<'a>(paths: impl Iterator<Item = &'a mut PathBuf>, file: &Pa
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use taranis_runtime::testing::FreshDir;
 
     use super::*;

@@ -21,12 +21,13 @@ mod tuning;
 pub(super) mod variables;
 
 use std::{
-    fs, io,
+    io,
     net::SocketAddr,
     path::{Path, PathBuf},
 };
 
 use taranis_archive::conductor::ArchiveSettings;
+use taranis_runtime::io::whole_file::read_text;
 use taranis_runtime::{
     config::{ConfigError, Settings, TomlFile, system_environment, system_variables},
     user::default_aeron_dir,
@@ -345,7 +346,7 @@ impl NodeSettings {
             let (file, problem) = (name.clone(), problem.to_owned());
             vec![ConfigError::Syntax { file, problem }]
         };
-        let text = match fs::read_to_string(path) {
+        let text = match read_text(path) {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                 return refused(

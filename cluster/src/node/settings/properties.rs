@@ -6,11 +6,11 @@
 
 use std::{
     collections::BTreeMap,
-    fs,
     path::{Path, PathBuf},
 };
 
 use taranis_runtime::config::ConfigError;
+use taranis_runtime::io::whole_file::{SMALL_FILE_MAX, read_at_most};
 
 use crate::node::error::NodeError;
 
@@ -87,11 +87,12 @@ impl Properties {
             ));
         }
         let url = given.to_str().and_then(|it| it.strip_prefix("file://"));
-        let bytes = fs::read(url.map_or(given, Path::new)).map_err(|error| {
-            refused(format!(
-                "can't be read: {error}; expected a local properties file"
-            ))
-        })?;
+        let bytes =
+            read_at_most(url.map_or(given, Path::new), SMALL_FILE_MAX).map_err(|error| {
+                refused(format!(
+                    "can't be read: {error}; expected a local properties file"
+                ))
+            })?;
         if bytes.contains(&0) {
             return Err(refused(
                 "contains zero bytes, as UTF-16 does; save it as UTF-8".to_owned(),

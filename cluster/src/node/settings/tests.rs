@@ -1,5 +1,7 @@
 //! Tests of reading and checking a node's settings.
 
+use std::fs;
+
 use taranis_runtime::{config::Bytes, testing::FreshDir};
 
 use super::*;

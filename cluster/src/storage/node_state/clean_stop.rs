@@ -29,7 +29,7 @@ use crate::{
     storage::{
         damage,
         recording_log::layout,
-        whole_file::{read, replace_at},
+        whole_file::{read, read_existing, replace_at},
     },
 };
 
@@ -138,7 +138,8 @@ impl CleanStop {
         if entry.impaired {
             return Err(NotClean::Impaired);
         }
-        let entries = layout::entries(&disk.read(recording_log)?).map_err(io::Error::other)?;
+        let entries =
+            layout::entries(&read_existing(disk, recording_log)?).map_err(io::Error::other)?;
         let log = entries.iter().find(|it| it.is_valid_term());
         let log = log.ok_or(NotClean::Impaired)?.recording_id;
         if !is_sealed(&disk.read(catalog)?, log) {
@@ -191,7 +192,7 @@ impl CleanStop {
             let bytes = read(disk, &path)?.unwrap_or_default();
             record.extend(crc32fast::hash(&bytes).to_le_bytes());
         }
-        let mark = default_if_lost(disk.read(&self.mark()))?;
+        let mark = default_if_lost(read_existing(disk, &self.mark()))?;
         record.extend(crc32fast::hash(&mark).to_le_bytes());
         Ok(record)
     }

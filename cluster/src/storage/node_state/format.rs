@@ -5,6 +5,7 @@ use std::{io, path::Path};
 use taranis_runtime::io::Disk;
 
 use super::{FILE_NAME, NodeState, SECTOR, repair, sector_with, write_again};
+use crate::storage::whole_file::read_existing;
 
 /// Why a node with static members refuses the files of a node that has used a roster.
 pub(crate) const NEEDS_ROSTER: &str = "this node has used a roster; expected \
@@ -43,7 +44,7 @@ impl Format {
         let mut bytes = self.version().to_le_bytes().to_vec();
         // A new checksum would hide the other writer from the next start.
         if !has_other_writer {
-            bytes = sector_with(&disk.read(&path)?, 0, &bytes);
+            bytes = sector_with(&read_existing(disk, &path)?, 0, &bytes);
         }
         disk.write_at(&path, 0, &bytes)?;
         disk.sync(&path)
@@ -74,7 +75,7 @@ impl NodeState {
         };
         *sector = sector_with(sector, 0, &self.format.version().to_le_bytes());
         let path = directory.join(FILE_NAME);
-        let mut file = disk.read(&path)?;
+        let mut file = read_existing(disk, &path)?;
         file.resize(file.len().max(SECTOR), 0);
         file[..SECTOR].copy_from_slice(sector);
         write_again(disk, &path, &file)

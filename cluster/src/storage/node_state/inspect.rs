@@ -9,7 +9,7 @@ use super::{
     checksum::{Finding, check},
     decode, i32_at,
 };
-use crate::consensus::election::NodeStateEntry;
+use crate::{consensus::election::NodeStateEntry, storage::whole_file::read_existing};
 
 /// Returns the format and the Taranis entry of the file in a cluster directory, if there is one.
 pub(crate) fn inspect(
@@ -17,7 +17,7 @@ pub(crate) fn inspect(
     directory: &Path,
 ) -> Result<Option<(Format, NodeStateEntry)>, NodeStateError> {
     let path = directory.join(FILE_NAME);
-    let file = match disk.read(&path) {
+    let file = match read_existing(disk, &path) {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(NodeStateError::Io { path, error }),

@@ -1,7 +1,6 @@
 //! The flags with which a command names a cluster on any machine, and proves who runs it.
 
 use std::{
-    fs,
     io::{self, IsTerminal as _, Write as _},
     path::PathBuf,
 };
@@ -12,6 +11,7 @@ use crate::{
 };
 use clap::Args;
 use taranis_runtime::config::system_environment;
+use taranis_runtime::io::whole_file::read_text;
 use taranis_transport::security::Secret;
 use termion::input::TermRead as _;
 
@@ -109,7 +109,7 @@ impl ClusterFlags {
             return Ok(None);
         };
         let password = match &self.password_file {
-            Some(path) => fs::read_to_string(path).map_err(|error| {
+            Some(path) => read_text(path).map_err(|error| {
                 let (error, path) = (
                     taranis_runtime::__private::explain(path, error),
                     path.display(),

@@ -25,6 +25,7 @@ use std::{
 };
 
 use taranis_runtime::io::permissions::{create_new, without_others};
+use taranis_runtime::io::whole_file::read_text;
 
 use crate::cluster::{CallerId, ClusterError};
 
@@ -87,7 +88,7 @@ impl Record {
     }
 
     fn read(path: &Path) -> Result<Option<Self>, ClusterError> {
-        match fs::read_to_string(path) {
+        match read_text(path) {
             Ok(text) => Self::parse(&text)
                 .map(Some)
                 .map_err(|it| error_of(path, it)),

@@ -34,7 +34,7 @@ pub fn write(disk: &mut dyn Disk, mark: &Path, home: &Path) -> io::Result<()> {
     }
     let text = home.as_os_str().as_encoded_bytes();
     // Keep a correct link file, since a full disk would have no space for a new one.
-    if disk.read(&link).is_ok_and(|there| there == text) {
+    if (disk.read_at_most(&link, text.len() as u64)).is_ok_and(|there| there == text) {
         return Ok(());
     }
     disk.remove(&link)?;

@@ -91,6 +91,10 @@ impl Disk for WatchedDisk<'_> {
         OsDisk.read(path)
     }
 
+    fn read_at_most(&self, path: &Path, limit: u64) -> io::Result<Vec<u8>> {
+        OsDisk.read_at_most(path, limit)
+    }
+
     fn list(&self, directory: &Path) -> io::Result<Vec<Entry>> {
         OsDisk.list(directory)
     }

@@ -10,6 +10,7 @@ use taranis_cluster::{
     __private::{CONFIG_DIR, NODE_FILE, has_key_in_config_dir, host_of},
     node::{Member, NodeError},
 };
+use taranis_runtime::io::whole_file::read_text;
 use taranis_transport::security::Secret;
 
 use super::new_nodes::{NewNode, describes, key_name};
@@ -86,12 +87,12 @@ impl Model {
     ) -> Result<String, NodeError> {
         let modified = |path: &Path| fs::metadata(path)?.modified();
         let path = self.dir.join(trust_file);
-        let trusted = fs::read_to_string(&path).map_err(system(&path))?;
+        let trusted = read_text(&path).map_err(system(&path))?;
         let (changed, shown) = (modified(&path).map_err(system(&path))?, quoted(&path));
         let mut lines = String::new();
         for id in member_ids(into) {
             let (name, dir) = (format!("node-{id}"), into.join(format!("node-{id}")));
-            let own = fs::read_to_string(dir.join(trust_file)).unwrap_or_default();
+            let own = read_text(dir.join(trust_file)).unwrap_or_default();
             let is_missing = |line: &&str| {
                 entry(line).is_some_and(|(owner, key)| {
                     owner == name && !trusted.lines().filter_map(entry).any(|it| it.1 == key)
@@ -125,10 +126,7 @@ impl Model {
         names.dedup();
         let read = |name: String| {
             let path = self.dir.join(&name);
-            Ok((
-                name,
-                Secret(fs::read_to_string(&path).map_err(system(&path))?),
-            ))
+            Ok((name, Secret(read_text(&path).map_err(system(&path))?)))
         };
         names.into_iter().map(read).collect()
     }

@@ -9,6 +9,7 @@ use std::{
 use clap::Args;
 use taranis_cluster::__private::{CONFIG_DIR, host_of, refused, settings_file};
 use taranis_cluster::node::{Flag, Member, Members, NodeError, NodeSettings};
+use taranis_runtime::io::whole_file::read_text;
 use taranis_transport::security::Secret;
 
 use super::new_directories::Model;
@@ -71,7 +72,7 @@ impl NewNodes {
 /// Returns the directory of a settings file, if a path in the file begins with `CONFIG_DIR`.
 fn config_dir_in(file: &Path) -> Option<PathBuf> {
     let dir = std::path::absolute(file).ok()?.parent()?.to_owned();
-    let text = fs::read_to_string(file).ok()?;
+    let text = read_text(file).ok()?;
     text.contains(&format!("{CONFIG_DIR}/")).then_some(dir)
 }
 

@@ -19,6 +19,7 @@ use taranis_cluster::{
     node::{NodeError, NodeSettings},
     operator::recording_log,
 };
+use taranis_runtime::io::whole_file::read_text;
 use taranis_runtime::{
     clock::Now,
     config::{system_environment, system_variables},
@@ -134,7 +135,7 @@ fn collect(settings: &NodeSettings, secrets: &mut Secrets) -> Vec<Item> {
         ("doctor.txt", Ok(doctor::Report::of(settings).to_text())),
     ];
     // A static member has no roster, which is not worth a remark.
-    match fs::read_to_string(cluster_dir.join("roster.dat")) {
+    match read_text(cluster_dir.join("roster.dat")) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         read => items.push(("roster.txt", read.map_err(|error| error.to_string()))),
     }
@@ -157,7 +158,7 @@ fn environment(secrets: &mut Secrets) -> String {
 
 /// Describes this program and its host. The counters' labels have the node's own versions.
 fn versions(time: &str) -> String {
-    let read = |path| fs::read_to_string(path).unwrap_or_default();
+    let read = |path| read_text(path).unwrap_or_default();
     let release = read("/etc/os-release");
     let system = release
         .lines()

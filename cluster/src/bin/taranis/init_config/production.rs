@@ -12,6 +12,7 @@ use taranis_cluster::{
     node::{Members, NodeError},
 };
 use taranis_runtime::io::permissions::create_directories;
+use taranis_runtime::io::whole_file::read_text;
 use taranis_transport::security::{Secret, Users};
 
 use super::InitConfig;
@@ -154,7 +155,7 @@ impl Production<'_> {
                      first with `htpasswd -B -c FILE NAME`, or leave the flag out"
                 ))
             };
-            let text = fs::read_to_string(path).map_err(|error| invalid(error.to_string()))?;
+            let text = read_text(path).map_err(|error| invalid(error.to_string()))?;
             Users::parse(text.as_bytes()).map_err(|error| invalid(error.to_string()))?;
             return Ok((text, None));
         }

@@ -13,6 +13,7 @@ use taranis_cluster::{
         NodeError, NodeSettings, ProcessRole,
     },
 };
+use taranis_runtime::io::whole_file::read_text;
 
 use super::{file::InstalledFile, unit::Unit};
 use crate::{
@@ -180,7 +181,7 @@ fn is_executable(path: &Path) -> bool {
 
 /// Returns the program that systemd takes from an environment file, in which the last assignment counts.
 fn read_program(file: &Path) -> Result<Option<PathBuf>, NodeError> {
-    let text = fs::read_to_string(file).map_err(system(file))?;
+    let text = read_text(file).map_err(system(file))?;
     let lines = text.split(['\n', '\r']).map(str::trim);
     let mut program = None;
     for line in lines.filter(|it| !it.trim_start_matches('\u{feff}').starts_with(['#', ';'])) {

@@ -11,6 +11,7 @@ use taranis_cluster::{
     __private::{PACKAGED_SETTINGS, refused},
     node::NodeError,
 };
+use taranis_runtime::io::whole_file::{SMALL_FILE_MAX, read_at_most, read_text};
 use tempfile::NamedTempFile;
 use zeroize::Zeroizing;
 
@@ -55,7 +56,9 @@ impl InstalledFile {
         }
         Ok(Self {
             path,
-            content: fs::read(source).map_err(system(source))?.into(),
+            content: read_at_most(source, SMALL_FILE_MAX)
+                .map_err(system(source))?
+                .into(),
             is_program: false,
         })
     }
@@ -76,7 +79,9 @@ impl InstalledFile {
     }
 
     pub(super) fn change(&self) -> Result<Change, NodeError> {
-        match fs::read(&self.path).map(Zeroizing::new) {
+        match read_at_most(&self.path, SMALL_FILE_MAX.max(self.content.len() as u64))
+            .map(Zeroizing::new)
+        {
             Ok(present) if present == self.content => Ok(Change::None),
             Ok(present) if *present == PACKAGED_SETTINGS.as_bytes() => Ok(Change::Add),
             Ok(_) => Ok(Change::Replace),
@@ -89,7 +94,7 @@ impl InstalledFile {
     /// new member out or admit a revoked key.
     pub(super) fn describe_change(&self) -> String {
         let is_trust_file = self.path.ends_with("trusted");
-        let Some(Ok(old)) = is_trust_file.then(|| fs::read_to_string(&self.path)) else {
+        let Some(Ok(old)) = is_trust_file.then(|| read_text(&self.path)) else {
             return quoted(&self.path);
         };
         let new = String::from_utf8_lossy(&self.content);

@@ -4,6 +4,7 @@ use std::{fs, io::ErrorKind, path::PathBuf};
 
 use taranis_cluster::node::{__private::OwnNode, NodeError};
 use taranis_runtime::io::permissions::write_file;
+use taranis_runtime::io::whole_file::read_text;
 
 use super::unit::Unit;
 use crate::member_files::system;
@@ -28,7 +29,7 @@ impl PendingRestart {
 
     /// Returns whether the noted process may still run.
     pub(super) fn is_due(&self) -> bool {
-        let noted = fs::read_to_string(&self.path);
+        let noted = read_text(&self.path);
         noted.is_ok_and(|it| it == self.process || it.is_empty() || self.process.is_empty())
     }
 

@@ -4,6 +4,8 @@
 //! a catalog or to read a recording log. These calls may therefore block, and return their results
 //! directly. From the first duty cycle on, all file I/O goes through [`FileOps`](super::FileOps).
 
+pub mod whole_file;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs::{self, OpenOptions},
@@ -36,11 +38,22 @@ use crate::{
 ///
 /// Every method may block, so never call one in a duty cycle.
 pub trait Disk {
-    /// Reads a whole file.
+    /// Reads a whole file. The real file system refuses one of more than 2 GiB.
     ///
     /// # Errors
     /// Returns the underlying I/O error.
     fn read(&self, path: &Path) -> io::Result<Vec<u8>>;
+
+    /// Reads a whole file of at most `limit` bytes.
+    ///
+    /// # Errors
+    /// Any I/O error, and [`io::ErrorKind::FileTooLarge`] for a longer file.
+    fn read_at_most(&self, path: &Path, limit: u64) -> io::Result<Vec<u8>> {
+        if matches!(self.read_at(path, limit, &mut [0]), Ok(1)) {
+            return Err(whole_file::too_long(path, limit));
+        }
+        self.read(path)
+    }
 
     /// Reads from offset `at` until the buffer is full or the file ends. Returns the number of
     /// bytes read.
@@ -207,7 +220,11 @@ pub struct OsDisk;
 
 impl Disk for OsDisk {
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
-        fs::read(path).map_err(explaining(path))
+        self.read_at_most(path, 2 << 30)
+    }
+
+    fn read_at_most(&self, path: &Path, limit: u64) -> io::Result<Vec<u8>> {
+        whole_file::read_at_most(path, limit).map_err(explaining(path))
     }
 
     fn read_at(&self, path: &Path, at: u64, into: &mut [u8]) -> io::Result<usize> {
