@@ -19,7 +19,6 @@ pub use crate::{
         place::SCRUB_FILE,
         scrub::ScrubSettings,
     },
-    io_failure::read_at_most,
     recorder::zeros::obstacle_to_zeros,
     sums::{PAGE, SECTOR},
 };
@@ -48,13 +47,8 @@ pub fn map_where_safe(
 }
 
 /// Makes an archive that syncs write directly into zeroed blocks, if recovery loses no safety by it.
-pub fn zero_where_safe(
-    setup: &mut ArchiveSetup,
-    disk: &mut dyn Disk,
-    has_sums: bool,
-    log_stream_id: i32,
-) {
-    setup.zero_where_safe(disk, has_sums, log_stream_id);
+pub fn zero_where_safe(setup: &mut ArchiveSetup, disk: &mut dyn Disk, has_sums: bool) {
+    setup.zero_where_safe(disk, has_sums);
 }
 
 /// Returns whether the bytes of a catalog file say that a recording is completely on disk.

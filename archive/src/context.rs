@@ -50,8 +50,8 @@ settings! {
         pub replay_checksum: Option<Checksum> = "" via none_as_empty, env "AERON_ARCHIVE_REPLAY_CHECKSUM",
             allowed "CRC-32, CRC-32C or none";
         /// Whether recordings are written through the page cache (`buffered`), or with direct I/O
-        /// into preallocated segment files (`direct`). With `auto`, a member that syncs and has
-        /// checksums writes its log directly on ext4 and XFS, and all else is buffered.
+        /// into preallocated segment files (`direct`). With `auto`, an archive that syncs and has
+        /// checksums writes directly on ext4 and XFS, except for the output streams of services.
         pub write_mode: WriteMode = "auto", env "TARANIS_ARCHIVE_WRITE_MODE",
             allowed "auto, buffered or direct";
         /// Whether streams with `alias=snapshot` use direct I/O regardless of `write_mode`, if the

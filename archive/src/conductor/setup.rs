@@ -321,18 +321,11 @@ impl ArchiveSetup {
         Ok(setup)
     }
 
-    pub(crate) fn zero_where_safe(
-        &mut self,
-        disk: &mut dyn Disk,
-        has_sums: bool,
-        log_stream_id: i32,
-    ) {
+    pub(crate) fn zero_where_safe(&mut self, disk: &mut dyn Disk, has_sums: bool) {
         let (context, directory) = (&self.context, &self.context.dir);
         let (zeroing, fallback) = match (context.durability(), context.write_mode) {
             (Durability::OnDisk, WriteMode::Direct) => (Zeroing::All, "without zeros ahead"),
-            (Durability::OnDisk, WriteMode::Auto) => {
-                (Zeroing::Log(log_stream_id), "through the page cache")
-            }
+            (Durability::OnDisk, WriteMode::Auto) => (Zeroing::Auto, "through the page cache"),
             _ => return,
         };
         let obstacle = obstacle_to_zeros(context, has_sums, disk, directory).or_else(|| {

@@ -2,79 +2,96 @@
 //! because the recorder must not modify the term buffer. A synced direct write needs a copy too, which
 //! includes its partial pages.
 
+use std::{iter, ops::Range};
+
 use taranis_runtime::{
     io::Durability,
-    mem::{Region, Span},
+    mem::{Span, buffer::Buffer},
 };
 use taranis_transport::log::frame::aligned;
 
-use super::{WriterSettings, flight::WRITES_MAX, pages::PAGE};
+use super::{Piece, WriterSettings, flight::WRITES_MAX, pages::PAGE};
 use crate::{
     checksum::Checksum,
     context::WriteMode,
     frame::{FrameHeader, HEADER, put_session_id},
 };
 
-/// Buffers for copies of frames, one for each write that can be in flight.
+/// Buffers for copies of frames, one for each write that can be in flight or in preparation.
 #[derive(Debug)]
 pub(super) struct Copies {
     checksum: Option<Checksum>,
-    region: Region,
-    slot_length: usize,
-    in_use: [bool; WRITES_MAX],
-    scratch: Vec<u8>,
-    /// The length of the last copy, which `scratch` still holds.
-    last_length: usize,
+    /// Each buffer, and whether a copy or its write holds it.
+    slots: Vec<(Buffer, bool)>,
+    open: Option<OpenCopy>,
+}
+
+/// The copy to which frames are appended.
+#[derive(Debug)]
+struct OpenCopy {
+    slot: usize,
+    bytes: Range<usize>,
+    /// The position after its last frame.
+    next_position: i64,
 }
 
 impl Copies {
     /// Creates buffers for copies of at most `length_max` bytes, if these settings need any.
     pub(super) fn if_needed(settings: &WriterSettings, length_max: usize) -> Option<Self> {
-        let is_padded =
-            (settings.mode, settings.durability) == (WriteMode::Direct, Durability::OnDisk);
+        let is_synced = settings.durability == Durability::OnDisk;
+        let is_padded = is_synced && settings.mode == WriteMode::Direct;
         // The extra page lets a copy have the same offset within a page as it has in the file.
-        let slot_length = length_max.next_multiple_of(PAGE) + PAGE;
+        let slot = || (Buffer::new(length_max.next_multiple_of(PAGE) + PAGE), false);
+        let count = if is_synced { 2 } else { WRITES_MAX };
         (is_padded || settings.checksum.is_some()).then(|| Self {
             checksum: settings.checksum,
-            region: Region::heap(slot_length * WRITES_MAX),
-            slot_length,
-            in_use: [false; WRITES_MAX],
-            scratch: vec![0; length_max],
-            last_length: 0,
+            slots: iter::repeat_with(slot).take(count).collect(),
+            open: None,
         })
     }
 
-    /// Copies whole frames into a free slot, at the same offset within a page as `file_offset`, and
-    /// replaces each data frame's session id with its checksum, if any. Returns the slot and the copy.
-    pub(super) fn copy(&mut self, frames: &Span, file_offset: u64) -> (usize, Span) {
-        let slot = self
-            .in_use
-            .iter()
-            .position(|in_use| !in_use)
-            .expect("there are as many copies as writes");
-        self.in_use[slot] = true;
-        let bytes = &mut self.scratch[..frames.len()];
-        frames.read(bytes);
-        if let Some(checksum) = self.checksum {
-            put_checksums(bytes, checksum);
-        }
-        self.last_length = bytes.len();
-        let at = slot * self.slot_length + (file_offset % PAGE as u64) as usize;
-        self.region
-            .write(at, bytes)
-            .expect("a copy is no longer than its slot");
-        let span = self.region.span(at, bytes.len());
-        (slot, span.expect("a copy lies inside its slot"))
-    }
-
-    /// Returns the bytes of the last copy, if they have checksums.
+    /// Appends data frames to the open copy, unless they are its last ones already, and replaces the session
+    /// id of each with its checksum, if any. Returns their bytes in the copy.
     #[inline]
-    pub(super) fn last_checksummed(&self) -> Option<&[u8]> {
-        self.checksum.map(|_| &self.scratch[..self.last_length])
+    pub(super) fn append(&mut self, frames: &Piece) -> &[u8] {
+        let open = self.open.get_or_insert_with(|| {
+            let free = self.slots.iter().position(|(_, in_use)| !in_use);
+            // A segment's base position is a multiple of the page length.
+            let at = frames.position as usize % PAGE;
+            OpenCopy {
+                slot: free.expect("there are as many copies as writes"),
+                bytes: at..at,
+                next_position: frames.position,
+            }
+        });
+        let (buffer, in_use) = &mut self.slots[open.slot];
+        let is_new = open.next_position < frames.next_position;
+        if is_new {
+            open.bytes.end += frames.span.len();
+            (open.next_position, *in_use) = (frames.next_position, true);
+        }
+        let bytes = buffer.bytes_mut().expect("no write holds an open copy");
+        let bytes = &mut bytes[open.bytes.end - frames.span.len()..open.bytes.end];
+        if is_new {
+            frames.span.read(bytes);
+            if let Some(checksum) = self.checksum {
+                put_checksums(bytes, checksum);
+            }
+        }
+        bytes
     }
 
+    /// Ends the open copy, and returns its slot and its bytes for a write.
+    #[inline]
+    pub(super) fn finish(&mut self) -> Option<(usize, Span)> {
+        let OpenCopy { slot, bytes, .. } = self.open.take()?;
+        Some((slot, self.slots[slot].0.lend(bytes)))
+    }
+
+    /// Frees a slot, once no span of it is left.
+    #[inline]
     pub(super) fn give_back(&mut self, slot: usize) {
-        self.in_use[slot] = false;
+        self.slots[slot].1 = false;
     }
 }
 

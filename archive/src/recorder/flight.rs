@@ -31,7 +31,8 @@ pub(super) struct WriteQueue {
 #[derive(Debug)]
 pub(super) struct Write {
     file: File,
-    span: Span,
+    /// The bytes, until they have been written.
+    span: Option<Span>,
     /// The file offset.
     at: u64,
     /// The recorded position once this write and all earlier ones have completed.
@@ -50,7 +51,7 @@ impl Write {
     ) -> Self {
         Self {
             file,
-            span,
+            span: Some(span),
             at,
             recorded_to,
             hold,
@@ -220,6 +221,7 @@ impl InFlightWrite {
         uses_helper: bool,
     ) -> Option<Ticket> {
         let Write { file, span, at, .. } = &self.write;
+        let span = span.as_ref()?;
         let rest = part(span, self.done, span.len() - self.done);
         let write = if uses_helper {
             write_on_helper
@@ -237,7 +239,12 @@ impl InFlightWrite {
             Outcome::Failed(failure) if failure.is_would_block() => {}
             other => return Err(failure_of(other)),
         }
-        if self.done >= self.write.span.len() {
+        if self
+            .write
+            .span
+            .take_if(|it| self.done >= it.len())
+            .is_some()
+        {
             self.state = WriteState::Complete;
             return Ok(true);
         }

@@ -26,10 +26,12 @@
 //! | `mapped` | The optional mapping of the current segment file |
 //! | `zeros` | The zeros that are written ahead of a synced recording |
 //! | `pages`, `copies` | Buffers for partial pages; copies of frames with checksums |
+//! | `batch` | The frames that wait for the next synced write |
 //! | [`progress`] | The positions saved for crash recovery |
 //! | [`rec_pos`] | The key, label and reader of the `rec-pos` counter |
 
 pub(crate) mod ahead;
+mod batch;
 pub mod block;
 mod copies;
 mod flight;

@@ -297,16 +297,16 @@ impl RecordingSession {
             && let Some(block) = self.image.block(self.writer.next_position(), limit)
         {
             let (piece, writer) = (Piece::of(&block), &mut self.writer);
+            if let Some(sums) = &mut self.sums {
+                let bytes = writer.copy(&piece).unwrap_or_else(|| block.bytes());
+                sums.add(bytes, piece.next_position);
+            }
             if !self
                 .map
                 .as_mut()
                 .is_some_and(|it| writer.store(&piece, it.open()))
             {
                 writer.take(&piece, cycle.files);
-            }
-            if let Some(sums) = &mut self.sums {
-                let copy = writer.checksummed().filter(|_| !piece.is_padding);
-                sums.add(copy.unwrap_or_else(|| block.bytes()), piece.next_position);
             }
             work += 1;
         }

@@ -11,7 +11,7 @@
 //! **Zeros go only to pages after all frames that the writer has taken, and the writer takes no frame
 //! that would reach a step in flight.** The gap exists only when zeros begin or were outrun.
 
-use std::{io::ErrorKind, mem, ops::Range, path::Path};
+use std::{io::ErrorKind, mem, ops::Range, path::Path, sync::LazyLock};
 
 use taranis_runtime::{
     __private::write_on_helper,
@@ -22,7 +22,7 @@ use taranis_runtime::{
 use super::pages::PAGE;
 use crate::{
     catalog::Recording,
-    context::{Context, is_snapshot},
+    context::{Context, is_snapshot, output_alias},
     io_failure::failure_of,
 };
 
@@ -38,22 +38,27 @@ const SMALL_WRITE: i64 = 16 << 10;
 /// The number of small writes that pay for none, so that a short recording gets no zeros.
 const SHORT_RECORDING: i64 = 128;
 
+/// The zeros of a step, which all recordings share.
+static ZEROS: LazyLock<Region> = LazyLock::new(|| Region::heap(STEP_MAX as usize));
+
 /// Which recordings of an archive are written directly into zeroed blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Zeroing {
     None,
-    /// A cluster's log, which has this stream id. Other recordings are often replayed at once, which needs the page cache.
-    Log(i32),
+    /// All but snapshots and the output streams of services. Consumers replay those at once, which needs the
+    /// page cache.
+    Auto,
     /// All but snapshots, because `write_mode` is direct.
     All,
 }
 
 impl Zeroing {
     pub(crate) fn includes(self, recording: &Recording) -> bool {
+        let channel = &recording.original_channel;
         match self {
             Self::None => false,
-            Self::Log(stream_id) => recording.stream_id == stream_id,
-            Self::All => !is_snapshot(&recording.original_channel),
+            Self::Auto => !is_snapshot(channel) && output_alias(channel).is_none(),
+            Self::All => !is_snapshot(channel),
         }
     }
 }
@@ -96,8 +101,8 @@ pub(super) struct Target {
 pub(super) struct Zeros {
     recording_id: i64,
     longest_frame: i64,
-    /// The zeros of one step.
-    buffer: Region,
+    /// The length of a step.
+    step: i64,
     zeroed: Range<i64>,
     state: State,
     /// The number of zeros that small writes have paid for.
@@ -126,21 +131,19 @@ const fn page_end(position: i64) -> i64 {
 
 impl Zeros {
     pub(super) fn new(recording: &Recording) -> Self {
+        // The data path allocates nothing.
+        LazyLock::force(&ZEROS);
         let step = STEP_MAX.min(i64::from(recording.geometry.segment_length()) / 4);
         Self {
             recording_id: recording.id,
             longest_frame: recording.mtu_length.into(),
-            buffer: Region::heap(step as usize),
+            step,
             zeroed: 0..0,
             state: State::Idle,
             credit: -SHORT_RECORDING * SMALL_WRITE,
             due_ns: i64::MIN,
             has_new_frames: false,
         }
-    }
-
-    fn step(&self) -> i64 {
-        self.buffer.len() as i64
     }
 
     /// Returns whether no step is in flight.
@@ -168,7 +171,7 @@ impl Zeros {
     #[inline]
     pub(super) fn on_write(&mut self, frames: Range<i64>) -> bool {
         if frames.end - frames.start <= SMALL_WRITE {
-            self.credit = (self.credit + SMALL_WRITE).min(self.step());
+            self.credit = (self.credit + SMALL_WRITE).min(self.step);
         }
         self.has_new_frames = true;
         let new = page_end(frames.start)..page_end(frames.end);
@@ -187,11 +190,11 @@ impl Zeros {
     ) -> usize {
         let has_new_frames = mem::take(&mut self.has_new_frames);
         match (self.state, taken.filter(|_| has_new_frames)) {
-            (State::Idle, Some(taken)) if self.credit >= self.step() && now_ns >= self.due_ns => {
+            (State::Idle, Some(taken)) if self.credit >= self.step && now_ns >= self.due_ns => {
                 // The gap lets the writer go on while the step is in flight.
-                let nearest = page_end(taken) + self.step() / 2;
+                let nearest = page_end(taken) + self.step / 2;
                 let from = self.zeroed.end.max(nearest);
-                let target = target_of(from).filter(|_| from - taken < LEAD * self.step());
+                let target = target_of(from).filter(|_| from - taken < LEAD * self.step);
                 target.map_or(0, |target| self.write(from, target, now_ns, files))
             }
             (State::Written(to), _) => {
@@ -210,8 +213,8 @@ impl Zeros {
     /// The helper thread makes this write, because the change of extents may wait for the journal.
     #[cold]
     fn write(&mut self, from: i64, target: Target, now_ns: i64, files: &mut FileOps) -> usize {
-        let length = self.step().min(target.end - from);
-        let zeros = self.buffer.span(0, length as usize);
+        let length = self.step.min(target.end - from);
+        let zeros = ZEROS.span(0, length as usize);
         let zeros = zeros.expect("the buffer holds a step");
         let (file, at) = (target.file, target.offset);
         let Ok(ticket) = write_on_helper(files, file, zeros, at, Durability::Taken) else {

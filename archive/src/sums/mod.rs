@@ -23,6 +23,7 @@ mod entry;
 mod lazy_file;
 mod reader;
 pub(crate) mod recovery;
+mod runs;
 pub(crate) mod scan;
 mod trim;
 mod unstored;

@@ -10,13 +10,15 @@ use std::{
 use taranis_runtime::{
     cycle::Cycle,
     io::{Completion, FileOps, IoFailure, Opening},
-    mem::Region,
+    mem::{Region, buffer::Buffer},
 };
 
 use super::{
-    CHUNK, ENTRY, Entry, LazyFile, PAGE, SECTOR, Verdict, offset_of, path_of, sectors, widen,
+    CHUNK, ENTRY, Entry, LazyFile, PAGE, SECTOR, Verdict, offset_of, path_of, runs, sectors, widen,
 };
 use crate::{io_failure::is_damage, segment::SegmentName};
+
+const IS_READ: &str = "the bytes are used only after their read has completed";
 
 /// A reader of one segment and its checksums. It reads the entries before the data, because the
 /// recorder writes them after it.
@@ -28,6 +30,7 @@ pub(crate) struct SectorReader {
     is_direct: bool,
     /// Whether the segment is damaged if it has no checksum file.
     needs_sums: bool,
+    capacity: i64,
     range: Range<i64>,
     /// The position up to which the recorder had stored the entries that [`Self::follow`] has read.
     stored: i64,
@@ -38,14 +41,15 @@ pub(crate) struct SectorReader {
 struct Part {
     file: LazyFile,
     is_missing: bool,
-    buffer: Region,
+    buffer: Buffer,
+    /// The memory for a read that must be wider than the part that is wanted.
+    bounce: Option<Region>,
     /// The file offsets that the buffer is for, and the one that the read has reached.
     range: Range<i64>,
     next: i64,
     /// Whether a read has failed, so that the pages are read one by one.
     has_failed: bool,
     unreadable: Vec<Range<i64>>,
-    bytes: Vec<u8>,
 }
 
 impl SectorReader {
@@ -59,6 +63,7 @@ impl SectorReader {
             sums: Part::new(file(path_of(directory, segment)), 2 * PAGE),
             is_direct: false,
             needs_sums: false,
+            capacity,
             range: 0..0,
             stored: 0,
         }
@@ -123,7 +128,7 @@ impl SectorReader {
     }
 
     pub(crate) const fn capacity(&self) -> i64 {
-        self.data.bytes.len() as i64 - 2 * PAGE
+        self.capacity
     }
 
     /// Reads only the entries. [`Self::poll`] can still add the data.
@@ -167,7 +172,7 @@ impl SectorReader {
     /// Returns bytes of the sectors that were read, whether or not they are sound.
     pub(crate) fn bytes(&self, range: Range<i64>) -> &[u8] {
         let first = self.segment.base + self.data.range.start;
-        &self.data.bytes[(range.start - first) as usize..(range.end - first) as usize]
+        &self.data.bytes()[(range.start - first) as usize..(range.end - first) as usize]
     }
 
     /// Returns the entry of a sector that was read, if it is valid.
@@ -176,14 +181,34 @@ impl SectorReader {
     }
 
     fn word(&self, position: i64) -> u64 {
-        let at = offset_of(self.segment, position) as usize - self.sums.range.start as usize;
-        let word = self.sums.bytes[at..].first_chunk::<{ ENTRY as usize }>();
+        let word = self.words(position).first_chunk::<{ ENTRY as usize }>();
         word.map_or(0, |word| u64::from_le_bytes(*word))
+    }
+
+    /// Returns the encoded entries from that of a sector on.
+    fn words(&self, position: i64) -> &[u8] {
+        let at = offset_of(self.segment, position) as usize - self.sums.range.start as usize;
+        &self.sums.bytes()[at..]
+    }
+
+    /// Returns the end of the range's whole sectors if they are all sound, and otherwise its start.
+    fn sound_to(&self) -> i64 {
+        let (start, end) = (self.range.start & -SECTOR, self.range.end & -SECTOR);
+        let words = &self.words(start)[..((end - start) / SECTOR * ENTRY) as usize];
+        let is_read = self.has_sums() && self.data.unreadable.is_empty();
+        if is_read && runs::is_sound(start, words, self.bytes(start..end)) {
+            return end;
+        }
+        start
     }
 
     /// Verifies the sectors that were read, and returns their positions with the results.
     pub(crate) fn verdicts(&self) -> impl Iterator<Item = (i64, Verdict)> {
-        sectors(self.range()).map(|(at, length)| {
+        self.verdicts_from(self.range.start)
+    }
+
+    fn verdicts_from(&self, position: i64) -> impl Iterator<Item = (i64, Verdict)> {
+        sectors(position..self.range.end).map(|(at, length)| {
             let last = at - self.segment.base + length as i64 - 1;
             let verdict = if self.data.unreadable.iter().any(|it| it.contains(&last)) {
                 Verdict::Damaged
@@ -205,7 +230,10 @@ impl SectorReader {
     }
 
     pub(crate) fn first_damage(&self) -> Option<Range<i64>> {
-        self.first_run(|it| it == Verdict::Damaged)
+        let is_damaged = |it| it == Verdict::Damaged;
+        let mut rest = self.verdicts_from(self.sound_to());
+        rest.any(|(_, it)| is_damaged(it))
+            .then(|| self.first_run(is_damaged))?
     }
 }
 
@@ -214,13 +242,27 @@ impl Part {
         Self {
             file,
             is_missing: false,
-            buffer: Region::heap(capacity as usize),
+            buffer: Buffer::new(capacity as usize),
+            bounce: None,
             range: 0..0,
             next: 0,
             has_failed: false,
             unreadable: Vec::new(),
-            bytes: vec![0; capacity as usize],
         }
+    }
+
+    fn bytes(&self) -> &[u8] {
+        self.buffer.bytes().expect(IS_READ)
+    }
+
+    /// Returns the place of some file offsets in the buffer.
+    fn place(&self, offsets: &Range<i64>) -> Range<usize> {
+        (offsets.start - self.range.start) as usize..(offsets.end - self.range.start) as usize
+    }
+
+    fn bytes_at(&mut self, offsets: &Range<i64>) -> &mut [u8] {
+        let place = self.place(offsets);
+        &mut self.buffer.bytes_mut().expect(IS_READ)[place]
     }
 
     fn begin(&mut self, range: Range<i64>) {
@@ -261,8 +303,7 @@ impl Part {
             };
             let rest = self.next + count..end;
             if !rest.is_empty() {
-                let first = self.range.start;
-                self.bytes[(rest.start - first) as usize..(end - first) as usize].fill(0);
+                self.bytes_at(&rest).fill(0);
                 self.unreadable.push(rest);
             }
             self.next = end;
@@ -270,24 +311,28 @@ impl Part {
         Poll::Ready(Ok(()))
     }
 
-    /// Reads a part of the range into `bytes`, and returns how much of it the file has.
+    /// Reads a part of the range into the buffer, and returns how much of it the file has.
     fn read(&mut self, part: Range<i64>, cycle: &mut Cycle<'_>) -> Poll<Result<i64, IoFailure>> {
         if self.is_missing {
             return Poll::Ready(Ok(0));
         }
-        let whole = widen(&part, self.file.alignment());
-        let length = (whole.end - whole.start) as usize;
-        if self.buffer.len() < length {
-            self.buffer = Region::heap(length);
+        let (whole, place) = (widen(&part, self.file.alignment()), self.place(&part));
+        let at = whole.start.cast_unsigned();
+        if whole == part && place.start as i64 % self.file.alignment() == 0 {
+            let read = self.file.read(self.buffer.lend(place), at, cycle);
+            return read.map_ok(|count| count as i64);
         }
-        let span = self
-            .buffer
-            .span(0, length)
-            .expect("the buffer is long enough");
-        let read = ready!(self.file.read(span, whole.start.cast_unsigned(), cycle))?;
+        let length = (whole.end - whole.start) as usize;
+        self.bounce.take_if(|it| it.len() < length);
+        let bounce = self
+            .bounce
+            .get_or_insert_with(|| Region::heap(length))
+            .clone();
+        let span = bounce.span(0, length).expect("the region is long enough");
+        let read = ready!(self.file.read(span, at, cycle))?;
         let count = (whole.start + read as i64).clamp(part.start, part.end) - part.start;
-        let into = &mut self.bytes[(part.start - self.range.start) as usize..][..count as usize];
-        let copied = self.buffer.read((part.start - whole.start) as usize, into);
+        let into = self.bytes_at(&(part.start..part.start + count));
+        let copied = bounce.read((part.start - whole.start) as usize, into);
         copied.expect("the part lies in what was read");
         Poll::Ready(Ok(count))
     }

@@ -29,6 +29,8 @@ const BATCH: usize = 8192;
 /// The most entries that wait for their file instead. Its creation is queued behind the sync of the
 /// directory, which takes as long as the disk needs for all data in its cache.
 const AWAITING_FILE_MAX: usize = 16 * BATCH;
+/// The most blocks of frames whose writes have not completed.
+const IN_FLIGHT_MAX: usize = 1024;
 const ZEROS: [u8; SECTOR as usize] = [0; _];
 
 /// The values that the writer shares with the readers of an active recording.
@@ -123,7 +125,7 @@ impl SumWriter {
                 repaired: Word64::alone(0),
             },
             taken: start,
-            in_flight: VecDeque::with_capacity(1024),
+            in_flight: VecDeque::with_capacity(IN_FLIGHT_MAX),
             recorded: start,
             entries: VecDeque::with_capacity(2 * BATCH),
             stored: position,
@@ -142,8 +144,9 @@ impl SumWriter {
     #[inline]
     pub(crate) fn has_room(&self) -> bool {
         let half_segment = || self.geometry.segment_length() as usize / SECTOR as usize / 2;
-        self.entries.len() < BATCH
-            || !self.file.is_open() && self.entries.len() < half_segment().min(AWAITING_FILE_MAX)
+        let has_room = self.entries.len() < BATCH
+            || !self.file.is_open() && self.entries.len() < half_segment().min(AWAITING_FILE_MAX);
+        has_room && self.in_flight.len() < IN_FLIGHT_MAX
     }
 
     /// Adds the next frames as they are in the file, up to the position `end`. For padding, `frames` is

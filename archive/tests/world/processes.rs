@@ -96,7 +96,6 @@ pub(crate) fn recover_partly(
 #[derive(Default)]
 pub(crate) struct Extras<'a> {
     pub(crate) scrub_rate: Option<u64>,
-    pub(crate) log_stream_id: i32,
     pub(crate) open_links: Option<&'a mut Vec<RepairLink>>,
     pub(crate) send_hold: Option<SendHold>,
 }
@@ -110,7 +109,6 @@ pub(crate) fn start_archive(
     previous_owners: &mut Vec<Owner>,
     Extras {
         scrub_rate,
-        log_stream_id,
         open_links,
         send_hold,
     }: Extras<'_>,
@@ -127,7 +125,7 @@ pub(crate) fn start_archive(
             stop_with_driver(&mut setup, hold);
         }
         if let Some(rate) = scrub_rate {
-            zero_where_safe(&mut setup, &mut *place.disk(), true, log_stream_id);
+            zero_where_safe(&mut setup, &mut *place.disk(), true);
             let link = enable_checksums(
                 &mut setup,
                 ScrubSettings {

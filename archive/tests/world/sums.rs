@@ -17,7 +17,7 @@ use taranis_transport::client::ExclusivePublication;
 
 use crate::world::{MS, TERM, World, whole};
 
-const FILL: u8 = 0xA5;
+pub(crate) const FILL: u8 = 0xA5;
 /// The offset in the catalog of the first entry's descriptor, and of its stop position.
 const DESCRIPTOR: u64 = 64;
 const STOP_POSITION: u64 = DESCRIPTOR + 48;

@@ -55,7 +55,6 @@ pub(crate) struct World {
     /// Whether the archive keeps sector checksums from its next start on.
     pub(crate) has_checksums: bool,
     pub(crate) scrub_rate: u64,
-    pub(crate) log_stream_id: i32,
     /// What the archive has found at its last start, if it keeps checksums.
     pub(crate) recovered: Vec<RecoveredEnd>,
     /// If present, this keeps the archive's repair links open, as a cluster member does.
@@ -141,7 +140,6 @@ impl World {
             pause_ns: 0,
             has_checksums: false,
             scrub_rate: 1 << 30,
-            log_stream_id: 100,
             recovered,
             open_links: None,
             stops_with_driver: false,
@@ -228,7 +226,6 @@ impl World {
             previous_owners,
             Extras {
                 scrub_rate: self.has_checksums.then_some(self.scrub_rate),
-                log_stream_id: self.log_stream_id,
                 open_links: self.open_links.as_mut(),
                 send_hold: self.stops_with_driver.then(|| self.driver.1.clone()),
             },

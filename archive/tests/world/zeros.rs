@@ -17,7 +17,10 @@ use taranis_runtime::{
 };
 use taranis_transport::client::ExclusivePublication;
 
-use crate::world::{CHANNEL, MS, STREAM, World};
+use crate::{
+    sums::FILL,
+    world::{CHANNEL, MS, World},
+};
 
 const PAGE: u64 = 4_096;
 const NOTE: &str = "mapped-recording.note";
@@ -65,28 +68,24 @@ impl World {
 }
 
 #[test]
-fn only_a_long_synced_log_with_checksums_and_small_writes_gets_zeros() {
+fn only_a_long_synced_recording_with_checksums_and_small_writes_gets_zeros() {
     type Change = fn(&mut Storage);
     let cases: [(&str, Change, usize, usize, bool); 9] = [
         ("log", synced, 200, 32, true),
-        ("backup", synced, 200, 32, true),
+        ("prices", synced, 200, 32, true),
         ("prices", direct, 200, 32, true),
         ("log", synced, 100, 32, false),
         ("log", synced, 200, 32_736, false),
-        ("prices", synced, 200, 32, false),
+        ("cluster-0-output", synced, 200, 32, false),
         ("snapshot", direct, 200, 32, false),
         ("log", |it| it.record_checksum = None, 200, 32, false),
         ("log", |it| it.file_sync_level = 0, 200, 32, false),
     ];
     for (at, (alias, change, count, length, has_zeros)) in cases.into_iter().enumerate() {
-        let mut world = World::with(Settings::seeded(1), |storage| {
+        let world = World::with(Settings::seeded(1), |storage| {
             synced(storage);
             change(storage);
         });
-        // A log that is restored from a backup keeps the backup's alias.
-        if matches!(alias, "log" | "backup") {
-            world.log_stream_id = STREAM;
-        }
         let mut world = world.with_checksums(true);
         let channel = format!("aeron:ipc?term-length=256k|mtu=32k|alias={alias}");
         let (mut publication, ..) = world.record_on(&channel);
@@ -183,6 +182,56 @@ fn no_acknowledged_frame_is_lost_to_zeros_or_to_a_torn_write_into_them() {
         );
     }
     assert!(zeroed_rounds >= 10, "{zeroed_rounds}");
+}
+
+/// Recovery relies on there being one write in flight, which lies in one term, and has at most `file_io_max_length`.
+#[test]
+fn a_flood_is_written_in_the_longest_writes_that_recovery_allows() {
+    const TERM: i64 = 4 << 20;
+    for seed in 0..4 {
+        let (mut rng, mut settings) = (Rng::with_seed(seed), Settings::seeded(seed));
+        (settings.disk.slow_ppm, settings.disk.slow) = (1_000_000, Delay::between(MS, 2 * MS));
+        let length_max = [1 << 20, 256 << 10][seed as usize % 2];
+        let world = World::with(settings, |storage| {
+            synced(storage);
+            storage.write_mode = [WriteMode::Auto, WriteMode::Buffered][seed as usize / 2];
+            storage.file_io_max_length = Bytes(length_max);
+        });
+        let mut world = world.with_checksums(true);
+        world.set_disk_faults(DiskFaults {
+            torn_ppm: 1_000_000,
+            ..DiskFaults::default()
+        });
+        let mut publication = world.record_on("aeron:ipc?term-length=4m").0;
+        let (mut recorded, mut longest) = (0, 0);
+        world.until("a term has been filled", |world| {
+            while publication
+                .offer(&[FILL; 1_376][..rng.usize(900..1_376)])
+                .is_ok()
+            {}
+            let before = std::mem::replace(&mut recorded, world.rec_pos(0)?);
+            assert!(
+                before == recorded || before / TERM == (recorded - 1) / TERM,
+                "{seed}"
+            );
+            longest = longest.max((recorded - before).unsigned_abs());
+            (recorded > TERM + (1 << 20)).then_some(())
+        });
+        assert!(
+            (length_max - 1_408..=length_max).contains(&longest),
+            "{seed}: {longest}"
+        );
+        drop(publication);
+        world.kill_archive_after(rng.u64(..40));
+        world.lose_power();
+        let stop = world.stop();
+        assert!(stop >= recorded, "{seed}");
+        assert_eq!(
+            (world.scrub(), world.replay_to(stop)),
+            (0, Ok(())),
+            "{seed}"
+        );
+    }
 }
 
 /// The first step of zeros begins with a recording's last write, and a slow disk may delay it.

@@ -190,13 +190,7 @@ pub(crate) fn archive(
         None if may_map => setup = map_where_safe(setup, &mut *environment.disk)?,
         Some(false) | None => {}
     }
-    let log_stream_id = settings.cluster.context.log_stream_id;
-    zero_where_safe(
-        &mut setup,
-        &mut *environment.disk,
-        scrub.is_some(),
-        log_stream_id,
-    );
+    zero_where_safe(&mut setup, &mut *environment.disk, scrub.is_some());
     if let Some(hold) = send_hold {
         stop_with_driver(&mut setup, hold);
     }

@@ -1,15 +1,17 @@
 //! The writer's handling of whole, partial and zeroed pages in direct mode.
 
-use taranis_runtime::io::{File, FileAccess, FileOps, Outcome};
+use taranis_runtime::{
+    io::{File, FileAccess, FileOps, Outcome},
+    mem::Span,
+};
 
-use super::{PageLoad, Writer};
+use super::{BYTES_PER_TURN, PageLoad, Writer};
 use crate::{
     catalog::Recording,
     context::WriteMode,
     io_failure::failure_of,
     recorder::{
         block::Piece,
-        copies::Copies,
         flight::{Write, WriteBuffer, part},
         open::OpenSegment,
         pages::PAGE,
@@ -25,7 +27,7 @@ impl Writer {
             self.prefer_direct();
         }
         self.zeros = Some(Zeros::new(recording));
-        self.copies = Copies::if_needed(&self.settings, self.bytes_per_turn());
+        self.allocate_copies();
     }
 
     pub(in crate::recorder) fn is_direct(&self) -> bool {
@@ -60,27 +62,31 @@ impl Writer {
         zeros.work(taken, now_ns, target_of, files)
     }
 
-    /// Takes data frames in direct mode, as one write of a copy that fills whole pages.
-    pub(super) fn take_in_one_write(
-        &mut self,
-        piece: &Piece,
-        to: OpenSegment,
-        files: &mut FileOps,
-    ) {
-        let at = to.offset(piece.position);
-        let (frames, hold) = self.source(piece, at);
-        let Some(pages) = &mut self.pages else { return };
+    /// Keeps a write of `length` bytes on the ring only if it is short, and goes into zeroed blocks.
+    #[inline]
+    pub(super) fn choose_thread(&mut self, position: i64, length: usize) {
+        if let Some(zeros) = &mut self.zeros {
+            let is_zeroed = zeros.on_write(position..position + length as i64);
+            self.flight
+                .use_helper(!is_zeroed || length > BYTES_PER_TURN);
+        }
+    }
+
+    /// In direct mode, widens a copy of frames and its file offset to whole pages.
+    #[inline]
+    pub(super) fn complete_pages(&mut self, frames: Span, at: u64) -> (Span, u64) {
+        let Some(pages) = &mut self.pages else {
+            return (frames, at);
+        };
         let at = at - pages.filled() as u64;
-        let whole = pages.complete(&frames);
-        let write = Write::new(to.file, whole, at, piece.next_position, hold);
-        self.flight.add(write, files);
+        (pages.complete(&frames), at)
     }
 
     /// Takes data frames in direct mode: fills up the buffer of the partial page, submits the whole
     /// pages, and copies the remainder into a new page buffer.
     pub(super) fn take_pages(&mut self, piece: &Piece, to: OpenSegment, files: &mut FileOps) {
         let at = to.offset(piece.position);
-        let (span, hold) = self.source(piece, at);
+        let (span, hold) = self.source(piece);
         let Some(pages) = &mut self.pages else { return };
         let recorded_to = |end: usize| {
             if end == span.len() {

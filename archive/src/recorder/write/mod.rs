@@ -1,14 +1,12 @@
 //! The writer of one recording, which writes blocks of frames from the stream to segment files
 //! (07 §4.2).
 
+mod copying;
 mod direct;
 mod failure;
 
-use taranis_runtime::{
-    io::{
-        BlockingOps, Completion, Durability, File, FileAccess, FileOps, IoFailure, Outcome, Ticket,
-    },
-    mem::Span,
+use taranis_runtime::io::{
+    BlockingOps, Completion, Durability, File, FileAccess, FileOps, IoFailure, Outcome, Ticket,
 };
 
 pub(crate) use self::failure::OPENING;
@@ -17,9 +15,10 @@ pub use super::settings::WriterSettings;
 use super::{
     Recorded,
     ahead::Upcoming,
+    batch::Batch,
     block::Piece,
     copies::Copies,
-    flight::{Write, WriteBuffer, WriteQueue},
+    flight::{Write, WriteQueue},
     full::FullSegments,
     mapped::SegmentMap,
     open::{OpenSegment, Opening, SegmentOpener},
@@ -34,13 +33,13 @@ use crate::{
     segment::{Geometry, SegmentName},
 };
 
-/// The maximum number of bytes submitted per duty cycle for direct or checksummed writes. A larger
-/// direct write would keep the thread in the kernel for too long.
+/// The maximum number of bytes that are taken per duty cycle for direct or checksummed writes that this
+/// thread makes. A larger direct write would keep it in the kernel for too long.
 pub const BYTES_PER_TURN: usize = 128 * 1024;
 
-/// The longest synced direct write that the helper thread makes. In a flood, each commits the file
-/// system's journal, which takes much of a core unless the writes are long.
-const HELPER_WRITE_MAX: usize = 4 * BYTES_PER_TURN;
+/// The longest piece that is added to a batch. It stays in the processor's cache from its copy to its
+/// last checksum. The longest frame fits.
+const BATCH_PIECE_MAX: usize = 64 * 1024;
 
 /// The maximum number of a recording's last segment files that can lose data in a power failure, at
 /// any sync level. They are the open segment and the full ones that are not yet synced.
@@ -62,8 +61,9 @@ const TURNS_OF_A_PAUSE: u32 = 64;
 /// * In *buffered* mode, each piece is one write, straight from the term buffer.
 /// * In *direct* mode, whole pages are written straight from the term buffer. A partial page is
 ///   copied to a zero-padded buffer and written when no other write is in flight, so under load
-///   each page is written only once. If writes are synced, each piece is instead copied together with
-///   its partial pages, so that it takes one write and one sync.
+///   each page is written only once.
+/// * Frames that get checksums are written from a copy. So are those of a synced direct write, together
+///   with their partial pages. If writes are synced, consecutive pieces share one copy and one write.
 /// * An extension continues in the existing file. In direct mode, it first reads the page in which
 ///   the recording stopped.
 /// * A full segment is synced at any sync level, in the stream's next pause or once several more
@@ -99,6 +99,9 @@ pub struct Writer {
     loading: PageLoad,
     pages: Option<OpenPages>,
     copies: Option<Copies>,
+    /// Present if writes are synced and made from copies.
+    batch: Option<Batch>,
+    longest_frame: i32,
     zeros: Option<Zeros>,
     failed: Option<WriteFailed>,
 }
@@ -132,9 +135,8 @@ impl Writer {
         position: i64,
         opening: Opening,
     ) -> Self {
-        let copies = Copies::if_needed(&settings, BYTES_PER_TURN);
         let pages = (settings.mode == WriteMode::Direct).then(OpenPages::new);
-        Self {
+        let mut writer = Self {
             recording_id: recording.id,
             geometry: recording.geometry,
             segment: SegmentOpener::new(
@@ -157,11 +159,15 @@ impl Writer {
             is_one_at_a_time: false,
             loading: PageLoad::Done,
             pages,
-            copies,
+            copies: None,
+            batch: None,
+            longest_frame: recording.mtu_length,
             zeros: None,
             failed: None,
             settings,
-        }
+        };
+        writer.allocate_copies();
+        writer
     }
 
     /// Lowers the limit on unsynced segment files from [`UNSYNCED_SEGMENTS`] to `count`. With 1, a
@@ -177,7 +183,7 @@ impl Writer {
     pub(crate) fn prefer_direct(&mut self) {
         self.settings.mode = WriteMode::Direct;
         self.pages = Some(OpenPages::new());
-        self.copies = Copies::if_needed(&self.settings, BYTES_PER_TURN);
+        self.allocate_copies();
         self.is_one_at_a_time = true;
         self.segment.prefer_direct();
     }
@@ -201,9 +207,8 @@ impl Writer {
     fn bytes_per_turn(&self) -> usize {
         if self.settings.mode == WriteMode::Buffered && self.copies.is_none() {
             self.settings.io_length_max
-        } else if self.zeros.is_some() {
-            // Recovery knows that a write is no longer than the greater of the first two.
-            (self.settings.io_length_max).clamp(BYTES_PER_TURN, HELPER_WRITE_MAX)
+        } else if self.batch.is_some() {
+            self.copy_length_max().min(4 * BYTES_PER_TURN)
         } else {
             BYTES_PER_TURN
         }
@@ -226,6 +231,7 @@ impl Writer {
         };
         let is_due = |open| self.is_full(&open) || self.loading == PageLoad::Wanted || has_page();
         self.flight.has_waiting()
+            || self.flight.is_empty() && !self.batch.iter().all(Batch::is_empty)
             || self.full.needs_sync(self.deferred_syncs())
             || self.segment.has_work()
             || self.zeros.iter().any(Zeros::has_work)
@@ -268,10 +274,13 @@ impl Writer {
             && left_in_segment > 0
             && self.full.len() < self.unsynced_max
             && self.segment.unsynced_names() <= self.unsynced_max
-            && self.flight.room() >= writes
-            && (!self.is_one_at_a_time || self.flight.is_empty())
             && !self.flight.has_open_page();
-        let limit = is_possible.then(|| self.bytes_per_turn())?;
+        let limit = match &self.batch {
+            _ if !is_possible => None,
+            Some(batch) => (batch.room(!self.flight.is_empty())).map(|it| it.min(BATCH_PIECE_MAX)),
+            None if self.is_one_at_a_time && !self.flight.is_empty() => None,
+            None => (self.flight.room() >= writes).then(|| self.bytes_per_turn()),
+        }?;
         (self.zeros.as_ref()).map_or(Some(limit), |zeros| zeros.limit(self.taken, limit))
     }
 
@@ -334,17 +343,12 @@ impl Writer {
             "a piece is whole frames of one segment, or the header of one padding frame"
         );
         self.bytes_left = self.bytes_left.saturating_sub(piece.span.len());
-        if let Some(zeros) = &mut self.zeros {
-            let frames = piece.position..piece.position + piece.span.len() as i64;
-            let is_for_ring = zeros.on_write(frames) && piece.span.len() <= BYTES_PER_TURN;
-            self.flight.use_helper(!is_for_ring);
-        }
-        let is_synced = self.settings.durability == Durability::OnDisk;
-        match (to.access, piece.is_padding) {
-            (FileAccess::Buffered, _) => self.take_buffered(piece, to, files),
-            (FileAccess::Direct, true) => self.take_padding(piece, to, files),
-            (FileAccess::Direct, false) if is_synced => self.take_in_one_write(piece, to, files),
-            (FileAccess::Direct, false) => self.take_pages(piece, to, files),
+        self.copy(piece);
+        match (&mut self.batch, to.access) {
+            (Some(batch), _) => batch.add(piece),
+            (None, FileAccess::Buffered) => self.take_buffered(piece, to, files),
+            (None, FileAccess::Direct) if piece.is_padding => self.take_padding(piece, to, files),
+            (None, FileAccess::Direct) => self.take_pages(piece, to, files),
         }
         self.taken = piece.next_position;
     }
@@ -360,7 +364,8 @@ impl Writer {
         if !map.accepts(to.base, at as usize, piece.span.len()) || !self.flight.is_empty() {
             return false;
         }
-        let (span, hold) = self.source(piece, at);
+        self.copy(piece);
+        let (span, hold) = self.source(piece);
         let is_stored = map.store(at as usize, &span);
         self.give_back(hold);
         if is_stored {
@@ -370,8 +375,8 @@ impl Writer {
         is_stored
     }
 
-    /// Opens and syncs files, and writes the partial page if no other write is in flight. Call this
-    /// once at the end of each duty cycle.
+    /// Opens and syncs files, and writes the batch or the partial page if no other write is in flight.
+    /// Call this once at the end of each duty cycle.
     pub fn work(&mut self, files: &mut FileOps, blocking_ops: &mut BlockingOps) -> usize {
         if self.failed.is_some() {
             return 0;
@@ -382,7 +387,10 @@ impl Writer {
                 work += self.roll(files);
             }
             Some(open) if self.loading == PageLoad::Wanted => work += self.load_page(open, files),
-            Some(open) => work += self.write_open_page(open, files) + self.release_page(files),
+            Some(open) => {
+                work += self.write_batch(open, files);
+                work += self.write_open_page(open, files) + self.release_page(files);
+            }
             None => {}
         }
         work + self.segment.work(&self.settings.directory, blocking_ops)
@@ -501,36 +509,9 @@ impl Writer {
 
     fn take_buffered(&mut self, piece: &Piece, to: OpenSegment, files: &mut FileOps) {
         let at = to.offset(piece.position);
-        let (span, hold) = self.source(piece, at);
+        let (span, hold) = self.source(piece);
         let write = Write::new(to.file, span, at, piece.next_position, hold);
         self.flight.add(write, files);
-    }
-
-    /// Returns the memory to write a piece from: the term buffer, or a copy with checksums.
-    fn source(&mut self, piece: &Piece, at: u64) -> (Span, WriteBuffer) {
-        match &mut self.copies {
-            Some(copies) if !piece.is_padding => {
-                let (slot, span) = copies.copy(&piece.span, at);
-                (span, WriteBuffer::Copy(slot))
-            }
-            _ => (piece.span.clone(), WriteBuffer::Term),
-        }
-    }
-
-    /// Returns the data frames that were taken last with their checksums, if they get any.
-    #[inline]
-    pub(super) fn checksummed(&self) -> Option<&[u8]> {
-        self.copies.as_ref()?.last_checksummed()
-    }
-
-    /// Releases the buffer that a write has held.
-    #[inline]
-    fn give_back(&mut self, hold: WriteBuffer) {
-        match (hold, &mut self.pages, &mut self.copies) {
-            (WriteBuffer::Page(page), Some(pages), _) => pages.give_back(page),
-            (WriteBuffer::Copy(slot), _, Some(copies)) => copies.give_back(slot),
-            _ => {}
-        }
     }
 
     fn write_ended(&mut self, ticket: Ticket, outcome: &Outcome) {
