@@ -22,10 +22,10 @@ use crate::recorder::RecPos;
 ///
 /// The Aeron client's conductor must either run on its own thread or be invoked by this client.
 pub struct Archive<'c> {
-    client: HeldClient<'c>,
+    pub(super) client: HeldClient<'c>,
     session: Session,
-    timeout_ns: i64,
-    signals: Vec<Signal>,
+    pub(super) timeout_ns: i64,
+    pub(super) signals: Vec<Signal>,
 }
 
 /// The description of a recording, as returned by a listing.
@@ -347,7 +347,10 @@ impl<'c> Archive<'c> {
     }
 
     /// Polls the session, and stores recording signals for [`Self::take_signals`].
-    fn poll(&mut self, mut handler: impl FnMut(Incoming<'_>)) -> Result<usize, ArchiveError> {
+    pub(super) fn poll(
+        &mut self,
+        mut handler: impl FnMut(Incoming<'_>),
+    ) -> Result<usize, ArchiveError> {
         self.session.poll(|incoming| match incoming {
             Incoming::Signal(signal) => self.signals.push(signal),
             other => handler(other),
@@ -383,12 +386,12 @@ impl<'c> Archive<'c> {
 
     /// Resets the idle strategy's backoff, because a response is expected soon, and returns the
     /// deadline for that response.
-    fn deadline(&mut self) -> i64 {
+    pub(super) fn deadline(&mut self) -> i64 {
         self.client.expect_answer();
         Now::read().mono_ns.saturating_add(self.timeout_ns)
     }
 
-    fn idle(
+    pub(super) fn idle(
         &mut self,
         polled: usize,
         waiting_for: &'static str,

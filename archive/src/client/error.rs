@@ -69,6 +69,42 @@ pub enum ArchiveError {
         /// The position up to which the replay was read.
         position: i64,
     },
+    /// A replay merge cannot join a live stream, because none is being recorded in its recording.
+    #[error("recording {recording_id} has no live stream to join: {reason}")]
+    NotLive {
+        /// The recording of the merge.
+        recording_id: i64,
+        /// How the recording differs from the live stream.
+        reason: String,
+    },
+    /// The name of a recording is not allowed.
+    #[error("invalid recording name {name:?}; expected {allowed}")]
+    InvalidName {
+        /// The rejected name.
+        name: String,
+        /// A description of the allowed names.
+        allowed: &'static str,
+    },
+    /// Another publisher is being recorded under this name.
+    #[error("the name {name} is in use: recording {recording_id} records another publisher")]
+    NameInUse {
+        /// The name of the recording.
+        name: String,
+        /// The recording that has the name.
+        recording_id: i64,
+    },
+    /// A channel has a parameter with which it cannot continue its recording.
+    #[error("the channel has {key}={given}; expected {recorded}, as in recording {recording_id}")]
+    Mismatch {
+        /// The name of the parameter.
+        key: &'static str,
+        /// Its value in the channel.
+        given: i32,
+        /// The recording that was to be extended.
+        recording_id: i64,
+        /// Its value in the recording.
+        recorded: i32,
+    },
     /// The connection to the archive was lost.
     #[error("the connection to the archive is lost")]
     Disconnected,

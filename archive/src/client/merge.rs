@@ -10,6 +10,7 @@ use taranis_transport::{
 
 use super::{
     error::ArchiveError,
+    listing::Listing,
     request::Replay,
     request_tracker::RequestTracker,
     session::{Incoming, Session},
@@ -43,6 +44,9 @@ pub struct Merge<'a> {
 /// Replays a UDP stream from an earlier position, and then switches to the live stream without a
 /// gap. It never blocks.
 ///
+/// It joins the live stream only while the recording is active and has the replay channel's session id.
+/// Otherwise it delivers what is recorded, and then fails.
+///
 /// Until the merge [is complete](Self::is_merged), it consumes all messages of the control session.
 #[derive(Debug)]
 pub struct ReplayMerge {
@@ -57,6 +61,7 @@ pub struct ReplayMerge {
     adding: Option<Pending<()>>,
     state: State,
     tracker: RequestTracker,
+    listing: Listing,
     replay_id: Option<i64>,
     has_had_image: bool,
     /// The recorded position that the archive last reported. It is queried again no earlier than
@@ -72,6 +77,8 @@ enum State {
     ResolvingPort,
     StartingReplay,
     CatchingUp,
+    /// The descriptor is to show whether the live stream is the recorded one.
+    Describing,
     Joining,
     Merged,
 }
@@ -118,6 +125,7 @@ impl ReplayMerge {
             live_destination: merge.live_destination.to_owned(),
             state: State::ResolvingPort,
             tracker: RequestTracker::default(),
+            listing: Listing::default(),
             replay_id: None,
             has_had_image: false,
             target: merge.start_position,
@@ -139,8 +147,8 @@ impl ReplayMerge {
     ///
     /// # Errors
     /// Fails if the archive rejects a request or disconnects, the driver rejects a destination, the
-    /// replay ends early, or the progress timeout expires. [Close](Self::close) the merge
-    /// afterwards.
+    /// replay ends early, or the progress timeout expires, and with [`ArchiveError::NotLive`].
+    /// [Close](Self::close) the merge afterwards.
     pub fn poll(
         &mut self,
         session: &mut Session,
@@ -210,6 +218,7 @@ impl ReplayMerge {
             State::CatchingUp => self
                 .catch_up(session, now_ns)
                 .map(|()| "catching up with the recording"),
+            State::Describing => self.describe(session).map(|()| "listing the recording"),
             State::Joining | State::Merged => self
                 .catch_up(session, now_ns)
                 .map(|()| "joining the live stream"),
@@ -230,7 +239,10 @@ impl ReplayMerge {
             Incoming::Response(response) if response.code == ControlResponseCode::Error => {
                 refused = Some(response)
             }
-            other => self.tracker.on_incoming(&other),
+            other => {
+                self.tracker.on_incoming(&other);
+                self.listing.on_incoming(&other);
+            }
         })?;
         if polled == 0 && !session.is_response_connected() {
             return Err(ArchiveError::Disconnected);
@@ -279,27 +291,58 @@ impl ReplayMerge {
         let has_both_transports = image.info().active_transport_count() >= 2;
         self.position = image.position();
         self.has_had_image = true;
-        if self.position < self.target || now_ns < self.ask_at_ns {
+        let is_joining = self.state == State::Joining;
+        if !is_joining && self.position < self.target || now_ns < self.ask_at_ns {
             return Ok(());
         }
-        let Some(recorded) = self
-            .tracker
-            .ask(|| session.max_recorded_position(self.recording_id))?
-        else {
+        let id = self.recording_id;
+        let Some(recorded) = self.tracker.ask(|| session.recording_position(id))? else {
             return Ok(());
         };
         (self.target, self.ask_at_ns) = (recorded, now_ns + ASK_AGAIN_NS);
-        if self.state == State::CatchingUp && recorded <= self.position + window {
-            self.adding = Some(
-                self.subscription
-                    .async_add_destination(&self.live_destination)?,
-            );
-            self.state = State::Joining;
-        } else if self.state == State::Joining && recorded <= self.position && has_both_transports {
+        if !is_joining && recorded <= self.position + window {
+            self.state = State::Describing;
+        } else if is_joining && recorded < 0 {
+            // The next publication on the live destination may have the same session id.
+            return Err(self.not_live("it has stopped".to_owned()));
+        } else if is_joining && recorded <= self.position && has_both_transports {
             self.leave_replay(session);
             self.state = State::Merged;
         }
         Ok(())
+    }
+
+    /// Adds the live destination if the recording is active, and has the image's session id. The driver
+    /// merges all frames of that session, so no later check could keep another stream's messages out.
+    fn describe(&mut self, session: &mut Session) -> Result<(), ArchiveError> {
+        let Some(recording) = self.listing.by_id(session, self.recording_id)? else {
+            return Ok(());
+        };
+        let (stop, recorded) = (recording.stop_position, recording.session_id);
+        let merged = self.replay_id.map_or(recorded, |id| id as i32);
+        if stop < 0 && recorded == merged {
+            let adding = self
+                .subscription
+                .async_add_destination(&self.live_destination)?;
+            (self.adding, self.state) = (Some(adding), State::Joining);
+        } else if self.position < self.target.max(stop) {
+            (self.target, self.state) = (self.target.max(stop), State::CatchingUp);
+        } else if stop < 0 {
+            let reason =
+                format!("it has session id {recorded}, and the replay channel has {merged}");
+            return Err(self.not_live(reason));
+        } else {
+            return Err(self.not_live(format!("it has stopped at position {stop}")));
+        }
+        Ok(())
+    }
+
+    fn not_live(&self, reason: String) -> ArchiveError {
+        let recording_id = self.recording_id;
+        ArchiveError::NotLive {
+            recording_id,
+            reason,
+        }
     }
 }
 

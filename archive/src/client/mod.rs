@@ -9,15 +9,19 @@
 //! [`Session::poll`] in its duty cycle, and matches each response to the correlation id that the
 //! request returned. [`Archive`] is a blocking wrapper for applications that can wait.
 //! [`ReplayMerge`] and [`PersistentSubscription`] replay a stream's history from its recording and
-//! then switch to the live stream. [`RecordingReader`] reads a recording from its files, without a
+//! then switch to the live stream. [`Archive::add_recorded_publication`] lets a publisher continue
+//! its recording after a restart. [`RecordingReader`] reads a recording from its files, without a
 //! replay.
 
 mod archive;
 mod connect;
 mod context;
 mod error;
+mod listing;
 mod merge;
+mod name;
 mod persistent;
+mod publisher;
 mod reader;
 mod replay_bounds;
 mod request;

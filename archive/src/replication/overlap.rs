@@ -101,10 +101,12 @@ impl OverlapRead {
         (copy, end): (&Recording, i64),
         directory: &Path,
     ) -> Option<Self> {
-        // A source that stops before the copy refuses the replay anyway. One that stops with it,
-        // in the same session, is in sync without a replay.
+        // A source that stops before the copy refuses the replay anyway. One that stops with it is in sync
+        // without a replay, if the copy has its descriptor.
+        let identity =
+            |it: &Recording| (it.session_id, it.start_timestamp_ms, *it.geometry.shape());
         let is_replayed = source.stop.is_none_or(|stop| {
-            stop.position > end || stop.position == end && source.session_id != copy.session_id
+            stop.position > end || stop.position == end && identity(source) != identity(copy)
         });
         let begin = (end - LENGTH_MAX)
             .max(copy.geometry.shape().term_begin(end - 1))

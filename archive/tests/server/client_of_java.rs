@@ -22,14 +22,14 @@ const STREAM: i32 = 1001;
 const CHANNEL: &str = "aeron:ipc?term-length=64k";
 const MESSAGES: usize = 2_000;
 
-struct JavaArchive {
+pub(crate) struct JavaArchive {
     _peer: Peer,
     control_channel: String,
     fresh: FreshDir,
 }
 
 impl JavaArchive {
-    fn start(test: &str) -> Option<Self> {
+    pub(crate) fn start(test: &str) -> Option<Self> {
         Self::start_with(test, &[])
     }
 
@@ -48,12 +48,12 @@ impl JavaArchive {
         })
     }
 
-    fn client(&self) -> Client {
+    pub(crate) fn client(&self) -> Client {
         let context = Context::new(self.fresh.join("driver"));
         Client::launch(context, Handlers::default()).unwrap()
     }
 
-    fn context(&self) -> ArchiveContext {
+    pub(crate) fn context(&self) -> ArchiveContext {
         ArchiveContext {
             control_channel: self.control_channel.clone(),
             control_response_channel: "aeron:udp?endpoint=127.0.0.1:0".to_owned(),

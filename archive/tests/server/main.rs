@@ -19,6 +19,7 @@ mod killed;
 mod logins;
 mod mapped;
 mod marks;
+mod named;
 mod own;
 mod power_cuts;
 mod replication;

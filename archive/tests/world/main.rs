@@ -12,6 +12,7 @@ mod dedicated;
 mod extending;
 mod following;
 mod full_disk;
+mod going_live;
 mod idle;
 mod listing;
 mod mark;

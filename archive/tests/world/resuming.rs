@@ -17,24 +17,29 @@ use crate::{
     world::{CHANNEL, CONTROL, MS, STREAM, TERM, World},
 };
 
-const LIVE: &str = "aeron:ipc?tether=false|untethered-window-limit-timeout=50ms";
+pub(crate) const LIVE: &str = "aeron:ipc?tether=false|untethered-window-limit-timeout=50ms";
 
 /// The messages of one publication. Those of two runs differ even if their lengths are equal.
 #[derive(Clone, Copy, Debug)]
-struct Run {
-    id: u8,
+pub(crate) struct Run {
+    pub(crate) id: u8,
     /// The number of different lengths. With more than 1,400, some messages are fragmented.
-    lengths: usize,
+    pub(crate) lengths: usize,
 }
 
 impl Run {
-    fn message(self, number: usize) -> Vec<u8> {
+    pub(crate) fn message(self, number: usize) -> Vec<u8> {
         let mut message = vec![self.id; 1 + number * 613 % self.lengths];
         message.extend(number.to_le_bytes());
         message
     }
 
-    fn send(self, world: &mut World, to: &mut ExclusivePublication, numbers: Range<usize>) -> i64 {
+    pub(crate) fn send(
+        self,
+        world: &mut World,
+        to: &mut ExclusivePublication,
+        numbers: Range<usize>,
+    ) -> i64 {
         for number in numbers {
             world.until("a message is taken", |_| {
                 to.offer(&self.message(number)).ok()
@@ -45,7 +50,7 @@ impl Run {
 }
 
 /// Extends recording 0 from its stop position, and waits until that has begun.
-fn extend(world: &mut World, session_id: Option<i32>) -> ExclusivePublication {
+pub(crate) fn extend(world: &mut World, session_id: Option<i32>) -> ExclusivePublication {
     let stop = world.ask(|session| session.stop_position(0)).unwrap();
     let mut channel = ChannelUri::parse(CHANNEL).unwrap();
     channel.set_initial_position(stop, 7, TERM as i32).unwrap();
@@ -64,7 +69,7 @@ fn extend(world: &mut World, session_id: Option<i32>) -> ExclusivePublication {
 }
 
 /// Waits until the driver has removed a publication. A reader's control session outlasts that.
-fn close(world: &mut World, publication: ExclusivePublication) {
+pub(crate) fn close(world: &mut World, publication: ExclusivePublication) {
     drop(publication);
     world.run_for(3_000 * MS);
 }
@@ -74,7 +79,7 @@ fn truncate(world: &mut World, position: i64) {
     world.signal(RecordingSignal::Delete);
 }
 
-struct Reader(PersistentSubscription);
+pub(crate) struct Reader(pub(crate) PersistentSubscription);
 
 impl Reader {
     fn live(world: &mut World) -> Self {
@@ -91,7 +96,7 @@ impl Reader {
     }
 
     /// Reads exactly these messages, unless the subscription fails.
-    fn read(
+    pub(crate) fn read(
         &mut self,
         world: &mut World,
         run: Run,
@@ -106,7 +111,7 @@ impl Reader {
         })
     }
 
-    fn follow(
+    pub(crate) fn follow(
         &mut self,
         world: &mut World,
         run: Run,
@@ -423,10 +428,14 @@ fn gaps_of_an_unreliable_channel_do_not_fail_a_persistent_reader() {
     }
 }
 
-/// Replicates the stopped recording 0 within the archive. Returns the error message of a failure.
-fn replicate(world: &mut World, dst_recording_id: i64) -> Result<i64, String> {
+/// Replicates a stopped recording within the archive. Returns the error message of a failure.
+pub(crate) fn replicate_from(
+    world: &mut World,
+    src_recording_id: i64,
+    dst_recording_id: i64,
+) -> Result<i64, String> {
     let replication = Replication {
-        src_recording_id: 0,
+        src_recording_id,
         dst_recording_id,
         stop_position: -1,
         src_control_channel: CONTROL,
@@ -471,13 +480,13 @@ fn a_replication_resumes_only_if_the_source_continues_the_copy() {
         world.until_recorded(0, copied);
         world.ask(|it| it.stop_recording(subscription_id)).unwrap();
         close(&mut world, publication);
-        assert_eq!(replicate(&mut world, -1), Ok(copied));
+        assert_eq!(replicate_from(&mut world, 0, -1), Ok(copied));
 
         truncate(&mut world, stop);
         let mut publication = extend(&mut world, session_id);
         let end = new.send(&mut world, &mut publication, kept..kept + added);
         close(&mut world, publication);
-        let outcome = replicate(&mut world, 1);
+        let outcome = replicate_from(&mut world, 0, 1);
         let case = format!("{seed} {lengths} {kept} {lost} {added}: {outcome:?}");
         assert_eq!(outcome.ok(), (lost == 0).then_some(end), "{case}");
         let expected = if lost == 0 { end } else { copied };

@@ -7,11 +7,12 @@ use crate::client::{ArchiveContext, ArchiveError};
 pub struct PersistentContext {
     /// The settings for connecting to the archive. Their message timeout applies to every wait.
     pub archive: ArchiveContext,
-    /// The recording of the live stream.
+    /// The recording of the live stream. For a subscription [by name](super::PersistentSubscription::named),
+    /// this is the lowest id that the recording may have, and usually 0.
     pub recording_id: i64,
     /// The position at which the subscription starts reading.
     pub start: StartFrom,
-    /// The channel of the live stream, which must have exactly one publication.
+    /// The channel of the live stream. Other publications on it are ignored.
     pub live_channel: String,
     /// The stream id of the live stream.
     pub live_stream_id: i32,

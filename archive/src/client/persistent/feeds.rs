@@ -1,4 +1,4 @@
-//! The two message sources of a persistent subscription: the live stream and a replay.
+//! A message source of a persistent subscription, and the replay that is one.
 
 use taranis_transport::{
     client::{Aeron, Image, ImageHandlers, Pending, Subscription},
@@ -7,7 +7,7 @@ use taranis_transport::{
 
 use super::PersistentContext;
 use crate::client::{
-    ArchiveError, Incoming, Recording, Replay, Response, ResponseRoute, Session,
+    ArchiveError, Incoming, Replay, Response, ResponseRoute, Session,
     request_tracker::{RequestTracker, sent},
 };
 
@@ -59,47 +59,6 @@ impl Feed {
     }
 }
 
-/// What a recording's last descriptor says about its stream.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Origin {
-    /// These two stay the same if the recording is extended or replicated.
-    initial_term_id: i32,
-    term_length: i32,
-    session_id: i32,
-    /// The stop position, or -1 while the recording is active.
-    pub(super) stop_position: i64,
-}
-
-impl Origin {
-    pub(super) const fn of(recording: &Recording) -> Self {
-        Self {
-            initial_term_id: recording.initial_term_id,
-            term_length: recording.term_buffer_length,
-            session_id: recording.session_id,
-            stop_position: recording.stop_position,
-        }
-    }
-
-    /// Returns the image that may be of this stream, and among several the one with its session id.
-    pub(super) fn choose(self, images: &[Image]) -> Option<&Image> {
-        let fits = |image: &&Image| {
-            let shape = image.info().shape();
-            (shape.initial_term_id(), shape.term_length())
-                == (self.initial_term_id, self.term_length)
-        };
-        let fitting = images.iter().filter(fits);
-        fitting.min_by_key(|it| it.info().session_id() != self.session_id)
-    }
-
-    /// Returns whether a chosen image goes on with the recording at its position. Only the publication that was
-    /// recorded last continues a stopped recording, and only from its end.
-    pub(super) fn is_continued_by(self, image: &Image) -> bool {
-        self.stop_position < 0
-            || image.info().session_id() == self.session_id
-                && image.position() >= self.stop_position
-    }
-}
-
 /// A replay, from its request until it ends.
 #[derive(Debug)]
 pub(super) struct ReplayFeed {
@@ -112,10 +71,6 @@ pub(super) struct ReplayFeed {
     position_query: RequestTracker,
     /// The recorded position that the archive last reported.
     recorded: i64,
-    stop_query: RequestTracker,
-    /// The correlation id of the live image for which the stop position has been asked.
-    live_image_id: Option<i64>,
-    stop_position: Option<i64>,
 }
 
 impl ReplayFeed {
@@ -140,9 +95,6 @@ impl ReplayFeed {
             id: None,
             position_query: RequestTracker::default(),
             recorded: 0,
-            stop_query: RequestTracker::default(),
-            live_image_id: None,
-            stop_position: None,
         })
     }
 
@@ -163,7 +115,6 @@ impl ReplayFeed {
 
     pub(super) fn on_incoming(&mut self, incoming: Incoming<'_>) {
         self.position_query.on_incoming(&incoming);
-        self.stop_query.on_incoming(&incoming);
         if let Some(route) = &mut self.route {
             route.on_incoming(&incoming);
         }
@@ -235,26 +186,6 @@ impl ReplayFeed {
                 .poll(session, &replay, None),
             None => sent(session.replay(&replay)),
         }
-    }
-
-    /// Returns the stop position of the recording, once it has been asked for after `live` had appeared. The
-    /// publisher may have restarted since the descriptor was read.
-    pub(super) fn stop_position_beside(
-        &mut self,
-        live: &Image,
-        session: &mut Session,
-        recording_id: i64,
-    ) -> Result<Option<i64>, ArchiveError> {
-        let id = live.info().correlation_id();
-        if self.live_image_id.replace(id) != Some(id) {
-            (self.stop_query, self.stop_position) = Default::default();
-        }
-        if self.stop_position.is_none() {
-            self.stop_position = self
-                .stop_query
-                .ask(|| session.stop_position(recording_id))?;
-        }
-        Ok(self.stop_position)
     }
 
     /// Returns whether the replay is within a quarter of a term of the recorded position, so that

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! `BackingOff` is the delay before a retry. This file polls for messages, and `steps.rs`
-//! implements the state transitions.
+//! implements the state transitions. `live.rs` says which image is the recording's live stream.
 //!
 //! A replay begins with the fragments of the `Trail`, which are compared and not delivered, whenever
 //! the recording may have been rewritten: after a new connection, after the live stream has ended,
@@ -19,6 +19,7 @@
 
 mod context;
 mod feeds;
+mod live;
 mod steps;
 
 pub use context::{PersistentContext, PersistentError, PersistentEvent, StartFrom};
@@ -31,8 +32,11 @@ use taranis_transport::{
     uri::ChannelUri,
 };
 
-use self::feeds::{Feed, Origin, ReplayFeed};
-use super::{ArchiveError, Connect, Session};
+use self::{
+    feeds::ReplayFeed,
+    live::{ForeignStream, LiveFeed, Origin},
+};
+use super::{ArchiveError, Connect, Session, listing::Listing, name::RecordingName};
 use crate::{gauge::Gauge, trail::Trail};
 
 /// The values of the state counter, which are the same as in Aeron.
@@ -54,8 +58,9 @@ mod state {
 /// It reads the live stream while it keeps up, and a replay otherwise. It has its own control
 /// session with the archive, and reconnects if that session is lost. It never blocks.
 ///
-/// It goes live only on the stream that the recording belongs to. If the publisher has restarted with another
-/// recording, it delivers all of its own, and then waits or fails.
+/// It goes live only on the publication that was recorded last, and follows a publisher that extends the
+/// recording. If the publisher has restarted with another recording, it delivers all of its own, and then
+/// waits or fails.
 ///
 /// It fails if the recording has lost messages that were read, even if it has been extended since.
 /// To detect that, it keeps a checksum of each of its last 1,024 fragments.
@@ -87,7 +92,13 @@ pub struct PersistentSubscription {
     phase: Phase,
     /// The time at which the current phase times out, or at which `BackingOff` ends.
     deadline_ns: i64,
-    live: Option<Feed>,
+    /// The name of the recording, until its id is known.
+    name: Option<RecordingName>,
+    listing: Listing,
+    /// The time of the last descriptor, or of the last search that has found none.
+    listed_ns: i64,
+    live: Option<LiveFeed>,
+    foreign: Option<ForeignStream>,
     /// The position after the last consumed fragment, or `None` until the start position is known.
     position: Option<i64>,
     /// The highest position observed on the live stream.
@@ -96,13 +107,9 @@ pub struct PersistentSubscription {
     assembler: ImageAssembler,
     trail: Trail,
     origin: Option<Origin>,
-    /// Whether a live image with the recording's ids has had another message than the replay.
-    is_contradicted: bool,
-    /// The recording's session id in its last descriptor, or `None` if it may have been rewritten
-    /// since.
-    recorded_session: Option<i32>,
-    /// The session id of the last live image, once the recording is known to have the live stream's
-    /// ids. A replicated recording may have others.
+    /// Whether the recording may have been rewritten since its last descriptor.
+    is_in_doubt: bool,
+    /// The session id of the live image that was joined last.
     live_session: Option<i32>,
     /// The furthest position at which a replay has failed after it had begun.
     failed_at: Option<i64>,
@@ -115,7 +122,7 @@ pub struct PersistentSubscription {
 enum Phase {
     BackingOff,
     Connecting(Box<Connect>),
-    Describing { correlation_id: Option<i64> },
+    Describing,
     Replaying(Box<ReplayFeed>),
     AwaitingLive,
     Live,
@@ -178,20 +185,40 @@ impl PersistentSubscription {
             session: None,
             phase: Phase::BackingOff,
             deadline_ns: i64::MIN,
+            name: None,
+            listing: Listing::default(),
+            listed_ns: i64::MIN,
             live: None,
+            foreign: None,
             position: None,
             live_position: None,
             assembler: ImageAssembler::default(),
             trail,
             origin: None,
-            is_contradicted: false,
-            recorded_session: None,
+            is_in_doubt: true,
             live_session: None,
             failed_at: None,
             join_difference: None,
             joined: 0,
             gauges,
         })
+    }
+
+    /// Creates a persistent subscription to the newest recording that has this name and the live stream's
+    /// id, as [`Archive::add_recorded_publication`](super::Archive::add_recorded_publication) gives it.
+    /// If there is none yet, the subscription waits for it. It then keeps to that recording.
+    ///
+    /// # Errors
+    /// [`ArchiveError::InvalidName`], and those of [`Self::new`].
+    pub fn named(
+        aeron: &Aeron,
+        name: &str,
+        context: PersistentContext,
+    ) -> Result<Self, ArchiveError> {
+        let name = RecordingName::new(name, context.live_stream_id)?;
+        let mut subscription = Self::new(aeron, context)?;
+        subscription.name = Some(name);
+        Ok(subscription)
     }
 
     /// Sets a listener for the subscription's events. It is called from within the poll methods.
@@ -241,7 +268,7 @@ impl PersistentSubscription {
     ) -> Result<usize, PersistentError> {
         self.work(now);
         self.show();
-        let live = self.live.as_mut().and_then(|live| live.image.as_mut());
+        let live = self.live.as_mut().and_then(LiveFeed::image);
         let (image, limit) = match &mut self.phase {
             Phase::Failed(error) => return Err(error.clone()),
             Phase::Live => (live, None),
@@ -299,7 +326,7 @@ impl PersistentSubscription {
     fn state(&self) -> i64 {
         match &self.phase {
             Phase::BackingOff | Phase::Connecting(_) => state::AWAIT_ARCHIVE_CONNECTION,
-            Phase::Describing { .. } => state::AWAIT_LIST_RECORDING_RESPONSE,
+            Phase::Describing => state::AWAIT_LIST_RECORDING_RESPONSE,
             Phase::Replaying(_) if self.join_difference.is_some() => state::ATTEMPT_SWITCH,
             Phase::Replaying(replay) => replay.state(),
             Phase::AwaitingLive => state::AWAIT_LIVE,

@@ -6,16 +6,18 @@ use taranis_runtime::clock::Now;
 
 use super::{
     PersistentError, PersistentEvent, PersistentSubscription, Phase, StartFrom,
-    feeds::{Feed, Origin, ReplayFeed},
+    feeds::{Feed, ReplayFeed},
+    live::{LiveFeed, Origin},
 };
 use crate::{
-    client::{ArchiveError, Connect, Incoming, Recording, request_tracker::sent},
-    codecs::ControlResponseCode,
+    client::{ArchiveError, Connect, Recording, listing::Listing},
     error::ErrorCode,
 };
 
 /// The delay between a recoverable error and the next attempt.
 const RETRY_DELAY_NS: i64 = 100_000_000;
+/// The interval at which a waiting subscription lists its recording, unless a live image suggests a change.
+const IDLE_LISTING_NS: i64 = 1_000_000_000;
 
 /// The words by which archives tell apart refusals that have the same code (07 §7.1, §7.3).
 const PURGED: &str = "less than recording start position";
@@ -24,6 +26,7 @@ const NO_SUBSCRIBER: &str = "no connection established";
 
 impl PersistentSubscription {
     pub(super) fn work(&mut self, now: Now) {
+        self.foreign.take_if(|it| !it.discard());
         let Err(error) = self.step(now) else { return };
         if let Some(failure) = self.failure_of(&error) {
             return self.disconnect(Phase::Failed(failure));
@@ -71,8 +74,7 @@ impl PersistentSubscription {
     /// Returns whether the recorder may still catch up with what was read live. It cannot once it
     /// records another publication.
     fn may_lag(&self) -> bool {
-        self.joined > 0
-            && (self.live_session.is_none() || self.live_session == self.recorded_session)
+        (self.origin).is_some_and(|it| Some(it.session_id) == self.live_session)
     }
 
     #[cold]
@@ -94,11 +96,11 @@ impl PersistentSubscription {
             Phase::BackingOff | Phase::Failed(_) => {}
             Phase::Connecting(connect) => {
                 if let Some(session) = connect.poll(&self.aeron, now)? {
-                    (self.session, self.recorded_session) = (Some(session), None);
+                    (self.session, self.is_in_doubt) = (Some(session), true);
                     self.begin_again(now);
                 }
             }
-            Phase::Describing { .. } => self.describe(now)?,
+            Phase::Describing => self.describe(now)?,
             Phase::Replaying(_) => self.replay(now)?,
             Phase::AwaitingLive => self.await_live(now)?,
             Phase::Live => self.stay_live(now)?,
@@ -114,8 +116,9 @@ impl PersistentSubscription {
         {
             let _ = session.stop_replay(id);
         }
+        self.listing = Listing::default();
         if !self.is_live() {
-            (self.live, self.join_difference) = (None, None);
+            self.drop_live();
         }
     }
 
@@ -127,9 +130,7 @@ impl PersistentSubscription {
     }
 
     fn begin_again(&mut self, now: Now) {
-        self.enter(Phase::Describing {
-            correlation_id: None,
-        });
+        self.enter(Phase::Describing);
         self.wait_from(now);
     }
 
@@ -147,35 +148,64 @@ impl PersistentSubscription {
         Err(ArchiveError::timeout(waiting_for, timeout_ns))
     }
 
-    fn describe(&mut self, now: Now) -> Result<(), ArchiveError> {
-        self.session
-            .take_if(|session| !session.is_response_connected());
-        let (Phase::Describing { correlation_id }, Some(session)) =
-            (&mut self.phase, &mut self.session)
-        else {
-            return Err(ArchiveError::Disconnected);
-        };
-        let id = self.context.recording_id;
-        if correlation_id.is_none() {
-            *correlation_id = sent(session.list_recording(id))?;
+    /// Reports a timeout to the listener once, for a wait that continues.
+    fn report_if_late(&mut self, waiting_for: &'static str, now: Now) {
+        if let Err(late) = self.must_be_in_time(waiting_for, now) {
+            self.deadline_ns = i64::MAX;
+            (self.listener)(PersistentEvent::Setback(late));
         }
-        let mut answer = None;
-        session.poll(|incoming| match incoming {
-            Incoming::Descriptor(one) if Some(one.correlation_id) == *correlation_id => {
-                answer = Some(Ok(Recording::from(&one)))
+    }
+
+    /// Passes the archive's messages to the listing and to the replay.
+    fn poll_session(&mut self) -> Result<(), ArchiveError> {
+        let session = self.session.as_mut().ok_or(ArchiveError::Disconnected)?;
+        let polled = session.poll(|incoming| {
+            self.listing.on_incoming(&incoming);
+            if let Phase::Replaying(replay) = &mut self.phase {
+                replay.on_incoming(incoming);
             }
-            Incoming::Response(one) if Some(one.correlation_id) == *correlation_id => {
-                answer = Some(Err(match one.code {
-                    ControlResponseCode::RecordingUnknown => PersistentError::RecordingNotFound(id),
-                    _ => PersistentError::Other(one.message),
-                }));
-            }
-            _ => {}
         })?;
-        let Some(answer) = answer else {
+        if polled == 0 && !session.is_response_connected() {
+            return Err(ArchiveError::Disconnected);
+        }
+        Ok(())
+    }
+
+    /// Asks for the recording's descriptor, and returns it once it has arrived.
+    fn descriptor(&mut self, now: Now) -> Result<Option<Recording>, ArchiveError> {
+        let session = self.session.as_mut().ok_or(ArchiveError::Disconnected)?;
+        let recording = self.listing.by_id(session, self.context.recording_id)?;
+        if recording.is_some() {
+            self.listed_ns = now.mono_ns;
+        }
+        Ok(recording)
+    }
+
+    /// Searches for the recording by its name, until a publisher has started it.
+    fn search(&mut self, now: Now) -> Result<(), ArchiveError> {
+        if let (Some(name), Some(session)) = (&self.name, &mut self.session)
+            && now.mono_ns >= self.listed_ns + RETRY_DELAY_NS
+            && let Some(found) = (self.listing).by_name(session, name, self.context.recording_id)?
+        {
+            self.listed_ns = now.mono_ns;
+            if let Some(newest) = found.last() {
+                (self.context.recording_id, self.name) = (newest.recording_id, None);
+                self.wait_from(now);
+            }
+        }
+        self.report_if_late("waiting for a recording with this name", now);
+        Ok(())
+    }
+
+    fn describe(&mut self, now: Now) -> Result<(), ArchiveError> {
+        self.poll_session()?;
+        if self.name.is_some() {
+            return self.search(now);
+        }
+        let Some(recording) = self.descriptor(now)? else {
             return self.must_be_in_time("listing the recording", now);
         };
-        match answer.and_then(|recording| self.needs_replay(&recording)) {
+        match self.needs_replay(&recording) {
             Ok(true) => self.enter(Phase::Replaying(Box::new(ReplayFeed::new(
                 &self.aeron,
                 &self.context,
@@ -203,13 +233,9 @@ impl PersistentSubscription {
             recording.stop_position,
         );
         self.trail.passes(&recording.original_channel);
-        self.origin = Some(Origin::of(recording));
-        if self.is_contradicted && recording.stop_position >= 0 && self.position >= Some(stop) {
-            let reason = format!("the live stream has other messages than recording {id}");
-            return Err(PersistentError::Other(reason));
-        }
-        let session_id = Some(recording.session_id);
-        let is_in_doubt = std::mem::replace(&mut self.recorded_session, session_id) != session_id;
+        let former = self.origin.replace(Origin::of(recording));
+        let is_extended = former.is_some_and(|it| it.session_id != recording.session_id);
+        let is_in_doubt = std::mem::take(&mut self.is_in_doubt) || is_extended;
         if is_in_doubt || self.trail.awaited().is_some() {
             self.trail.rewind(start);
             let read_to = self.position.max(self.trail.end());
@@ -234,16 +260,12 @@ impl PersistentSubscription {
     }
 
     fn replay(&mut self, now: Now) -> Result<(), ArchiveError> {
+        self.poll_session()?;
         let (Phase::Replaying(replay), Some(session), Some(position)) =
             (&mut self.phase, &mut self.session, self.position)
         else {
             return Err(ArchiveError::Disconnected);
         };
-        if session.poll(|incoming| replay.on_incoming(incoming))? == 0
-            && !session.is_response_connected()
-        {
-            return Err(ArchiveError::Disconnected);
-        }
         replay.work(session, &self.context, position)?;
         let Some(image) = replay.image() else {
             return self.must_be_in_time("starting a replay", now);
@@ -259,7 +281,7 @@ impl PersistentSubscription {
         {
             self.add_live(now)?;
         }
-        if self.live_at(now)?.is_some() && self.meets_live(position)? {
+        if self.live_at(now)?.is_some() && self.meets_live(position, now)? {
             self.join();
         } else if is_over {
             self.begin_again(now);
@@ -269,15 +291,10 @@ impl PersistentSubscription {
 
     /// Skips the part of the live image that was already replayed. Returns whether the live image
     /// is then exactly at `position`, and continues the recording there.
-    fn meets_live(&mut self, position: i64) -> Result<bool, ArchiveError> {
-        let live = self.live.as_mut().and_then(|live| live.image.as_mut());
-        let (Some(image), Phase::Replaying(replay), Some(session), Some(origin)) = (
-            live.filter(|image| !image.is_closed()),
-            &mut self.phase,
-            &mut self.session,
-            &mut self.origin,
-        ) else {
-            (self.live, self.join_difference) = (None, None);
+    fn meets_live(&mut self, position: i64, now: Now) -> Result<bool, ArchiveError> {
+        let live = self.live.as_mut().and_then(LiveFeed::image);
+        let Some(image) = live.filter(|image| !image.is_closed()) else {
+            self.drop_live();
             return Ok(false);
         };
         self.join_difference
@@ -286,21 +303,53 @@ impl PersistentSubscription {
         image.bounded_poll_fragments(position, usize::MAX, |it| {
             differs |= self.trail.contradicts(&it)
         });
-        self.is_contradicted |= differs;
-        let Some(stop) = replay.stop_position_beside(image, session, self.context.recording_id)?
-        else {
+        let is_there = image.position() == position;
+        if differs {
+            self.reject_live();
             return Ok(false);
+        }
+        Ok(self.continues(now)? == Some(true) && is_there)
+    }
+
+    /// Returns whether the live image continues the recording, once a descriptor has arrived that was
+    /// asked for after the image had appeared. If the recording has changed by then, the subscription
+    /// begins again.
+    fn continues(&mut self, now: Now) -> Result<Option<bool>, ArchiveError> {
+        if self.live.as_ref().is_some_and(|it| !it.is_checked) {
+            let Some(origin) = self.descriptor(now)?.as_ref().map(Origin::of) else {
+                return Ok(None);
+            };
+            if self.origin != Some(origin) {
+                self.on_change(now);
+                return Ok(None);
+            }
+        }
+        let (Some(live), Some(origin)) = (&mut self.live, self.origin) else {
+            return Ok(None);
         };
-        origin.stop_position = stop;
-        Ok(image.position() == position && origin.is_continued_by(image) && !self.is_contradicted)
+        live.is_checked = true;
+        Ok(live.image().map(|image| origin.is_continued_by(image)))
+    }
+
+    /// Begins again, because the recording has stopped, or has been truncated or extended.
+    fn on_change(&mut self, now: Now) {
+        self.is_in_doubt = true;
+        self.begin_again(now);
+    }
+
+    fn drop_live(&mut self) -> Option<LiveFeed> {
+        self.join_difference = None;
+        self.live.take()
+    }
+
+    fn reject_live(&mut self) {
+        self.foreign = self.drop_live().map(LiveFeed::reject);
+        self.live_position = None;
     }
 
     fn add_live(&mut self, now: Now) -> Result<(), ArchiveError> {
-        self.live = Some(Feed::add(
-            &self.aeron,
-            &self.context.live_channel,
-            self.context.live_stream_id,
-        )?);
+        let (channel, stream_id) = (&self.context.live_channel, self.context.live_stream_id);
+        self.live = Some(LiveFeed::new(Feed::add(&self.aeron, channel, stream_id)?));
         self.wait_from(now);
         Ok(())
     }
@@ -311,37 +360,54 @@ impl PersistentSubscription {
         let (Some(live), Some(origin)) = (&mut self.live, self.origin) else {
             return Ok(None);
         };
-        let position = live
-            .poll(|it| origin.choose(it))?
-            .map(|image| image.position());
+        let had_image = live.image().is_some();
+        let position = (live.poll(origin, self.foreign.as_ref())?).map(|image| image.position());
         self.live_position = self.live_position.max(position);
-        if position.is_none()
-            && let Err(late) = self.must_be_in_time("waiting for the live stream", now)
-        {
-            self.deadline_ns = i64::MAX;
-            (self.listener)(PersistentEvent::Setback(late));
+        match position {
+            None => self.report_if_late("waiting for the live stream", now),
+            // The answer to an earlier request says nothing about this image.
+            Some(_) if !had_image => self.listing = Listing::default(),
+            Some(_) => {}
         }
         Ok(position)
     }
 
+    /// Lists the recording at intervals, because a publisher may extend it with another session id.
+    fn watch_recording(&mut self, now: Now) -> Result<(), ArchiveError> {
+        let has_successor = self.live.as_ref().is_some_and(|it| it.has_successor);
+        let interval_ns = if has_successor {
+            RETRY_DELAY_NS
+        } else {
+            IDLE_LISTING_NS
+        };
+        if now.mono_ns >= self.listed_ns + interval_ns
+            && let Some(recording) = self.descriptor(now)?
+        {
+            let origin = Origin::of(&recording);
+            if self.origin != Some(origin) {
+                self.on_change(now);
+            }
+        }
+        Ok(())
+    }
+
     fn await_live(&mut self, now: Now) -> Result<(), ArchiveError> {
-        self.keep_session();
+        self.poll_session()?;
         let Some(live) = self.live_at(now)? else {
+            return self.watch_recording(now);
+        };
+        let Some(continues) = self.continues(now)? else {
             return Ok(());
         };
         let position = self.position.unwrap_or(live);
-        let image = self.live.as_ref().and_then(|live| live.image.as_ref());
-        let continues =
-            (self.origin.zip(image)).is_some_and(|(origin, it)| origin.is_continued_by(it));
         match live.cmp(&position) {
             Ordering::Equal if continues => {
                 self.position = Some(position);
                 self.join();
             }
-            // The next descriptor shows whether this publication extends the recording.
             Ordering::Equal => {
-                self.disconnect(Phase::BackingOff);
-                self.deadline_ns = now.mono_ns + RETRY_DELAY_NS;
+                self.reject_live();
+                self.add_live(now)?;
             }
             Ordering::Greater => self.begin_again(now),
             Ordering::Less => {
@@ -356,11 +422,7 @@ impl PersistentSubscription {
 
     fn join(&mut self) {
         self.enter(Phase::Live);
-        let image = self.live.as_ref().and_then(|live| live.image.as_ref());
-        let session_id = image.map(|image| image.info().session_id());
-        if self.live_session.is_some() || session_id == self.recorded_session {
-            self.live_session = session_id;
-        }
+        self.live_session = self.origin.map(|it| it.session_id);
         self.join_difference.get_or_insert(0);
         self.joined += 1;
         (self.listener)(PersistentEvent::LiveJoined);
@@ -368,13 +430,13 @@ impl PersistentSubscription {
 
     fn stay_live(&mut self, now: Now) -> Result<(), ArchiveError> {
         self.keep_session();
-        let polled = self.live.as_mut().map(|live| live.poll(|_| None));
+        let live = self.live.as_mut().zip(self.origin);
+        let polled = live.map(|(live, origin)| live.poll(origin, None));
         let image = polled.transpose()?.flatten().map(|image| &*image);
         if image.is_none_or(|image| image.is_closed()) {
             // The next publication may have the same session id.
-            if image.is_some_and(|image| image.info().end_of_stream_position() < i64::MAX) {
-                self.recorded_session = None;
-            }
+            self.is_in_doubt |=
+                image.is_some_and(|it| it.info().end_of_stream_position() < i64::MAX);
             self.begin_again(now);
             (self.listener)(PersistentEvent::LiveLeft);
         }

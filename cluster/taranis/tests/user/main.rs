@@ -6,6 +6,7 @@ mod consumers;
 mod dev_cluster;
 mod excerpts;
 mod exchange;
+mod feed;
 mod invoked;
 mod kept;
 mod large_states;

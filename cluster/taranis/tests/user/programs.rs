@@ -62,14 +62,15 @@ impl Fixture {
     }
 
     pub fn command(&self, program: &str) -> Command {
+        self.test_command(&format!("programs::{program}::child"))
+    }
+
+    /// Returns the command that runs one ignored test of this program.
+    pub fn test_command(&self, test: &str) -> Command {
         let mut command = Command::new(env::current_exe().unwrap());
         signals::end_with_this_thread(&mut command);
         command
-            .args([
-                &format!("programs::{program}::child"),
-                "--ignored",
-                "--nocapture",
-            ])
+            .args([test, "--ignored", "--nocapture"])
             .current_dir(self.disk.path())
             .env_clear()
             .env("AERON_DIR", self.shm.join("driver"))
