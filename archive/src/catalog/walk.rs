@@ -284,6 +284,8 @@ pub(crate) struct Window<'a> {
     path: &'a Path,
     at: u64,
     bytes: Vec<u8>,
+    /// The offset beyond which nothing is read ahead.
+    end: u64,
     tolerates_damage: bool,
     /// The parts of `bytes` that could not be read, and hold zeros.
     gaps: Vec<Range<usize>>,
@@ -296,9 +298,15 @@ impl<'a> Window<'a> {
             path,
             at: 0,
             bytes: Vec::new(),
+            end: u64::MAX,
             tolerates_damage: false,
             gaps: Vec::new(),
         }
+    }
+
+    /// Makes the window read ahead only up to the offset `end`.
+    pub(crate) fn ending_at(self, end: u64) -> Self {
+        Self { end, ..self }
     }
 
     /// Returns `length` bytes at offset `at`, or fewer at the end of the file.
@@ -306,7 +314,8 @@ impl<'a> Window<'a> {
         let end = at + length as u64;
         if at < self.at || end > self.at + self.bytes.len() as u64 {
             self.at = at;
-            self.bytes.resize(CHUNK.max(length), 0);
+            let ahead = self.end.saturating_sub(at).min(CHUNK as u64) as usize;
+            self.bytes.resize(ahead.max(length), 0);
             self.gaps.clear();
             match self.disk.read_at(self.path, at, &mut self.bytes) {
                 Err(error) if self.tolerates_damage && is_damage(&error) => {

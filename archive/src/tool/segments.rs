@@ -92,7 +92,8 @@ impl<'a> SegmentReader<'a> {
         mut visit: impl FnMut(u64, FrameHeader, &[u8]) -> Result<ControlFlow<()>, String>,
     ) -> Result<bool, ToolError> {
         let path = segment.path_in(self.directory);
-        let mut file = Window::new(self.disk, &path);
+        let mut file =
+            Window::new(self.disk, &path).ending_at((stop - segment.base).unsigned_abs());
         let mut position = segment.base.max(recording.start_position);
         while position < stop.min(recording.geometry.next_base(segment.base)) {
             let wrong = |problem: String| {

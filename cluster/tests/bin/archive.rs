@@ -3,7 +3,7 @@
 use std::{fs, process::Command};
 
 use taranis_archive::{
-    catalog::{Catalog, NewRecording},
+    catalog::{Catalog, NewRecording, Stop},
     client::{Archive, ArchiveContext, Incoming, Replay},
     codecs::SourceLocation,
     segment::Geometry,
@@ -388,4 +388,84 @@ fn the_log_thread_runs_on_the_core_for_blocking_ops() {
             .filter_map(|thread| fs::read_to_string(thread.ok()?.path().join("status")).ok())
             .find(|status| status.starts_with("Name:\tlog\n") && status.contains(&pinned))
     });
+}
+
+/// Writes a catalog with `count` stopped recordings of one short frame each.
+fn write_short_recordings(disk: &FreshDir, count: i64) {
+    let (shape, mut catalog) = (Shape::new(65_536, 0).unwrap(), Catalog::new(32 << 20, None));
+    for id in 0..count {
+        let added = catalog.added(NewRecording {
+            start_timestamp_ms: 0,
+            start_position: 0,
+            geometry: Geometry::new(shape, 1 << 20).unwrap(),
+            mtu_length: 1408,
+            session_id: 0,
+            stream_id: 0,
+            stripped_channel: CHANNEL.to_owned(),
+            original_channel: CHANNEL.to_owned(),
+            source_identity: CHANNEL.to_owned(),
+        });
+        let stop = Stop {
+            position: 64,
+            timestamp_ms: 0,
+        };
+        assert!(added.is_ok() && catalog.stopped(id, stop).is_ok());
+    }
+    fs::write(disk.join("archive.catalog"), catalog.image()).unwrap();
+}
+
+/// Runs a script in which `"$@"` is a subcommand on a directory, and returns its output.
+fn in_shell(script: &str, words: &[&str], disk: &FreshDir) -> String {
+    let mut shell = Command::new("sh");
+    shell
+        .args(["-c", script, "-"])
+        .arg(taranis(&[]).get_program());
+    let done = shell
+        .arg("archive")
+        .args(words)
+        .arg(disk.path())
+        .output()
+        .unwrap();
+    assert!(done.status.success(), "{words:?}: {}", text(&done.stderr));
+    text(&done.stdout)
+}
+
+#[test]
+fn verifying_reads_only_the_recorded_part_of_a_segment() {
+    let disk = FreshDir::on_disk("bin-archive-short");
+    write_short_recordings(&disk, 100);
+    let mut segment = vec![0; 1 << 20];
+    (segment[0], segment[6]) = (64, 1);
+    for id in 0..100 {
+        fs::write(disk.join(format!("{id}-0.rec")), &segment).unwrap();
+    }
+    // The shell's count includes that of its children.
+    let printed = in_shell(
+        "\"$@\" && grep rchar /proc/$$/io",
+        &["verify", "--dry-run"],
+        &disk,
+    );
+    assert_eq!(printed.matches(") OK").count(), 100, "{printed}");
+    let read: u64 = printed.rsplit(' ').next().unwrap().trim().parse().unwrap();
+    let catalog = fs::metadata(disk.join("archive.catalog")).unwrap().len();
+    assert!(read < catalog + 100 * 4_096, "{read}");
+}
+
+#[test]
+fn a_large_catalog_is_printed_within_a_bounded_heap() {
+    let disk = FreshDir::on_disk("bin-archive-many");
+    write_short_recordings(&disk, 40_000);
+    let printed = |words| in_shell("ulimit -d 160000 && exec \"$@\"", words, &disk);
+    assert_eq!(
+        printed(&["describe"]).matches("\nrecording ").count(),
+        40_000
+    );
+    let list = printed(&["list"]);
+    assert!(
+        list.starts_with("id     state  start  stop  stream  session  channel\n0      VALID  0  ")
+    );
+    assert_eq!(list.lines().count(), 40_001);
+    let json: serde_json::Value = printed(&["describe", "--json"]).parse().unwrap();
+    assert_eq!(json["recordings"][39_999]["recording_id"], 39_999);
+    assert_eq!(json["catalog"]["next_recording_id"], 40_000);
 }

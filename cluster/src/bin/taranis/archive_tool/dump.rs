@@ -2,10 +2,9 @@
 //! than memory.
 
 use std::{
-    io::{self, BufWriter, Write},
+    io::{self, Write},
     num::NonZeroU64,
     ops::ControlFlow,
-    process::ExitCode,
 };
 
 use serde_json::json;
@@ -15,7 +14,7 @@ use taranis_archive::{
 };
 use taranis_runtime::{io::OsDisk, mem::FileRegions};
 
-use super::{CommandResult, Recordings, report};
+use super::{CommandResult, Recordings, report, stream};
 
 const BYTES_PER_LINE: usize = 16;
 
@@ -24,41 +23,36 @@ pub(super) fn dump(of: &Recordings, limit: Option<NonZeroU64>) -> CommandResult 
     let tool = ArchiveTool::open(&mut disk, &FileRegions, &of.place.dir)?;
     let mut entries = tool.entries(of.id)?;
     entries.retain(|(state, _)| of.id.is_some() || *state == RecordingState::Valid);
-    let mut out = BufWriter::new(io::stdout().lock());
-    let mut written = Ok(());
-    for entry in &entries {
-        let id = entry.1.recording_id;
-        if !of.place.json {
-            let title = report::block(&format!("recording {id}"), &report::entry(entry));
-            written = written.and_then(|()| out.write_all(title.as_bytes()));
-        }
-        if written.is_err() {
-            break;
-        }
-        let mut left = limit.map_or(u64::MAX, NonZeroU64::get);
-        tool.dump(id, |frame| {
-            written = if of.place.json {
-                as_json(&mut out, id, frame)
-            } else {
-                as_text(&mut out, frame)
-            };
-            left -= 1;
-            if left == 0 || written.is_err() {
-                return ControlFlow::Break(());
+    stream(|out| {
+        let mut written = Ok(());
+        for entry in &entries {
+            let id = entry.1.recording_id;
+            if !of.place.json {
+                let title = report::recording(entry);
+                written = written.and_then(|()| out.write_all(title.as_bytes()));
             }
-            ControlFlow::Continue(())
-        })?;
-    }
-    match written.and_then(|()| out.flush()) {
-        // A broken pipe is not an error: the reader wants no more output.
-        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
-            Err(format!("standard output: {error}").into())
+            if written.is_err() {
+                break;
+            }
+            let mut left = limit.map_or(u64::MAX, NonZeroU64::get);
+            tool.dump(id, |frame| {
+                written = if of.place.json {
+                    as_json(out, id, frame)
+                } else {
+                    as_text(out, frame)
+                };
+                left -= 1;
+                if left == 0 || written.is_err() {
+                    return ControlFlow::Break(());
+                }
+                ControlFlow::Continue(())
+            })?;
         }
-        _ => Ok(ExitCode::SUCCESS),
-    }
+        Ok(written)
+    })
 }
 
-fn as_json(out: &mut impl Write, id: i64, frame: RecordedFrame<'_>) -> io::Result<()> {
+fn as_json(out: &mut dyn Write, id: i64, frame: RecordedFrame<'_>) -> io::Result<()> {
     let line = json!({
         "recording_id": id,
         "position": frame.position,
@@ -68,7 +62,7 @@ fn as_json(out: &mut impl Write, id: i64, frame: RecordedFrame<'_>) -> io::Resul
     writeln!(out, "{line}")
 }
 
-fn as_text(out: &mut impl Write, frame: RecordedFrame<'_>) -> io::Result<()> {
+fn as_text(out: &mut dyn Write, frame: RecordedFrame<'_>) -> io::Result<()> {
     let (position, length, flags) = (frame.position, frame.payload.len(), frame.flags);
     writeln!(
         out,

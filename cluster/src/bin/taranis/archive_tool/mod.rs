@@ -1,11 +1,18 @@
 //! The subcommands that work on an archive's directory, such as `taranis archive list` and
 //! `taranis archive verify`.
 
+mod catalog;
 mod dump;
 mod progress;
 mod report;
 
-use std::{error::Error, num::NonZeroU64, path::PathBuf, process::ExitCode};
+use std::{
+    error::Error,
+    io::{self, BufWriter, Write},
+    num::NonZeroU64,
+    path::PathBuf,
+    process::ExitCode,
+};
 
 use clap::{Args, Subcommand};
 use taranis_archive::{
@@ -207,14 +214,8 @@ impl Tool {
     pub(crate) fn run(self) -> CommandResult {
         let now_ms = Now::read().epoch_ms();
         match self {
-            Self::List { place, all } => place.look(|tool| {
-                let mut entries = tool.entries(None)?;
-                entries.retain(|(state, _)| all || *state == RecordingState::Valid);
-                Ok(report::list(&entries))
-            }),
-            Self::Describe(of) => of
-                .place
-                .look(|tool| Ok(report::describe(tool, &tool.entries(of.id)?, now_ms))),
+            Self::List { place, all } => catalog::list(&place, all),
+            Self::Describe(of) => catalog::describe(&of, now_ms),
             Self::Dump { of, limit } => dump::dump(&of, limit),
             Self::Migrate { place, consent } => place.migrate(&consent),
             Self::CountEntries(place) => {
@@ -335,6 +336,20 @@ impl ArchiveDirFlags {
             printable::lines(&report.text)
         })?;
         Ok(ExitCode::from(u8::from(report.is_bad)))
+    }
+}
+
+/// Lets `write` stream a command's output. Its inner result is that of the writes.
+fn stream(
+    write: impl FnOnce(&mut dyn Write) -> Result<io::Result<()>, ToolError>,
+) -> CommandResult {
+    let mut out = BufWriter::new(io::stdout().lock());
+    match write(&mut out)?.and_then(|()| out.flush()) {
+        // A broken pipe is not an error: the reader wants no more output.
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
+            Err(format!("standard output: {error}").into())
+        }
+        _ => Ok(ExitCode::SUCCESS),
     }
 }
 

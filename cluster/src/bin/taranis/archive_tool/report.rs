@@ -5,9 +5,9 @@ use taranis_archive::{
     codecs::{RecordingState, catalog::RecordingDescriptor},
     tool::{ArchiveTool, CleanupSummary, Finding, LoggedError},
 };
-use taranis_cluster::operator::{Cell, Table, is_warning};
+use taranis_cluster::operator::is_warning;
 
-type Entry<'a> = (RecordingState, RecordingDescriptor<'a>);
+pub(super) type Entry<'a> = (RecordingState, RecordingDescriptor<'a>);
 
 /// A subcommand's output, both as text and as JSON.
 pub(super) struct Report {
@@ -39,56 +39,6 @@ impl Report {
 pub(super) fn number(number: impl Into<Value>) -> Report {
     let json = number.into();
     Report::of(format!("{json}\n"), json)
-}
-
-pub(super) fn list(entries: &[Entry<'_>]) -> Report {
-    let mut table = Table::new(&[
-        "id", "state", "start", "stop", "stream", "session", "channel",
-    ]);
-    for (state, one) in entries {
-        table.add(vec![
-            Cell::Number(one.recording_id),
-            Cell::Text(name(*state).to_owned()),
-            Cell::Number(one.start_position),
-            Cell::Number(one.stop_position),
-            Cell::Number(one.stream_id.into()),
-            Cell::Number(one.session_id.into()),
-            Cell::Text(one.original_channel.to_owned()),
-        ]);
-    }
-    Report::of(table.to_text(), entries.iter().map(entry).collect())
-}
-
-pub(super) fn describe(tool: &ArchiveTool<'_>, entries: &[Entry<'_>], now_ms: i64) -> Report {
-    // A copied archive directory may have no mark file, so show that error instead of failing.
-    let archive = match tool.mark() {
-        Ok(mark) => json!({
-            "archive_id": mark.archive_id,
-            "pid": mark.pid,
-            "active": mark.is_active(now_ms),
-            "start_timestamp_ms": mark.start_ms,
-            "activity_timestamp_ms": mark.activity_ms,
-            "control_channel": mark.control_channel,
-            "control_stream_id": mark.control_stream_id,
-            "aeron_directory": mark.aeron_directory,
-        }),
-        Err(error) => json!({ "error": error.to_string() }),
-    };
-    let catalog = json!({
-        "capacity": tool.catalog().capacity(),
-        "next_recording_id": tool.catalog().next_recording_id(),
-    });
-    let recordings: Vec<Value> = entries.iter().map(entry).collect();
-    let mut text = block("archive", &archive) + &block("catalog", &catalog);
-    text.extend(
-        recordings
-            .iter()
-            .map(|one| block(&format!("recording {}", one["recording_id"]), one)),
-    );
-    Report::of(
-        text,
-        json!({ "archive": archive, "catalog": catalog, "recordings": recordings }),
-    )
 }
 
 pub(super) fn errors(errors: &[LoggedError], are_bad: bool, now_ms: i64) -> Report {
@@ -219,6 +169,10 @@ pub(super) fn entry((state, one): &Entry<'_>) -> Value {
     })
 }
 
+pub(super) fn recording(one: &Entry<'_>) -> String {
+    block(&format!("recording {}", one.1.recording_id), &entry(one))
+}
+
 pub(super) fn block(title: &str, object: &Value) -> String {
     let mut text = format!("{title}\n");
     let fields = object.as_object().into_iter().flatten();
@@ -239,7 +193,7 @@ pub(super) fn json_text(value: &Value) -> String {
     value.to_string().chars().map(escape).collect()
 }
 
-fn name(state: RecordingState) -> &'static str {
+pub(super) fn name(state: RecordingState) -> &'static str {
     match state {
         RecordingState::Valid => "VALID",
         RecordingState::Invalid => "INVALID",
