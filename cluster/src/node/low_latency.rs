@@ -1,4 +1,4 @@
-//! What `tuning.low_latency` changes in a node, and the part of it that every member gets.
+//! What `tuning.low_latency` changes in a node, and the part of it that every driver gets.
 
 use taranis_runtime::{
     __private::{granted_buffers, lock_memory, reserve_heap},
@@ -7,7 +7,7 @@ use taranis_runtime::{
 };
 use taranis_transport::driver::DriverSettings;
 
-use super::{checks::listeners::own_member, settings::NodeSettings};
+use super::settings::NodeSettings;
 
 /// The length of socket buffers and receiver windows.
 const BUFFER_LENGTH: u64 = 2 << 20;
@@ -17,21 +17,17 @@ pub fn low_latency_buffer_length(settings: &NodeSettings) -> Option<u64> {
     settings.tuning.low_latency.then_some(BUFFER_LENGTH)
 }
 
-/// Enlarges the driver's receive buffers and its window for a member or for the profile, and its send
-/// buffers for the profile, as far as the kernel allows. What the user has chosen stays.
+/// Enlarges the driver's receive buffers and its window, and for the profile its send buffers, as far as
+/// the kernel allows. What the user has chosen stays.
 ///
-/// With Aeron's window of 128 KiB, a busy leader spends much of its time waiting for the status
-/// messages of its followers.
+/// A stream carries one window per round trip. With Aeron's 128 KiB, a busy leader would wait for the status
+/// messages of its followers, and a backup 40 ms away would get 3 MB/s.
 pub(super) fn widen(driver: &mut DriverSettings, settings: &NodeSettings) {
-    let has_profile = settings.tuning.low_latency;
-    if !has_profile && own_member(settings).is_none() {
-        return;
-    }
     let (receive, send) = granted_buffers(BUFFER_LENGTH).unwrap_or_default();
     let at_least = |default: Bytes, wanted: u64| Bytes(default.0.max(wanted));
     let receive = at_least(driver.receive_buffer(), receive);
     let receive = driver.socket_so_rcvbuf.get_or_insert(receive).0;
-    if has_profile {
+    if settings.tuning.low_latency {
         let send = at_least(driver.send_buffer(), send);
         driver.socket_so_sndbuf.get_or_insert(send);
     }
@@ -75,9 +71,13 @@ mod tests {
     #[test]
     fn the_window_grows_with_the_buffer_and_chosen_values_stay() {
         const ON: &str = "tuning.low_latency=true";
-        assert_eq!(widened(&[]), (128 << 10, 128 << 10));
-        let (buffer, window) = widened(&[ON]);
+        let (buffer, window) = widened(&[]);
         assert!(buffer > 128 << 10 && window == buffer, "{buffer} {window}");
+        assert_eq!(widened(&[ON]), (buffer, window));
+        assert_eq!(
+            widened(&["driver.socket_so_rcvbuf=128k"]),
+            (128 << 10, 128 << 10)
+        );
         let member = [
             "cluster.members=0,a:1,a:2,a:3,a:4,a:5",
             "cluster.member_id=0",

@@ -102,8 +102,8 @@ settings! {
         /// The time without a status message after which a receiver counts as disconnected.
         pub publication_connection_timeout: Nanos = "5s", env "AERON_PUBLICATION_CONNECTION_TIMEOUT",
             allowed "a duration";
-        /// The socket receive buffer size (`SO_RCVBUF`). 0 keeps the OS default. Empty: 128k, or up
-        /// to 2m for a cluster member and with `tuning.low_latency`.
+        /// The socket receive buffer size (`SO_RCVBUF`). 0 keeps the OS default. Empty: as much as
+        /// the kernel grants, from 128k to 2m.
         pub socket_so_rcvbuf: Option<Bytes> = "", env "AERON_SOCKET_SO_RCVBUF",
             allowed "0 to 1g" if |v: &Option<Bytes>| v.is_none_or(|it| it.0 <= GIB);
         /// The socket send buffer size (`SO_SNDBUF`). 0 keeps the OS default. Empty: 0, or up to 2m
@@ -126,8 +126,7 @@ settings! {
         /// The maximum time between two status messages of an image.
         pub rcv_status_message_timeout: Nanos = "200ms", env "AERON_RCV_STATUS_MESSAGE_TIMEOUT",
             allowed "a duration";
-        /// The initial receiver window of an image. Empty: 128k, or the receive buffer size up to 2m
-        /// for a cluster member and with `tuning.low_latency`.
+        /// The initial receiver window of an image. Empty: the receive buffer size, from 128k to 2m.
         pub rcv_initial_window_length: Option<Bytes> = "", env "AERON_RCV_INITIAL_WINDOW_LENGTH",
             allowed "256 to 1g" if |v: &Option<Bytes>| v.is_none_or(|it| (256..=GIB).contains(&it.0));
         /// The time without a packet after which an image ends.
