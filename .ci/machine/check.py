@@ -8,11 +8,12 @@ import sys
 import time
 from pathlib import Path
 
+from archive import LoneArchive
 from bidders import Bidder, Ledger, Loss, new_bid
 from guest import HOSTNAME, TIMEOUT, Guest, expect, run, set_up_network, until
 from member import DRIVER, Member
 
-PARTS = ["package", "mistakes", "units", "ext4", "xfs", "segments", "unsynced"]
+PARTS = ["package", "mistakes", "units", "ext4", "xfs", "segments", "unsynced", "archive"]
 BIDDERS = 3
 # Each client has at least this many answers from every boot.
 ANSWERS_PER_BOOT = 30
@@ -193,6 +194,19 @@ class Check:
             say(f"At sync level 0, the check reports a loss, as it must: {loss}")
         else:
             expect(False, "answered bids are lost at sync level 0")
+
+    def archive(self):
+        """Runs an archive outside a cluster with its defaults, and then at sync level 0 as a control."""
+        self.guest.run("systemctl disable taranis taranis-backup; sync --file-system /etc")
+        for file_system in ["ext4", "xfs"]:
+            position = LoneArchive(self.guest, file_system, self.rng).cut_power_repeatedly(self.kills)
+            say(f"A lone archive has kept all {position} recorded bytes through {self.kills} kills on {file_system}.")
+        try:
+            LoneArchive(self.guest, "ext4", self.rng, "--set archive.file_sync_level=0").cut_power_repeatedly(2)
+        except Loss as loss:
+            say(f"At sync level 0, the check of the archive reports a loss, as it must: {loss}")
+        else:
+            expect(False, "recorded messages are lost at sync level 0")
 
     def bid_locally(self, ledger):
         bid = new_bid(0, self.rng)
