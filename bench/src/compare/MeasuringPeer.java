@@ -6,7 +6,7 @@
 //   node AERON_DIR DIR MEMBER MEMBERS SYNC_LEVEL [set=archive.record_checksum=CRC-32C]
 //   client AERON_DIR
 //
-// An archive does not sync, and has no checksums. A node runs an echo service, and ignores the other
+// An archive syncs, and has CRC-32C checksums. A node runs an echo service, and ignores the other
 // settings of Taranis. A client reads one command per line, which describes a measurement.
 // It prints STEADY after the warm-up, and DONE with the results.
 
@@ -60,7 +60,8 @@ public class MeasuringPeer
                 break;
             case "archive":
                 try (ArchivingMediaDriver both = ArchivingMediaDriver.launch(
-                    new MediaDriver.Context().aeronDirectoryName(args[1]), archive(args[1], args[2], args[3], 0, null)))
+                    new MediaDriver.Context().aeronDirectoryName(args[1]),
+                    archive(args[1], args[2], args[3], 1, Checksums.crc32c()).maxConcurrentRecordings(100)))
                 {
                     stay();
                 }

@@ -1,10 +1,20 @@
-//! The scenarios in which members sync and have checksums, as Taranis does by default. Java's members do
+//! The scenarios in which members and archives sync and have checksums, as Taranis does by default. Java's do
 //! the same, except in the scenario that leaves each side its own defaults.
 
 use super::{
     latency_rows::{AT_10K, AT_100K, AT_300K, FAILOVER},
+    outcome::Column::Java,
     request_rows::WRITE_FLOOD,
-    rows::{Row, Setup, Stage},
+    rows::{
+        Row, Setup,
+        Stage::{self, Archives},
+    },
+    target::{
+        Against::The,
+        Bound::{AtLeast, Below},
+        Figure::{P50, Rate},
+        Target,
+    },
 };
 use crate::part::guarantees::Guarantees::{Synced, Unsynced};
 
@@ -53,6 +63,66 @@ pub(super) static ROWS: [Row; 7] = [
         "from kill -9 to the next answer, synced, 1,000/s",
         FAILOVER,
     ),
+];
+
+const AHEAD: &[Target] = &[Target(Rate, AtLeast(1.0), The(Java))];
+
+/// The scenarios of an archive outside a cluster. Java's verifies its checksums in each replay.
+pub(super) static OF_ARCHIVES: [Row; 7] = [
+    Row::new(
+        "archive-record",
+        "archive: recording, 1,344 B",
+        Archives,
+        "throughput size=1344 steady_ms=1000",
+    )
+    .with_floor("bare-writes size=1344")
+    .with_targets("", &[Target(Rate, AtLeast(1.3), The(Java))]),
+    Row::new(
+        "archive-record-32",
+        "archive: recording, 32 B",
+        Archives,
+        "throughput size=32 steady_ms=1000",
+    )
+    .with_floor("bare-writes size=32")
+    .with_targets("", AHEAD),
+    Row::new(
+        "archive-record-100",
+        "archive: 100 recordings at once, 1,344 B",
+        Archives,
+        "throughput size=1344 amount=100 warmup_ms=500 steady_ms=1500",
+    )
+    .with_floor("bare-writes size=1344")
+    .with_targets("", AHEAD),
+    Row::new(
+        "archive-1000",
+        "archive: from an offer to its recorded position, 32 B, 1,000/s",
+        Archives,
+        "rtt rate=1000 size=32 warmup_ms=1000 steady_ms=2000",
+    )
+    .with_floor("bare-appends rate=1000 size=32 steady_ms=2000")
+    .with_targets("", &[Target(P50, Below(1.0), The(Java))]),
+    Row::new(
+        "archive-replay",
+        "archive: replay from the page cache, 1,344 B",
+        Archives,
+        "replay size=1344",
+    )
+    .with_floor("bare-reads size=1344")
+    .with_targets("", &[Target(Rate, AtLeast(1.2), The(Java))]),
+    Row::new(
+        "archive-replay-disk",
+        "archive: replay from the disk, 1,344 B",
+        Archives,
+        "replay case=disk size=1344",
+    ),
+    Row::new(
+        "archive-in-place",
+        "archive: reading in place, 1,344 B",
+        Archives,
+        "replay-in-place size=1344",
+    )
+    .for_others("replay size=1344")
+    .with_floor("bare-mapped-reads size=1344"),
 ];
 
 /// Returns the synced form of a scenario. It has none of that one's targets.

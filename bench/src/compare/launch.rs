@@ -228,7 +228,13 @@ impl<'a> Launch<'a> {
             System::Baseline => self.programs.baseline("archive", &settings),
             _ => java(&self.place, "archive", &arguments)?,
         };
-        let client = self.own("keeper", &[&aeron, &channel, &dir]);
+        let is_java = !matches!(self.system, System::Taranis | System::Baseline);
+        let files = if is_java {
+            format!("{dir}/archive")
+        } else {
+            dir
+        };
+        let client = self.own("keeper", &[&aeron, &channel, &files]);
         Ok(self.serve("the archive", archive)?.then_some(client))
     }
 

@@ -191,7 +191,7 @@ impl Comparison {
         let failures: Vec<_> = failures.map(|it| format!("\nFailed: {it}\n")).collect();
         format!(
             "\n{}\n{}{}{}{}{}\nMedians of {} measurements each, alternating, on {}. Bold figures are Taranis divided by that column.\n\
-             Members and archives sync only where the work says so. Each driver has one thread. Clients yield when idle, unless they invoke drivers or members. System call counts exclude yields.\n",
+             Members sync only where the work says so, and an archive alone always does. Each driver has one thread. Clients yield when idle, unless they invoke drivers or members. System call counts exclude yields.\n",
             table::figures(&self.outcomes),
             table::costs(&self.outcomes),
             profile::table(&self.profiles),

@@ -191,10 +191,12 @@ impl Row {
         Self { metric, ..self }
     }
 
-    /// Returns whether the scenario's members sync their logs.
+    /// Returns whether the scenario's archives sync.
     pub(super) fn syncs(&self) -> bool {
-        matches!(self.stage, Cluster(Synced | Level2) | Stage::Production(_))
-            || self.setup.settings == Synced.settings()
+        matches!(
+            self.stage,
+            Archives | Cluster(Synced | Level2) | Stage::Production(_)
+        ) || self.setup.settings == Synced.settings()
     }
 }
 
@@ -211,12 +213,17 @@ const IN_PLACE: &str = "taranis with poll_fragments";
 
 /// Returns all scenarios.
 pub(super) fn all() -> impl Iterator<Item = &'static Row> {
-    [&ROWS[..], &default_rows::ROWS, &production::rows::ROWS]
-        .into_iter()
-        .flatten()
+    [
+        &ROWS[..],
+        &default_rows::OF_ARCHIVES,
+        &default_rows::ROWS,
+        &production::rows::ROWS,
+    ]
+    .into_iter()
+    .flatten()
 }
 
-static ROWS: [Row; 79] = [
+static ROWS: [Row; 76] = [
     Row::new(
         "udp-1344",
         "UDP, 1,344 B",
@@ -352,29 +359,6 @@ static ROWS: [Row; 79] = [
     )
     .for_others("throughput channel=aeron:ipc?term-length=64k size=32")
     .with_floor("bare-batches size=32 window=32768"),
-    Row::new(
-        "archive-record",
-        "archive: recording, 1,344 B",
-        Archives,
-        "throughput size=1344",
-    )
-    .with_floor("bare-writes size=1344")
-    .with_targets("unsynced", &[Target(Rate, AtLeast(1.2), The(Column::Java))]),
-    Row::new(
-        "archive-replay",
-        "archive: replay, 1,344 B",
-        Archives,
-        "replay size=1344",
-    )
-    .with_floor("bare-reads size=1344"),
-    Row::new(
-        "archive-in-place",
-        "archive: reading in place, 1,344 B",
-        Archives,
-        "replay-in-place size=1344",
-    )
-    .for_others("replay size=1344")
-    .with_floor("bare-mapped-reads size=1344"),
     Row::new(
         "node-cycle",
         "empty cycle of a spinning node",

@@ -255,8 +255,9 @@ mod tests {
     fn only_a_few_scenarios_have_a_target() {
         let with_targets = rows::all().filter(|row| !row.targets.is_empty());
         let names: Vec<_> = with_targets.map(|row| row.name).collect();
-        let expected = "udp-1344-invoked udp-rtt-invoked archive-record member-ipc leader-own-core \
-                        cluster-10k typed-flood failover";
+        let expected = "udp-1344-invoked udp-rtt-invoked member-ipc leader-own-core cluster-10k \
+                        typed-flood failover archive-record archive-record-32 archive-record-100 \
+                        archive-1000 archive-replay";
         assert_eq!(names.join(" "), expected);
     }
 

@@ -1,28 +1,41 @@
 //! A client that benchmarks recording and replay against a Taranis or Java archive.
 
-use std::{path::Path, thread, time::Duration};
+use std::{
+    collections::VecDeque,
+    fs::{self, OpenOptions},
+    io,
+    path::Path,
+    thread,
+    time::Duration,
+};
 
+use nix::fcntl::{PosixFadviseAdvice::POSIX_FADV_DONTNEED, posix_fadvise};
 use taranis_archive::{
     client::{Archive, ArchiveContext, Replay},
     client::{ReadError, RecordingReader},
     codecs::SourceLocation,
+    recorder::RecPos,
 };
+use taranis_runtime::idle::IdleStrategy;
 use taranis_transport::client::{Client, Context, ExclusivePublication, Handlers};
 
 use super::{
     command::{Program, TimedPlan},
     print_line, serve,
     site::Site,
-    timed::MessageCount,
+    timed::{MessageCount, Pinger, round_trips_on_one_thread},
 };
 use crate::{
     aeron_wire::{FRAGMENTS, taken},
     error::BenchError,
+    pair::Pair,
     stopwatch::Stopwatch,
-    wire::Message,
+    wire::{Message, read},
 };
 
 const CHANNEL: &str = "aeron:ipc?term-length=16m";
+/// The channel of each of several streams.
+const SHORTER: &str = "aeron:ipc?term-length=2m";
 const RECORDED: i32 = 2001;
 const REPLAYED: i32 = 2002;
 /// The number of messages sent between two clock reads.
@@ -49,9 +62,13 @@ pub(super) fn client(site: &Site, channel: &str) -> Result<(), BenchError> {
         replay_source: None,
     };
     serve(|command| match command.program {
+        Program::Replay if command.case == "disk" => {
+            archive_client.replay_from_disk(&site.disk, command.plan)
+        }
         Program::Replay => archive_client.replay(command.plan),
+        Program::RoundTrip => archive_client.time_to_record(command.plan),
         Program::ReplayInPlace => archive_client.read_in_place(&site.disk, command.plan),
-        _ => archive_client.record(command.plan),
+        _ => archive_client.record(command.plan, command.amount),
     })
 }
 
@@ -70,51 +87,105 @@ struct ReplaySource {
     messages: u64,
 }
 
-/// A stream that is being recorded.
-struct ActiveRecording {
-    publication: ExclusivePublication,
+/// Streams that one subscription records.
+struct ActiveRecordings {
+    publications: Vec<ExclusivePublication>,
     subscription_id: i64,
 }
 
+/// A publication whose messages count as answered once they are recorded.
+struct RecordedPings<'p> {
+    publication: &'p mut ExclusivePublication,
+    counter: RecPos,
+    /// The end position, number and due time of each message that is not recorded yet.
+    unrecorded: VecDeque<(i64, (u64, u64))>,
+    message: Message,
+}
+
+impl Pinger for RecordedPings<'_> {
+    fn ping(&mut self, message: &[u8]) -> Result<bool, BenchError> {
+        let is_taken = taken(self.publication.offer(message))?;
+        let (end, stamp) = (self.publication.position(), read(message));
+        self.unrecorded
+            .extend(stamp.filter(|_| is_taken).map(|it| (end, it)));
+        Ok(is_taken)
+    }
+
+    fn poll(&mut self, mut take: impl FnMut(&[u8])) -> Result<usize, BenchError> {
+        let recorded = self.counter.recorded().ok_or_else(no_recording)?.position();
+        let count = self.unrecorded.partition_point(|(end, _)| *end <= recorded);
+        for (_, (number, due_ns)) in self.unrecorded.drain(..count) {
+            take(self.message.write(number, due_ns));
+        }
+        Ok(count)
+    }
+}
+
+fn no_recording() -> BenchError {
+    BenchError::Failed("the archive has no such recording".to_owned())
+}
+
 impl ArchiveBenchmark<'_> {
-    fn begin(&mut self) -> Result<ActiveRecording, BenchError> {
+    /// Starts `count` recordings.
+    fn begin(&mut self, count: usize) -> Result<ActiveRecordings, BenchError> {
+        let channel = if count == 1 { CHANNEL } else { SHORTER };
         let subscription_id =
-            self.archive
-                .start_recording(CHANNEL, RECORDED, SourceLocation::Local)?;
-        let publication = self.streams.add_exclusive_publication(CHANNEL, RECORDED)?;
-        self.until(|| publication.is_connected().then_some(()))?;
-        Ok(ActiveRecording {
-            publication,
+            (self.archive).start_recording(channel, RECORDED, SourceLocation::Local)?;
+        let mut publications = Vec::new();
+        for _ in 0..count {
+            let publication = self.streams.add_exclusive_publication(channel, RECORDED)?;
+            self.archive.await_recorded(publication.session_id(), 0)?;
+            publications.push(publication);
+        }
+        Ok(ActiveRecordings {
+            publications,
             subscription_id,
         })
     }
 
-    /// Waits for the recording to catch up, stops it and returns its id.
-    fn end(&mut self, recorded: ActiveRecording) -> Result<i64, BenchError> {
-        let session_id = recorded.publication.session_id();
-        let position = recorded.publication.position();
-        let found =
-            self.archive
-                .find_last_matching_recording(0, "aeron:ipc", RECORDED, session_id)?;
-        let recording_id = found
-            .ok_or_else(|| BenchError::Settings("the archive has no such recording".to_owned()))?;
-        let start_ns = self.clock.ns();
-        while self
-            .archive
-            .recording_position(recording_id)?
-            .is_some_and(|at| at < position)
-        {
-            self.check_timeout(start_ns)?;
-            thread::park_timeout(POLL_INTERVAL);
-        }
+    /// Waits for the recordings to catch up, stops them and returns their ids.
+    fn end(&mut self, recorded: ActiveRecordings) -> Result<Vec<i64>, BenchError> {
+        let each = recorded.publications.iter();
+        let ids = each.map(|it| self.archive.await_recorded(it.session_id(), it.position()));
+        let ids = ids.collect::<Result<_, _>>()?;
         self.archive.stop_recording(recorded.subscription_id)?;
-        Ok(recording_id)
+        Ok(ids)
     }
 
-    /// Measures recording throughput at the publisher, which is at most one window ahead of the
-    /// recorder.
-    fn record(&mut self, plan: TimedPlan) -> Result<String, BenchError> {
-        let mut recorded = self.begin()?;
+    /// Returns the counter of a publication's recorded position.
+    fn counter_of(&mut self, publication: &ExclusivePublication) -> Result<RecPos, BenchError> {
+        let (counters, archive_id) = (
+            self.streams.aeron().counters(),
+            self.archive.session().archive_id(),
+        );
+        let found = RecPos::find_by_session(counters, archive_id, publication.session_id());
+        Ok(found.ok_or_else(no_recording)?.1)
+    }
+
+    /// Measures the time from a message's scheduled offer until the recorded position has passed it.
+    fn time_to_record(&mut self, plan: TimedPlan) -> Result<String, BenchError> {
+        let mut recorded = self.begin(1)?;
+        let pings = RecordedPings {
+            counter: self.counter_of(&recorded.publications[0])?,
+            publication: &mut recorded.publications[0],
+            unrecorded: VecDeque::new(),
+            message: Message::of(plan.longest()),
+        };
+        let pair = Pair {
+            cores: None,
+            idle: IdleStrategy::Yielding,
+            clock: self.clock,
+            watch: &|| Ok(()),
+        };
+        let result = round_trips_on_one_thread(&pair, plan, || Ok(pings))?;
+        self.end_and_purge(recorded)?;
+        Ok(result)
+    }
+
+    /// Measures the throughput of `count` recordings at their publisher. It is a window ahead of the
+    /// recorder, both before and after the steady phase.
+    fn record(&mut self, plan: TimedPlan, count: usize) -> Result<String, BenchError> {
+        let mut recorded = self.begin(count)?;
         let mut message = Message::of(plan.longest());
         let (start_ns, mut put) = (self.clock.ns(), MessageCount::default());
         let mut steady: Option<(MessageCount, u64)> = None;
@@ -137,23 +208,29 @@ impl ArchiveBenchmark<'_> {
                 }
                 _ => {}
             }
-            for _ in 0..BURST {
-                let size = plan.size(put.next);
-                if !taken(
-                    recorded
-                        .publication
-                        .offer(&message.write(put.next, 0)[..size]),
-                )? {
-                    thread::yield_now();
-                    break;
+            let before = put.next;
+            for publication in &mut recorded.publications {
+                for _ in 0..BURST {
+                    let size = plan.size(put.next);
+                    if !taken(publication.offer(&message.write(put.next, 0)[..size]))? {
+                        break;
+                    }
+                    put.next += 1;
+                    put.bytes += size as u64;
                 }
-                put.next += 1;
-                put.bytes += size as u64;
+            }
+            if put.next - before < BURST {
+                thread::yield_now();
             }
         };
-        let recording_id = self.end(recorded)?;
-        self.purge(recording_id)?;
+        self.end_and_purge(recorded)?;
         Ok(result)
+    }
+
+    fn end_and_purge(&mut self, recorded: ActiveRecordings) -> Result<(), BenchError> {
+        self.end(recorded)?
+            .into_iter()
+            .try_for_each(|id| self.purge(id))
     }
 
     /// Purges a recording to free its disk space.
@@ -170,9 +247,50 @@ impl ArchiveBenchmark<'_> {
         }
     }
 
-    /// Measures the throughput of replaying a whole recording.
+    /// Measures the throughput of replaying a whole recording from the page cache.
     fn replay(&mut self, plan: TimedPlan) -> Result<String, BenchError> {
-        let replay_source = self.replay_source(plan)?;
+        let source = self.cached_source(plan)?;
+        self.replay_whole(source, || print_line("STEADY"))
+    }
+
+    /// Measures the same after the files in `dir` have been removed from the page cache.
+    fn replay_from_disk(&mut self, dir: &Path, plan: TimedPlan) -> Result<String, BenchError> {
+        let source = self.replay_source(plan)?;
+        let evict = |path| {
+            Ok(posix_fadvise(
+                OpenOptions::new().read(true).open(path)?,
+                0,
+                0,
+                POSIX_FADV_DONTNEED,
+            )?)
+        };
+        // The files of a purged recording may vanish meanwhile.
+        let of_source = |it: &fs::DirEntry| {
+            it.file_name()
+                .to_string_lossy()
+                .starts_with(&format!("{}-", source.recording_id))
+        };
+        let files = fs::read_dir(dir).and_then(Iterator::collect::<io::Result<Vec<_>>>);
+        let evicted = files.and_then(|all| {
+            all.into_iter()
+                .filter(of_source)
+                .try_for_each(|it| evict(it.path()))
+        });
+        evicted.map_err(BenchError::system(dir.display().to_string()))?;
+        self.replay_whole(source, || print_line("STEADY"))
+    }
+
+    /// Returns the recording that replay benchmarks read, after a replay has put it into the page cache.
+    fn cached_source(&mut self, plan: TimedPlan) -> Result<ReplaySource, BenchError> {
+        let source = self.replay_source(plan)?;
+        self.replay_whole(source, || Ok(())).map(|_| source)
+    }
+
+    fn replay_whole(
+        &mut self,
+        replay_source: ReplaySource,
+        on_first: impl Fn() -> Result<(), BenchError>,
+    ) -> Result<String, BenchError> {
         let replay = Replay {
             recording_id: replay_source.recording_id,
             position: -1,
@@ -195,7 +313,7 @@ impl ArchiveBenchmark<'_> {
                 continue;
             }
             if is_first {
-                print_line("STEADY")?;
+                on_first()?;
                 since_ns = self.clock.ns();
             }
             end_ns = self.clock.ns();
@@ -212,13 +330,12 @@ impl ArchiveBenchmark<'_> {
 
     /// Measures the throughput of reading the same recording from the archive's directory.
     fn read_in_place(&mut self, dir: &Path, plan: TimedPlan) -> Result<String, BenchError> {
-        let source = self.replay_source(plan)?;
+        let source = self.cached_source(plan)?;
         let listed = self.archive.list_recordings(source.recording_id, 1)?;
-        let missing = || BenchError::Settings("the archive has no such recording".to_owned());
         let failed = |error: ReadError| BenchError::Failed(error.to_string());
         print_line("STEADY")?;
         let clock = Stopwatch::new();
-        let recording = listed.first().ok_or_else(missing)?;
+        let recording = listed.first().ok_or_else(no_recording)?;
         let mut reader = RecordingReader::open(dir, recording, 0).map_err(failed)?;
         reader.advance_limit(source.length).map_err(failed)?;
         let (mut read, mut is_ordered) = (MessageCount::default(), true);
@@ -240,38 +357,24 @@ impl ArchiveBenchmark<'_> {
         if let Some(replay_source) = self.replay_source {
             return Ok(replay_source);
         }
-        let mut recorded = self.begin()?;
+        let mut recorded = self.begin(1)?;
+        let publication = &mut recorded.publications[0];
         let (mut message, mut messages) = (Message::of(plan.longest()), 0);
-        while recorded.publication.position() < REPLAY_BYTES {
+        while publication.position() < REPLAY_BYTES {
             let size = plan.size(messages);
-            if taken(
-                recorded
-                    .publication
-                    .offer(&message.write(messages, 0)[..size]),
-            )? {
+            if taken(publication.offer(&message.write(messages, 0)[..size]))? {
                 messages += 1;
             } else {
                 thread::yield_now();
             }
         }
         let replay_source = ReplaySource {
-            length: recorded.publication.position(),
-            recording_id: self.end(recorded)?,
+            length: publication.position(),
+            recording_id: self.end(recorded)?[0],
             messages,
         };
         self.replay_source = Some(replay_source);
         Ok(replay_source)
-    }
-
-    fn until<T>(&self, mut condition: impl FnMut() -> Option<T>) -> Result<T, BenchError> {
-        let start_ns = self.clock.ns();
-        loop {
-            if let Some(value) = condition() {
-                return Ok(value);
-            }
-            self.check_timeout(start_ns)?;
-            thread::park_timeout(POLL_INTERVAL);
-        }
     }
 
     fn check_timeout(&self, since_ns: u64) -> Result<(), BenchError> {

@@ -68,6 +68,7 @@ fn measure(site: &Site, command: &Command) -> Result<String, BenchError> {
         Program::BareLines => bare::lines::one_by_one(pair, plan, command.window),
         Program::BareBatches => bare::lines::in_batches(pair, plan, command.window),
         Program::BareWrites => bare::file::writes(disk, plan),
+        Program::BareAppends => bare::file::appends(pair, disk, plan),
         Program::BareReads => bare::file::reads(disk, plan),
         Program::BareMappedReads => bare::file::mapped_reads(disk, plan),
         Program::BareRoundTrip => bare::trips::through_one_thread(pair, plan),

@@ -12,6 +12,7 @@ pub(super) enum Program {
     Throughput,
     /// Throughput with batch offers and block reads.
     BatchThroughput,
+    /// For an archive, the time from an offer to its recorded position.
     RoundTrip,
     /// The time of a burst over a long link with losses.
     Gaps,
@@ -52,6 +53,7 @@ pub(super) enum Program {
     BareLines,
     BareBatches,
     BareWrites,
+    BareAppends,
     BareReads,
     BareMappedReads,
     BareRoundTrip,
@@ -65,7 +67,7 @@ pub(super) enum Program {
     BareStalls,
 }
 
-const PROGRAMS: [(&str, Program); 39] = [
+const PROGRAMS: [(&str, Program); 40] = [
     ("throughput", Program::Throughput),
     ("batch-throughput", Program::BatchThroughput),
     ("rtt", Program::RoundTrip),
@@ -97,6 +99,7 @@ const PROGRAMS: [(&str, Program); 39] = [
     ("bare-lines", Program::BareLines),
     ("bare-batches", Program::BareBatches),
     ("bare-writes", Program::BareWrites),
+    ("bare-appends", Program::BareAppends),
     ("bare-reads", Program::BareReads),
     ("bare-mapped-reads", Program::BareMappedReads),
     ("bare-rtt", Program::BareRoundTrip),

@@ -50,21 +50,22 @@ pub(crate) fn parse_flags<'a>(
     flags.map_err(|error| BenchError::Settings(error.to_string()))
 }
 
-/// Returns the settings of a driver with one thread.
+/// Returns the settings of a driver with one thread, and with Aeron's receive buffer and so its window.
 pub(crate) fn driver(aeron_dir: &Path) -> Vec<String> {
     vec![
         format!("driver.dir={}", aeron_dir.display()),
         "process.threading_mode=SHARED".to_owned(),
+        "driver.socket_so_rcvbuf=128k".to_owned(),
     ]
 }
 
-/// Returns the settings of an archive that listens on `channel`, and of its driver. Like Java's, it does
-/// not sync, and has no checksums.
+/// Returns the settings of an archive that listens on `channel`, and of its driver. Like Java's, it syncs
+/// and has checksums.
 pub(crate) fn archive(aeron_dir: &Path, dir: &Path, channel: &str) -> Vec<String> {
     let mut settings = driver(aeron_dir);
-    settings.extend(Guarantees::Unsynced.to_vec());
+    settings.extend(Guarantees::Synced.to_vec());
     settings.extend([
-        "integrity.checksums=false".to_owned(),
+        "archive.max_concurrent_recordings=100".to_owned(),
         format!("archive.dir={}", dir.display()),
         format!("archive.control_channel={channel}"),
         "archive.replication_channel=aeron:udp?endpoint=127.0.0.1:0".to_owned(),

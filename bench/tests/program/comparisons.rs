@@ -84,16 +84,23 @@ fn drivers_are_measured_beside_bare_sockets() {
 #[test]
 fn an_archive_records_and_replays() {
     let fresh = FreshDir::on_disk("compare-archive");
-    let rows = ["archive-record", "archive-replay", "archive-in-place"];
+    let rows = [
+        "archive-record",
+        "archive-1000",
+        "archive-replay",
+        "archive-replay-disk",
+        "archive-in-place",
+    ];
     let (tables, json) = compared(&fresh, &rows, false);
     // A scenario with a target is in a third table.
     let count = tables.matches("| archive: recording, 1,344 B ").count();
     assert_eq!(count, 3, "{tables}");
     assert_eq!(
         json.matches("\"taranis\":{\"messages_per_s\":[").count(),
-        3,
+        4,
         "{json}"
     );
+    assert!(json.contains("\"archive-1000\":{\"taranis\":{"), "{json}");
     assert!(
         json.contains("\"archive-in-place\":{\"taranis\":{"),
         "{json}"
@@ -376,7 +383,11 @@ fn a_baseline_is_told_every_guarantee_and_the_settings_of_its_scenario() {
         .map(|values| values.map(|it| it.unwrap_or("-")).join(" "))
         .collect();
     found.dedup();
-    let expected = ["0 0  false -", "0 0  true 10s", "1 1 CRC-32C true 10s"];
+    let expected = [
+        "1 1 CRC-32C true -",
+        "0 0  true 10s",
+        "1 1 CRC-32C true 10s",
+    ];
     assert_eq!(found, expected, "{log}");
 }
 

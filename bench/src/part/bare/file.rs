@@ -15,7 +15,12 @@ use taranis_runtime::mem::RegionMapper;
 
 use crate::{
     error::BenchError,
-    part::{command::TimedPlan, print_line, timed::with_third_thread},
+    pair::Pair,
+    part::{
+        command::TimedPlan,
+        print_line,
+        timed::{Pinger, round_trips_on_one_thread, with_third_thread},
+    },
     stopwatch::Stopwatch,
     wire::HEADER,
 };
@@ -48,13 +53,53 @@ pub(crate) fn try_direct(file: &File) {
     let _ = fcntl(file, FcntlArg::F_SETFL(OFlag::O_DIRECT));
 }
 
-/// Measures the throughput of appending blocks to a new file. The result counts the framed messages
-/// that those bytes would hold in a recording.
+/// Measures the throughput of direct, synced writes of blocks into a new, allocated file. The result counts
+/// the framed messages that those bytes would hold in a recording.
 pub(in crate::part) fn writes(dir: &Path, plan: TimedPlan) -> Result<String, BenchError> {
+    const COUNT: usize = 1_024;
     with_file(dir, "writes", |path| {
-        let (mut file, block) = (File::create(path)?, vec![7; BLOCK]);
-        flow(plan, BLOCKS, |_| file.write_all(&block))
+        let mut options = OpenOptions::new();
+        options
+            .write(true)
+            .create_new(true)
+            .custom_flags(OFlag::O_DSYNC.bits());
+        let (mut file, block) = (options.open(path)?, DirectBuffer::of(7, BLOCK));
+        try_direct(&file);
+        posix_fallocate(&file, 0, (COUNT * BLOCK) as _)?;
+        flow(plan, COUNT, |_| file.write_all(block.first(BLOCK)))
     })
+}
+
+/// Measures the time of a direct, synced write of each message into zeroed blocks.
+pub(in crate::part) fn appends(
+    pair: &Pair<'_>,
+    dir: &Path,
+    plan: TimedPlan,
+) -> Result<String, BenchError> {
+    struct Appender(ZeroedLog, Vec<u8>);
+
+    impl Pinger for Appender {
+        fn ping(&mut self, message: &[u8]) -> Result<bool, BenchError> {
+            self.0
+                .append(HEADER + message.len())
+                .map_err(|cause| BenchError::system("the floor's log")(cause))?;
+            message.clone_into(&mut self.1);
+            Ok(true)
+        }
+
+        fn poll(&mut self, mut take: impl FnMut(&[u8])) -> Result<usize, BenchError> {
+            let is_written = !self.1.is_empty();
+            if is_written {
+                take(&self.1);
+                self.1.clear();
+            }
+            Ok(is_written.into())
+        }
+    }
+
+    let log = ZeroedLog::create(dir.parent().unwrap_or(dir), HEADER + plan.longest());
+    let log = log.map_err(BenchError::system("the floor's log"))?;
+    round_trips_on_one_thread(pair, plan, || Ok(Appender(log, Vec::new())))
 }
 
 /// Runs `measure` while three files are written as the members' snapshots are: with direct I/O where that is
