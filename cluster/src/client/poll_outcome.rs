@@ -25,13 +25,20 @@ use crate::consensus::codecs::{
 pub(crate) struct PollOutcome {
     pub(super) change: Option<Change>,
     pub(super) malformed: Option<Malformed>,
-    /// Whether to leave a `NewLeaderEvent` unread if it is not on the current leader's image. The
-    /// session can then first read the old leader's report of which messages it accepted.
-    pub(super) defers_new_leader: bool,
-    /// Whether a `NewLeaderEvent` was left unread because of `defers_new_leader`.
-    pub(super) has_deferred: bool,
+    pub(super) deferral: Deferral,
     /// Whether responses were found to be lost. The application learns that before any later message.
     pub(super) has_lost: bool,
+}
+
+/// Whether to leave a `NewLeaderEvent` unread if it is not on the current leader's image. The
+/// session can then first read the old leader's report of which messages it accepted.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Deferral {
+    #[default]
+    Off,
+    On,
+    /// An event has been left unread.
+    Used,
 }
 
 /// Where a message of the egress comes from.
@@ -94,9 +101,9 @@ impl PollOutcome {
         };
         match decoded {
             Ok(EgressMessage::NewLeaderEvent(_))
-                if self.defers_new_leader && image_id != known.image_id =>
+                if self.deferral != Deferral::Off && image_id != known.image_id =>
             {
-                self.has_deferred = true;
+                self.deferral = Deferral::Used;
                 return Action::Abort;
             }
             Ok(EgressMessage::ResumeToken(token))

@@ -30,7 +30,7 @@ use super::{
     error::ClusterError,
     event::{ClientEvent, EventRelay},
     machine::Unshared,
-    poll_outcome::{Change, NewLeader, Origin, PollOutcome},
+    poll_outcome::{Change, Deferral, NewLeader, Origin, PollOutcome},
     queries::{Queries, QueryState},
 };
 use crate::consensus::{
@@ -379,13 +379,16 @@ impl ClusterSession {
             let _ = self.resend_offers(now);
         }
         let had_filled = self.unconfirmed.is_full().then(|| self.unconfirmed.sent());
-        let defers_new_leader = self.context.carry_over || self.window().is_some();
-        let (mut polled, mut poll_outcome) = self.read(defers_new_leader, &mut handler);
-        if poll_outcome.has_deferred
+        let deferral = match self.context.carry_over || self.window().is_some() {
+            true => Deferral::On,
+            false => Deferral::Off,
+        };
+        let (mut polled, mut poll_outcome) = self.read(deferral, &mut handler);
+        if poll_outcome.deferral == Deferral::Used
             && poll_outcome.change.is_none()
             && self.is_previous_leader_drained(now)
         {
-            let (more, later) = self.read(false, &mut handler);
+            let (more, later) = self.read(Deferral::Off, &mut handler);
             polled += more;
             poll_outcome.change = later.change;
             poll_outcome.malformed = poll_outcome.malformed.or(later.malformed);
@@ -417,11 +420,11 @@ impl ClusterSession {
     #[inline]
     fn read(
         &mut self,
-        defers_new_leader: bool,
+        deferral: Deferral,
         handler: &mut impl FnMut(Origin, Egress<'_>),
     ) -> (usize, PollOutcome) {
         let mut poll_outcome = PollOutcome {
-            defers_new_leader,
+            deferral,
             ..PollOutcome::default()
         };
         let (known, Some(egress)) = (&self.opened, &mut self.egress) else {

@@ -58,7 +58,7 @@ impl Window {
     /// Returns the number of messages whose outcomes have all arrived, once the cluster has accepted the client.
     pub(crate) fn received(&self) -> Option<i64> {
         let counts = self.services.iter().flatten().map(|it| it.count);
-        self.committed.and(counts.min())
+        self.committed.and_then(|_| counts.min())
     }
 
     /// Notes that a service has applied `count` messages, and that its responses to them have arrived.

@@ -139,7 +139,24 @@ impl Sessions {
                     (self.queries).on_query(&mut self.open, &query, image, is_leader, time);
                 return self.note_hold(action, query.cluster_session_id, time);
             }
-            (IngressMessage::SessionKeepAlive(sign), SessionRole::Leader(log))
+            (message, SessionRole::Leader(log)) => {
+                self.on_control(message, (image, taken), (log, time));
+            }
+            // The other messages are only for the leader.
+            (_, SessionRole::Follower) => {}
+        }
+        Action::Continue
+    }
+
+    /// Handles a message by which a client manages its session with the leader.
+    fn on_control(
+        &mut self,
+        message: IngressMessage<'_>,
+        (image, taken): (&ImageInfo, IngressPosition),
+        (log, time): (&mut LogPublisher, Time),
+    ) {
+        match message {
+            IngressMessage::SessionKeepAlive(sign)
                 if sign.leadership_term_id == log.leadership_term_id() =>
             {
                 if let Some(session) =
@@ -150,7 +167,7 @@ impl Sessions {
                     session.taken = taken;
                 }
             }
-            (IngressMessage::SessionCloseRequest(request), SessionRole::Leader(log))
+            IngressMessage::SessionCloseRequest(request)
                 if request.leadership_term_id == log.leadership_term_id() =>
             {
                 let id = request.cluster_session_id;
@@ -162,7 +179,7 @@ impl Sessions {
                     self.upkeep.append_close(id, open, messenger, log, time);
                 }
             }
-            (IngressMessage::AdminRequest(request), SessionRole::Leader(log))
+            IngressMessage::AdminRequest(request)
                 if request.leadership_term_id == log.leadership_term_id() =>
             {
                 if self
@@ -174,45 +191,37 @@ impl Sessions {
                         .on_request(&request, &self.open, &mut self.authentication);
                 }
             }
-            (IngressMessage::ChallengeResponse(response), SessionRole::Leader(_)) => {
+            IngressMessage::ChallengeResponse(response) => {
                 let (requests, image) = (self.connecting.iter_mut(), Some(image.correlation_id()));
                 self.authentication
                     .on_challenge_response(requests, image, &response, time);
             }
-            (IngressMessage::ResumeToken(token), SessionRole::Leader(_)) => {
+            IngressMessage::ResumeToken(token) => {
                 self.open
                     .on_token(&token, image.correlation_id(), &self.messenger);
             }
-            (IngressMessage::Bind(bind), SessionRole::Leader(log))
-                if bind.leadership_term_id == log.leadership_term_id() =>
-            {
+            IngressMessage::Bind(bind) if bind.leadership_term_id == log.leadership_term_id() => {
                 let id = bind.cluster_session_id;
                 if (self.open.of_sender(id, image, &mut self.messenger)).is_some() {
                     self.callers.on_bind(bind);
                 }
             }
-            (IngressMessage::Receipt(receipt), SessionRole::Leader(_)) => {
+            IngressMessage::Receipt(receipt) => {
                 let id = receipt.cluster_session_id;
                 if (self.open.of_sender(id, image, &mut self.messenger)).is_some() {
                     self.callers.on_receipt(receipt);
                 }
             }
-            // Ignore messages for another term, leader-only messages on a follower, and unknown
-            // messages from newer clients.
-            (
-                IngressMessage::SessionMessage(_)
-                | IngressMessage::SessionKeepAlive(_)
-                | IngressMessage::SessionCloseRequest(_)
-                | IngressMessage::AdminRequest(_)
-                | IngressMessage::ChallengeResponse(_)
-                | IngressMessage::ResumeToken(_)
-                | IngressMessage::Bind(_)
-                | IngressMessage::Receipt(_)
-                | IngressMessage::Unknown(_),
-                _,
-            ) => {}
+            // Ignore messages for another term, and unknown messages from newer clients.
+            IngressMessage::SessionMessage(_)
+            | IngressMessage::SessionConnectRequest(_)
+            | IngressMessage::Query(_)
+            | IngressMessage::SessionKeepAlive(_)
+            | IngressMessage::SessionCloseRequest(_)
+            | IngressMessage::AdminRequest(_)
+            | IngressMessage::Bind(_)
+            | IngressMessage::Unknown(_) => {}
         }
-        Action::Continue
     }
 
     /// Passes on the `action` for a message of session `id`, and notes if it holds the image back.

@@ -109,7 +109,7 @@ impl Sessions {
             leadership_term_id: standing.leadership_term_id,
             cluster_session_id: id,
             attempt: entry.attempt,
-            first: (outcomes.peek()).map_or(entry.count.wrapping_add(1), |it| it.0),
+            first: (outcomes.peek()).map_or_else(|| entry.count.wrapping_add(1), |it| it.0),
             service_id: sending.service_id,
         };
         self.enqueue(id, &[&notice.to_vec()], sending);

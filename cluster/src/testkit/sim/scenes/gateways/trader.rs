@@ -98,8 +98,9 @@ impl Trader {
                         tell(Heard::Response(u64::from_le_bytes(*number)));
                     }
                     ClientEvent::Session { detail, .. } => {
-                        let reason = detail.strip_prefix(crate::client::REJECTED);
-                        reason.map(|it| tell(Heard::Rejection(it.parse().unwrap_or(0))));
+                        if let Some(reason) = detail.strip_prefix(crate::client::REJECTED) {
+                            tell(Heard::Rejection(reason.parse().unwrap_or(0)));
+                        }
                     }
                     ClientEvent::ResponsesLost { first, last } => {
                         (first..=last).map(Heard::Lost).for_each(tell);
