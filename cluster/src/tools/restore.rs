@@ -215,6 +215,8 @@ impl<'a> Restore<'a> {
             entries,
             messages,
             snapshots,
+            end_time,
+            packed,
             ..
         } = self.cut;
         let mut table = Table::new(&[
@@ -223,9 +225,10 @@ impl<'a> Restore<'a> {
             "dropped_messages",
             "dropped_snapshots",
             "end_time",
+            "dropped_with_pack",
         ]);
         table.add(
-            [end, entries, messages, snapshots, self.cut.end_time]
+            [end, entries, messages, snapshots, end_time, packed]
                 .map(Cell::Number)
                 .to_vec(),
         );

@@ -192,10 +192,13 @@ fn a_packed_log_survives_kills_and_shows_single_requests_to_every_tool() {
     );
     assert_eq!(shown.matches("message").count(), 1, "{shown}");
     let into = cluster.nodes.config(0).with_file_name("restored");
-    let restore = format!(
-        "restore --before {at} --accept-loss --into {}",
-        into.display()
+    let plan = format!("restore --before {at} --into {}", into.display());
+    cluster.expect(
+        cluster.offline(0, &format!("{plan} --json")),
+        1,
+        r#""dropped_with_pack": 1"#,
     );
+    let restore = format!("{plan} --accept-loss");
     cluster.expect(
         cluster.offline(0, &restore),
         0,

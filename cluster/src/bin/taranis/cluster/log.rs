@@ -83,7 +83,7 @@ pub(super) struct ShowSnapshot {
 pub(super) struct Restore {
     #[command(flatten)]
     node: WithArchive,
-    /// Keep the log up to and including the event at this position.
+    /// Keep the log up to and including the event at this position. If later requests share its pack, that is dropped whole.
     #[arg(long, value_name = "POSITION", value_parser = position, group = "end")]
     to: Option<i64>,
     /// Keep the log before the event at this position.
