@@ -141,7 +141,7 @@ fn events(log: &RecordedLog) -> Vec<Event> {
     std::iter::from_fn(|| events.read().unwrap().cloned()).collect()
 }
 
-/// Returns whether a later request shares the event's entry.
+/// Returns whether the event's position shows that a later request shares its entry.
 fn is_packed(event: &Event) -> bool {
     event.position % 32 != 0
 }
@@ -180,7 +180,11 @@ fn a_packed_log_survives_kills_and_shows_single_requests_to_every_tool() {
     }
 
     // This request is the second of its pack, and another follows it.
-    let is_second = |it: &&[&Event]| !is_packed(it[0]) && is_packed(it[1]) && is_packed(it[2]);
+    let is_second = |it: &&[&Event]| {
+        it[0].position + 1 < it[1].position
+            && it[1].position + 1 == it[2].position
+            && is_packed(it[2])
+    };
     let &[earlier, _, second] = bids.windows(3).rfind(is_second).unwrap() else {
         unreachable!()
     };
@@ -196,13 +200,13 @@ fn a_packed_log_survives_kills_and_shows_single_requests_to_every_tool() {
     cluster.expect(
         cluster.offline(0, &format!("{plan} --json")),
         1,
-        r#""dropped_with_pack": 1"#,
+        r#""dropped_with_pack": 1}"#,
     );
     let restore = format!("{plan} --accept-loss");
     cluster.expect(
         cluster.offline(0, &restore),
         0,
-        "1 of its requests precede the chosen point",
+        "and 1 of its requests precede the chosen point",
     );
     let restored = RecordedLog::open(into.join("cluster"), into.join("archive")).unwrap();
     let mut kept = events(&restored).into_iter();
