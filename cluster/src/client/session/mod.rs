@@ -207,7 +207,7 @@ impl ClusterSession {
     /// Returns [`Refused`]. The refusal is temporary during back pressure or a leader change, and
     /// permanent if the message is too long or the session is closed.
     pub fn offer(&mut self, message: &[u8], now: Now) -> Result<i64, Refused> {
-        if let Some(position) = packing::delay(self, message, now) {
+        if let Some(position) = numbering::delay_offer(self, message, now) {
             self.offered += 1;
             return Ok(position);
         }
@@ -244,7 +244,7 @@ impl ClusterSession {
 
     #[inline(never)]
     fn send_unsent(&mut self, now: Now) -> Result<(), Refused> {
-        if !packing::send(self, now)? {
+        if !numbering::pack_unsent(self, now)? {
             self.send_queued(0, now)?;
             self.unconfirmed.on_resent();
         }

@@ -8,14 +8,18 @@ use taranis_runtime::{clock::Now, sbe::Malformed};
 use taranis_transport::client::Refused;
 
 use super::{
-    ClusterSession, SessionInfo, transfer::NOT_CARRIED, unconfirmed::Unconfirmed, window::Window,
+    ClusterSession, SessionInfo, link::Link, transfer::NOT_CARRIED, unconfirmed::Unconfirmed,
+    window::Window,
 };
 use crate::{
     client::{egress::Egress, error::ClusterError, poll_outcome::Origin, typed::Replies},
     consensus::{
-        codecs::callers::{
-            AnswerKind, Applied, BindCode, Bound, CallerId, NotKept, Receipt, Repeating,
-            ResponseTag, ToCaller,
+        codecs::{
+            callers::{
+                AnswerKind, Applied, BindCode, Bound, CallerId, NotKept, Receipt, Repeating,
+                ResponseTag, ToCaller,
+            },
+            pack::{PackBuffer, PackHeader},
         },
         exactly_once::{Caller, Fate, RolledBack},
     },
@@ -504,4 +508,74 @@ fn ask(session: &mut ClusterSession, now: Now) {
         let why = numbering.consent.map_or(SILENT, |_| NO_REPORT);
         numbering.trouble = Some(Trouble::Unavailable(why));
     }
+}
+
+/// Lets a busy client's offer wait, and returns the position of the ingress if it does.
+#[inline]
+pub(super) fn delay_offer(session: &mut ClusterSession, offer: &[u8], now: Now) -> Option<i64> {
+    if !session.packing.is_busy || session.unconfirmed.is_full() {
+        return None;
+    }
+    let payload_max = session.ingress.as_ref()?.max_payload_length();
+    if !session.packing.waiting.has_room(offer.len(), payload_max) {
+        session.resend_offers(now).ok()?;
+    }
+    let ingress = session.ingress.as_ref()?;
+    // An ingress that has room now accepts the pack later.
+    let may_begin = || {
+        session.unconfirmed.sent() > 0
+            && !session.unconfirmed.has_unsent()
+            && session.packing.waiting.has_room(offer.len(), payload_max)
+            && matches!(session.link, Link::Connected)
+            && first_number(session).is_some()
+            && ingress.available_window() > Some(0)
+    };
+    if !session.packing.awaits_poll() && !may_begin() {
+        return None;
+    }
+    session.packing.waiting.push(&[], offer);
+    session.unconfirmed.add_unsent(offer);
+    Some(ingress.position())
+}
+
+/// Returns the number of the next offer, if a pack may be sent now.
+#[inline]
+fn first_number(session: &ClusterSession) -> Option<i64> {
+    let numbering = session.numbering.as_ref().filter(|it| it.may_pack())?;
+    numbering.caller.next_number().filter(|_| !session.is_held)
+}
+
+/// Sends the first unsent offers as a pack. Returns `false` if the first one must travel alone.
+pub(super) fn pack_unsent(session: &mut ClusterSession, now: Now) -> Result<bool, Refused> {
+    let mut pack = std::mem::take(&mut session.packing.waiting);
+    let mut sent = Ok(false);
+    if let Some((first, ingress)) = first_number(session).zip(session.ingress.as_ref()) {
+        if pack.is_empty() {
+            (session.unconfirmed).pack_unsent(&mut pack, ingress.max_payload_length());
+        }
+        if pack.count() > 1 {
+            sent = send_pack(session, first, &pack, now).map(|()| true);
+        }
+    }
+    pack.clear();
+    session.packing.waiting = pack;
+    sent
+}
+
+fn send_pack(
+    session: &mut ClusterSession,
+    first: i64,
+    pack: &PackBuffer,
+    now: Now,
+) -> Result<(), Refused> {
+    let header = PackHeader {
+        leadership_term_id: session.leadership_term_id(),
+        cluster_session_id: session.cluster_session_id(),
+        timestamp: 0,
+        first,
+    };
+    session.send(&[&header.encoded(), pack.bytes()], now)?;
+    session.unconfirmed.on_packed(pack);
+    (session.numbering.iter_mut()).for_each(|it| it.caller.on_offers(pack.count()));
+    Ok(())
 }

@@ -17,7 +17,7 @@
 //! | `pack` | Several requests or responses, on the ingress, the log and the egress (Taranis only) | |
 //! | `identity` | Cluster identity, between members (Taranis only) | |
 //! | `roster` | Membership changes, between members and with tools (Taranis only) | |
-//! | `query`, `read_index` | Queries and their answers; the read index, between members (Taranis only) | |
+//! | `query` | Queries and their answers; the read index, between members (Taranis only) | |
 //! | `streams` | What Taranis reads on the consensus, ingress and egress streams, its own messages included | `ConsensusMessage`, `IngressMessage`, `EgressMessage` |
 //! | `snapshot` | Snapshots | `SnapshotRecord` |
 //! | `mark`, `node_state` | Mark files, `node-state.dat` | |
@@ -54,7 +54,6 @@ pub mod mark;
 pub mod node_state;
 pub(crate) mod pack;
 pub(crate) mod query;
-pub(crate) mod read_index;
 pub(crate) mod repair;
 pub(crate) mod resumption;
 pub(crate) mod roster;

@@ -22,8 +22,10 @@ use super::{
         AdminRequest, ChallengeResponse, SessionCloseRequest, SessionConnectRequest,
         SessionKeepAlive,
     },
-    query::Query,
-    read_index::{Confirm, Echo, Grant, ReadIndex},
+    query::{
+        Query,
+        read_index::{Confirm, Echo, Grant, ReadIndex},
+    },
     repair::{
         HashedOutputQuery, LogBytes, LogQuery, NewestSnapshot, NewestSnapshotQuery, OutputBytes,
         OutputQuery, SnapshotWanted, TailAnswer, TailQuery,

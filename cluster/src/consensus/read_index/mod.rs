@@ -23,7 +23,7 @@ mod rounds;
 mod view;
 
 use self::{questions::Questions, rounds::Rounds};
-use super::codecs::read_index::{Confirm, Echo, Grant, ReadIndex};
+use super::codecs::query::read_index::{Confirm, Echo, Grant, ReadIndex};
 
 pub(crate) use view::{Standing, View};
 

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use super::{Output, View};
-use crate::consensus::codecs::read_index::{Grant, ReadIndex};
+use crate::consensus::codecs::query::read_index::{Grant, ReadIndex};
 
 /// The number of unanswered questions that are remembered.
 const OPEN_MAX: usize = 256;

@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 
 use super::{Output, ReadMessage, Standing, View};
-use crate::consensus::codecs::read_index::{Confirm, Echo, Grant, ReadIndex};
+use crate::consensus::codecs::query::read_index::{Confirm, Echo, Grant, ReadIndex};
 
 /// The number of open questions that a leader remembers.
 const QUESTIONS_MAX: usize = 1_024;

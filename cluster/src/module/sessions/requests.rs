@@ -30,6 +30,13 @@ use crate::{
     },
 };
 
+/// The image of a message, and the position that it has been read to.
+#[derive(Clone, Copy)]
+struct Source<'a> {
+    image: &'a ImageInfo,
+    taken: IngressPosition,
+}
+
 impl Sessions {
     /// Polls client messages, up to `ingress_fragment_limit` fragments, and returns the work count.
     ///
@@ -126,8 +133,13 @@ impl Sessions {
                 SessionRole::Leader(log),
             ) => {
                 log.set_arrival(fragment.header.reserved_value);
-                let action =
-                    self.on_messages(&header, iter::once(payload), (image, taken), (log, time));
+                let action = self.on_messages(
+                    &header,
+                    iter::once(payload),
+                    Source { image, taken },
+                    log,
+                    time,
+                );
                 return self.note_hold(action, header.cluster_session_id, time);
             }
             (IngressMessage::SessionConnectRequest(request), _) => {
@@ -140,7 +152,7 @@ impl Sessions {
                 return self.note_hold(action, query.cluster_session_id, time);
             }
             (message, SessionRole::Leader(log)) => {
-                self.on_control(message, (image, taken), (log, time));
+                self.on_control(message, Source { image, taken }, log, time);
             }
             // The other messages are only for the leader.
             (_, SessionRole::Follower) => {}
@@ -152,8 +164,9 @@ impl Sessions {
     fn on_control(
         &mut self,
         message: IngressMessage<'_>,
-        (image, taken): (&ImageInfo, IngressPosition),
-        (log, time): (&mut LogPublisher, Time),
+        Source { image, taken }: Source<'_>,
+        log: &mut LogPublisher,
+        time: Time,
     ) {
         match message {
             IngressMessage::SessionKeepAlive(sign)
@@ -251,7 +264,7 @@ impl Sessions {
                 };
                 log.set_arrival(fragment.header.reserved_value);
                 let taken = IngressPosition::from(&fragment.header);
-                let action = self.on_messages(&header, items, (image, taken), (log, time));
+                let action = self.on_messages(&header, items, Source { image, taken }, log, time);
                 return self.note_hold(action, header.cluster_session_id, time);
             }
             (Ok(_), SessionRole::Follower) => {}
@@ -266,8 +279,9 @@ impl Sessions {
         &mut self,
         header: &SessionMessageHeader,
         mut requests: impl ExactSizeIterator<Item = &'a [u8]>,
-        (image, taken): (&ImageInfo, IngressPosition),
-        (log, time): (&mut LogPublisher, Time),
+        Source { image, taken }: Source<'_>,
+        log: &mut LogPublisher,
+        time: Time,
     ) -> Action {
         let id = header.cluster_session_id;
         if header.leadership_term_id != log.leadership_term_id() {

@@ -4,12 +4,6 @@
 
 use std::mem;
 
-use taranis_transport::client::Refused;
-
-use super::{
-    queue::Sending,
-    table::{Session, Sessions},
-};
 use crate::consensus::codecs::{
     SessionMessageHeader,
     pack::{PackBuffer, PackHeader},
@@ -35,7 +29,7 @@ pub(super) struct Responses {
 impl Responses {
     /// Adds a response, unless it cannot share the pack with the earlier ones.
     #[inline]
-    fn push(&mut self, header: &SessionMessageHeader, response: &[u8]) -> bool {
+    pub(super) fn push(&mut self, header: &SessionMessageHeader, response: &[u8]) -> bool {
         if !(self.items).has_room(response.len().saturating_add(1), self.payload_max) {
             return false;
         }
@@ -54,87 +48,37 @@ impl Responses {
         self.items.push(&[step], response);
         true
     }
-}
 
-impl Sessions {
-    /// Packs the responses to a session from now on, if its client reads packs.
-    pub(in crate::service) fn begin_pack(&mut self, id: i64, sending: &mut Sending<'_>) {
-        if self.responses.session_id == Some(id) {
-            return;
-        }
-        self.end_pack(sending);
-        let reads_packs = |it: &&Session| it.progress.is_some_and(|it| it.reads_packs);
-        if let Some(session) = self.get(id).filter(reads_packs) {
-            let payload_max = session.max_payload_length().unwrap_or(DEFAULT_PAYLOAD_MAX);
-            (self.responses.session_id, self.responses.payload_max) = (Some(id), payload_max);
-        }
+    #[inline]
+    pub(super) const fn session_id(&self) -> Option<i64> {
+        self.session_id
+    }
+
+    /// Packs the responses to a session from now on, for frames with this payload length.
+    pub(super) fn begin(&mut self, id: i64, payload_max: Option<usize>) {
+        self.session_id = Some(id);
+        self.payload_max = payload_max.unwrap_or(DEFAULT_PAYLOAD_MAX);
+    }
+
+    pub(super) const fn end(&mut self) {
+        self.session_id = None;
     }
 
     #[inline]
-    pub(in crate::service) const fn is_packing(&self) -> bool {
-        self.responses.session_id.is_some()
+    pub(super) fn waiting_bytes(&self) -> usize {
+        self.items.bytes().len()
     }
 
-    pub(in crate::service) fn end_pack(&mut self, sending: &mut Sending<'_>) {
-        if let Some(id) = self.responses.session_id {
-            self.send_pack(id, sending);
-            self.responses.session_id = None;
-        }
-    }
-
-    /// Sends or queues the responses that wait for a session. Any other message to it must follow them.
+    /// Takes the pack that waits for a session. Pass its buffer to [`Self::reuse`] afterwards.
     #[inline]
-    pub(in crate::service) fn send_pack(&mut self, id: i64, sending: &mut Sending<'_>) {
-        let is_own = |(header, _): &mut (PackHeader, i64)| header.cluster_session_id == id;
-        if let Some((header, _)) = self.responses.open.take_if(is_own) {
-            let mut items = mem::take(&mut self.responses.items);
-            self.send_or_keep(id, &[&header.encoded(), items.bytes()], sending);
-            items.clear();
-            self.responses.items = items;
-        }
+    pub(super) fn take(&mut self, id: i64) -> Option<(PackHeader, PackBuffer)> {
+        let (header, _) = (self.open).take_if(|(header, _)| header.cluster_session_id == id)?;
+        Some((header, mem::take(&mut self.items)))
     }
 
-    /// Sends, queues or packs a response.
     #[inline]
-    pub(in crate::service) fn respond(
-        &mut self,
-        header: &SessionMessageHeader,
-        response: &[u8],
-        sending: &mut Sending<'_>,
-    ) {
-        let id = header.cluster_session_id;
-        if self.responses.session_id == Some(id) {
-            if self.responses.push(header, response) {
-                return;
-            }
-            self.send_pack(id, sending);
-            if self.responses.push(header, response) {
-                return;
-            }
-        }
-        self.send_or_keep(id, &[&header.encoded(), response], sending);
-    }
-
-    /// Sends a response, or packs it while the egress has room. Returns `None` if the session is closed.
-    #[inline]
-    pub(in crate::service) fn offer(
-        &mut self,
-        header: &SessionMessageHeader,
-        response: &[u8],
-        sending: &mut Sending<'_>,
-    ) -> Option<Result<i64, Refused>> {
-        let id = header.cluster_session_id;
-        if self.responses.session_id == Some(id) {
-            for _ in 0..2 {
-                if let Some(position) = self.get(id).and_then(Session::position_with_room)
-                    && self.responses.push(header, response)
-                {
-                    let waiting = self.responses.items.bytes().len() as i64;
-                    return Some(Ok(position.saturating_add(waiting)));
-                }
-                self.send_pack(id, sending);
-            }
-        }
-        Some((self.get_mut(id)?).send(id, &[&header.encoded(), response], sending))
+    pub(super) fn reuse(&mut self, mut items: PackBuffer) {
+        items.clear();
+        self.items = items;
     }
 }

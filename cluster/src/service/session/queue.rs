@@ -374,4 +374,81 @@ impl Sessions {
         });
         work
     }
+
+    /// Packs the responses to a session from now on, if its client reads packs.
+    pub(in crate::service) fn begin_pack(&mut self, id: i64, sending: &mut Sending<'_>) {
+        if self.responses.session_id() == Some(id) {
+            return;
+        }
+        self.end_pack(sending);
+        let reads_packs = |it: &&Session| it.progress.is_some_and(|it| it.reads_packs);
+        if let Some(session) = self.get(id).filter(reads_packs) {
+            self.responses.begin(id, session.max_payload_length());
+        }
+    }
+
+    #[inline]
+    pub(in crate::service) const fn is_packing(&self) -> bool {
+        self.responses.session_id().is_some()
+    }
+
+    pub(in crate::service) fn end_pack(&mut self, sending: &mut Sending<'_>) {
+        if let Some(id) = self.responses.session_id() {
+            self.send_pack(id, sending);
+            self.responses.end();
+        }
+    }
+
+    /// Sends or queues the responses that wait for a session. Any other message to it must follow them.
+    #[inline]
+    pub(in crate::service) fn send_pack(&mut self, id: i64, sending: &mut Sending<'_>) {
+        if let Some((header, items)) = self.responses.take(id) {
+            self.send_or_keep(id, &[&header.encoded(), items.bytes()], sending);
+            self.responses.reuse(items);
+        }
+    }
+
+    /// Sends, queues or packs a response.
+    #[inline]
+    pub(in crate::service) fn respond(
+        &mut self,
+        header: &SessionMessageHeader,
+        response: &[u8],
+        sending: &mut Sending<'_>,
+    ) {
+        let id = header.cluster_session_id;
+        if self.responses.session_id() == Some(id) {
+            if self.responses.push(header, response) {
+                return;
+            }
+            self.send_pack(id, sending);
+            if self.responses.push(header, response) {
+                return;
+            }
+        }
+        self.send_or_keep(id, &[&header.encoded(), response], sending);
+    }
+
+    /// Sends a response, or packs it while the egress has room. Returns `None` if the session is closed.
+    #[inline]
+    pub(in crate::service) fn offer(
+        &mut self,
+        header: &SessionMessageHeader,
+        response: &[u8],
+        sending: &mut Sending<'_>,
+    ) -> Option<Result<i64, Refused>> {
+        let id = header.cluster_session_id;
+        if self.responses.session_id() == Some(id) {
+            for _ in 0..2 {
+                if let Some(position) = self.get(id).and_then(Session::position_with_room)
+                    && self.responses.push(header, response)
+                {
+                    let waiting = self.responses.waiting_bytes() as i64;
+                    return Some(Ok(position.saturating_add(waiting)));
+                }
+                self.send_pack(id, sending);
+            }
+        }
+        Some((self.get_mut(id)?).send(id, &[&header.encoded(), response], sending))
+    }
 }

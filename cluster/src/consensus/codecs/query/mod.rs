@@ -5,6 +5,8 @@
 //! each a 32-bit length followed by that many bytes. A query's entry holds the query. An answer's
 //! entry holds an [`AnswerCode`] in one byte, and then the answer or the reason for the failure.
 
+pub(crate) mod read_index;
+
 use taranis_runtime::sbe::{self, Encode as _, Message, MessageHeader};
 use taranis_transport::uri::{ChannelUri, keys};
 

@@ -3,7 +3,7 @@
 
 use taranis_runtime::sbe;
 
-use super::CLUSTER;
+use crate::consensus::codecs::CLUSTER;
 
 sbe::messages! {
     schema CLUSTER;

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::consensus::{
-    codecs::read_index::{Confirm, Echo},
+    codecs::query::read_index::{Confirm, Echo},
     rules::Rules,
 };
 
