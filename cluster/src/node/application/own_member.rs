@@ -80,7 +80,13 @@ impl OwnMember {
     /// Adds the conductor of the loop's Aeron client to the agents that the loop invokes.
     pub(in crate::node) fn invoke_with(&mut self, agents: &mut Agents) {
         if let Some(conductor) = self.conductor.take() {
-            agents.push((INVOKED_CLIENT_ROLE, Box::new(conductor)));
+            // Agents close in reverse order. The member's must begin at once, because their own
+            // conductors may be closing on another thread.
+            let is_members =
+                |role: &str| role.starts_with("consensus") || role.starts_with("service");
+            let first = agents.iter().position(|(role, _)| is_members(role));
+            let at = first.unwrap_or(agents.len());
+            agents.insert(at, (INVOKED_CLIENT_ROLE, Box::new(conductor)));
         }
     }
 
