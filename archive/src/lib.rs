@@ -1,6 +1,8 @@
 //! An implementation of Aeron Archive, which records streams to disk and replays them. It includes
 //! the catalog, recorder, replayer, control protocol and client.
 //!
+//! **This crate is not for users, and changes freely in any release.** Applications depend on the crate `taranis`.
+//!
 //! ```text
 //!   term buffer ──► recorder::Writer ──► segment files ──► replayer (publishes them again)
 //!       ▲                │ Recorded(position)
@@ -14,18 +16,12 @@
 //! `sums` detects damage in segment files, and `conductor::inspector` has it repaired.
 #![forbid(unsafe_code)]
 
-// Internal modules are hidden from the documentation. They stay visible to Clippy, because the lint
-// `missing_docs` skips hidden items.
-#[doc(hidden)]
-pub mod __private;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod catalog;
 pub mod checksum;
 pub mod client;
 pub mod codecs;
 pub mod conductor;
 pub mod context;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod control;
 pub mod error;
 mod frame;
@@ -34,16 +30,12 @@ mod gauge;
 mod io_failure;
 mod mark;
 mod publication;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod recorder;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod replayer;
 mod replication;
-#[doc(hidden)]
 pub mod secret_rng;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod segment;
-mod sums;
+pub mod sums;
 mod timers;
 pub mod tool;
 mod trail;

@@ -37,16 +37,11 @@ mod stopwatch;
 mod throughput;
 mod wire;
 
-/// Items for the `taranis-bench` command. They may change in any release.
-#[doc(hidden)]
-pub mod __private {
-    pub use crate::load::{command::Load, plot::Plot};
-}
-
 pub use compare::{
     Comparison, ExtraOptions as ExtraCompareOptions, Options as CompareOptions, row_names,
 };
 pub use error::BenchError;
+pub use load::{command::Load, plot::Plot};
 pub use measured::{Allocated, Flow, Trips};
 pub use report::{Measurement, Report, Row};
 pub use run::{run, run_beside_idle_streams};

@@ -14,9 +14,8 @@ use std::{
 
 use clap::{Args, Parser, Subcommand};
 use taranis_bench::{
-    __private::{Load, Plot},
-    BenchError, Channel, CompareOptions, Comparison, ExtraCompareOptions, IDLE_NAMES, MESSAGE_MAX,
-    MESSAGE_MIN, Program, Settings, part, row_names,
+    BenchError, Channel, CompareOptions, Comparison, ExtraCompareOptions, IDLE_NAMES, Load,
+    MESSAGE_MAX, MESSAGE_MIN, Plot, Program, Settings, part, row_names,
 };
 use taranis_cluster::command_line::{CliOutput, ResultFile, number};
 use taranis_runtime::{pin::Core, signals::Signals, testing::CountingAllocator};

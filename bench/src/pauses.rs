@@ -12,7 +12,7 @@ use std::{
 };
 
 use taranis_cluster::command_line::time;
-use taranis_runtime::{__private::use_real_time_priority, clock::Now, pin};
+use taranis_runtime::{clock::Now, pin, threads::use_real_time_priority};
 
 const INTERVAL: Duration = Duration::from_millis(2);
 /// The shortest gap that counts.

@@ -1,6 +1,8 @@
 //! An implementation of Aeron Cluster. It makes a service fault tolerant by having every member of
 //! a cluster apply the same replicated log.
 //!
+//! **This crate is not for users, and changes freely in any release.** Applications depend on the crate `taranis`.
+//!
 //! ```text
 //!   client ══ ingress ══► module ══ log ══╦══► archive, which writes it to disk
 //!     ║                     │             ╠══► other members, which report their recorded position
@@ -71,9 +73,6 @@
 //! into the `taranis` command.
 #![forbid(unsafe_code)]
 
-// Internal modules are hidden from the documentation. They stay visible to Clippy, because the lint
-// `missing_docs` skips hidden items.
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod admin;
 mod archive_ops;
 pub mod backup;
@@ -84,42 +83,33 @@ pub mod module;
 pub mod node;
 pub mod operator;
 #[cfg(feature = "main")]
-mod program;
+pub mod program;
 pub mod service;
 mod storage;
 mod testkit;
-mod tools;
-#[cfg_attr(not(clippy), doc(hidden))]
+pub mod tools;
 pub use archive_ops::snapshot;
 pub use consensus::codecs;
 pub use consensus::diverged;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub use consensus::election;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub use consensus::evidence;
 pub use consensus::members;
-#[cfg_attr(not(clippy), doc(hidden))]
+pub use consensus::output;
 pub use consensus::proposed;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub use consensus::quorum;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub use consensus::recorded;
 pub use consensus::rules;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub use consensus::term_history;
 #[cfg(feature = "main")]
 pub use program::Program;
 pub use storage::mark;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub use storage::recording_log;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub use testkit::auction;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub use testkit::demo;
-#[cfg_attr(not(clippy), doc(hidden))]
+pub use testkit::echo;
+pub use testkit::local_node;
 pub use testkit::model_test;
 pub use testkit::replay;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub use testkit::sim;
 pub use testkit::testing;
 
@@ -131,63 +121,3 @@ pub mod connection {
 /// The `tracing` target for events that are not errors but that an operator should see, such as a
 /// change of leader, a wait for another member, or a retry. Its events have the level `info`.
 pub const NOTICE: &str = "taranis_cluster::notice";
-
-/// Items for the crate `taranis`, and for the commands `taranis` and `taranis-bench`. They may change in any release.
-#[doc(hidden)]
-pub mod __private {
-    /// The most services that a member has.
-    pub const SERVICES_MAX: usize = crate::module::SERVICES_MAX;
-
-    pub use crate::client::typed::{
-        client_of_consumer, cluster_of, declare_version, hold_messages, non_blocking,
-        renew_if_forgotten, request_guarded, request_timeout, session_count, take_replies,
-    };
-    pub use crate::consensus::output::{hash, mix};
-    pub use crate::module::monitoring::statistics::IMPAIRED;
-    pub use crate::node::metrics::agents::{AgentTable, AgentTimes};
-    pub use crate::node::metrics::stages::{StageId, StageTimes};
-    pub use crate::node::{
-        checks::{example::check_example_service, listeners::host_of, space::SpaceNeeds},
-        encryption::check_driver_against_variables,
-        founding::why_init_is_not_needed,
-        invoked::invoker_of,
-        low_latency::low_latency_buffer_length,
-        secret_ids::{SECRET_SESSION_IDS, hide_session_ids},
-        settings::config_dir::{
-            BACKUP_FILE, CONFIG_DIR, NODE_FILE, PACKAGED_SETTINGS, has_key_in_config_dir,
-            settings_file,
-        },
-        settings::production::ProductionNode,
-    };
-    pub use crate::operator::plan::loss_by_seeding;
-    #[cfg(feature = "main")]
-    pub use crate::program::{
-        dev::{Dev, DevProgram},
-        log::begin as begin_logging,
-        member_files,
-        node::NodeFlags,
-        settings::SettingsFlags,
-    };
-    pub use crate::service::{
-        cluster::{declared_version, has_exact_coding, prepare_snapshot},
-        safeguards::note_typed_digest,
-        typed::{
-            EVENT_TYPES_QUERY, Exchange, Hashing, Job, MessageKind, SMALL_STATE, StateHash,
-            TYPES_QUERY, TypedService, Verdict, Work, is_for_other_types,
-        },
-    };
-    pub use crate::testkit::sim::{
-        coverage::Coverage,
-        plan::{Constraints, Plan, shrink_plan},
-        scenario::run_plan,
-    };
-    pub use crate::testkit::testing::cluster::{connect_typed, refuse_client};
-    pub use crate::testkit::{auction::rounds::bid_through, echo::Echo, local_node::LocalNode};
-    #[cfg(feature = "cli")]
-    pub use crate::tools::client::*;
-    pub use crate::tools::recorded::snapshot::{
-        describe_snapshot, time_unit_of, visit_service_pieces,
-    };
-    pub use crate::tools::restore::{Restore, RestorePoint};
-    pub use crate::tools::{remote::scrub::scrub_members, scrub::scrub_node};
-}

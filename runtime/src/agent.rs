@@ -3,7 +3,7 @@
 
 use std::{error::Error, fmt};
 
-use crate::{cycle::Cycle, halt::__private::Cause, scheduler::Probe};
+use crate::{cycle::Cycle, halt::Cause, scheduler::Probe};
 
 /// A component that does its work in duty cycles and never blocks.
 ///
@@ -59,8 +59,7 @@ pub trait Agent: Send {
     }
 
     /// Returns what the thread's caller may read between duty cycles. Do not override it.
-    #[doc(hidden)]
-    fn __state(&self) -> Option<&dyn std::any::Any> {
+    fn shown_state(&self) -> Option<&dyn std::any::Any> {
         None
     }
 }

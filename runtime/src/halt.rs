@@ -3,8 +3,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use self::__private::Cause;
-use crate::{heartbeat::Heartbeats, wakers::Wakers};
+use crate::{agent::Fault, heartbeat::Heartbeats, wakers::Wakers};
 
 /// A stop flag that all threads of one node share. Two nodes in one process have separate flags.
 #[derive(Clone, Debug, Default)]
@@ -58,14 +57,7 @@ impl Halt {
 
     /// Asks all threads to close their agents, and wakes them. Only the first reason is kept.
     pub fn request(&self, by: &str, why: &str) {
-        self.request_for(Cause::Other, by, why);
-    }
-
-    pub(crate) fn request_for(&self, cause: Cause, by: &str, why: &str) {
-        let (by, why) = (by.to_owned(), why.to_owned());
-        // A second request changes nothing: the node is stopping already.
-        let _ = self.reason.set((HaltReason { by, why }, cause));
-        self.wakers.wake_all();
+        request_with_cause(self, Cause::Other, by, why);
     }
 
     /// Returns whether a stop has been requested.
@@ -81,43 +73,39 @@ impl Halt {
     }
 }
 
-/// Items for the other crates of Taranis. They are not part of the API, and may change at any time.
-#[doc(hidden)]
-pub mod __private {
-    use super::Halt;
-    use crate::agent::Fault;
+/// The kind of a stop request, for those that change how a node shuts down.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// Any other request or failure.
+    Other,
+    /// A client has asked the media driver to terminate.
+    ClientRequest,
+    /// A failure that only follows from another agent's, which is the one to report.
+    Consequence,
+    /// The simulator has killed the process, because its callback waited in vain.
+    Abandoned,
+}
 
-    /// The kind of a stop request, for those that change how a node shuts down.
-    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-    pub enum Cause {
-        /// Any other request or failure.
-        Other,
-        /// A client has asked the media driver to terminate.
-        ClientRequest,
-        /// A failure that only follows from another agent's, which is the one to report.
-        Consequence,
-        /// The simulator has killed the process, because its callback waited in vain.
-        Abandoned,
-    }
+/// Like [`Halt::request`], with a cause.
+pub fn request_with_cause(halt: &Halt, cause: Cause, by: &str, why: &str) {
+    let (by, why) = (by.to_owned(), why.to_owned());
+    // A second request changes nothing: the node is stopping already.
+    let _ = halt.reason.set((HaltReason { by, why }, cause));
+    halt.wakers.wake_all();
+}
 
-    /// Like [`Halt::request`], with a cause.
-    pub fn request(halt: &Halt, cause: Cause, by: &str, why: &str) {
-        halt.request_for(cause, by, why);
-    }
+/// Returns whether the first stop request had this cause.
+pub fn has_cause(halt: &Halt, cause: Cause) -> bool {
+    halt.reason.get().is_some_and(|it| it.1 == cause)
+}
 
-    /// Returns whether the first stop request had this cause.
-    pub fn has_cause(halt: &Halt, cause: Cause) -> bool {
-        halt.reason.get().is_some_and(|it| it.1 == cause)
-    }
+/// Returns the cause with which `fault` stops its node.
+pub const fn cause_of(fault: &Fault) -> Cause {
+    fault.halt_cause
+}
 
-    /// Returns the cause with which `fault` stops its node.
-    pub const fn cause_of(fault: &Fault) -> Cause {
-        fault.halt_cause
-    }
-
-    /// Makes `fault` stop its node with this cause.
-    pub const fn with_cause(mut fault: Fault, cause: Cause) -> Fault {
-        fault.halt_cause = cause;
-        fault
-    }
+/// Makes `fault` stop its node with this cause.
+pub const fn with_cause(mut fault: Fault, cause: Cause) -> Fault {
+    fault.halt_cause = cause;
+    fault
 }

@@ -8,10 +8,11 @@ use std::{
     time::Duration,
 };
 
+pub use crate::group::{AGENT_TIMES_FILE, TurnTimes};
 use crate::{
     agent::{Agent, AgentProfile, Fault},
     cycle::Rng,
-    group::{AgentGroup, LONGEST_NS, ParkCheck, TurnTimes, Turns},
+    group::{AgentGroup, LONGEST_NS, ParkCheck, Turns},
     halt::Halt,
     heartbeat::{CycleClock, HeartbeatWriter},
     idle::IdleStrategy,
@@ -125,16 +126,26 @@ impl Invoker {
         }
     }
 
-    pub(crate) fn allow_brief_cycles(&mut self) {
+    /// Lets the invoker have [brief cycles](crate::scheduler::Depth::Brief) with any set of agents. Call it
+    /// before the first cycle.
+    pub fn allow_brief_cycles(&mut self) {
         if let State::Unbound(unbound) = &mut self.state {
             unbound.has_brief_cycles = true;
         }
     }
 
-    pub(crate) fn share_times(&mut self, times: Vec<TurnTimes>) {
+    /// Has the invoker write its agents' times to `times`, which has the same order as the agents. Call it
+    /// before the first cycle.
+    pub fn share_turn_times(&mut self, times: Vec<TurnTimes>) {
         if let State::Unbound(unbound) = &mut self.state {
             unbound.times = times;
         }
+    }
+
+    /// Returns the first state of type `S` that an agent of this invoker shows, if the caller is its thread.
+    pub fn state_of_agent<S: 'static>(&self) -> Option<&S> {
+        let mut agents = self.group()?.agents();
+        agents.find_map(|agent| agent.shown_state()?.downcast_ref())
     }
 
     /// Binds the invoker to this thread, and makes a callback that waits follow the thread's idle strategy.
@@ -146,7 +157,8 @@ impl Invoker {
         });
     }
 
-    pub(crate) fn set_timing(&mut self, is_on: bool) {
+    /// Turns the timing of the agents off or on again, so that a benchmark can measure its cost.
+    pub fn set_timing(&mut self, is_on: bool) {
         if let State::Bound(group) = &mut self.state
             && let Some(group) = group.get()
         {

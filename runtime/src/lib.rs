@@ -1,6 +1,8 @@
 //! The Taranis runtime: agents, the threads that run them, and their interfaces to time, I/O and
 //! shared memory.
 //!
+//! **This crate is not for users, and changes freely in any release.** Applications depend on the crate `taranis`.
+//!
 //! ```text
 //!   Agent::do_work(&mut Cycle) ◄── Invoker::cycle ◄── a runner's thread, or the caller's own
 //!                     │
@@ -16,8 +18,8 @@
 //! - [`scheduler`]: the choice of the agents that run in a cycle.
 //! - [`wakers`]: wakers for parked threads.
 //! - [`heartbeat`]: heartbeats on behalf of stalled threads.
-//! - `retry_backoff`: retry backoff.
-//! - `log_limiter`: rate limiting for log messages.
+//! - [`retry_backoff`]: retry backoff.
+//! - [`log_limiter`]: rate limiting for log messages.
 //! - [`mem`]: data structures in memory that is shared with other processes.
 //! - [`config`]: settings tables.
 //! - [`runner`] and [`pin`]: threads for invokers, and their cores.
@@ -37,16 +39,12 @@
 //! To run agents in a loop of your own, call [`Invoker::cycle`](invoker::Invoker::cycle) in place of a
 //! runner. [`Invoker::descriptor`](invoker::Invoker::descriptor) lets that loop wait in its own `epoll`.
 
-// Internal modules are hidden from the documentation. They stay visible to Clippy, because the lint
-// `missing_docs` skips hidden items.
-#[cfg_attr(not(clippy), doc(hidden))]
-pub mod __private;
 pub mod agent;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod bus_error;
 pub mod clock;
 pub mod config;
 pub mod cycle;
+pub mod cycle_time;
 mod group;
 pub mod halt;
 pub mod heartbeat;
@@ -55,22 +53,19 @@ pub mod idmap;
 pub mod invoker;
 pub mod io;
 pub mod layout;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod log_limiter;
 pub mod mem;
 pub mod pin;
-#[cfg_attr(not(clippy), doc(hidden))]
+pub mod readiness;
 pub mod retry_backoff;
 pub mod runner;
-#[cfg_attr(not(clippy), doc(hidden))]
+pub mod running_clock;
 pub mod sbe;
 pub mod scheduler;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod signals;
 pub mod sim;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod testing;
 mod thread_bound;
-#[cfg_attr(not(clippy), doc(hidden))]
+pub mod threads;
 pub mod user;
 pub mod wakers;

@@ -46,7 +46,7 @@ pub fn present_cores() -> Vec<Core> {
 }
 
 /// Returns the cores in the affinity mask that the calling thread passes to unpinned threads.
-pub(crate) fn inherited_cores() -> Vec<Core> {
+pub fn inherited_cores() -> Vec<Core> {
     unpinned_mask().map_or_else(present_cores, |mask| cores_of(&mask))
 }
 
@@ -54,7 +54,6 @@ pub(crate) fn inherited_cores() -> Vec<Core> {
 ///
 /// It counts those cores and the ones in the affinity mask that new threads inherit. A cgroup's CPU
 /// quota limits the result.
-#[doc(hidden)]
 pub fn usable_core_count(pinned: &[Core]) -> usize {
     let mut cores = inherited_cores();
     cores.extend(pinned.iter().filter(|core| core.0 < MASK_CORES));
@@ -126,8 +125,13 @@ pub(crate) fn unpinned_mask() -> Option<Mask> {
     UNPINNED.get()
 }
 
+/// Returns the core to which [`pin_current_thread`] has pinned the calling thread.
+pub fn pinned_core() -> Option<Core> {
+    unpinned_mask().and_then(|_| present_cores().pop())
+}
+
 /// Removes `reserved` from the calling thread's affinity mask, unless no core would remain.
-pub(crate) fn keep_off(reserved: &[Core]) {
+pub fn keep_off_cores(reserved: &[Core]) {
     if !reserved.is_empty() {
         let others = present_cores().into_iter();
         // The kernel refuses an empty mask.
@@ -135,10 +139,10 @@ pub(crate) fn keep_off(reserved: &[Core]) {
     }
 }
 
-/// Calls `wait` after [`keep_off`], and then restores the calling thread's affinity mask.
-pub(crate) fn keep_off_during<T>(reserved: &[Core], wait: impl FnOnce() -> T) -> T {
+/// Calls `wait` after [`keep_off_cores`], and then restores the calling thread's affinity mask.
+pub fn keep_off_cores_during<T>(reserved: &[Core], wait: impl FnOnce() -> T) -> T {
     let before = whole_mask().ok().filter(|_| !reserved.is_empty());
-    keep_off(reserved);
+    keep_off_cores(reserved);
     let result = wait();
     // If the kernel refuses the mask, the cpuset has changed, which has replaced it anyway.
     let _ = before.map(|mask| set_mask(&mask));
@@ -274,9 +278,9 @@ mod tests {
         let waiter = thread::Builder::new().spawn(|| {
             let all = present_cores();
             let others = if all.len() > 1 { &all[1..] } else { &all[..] };
-            assert_eq!(keep_off_during(&all[..1], present_cores), others);
+            assert_eq!(keep_off_cores_during(&all[..1], present_cores), others);
             assert_eq!(present_cores(), all);
-            assert_eq!(keep_off_during(&all, present_cores), all);
+            assert_eq!(keep_off_cores_during(&all, present_cores), all);
         });
         waiter.unwrap().join().unwrap();
     }

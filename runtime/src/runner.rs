@@ -39,7 +39,7 @@ pub struct Runners {
     halt: Halt,
     threads: Vec<RunnerThread>,
     /// The cores that unpinned threads leave to others.
-    pub(crate) reserved: Vec<Core>,
+    reserved: Vec<Core>,
 }
 
 #[derive(Debug)]
@@ -83,6 +83,11 @@ impl Runners {
         }
     }
 
+    /// Makes the unpinned threads that start from now on avoid these cores, if they have others.
+    pub fn reserve_cores(&mut self, cores: &[Core]) {
+        self.reserved = cores.to_vec();
+    }
+
     /// Starts a thread that runs the invoker until all of its agents have finished.
     ///
     /// # Errors
@@ -95,7 +100,7 @@ impl Runners {
         let thread = thread::Builder::new().name(name).spawn(move || {
             place(&plan, unpinned, &reserved);
             if plan.core.is_none() {
-                pin::keep_off(&reserved);
+                pin::keep_off_cores(&reserved);
             }
             run(plan, invoker, &halt);
         })?;

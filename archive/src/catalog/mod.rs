@@ -53,4 +53,5 @@ pub use edit::{Extension, NewRecording, RefusedEdit, Replacement};
 pub use file::{CatalogFile, Changes, Mark, Room};
 pub use index::Catalog;
 pub use recording::{Recording, Stop};
+pub use seal::is_sealed;
 pub use setup::{CatalogError, open};

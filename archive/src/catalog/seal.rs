@@ -192,3 +192,11 @@ impl Slot {
         changes
     }
 }
+
+/// Returns whether the bytes of a catalog file say that a recording is completely on disk.
+pub fn is_sealed(catalog: &[u8], recording_id: i64) -> bool {
+    super::Catalog::decode(catalog, None).is_ok_and(|catalog| {
+        let recording = catalog.get(recording_id);
+        recording.is_some_and(|it| catalog.is_sealed(it))
+    })
+}

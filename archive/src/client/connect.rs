@@ -158,7 +158,8 @@ impl Connect {
     }
 
     /// Makes a connection over IPC wait while several archives read its requests.
-    pub(crate) fn with_sole_archive(mut self) -> Self {
+    #[must_use]
+    pub fn with_sole_archive(mut self) -> Self {
         self.sole_archive = Some(SoleArchive::default());
         self
     }

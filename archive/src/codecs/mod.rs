@@ -20,21 +20,14 @@
 
 use taranis_runtime::sbe::{self, Schema};
 
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod catalog;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod control;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod mark;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod records;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod response;
 
 pub use catalog::RecordingDescriptor;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub use control::ControlRequest;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub use response::{ControlReply, RecordingEvent};
 
 /// The SBE schema of the control messages, the recording events and the catalog.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use taranis_runtime::{__private::Readiness, scheduler::Probe};
+use taranis_runtime::{readiness::Readiness, scheduler::Probe};
 use taranis_transport::{
     client::{ImageInfo, Subscription},
     log::Action,

@@ -5,10 +5,10 @@
 //! is in progress, it runs all components.
 
 use taranis_runtime::{
-    __private::{Readiness, Schedule},
     clock::Now,
     composite,
     cycle::Cycle,
+    readiness::{Readiness, Schedule},
     scheduler::{Depth, Probe},
 };
 use taranis_transport::client::{Aeron, Subscription};

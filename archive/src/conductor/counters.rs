@@ -1,10 +1,10 @@
 //! The counters that the archive publishes through its media driver (07 §11).
 
 use taranis_runtime::{
-    __private::{Due, Readiness, Schedule},
     clock::Now,
     config::{Nanos, Setting},
     io::Wake,
+    readiness::{Due, Readiness, Schedule},
 };
 use taranis_transport::{
     client::{Aeron, ImageInfo},

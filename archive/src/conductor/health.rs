@@ -1,10 +1,10 @@
 //! The archive's heartbeat and error log, which are both in its mark file.
 
 use taranis_runtime::{
-    __private::{Due, Readiness, Schedule},
     clock::Now,
     log_limiter::LogLimiter,
     mem::error_log::WARNING_PREFIX,
+    readiness::{Due, Readiness, Schedule},
 };
 
 use crate::mark::ArchiveMark;

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use taranis_runtime::{
-    __private::{Due, Readiness, Schedule},
+    readiness::{Due, Readiness, Schedule},
     sbe::Message as _,
 };
 use taranis_transport::uri::ChannelUri;

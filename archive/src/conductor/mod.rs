@@ -26,7 +26,7 @@ mod core;
 mod counters;
 mod edits;
 mod health;
-pub(crate) mod inspector;
+pub mod inspector;
 mod list;
 mod owner;
 mod recordings;

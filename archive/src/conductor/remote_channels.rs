@@ -5,9 +5,8 @@
 //! The channels of replays and replications are used whole, so they lose them here.
 
 use taranis_transport::{
-    __private::response_channel,
     client::ImageInfo,
-    uri::{ChannelUri, UriError, keys, without_protection},
+    uri::{ChannelUri, UriError, keys, response_channel, without_protection},
 };
 
 use crate::codecs::ControlRequest;

@@ -2,9 +2,9 @@
 //! destination recording, and signals the result (07 §8).
 
 use taranis_runtime::{
-    __private::{Due, Readiness, Schedule},
     cycle::Cycle,
     io::Completion,
+    readiness::{Due, Readiness, Schedule},
 };
 use taranis_transport::uri::{ChannelUri, keys};
 

@@ -4,10 +4,10 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use taranis_runtime::{
-    __private::{Due, Readiness, Schedule},
     clock::Now,
     idmap::IdMap,
     mem::counters::CountersReader,
+    readiness::{Due, Readiness, Schedule},
     scheduler::{Depth, Probe},
 };
 use taranis_transport::{

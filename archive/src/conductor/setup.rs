@@ -15,8 +15,8 @@ use taranis_runtime::{
     settings,
 };
 use taranis_transport::{
-    __private::SendHold,
     client,
+    driver::SendHold,
     security::AccessControl,
     uri::{ChannelUri, UdpNames, keys},
 };
@@ -309,8 +309,11 @@ impl ArchiveSetup {
         Ok(self)
     }
 
-    /// Like [`Self::with_mapped_recording`], for the recordings that lose no safety by it.
-    pub(crate) fn mapping_where_safe(self, disk: &mut dyn Disk) -> Result<Self, SetupError> {
+    /// Turns on mapped recording if the settings allow it, for the recordings that lose no safety by it.
+    ///
+    /// # Errors
+    /// Fails like [`Self::with_mapped_recording`].
+    pub fn mapping_where_safe(self, disk: &mut dyn Disk) -> Result<Self, SetupError> {
         if self.context.check_mapped_recording().is_err() {
             return Ok(self);
         }
@@ -321,7 +324,8 @@ impl ArchiveSetup {
         Ok(setup)
     }
 
-    pub(crate) fn zero_where_safe(&mut self, disk: &mut dyn Disk, has_sums: bool) {
+    /// Makes an archive that syncs write directly into zeroed blocks, if recovery loses no safety by it.
+    pub fn zero_where_safe(&mut self, disk: &mut dyn Disk, has_sums: bool) {
         let (context, directory) = (&self.context, &self.context.dir);
         let (zeroing, fallback) = match (context.durability(), context.write_mode) {
             (Durability::OnDisk, WriteMode::Direct) => (Zeroing::All, "without zeros ahead"),
@@ -339,11 +343,15 @@ impl ArchiveSetup {
         }
     }
 
-    pub(crate) fn stop_with_driver(&mut self, hold: SendHold) {
+    /// Tells the archive that its driver stops together with it. Its shutdown then holds that driver's
+    /// sender for good, so that the recordings contain all that was sent.
+    pub fn stop_with_driver(&mut self, hold: SendHold) {
         self.send_hold = Some(hold);
     }
 
-    pub(crate) fn enable_checksums(&mut self, scrub: ScrubSettings) -> RepairLink {
+    /// Makes the archive record sector checksums, and scrub its recordings. While the returned link
+    /// exists, a replay that meets damage waits briefly for its repair.
+    pub fn enable_checksums(&mut self, scrub: ScrubSettings) -> RepairLink {
         let (theirs, link) = RepairLink::pair();
         self.catalog.record_sums();
         link.send(Report::Recovered(self.recovered.ends.clone()));

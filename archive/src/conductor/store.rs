@@ -4,8 +4,8 @@
 use std::collections::VecDeque;
 
 use taranis_runtime::{
-    __private::{Due, Readiness, Schedule},
     io::{BlockingOps, Completion, FileOps},
+    readiness::{Due, Readiness, Schedule},
 };
 use taranis_transport::client::Image;
 

@@ -14,7 +14,6 @@ use std::{
 };
 
 use taranis_runtime::{
-    __private::allocate,
     cycle::Cycle,
     io::{
         BlockingOp, Completion, Disk, Durability, File, FileAccess, FileOps, Opening, Outcome,
@@ -193,7 +192,7 @@ impl NextSegment {
     fn grow(&mut self, file: File, length: u64, next: Upcoming, files: &mut FileOps) -> usize {
         let due = next.due();
         if due > length
-            && let Ok(ticket) = allocate(files, file, length..due)
+            && let Ok(ticket) = files.allocate(file, length..due)
         {
             self.state = State::Allocating(ticket, file, due);
             return 1;

@@ -3,7 +3,6 @@
 use std::collections::VecDeque;
 
 use taranis_runtime::{
-    __private::write_on_helper,
     io::{Durability, File, FileOps, IoFailure, Outcome, Ticket},
     mem::Span,
 };
@@ -224,7 +223,7 @@ impl InFlightWrite {
         let span = span.as_ref()?;
         let rest = part(span, self.done, span.len() - self.done);
         let write = if uses_helper {
-            write_on_helper
+            FileOps::write_on_helper
         } else {
             FileOps::write
         };

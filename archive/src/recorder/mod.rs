@@ -47,7 +47,7 @@ mod session;
 mod settings;
 pub mod write;
 mod write_back;
-pub(crate) mod zeros;
+pub mod zeros;
 
 pub use block::Piece;
 pub(crate) use full::FullSegments;

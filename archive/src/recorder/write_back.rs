@@ -7,10 +7,7 @@
 
 use std::ops::Range;
 
-use taranis_runtime::{
-    __private::{evict, write_back},
-    io::{File, FileOps, Outcome},
-};
+use taranis_runtime::io::{File, FileOps, Outcome};
 
 /// The number of bytes of one step.
 const STEP: u64 = 1 << 20;
@@ -54,14 +51,14 @@ impl WriteBack {
         if let Some((file, _)) = newest
             && let Some(step) = self.writing.take_due(now_ns)
         {
-            write_back(files, file, step);
+            files.write_back(file, step);
             work += 1;
         }
         if let Some((file, steps)) = &mut self.evicting
             && let Some(step) = steps.take_due(now_ns)
         {
             // The kernel keeps a large folio unless the range covers all of it.
-            evict(files, *file, 0..step.end);
+            files.evict(*file, 0..step.end);
             if steps.left.is_empty() {
                 self.close(files);
             }

@@ -14,7 +14,6 @@
 use std::{io::ErrorKind, mem, ops::Range, path::Path, sync::LazyLock};
 
 use taranis_runtime::{
-    __private::write_on_helper,
     io::{Completion, Disk, Durability, File, FileOps, Outcome, Ticket},
     mem::Region,
 };
@@ -217,7 +216,7 @@ impl Zeros {
         let zeros = ZEROS.span(0, length as usize);
         let zeros = zeros.expect("the buffer holds a step");
         let (file, at) = (target.file, target.offset);
-        let Ok(ticket) = write_on_helper(files, file, zeros, at, Durability::Taken) else {
+        let Ok(ticket) = files.write_on_helper(file, zeros, at, Durability::Taken) else {
             return 0;
         };
         if from > self.zeroed.end {

@@ -24,7 +24,7 @@ mod lazy_file;
 mod reader;
 pub(crate) mod recovery;
 mod runs;
-pub(crate) mod scan;
+pub mod scan;
 mod trim;
 mod unstored;
 pub(crate) mod unverified;

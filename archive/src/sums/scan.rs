@@ -2,10 +2,14 @@
 
 use std::{io, ops::Range, path::Path};
 
-use taranis_runtime::io::Disk;
+use taranis_runtime::io::{Disk, OsDisk};
 
 use super::{CHUNK, ENTRY, Entry, PAGE, SECTOR, Verdict, offset_of, path_of, sectors, widen};
-use crate::{catalog::Recording, io_failure::is_damage, segment::SegmentName};
+use crate::{
+    catalog::{Catalog, Recording},
+    io_failure::is_damage,
+    segment::SegmentName,
+};
 
 /// One sector of a recording.
 pub(crate) struct Sector<'a> {
@@ -189,4 +193,33 @@ pub(crate) fn read(
         unreadable,
         file_end: done,
     }))
+}
+
+/// Returns the first part of a range of a recording that does not match its sector checksums.
+///
+/// # Errors
+/// Any I/O error that is not damage.
+pub fn first_damage(
+    catalog: &Catalog,
+    directory: &Path,
+    recording: &Recording,
+    range: Range<i64>,
+) -> io::Result<Option<Range<i64>>> {
+    if !catalog.has_sums(recording.id) {
+        return Ok(None);
+    }
+    if recording.stop.is_some() {
+        return Ok(damage(&OsDisk, directory, recording, range)?
+            .into_iter()
+            .next());
+    }
+    // The newest sectors of an active recording may have no entry yet, or a short one.
+    let mut found = None;
+    scan(&OsDisk, directory, recording, range, |sector| {
+        let both = sector.entry().zip(sector.bytes);
+        if found.is_none() && both.is_some_and(|(entry, bytes)| !entry.matches(bytes)) {
+            found = Some(sector.position..sector.position + sector.length as i64);
+        }
+    })?;
+    Ok(found)
 }

@@ -2,8 +2,8 @@
 //! (07 §11).
 
 use taranis_runtime::{
-    __private::CycleTime,
     clock::Now,
+    cycle_time::CycleTime,
     io::{Wake, queues::TICK_NS},
 };
 

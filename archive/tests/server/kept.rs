@@ -3,11 +3,11 @@
 use std::{env, fs};
 
 use taranis_archive::{
-    __private::{ScrubSettings, enable_checksums, first_damage},
     catalog::{Catalog, layout},
     client::{Archive, Replay},
-    conductor::ArchiveSettings,
+    conductor::{ArchiveSettings, inspector::ScrubSettings},
     context::Context as Storage,
+    sums::scan::first_damage,
 };
 use taranis_runtime::{
     config::Bytes,
@@ -123,7 +123,7 @@ fn an_archive_of_957d1fb2_is_opened_whole_and_its_checksums_find_damage() {
     let _driver = run_driver(shm.path(), DriverSettings::default());
     let mut setup = set_up(shm.path(), (storage, ArchiveSettings::default()), false).unwrap();
     let (interval_ns, rate) = (0, 1 << 20);
-    enable_checksums(&mut setup, ScrubSettings { interval_ns, rate });
+    setup.enable_checksums(ScrubSettings { interval_ns, rate });
     let _archive = run_setup(setup, plain());
     let mut client = client(shm.path());
     let mut archive = Archive::connect(&mut client, context()).unwrap();

@@ -8,11 +8,10 @@ use std::{
 };
 
 use taranis_archive::{
-    __private::{ScrubSettings, enable_checksums},
     checksum::Checksum,
     client::{Archive, ArchiveContext},
     codecs::SourceLocation,
-    conductor::ArchiveSettings,
+    conductor::{ArchiveSettings, inspector::ScrubSettings},
     context::{Context as Storage, WriteMode},
     recorder::RecPos,
 };
@@ -75,7 +74,7 @@ fn child_that_runs_a_node() {
     let mut setup = setup.unwrap();
     if mode.ends_with("-sums") {
         let (interval_ns, rate) = (0, 1 << 20);
-        enable_checksums(&mut setup, ScrubSettings { interval_ns, rate });
+        setup.enable_checksums(ScrubSettings { interval_ns, rate });
     }
     let _archive = run_setup(setup, backend);
     println!("\nREADY");

@@ -4,9 +4,8 @@ use std::{fs, path::Path};
 
 use taranis_archive::{catalog::Catalog, client::RecordingReader};
 use taranis_runtime::{
-    __private::SimAction,
     config::Settings as _,
-    sim::{DiskFaults, Settings},
+    sim::{DiskFaults, Settings, SimAction},
     testing::FreshDir,
 };
 

@@ -3,12 +3,11 @@
 use std::path::Path;
 
 use taranis_archive::{
-    __private::{
-        RecoveredEnd, RepairLink, Report, ScrubSettings, enable_checksums, stop_with_driver,
-        zero_where_safe,
-    },
     client::{ArchiveContext, Connect, Session},
-    conductor::{ArchiveSettings, ArchiveSetup},
+    conductor::{
+        ArchiveSettings, ArchiveSetup,
+        inspector::{RecoveredEnd, RepairLink, Report, ScrubSettings},
+    },
     context::Context as Storage,
 };
 use taranis_runtime::{
@@ -19,9 +18,8 @@ use taranis_runtime::{
     sim::{HostId, ProcessId, Simulation},
 };
 use taranis_transport::{
-    __private::SendHold,
     client::{self, Aeron, ClientConductor, Handlers},
-    driver::{DriverSettings, MediaDriver},
+    driver::{DriverSettings, MediaDriver, SendHold},
 };
 
 use crate::{
@@ -122,17 +120,14 @@ pub(crate) fn start_archive(
         let setup = ArchiveSetup::open(both, context, &mut *place.disk(), &names, now, owners);
         let mut setup = setup.unwrap();
         if let Some(hold) = send_hold {
-            stop_with_driver(&mut setup, hold);
+            setup.stop_with_driver(hold);
         }
         if let Some(rate) = scrub_rate {
-            zero_where_safe(&mut setup, &mut *place.disk(), true);
-            let link = enable_checksums(
-                &mut setup,
-                ScrubSettings {
-                    interval_ns: 0,
-                    rate,
-                },
-            );
+            setup.zero_where_safe(&mut *place.disk(), true);
+            let link = setup.enable_checksums(ScrubSettings {
+                interval_ns: 0,
+                rate,
+            });
             if let Some(Report::Recovered(reported)) = link.receive() {
                 ends = reported;
             }

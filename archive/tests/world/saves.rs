@@ -2,8 +2,8 @@
 
 use std::{ops::Range, path::Path};
 
-use taranis_archive::__private::{Report, Request};
-use taranis_runtime::__private::FileDamage;
+use taranis_archive::conductor::inspector::{Report, Request};
+use taranis_runtime::sim::FileDamage;
 
 use crate::world::{MS, World};
 

@@ -1,6 +1,6 @@
 //! Tests of scrubs that never run to their end, which must still reach all data (07 §9.1).
 
-use taranis_archive::__private::IntegrityCounter::{DamagedBytes, ScrubRequests};
+use taranis_archive::conductor::inspector::IntegrityCounter::{DamagedBytes, ScrubRequests};
 
 use crate::world::{MS, World};
 

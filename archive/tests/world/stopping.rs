@@ -5,7 +5,7 @@ use taranis_archive::{
     client::{Replication, ReplicationOptions},
     codecs::{RecordingSignal, SourceLocation},
 };
-use taranis_runtime::{__private::SimAction, sim::Act};
+use taranis_runtime::sim::{Act, SimAction};
 
 use crate::world::{CHANNEL, MS, STREAM, World};
 

@@ -4,14 +4,15 @@
 use std::path::Path;
 
 use taranis_archive::{
-    __private::IntegrityCounter, checksum::Checksum, codecs::RecordingSignal,
-    conductor::ArchiveThreadingMode, context::WriteMode,
+    checksum::Checksum,
+    codecs::RecordingSignal,
+    conductor::{ArchiveThreadingMode, inspector::IntegrityCounter},
+    context::WriteMode,
 };
 use taranis_runtime::{
-    __private::{FileDamage, SimAction},
     cycle::Rng,
     mem::counters::AtomicCounter,
-    sim::{DiskFaults, Settings},
+    sim::{DiskFaults, FileDamage, Settings, SimAction},
 };
 use taranis_transport::client::ExclusivePublication;
 

@@ -4,13 +4,12 @@
 use std::path::Path;
 
 use taranis_archive::{
-    __private::IntegrityCounter,
     codecs::{RecordingSignal, SourceLocation},
+    conductor::inspector::IntegrityCounter,
 };
 use taranis_runtime::{
-    __private::SimAction,
     mem::{Region, Span},
-    sim::Settings,
+    sim::{Settings, SimAction},
 };
 use taranis_transport::client::ExclusivePublication;
 

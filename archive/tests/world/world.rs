@@ -4,25 +4,26 @@
 use std::path::{Path, PathBuf};
 
 use taranis_archive::{
-    __private::{RecoveredEnd, RepairLink},
     client::{ArchiveError, Incoming, Replay, Session},
     codecs::{RecordingSignal, SourceLocation},
-    conductor::{ArchiveSettings, ArchiveThreadingMode},
+    conductor::{
+        ArchiveSettings, ArchiveThreadingMode,
+        inspector::{RecoveredEnd, RepairLink},
+    },
     context::Context as Storage,
     recorder::RecPos,
 };
 use taranis_runtime::{
-    __private::SimAction,
     clock::Now,
     config::{Bytes, Settings as _, system_environment},
     io::Disk,
     mem::{RegionMapper, RegionSource, dir_lock::Owner},
-    sim::{Act, DiskFaults, HostId, ProcessId, Settings, Simulation},
+    sim::{Act, DiskFaults, HostId, ProcessId, Settings, SimAction, Simulation},
 };
 use taranis_transport::{
-    __private::SendHold,
     client::{self, Aeron, ClientConductor, ExclusivePublication, Pending},
     counters::{CHANNEL_CLOSING, type_id},
+    driver::SendHold,
     uri::ChannelUri,
 };
 

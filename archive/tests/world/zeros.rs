@@ -3,17 +3,18 @@
 use std::ops::Range;
 
 use taranis_archive::{
-    __private::{Report, Request},
     checksum::Checksum,
     codecs::RecordingSignal,
-    conductor::ArchiveThreadingMode,
+    conductor::{
+        ArchiveThreadingMode,
+        inspector::{Report, Request},
+    },
     context::{Context as Storage, WriteMode},
 };
 use taranis_runtime::{
-    __private::SimAction,
     config::Bytes,
     cycle::Rng,
-    sim::{Delay, DiskFaults, Settings},
+    sim::{Delay, DiskFaults, Settings, SimAction},
 };
 use taranis_transport::client::ExclusivePublication;
 

@@ -9,8 +9,8 @@ use std::{path::PathBuf, time::Duration};
 
 use clap::Args;
 use taranis_cluster::{
-    __private::SessionFlags,
     command_line::{CliOutput, grouped, number},
+    tools::client::SessionFlags,
 };
 use taranis_runtime::{
     config::Nanos,

@@ -12,9 +12,9 @@ use std::{
 };
 
 use taranis_cluster::{
-    __private::{StageId, StageTimes},
     admin::parse_endpoint,
     command_line::{grouped, time},
+    node::metrics::stages::{StageId, StageTimes},
 };
 
 use crate::error::BenchError;

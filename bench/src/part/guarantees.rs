@@ -5,7 +5,10 @@
 
 use std::path::Path;
 
-use taranis_cluster::node::__private::{Host, IN_MEMORY, existing};
+use taranis_cluster::node::checks::{
+    file_systems::{IN_MEMORY, existing},
+    host::Host,
+};
 
 use crate::error::BenchError;
 

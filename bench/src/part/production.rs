@@ -2,9 +2,9 @@
 
 use std::{fs, path::Path};
 
-use taranis_cluster::{
-    __private::{NODE_FILE, ProductionNode},
-    node::{Members, NodeSettings},
+use taranis_cluster::node::{
+    Members, NodeSettings,
+    settings::{config_dir::NODE_FILE, production::ProductionNode},
 };
 use taranis_runtime::io::OsSecrets;
 use taranis_transport::driver::encryption::{EncryptionSettings, PrivateKey};

@@ -14,7 +14,7 @@ use nix::{
     sched::{CpuSet, sched_getaffinity},
     unistd::Pid,
 };
-use taranis_cluster::__private::IMPAIRED;
+use taranis_cluster::module::monitoring::statistics::IMPAIRED;
 use taranis_runtime::{
     clock::Now,
     mem::RegionMapper,

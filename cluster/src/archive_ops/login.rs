@@ -2,10 +2,7 @@
 
 use std::{fmt, sync::Arc};
 
-use taranis_archive::{
-    __private::with_sole_archive,
-    client::{ArchiveContext, ArchiveError, Connect},
-};
+use taranis_archive::client::{ArchiveContext, ArchiveError, Connect};
 use taranis_runtime::clock::Now;
 use taranis_transport::{client::Aeron, security::CredentialsSupplier};
 
@@ -65,7 +62,7 @@ impl ArchiveLogin {
     }
 
     pub(crate) fn connect(&self, aeron: &Aeron, now: Now) -> Result<Connect, ArchiveError> {
-        let connect = with_sole_archive(Connect::new(self.context.clone(), aeron, now)?);
+        let connect = Connect::new(self.context.clone(), aeron, now)?.with_sole_archive();
         Ok(match &self.credentials {
             Some(credentials) => connect.with_supplier(credentials.supplier()),
             None => connect,

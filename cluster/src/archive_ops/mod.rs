@@ -16,7 +16,6 @@ pub(crate) mod output;
 pub(crate) mod recording;
 pub(crate) mod replication;
 pub(crate) mod retention;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod snapshot;
 pub(crate) mod snapshot_ages;
 pub(crate) mod snapshot_fetch;

@@ -44,10 +44,9 @@ mod queries;
 mod session;
 mod shutdown;
 mod texts;
-pub(crate) mod typed;
+pub mod typed;
 mod waiting;
 
-#[doc(hidden)]
 pub use crate::consensus::{codecs::callers::CallerId, output::Cursor};
 pub use admin::AdminResponse;
 pub use blocking::BlockingClient;

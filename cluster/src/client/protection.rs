@@ -1,8 +1,8 @@
 //! The encryption that a client demands of its ingress publications.
 
 use taranis_transport::{
-    __private::Announcement,
     client::Aeron,
+    driver::encryption::announcement::Announcement,
     security::channel_for_credentials,
     uri::{ChannelUri, keys},
 };

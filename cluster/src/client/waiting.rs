@@ -6,10 +6,10 @@ use std::{
     time::Duration,
 };
 
-use taranis_runtime::{__private::WakeDescriptor, clock::Now};
-use taranis_transport::{
-    __private::{event_position, remote_waker},
-    client::Aeron,
+use taranis_runtime::{clock::Now, wakers::descriptor::WakeDescriptor};
+use taranis_transport::client::{
+    Aeron,
+    aeron::{event_position, remote_waker},
 };
 
 use super::{local::is_local, non_blocking::ClusterClient, queries::QueryState};

@@ -8,9 +8,7 @@ pub(crate) mod checkpoint;
 pub mod codecs;
 pub mod diverged;
 pub(crate) mod dropped;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod election;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod evidence;
 pub(crate) mod exactly_once;
 pub(crate) mod identity;
@@ -18,17 +16,13 @@ pub(crate) mod known_nodes;
 pub(crate) mod lateness;
 pub mod members;
 pub(crate) mod message_queue;
-pub(crate) mod output;
-#[cfg_attr(not(clippy), doc(hidden))]
+pub mod output;
 pub mod proposed;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod quorum;
 pub(crate) mod read_index;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod recorded;
 pub(crate) mod roster;
 pub mod rules;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod term_history;
 pub(crate) mod time_unit;
 pub(crate) mod types;

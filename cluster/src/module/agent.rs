@@ -2,14 +2,11 @@
 
 use std::path::PathBuf;
 
-use taranis_archive::{__private::RepairLink, client::ArchiveContext};
+use taranis_archive::{client::ArchiveContext, conductor::inspector::RepairLink};
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
     cycle::Cycle,
-    halt::{
-        __private::{Cause, with_cause},
-        Halt,
-    },
+    halt::{Cause, Halt, with_cause},
     log_limiter::LogLimiter,
     scheduler::{Depth, Probe},
 };

@@ -4,7 +4,7 @@
 //! [`needs!`] which of the member's [`Resources`] it borrows, and reaches nothing else. Components
 //! never call each other: they publish an [`Event`], or an [`Activity`](super::control::Activity).
 
-pub(super) use taranis_runtime::__private::Due;
+pub(super) use taranis_runtime::readiness::Due;
 use taranis_runtime::{clock::Now, cycle::Rng};
 use taranis_transport::client::Aeron;
 

@@ -4,7 +4,7 @@
 //! The order is also the priority for room in the log: operator commands, snapshots, and session
 //! opens and closes come before the messages of services and clients.
 
-use taranis_runtime::{__private::Schedule, clock::Now};
+use taranis_runtime::{clock::Now, readiness::Schedule};
 
 use super::{
     component::{Component, Create, Due, Resources},

@@ -24,7 +24,7 @@ use taranis_runtime::{
 use taranis_transport::uri::ChannelUri;
 
 /// The maximum number of services on a node, as in Aeron.
-pub(crate) const SERVICES_MAX: usize = 10;
+pub const SERVICES_MAX: usize = 10;
 /// The log channel parameters that only the consensus module may set.
 const LOG_POSITIONS: [&str; 3] = ["init-term-id", "term-id", "term-offset"];
 

@@ -1,6 +1,6 @@
 //! The election's state as the consensus module holds it. Only [`Election::step`] changes it.
 
-use taranis_runtime::{__private::Schedule, clock::Now};
+use taranis_runtime::{clock::Now, readiness::Schedule};
 
 use super::{commands::member_queries::NO_MEMBER, component::Due, log::Log};
 use crate::{

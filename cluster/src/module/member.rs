@@ -4,10 +4,12 @@
 use std::collections::VecDeque;
 
 use taranis_runtime::{
-    __private::{RunningClock, Schedule, await_earlier_agents, checks_all_invariants, wake_others},
     clock::Now,
     cycle::Cycle,
+    readiness::{Schedule, await_earlier_agents, wake_others},
+    running_clock::RunningClock,
     scheduler::{Depth, Probe},
+    sim::checks_all_invariants,
 };
 
 use super::{

@@ -52,22 +52,19 @@ mod log;
 mod member;
 mod member_list;
 pub(crate) mod membership;
-pub(crate) mod monitoring;
+pub mod monitoring;
 mod peers;
 mod perform;
 mod reads;
 mod repair;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod service_messages;
 mod services;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod sessions;
 mod snapshot;
 mod startup;
 mod tasks;
 #[cfg(test)]
 mod tests;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod timers;
 mod votes;
 mod wake;
@@ -79,7 +76,7 @@ pub(crate) use commands::activation::{ACTIVATION_REFUSAL, toggle_of as activatio
 pub(crate) use commands::node_control::NodeToggle;
 pub(crate) use commands::outcome::{ORDER_OUTCOME, OrderOutcome, VALIDATION_OUTCOME};
 pub use context::ModuleContext;
-pub(crate) use context::SERVICES_MAX;
+pub use context::SERVICES_MAX;
 pub(crate) use embedding::Embedding;
 pub use error::ModuleError;
 pub(crate) use startup::single_read::{NEEDS_CHECK, SingleRead};

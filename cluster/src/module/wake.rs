@@ -1,9 +1,10 @@
 //! Computes when a member needs its next duty cycle.
 
 use taranis_runtime::{
-    __private::{RunningClock, Schedule, wake_others},
     clock::Now,
     io::{Wake, queues::TICK_NS},
+    readiness::{Schedule, wake_others},
+    running_clock::RunningClock,
 };
 
 use super::context::ModuleContext;

@@ -4,26 +4,21 @@
 use std::{io, path::Path};
 
 use taranis_archive::{
-    __private::{RepairLink, enable_checksums, map_where_safe, stop_with_driver, zero_where_safe},
     client::ArchiveContext,
-    conductor::{ArchiveSetup, SetupError},
+    conductor::{ArchiveSetup, SetupError, inspector::RepairLink},
     secret_rng::system_key,
 };
 use taranis_runtime::{
     agent::Agent,
-    halt::{
-        __private::{Cause, request},
-        Halt,
-    },
+    halt::{Cause, Halt, request_with_cause},
     io::{Disk, Durability},
     mem::{Word64, dir_lock::Predecessors, mark_file::MarkRelay},
 };
 use taranis_transport::{
-    __private::SendHold,
     client::{Aeron, ClientConductor, Context},
     cnc::DriverHeartbeat,
     driver::{
-        MediaDriver, TerminationRule, TerminationValidator,
+        MediaDriver, SendHold, TerminationRule, TerminationValidator,
         encryption::{EncryptionMode, PlainTraffic, PlainTrafficChoice},
     },
     security::AccessControl,
@@ -187,15 +182,15 @@ pub(crate) fn archive(
         (scrub.is_some() || tuning.low_latency) && environment.network != Network::Simulated;
     match tuning.mapped_recording {
         Some(true) => setup = setup.with_mapped_recording(&mut *environment.disk)?,
-        None if may_map => setup = map_where_safe(setup, &mut *environment.disk)?,
+        None if may_map => setup = setup.mapping_where_safe(&mut *environment.disk)?,
         Some(false) | None => {}
     }
-    zero_where_safe(&mut setup, &mut *environment.disk, scrub.is_some());
+    setup.zero_where_safe(&mut *environment.disk, scrub.is_some());
     if let Some(hold) = send_hold {
-        stop_with_driver(&mut setup, hold);
+        setup.stop_with_driver(hold);
     }
     let relay = setup.relay_mark();
-    let link = scrub.map(|scrub| enable_checksums(&mut setup, scrub));
+    let link = scrub.map(|scrub| setup.enable_checksums(scrub));
     let agents = setup.with_access_control(access_control).into_agents();
     Ok(((agents, relay), link))
 }
@@ -396,7 +391,7 @@ fn validator(rule: TerminationRule, halt: Halt) -> TerminationValidator {
     match rule {
         TerminationRule::Deny => Box::new(|_| false),
         TerminationRule::Allow => Box::new(move |_| {
-            request(
+            request_with_cause(
                 &halt,
                 Cause::ClientRequest,
                 "client",

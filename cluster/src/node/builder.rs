@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use taranis_archive::__private::RepairLink;
+use taranis_archive::conductor::inspector::RepairLink;
 use taranis_runtime::{
     agent::Agent,
     bus_error,
@@ -19,10 +19,12 @@ use taranis_runtime::{
     signals::{SignalAgent, Signals},
 };
 use taranis_transport::{
-    __private::{SendHold, announce_presence, omit_remote_waker},
-    client::{Aeron, Connect, Handlers},
+    client::{
+        Aeron, Connect, Handlers,
+        aeron::{announce_presence, omit_remote_waker},
+    },
     cnc::DriverHeartbeat,
-    driver::directory::Takeover,
+    driver::{SendHold, directory::Takeover},
     security::AccessControl,
 };
 
@@ -133,7 +135,6 @@ impl NodeBuilder {
     ///
     /// # Errors
     /// The errors of [`NodeSettings::check`], of [`Self::new`], and of adding each component.
-    #[cfg_attr(not(clippy), doc(hidden))]
     pub fn for_member(
         settings: &NodeSettings,
         service: impl ClusteredService + 'static,

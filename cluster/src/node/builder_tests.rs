@@ -2,10 +2,11 @@
 
 use std::{cell::Cell, rc::Rc};
 
-use taranis_runtime::{__private::WakeDescriptor, clock::Now, halt::Halt, testing::FreshDir};
+use taranis_runtime::{
+    clock::Now, halt::Halt, testing::FreshDir, wakers::descriptor::WakeDescriptor,
+};
 use taranis_transport::{
-    __private::remote_waker,
-    client::{Client, Context, Handlers},
+    client::{Client, Context, Handlers, aeron::remote_waker},
     security::{AccessControl, Authenticator, Verdict},
 };
 

@@ -8,11 +8,11 @@ use taranis_runtime::{
     settings,
 };
 use taranis_transport::{
-    __private::Announcement,
     client::{ClientError, Context},
     cnc::{CNC_FILE, CncProbe, probe_cnc},
     driver::encryption::{
         Cipher, Encryption, EncryptionMode, EncryptionSettings, Peers, PrivateKey,
+        announcement::Announcement,
     },
     uri::{ChannelUri, keys},
 };

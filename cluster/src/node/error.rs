@@ -128,7 +128,6 @@ impl NodeError {
 
     /// Adds the name of the setting to a driver's complaint about one of this node's endpoints.
     /// Only a driver in another process complains, because otherwise start-up checks the endpoints.
-    #[doc(hidden)]
     #[must_use]
     pub fn naming_setting(self, settings: &NodeSettings) -> Self {
         let Self::Fault { by, why } = self else {

@@ -4,7 +4,6 @@
 use std::{io, os::fd::BorrowedFd, time::Duration};
 
 use taranis_runtime::{
-    __private::{allow_brief_cycles, invoked_state},
     cycle::Rng,
     halt::HaltReason,
     invoker::{CycleStatus, Invoker, WrongThread},
@@ -68,7 +67,7 @@ impl Invoked {
         member: OwnMember,
     ) -> Result<Self, NodeError> {
         let (layer, mut invoker) = running.invoker("invoker", agents)?;
-        allow_brief_cycles(&mut invoker);
+        invoker.allow_brief_cycles();
         Ok(Self {
             invoker,
             layer,
@@ -164,7 +163,7 @@ impl Invoked {
     /// state may be outdated or wrong unless the member [serves](MemberStatus::is_serving). Even then, other
     /// members may be ahead of it, which only a query rules out.
     pub fn state<S: 'static>(&self) -> Option<&S> {
-        invoked_state(&self.invoker)
+        self.invoker.state_of_agent()
     }
 
     /// Returns whether a request or an error stops the node. It takes a few loads. The caller may then

@@ -1,9 +1,9 @@
 //! The methods with which an application decides where and how a node's agents run, and starts them.
 
 use taranis_runtime::{
-    __private::pinned_core,
     agent::{Agent, AgentProfile},
     mem::mark_file::MarkAgent,
+    pin::pinned_core,
     scheduler::Scheduler,
 };
 use taranis_transport::client::Aeron;

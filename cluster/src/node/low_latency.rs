@@ -1,9 +1,10 @@
 //! What `tuning.low_latency` changes in a node, and the part of it that every driver gets.
 
 use taranis_runtime::{
-    __private::{granted_buffers, lock_memory, reserve_heap},
     config::Bytes,
     invoker::BackendMaker,
+    io::granted_buffers,
+    mem::resident::{lock_memory, reserve_heap},
 };
 use taranis_transport::driver::DriverSettings;
 

@@ -22,24 +22,24 @@ mod application;
 mod builder;
 #[cfg(test)]
 mod builder_tests;
-pub(crate) mod checks;
+pub mod checks;
 pub(crate) mod directories;
-pub(crate) mod encryption;
+pub mod encryption;
 pub(crate) mod environment;
 mod error;
 mod event_log;
-pub(crate) mod founding;
-pub(crate) mod invoked;
+pub mod founding;
+pub mod invoked;
 mod launch;
-pub(crate) mod low_latency;
-pub(crate) mod metrics;
+pub mod low_latency;
+pub mod metrics;
 mod resolvers;
 mod run;
 #[cfg(test)]
 mod run_tests;
-pub(crate) mod secret_ids;
+pub mod secret_ids;
 mod security;
-pub(crate) mod settings;
+pub mod settings;
 mod stat;
 mod supervisor;
 mod wakers;
@@ -51,16 +51,14 @@ pub use builder::NodeBuilder;
 pub(crate) use encryption::{encrypt_for_members, of_driver as encryption_of_driver};
 pub use error::NodeError;
 pub use invoked::Invoked;
-#[doc(hidden)]
 pub use metrics::metrics_of;
-pub use run::{Running, needs_restart};
+pub use run::{Running, needs_restart, off_pinned_cores};
 pub use settings::aeron_forms::IdleArgs;
 pub use settings::archive::{ArchiveAccess, ArchiveSection};
 pub use settings::cluster::{ClusterSettings, MemberComponents, ModuleChoice, ServiceChoice};
 pub use settings::flag::Flag;
 pub use settings::process::{Io, Process};
 pub use settings::properties::Properties;
-#[doc(hidden)]
 pub use settings::sections::section_rows;
 pub use settings::threading_mode::ThreadingMode;
 pub use settings::variables::{UnusedVariable, unused_variables};
@@ -69,20 +67,3 @@ pub use stat::{StatView, show_counters};
 pub use supervisor::{Supervisor, run_member};
 
 pub use crate::archive_ops::login::Credentials;
-
-/// Items for the `taranis` command. They are not part of the API.
-#[doc(hidden)]
-pub mod __private {
-    pub use super::checks::{
-        check_limits, check_machine,
-        file_systems::{IN_MEMORY, existing},
-        finding::{Finding, Status},
-        host::{Host, cores_in_mask},
-        limits::cores_of_node,
-        mtu::MtuCheck,
-        own_node::OwnNode,
-        role_of,
-    };
-    pub use super::settings::cores::{describe_threads, thread_layout};
-    pub use super::{run::off_pinned_cores, settings::threading_mode::HELPERS};
-}

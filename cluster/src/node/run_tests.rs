@@ -6,10 +6,7 @@ use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
     clock::Now,
     cycle::Cycle,
-    halt::{
-        __private::{Cause, with_cause},
-        Halt,
-    },
+    halt::{Cause, Halt, with_cause},
     mem::RegionMapper,
     scheduler::Scheduler,
     testing::{FreshDir, wait_for},

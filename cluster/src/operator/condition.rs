@@ -1,7 +1,7 @@
 //! The health of a node's archive, member or backup, derived from one sample of the driver's
 //! counters.
 
-use taranis_archive::__private::IntegrityCounter;
+use taranis_archive::conductor::inspector::IntegrityCounter;
 use taranis_transport::{
     counters::type_id,
     tools::{

@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use taranis_runtime::__private::explain;
+use taranis_runtime::io::permissions::explain;
 use taranis_transport::{client::ClientError, cnc::AttachError};
 
 use crate::{module::ModuleError, storage::error::StorageError};

@@ -73,7 +73,6 @@ impl ErrorLogs {
     }
 
     /// Returns whether any entry is more than a warning.
-    #[doc(hidden)]
     pub fn has_failures(&self) -> bool {
         let mut entries = self
             .0
@@ -113,7 +112,6 @@ impl ErrorLogs {
 
 /// Returns whether an entry of an error log has Aeron's category `WARN`. Java writes the name of an
 /// exception class before the category, and a driver's warnings have a prefix of their own.
-#[doc(hidden)]
 pub fn is_warning(entry: &str) -> bool {
     let message = match entry.split_once(": ") {
         Some((class, message)) if class.starts_with("io.aeron.") => message,

@@ -1,7 +1,7 @@
 //! The damage, repairs and scrubs of an archive with checksums, and the output that a member lacks,
 //! read from their driver's counters.
 
-use taranis_archive::__private::IntegrityCounter;
+use taranis_archive::conductor::inspector::IntegrityCounter;
 use taranis_runtime::mem::counters::{Counter, CountersReader};
 use taranis_transport::{
     counters::type_id,

@@ -22,7 +22,7 @@ mod members;
 mod node_orders;
 mod outcome;
 mod pending;
-pub(crate) mod plan;
+pub mod plan;
 pub(crate) mod stopped;
 mod table;
 mod transfer;

@@ -4,10 +4,7 @@
 use std::{io, sync::OnceLock};
 
 use crate::{NOTICE, node::NodeSettings};
-use taranis_runtime::{
-    __private::keep_off_cores,
-    pin::{self, Core},
-};
+use taranis_runtime::pin::{self, Core, keep_off_cores};
 use taranis_transport::tools::printable;
 use tracing_appender::non_blocking::{NonBlocking, NonBlockingBuilder, WorkerGuard};
 use tracing_subscriber::{
@@ -71,7 +68,7 @@ pub(super) fn place(settings: &NodeSettings) {
 /// neither a slow reader nor a full disk affects the agents.
 ///
 /// Dropping the returned guard flushes the remaining lines, with a short timeout.
-pub fn begin(level: Option<LevelFilter>) -> WorkerGuard {
+pub fn begin_logging(level: Option<LevelFilter>) -> WorkerGuard {
     let (writer, guard) = NonBlockingBuilder::default()
         .lossy(true)
         .buffered_lines_limit(LINES_WAITING)

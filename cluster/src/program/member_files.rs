@@ -11,14 +11,11 @@ use crate::{
     command_line::number,
     node::{Member, Members, NodeError, settings::config_dir::CONFIG_DIR},
 };
-use taranis_runtime::{
-    __private::explain,
-    io::{
-        OsSecrets, SecretSource as _,
-        permissions::{create_directories, create_new},
-    },
+use taranis_runtime::io::{
+    OsSecrets, SecretSource as _,
+    permissions::{create_directories, create_new, explain},
 };
-use taranis_transport::{__private::users_line, security::Secret};
+use taranis_transport::security::{Secret, users_line};
 
 /// The number of consecutive ports that a member has.
 pub const PORTS_PER_MEMBER: u16 = 4;
@@ -75,6 +72,7 @@ impl Host {
         address.map_or_else(|_| bare.to_owned(), |it| it.to_canonical().to_string())
     }
 
+    /// Returns the host as it is written in an endpoint.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -217,7 +215,9 @@ pub fn draw_password(user: &str) -> Result<(String, String), NodeError> {
 
 /// A file to write for a new cluster.
 pub struct NewFile {
+    /// Its path, relative to the directory that is written.
     pub name: String,
+    /// Its content, which may hold a key.
     pub text: Secret,
     /// Whether only its owner may read it.
     pub is_private: bool,

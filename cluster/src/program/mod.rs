@@ -6,17 +6,12 @@
 //! | `settings`, `member_files` | The flags for settings, and the settings files of a new cluster |
 //! | `log` | The thread that writes log messages |
 
-#[doc(hidden)]
-pub(crate) mod dev;
-#[doc(hidden)]
-pub(crate) mod log;
-#[doc(hidden)]
+pub mod dev;
+pub mod log;
 pub mod member_files;
-#[doc(hidden)]
-pub(crate) mod node;
+pub mod node;
 mod replay;
-#[doc(hidden)]
-pub(crate) mod settings;
+pub mod settings;
 
 use std::{ffi::OsString, path::Path, process::ExitCode};
 
@@ -125,7 +120,7 @@ impl<'a, S: ClusteredService + 'static, F: FnMut() -> S> Program<'a, F> {
             Ok(arguments) => arguments,
             Err(error) => return cli.report_usage_error(&error),
         };
-        let log = log::begin(log_level);
+        let log = log::begin_logging(log_level);
         let done = match command {
             Command::Node(flags) => self.run_node(&flags),
             Command::Dev(dev) => dev.run(DevProgram {

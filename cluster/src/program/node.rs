@@ -63,7 +63,7 @@ impl NodeFlags {
 
 fn on_own_threads(builder: NodeBuilder, settings: &NodeSettings) -> Result<HaltReason, NodeError> {
     let running = builder.run(&settings.process)?;
-    let threads = crate::node::__private::describe_threads(settings);
+    let threads = crate::node::settings::cores::describe_threads(settings);
     announce(settings, &format!("{threads}, {}", running.backend()));
     running.wait()
 }

@@ -244,13 +244,11 @@ pub trait ClusteredService: Send {
     }
 
     /// Returns whether this is one of the services of `taranis node`. Do not override it.
-    #[doc(hidden)]
     fn __is_example(&self) -> bool {
         false
     }
 
     /// Returns the types that a typed service has in this version. Do not override it.
-    #[doc(hidden)]
     fn __typed(&self, _version: u16) -> Option<&dyn TypedService> {
         None
     }

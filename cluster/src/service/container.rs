@@ -2,15 +2,12 @@
 
 use taranis_archive::client::ArchiveContext;
 use taranis_runtime::{
-    __private::wake_when_idle,
     agent::{Agent, AgentProfile, Fault, WorkStatus},
     config::Nanos,
     cycle::Cycle,
-    halt::{
-        __private::{Cause, with_cause},
-        Halt,
-    },
+    halt::{Cause, Halt, with_cause},
     mem::Word64,
+    readiness::wake_when_idle,
     scheduler::Probe,
 };
 use taranis_transport::client::Aeron;
@@ -571,7 +568,7 @@ impl Agent for ServiceContainer {
         AgentProfile::MAY_IDLE
     }
 
-    fn __state(&self) -> Option<&dyn std::any::Any> {
+    fn shown_state(&self) -> Option<&dyn std::any::Any> {
         let is_running = matches!(self.stage, Stage::Running(_));
         is_running.then(|| self.service.state_for_invoker())?
     }

@@ -1,7 +1,7 @@
 //! The counters that a service container publishes, such as its error count and duty cycle time
 //! (08 §6).
 
-use taranis_runtime::__private::CycleTime;
+use taranis_runtime::cycle_time::CycleTime;
 use taranis_transport::{
     client::{Adding, Aeron, ClientError, Counter},
     counters::type_id,

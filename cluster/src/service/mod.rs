@@ -40,7 +40,7 @@ mod answers;
 pub(crate) mod buffer_pool;
 mod capture;
 mod checkpoints;
-pub(crate) mod cluster;
+pub mod cluster;
 mod clustered_service;
 mod container;
 mod context;
@@ -58,11 +58,11 @@ mod recovery;
 
 mod repeats;
 mod running;
-pub(crate) mod safeguards;
+pub mod safeguards;
 mod session;
 mod snapshot;
 mod state;
-pub(crate) mod typed;
+pub mod typed;
 
 pub use capture::Output;
 pub use cluster::Cluster;

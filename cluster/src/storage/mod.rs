@@ -13,7 +13,6 @@ pub mod mark;
 pub(crate) mod member_ids;
 pub(crate) mod missing_data;
 pub(crate) mod node_state;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod recording_log;
 pub(crate) mod roster_file;
 pub(crate) mod space;

@@ -15,14 +15,13 @@ use std::{
 };
 
 use taranis_archive::{
-    __private::SCRUB_FILE,
     client::{Archive, ArchiveError},
+    conductor::inspector::SCRUB_FILE,
 };
 use taranis_runtime::{
-    __private::{copy_sparse, explain},
     io::{
         Disk as _, OsDisk,
-        permissions::{without_others, write_file},
+        permissions::{copy_sparse, explain, without_others, write_file},
     },
     mem::dir_lock::LOCK_FILE_NAME,
 };

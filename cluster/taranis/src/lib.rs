@@ -154,7 +154,11 @@ pub mod cluster {
     pub use taranis_cluster::codecs;
     pub use taranis_cluster::{
         backup,
-        client::*,
+        client::{
+            AdminResponse, BlockingClient, CallerId, ClientEvent, ClusterClient, ClusterContext,
+            ClusterError, ClusterSession, Connect, Consumer, Cursor, Egress, Endpoints, Level,
+            Queries, QueryAnswer, QueryOptions, Reconnection, ShutdownHold, State,
+        },
         codecs::{
             AdminResponseCode, CloseReason, ClusterTimeUnit, EventCode, log::NewLeadershipTermEvent,
         },
@@ -162,6 +166,10 @@ pub mod cluster {
         diverged,
         members::Members,
         module, operator, rules,
-        service::*,
+        service::{
+            ClientSession, Cluster, ClusteredService, ContainerError, MOCKED_OFFER, NotSent,
+            Output, Query, QueryError, Rejection, Role, ServiceContainer, ServiceContext,
+            ServiceError, Snapshot, SnapshotReader, SnapshotWriter,
+        },
     };
 }

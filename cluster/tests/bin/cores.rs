@@ -6,8 +6,7 @@ use std::{
 };
 
 use taranis_runtime::{
-    __private::keep_off_cores_during,
-    pin::{self, Core},
+    pin::{self, Core, keep_off_cores_during},
     signals,
     testing::{FreshDir, free_ports, skip, wait_for},
 };

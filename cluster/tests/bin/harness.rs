@@ -30,7 +30,7 @@ pub(crate) const ALL_COUNTERS: [&str; 2] = ["--set", "driver.counters_buffer_len
 pub(crate) fn taranis(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_taranis"));
     end_with_this_thread(&mut command);
-    taranis_runtime::testing::__private::reset_signals(&mut command);
+    taranis_runtime::testing::signals::reset_signals(&mut command);
     command
         .env_clear()
         .envs([

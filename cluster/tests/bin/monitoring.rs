@@ -5,7 +5,7 @@ use std::{
     net::TcpStream,
 };
 
-use taranis_cluster::__private::StageTimes;
+use taranis_cluster::node::metrics::stages::StageTimes;
 use taranis_runtime::{
     clock::Now,
     mem::RegionMapper,

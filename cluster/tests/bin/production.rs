@@ -8,7 +8,7 @@ use std::{
     process::{self, Command, Stdio},
 };
 
-use taranis_cluster::{__private::PACKAGED_SETTINGS, node::NodeSettings};
+use taranis_cluster::node::{NodeSettings, settings::config_dir::PACKAGED_SETTINGS};
 use taranis_runtime::{
     signals::{end_with_this_thread, terminate},
     testing::{FreshDir, free_ports},

@@ -155,7 +155,7 @@ fn a_member_finds_its_data_and_its_files_from_any_working_directory() {
         "taranis cluster init-config --encrypt --admins admins --hosts 127.0.0.8 --into site";
     let printed = pasted(&within(".", &format!("{init} --port {port}")), shm.path());
     let request = printed.lines().find(|it| it.contains(" request ")).unwrap();
-    let admin = taranis_transport::__private::users_line("ann", "secret").unwrap();
+    let admin = taranis_transport::security::users_line("ann", "secret").unwrap();
     fs::write(disk.join("site/admins"), admin).unwrap();
     for (dir, number) in [
         ("first", "0100000000000000\n"),

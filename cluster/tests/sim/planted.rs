@@ -2,11 +2,10 @@
 //! simulated cluster runs the example auction service, whose client messages are called bids.
 
 use taranis_cluster::{
-    __private::{Plan, run_plan},
     service::{
         ClientSession, Cluster, ClusteredService, Role, ServiceError, Snapshot, SnapshotReader,
     },
-    sim::{self, Bug, Options, SimError},
+    sim::{self, Bug, Options, SimError, plan::Plan, scenario::run_plan},
 };
 use taranis_transport::counters::type_id;
 

@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use taranis_cluster::__private::{Plan, run_plan};
+use taranis_cluster::sim::{plan::Plan, scenario::run_plan};
 
 use crate::{application::auction, auction::Auction};
 

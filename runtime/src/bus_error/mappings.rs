@@ -36,7 +36,7 @@ impl ReadMapping {
     /// Any I/O error from the operating system.
     pub fn open(path: &Path) -> io::Result<Self> {
         let file = OpenOptions::new().read(true).open(path);
-        let file = file.map_err(|error| crate::__private::explain(path, error))?;
+        let file = file.map_err(|error| crate::io::permissions::explain(path, error))?;
         // SAFETY: see `bytes`.
         let map = unsafe { Mmap::map(&file)? };
         // SAFETY: the guard is dropped before the mapping, and `bytes` allows for zeros.
@@ -59,7 +59,6 @@ impl ReadMapping {
     /// The type system cannot enforce the first rule, and Rust's memory model does not cover a file
     /// that is changed regardless. After a truncation, a read error or a foreign write, the slice
     /// stays mapped but may hold zeros or garbage, and two reads of the same byte may differ.
-    #[doc(hidden)]
     #[inline]
     pub fn bytes(&self) -> &[u8] {
         &self.map
@@ -124,7 +123,6 @@ impl WriteMapping {
     ///
     /// # Panics
     /// Panics unless the bytes fit, `at` is a multiple of four, and there are at least four.
-    #[doc(hidden)]
     #[must_use]
     #[inline]
     pub fn store(&mut self, at: usize, bytes: &Span) -> bool {

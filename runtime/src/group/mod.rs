@@ -28,7 +28,7 @@ use crate::{
     agent::{Agent, AgentProfile, Fault, FaultClass, WorkStatus},
     clock::Now,
     cycle::{PeerRunner, Rng},
-    halt::Halt,
+    halt::{Halt, request_with_cause},
     heartbeat::{CycleClock, Heartbeats},
     idle::{IdleStrategy, WaitPolicy},
     invoker::{CycleStatus, FaultHandler},
@@ -527,7 +527,7 @@ impl AgentGroup {
             Err(fault) => {
                 on_fault(name, &fault);
                 if fault.class() == FaultClass::Stop {
-                    halt.request_for(fault.halt_cause, name, &fault.to_string());
+                    request_with_cause(halt, fault.halt_cause, name, &fault.to_string());
                 }
                 // An agent that failed to start or to close is not retried.
                 let ends = life != Lifecycle::Working || fault.class() == FaultClass::Stop;

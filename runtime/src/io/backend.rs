@@ -73,14 +73,12 @@ pub trait Backend {
     ///
     /// # Errors
     /// Fails if the backend cannot do that, or if the kernel refuses it.
-    #[doc(hidden)]
     fn signal_through(&mut self, _descriptor: &Arc<WakeDescriptor>) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
 
     /// Like [`Self::park`], but leaves the wait to the caller. Returns its longest duration, which is 0 if
     /// I/O has arrived.
-    #[doc(hidden)]
     fn prepare_to_wait(&mut self, max_ns: u64) -> u64 {
         park_ns(max_ns, false)
     }

@@ -79,11 +79,6 @@ impl CompletionQueue {
         self.datagrams.is_empty() && self.completions.is_empty() && self.refusals.is_empty()
     }
 
-    #[inline]
-    pub(crate) fn refusals(&self) -> &[Socket] {
-        &self.refusals
-    }
-
     pub(crate) fn push_refusal(&mut self, socket: Socket) {
         if !self.refusals.contains(&socket) {
             self.refusals.push(socket);
@@ -250,4 +245,10 @@ impl fmt::Debug for Received {
             self.socket
         )
     }
+}
+
+/// Returns the sockets that have had a datagram refused since the agent's last duty cycle.
+#[inline]
+pub fn refused_sockets(mail: &CompletionQueue) -> &[Socket] {
+    &mail.refusals
 }

@@ -125,7 +125,6 @@ impl FileToken {
 
     /// Returns the power of two of which the offset and the length of each transfer must be
     /// multiples. It exceeds 4,096 only for direct I/O on a device with larger sectors.
-    #[doc(hidden)]
     pub fn alignment(&self) -> u32 {
         self.alignment
     }
@@ -264,7 +263,22 @@ impl FileOps {
         self.stage_write(file, span, at, durability, false)
     }
 
-    pub(crate) fn stage_write(
+    /// Like [`Self::write`], for a direct write that changes the file's extents. The fsync worker makes
+    /// it, because on the ring ext4 would make this thread wait for its journal.
+    ///
+    /// # Errors
+    /// As [`Self::read`].
+    pub fn write_on_helper(
+        &mut self,
+        file: File,
+        span: Span,
+        at: u64,
+        durability: Durability,
+    ) -> Result<Ticket, Full> {
+        self.stage_write(file, span, at, durability, true)
+    }
+
+    fn stage_write(
         &mut self,
         file: File,
         span: Span,
@@ -304,7 +318,6 @@ impl FileOps {
     ///
     /// # Panics
     /// As [`Self::read`].
-    #[doc(hidden)]
     pub fn sync_and_trim(&mut self, file: File, keep: Range<u64>) -> Result<Ticket, Full> {
         self.stage_sync(file, Some(keep))
     }
@@ -315,7 +328,11 @@ impl FileOps {
         Ok(ticket)
     }
 
-    pub(crate) fn allocate(&mut self, file: File, range: Range<u64>) -> Result<Ticket, Full> {
+    /// Queues the allocation of a range that ends at or after the end of the file.
+    ///
+    /// # Errors
+    /// As [`Self::read`].
+    pub fn allocate(&mut self, file: File, range: Range<u64>) -> Result<Ticket, Full> {
         let ticket = self.ticket_for(file)?;
         self.staged.push(FileOp::Allocate {
             ticket,
@@ -325,7 +342,19 @@ impl FileOps {
         Ok(ticket)
     }
 
-    pub(crate) fn hint(&mut self, file: File, hint: CacheHint) {
+    /// Has the kernel start to write a range to the disk, so that a later sync has less to do. This has
+    /// no completion, and makes nothing durable.
+    pub fn write_back(&mut self, file: File, range: Range<u64>) {
+        self.hint(file, CacheHint::WriteBack(range));
+    }
+
+    /// Removes a range from the page cache. This has no completion. The file's sync must have succeeded, because
+    /// after a failed write-back the cache holds the only good copy.
+    pub fn evict(&mut self, file: File, range: Range<u64>) {
+        self.hint(file, CacheHint::Evict(range));
+    }
+
+    fn hint(&mut self, file: File, hint: CacheHint) {
         self.must_hold(file);
         self.staged.push(FileOp::Hint { file, hint });
     }

@@ -84,9 +84,9 @@ impl IoQueues {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Wake {
     at_ns: Option<i64>,
-    /// See [`wake_others`](crate::__private::wake_others).
+    /// See [`wake_others`](crate::readiness::wake_others).
     pub(crate) wakes_others: bool,
-    /// See [`await_earlier_agents`](crate::__private::await_earlier_agents).
+    /// See [`await_earlier_agents`](crate::readiness::await_earlier_agents).
     pub(crate) awaits_earlier: bool,
 }
 

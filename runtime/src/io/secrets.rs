@@ -7,7 +7,7 @@ use std::{
     path::Path,
 };
 
-use crate::__private::{
+use crate::io::permissions::{
     file_owner::create_guarded,
     file_refusals::{change_of_owner, explain_private, explaining},
 };

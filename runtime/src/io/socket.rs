@@ -86,8 +86,12 @@ impl SocketToken {
         }
     }
 
-    /// Makes the socket report the datagrams that their destination refuses. This does not block.
-    pub(crate) fn report_refusals(&mut self) -> Result<(), IoFailure> {
+    /// Makes a socket that receives report refusals to [`refused_sockets`](super::refused_sockets), also if it is not connected.
+    /// A send may fail with `ECONNREFUSED` instead.
+    ///
+    /// # Errors
+    /// Returns the operating system's error if it rejects the socket option.
+    pub fn report_refusals(&mut self) -> Result<(), IoFailure> {
         if let (SocketSource::Os(fd), None) = (&self.source, self.options.connect) {
             errors::enable(fd.as_raw_fd(), self.local.is_ipv6())?;
         }
@@ -192,7 +196,8 @@ impl IoFailure {
 
 impl From<io::Error> for IoFailure {
     fn from(error: io::Error) -> Self {
-        let explained = || Some(crate::__private::file_refusals::Explained::within(&error)?.errno);
+        let explained =
+            || Some(crate::io::permissions::file_refusals::Explained::within(&error)?.errno);
         Self {
             errno: error.raw_os_error().or_else(explained).unwrap_or(libc::EIO),
         }

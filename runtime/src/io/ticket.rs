@@ -18,7 +18,6 @@ impl Ticket {
     }
 
     /// Returns whether the operation was queued on the network queue.
-    #[doc(hidden)]
     pub fn is_network(self) -> bool {
         self.number & 3 == Lane::Net as u32
     }

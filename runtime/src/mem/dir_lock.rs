@@ -17,7 +17,7 @@ use std::{
 use memmap2::MmapOptions;
 
 use super::space::{allocate, copies_on_write, huge_page_size, keep_in_place};
-use crate::__private::file_owner::open_or_create;
+use crate::io::permissions::file_owner::open_or_create;
 
 /// The name of the lock file in its directory. The file remains when the lock is released. Code
 /// that empties the directory must delete it last, while still holding the lock.

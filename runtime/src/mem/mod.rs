@@ -20,50 +20,32 @@
 
 mod access;
 #[cfg(not(loom))]
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod arena;
 mod atomic;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod broadcast;
 #[cfg(not(loom))]
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod buffer;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod bulk;
 mod byte_locks;
 pub mod counters;
 pub mod dir_lock;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod error_log;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod huge_pages;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod mark_file;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod names;
 #[cfg(not(loom))]
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod region;
 #[cfg(loom)]
 #[path = "model.rs"]
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod region;
-#[cfg_attr(not(clippy), doc(hidden))]
+pub mod resident;
 pub mod ring;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod seqlock;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod space;
 mod span;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod word;
 
+pub use byte_locks::{ByteLocks, Sharing};
 pub use names::{FileRegions, Pages, RegionMapper, RegionSource};
 pub use region::{OutOfRegion, Region, Span};
 pub use word::{Word32, Word64};
-
-/// Items for the other crates of Taranis. They are not part of the API, and may change at any time.
-#[doc(hidden)]
-pub mod __private {
-    pub use super::byte_locks::{ByteLocks, Sharing};
-}

@@ -67,7 +67,8 @@ impl Region {
         Self::heap(len)
     }
 
-    pub(crate) fn cache_lines(len: usize) -> Self {
+    /// Allocates a few words.
+    pub fn cache_lines(len: usize) -> Self {
         Self::heap(len)
     }
 

@@ -18,13 +18,12 @@ use super::{
     region::Region,
     space::{allocate, copies_on_write, free_bytes, huge_page_size, keep_in_place},
 };
-use crate::{
-    __private::{
-        file_owner,
+use crate::io::{
+    blocking::unlink,
+    permissions::{
+        FILE_MODE, file_owner,
         file_refusals::{explaining, explaining_entry},
     },
-    io::blocking::unlink,
-    io::permissions::FILE_MODE,
 };
 
 /// A provider of shared-memory files: the real file system, or a simulated one.

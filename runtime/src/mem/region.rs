@@ -78,7 +78,7 @@ impl Region {
 
     /// Allocates a few words on cache lines of their own. Words at the start of a page would all compete
     /// for one set of the L1 cache, and each would take a page and a TLB entry.
-    pub(crate) fn cache_lines(len: usize) -> Self {
+    pub fn cache_lines(len: usize) -> Self {
         Self::aligned(len.next_multiple_of(CACHE_LINES), CACHE_LINES)
     }
 

@@ -128,7 +128,6 @@ impl Nullable for bool {
 
 /// Reads an `i32` and converts it with `named`. Returns `None` for the SBE null value, and an error
 /// for a value that `named` does not recognise.
-#[doc(hidden)]
 pub fn read_enum<T>(
     block: &mut Reader<'_>,
     field: &'static str,

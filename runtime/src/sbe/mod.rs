@@ -65,7 +65,6 @@ pub use crate::{
     __sbe_dispatch as dispatch, __sbe_entries as entries, __sbe_enums as enums,
     __sbe_messages as messages,
 };
-#[doc(hidden)]
 pub use field::read_enum;
 pub use field::{Field, Nullable};
 pub use message::{Acting, Decode, Encode, Encoded, Message, MessageHeader, Row, Schema};

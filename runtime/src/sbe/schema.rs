@@ -3,7 +3,6 @@
 
 /// Declares the enums of a schema, which are all `i32` on the wire. Decoding rejects unlisted
 /// values. A field that allows the SBE null value has the type `Option` of the enum.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! __sbe_enums {
     ($(
@@ -67,7 +66,6 @@ macro_rules! __sbe_enums {
 
 /// Declares messages as plain structs, with their encoders and decoders. See the [module](super)
 /// for the grammar.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! __sbe_messages {
     (
@@ -108,7 +106,6 @@ macro_rules! __sbe_messages {
 
 /// Declares the entries of repeating groups: structs with a block and variable-length parts, but no
 /// message header.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! __sbe_entries {
     ($(
@@ -123,7 +120,7 @@ macro_rules! __sbe_entries {
     )+};
 }
 
-#[doc(hidden)]
+/// Implements `Message` for a declared message.
 #[macro_export]
 macro_rules! __sbe_ids {
     ($name:ident [$life:lifetime] $($rest:tt)+) => {
@@ -142,7 +139,7 @@ macro_rules! __sbe_ids {
     };
 }
 
-#[doc(hidden)]
+/// Gives an optional literal, or its default.
 #[macro_export]
 macro_rules! __sbe_either {
     ([$given:literal] $default:expr) => {
@@ -153,7 +150,7 @@ macro_rules! __sbe_either {
     };
 }
 
-#[doc(hidden)]
+/// Declares the struct of a message or an entry, with its codec.
 #[macro_export]
 macro_rules! __sbe_struct {
     ([$($meta:tt)*] $name:ident [$life:lifetime] $($rest:tt)+) => {
@@ -252,7 +249,7 @@ macro_rules! __sbe_struct {
     };
 }
 
-#[doc(hidden)]
+/// Reads a field of a block.
 #[macro_export]
 macro_rules! __sbe_field {
     ($block:ident, $acting:ident, $field:ident, $type:ty, [$($at:literal)?]) => {{
@@ -269,7 +266,7 @@ macro_rules! __sbe_field {
     };
 }
 
-#[doc(hidden)]
+/// Reads a group or a variable-length field.
 #[macro_export]
 macro_rules! __sbe_tail {
     ($input:ident, $acting:ident, $field:ident, $type:ty) => {
@@ -286,7 +283,6 @@ macro_rules! __sbe_tail {
 
 /// Declares an enum that decodes any of the messages on one stream. An unlisted template id decodes
 /// as `Unknown`, which readers ignore. A message of another schema is an error.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! __sbe_dispatch {
     ($(

@@ -23,7 +23,7 @@ mod backend;
 mod disk;
 mod hash;
 mod host_disk;
-pub(crate) mod invariants;
+mod invariants;
 mod names;
 mod network;
 mod numbered;
@@ -33,7 +33,6 @@ mod place;
 mod random;
 mod schedule;
 mod secrets;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod settings;
 mod simulation;
 mod submit;
@@ -42,10 +41,10 @@ mod trace;
 mod words;
 mod world;
 
-#[cfg_attr(not(clippy), doc(hidden))]
 pub use self::{
-    act::Act,
+    act::{Act, FileDamage, SimAction},
     disk::DiskFaults,
+    invariants::checks_all_invariants,
     network::{CutBug, Fate, OnWire, Wire},
     random::{Delay, MILLION},
     trace::{Line, Sink},

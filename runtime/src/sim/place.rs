@@ -84,7 +84,6 @@ impl Place {
 }
 
 // What only the simulations of Taranis's own crates need.
-#[cfg_attr(not(clippy), doc(hidden))]
 impl Place {
     /// Returns the id of the process.
     pub fn process(&self) -> ProcessId {

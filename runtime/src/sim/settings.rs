@@ -10,40 +10,30 @@ pub struct Settings {
     /// The default link between two hosts.
     pub link: Link,
     /// The link between sockets on the same host.
-    #[cfg_attr(not(clippy), doc(hidden))]
     pub loopback: Link,
     /// The sockets of all hosts.
-    #[cfg_attr(not(clippy), doc(hidden))]
     pub sockets: Sockets,
     /// The disks of all hosts.
-    #[cfg_attr(not(clippy), doc(hidden))]
     pub disk: Disk,
     /// The duration of one blocking operation, such as opening a file or binding a socket. A
     /// thread's blocking operations run in order, except that name lookups run concurrently.
-    #[cfg_attr(not(clippy), doc(hidden))]
     pub chore: Delay,
     /// The duration of a lookup of an unknown host name. A name server may answer these slowly or
     /// not at all.
-    #[cfg_attr(not(clippy), doc(hidden))]
     pub unknown_name: Delay,
     /// The duration of one duty cycle of an agent.
-    #[cfg_attr(not(clippy), doc(hidden))]
     pub turn: Delay,
     /// The longest jump of virtual time while all threads are idle, in nanoseconds. The default of
     /// 1 ms is the longest that a thread parks, because shared memory does not wake it.
-    #[cfg_attr(not(clippy), doc(hidden))]
     pub longest_idle_ns: u64,
     /// Whether the threads of a process wake each other ([`crate::wakers`]). If so, an idle thread
     /// does not run until it is woken, receives I/O, or `longest_idle_ns` has passed. A missed
     /// wake-up therefore stalls it for that long.
-    #[cfg_attr(not(clippy), doc(hidden))]
     pub bells: bool,
     /// How long an agent's callback may keep waiting in an idle loop after the end of a run before
     /// it is considered stuck, in virtual nanoseconds.
-    #[cfg_attr(not(clippy), doc(hidden))]
     pub patience_ns: u64,
     /// Nanoseconds since the Unix epoch at the start.
-    #[cfg_attr(not(clippy), doc(hidden))]
     pub epoch_ns: i64,
 }
 
@@ -73,7 +63,6 @@ impl Settings {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Link {
     /// The one-way latency.
-    #[cfg_attr(not(clippy), doc(hidden))]
     pub delay: Delay,
     /// The probability that a datagram is lost.
     pub loss_ppm: u32,
@@ -82,7 +71,6 @@ pub struct Link {
     /// The probability that later datagrams may overtake a datagram. All others arrive in order.
     pub reorder_ppm: u32,
     /// The extra delay of a reordered or duplicated datagram.
-    #[cfg_attr(not(clippy), doc(hidden))]
     pub reorder: Delay,
 }
 

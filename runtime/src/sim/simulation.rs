@@ -25,11 +25,11 @@ use super::{
     world::{Watch, World},
 };
 use crate::{
-    __private::{FileDamage, SimAction},
     clock::Now,
     invoker::Invoker,
     io::{Entry, IoFailure, Opening},
     mem::{Region, RegionMapper},
+    sim::{FileDamage, SimAction},
 };
 
 /// A deterministic simulation of hosts and processes, driven by its owner.
@@ -144,7 +144,6 @@ impl Simulation {
 }
 
 // What only the simulations of Taranis's own crates need.
-#[cfg_attr(not(clippy), doc(hidden))]
 impl Simulation {
     /// Replaces all of a host's addresses, and makes its name resolve to the new ones.
     ///
@@ -283,7 +282,8 @@ impl Simulation {
         });
     }
 
-    pub(crate) fn forge_refusal(&mut self, socket: SocketAddr) {
+    /// Gives the socket with this address a refusal that no datagram has caused.
+    pub fn forge_refusal(&mut self, socket: SocketAddr) {
         self.world.with(|world| {
             for id in world.network.bound_to(socket) {
                 world.refuse(id);
@@ -331,13 +331,13 @@ impl Simulation {
         RegionMapper::new(Arc::new(HostRegions::new(self.world.clone(), host)))
     }
 
-    pub(crate) fn omit_brief_cycles(&mut self) {
+    /// Makes the threads behave like ones that never spin, and so have no brief cycles.
+    pub fn omit_brief_cycles(&mut self) {
         self.schedule.with(|it| it.omits_brief_cycles = true);
     }
 
     /// Simulates a failure and remount of a host's file system. As in a power cut, the host's
     /// processes die and unsynced writes may be lost, but the boot id does not change.
-    #[doc(hidden)]
     pub fn fail_file_system(&mut self, host: HostId) {
         self.act(Act::CutPower(host));
         self.world.with(|world| world.host_mut(host).remounts += 1);

@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     clock::Now,
-    halt::{__private::Cause, Halt},
+    halt::{Cause, Halt, request_with_cause},
     io::{IoFailure, Outcome, Ticket, blocking::LOOK_AGAIN_NS},
     mem::Region,
     wakers::Wakers,
@@ -317,7 +317,7 @@ impl WorldState {
         let resumes_ns = needed.stalled_until_ns.max(disk.stalled_until_ns);
         if !needed.is_alive || resumes_ns.saturating_sub(self.now_ns) > self.settings.patience_ns {
             let why = format!("a callback waits while {} cannot answer", needed.name);
-            (self.process(id).halt).request_for(Cause::Abandoned, "simulator", &why);
+            request_with_cause(&self.process(id).halt, Cause::Abandoned, "simulator", &why);
             self.kill(id);
         }
     }

@@ -246,7 +246,6 @@ pub fn samples(aeron: &mut Peer, variant: u32) -> Result<Vec<Vector>, PeerError>
 /// Overwrites the schema version in each sample's header with that of the same message in `stored`,
 /// so that the two can be compared. Every release of Aeron writes its own version into all headers,
 /// even for messages that have not changed.
-#[doc(hidden)]
 pub fn with_versions_of(stored: &[Vector], samples: Vec<Vector>) -> Vec<Vector> {
     const TEMPLATE_AND_SCHEMA: Range<usize> = 2..6;
     let adjust = |sample: Vector| {

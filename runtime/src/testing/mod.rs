@@ -4,8 +4,6 @@
 //! Production code does not use this module. It is part of the library because the tests of every
 //! crate need it.
 
-#[doc(hidden)]
-pub mod __private;
 pub mod alloc;
 pub mod dir;
 mod duty_cycles;
@@ -21,12 +19,12 @@ pub mod power;
 pub mod refuse;
 #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
 pub mod sealed;
+pub mod signals;
 pub mod skip;
 pub mod waiting;
 
 pub use alloc::{CountingAllocator, allocations};
 pub use dir::FreshDir;
-#[doc(hidden)]
 pub use duty_cycles::CountingScheduler;
 #[cfg(target_os = "linux")]
 pub use instructions::instructions;

@@ -21,7 +21,7 @@
 //! An [`Invoker`](crate::invoker::Invoker) registers its thread's [`Waker`] and runs this protocol,
 //! whether the thread belongs to a runner or to the caller.
 
-pub(crate) mod descriptor;
+pub mod descriptor;
 mod eventfd;
 mod gate;
 mod registry;

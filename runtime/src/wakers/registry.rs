@@ -101,7 +101,6 @@ impl WakerRegistry {
 
     /// Wakes the threads for blocking work, after an agent has put a request into a queue that an
     /// agent on such a thread serves.
-    #[doc(hidden)]
     pub fn wake_helpers(&self) {
         if let Some(shared) = &self.shared {
             // Relaxed: a thread registers its `Listener` before it parks for the first time.

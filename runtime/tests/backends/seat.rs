@@ -4,14 +4,13 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use crossbeam_channel::{Receiver, Sender, unbounded};
 use taranis_runtime::{
-    __private::refused_sockets,
     agent::{Agent, Fault, WorkStatus},
     cycle::{Cycle, Rng},
     halt::Halt,
     invoker::{BackendMaker, CycleStatus, Invoker},
     io::{
         BlockingOp, File, FileAccess, FileToken, Interest, IoFailure, IoWork, Opening, Outcome,
-        Socket, SocketOptions, Ticket,
+        Socket, SocketOptions, Ticket, refused_sockets,
     },
 };
 

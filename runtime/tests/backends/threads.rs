@@ -11,7 +11,6 @@ use std::{
 
 use crossbeam_channel::{Receiver, Sender, bounded, unbounded};
 use taranis_runtime::{
-    __private::reserve_cores,
     agent::{Agent, AgentProfile, Fault, WorkStatus},
     clock::Now,
     cycle::{Cycle, Rng},
@@ -77,7 +76,7 @@ fn cores_of_a_thread_without_one(reserved: &[Core]) -> Vec<Core> {
     let (report, cores) = bounded(1);
     let halt = Halt::new();
     let mut runners = Runners::new(halt.clone());
-    reserve_cores(&mut runners, reserved);
+    runners.reserve_cores(reserved);
     let plan = ThreadPlan {
         core: None,
         ..plan("anywhere")

@@ -1,7 +1,7 @@
 //! Tests of counters (spec 01 §5, 02 §7.1).
 
 use proptest::prelude::*;
-use taranis_runtime::__private::HeldCounter;
+use taranis_runtime::mem::counters::HeldCounter;
 use taranis_runtime::mem::{
     Region,
     counters::{CountersFull, CountersManager, CountersReader, NotAllocated, State},

@@ -1,7 +1,6 @@
 //! Tests of brief cycles: what they skip waits for a bounded time, and the simulator audits them.
 
 use taranis_runtime::{
-    __private::allow_brief_cycles,
     agent::{Agent, Fault, WorkStatus},
     cycle::Cycle,
     mem::Word64,
@@ -76,7 +75,7 @@ fn start(forgets_messages: bool) -> (Simulation, Relay) {
     let host = simulation.add_host("host", &[ip(1)]);
     simulation.start("process", host, |place| {
         let mut invoker = thread(place, vec![Box::new(relay.clone())]);
-        allow_brief_cycles(&mut invoker);
+        invoker.allow_brief_cycles();
         vec![invoker]
     });
     for _ in 0..100 {

@@ -3,12 +3,11 @@
 
 use crossbeam_channel::{Sender, unbounded};
 use taranis_runtime::{
-    __private::SimAction,
     agent::{Agent, WorkStatus},
     cycle::Stopping,
     io::{Interest, Outcome},
     mem::Word32,
-    sim::{Act, Delay, ProcessId, Settings, Simulation},
+    sim::{Act, Delay, ProcessId, Settings, SimAction, Simulation},
 };
 
 use crate::script::{SECOND_NS, Script, at, bind, ip, start, thread};

@@ -4,12 +4,11 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use crossbeam_channel::{Receiver, Sender, unbounded};
 use taranis_runtime::{
-    __private::SimAction,
     agent::{Agent, WorkStatus},
     cycle::Cycle,
     io::{BlockingOp, Interest, Multicast, Outcome, Socket, SocketOptions},
     mem::Region,
-    sim::{Act, Delay, Fate, HostId, MILLION, Settings, Simulation},
+    sim::{Act, Delay, Fate, HostId, MILLION, Settings, SimAction, Simulation},
 };
 
 use crate::script::{SECOND_NS, Script, at, ip, start};

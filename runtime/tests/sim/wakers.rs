@@ -1,9 +1,8 @@
 //! Tests of wakers in the simulator, where a missed wake-up stalls a thread.
 
 use taranis_runtime::{
-    __private::{forge_refusal, refused_sockets, report_refusals},
     agent::{Agent, WorkStatus},
-    io::{Interest, Outcome},
+    io::{Interest, Outcome, refused_sockets},
     mem::Word32,
     sim::{NotReached, Settings, Simulation},
 };
@@ -106,7 +105,7 @@ fn a_refusal_wakes_a_parked_thread() {
         counted.fetch_add(refused_sockets(cycle.mail).len() as i32);
         for completion in cycle.mail.take_completions() {
             if let Outcome::Socket(mut token) = completion.outcome {
-                report_refusals(&mut token).unwrap();
+                token.report_refusals().unwrap();
                 let socket = cycle.net.adopt(token, Interest::Receive).unwrap();
                 cycle.net.send_copy(socket, &[1], Some(at(2, 7))).unwrap();
             }
@@ -116,7 +115,7 @@ fn a_refusal_wakes_a_parked_thread() {
     start(&mut simulation, "sender", host, vec![sender]);
     simulation.run_for(10_000_000);
     assert_eq!(refusals.load_acquire(), 1);
-    forge_refusal(&mut simulation, at(1, 7));
+    simulation.forge_refusal(at(1, 7));
     simulation.run_for(1_000_000);
     assert_eq!(refusals.load_acquire(), 2);
 }

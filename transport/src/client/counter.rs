@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use taranis_runtime::{__private::HeldCounter, mem::Word64};
+use taranis_runtime::mem::{Word64, counters::HeldCounter};
 
 use super::{lifeline::HandleState, link::Link};
 

@@ -340,7 +340,6 @@ impl ImageInfo {
     }
 
     /// Returns what the driver knows about the image's sender.
-    #[doc(hidden)]
     pub fn origin(&self) -> &Origin {
         &self.0.origin
     }

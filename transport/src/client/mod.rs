@@ -21,7 +21,7 @@
 //! closed handle reports that it is closed, and never accesses unmapped memory.
 
 mod adding;
-pub(crate) mod aeron;
+pub mod aeron;
 mod alarm;
 mod application;
 mod conductor;
@@ -35,13 +35,12 @@ mod image_set;
 mod lifeline;
 mod link;
 mod pending;
-pub(crate) mod publication;
+pub mod publication;
 mod shared;
 mod status;
 mod subscription;
 mod waiting;
 
-#[doc(hidden)]
 pub use adding::{Adding, RetriedRequest};
 pub use aeron::{Aeron, Connect};
 pub use application::Client;
@@ -53,7 +52,6 @@ pub use counter::{Counter, CounterEvent, CounterListener};
 pub use driver_check::{DriverState, driver_state, request_driver_termination};
 pub use error::{ClientError, ConfigError};
 pub use image::{Image, ImageHandler, ImageHandlers, ImageInfo};
-#[doc(hidden)]
 pub use image_set::ImageSet;
 pub use pending::Pending;
 pub use publication::Publication;

@@ -13,7 +13,6 @@ use super::{Client, ExclusivePublication, Publication, Refused};
 /// The borrowed or owned [`Client`] that an archive or cluster client uses, with the idle strategy
 /// for awaiting responses.
 #[derive(Debug)]
-#[cfg_attr(not(clippy), doc(hidden))]
 pub struct HeldClient<'c> {
     client: ClientRef<'c>,
     idle: IdleStrategy,

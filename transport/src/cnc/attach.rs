@@ -82,7 +82,6 @@ pub enum AttachError {
 
 impl AttachError {
     /// Returns whether this user lacks the permission to open the file.
-    #[doc(hidden)]
     pub fn is_denied(&self) -> bool {
         matches!(self, Self::Io { source, .. } if source.kind() == io::ErrorKind::PermissionDenied)
     }

@@ -6,7 +6,7 @@
 
 use std::path::Path;
 
-use taranis_runtime::mem::__private::{ByteLocks, Sharing};
+use taranis_runtime::mem::{ByteLocks, Sharing};
 
 use super::Cnc;
 

@@ -10,9 +10,9 @@ use std::{
 };
 
 use taranis_runtime::{
-    __private::{AGENT_TIMES_FILE, explain},
     clock::Now,
-    io::{Disk, OsDisk, creation_time_ns},
+    invoker::AGENT_TIMES_FILE,
+    io::{Disk, OsDisk, creation_time_ns, permissions::explain},
     mem::{
         RegionMapper,
         dir_lock::{LOCK_FILE_NAME, Predecessors},

@@ -20,12 +20,9 @@
 
 use std::mem;
 
-use taranis_runtime::{
-    __private::cache_lines,
-    mem::{
-        OutOfRegion, Word64,
-        seqlock::{SeqReader, SeqWriter, seqlock},
-    },
+use taranis_runtime::mem::{
+    OutOfRegion, Region, Word64,
+    seqlock::{SeqReader, SeqWriter, seqlock},
 };
 
 use super::{
@@ -94,7 +91,7 @@ pub(crate) fn image_state(
     join: i64,
     now_ns: i64,
 ) -> Result<(ConductorImageState, ReceiverImageState), OutOfRegion> {
-    let region = cache_lines(BYTES);
+    let region = Region::cache_lines(BYTES);
     let (promise_writer, window_update) = seqlock(&region, WINDOW_UPDATE)?;
     let (gap_writer, gap) = seqlock(&region, GAP)?;
     let (later_sender, later_gaps) = crossbeam_channel::bounded(2 * BURST);

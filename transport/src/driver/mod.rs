@@ -20,7 +20,6 @@ mod agenda;
 mod conductor;
 mod context;
 pub(crate) mod delegates;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod directory;
 pub mod encryption;
 mod error_file;
@@ -43,12 +42,11 @@ mod timestamps;
 use crate::cnc::notifications;
 pub use conductor::{DriverConductor, TerminationValidator, endpoints::ports::PortRange};
 pub use context::{DriverSettings, TerminationRule};
-#[cfg_attr(not(clippy), doc(hidden))]
 pub use error_file::save as save_errors;
 pub use event_log::EventLogReader;
 pub use flow::GroupFlowControl;
 pub use name_settings::{NameResolver, Threshold};
 pub use receiver::Receiver;
 pub use receiver::congestion::CongestionSupplier;
-pub use sender::Sender;
+pub use sender::{Sender, hold::SendHold};
 pub use start::{MediaDriver, StartError};

@@ -1,7 +1,7 @@
 //! The duty cycle stall tracker, which records an agent's longest cycle and counts the cycles that
 //! exceed a threshold (spec 01 §13.3).
 
-use taranis_runtime::{__private::CycleTime, mem::Word64};
+use taranis_runtime::{cycle_time::CycleTime, mem::Word64};
 
 use super::{conductor::counters::DriverCounters, name_settings::Threshold};
 use crate::counters::SystemCounter;

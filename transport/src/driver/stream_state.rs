@@ -15,10 +15,7 @@
 //! The counters `snd-pos` and `snd-lmt` are only for tools. Any client can write to them, so the
 //! driver does not rely on their values.
 
-use taranis_runtime::{
-    __private::cache_lines,
-    mem::{OutOfRegion, Word64},
-};
+use taranis_runtime::mem::{OutOfRegion, Region, Word64};
 
 use super::{
     agenda::{Watches, crosses_stride},
@@ -65,7 +62,7 @@ struct Words {
 /// Creates both handles for a new publication that starts at position `start`, with no receivers
 /// and no spies.
 pub(crate) fn stream_state(start: i64) -> Result<(ConductorState, SenderState), OutOfRegion> {
-    let region = cache_lines(BYTES);
+    let region = Region::cache_lines(BYTES);
     let words = Words {
         has_receivers: region.word64(HAS_RECEIVERS)?,
         has_enough: region.word64(HAS_ENOUGH)?,

@@ -1,6 +1,6 @@
 //! The counter through which a subscriber tells the driver how far it has read.
 
-use taranis_runtime::{__private::HeldCounter, mem::Word64};
+use taranis_runtime::mem::{Word64, counters::HeldCounter};
 
 /// A reader's `sub-pos` counter. The reader keeps its position elsewhere, because the driver takes the
 /// counter back without waiting for a reader whose thread is blocked.

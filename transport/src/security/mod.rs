@@ -28,4 +28,4 @@ pub use channels::{channel_for_credentials, is_loopback_endpoint};
 pub use credentials::CredentialsSupplier;
 pub use passwords::{PasswordQueue, PasswordWorker, UserAuthenticator};
 pub use secret::Secret;
-pub use users::{Users, UsersError};
+pub use users::{Users, UsersError, users_line};

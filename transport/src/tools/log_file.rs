@@ -56,8 +56,8 @@ impl LogFile {
                 "expected a log buffer from publications/ or images/ in a driver's directory";
             io::Error::new(io::ErrorKind::InvalidData, format!("{fault}; {expected}"))
         };
-        let found =
-            fs::metadata(path).map_err(|error| taranis_runtime::__private::explain(path, error))?;
+        let found = fs::metadata(path)
+            .map_err(|error| taranis_runtime::io::permissions::explain(path, error))?;
         if !found.is_file() || found.len() == 0 {
             return Err(refused("the path is an empty file or not a regular file"));
         }

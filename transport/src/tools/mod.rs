@@ -6,17 +6,11 @@
 //!          └──► errors                                         └─► prometheus
 //! ```
 
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod date;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod errors;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod log_file;
-#[doc(hidden)]
 pub mod printable;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod prometheus;
 pub mod sample;
 pub mod stat;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod streams;

@@ -98,6 +98,5 @@ keys! {
     /// have another address. Only Taranis has it.
     FOLLOW_NAME = "follow-name";
     /// The version of a typed cluster client. The driver ignores it. Only Taranis has it.
-    #[doc(hidden)]
     SERVICE_VERSION = "service-version";
 }

@@ -47,8 +47,7 @@ pub use interface::{InterfaceAddress, InterfaceQuery, InterfaceSpec, LocalInterf
 pub use params::{
     CongestionControl, ControlMode, Inferable, ResponseCorrelation, SessionId, TimestampOffset,
 };
-#[doc(hidden)]
-pub use protection::without_protection;
+pub use protection::{response_channel, without_protection};
 pub use publication::{
     InitialPosition, PublicationDefaults, PublicationParams, Setting, TaggedPublication,
     UntetheredTimeouts,

@@ -23,23 +23,28 @@ use std::{
 };
 
 use taranis_runtime::{
-    __private::{Due, Readiness, Schedule},
     cycle::Cycle,
     io::{Completion, FileOps, IoFailure},
+    readiness::{Due, Readiness, Schedule},
     scheduler::Probe,
 };
 
 pub(super) use self::files::Files;
 pub(crate) use self::files::describe_range;
 use self::{
-    counters::{Counters, IntegrityCounter},
+    counters::Counters,
     damage::DamageSet,
     files::Extent,
-    link::{Damage, End, Report, Request},
     patch::Patch,
     place::{PlaceFile, Progress},
     saving::Saving,
-    scrub::{Next, Scrub, ScrubSettings},
+    scrub::{Next, Scrub},
+};
+pub use self::{
+    counters::IntegrityCounter,
+    link::{Damage, End, RecoveredEnd, RepairLink, Report, Request},
+    place::SCRUB_FILE,
+    scrub::ScrubSettings,
 };
 use super::{health::Health, services::Services};
 use crate::sums::{self, CHUNK, SECTOR, SectorReader, Verdict};

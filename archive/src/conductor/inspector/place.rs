@@ -12,10 +12,10 @@
 use std::path::Path;
 
 use taranis_runtime::{
-    __private::Due,
     cycle::Cycle,
     io::{Completion, Disk, Durability, Opening},
     mem::Span,
+    readiness::Due,
 };
 
 use crate::sums::{LazyFile, span_of};

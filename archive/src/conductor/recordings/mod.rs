@@ -8,12 +8,12 @@ pub(super) mod sealing;
 pub(super) mod subscriptions;
 
 use taranis_runtime::{
-    __private::{Due, Readiness, Schedule},
     cycle::Cycle,
     mem::RegionMapper,
+    readiness::{Due, Readiness, Schedule},
     scheduler::Probe,
 };
-use taranis_transport::{__private::SendHold, client::Image};
+use taranis_transport::{client::Image, driver::SendHold};
 
 use super::{
     refusal::Refusal,

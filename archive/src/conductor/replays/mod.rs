@@ -5,9 +5,9 @@ pub(super) mod params;
 pub(super) mod tokens;
 
 use taranis_runtime::{
-    __private::{Due, Readiness, Schedule},
     cycle::Cycle,
     io::{Completion, FileOps},
+    readiness::{Due, Readiness, Schedule},
     scheduler::Probe,
 };
 use taranis_transport::client::ExclusivePublication;

@@ -13,9 +13,9 @@ mod truncation;
 use std::path::Path;
 
 use taranis_runtime::{
-    __private::{Due, Readiness, Schedule},
     cycle::Cycle,
     io::{Completion, FileOps},
+    readiness::{Due, Readiness, Schedule},
 };
 use taranis_transport::client::Image;
 

@@ -1,8 +1,8 @@
 //! Measures what the timing of agents adds to a round trip through one member. Two runs differ by more than
 //! that, so one run turns it on and off in short slices.
 
-use taranis_cluster::{__private::invoker_of, node::Invoked};
-use taranis_runtime::{__private::set_timing, mem::Word64};
+use taranis_cluster::node::{Invoked, invoked::invoker_of};
+use taranis_runtime::mem::Word64;
 
 use super::{Caller, Cluster, IPC_INGRESS};
 use crate::{
@@ -55,7 +55,7 @@ impl Echoer for Member<'_> {
     fn answer(&mut self) -> Result<usize, BenchError> {
         let slice = self.slice.load_relaxed();
         if std::mem::replace(&mut self.seen, slice) != slice {
-            set_timing(invoker_of(&mut self.node), slice % 2 == 0);
+            invoker_of(&mut self.node).set_timing(slice % 2 == 0);
         }
         self.node.answer()
     }

@@ -3,7 +3,7 @@
 use std::{iter, sync::Arc};
 
 use taranis_cluster::{
-    __private::Echo,
+    echo::Echo,
     service::{ClientSession, Cluster, ClusteredService, ServiceError, Snapshot, SnapshotReader},
 };
 

@@ -6,7 +6,7 @@ use taranis_archive::{
     codecs::SourceLocation,
     recorder::RecPos,
 };
-use taranis_runtime::{__private::RunningClock, clock::Now};
+use taranis_runtime::{clock::Now, running_clock::RunningClock};
 use taranis_transport::{
     client::{Adding, Aeron, ExclusivePublication, Refused},
     uri::{ChannelUri, keys},

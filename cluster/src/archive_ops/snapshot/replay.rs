@@ -4,7 +4,7 @@ use taranis_archive::{
     client::{Connect, Incoming, RecordingReader, Session},
     codecs::ControlResponseCode,
 };
-use taranis_runtime::{__private::RunningClock, clock::Now, retry_backoff::RetryBackoff};
+use taranis_runtime::{clock::Now, retry_backoff::RetryBackoff, running_clock::RunningClock};
 use taranis_transport::{
     client::Aeron,
     log::{Action, ImageAssembler},

@@ -3,8 +3,8 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use taranis_cluster::__private::SettingsFlags;
 use taranis_cluster::node::{NodeError, ProcessRole, Supervisor};
+use taranis_cluster::program::settings::SettingsFlags;
 
 use crate::archive_tool::Tool;
 
@@ -48,7 +48,7 @@ impl Archive {
                 "archive in {} on {}: {}, {}\n",
                 settings.archive.storage.dir.display(),
                 settings.aeron_dir().display(),
-                taranis_cluster::node::__private::describe_threads(&settings),
+                taranis_cluster::node::settings::cores::describe_threads(&settings),
                 running.backend()
             ));
             running

@@ -3,12 +3,10 @@
 use std::{process::ExitCode, thread, time::Duration};
 
 use clap::Args;
-use taranis_cluster::__private::SettingsFlags;
+use taranis_cluster::program::settings::SettingsFlags;
 use taranis_cluster::{
     command_line::Progress,
-    node::{
-        __private::off_pinned_cores, NodeError, NodeSettings, ProcessRole, Running, Supervisor,
-    },
+    node::{NodeError, NodeSettings, ProcessRole, Running, Supervisor, off_pinned_cores},
     operator,
 };
 
@@ -44,7 +42,7 @@ impl Backup {
                 settings.cluster.context.dir.display(),
                 settings.archive.storage.dir.display(),
                 settings.aeron_dir().display(),
-                taranis_cluster::node::__private::describe_threads(&settings),
+                taranis_cluster::node::settings::cores::describe_threads(&settings),
                 running.backend()
             ));
             off_pinned_cores(&running, || show_progress(&running, &settings));

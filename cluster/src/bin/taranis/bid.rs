@@ -4,10 +4,10 @@ use std::{convert::identity, process::ExitCode};
 
 use clap::{Args, Subcommand};
 use taranis_cluster::{
-    __private::{SessionFlags, bid_through},
-    auction::bid::Answer,
+    auction::{bid::Answer, rounds::bid_through},
     command_line::number,
     node::NodeError,
+    tools::client::SessionFlags,
 };
 use taranis_runtime::clock::Now;
 

@@ -3,10 +3,7 @@
 use std::{env, process::ExitCode};
 
 use clap::Args;
-use taranis_cluster::{
-    __private::{self, DevProgram},
-    node::NodeError,
-};
+use taranis_cluster::{node::NodeError, program::dev::DevProgram};
 
 use crate::messages::EXAMPLE_BID;
 
@@ -18,7 +15,7 @@ use crate::messages::EXAMPLE_BID;
 #[command(after_help = "Example: taranis dev --dir my-cluster")]
 pub(crate) struct Dev {
     #[command(flatten)]
-    flags: __private::Dev,
+    flags: taranis_cluster::program::dev::Dev,
     /// Run a service that returns each message, instead of the auction. `taranis request` and
     /// `taranis-bench load` can then send any text.
     #[arg(long)]

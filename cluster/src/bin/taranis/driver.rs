@@ -4,8 +4,8 @@
 use std::{env, ffi::OsString, path::Path, process::ExitCode};
 
 use clap::Args;
-use taranis_cluster::__private::SettingsFlags;
 use taranis_cluster::node::{NodeError, ProcessRole, Supervisor};
+use taranis_cluster::program::settings::SettingsFlags;
 use taranis_runtime::signals::signal_number;
 
 /// Run a media driver until SIGTERM, SIGINT or a client stops it.
@@ -51,14 +51,14 @@ impl Driver {
         let Some(settings) = self.settings.load(ProcessRole::Driver)? else {
             return Ok(ExitCode::SUCCESS);
         };
-        taranis_cluster::node::__private::check_limits(&settings);
+        taranis_cluster::node::checks::check_limits(&settings);
         let reason = Supervisor::new()?.run(|mut builder| {
             builder.add_driver(&settings)?;
             let running = builder.run(&settings.process)?;
             crate::CLI.print_info(&format!(
                 "media driver in {}: {}, {}\n",
                 settings.aeron_dir().display(),
-                taranis_cluster::node::__private::describe_threads(&settings),
+                taranis_cluster::node::settings::cores::describe_threads(&settings),
                 running.backend()
             ));
             running.wait()

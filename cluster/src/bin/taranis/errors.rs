@@ -12,9 +12,9 @@ use taranis_cluster::{
     operator::{Cell, Table, is_warning},
 };
 use taranis_runtime::{
-    __private::explain,
     clock::Now,
     config::{Nanos, Setting},
+    io::permissions::explain,
     mem::{
         RegionMapper,
         error_log::ErrorLogReader,

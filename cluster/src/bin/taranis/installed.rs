@@ -6,8 +6,11 @@ use std::{
 };
 
 use taranis_cluster::{
-    __private::{BACKUP_FILE, PACKAGED_SETTINGS, SettingsFlags, settings_file},
-    node::{Flag, NodeError, NodeSettings},
+    node::{
+        Flag, NodeError, NodeSettings,
+        settings::config_dir::{BACKUP_FILE, PACKAGED_SETTINGS, settings_file},
+    },
+    program::settings::SettingsFlags,
 };
 use taranis_runtime::io::whole_file::read_text;
 use taranis_runtime::{clock::Now, config::system_environment, mem::RegionMapper};

@@ -4,7 +4,7 @@
 use std::{io, path::PathBuf, process::ExitCode};
 
 use clap::{Args, Subcommand};
-use taranis_cluster::__private::refused;
+use taranis_cluster::tools::client::refused;
 use taranis_cluster::{
     node::NodeError,
     operator::{Cell, Table},

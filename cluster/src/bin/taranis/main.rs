@@ -39,11 +39,11 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory as _, Parser, Subcommand};
 use taranis_cluster::{
-    __private::{begin_logging, member_files},
     auction::{self, application},
     command_line::CliOutput,
     demo::DemoError,
     node::NodeError,
+    program::{log::begin_logging, member_files},
 };
 use tracing_subscriber::filter::LevelFilter;
 

@@ -6,7 +6,7 @@ use std::{fs, path::PathBuf, process::ExitCode};
 use clap::{Args, CommandFactory as _};
 use clap_complete::Shell;
 use taranis_cluster::{command_line::OutputError, node::NodeError};
-use taranis_runtime::__private::explain;
+use taranis_runtime::io::permissions::explain;
 
 use crate::{CLI, Command};
 

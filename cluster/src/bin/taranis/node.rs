@@ -4,9 +4,11 @@ use std::process::ExitCode;
 
 use clap::Args;
 use taranis_cluster::{
-    __private::{Echo, NodeFlags, check_example_service, refused},
-    node::{NodeError, NodeSettings, ServiceChoice},
+    echo::Echo,
+    node::{NodeError, NodeSettings, ServiceChoice, checks::example::check_example_service},
+    program::node::NodeFlags,
     service::ClusteredService,
+    tools::client::refused,
 };
 
 use crate::auction::Auction;

@@ -13,10 +13,14 @@ use std::{
 
 use clap::Args;
 use taranis_cluster::{
-    __private::{Constraints, Coverage, Plan, run_plan, shrink_plan},
     command_line::{Progress, number},
     node::NodeError,
-    sim::{Bug, Outcome, SimError},
+    sim::{
+        Bug, Outcome, SimError,
+        coverage::Coverage,
+        plan::{Constraints, Plan, shrink_plan},
+        scenario::run_plan,
+    },
 };
 use taranis_runtime::io::whole_file::read_text;
 use taranis_runtime::{

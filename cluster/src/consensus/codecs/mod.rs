@@ -34,49 +34,32 @@
 
 use taranis_runtime::sbe::{self, Schema};
 
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod backup;
 pub(crate) mod callers;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod consensus;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod digest;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod egress;
 pub(crate) mod identity;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod ingress;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod log;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod mark;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod node_state;
 pub(crate) mod pack;
 pub(crate) mod query;
 pub(crate) mod repair;
 pub(crate) mod resumption;
 pub(crate) mod roster;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod service;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod session;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod snapshot;
 mod streams;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub mod transfer;
 
-#[cfg_attr(not(clippy), doc(hidden))]
 pub use log::LogEvent;
 pub use log::NewLeadershipTermEvent;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub use service::{ModuleControl, ServiceControl};
-#[cfg_attr(not(clippy), doc(hidden))]
 pub use session::{SessionMessage, SessionMessageHeader};
-#[cfg_attr(not(clippy), doc(hidden))]
 pub use snapshot::SnapshotRecord;
-#[cfg_attr(not(clippy), doc(hidden))]
 pub use streams::{ConsensusMessage, EgressMessage, IngressMessage};
 
 /// The SBE schema of the cluster's streams and snapshots. One message,

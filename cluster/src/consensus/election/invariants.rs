@@ -3,7 +3,7 @@
 //! They concern only this node's own state. A peer or a file can supply any value, so a rule that
 //! depends on such values is asserted only if it held before the step.
 
-use taranis_runtime::__private::checks_all_invariants;
+use taranis_runtime::sim::checks_all_invariants;
 
 use super::{
     common::Common,

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 pub(crate) use super::options::Options;
-use taranis_runtime::__private::checks_all_invariants;
+use taranis_runtime::sim::checks_all_invariants;
 
 use super::{
     Answer, Change, Contact, Incarnation, Roster, RosterVersion, Sender, Standing, Stored,

@@ -1,6 +1,6 @@
 //! The counters in which the consensus module publishes its state (08 §6).
 
-use taranis_runtime::__private::CycleTime;
+use taranis_runtime::cycle_time::CycleTime;
 use taranis_transport::{
     client::{Adding, Aeron, ClientError, Counter},
     counters::type_id,

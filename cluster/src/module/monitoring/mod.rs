@@ -9,5 +9,5 @@ pub(crate) mod problem;
 mod service_progress;
 mod service_sampler;
 pub(crate) mod stages;
-pub(crate) mod statistics;
+pub mod statistics;
 pub(super) mod waits;

@@ -15,8 +15,10 @@ use std::collections::VecDeque;
 
 use taranis_runtime::sbe::Message;
 use taranis_transport::{
-    __private::refusals,
-    client::{Aeron, ExclusivePublication, ImageHandlers, Pending, Subscription},
+    client::{
+        Aeron, ExclusivePublication, ImageHandlers, Pending, Subscription,
+        publication::facts::refusals,
+    },
     log::Refused,
 };
 

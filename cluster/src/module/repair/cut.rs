@@ -1,7 +1,7 @@
 //! Has the archive save the end of the log, and only then lets the election cut it off. Every cut that
 //! may hit committed entries goes this way.
 
-use taranis_archive::__private::Request;
+use taranis_archive::conductor::inspector::Request;
 
 use super::RepairNeeds;
 use crate::{consensus::election::ExecutorInput, module::monitoring::alarm::STALL_NS};

@@ -1,6 +1,9 @@
 //! Exchanges ranges of the log with the other members. Each message holds at most one page.
 
-use taranis_archive::__private::{Damage, PAGE, Request, SECTOR};
+use taranis_archive::{
+    conductor::inspector::{Damage, Request},
+    sums::{PAGE, SECTOR},
+};
 
 use super::{
     RepairNeeds, Supplied,

@@ -7,7 +7,7 @@
 
 use std::{collections::BTreeSet, ops::Range};
 
-use taranis_archive::__private::{Damage, SECTOR};
+use taranis_archive::{conductor::inspector::Damage, sums::SECTOR};
 
 use super::{
     RepairNeeds,

@@ -27,7 +27,7 @@ mod validation;
 
 use std::ops::Range;
 
-use taranis_archive::__private::{Damage, RepairLink, Report};
+use taranis_archive::conductor::inspector::{Damage, RepairLink, Report};
 use taranis_runtime::clock::Now;
 
 use self::{

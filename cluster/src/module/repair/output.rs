@@ -6,7 +6,10 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
-use taranis_archive::__private::{Damage, PAGE, Request};
+use taranis_archive::{
+    conductor::inspector::{Damage, Request},
+    sums::PAGE,
+};
 use taranis_transport::frame::DataHeader;
 
 use super::{RepairNeeds, frames::UNIT, log::BLOCK, ranges::DamagedRanges, reads};

@@ -2,7 +2,10 @@
 
 use std::ops::Range;
 
-use taranis_archive::__private::{Damage, PAGE, SECTOR};
+use taranis_archive::{
+    conductor::inspector::Damage,
+    sums::{PAGE, SECTOR},
+};
 
 use crate::module::monitoring::alarm::STALL_NS;
 

@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, ops::Range};
 
-use taranis_archive::__private::{RepairLink, Request};
+use taranis_archive::conductor::inspector::{RepairLink, Request};
 
 use super::output;
 

@@ -15,7 +15,10 @@
 
 use std::collections::BTreeMap;
 
-use taranis_archive::__private::{Damage, Request, SECTOR};
+use taranis_archive::{
+    conductor::inspector::{Damage, Request},
+    sums::SECTOR,
+};
 use taranis_transport::log::Shape;
 
 use super::{

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
-use taranis_archive::__private::PAGE;
+use taranis_archive::sums::PAGE;
 use taranis_transport::log::Shape;
 
 use super::{

@@ -3,13 +3,13 @@
 use std::path::Path;
 
 use taranis_runtime::{
-    __private::ProcessWatch,
+    io::ProcessWatch,
     mem::{
         RegionMapper,
         mark_file::{Kind, MarkFileReader, layout::PID},
     },
 };
-use taranis_transport::__private::is_simulated;
+use taranis_transport::client::aeron::is_simulated;
 
 use crate::{
     module::{

@@ -1,9 +1,6 @@
 //! The consensus module's settings that apply to client sessions.
 
-use taranis_transport::{
-    __private::response_channel,
-    uri::{ChannelUri, UriError},
-};
+use taranis_transport::uri::{ChannelUri, UriError, response_channel};
 
 /// A member's session settings, named as in the consensus module's settings (08 §8.1).
 #[derive(Clone, Debug, PartialEq, Eq)]

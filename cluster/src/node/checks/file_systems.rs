@@ -7,7 +7,7 @@ use std::{
     path::{self, Path, PathBuf},
 };
 
-use taranis_archive::{__private::obstacle_to_zeros, context::WriteMode};
+use taranis_archive::{context::WriteMode, recorder::zeros::obstacle_to_zeros};
 use taranis_runtime::{
     io::{Disk as _, OsDisk},
     mem::space,

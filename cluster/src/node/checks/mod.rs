@@ -6,21 +6,21 @@
 
 mod cgroup;
 pub(super) mod channels;
-pub(crate) mod example;
+pub mod example;
 mod exposure;
-pub(crate) mod file_systems;
-pub(crate) mod finding;
-pub(crate) mod host;
-pub(crate) mod limits;
-pub(crate) mod listeners;
-pub(super) mod mtu;
+pub mod file_systems;
+pub mod finding;
+pub mod host;
+pub mod limits;
+pub mod listeners;
+pub mod mtu;
 mod network;
 pub(super) mod open_archive;
-pub(crate) mod own_node;
+pub mod own_node;
 pub(crate) mod safety;
 pub(super) mod session_capacity;
 pub(super) mod shared_driver;
-pub(crate) mod space;
+pub mod space;
 
 use std::sync::Once;
 

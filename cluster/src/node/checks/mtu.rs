@@ -5,8 +5,7 @@ use std::{fmt, net::SocketAddr};
 use taranis_archive::catalog::{self, Catalog};
 use taranis_runtime::{
     config::Bytes,
-    io::__private::{interface_mtu, route_mtu},
-    io::{Disk as _, OsDisk},
+    io::{Disk as _, OsDisk, interface_mtu, route_mtu},
 };
 use taranis_transport::{
     driver::{DriverSettings, encryption::EncryptionMode},

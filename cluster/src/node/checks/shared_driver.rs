@@ -10,10 +10,7 @@
 
 use std::collections::BTreeMap;
 
-use taranis_runtime::mem::{
-    __private::{ByteLocks, Sharing},
-    counters::CountersReader,
-};
+use taranis_runtime::mem::{ByteLocks, Sharing, counters::CountersReader};
 use taranis_transport::{
     client::{Client, ExclusivePublication, Handlers},
     cnc::CNC_FILE,

@@ -13,9 +13,9 @@
 use std::path::Path;
 
 use taranis_runtime::{
-    __private::{AGENT_TIMES_FILE, TurnTimes},
     agent::{Agent, AgentProfile, Fault, WorkStatus},
     cycle::Cycle,
+    invoker::{AGENT_TIMES_FILE, TurnTimes},
     mem::{FileRegions, Pages, Region, RegionMapper, RegionSource as _},
 };
 use taranis_transport::tools::prometheus::{Metrics, Value};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use taranis_archive::__private::IntegrityCounter;
+use taranis_archive::conductor::inspector::IntegrityCounter;
 use taranis_transport::{
     counters::type_id,
     tools::{

@@ -3,12 +3,12 @@
 //! The server has its own thread in every thread layout. It shares only the counters' memory with
 //! the node, and reads it as any external tool does.
 
-pub(crate) mod agents;
+pub mod agents;
 mod archive;
 mod cluster;
 mod http;
 mod probes;
-pub(crate) mod stages;
+pub mod stages;
 
 use std::{
     num::NonZeroU16,
@@ -16,7 +16,6 @@ use std::{
 };
 
 use taranis_runtime::{
-    __private::reserve_cores,
     agent::Fault,
     clock::Now,
     cycle::Rng,
@@ -131,7 +130,7 @@ pub(super) fn serve(
     // Start the thread through `Runners`, because a plain thread would inherit the CPU affinity of
     // a pinned caller.
     let mut runners = Runners::new(halt);
-    reserve_cores(&mut runners, reserved);
+    runners.reserve_cores(reserved);
     runners.start(plan, invoker).map_err(refused)?;
     Ok(Some(runners))
 }

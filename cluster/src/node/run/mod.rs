@@ -12,23 +12,16 @@ use std::{
 };
 
 use taranis_runtime::{
-    __private::{
-        allow_brief_cycles, inherited_cores, keep_off_cores_during, pinned_core, reserve_cores,
-        share_turn_times,
-    },
     agent::{Agent, AgentProfile, Fault, FaultClass},
     clock::Now,
     cycle::Rng,
-    halt::{
-        __private::{Cause, cause_of, has_cause},
-        Halt, HaltReason,
-    },
+    halt::{Cause, Halt, HaltReason, cause_of, has_cause},
     heartbeat::Heartbeats,
     invoker::{BackendMaker, FaultHandler, Invoker},
     io::{Asking, Backends, BlockingOpCounter},
     log_limiter::LogLimiter,
     mem::{RegionMapper, dir_lock::DirectoryLock},
-    pin::{self, Core},
+    pin::{self, Core, inherited_cores, keep_off_cores_during, pinned_core},
     runner::{BlockedThread, Runners, ThreadPlan},
     scheduler::Scheduler,
     signals::{SignalAgent, Signals},
@@ -251,7 +244,7 @@ impl Layer {
     fn new(wakers: &Wakers, heartbeats: &Heartbeats, reserved: &[Core]) -> Self {
         let halt = Halt::with_wakers(wakers).with_heartbeats(heartbeats);
         let mut runners = Runners::new(halt.clone());
-        reserve_cores(&mut runners, reserved);
+        runners.reserve_cores(reserved);
         Self { halt, runners }
     }
 
@@ -394,9 +387,9 @@ impl Running {
         let locks = Arc::clone(&self.locks);
         let on_fault = fault_handler(halt.clone(), self.unclean.clone(), locks);
         let mut invoker = Invoker::new(agents, backend, Rng::new(), halt, on_fault);
-        share_turn_times(&mut invoker, times);
+        invoker.share_turn_times(times);
         if own_core.is_some() {
-            allow_brief_cycles(&mut invoker);
+            invoker.allow_brief_cycles();
         }
         if let Some(make) = &self.make_scheduler {
             invoker = invoker.with_scheduler(make());

@@ -1,6 +1,6 @@
 //! The `[integrity]` section of the settings.
 
-use taranis_archive::__private::ScrubSettings;
+use taranis_archive::conductor::inspector::ScrubSettings;
 use taranis_runtime::{
     config::{Bytes, Nanos},
     settings,

@@ -3,19 +3,19 @@
 pub(super) mod aeron_forms;
 pub(super) mod archive;
 pub(super) mod cluster;
-pub(crate) mod config_dir;
-pub(crate) mod cores;
+pub mod config_dir;
+pub mod cores;
 pub(super) mod flag;
 mod integrity;
 mod origins;
 pub(super) mod process;
-pub(crate) mod production;
+pub mod production;
 pub(super) mod properties;
 pub(super) mod sections;
 mod setters;
 #[cfg(test)]
 mod tests;
-pub(super) mod threading_mode;
+pub mod threading_mode;
 mod toml_text;
 mod tuning;
 pub(super) mod variables;
@@ -158,7 +158,6 @@ impl NodeSettings {
     ///
     /// # Errors
     /// As [`Self::load`].
-    #[cfg_attr(not(clippy), doc(hidden))]
     pub fn read(
         files: &[PathBuf],
         lookup: impl Fn(&str) -> Option<String> + Copy,
@@ -354,7 +353,7 @@ impl NodeSettings {
                 );
             }
             Err(error) => {
-                let error = taranis_runtime::__private::explain_private(path, error);
+                let error = taranis_runtime::io::permissions::explain_private(path, error);
                 return refused(&format!("can't be read: {error}"));
             }
         };

@@ -4,7 +4,7 @@
 //! on the same thread have to wait for them. Each request of a pack counts as a fragment.
 
 use taranis_runtime::clock::Now;
-use taranis_transport::{__private::is_simulated, client::Aeron};
+use taranis_transport::client::{Aeron, aeron::is_simulated};
 
 /// The lowest value to which the fragment limit adapts, unless the callbacks alone would exceed `LONGEST_CYCLE_NS`.
 /// A slow cycle may be due to a snapshot, the thread's other agents or other threads, which a lower limit would

@@ -2,9 +2,8 @@
 
 use std::mem;
 
-use taranis_transport::{
-    __private::offer_with_reserved_value,
-    client::{Aeron, Publication, Refused},
+use taranis_transport::client::{
+    Aeron, Publication, Refused, publication::offer_with_reserved_value,
 };
 
 use super::{

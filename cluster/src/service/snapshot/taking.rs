@@ -3,7 +3,7 @@
 
 use std::iter;
 
-use taranis_runtime::{__private::free_in_background, cycle::Cycle, sbe::Message as _};
+use taranis_runtime::{cycle::Cycle, sbe::Message as _};
 
 use super::{Pieces, Snapshot, SnapshotWriter, pace::Pace};
 use crate::{
@@ -160,7 +160,7 @@ impl Snapshots {
         }
         // The iterator may own an old copy of the whole state.
         let pieces = self.taking.take().map(|it| it.pieces);
-        free_in_background(cycle.chores, Box::new(pieces));
+        cycle.chores.free_in_background(Box::new(pieces));
         Ok(1)
     }
 

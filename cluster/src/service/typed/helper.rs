@@ -9,7 +9,7 @@ use std::{
     },
 };
 
-use taranis_runtime::{__private::spawn_batch_thread, clock::Now};
+use taranis_runtime::{clock::Now, threads::spawn_batch_thread};
 
 use super::attempts::{Attempt, Attempts};
 

@@ -16,7 +16,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use taranis_archive::{__private::is_sealed, catalog};
+use taranis_archive::catalog::{self, is_sealed};
 use taranis_runtime::io::{Disk, Durability};
 
 use super::{

@@ -21,8 +21,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use taranis_runtime::__private::checks_all_invariants;
 use taranis_runtime::io::{BlockingOps, Completion, Disk, Durability, FileOps};
+use taranis_runtime::sim::checks_all_invariants;
 
 use super::{
     file_writer::{AsyncFile, FileWriter, Step, WriteFailed, write_again},

@@ -10,7 +10,7 @@ pub mod application;
 pub mod bid;
 mod query;
 mod remembered;
-pub(crate) mod rounds;
+pub mod rounds;
 mod snapshot;
 
 use bid::{Answer, Bid, digest};

@@ -25,7 +25,6 @@ mod load;
 mod narrator;
 mod nodes;
 mod options;
-#[doc(hidden)]
 pub mod ports;
 mod replacement;
 mod report;

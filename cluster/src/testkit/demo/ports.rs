@@ -2,7 +2,7 @@
 
 use std::io;
 
-use taranis_runtime::__private::reserve_ports;
+use taranis_runtime::testing::ports::reserve_ports;
 
 /// The name of the resource, for error messages.
 pub const PORTS_NAME: &str = "UDP ports from 20000 to 31999";

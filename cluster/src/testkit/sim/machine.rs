@@ -4,16 +4,12 @@
 use std::{convert::identity, path::Path};
 
 use taranis_runtime::{
-    __private::SimAction,
     agent::Agent,
-    halt::{
-        __private::{Cause, has_cause},
-        Halt,
-    },
+    halt::{Cause, Halt, has_cause},
     heartbeat::{HeartbeatAgent, Heartbeats},
     invoker::Invoker,
     mem::dir_lock::{Owner, Predecessors},
-    sim::{Act, HostId, Place, ProcessId, Simulation},
+    sim::{Act, HostId, Place, ProcessId, SimAction, Simulation},
 };
 use taranis_transport::client::Aeron;
 

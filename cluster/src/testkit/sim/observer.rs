@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use taranis_archive::__private::IntegrityCounter;
+use taranis_archive::conductor::inspector::IntegrityCounter;
 use taranis_runtime::mem::{
     RegionMapper,
     counters::{AtomicCounter, Counter, CountersReader, ReadableCounter},

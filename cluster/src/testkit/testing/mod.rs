@@ -47,7 +47,7 @@
 
 mod client_host;
 mod clients;
-pub(crate) mod cluster;
+pub mod cluster;
 pub(crate) mod comparison;
 mod failure;
 mod queries;

@@ -6,8 +6,8 @@ use std::{
     sync::mpsc::{Receiver, Sender, channel},
 };
 
-use taranis_runtime::__private::SimAction;
 use taranis_runtime::sim::Act;
+use taranis_runtime::sim::SimAction;
 
 use super::{
     client_host::ClientHost,

@@ -28,6 +28,7 @@ pub struct DriverFlag {
 
 /// A client, and the driver that was started for it, if any. The fields are dropped in order.
 pub struct Connection {
+    /// The client of the driver.
     pub client: Client,
     driver: Option<OwnDriver>,
     signals: Signals,

@@ -46,7 +46,9 @@ pub struct ClusterFlags {
 /// A member's ingress endpoint, and its id if the user has given it.
 #[derive(Clone, Debug)]
 pub struct Endpoint {
+    /// The member's id.
     pub id: Option<i32>,
+    /// The endpoint, as `HOST:PORT`.
     pub address: String,
 }
 
@@ -82,10 +84,12 @@ impl ClusterFlags {
         (!entries.is_empty()).then(|| entries.join(","))
     }
 
+    /// Returns whether `--user` is given.
     pub const fn has_user(&self) -> bool {
         self.user.is_some()
     }
 
+    /// Returns whether `--key` is given.
     pub const fn has_key(&self) -> bool {
         self.key.is_some()
     }
@@ -111,7 +115,7 @@ impl ClusterFlags {
         let password = match &self.password_file {
             Some(path) => read_text(path).map_err(|error| {
                 let (error, path) = (
-                    taranis_runtime::__private::explain(path, error),
+                    taranis_runtime::io::permissions::explain(path, error),
                     path.display(),
                 );
                 format!("--password-file `{path}`: {error}; expected a readable text file")

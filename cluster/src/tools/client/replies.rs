@@ -10,6 +10,7 @@ use crate::{
 /// The cluster's reply to one request.
 #[derive(Clone, Copy, Debug)]
 pub enum Reply<'a> {
+    /// The service's response.
     Response(&'a [u8]),
     /// The reason why the service has no response. It takes the response's place in the order.
     Rejection(&'a str),

@@ -21,6 +21,7 @@ const UNKNOWN_ID: i32 = i32::MAX;
 const UNREACHABLE: &str = "Check the endpoints, and that the members can reach this machine. If they \
     require encryption, they must trust the key of this command's driver, or of --key";
 
+/// The flags for a session with a cluster.
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("driver").args(["dir", "key"])))]
 pub struct SessionFlags {
@@ -41,6 +42,7 @@ pub struct SessionFlags {
 /// Validated settings for a session, so that errors are reported before waiting for a driver.
 pub struct SessionPlan<'a> {
     flags: &'a SessionFlags,
+    /// The client's settings.
     pub context: ClusterContext,
     attempts: Vec<String>,
     /// How errors name the cluster.
@@ -149,6 +151,7 @@ impl SessionPlan<'_> {
         converse(&mut connection).map(|()| ExitCode::SUCCESS)
     }
 
+    /// Returns an error that names the cluster.
     pub fn fault(&self, why: impl Display) -> NodeError {
         NodeError::Fault {
             by: self.name.trim_end().to_owned(),

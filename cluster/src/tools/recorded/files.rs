@@ -9,9 +9,9 @@ use std::{
 };
 
 use taranis_archive::{
-    __private::first_damage,
     catalog::Recording,
     client::{ReadError, RecordingReader},
+    sums::scan::first_damage,
 };
 use taranis_runtime::{
     io::{Durability, OsDisk},

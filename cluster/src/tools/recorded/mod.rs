@@ -5,7 +5,7 @@ mod error;
 mod event;
 mod events;
 mod files;
-pub(crate) mod snapshot;
+pub mod snapshot;
 
 use std::{path::Path, sync::Arc};
 

@@ -4,7 +4,7 @@ mod change;
 pub(super) mod link;
 mod links;
 mod replies;
-pub(crate) mod scrub;
+pub mod scrub;
 mod status;
 
 use std::{

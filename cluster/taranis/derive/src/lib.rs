@@ -1,4 +1,5 @@
-//! The macro `#[derive(Data)]`. Use it through the crate `taranis`, which documents it.
+//! The macro `#[derive(Data)]`. This crate is not for users, and changes freely. Use the macro through the crate
+//! `taranis`, which documents it.
 //!
 //! `attributes` reads the options, `fields` makes the code for a list of fields, and this file puts a type together.
 #![forbid(unsafe_code)]

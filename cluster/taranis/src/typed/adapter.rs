@@ -2,9 +2,10 @@
 
 use std::{cell::OnceCell, marker::PhantomData, ops::RangeInclusive};
 
-use taranis_cluster::__private::{
-    Exchange, Hashing, MessageKind, SMALL_STATE, TypedService, Verdict, Work, declared_version,
-    has_exact_coding, note_typed_digest,
+use taranis_cluster::service::{
+    cluster::{declared_version, has_exact_coding},
+    safeguards::note_typed_digest,
+    typed::{Exchange, Hashing, MessageKind, SMALL_STATE, TypedService, Verdict, Work},
 };
 
 use super::{

@@ -10,9 +10,10 @@ use std::{
     io::{self, Write as _},
 };
 
-use taranis_cluster::__private::{
-    EVENT_TYPES_QUERY, Exchange, SERVICES_MAX, TYPES_QUERY, Verdict, hold_messages, non_blocking,
-    session_count,
+use taranis_cluster::{
+    client::typed::{hold_messages, non_blocking, session_count},
+    module::SERVICES_MAX,
+    service::typed::{EVENT_TYPES_QUERY, Exchange, TYPES_QUERY, Verdict},
 };
 
 use super::{ClientState, CodecError, types::Types};

@@ -2,7 +2,10 @@
 
 use std::marker::PhantomData;
 
-use taranis_cluster::__private::{Exchange, declare_version, non_blocking, request_guarded};
+use taranis_cluster::{
+    client::typed::{declare_version, non_blocking, request_guarded},
+    service::typed::Exchange,
+};
 
 use super::{
     agreement::{Agreement, QueryAgreements},

@@ -3,8 +3,9 @@
 use std::{collections::VecDeque, io, os::fd::BorrowedFd, time::Duration};
 
 use rustix::event::{PollFd, PollFlags, poll};
-use taranis_cluster::__private::{
-    Exchange, client_of_consumer, declare_version, is_for_other_types,
+use taranis_cluster::{
+    client::typed::{client_of_consumer, declare_version},
+    service::typed::{Exchange, is_for_other_types},
 };
 
 use super::{

@@ -2,7 +2,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use taranis_cluster::__private::{Hashing, Verdict, Work};
+use taranis_cluster::service::typed::{Hashing, Verdict, Work};
 
 use super::{
     data::{Data, Stop, hash},

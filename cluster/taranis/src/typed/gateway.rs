@@ -2,8 +2,9 @@
 
 use std::{collections::VecDeque, io, os::fd::BorrowedFd, path::PathBuf, time::Duration};
 
-use taranis_cluster::__private::{
-    Exchange, cluster_of, declare_version, is_for_other_types, renew_if_forgotten, take_replies,
+use taranis_cluster::{
+    client::typed::{cluster_of, declare_version, renew_if_forgotten, take_replies},
+    service::typed::{Exchange, is_for_other_types},
 };
 
 use super::{

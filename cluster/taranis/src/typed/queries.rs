@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 
-use taranis_cluster::__private::{request_timeout, session_count};
+use taranis_cluster::client::typed::{request_timeout, session_count};
 
 use super::{
     agreement::{Agreement, QueryAgreements},

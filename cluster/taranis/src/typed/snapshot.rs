@@ -6,7 +6,10 @@
 
 use std::{hint::black_box, iter};
 
-use taranis_cluster::__private::{Job, Verdict, Work, prepare_snapshot};
+use taranis_cluster::service::{
+    cluster::prepare_snapshot,
+    typed::{Job, Verdict, Work},
+};
 
 use super::{
     codec::decode_state,

@@ -2,7 +2,10 @@
 
 use std::{marker::PhantomData, sync::OnceLock};
 
-use taranis_cluster::__private::{Exchange, TYPES_QUERY, connect_typed, refuse_client};
+use taranis_cluster::{
+    service::typed::{Exchange, TYPES_QUERY},
+    testing::cluster::{connect_typed, refuse_client},
+};
 
 use super::{
     CodecError, Data, Typed,

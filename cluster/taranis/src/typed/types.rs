@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use taranis_cluster::__private::{Exchange, Verdict};
+use taranis_cluster::service::typed::{Exchange, Verdict};
 
 use super::{
     data::Data as _,

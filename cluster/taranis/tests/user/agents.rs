@@ -17,7 +17,7 @@ use taranis::{
         testing::{TIMEOUT, until},
     },
 };
-use taranis_cluster::__private::AgentTable;
+use taranis_cluster::node::metrics::agents::AgentTable;
 
 use crate::programs::Fixture;
 

@@ -12,7 +12,7 @@ use taranis::{
     node::{NodeSettings, run_member},
     runtime::testing::{TIMEOUT, wait_for},
 };
-use taranis_cluster::__private::LocalNode;
+use taranis_cluster::local_node::LocalNode;
 
 use crate::{programs::Fixture, reconnecting::start_driver};
 

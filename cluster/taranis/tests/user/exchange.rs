@@ -19,7 +19,7 @@ use taranis::{
     runtime::testing::{FreshDir, TIMEOUT, until},
     transport::counters::type_id,
 };
-use taranis_cluster::__private::{IMPAIRED, LocalNode};
+use taranis_cluster::{local_node::LocalNode, module::monitoring::statistics::IMPAIRED};
 
 use self::{
     example::book::{Book, Order},

@@ -22,7 +22,7 @@ use taranis::{
     Now,
     typed::{decode, encode},
 };
-use taranis_cluster::__private::AgentTable;
+use taranis_cluster::node::metrics::agents::AgentTable;
 
 use crate::dev_cluster::{Project, run_child};
 

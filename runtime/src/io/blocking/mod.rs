@@ -178,6 +178,12 @@ impl BlockingOps {
         }
     }
 
+    /// Has the blocking worker drop a value that takes long to free. If the queue is full, it is dropped here.
+    pub fn free_in_background(&mut self, value: Box<dyn Send>) {
+        let region = Region::owning(value);
+        let _ = self.ask(BlockingOp::Free { region });
+    }
+
     /// Queues a blocking operation. Its outcome arrives in the agent's completion queue, with the
     /// returned ticket.
     ///

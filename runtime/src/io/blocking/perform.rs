@@ -13,13 +13,13 @@ use std::{
 
 use super::{BlockingOp, Entry, Opening};
 use crate::{
-    __private::{
-        file_owner,
-        file_refusals::{Explained, directory_of, explaining, explaining_entry},
-    },
     io::{
         completions::Outcome,
         files::{Durability, FileAccess, FileSource, FileToken},
+        permissions::{
+            file_owner,
+            file_refusals::{Explained, directory_of, explaining, explaining_entry},
+        },
         plain::bind::bind,
         probes::{data_ranges::is_zero_from, interfaces, statx::direct_alignments},
         setup::{Disk, OsDisk, fill_holes},

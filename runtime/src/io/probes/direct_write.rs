@@ -8,7 +8,7 @@ use std::{
 };
 
 use super::statx::{denies_direct_io, direct_alignments};
-use crate::{__private::file_refusals::explaining, io::files::FileAccess};
+use crate::io::{files::FileAccess, permissions::file_refusals::explaining};
 
 /// The error is [`io::ErrorKind::Unsupported`] if the file system in `directory` refuses direct writes.
 pub(crate) fn try_in(directory: &Path) -> io::Result<()> {

@@ -15,7 +15,7 @@ use std::{
 };
 
 use super::statx::unique_mount_id;
-use crate::__private::file_owner::open_or_create;
+use crate::io::permissions::file_owner::open_or_create;
 
 /// The file in which write-back errors are kept, because the kernel reports each only once.
 const ERROR_LOG: &str = "write-back-errors.log";

@@ -29,7 +29,7 @@ use super::{
     },
 };
 use crate::{
-    __private::{file_owner, file_refusals::explaining},
+    io::permissions::{file_owner, file_refusals::explaining},
     mem::space::{allocate, copies_on_write, free_bytes, is_ext4_or_xfs, keep_in_place},
 };
 
@@ -86,7 +86,6 @@ pub trait Disk {
     ///
     /// # Errors
     /// As [`Self::create`].
-    #[doc(hidden)]
     fn create_in_place(&mut self, path: &Path, bytes: &[u8], len: u64) -> io::Result<()> {
         self.create(path, bytes, len)
     }
@@ -121,7 +120,6 @@ pub trait Disk {
     ///
     /// # Errors
     /// As [`Self::next_unwritten`].
-    #[doc(hidden)]
     fn is_sparse(&self, _path: &Path) -> io::Result<bool> {
         Ok(false)
     }
@@ -156,14 +154,12 @@ pub trait Disk {
     ///
     /// # Errors
     /// Fails if the system cannot show this, for example because the boot id is unknown.
-    #[doc(hidden)]
     fn page_cache_id(&self, _directory: &Path) -> io::Result<u128> {
         let unknown = || io::Error::new(io::ErrorKind::Unsupported, "the boot id is unknown");
         self.boot_id().ok_or_else(unknown)
     }
 
     /// Returns when a file was last written, in nanoseconds since the epoch, if that is known.
-    #[doc(hidden)]
     fn modified_ns(&self, _path: &Path) -> Option<u128> {
         None
     }
@@ -172,13 +168,11 @@ pub trait Disk {
     ///
     /// # Errors
     /// Fails if the file's metadata cannot be read.
-    #[doc(hidden)]
     fn try_modified_ns(&self, path: &Path) -> io::Result<Option<u128>> {
         Ok(self.modified_ns(path))
     }
 
     /// Returns the alignment that direct I/O on a file needs, or 0 if that is unknown.
-    #[doc(hidden)]
     fn direct_alignment(&self, _path: &Path) -> u32 {
         0
     }
@@ -188,14 +182,12 @@ pub trait Disk {
     /// # Errors
     /// [`io::ErrorKind::Unsupported`] if the file system refuses that. Any other error, as of a full
     /// disk, leaves the question open.
-    #[doc(hidden)]
     fn try_direct_write(&self, _directory: &Path) -> io::Result<()> {
         Ok(())
     }
 
     /// Returns whether the file system of a directory is known to overwrite a file's blocks without
     /// a change of its extents.
-    #[doc(hidden)]
     fn overwrites_in_place(&self, _directory: &Path) -> bool {
         false
     }

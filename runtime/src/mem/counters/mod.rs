@@ -23,13 +23,14 @@
 //! ```
 
 mod handle;
-pub(crate) mod held;
+mod held;
 mod label;
 mod layout;
 mod manager;
 mod reader;
 
 pub use handle::{AtomicCounter, OwnedCounter, ReadableCounter};
+pub use held::HeldCounter;
 pub use label::Label;
 pub use layout::{BadCounters, MAX_KEY_LEN, MAX_LABEL_LEN, METADATA_RECORD_LEN, VALUE_RECORD_LEN};
 pub use manager::{CountersFull, CountersManager, NotAllocated};

@@ -23,5 +23,4 @@ pub use reader::{ErrorLogReader, Observation};
 pub use writer::{DistinctErrorLog, ErrorLogFull, Recorded};
 
 /// The prefix of an entry that is only a warning, as in Aeron.
-#[doc(hidden)]
 pub const WARNING_PREFIX: &str = "WARN - ";

@@ -10,7 +10,6 @@
 //! written to the file with the next heartbeat.
 
 pub mod layout;
-#[doc(hidden)]
 pub mod link;
 mod owner;
 mod reader;

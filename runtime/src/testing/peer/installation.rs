@@ -50,7 +50,6 @@ impl Installation {
 ///
 /// # Panics
 /// If `version` is not of the form `1.51.0`.
-#[doc(hidden)]
 pub fn aeron_is_at_least(version: &str) -> bool {
     let least = Version::parse(version).expect("a test names a version such as 1.51.0");
     let found = Installation::find().as_ref().ok();
@@ -61,7 +60,6 @@ pub fn aeron_is_at_least(version: &str) -> bool {
 /// Like [`aeron_is_at_least`], but reports that `feature` is skipped if Aeron is older. This skip
 /// is allowed even with `TARANIS_REQUIRE_PEERS=1`; `.ci/run full` checks that its newest Aeron
 /// skips nothing.
-#[doc(hidden)]
 pub fn needs_aeron(version: &str, feature: &str) -> bool {
     let is_new_enough = aeron_is_at_least(version);
     if !is_new_enough {

@@ -1,7 +1,6 @@
 //! Conformance tests for durable files, which every backend must pass.
 
 use taranis_runtime::{
-    __private::{allocate, evict, write_back},
     halt::Halt,
     invoker::CycleStatus,
     io::{BlockingWorker, Durability, File, FileAccess, FsyncWorker, Opening, Outcome, Ticket},
@@ -53,9 +52,12 @@ pub(crate) fn an_allocation_extends_a_file_and_a_write_back_has_no_completion(
     let mut seats = ScriptedAgents::new(1, make(None));
     let file = seats.open(0, &path, FileAccess::Buffered, Opening::Existing);
     let ticket = seats.turn(0, move |cycle| {
-        write_back(cycle.files, file, 0..PAGE as u64);
-        evict(cycle.files, file, 0..PAGE as u64);
-        allocate(cycle.files, file, PAGE as u64..2 * PAGE as u64).unwrap()
+        cycle.files.write_back(file, 0..PAGE as u64);
+        cycle.files.evict(file, 0..PAGE as u64);
+        cycle
+            .files
+            .allocate(file, PAGE as u64..2 * PAGE as u64)
+            .unwrap()
     });
     assert!(matches!(seats.outcome(0, ticket), Outcome::Done));
     assert_eq!(seats.ended(0), []);

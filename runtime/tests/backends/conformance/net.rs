@@ -3,7 +3,6 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use taranis_runtime::{
-    __private::report_refusals,
     io::{BlockingOp, Interest, IoFailure, Multicast, Outcome, SocketOptions},
     mem::Region,
     testing::{ports::free_ports, skip::left_out},
@@ -241,7 +240,7 @@ pub(crate) fn a_refused_datagram_is_reported_once_and_the_socket_stays_usable(ma
         let Outcome::Socket(mut token) = seats.ask(0, BlockingOp::Bind { local, options }) else {
             panic!("a socket");
         };
-        report_refusals(&mut token).unwrap();
+        token.report_refusals().unwrap();
         let address = token.local_address();
         let socket = seats.turn(0, |cycle| {
             cycle.net.adopt(token, Interest::Receive).unwrap()

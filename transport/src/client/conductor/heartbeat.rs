@@ -1,10 +1,7 @@
 //! The client's heartbeat, a counter that the driver allocates on the client's first command
 //! (spec 05 §1.5).
 
-use taranis_runtime::{
-    __private::HeldCounter,
-    mem::counters::{AtomicCounter, Counter, CountersReader},
-};
+use taranis_runtime::mem::counters::{AtomicCounter, Counter, CountersReader, HeldCounter};
 
 use crate::{
     client::error::ClientError,

@@ -32,7 +32,6 @@ mod stand_in;
 use std::{cell::Cell, collections::VecDeque, sync::Arc, thread};
 
 use taranis_runtime::{
-    __private::wake_when_idle_from,
     agent::{Agent, AgentProfile, Fault, WorkStatus},
     clock::Now,
     cycle::Cycle,
@@ -43,6 +42,7 @@ use taranis_runtime::{
         counters::CountersReader,
         ring::mpsc,
     },
+    readiness::wake_when_idle_from,
     scheduler::{Depth, Probe},
     wakers::{RemoteWaker, WakerRegistry, Wakers},
 };

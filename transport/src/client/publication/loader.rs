@@ -14,7 +14,6 @@ use crate::log::{
 /// A publication whose frames are read directly into its log buffer, where they stay invisible
 /// until they are published. The archive uses it for replays.
 #[derive(Debug)]
-#[cfg_attr(not(clippy), doc(hidden))]
 pub struct Loader {
     publication: ExclusivePublication,
 }

@@ -1,7 +1,7 @@
 //! The concurrent publication, which several threads may share (spec 05 §3).
 
 pub(super) mod exclusive;
-pub(crate) mod facts;
+pub mod facts;
 pub(super) mod limit;
 pub(super) mod loader;
 

@@ -22,12 +22,12 @@ pub(super) mod streams;
 mod wake_slots;
 
 use taranis_runtime::{
-    __private::{Readiness, Schedule, wake_others},
     agent::{Agent, AgentProfile, Fault, WorkStatus},
     clock::Now,
     cycle::Cycle,
-    halt::__private::{Cause, with_cause},
+    halt::{Cause, with_cause},
     io::Outcome,
+    readiness::{Readiness, Schedule, wake_others},
     scheduler::{Depth, Probe},
     wakers::WakerRegistry,
 };

@@ -16,11 +16,10 @@
 //! [`MediaDriver::with_encryption`](super::MediaDriver::with_encryption). In the source, read
 //! `wire` first, and then `link` and `links`.
 
-pub(crate) mod announcement;
+pub mod announcement;
 mod audit;
 mod binding;
 #[cfg(all(any(test, fuzzing), feature = "encryption"))]
-#[doc(hidden)]
 pub mod fuzz;
 mod group_keys;
 mod groups;
@@ -42,7 +41,6 @@ mod sockets;
 mod table;
 mod wire;
 
-#[doc(hidden)]
 pub use self::audit::NonceAudit;
 pub(crate) use self::{
     binding::{Binding, Peer},

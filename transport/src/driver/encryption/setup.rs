@@ -66,7 +66,6 @@ impl Encryption {
     }
 
     /// Reports every nonce to `audit`, for simulations.
-    #[doc(hidden)]
     #[must_use]
     pub fn audited(mut self, audit: &NonceAudit) -> Self {
         self.suite.audit = Some(audit.sender());
@@ -75,7 +74,6 @@ impl Encryption {
 
     /// Lowers the limits, so that a simulation reaches them: a key seals 2^`key_bits` datagrams,
     /// and a link is renewed after 256 keys or after `renewal`. All peers need the same `key_bits`.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_lower_limits(mut self, key_bits: u32, renewal: Nanos) -> Self {
         self.suite.key_bits = key_bits.clamp(1, self.suite.key_bits);

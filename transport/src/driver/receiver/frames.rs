@@ -3,9 +3,9 @@
 use std::mem;
 
 use taranis_runtime::{
-    __private::wake_listeners,
     cycle::Cycle,
     io::{Datagram, Run, Socket},
+    wakers::descriptor::wake_listeners,
 };
 
 use super::{

@@ -37,11 +37,11 @@ mod source;
 use std::collections::{BTreeMap, BTreeSet};
 
 use taranis_runtime::{
-    __private::{wake_when_idle, wake_when_idle_from},
     agent::{Agent, Fault, WorkStatus},
     cycle::Cycle,
     idmap::IdMap,
     io::{Completion, Outcome, Socket, Ticket},
+    readiness::{wake_when_idle, wake_when_idle_from},
     scheduler::{Depth, Probe},
 };
 

@@ -27,11 +27,11 @@ mod stream_tests;
 use std::{collections::BTreeMap, io::ErrorKind, ops::RangeInclusive};
 
 use taranis_runtime::{
-    __private::{refused_sockets, wake_when_idle, wake_when_idle_from},
     agent::{Agent, AgentProfile, Fault, WorkStatus},
     cycle::Cycle,
     idmap::IdMap,
-    io::{Completion, Interest, NetOut, Outcome, Socket, Ticket, Wake},
+    io::{Completion, Interest, NetOut, Outcome, Socket, Ticket, Wake, refused_sockets},
+    readiness::{wake_when_idle, wake_when_idle_from},
     scheduler::{Depth, Probe},
 };
 

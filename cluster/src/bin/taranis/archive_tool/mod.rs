@@ -20,8 +20,8 @@ use taranis_archive::{
     codecs::RecordingState,
     tool::{ArchiveTool, ToolError, Verification},
 };
-use taranis_cluster::__private::refused;
 use taranis_cluster::node::{NodeError, NodeSettings};
+use taranis_cluster::tools::client::refused;
 use taranis_runtime::{
     clock::Now,
     config::{Setting, system_environment},

@@ -5,9 +5,12 @@ use std::{io, path::PathBuf, process::ExitCode};
 
 use clap::{Args, value_parser};
 use taranis_cluster::{
-    __private::{loss_by_seeding, refused},
     node::{NodeError, NodeSettings},
-    operator::{ErrorLogs, OperatorError, StoppedNode, Table, recording_log, recovery_plan},
+    operator::{
+        ErrorLogs, OperatorError, StoppedNode, Table, plan::loss_by_seeding, recording_log,
+        recovery_plan,
+    },
+    tools::client::refused,
 };
 use taranis_runtime::config::system_environment;
 use taranis_transport::tools::printable;

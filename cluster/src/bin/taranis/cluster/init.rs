@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use taranis_cluster::{__private::why_init_is_not_needed, node::NodeError};
+use taranis_cluster::node::{NodeError, founding::why_init_is_not_needed};
 
 use super::roster::Stopped;
 

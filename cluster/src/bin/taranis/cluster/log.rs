@@ -11,14 +11,16 @@ use std::{
 
 use clap::{ArgGroup, Args, value_parser};
 use taranis_cluster::{
-    __private::{
-        self, RestorePoint, describe_snapshot, refused, time_unit_of, visit_service_pieces,
-    },
     codecs::ClusterTimeUnit,
     command_line::OutputError,
     node::NodeError,
     operator::{Cell, OperatorError},
     replay::{Event, EventKind, RecordedLog, ReplayError},
+    tools::{
+        client::refused,
+        recorded::snapshot::{describe_snapshot, time_unit_of, visit_service_pieces},
+        restore::RestorePoint,
+    },
 };
 use taranis_runtime::{clock::Now, io::permissions::create_new};
 use taranis_transport::tools::date;
@@ -112,7 +114,7 @@ impl Restore {
             None => RestorePoint::Position(self.to.unwrap_or_else(|| self.before.unwrap_or(0) - 1)),
         };
         let settings = self.node.settings()?;
-        let restore = __private::Restore::plan(&settings, point, &self.into)?;
+        let restore = taranis_cluster::tools::restore::Restore::plan(&settings, point, &self.into)?;
         crate::CLI.print(&match self.node.is_json() {
             true => crate::json::table(&restore.to_table()),
             false => restore.to_text(),
@@ -153,7 +155,7 @@ fn time(text: &str) -> Result<Time, &'static str> {
 }
 
 fn time_at(text: &str, now_ms: i64) -> Result<Time, &'static str> {
-    let date = |text: &str| date::__private::parse(text);
+    let date = |text: &str| date::parse(text);
     let is_compact_date = |(year, rest): (&str, &str)| {
         let day = |(month, day)| date(&format!("{year}-{month}-{day} 00:00:00"));
         // Hours, minutes and seconds may follow.
@@ -370,7 +372,7 @@ impl ShowSnapshot {
                 Failure::Output(cause) => {
                     let (path, cause) = (
                         path.clone(),
-                        taranis_runtime::__private::explain(path, cause).into(),
+                        taranis_runtime::io::permissions::explain(path, cause).into(),
                     );
                     OperatorError::File { path, cause }.into()
                 }

@@ -4,7 +4,7 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use taranis_cluster::__private::refused;
+use taranis_cluster::tools::client::refused;
 use taranis_cluster::{
     node::NodeError,
     operator::{Backup, Cell, Control, Member, Members as Answer, Table},

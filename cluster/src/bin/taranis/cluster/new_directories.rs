@@ -6,9 +6,10 @@ use std::{
     path::{self, Path, PathBuf},
 };
 
-use taranis_cluster::{
-    __private::{CONFIG_DIR, NODE_FILE, has_key_in_config_dir, host_of},
-    node::{Member, NodeError},
+use taranis_cluster::node::{
+    Member, NodeError,
+    checks::listeners::host_of,
+    settings::config_dir::{CONFIG_DIR, NODE_FILE, has_key_in_config_dir},
 };
 use taranis_runtime::io::whole_file::read_text;
 use taranis_transport::security::Secret;

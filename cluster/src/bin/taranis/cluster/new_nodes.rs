@@ -7,8 +7,14 @@ use std::{
 };
 
 use clap::Args;
-use taranis_cluster::__private::{CONFIG_DIR, host_of, refused, settings_file};
 use taranis_cluster::node::{Flag, Member, Members, NodeError, NodeSettings};
+use taranis_cluster::{
+    node::{
+        checks::listeners::host_of,
+        settings::config_dir::{CONFIG_DIR, settings_file},
+    },
+    tools::client::refused,
+};
 use taranis_runtime::io::whole_file::read_text;
 use taranis_transport::security::Secret;
 

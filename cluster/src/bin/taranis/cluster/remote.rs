@@ -4,10 +4,10 @@ use std::net::{IpAddr, SocketAddr};
 
 use clap::Args;
 use taranis_cluster::{
-    __private::{ClusterFlags, ENDPOINTS_VARIABLE, Endpoint, refused},
     admin::{CREDENTIALS_VARIABLE, Remote, RemoteContext},
     node::{NodeError, NodeSettings},
     operator::Member,
+    tools::client::{ClusterFlags, ENDPOINTS_VARIABLE, Endpoint, refused},
 };
 use taranis_runtime::{config::system_environment, signals::Signals};
 use taranis_transport::security::Secret;

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use taranis_cluster::__private::SettingsFlags;
+use taranis_cluster::program::settings::SettingsFlags;
 use taranis_cluster::{
     node::{NodeError, NodeSettings, ProcessRole},
     operator::StoppedMember,

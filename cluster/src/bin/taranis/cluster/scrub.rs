@@ -4,8 +4,8 @@ use std::process::ExitCode;
 
 use clap::{ArgGroup, Args};
 use taranis_cluster::{
-    __private::{scrub_members, scrub_node},
     node::NodeError,
+    tools::{remote::scrub::scrub_members, scrub::scrub_node},
 };
 
 use super::{NodeFlags, look::show, remote::RemoteFlags};

@@ -13,10 +13,9 @@ use std::{
 };
 
 use clap::Args;
-use taranis_cluster::__private::SettingsFlags;
+use taranis_cluster::program::settings::SettingsFlags;
 use taranis_cluster::{
-    __private::hide_session_ids,
-    node::{NodeError, NodeSettings},
+    node::{NodeError, NodeSettings, secret_ids::hide_session_ids},
     operator::recording_log,
 };
 use taranis_runtime::io::whole_file::read_text;
@@ -82,7 +81,7 @@ impl DebugBundle {
         let written = pack(&folder, &files, now_ms).and_then(|bytes| create(&path, &bytes));
         written.map_err(|cause| NodeError::System {
             what: path.display().to_string(),
-            cause: taranis_runtime::__private::explain(&path, cause),
+            cause: taranis_runtime::io::permissions::explain(&path, cause),
         })?;
         crate::CLI.print_error(&missing);
         crate::CLI.print(&format!("{}\n", path.display()))?;

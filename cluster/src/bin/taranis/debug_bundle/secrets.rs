@@ -6,7 +6,7 @@
 
 use std::cmp::Reverse;
 
-use taranis_cluster::__private::SECRET_SESSION_IDS;
+use taranis_cluster::node::secret_ids::SECRET_SESSION_IDS;
 
 const MASK: &str = "<redacted>";
 /// A setting or a variable is secret if its name contains one of these words.

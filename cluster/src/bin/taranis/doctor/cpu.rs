@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use taranis_cluster::node::{
-    __private::{HELPERS, cores_in_mask, thread_layout},
     NodeSettings,
+    checks::host::cores_in_mask,
+    settings::{cores::thread_layout, threading_mode::HELPERS},
 };
 use taranis_runtime::{layout::ThreadSpec, pin::Core};
 

@@ -13,11 +13,18 @@ mod tests;
 use std::{collections::BTreeSet, fmt::Write as _, process::ExitCode, thread, time::Duration};
 
 use clap::Args;
-use taranis_cluster::__private::SettingsFlags;
+use taranis_cluster::program::settings::SettingsFlags;
 use taranis_cluster::{
     node::{
-        __private::{Finding, Host, OwnNode, Status, check_machine, cores_of_node, role_of},
         NodeError, NodeSettings,
+        checks::{
+            check_machine,
+            finding::{Finding, Status},
+            host::Host,
+            limits::cores_of_node,
+            own_node::OwnNode,
+            role_of,
+        },
     },
     operator::{Cell, Table},
 };

@@ -1,7 +1,8 @@
 //! The checks of the kernel's network I/O: the limits of socket buffers, and `io_uring`.
 
 use taranis_cluster::{
-    __private::low_latency_buffer_length, command_line::bytes, node::NodeSettings,
+    command_line::bytes,
+    node::{NodeSettings, low_latency::low_latency_buffer_length},
 };
 use taranis_runtime::io::{BackendChoice, Backends};
 use taranis_transport::uri::keys;

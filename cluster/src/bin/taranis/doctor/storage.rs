@@ -3,14 +3,16 @@
 use std::{fs, io, os::unix::fs::FileExt as _, path::Path, process};
 
 use taranis_cluster::{
-    __private::low_latency_buffer_length,
     command_line::{bytes, time},
     node::{
-        __private::{IN_MEMORY, existing},
         NodeSettings,
+        checks::file_systems::{IN_MEMORY, existing},
+        low_latency::low_latency_buffer_length,
     },
 };
-use taranis_runtime::{__private::locked_memory_limit, clock::Now, io::permissions::create_new};
+use taranis_runtime::{
+    clock::Now, io::permissions::create_new, mem::resident::locked_memory_limit,
+};
 
 use super::{Finding, Host, OwnNode, Status};
 

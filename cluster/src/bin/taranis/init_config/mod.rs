@@ -8,11 +8,11 @@ use std::{
 };
 
 use clap::Args;
-use taranis_cluster::__private::{CONFIG_DIR, refused};
 use taranis_cluster::{
     command_line::number,
     node::{Members, NodeError},
 };
+use taranis_cluster::{node::settings::config_dir::CONFIG_DIR, tools::client::refused};
 use taranis_transport::security::Secret;
 
 use self::production::Production;

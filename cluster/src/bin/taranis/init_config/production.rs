@@ -7,9 +7,15 @@ use std::{
 };
 
 use taranis_cluster::{
-    __private::{BACKUP_FILE, CONFIG_DIR, NODE_FILE, ProductionNode, refused},
     admin::CREDENTIALS_VARIABLE,
-    node::{Members, NodeError},
+    node::{
+        Members, NodeError,
+        settings::{
+            config_dir::{BACKUP_FILE, CONFIG_DIR, NODE_FILE},
+            production::ProductionNode,
+        },
+    },
+    tools::client::refused,
 };
 use taranis_runtime::io::permissions::create_directories;
 use taranis_runtime::io::whole_file::read_text;

@@ -8,8 +8,8 @@ use std::{
     thread, vec,
 };
 
-use taranis_cluster::__private::refused;
 use taranis_cluster::node::NodeError;
+use taranis_cluster::tools::client::refused;
 
 use super::Format;
 

@@ -4,9 +4,9 @@ use std::{ffi::OsString, process::ExitCode};
 
 use clap::Args;
 use taranis_cluster::{
-    __private::{Connection, DriverFlag},
     command_line::number,
     node::NodeError,
+    tools::client::{Connection, DriverFlag},
 };
 use taranis_runtime::clock::Now;
 use taranis_transport::{

@@ -4,10 +4,10 @@ use std::{ffi::OsString, process::ExitCode};
 
 use clap::Args;
 use taranis_cluster::{
-    __private::{Connection, SessionFlags},
     client::{ClusterClient, ClusterError, Level, QueryOptions},
     command_line::number,
     node::NodeError,
+    tools::client::{Connection, SessionFlags},
 };
 use taranis_runtime::clock::Now;
 

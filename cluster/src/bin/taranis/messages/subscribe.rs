@@ -4,9 +4,9 @@ use std::process::ExitCode;
 
 use clap::Args;
 use taranis_cluster::{
-    __private::{Connection, DriverFlag},
     command_line::number,
     node::NodeError,
+    tools::client::{Connection, DriverFlag},
 };
 
 use super::{Format, Stream, output::Output};

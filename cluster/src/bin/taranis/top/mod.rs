@@ -19,7 +19,7 @@ use std::{
 };
 
 use clap::Args;
-use taranis_cluster::{__private::AgentTable, node::NodeError};
+use taranis_cluster::node::{NodeError, metrics::agents::AgentTable};
 use taranis_runtime::{clock::Now, config::Nanos, signals::Signals};
 use taranis_transport::tools::{
     sample::{Life, Sample},

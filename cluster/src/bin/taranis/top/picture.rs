@@ -5,9 +5,14 @@ use std::{cmp::Reverse, collections::BTreeMap};
 
 use ratatui::{style::Style, text::Line};
 use taranis_cluster::{
-    __private::{AgentTimes, StageId, StageTimes},
     command_line::{bytes, time},
-    node::NodeError,
+    node::{
+        NodeError,
+        metrics::{
+            agents::AgentTimes,
+            stages::{StageId, StageTimes},
+        },
+    },
     operator::Condition,
 };
 use taranis_transport::{

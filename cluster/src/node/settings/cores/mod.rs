@@ -5,11 +5,10 @@
 mod tests;
 
 use taranis_runtime::{
-    __private::inherited_cores,
     config::{ConfigError, Setting as _},
     idle::IdleStrategy,
     layout::{Layout, ThreadSpec},
-    pin::{self, Core},
+    pin::{self, Core, inherited_cores},
 };
 
 use super::{

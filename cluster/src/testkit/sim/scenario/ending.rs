@@ -1,7 +1,7 @@
 //! The end of a run. The members must recover, restart together, and then have every answered write and
 //! all output. So must a member that is restored from the backup.
 
-use taranis_archive::__private::IntegrityCounter;
+use taranis_archive::conductor::inspector::IntegrityCounter;
 use taranis_runtime::cycle::Rng;
 
 use super::{Scenario, backup, changes::lists_absent, files, nodes::NEW_VERSION, settings};

@@ -3,9 +3,8 @@
 use std::net::IpAddr;
 
 use taranis_runtime::{
-    __private::SimAction,
     cycle::Rng,
-    sim::{Act, DiskFaults},
+    sim::{Act, DiskFaults, SimAction},
 };
 use taranis_transport::counters::type_id;
 

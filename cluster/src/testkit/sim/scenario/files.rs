@@ -8,14 +8,14 @@ use std::{
 };
 
 use taranis_archive::{
-    __private::{PAGE, SECTOR},
     catalog::{self, Catalog},
     checksum::Checksum,
     segment::SegmentName,
+    sums::{PAGE, SECTOR},
 };
 use taranis_runtime::{
-    __private::{FileDamage, SimAction},
     cycle::Rng,
+    sim::{FileDamage, SimAction},
 };
 
 use super::{Scenario, budget::EVERYWHERE, nodes::Nodes, settings};

@@ -1,9 +1,8 @@
 //! The state of the simulated network, which follows from the plan and the faults that are in effect.
 
 use taranis_runtime::{
-    __private::SimAction,
     cycle::Rng,
-    sim::{Act, Delay},
+    sim::{Act, Delay, SimAction},
 };
 
 use super::faults::Active;

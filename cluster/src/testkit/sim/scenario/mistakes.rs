@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use taranis_runtime::{__private::SimAction, cycle::Rng};
+use taranis_runtime::{cycle::Rng, sim::SimAction};
 use taranis_transport::counters::type_id;
 
 use super::{

@@ -2,10 +2,7 @@
 
 use std::path::Path;
 
-use taranis_runtime::{
-    __private::SimAction,
-    sim::{Act, HostId, Simulation, Sink, Words},
-};
+use taranis_runtime::sim::{Act, HostId, SimAction, Simulation, Sink, Words};
 use taranis_transport::cnc::{
     CNC_FILE,
     layout::{COUNTER_VALUE_LENGTH, Section},

@@ -1,7 +1,7 @@
 //! Budgets for the consensus module's duty cycles and commit position datagrams, with the default
 //! timeouts.
 
-use taranis_runtime::{__private::omit_brief_cycles, scheduler::Depth};
+use taranis_runtime::scheduler::Depth;
 
 use super::*;
 use crate::consensus::codecs::consensus::CommitPosition;
@@ -180,7 +180,7 @@ fn commit_positions_are_rare_at_a_thousand_messages_per_second() {
     const MESSAGES: i64 = 400;
     let mut quiet = Quiet::new();
     // At this rate, a node that does not spin parks after each cycle.
-    omit_brief_cycles(&mut quiet.stage.cluster.simulation);
+    quiet.stage.cluster.simulation.omit_brief_cycles();
     let datagrams = quiet.stage.count_on_wire(|datagram| {
         let template = datagram.bytes.get(TEMPLATE_AT..TEMPLATE_AT + 2);
         let is_commit = template == Some(&CommitPosition::TEMPLATE_ID.to_le_bytes());

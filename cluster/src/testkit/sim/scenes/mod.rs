@@ -32,9 +32,8 @@ use std::{
     sync::mpsc::{Receiver, Sender, channel},
 };
 
-use taranis_archive::__private::IntegrityCounter;
+use taranis_archive::conductor::inspector::IntegrityCounter;
 use taranis_runtime::{
-    __private::FileDamage,
     agent::{Agent, Fault, WorkStatus},
     clock::Now,
     config::{Bytes, Nanos},
@@ -42,7 +41,9 @@ use taranis_runtime::{
     mem::counters::{AtomicCounter, CountersReader},
     sbe::{Decode as _, Message as _},
     scheduler::Probe,
-    sim::{Act, Delay, DiskFaults, Fate, HostId, OnWire, ProcessId, Settings, Simulation},
+    sim::{
+        Act, Delay, DiskFaults, Fate, FileDamage, HostId, OnWire, ProcessId, Settings, Simulation,
+    },
     testing::allocations,
 };
 use taranis_transport::{

@@ -6,7 +6,7 @@ use std::{
     fmt,
 };
 
-use taranis_cluster::__private::Verdict;
+use taranis_cluster::service::typed::Verdict;
 
 use super::{Node, Part, Primitive, Shapes, Style};
 

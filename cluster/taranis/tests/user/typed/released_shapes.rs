@@ -5,7 +5,7 @@ use taranis::{
     cluster::ClusteredService as _,
     typed::{Service, Typed},
 };
-use taranis_cluster::__private::{Exchange, Verdict};
+use taranis_cluster::service::typed::{Exchange, Verdict};
 
 use self::types::*;
 

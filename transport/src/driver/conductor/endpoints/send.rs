@@ -4,7 +4,6 @@
 use std::net::{IpAddr, SocketAddr};
 
 use taranis_runtime::{
-    __private::report_refusals,
     idmap::IdMap,
     io::{BlockingOp, Outcome, SocketOptions, SocketToken},
 };
@@ -514,7 +513,7 @@ fn configure(socket: &mut SocketToken, channel: &UdpChannel) -> Result<(), Refus
     let follows_name = matches!(channel.uri.bool(keys::FOLLOW_NAME), Ok(Some(true)));
     if is_connected(channel) || has_one_peer(channel) && follows_name {
         // Refusals only shorten a wait, so the endpoint works without them.
-        let _ = report_refusals(socket);
+        let _ = socket.report_refusals();
     }
     Ok(())
 }

@@ -19,10 +19,10 @@ pub(crate) mod table;
 use std::net::IpAddr;
 
 use taranis_runtime::{
-    __private::Readiness,
     agent::Fault,
     cycle::Cycle,
     io::{BlockingOp, Outcome, Ticket},
+    readiness::Readiness,
     scheduler::Probe,
 };
 

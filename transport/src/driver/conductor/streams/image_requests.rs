@@ -2,9 +2,9 @@
 //! image exists (spec 03 §4.4, 04 §2.11).
 
 use taranis_runtime::{
-    __private::Readiness,
     cycle::Cycle,
     io::{Outcome, Ticket},
+    readiness::Readiness,
     scheduler::Probe,
 };
 

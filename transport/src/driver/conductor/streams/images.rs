@@ -4,9 +4,9 @@
 use std::path::PathBuf;
 
 use taranis_runtime::{
-    __private::{Due, Readiness, Schedule},
     clock::Now,
     cycle::Rng,
+    readiness::{Due, Readiness, Schedule},
 };
 
 use super::{

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use taranis_runtime::{
-    __private::{Due, Readiness, Schedule},
     mem::Region,
+    readiness::{Due, Readiness, Schedule},
 };
 
 use super::{

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use taranis_runtime::{
-    __private::{Due, Readiness, Schedule},
     mem::Region,
+    readiness::{Due, Readiness, Schedule},
 };
 
 use super::{

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use taranis_runtime::{
-    __private::{Due, Readiness, Schedule},
     idmap::IdMap,
+    readiness::{Due, Readiness, Schedule},
 };
 
 use super::{

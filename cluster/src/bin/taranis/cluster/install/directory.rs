@@ -7,11 +7,12 @@ use std::{
 };
 
 use taranis_cluster::{
-    __private::{BACKUP_FILE, NODE_FILE, refused, settings_file},
     node::{
-        __private::{OwnNode, Status, check_machine},
         NodeError, NodeSettings, ProcessRole,
+        checks::{check_machine, finding::Status, own_node::OwnNode},
+        settings::config_dir::{BACKUP_FILE, NODE_FILE, settings_file},
     },
+    tools::client::refused,
 };
 use taranis_runtime::io::whole_file::read_text;
 

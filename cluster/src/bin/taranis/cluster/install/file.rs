@@ -8,8 +8,8 @@ use std::{
 };
 
 use taranis_cluster::{
-    __private::{PACKAGED_SETTINGS, refused},
-    node::NodeError,
+    node::{NodeError, settings::config_dir::PACKAGED_SETTINGS},
+    tools::client::refused,
 };
 use taranis_runtime::io::whole_file::{SMALL_FILE_MAX, read_at_most, read_text};
 use tempfile::NamedTempFile;

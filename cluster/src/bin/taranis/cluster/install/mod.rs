@@ -12,8 +12,8 @@ use std::{path::PathBuf, process::ExitCode};
 
 use clap::Args;
 use taranis_cluster::{
-    __private::refused,
-    node::{__private::OwnNode, NodeError},
+    node::{NodeError, checks::own_node::OwnNode},
+    tools::client::refused,
 };
 use taranis_runtime::{clock::Now, user::user_name};
 

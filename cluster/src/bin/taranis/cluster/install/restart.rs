@@ -2,7 +2,7 @@
 
 use std::{fs, io::ErrorKind, path::PathBuf};
 
-use taranis_cluster::node::{__private::OwnNode, NodeError};
+use taranis_cluster::node::{NodeError, checks::own_node::OwnNode};
 use taranis_runtime::io::permissions::write_file;
 use taranis_runtime::io::whole_file::read_text;
 

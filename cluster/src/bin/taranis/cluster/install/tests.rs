@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fs, os::unix::fs::MetadataExt as _};
 
-use taranis_cluster::__private::PACKAGED_SETTINGS;
+use taranis_cluster::node::settings::config_dir::PACKAGED_SETTINGS;
 use taranis_runtime::testing::FreshDir;
 
 use super::*;

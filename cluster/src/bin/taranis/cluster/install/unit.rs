@@ -3,10 +3,8 @@
 use std::{fmt, io, process::Command, thread, time::Duration};
 
 use taranis_cluster::{
-    __private::{IMPAIRED, refused},
-    command_line::Progress,
-    node::NodeError,
-    operator::Condition,
+    command_line::Progress, module::monitoring::statistics::IMPAIRED, node::NodeError,
+    operator::Condition, tools::client::refused,
 };
 use taranis_runtime::clock::Now;
 use taranis_transport::tools::sample::Life;

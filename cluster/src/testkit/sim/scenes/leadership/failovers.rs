@@ -1,7 +1,5 @@
 //! How long a client waits when the leader is killed (09 §19.4 M and N).
 
-use taranis_runtime::__private::forge_refusal;
-
 use super::*;
 
 const MS: i64 = 1_000_000;
@@ -111,7 +109,7 @@ fn a_leader_that_answers_keeps_its_role_in_spite_of_refusals() {
     for _ in 0..200 {
         stage.run_for(10 * MS.unsigned_abs());
         for from in sources.try_iter().collect::<Vec<_>>() {
-            forge_refusal(&mut stage.cluster.simulation, from);
+            stage.cluster.simulation.forge_refusal(from);
             sent += 1;
         }
     }

@@ -1,7 +1,9 @@
 //! Tests in which members' disks damage the log and the snapshots (09 §19.4 V). The service panics
 //! if a damaged message reaches it.
 
-use taranis_archive::__private::IntegrityCounter::{DamagedBytes, FoundBytes, RepairedBytes};
+use taranis_archive::conductor::inspector::IntegrityCounter::{
+    DamagedBytes, FoundBytes, RepairedBytes,
+};
 
 use super::{torn_log::checking, *};
 use crate::storage::recording_log::{

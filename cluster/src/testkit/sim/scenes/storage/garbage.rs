@@ -5,7 +5,7 @@ use taranis_archive::catalog::{
     Catalog, Recording, Replacement,
     layout::{ALIGNMENT, ENTRY_BLOCK_AT, ENTRY_BLOCK_LENGTH, HEADER_LENGTH, RawEntry},
 };
-use taranis_runtime::__private::SimAction;
+use taranis_runtime::sim::SimAction;
 
 use super::*;
 

@@ -1,6 +1,6 @@
 //! Power failures with the default sync level, and around a change of the level (09 §19.4 D).
 
-use taranis_runtime::__private::SimAction;
+use taranis_runtime::sim::SimAction;
 
 use super::{
     clean_stops::{is_whole_after_power_cut, record_stop},

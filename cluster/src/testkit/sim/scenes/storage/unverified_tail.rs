@@ -4,8 +4,8 @@
 use std::ops::Range;
 
 use taranis_archive::{
-    __private::{PAGE, SECTOR},
     checksum::Checksum,
+    sums::{PAGE, SECTOR},
 };
 
 use super::{damage::Scene, *};

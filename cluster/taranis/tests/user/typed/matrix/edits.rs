@@ -15,7 +15,7 @@ use taranis::{
     testing::{Failure, FailureKind, TestCluster},
     typed::{Context, Data, Service, TestClient, Typed, decode, encode, service_test},
 };
-use taranis_cluster::__private::{Exchange, Verdict};
+use taranis_cluster::service::typed::{Exchange, Verdict};
 
 use self::Outcome::*;
 use super::{Expected, Expected::*, types::*, values::Row};

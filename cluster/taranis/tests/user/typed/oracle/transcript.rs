@@ -4,7 +4,7 @@ use taranis::{
     cluster::{ClusteredService as _, Rejection},
     typed::{Context, Service, Typed, decode, encode},
 };
-use taranis_cluster::__private::hash;
+use taranis_cluster::output::hash;
 
 use super::{
     random::Random,

@@ -3,6 +3,10 @@
 //! The umask still decides what the group may do. It is never changed, because it belongs to the
 //! application.
 
+pub(crate) mod file_owner;
+pub(crate) mod file_refusals;
+mod sparse_copy;
+
 use std::{
     fs::{self, OpenOptions, Permissions},
     io::{self, Write as _},
@@ -10,9 +14,13 @@ use std::{
     path::Path,
 };
 
-pub use crate::__private::file_owner::{create_directories, create_new, open_or_create};
+use self::file_owner::own_user;
+pub use self::{
+    file_owner::{create_directories, create_new, open_or_create},
+    file_refusals::{explain, explain_private},
+    sparse_copy::copy_sparse,
+};
 use crate::{
-    __private::file_owner::own_user,
     mem::dir_lock::LOCK_FILE_NAME,
     user::{groups, name_of_user},
 };

@@ -3,7 +3,6 @@
 
 use crate::{
     clock::Now,
-    invoker::Invoker,
     io::{Ticket, Wake, queues::TICK_NS},
     scheduler::Probe,
 };
@@ -119,7 +118,6 @@ impl<T: Readiness> Readiness for Option<T> {
 /// Declares a struct whose [`Readiness`] is that of its fields, which are asked in order. Fields
 /// that are not components stand before them, in `data`.
 #[macro_export]
-#[doc(hidden)]
 macro_rules! composite {
     (
         $(#[$doc:meta])*
@@ -134,20 +132,20 @@ macro_rules! composite {
             $($(#[$field_doc])* $field_visibility $field: $type,)+
         }
 
-        impl $crate::__private::Readiness for $name {
+        impl $crate::readiness::Readiness for $name {
             #[inline]
-            fn add_deadlines(&self, schedule: &mut $crate::__private::Schedule) {
-                $($crate::__private::Readiness::add_deadlines(&self.$field, schedule);)+
+            fn add_deadlines(&self, schedule: &mut $crate::readiness::Schedule) {
+                $($crate::readiness::Readiness::add_deadlines(&self.$field, schedule);)+
             }
 
             #[inline]
             fn has_input(&mut self, probe: $crate::scheduler::Probe) -> bool {
-                $($crate::__private::Readiness::has_input(&mut self.$field, probe))||+
+                $($crate::readiness::Readiness::has_input(&mut self.$field, probe))||+
             }
 
             #[inline]
             fn waits_for(&self, ticket: $crate::io::Ticket) -> bool {
-                $($crate::__private::Readiness::waits_for(&self.$field, ticket))||+
+                $($crate::readiness::Readiness::waits_for(&self.$field, ticket))||+
             }
         }
     };
@@ -178,17 +176,6 @@ pub fn wake_when_idle_from(wake: &mut Wake, due_ns: i64) {
 /// back. Those agents and this one then run again before the later ones.
 pub const fn await_earlier_agents(wake: &mut Wake) {
     wake.awaits_earlier = true;
-}
-
-/// Lets an invoker have [brief cycles](crate::scheduler::Depth::Brief) with any set of agents. Call it
-/// before the first cycle.
-pub fn allow_brief_cycles(invoker: &mut Invoker) {
-    invoker.allow_brief_cycles();
-}
-
-/// Makes a simulation's threads behave like ones that never spin, and so have no brief cycles.
-pub fn omit_brief_cycles(simulation: &mut crate::sim::Simulation) {
-    simulation.omit_brief_cycles();
 }
 
 #[cfg(test)]

@@ -2,20 +2,10 @@
 
 use std::{hint, io, ptr, sync::OnceLock};
 
-use crate::{
-    io::{BlockingOp, BlockingOps},
-    mem::Region,
-};
-
 /// The number of bytes by which [`reserve_heap`] grows a thread's heap.
 const HEAP_RESERVE: usize = 16 << 20;
 /// The length of one allocation of the reserve. The allocator would map a much longer one by itself.
 const HEAP_PIECE: usize = 64 << 10;
-
-/// Allocates a zeroed region of at least `len` bytes on cache lines of its own, without a whole page.
-pub fn cache_lines(len: usize) -> Region {
-    Region::cache_lines(len)
-}
 
 /// Returns the number of bytes that this process may lock, or `None` if it has no limit or may
 /// exceed it.
@@ -79,10 +69,4 @@ pub fn reserve_heap() {
     // The allocator returns only the top of a heap to the kernel, so the highest piece is kept.
     pieces.sort_unstable_by_key(|it| it.as_ptr());
     pieces.pop().map(Vec::leak);
-}
-
-/// Has the blocking worker drop a value that takes long to free. If the queue is full, it is dropped here.
-pub fn free_in_background(blocking_ops: &mut BlockingOps, value: Box<dyn Send>) {
-    let region = Region::owning(value);
-    let _ = blocking_ops.ask(BlockingOp::Free { region });
 }

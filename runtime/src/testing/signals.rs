@@ -1,4 +1,4 @@
-//! Test utilities that only this project's crates use. They may change in any release.
+//! The signals of the processes that tests start.
 
 use std::{io, os::unix::process::CommandExt as _, process::Command};
 
