@@ -6,7 +6,7 @@
 //!   truncation, extension ──► trim
 //! ```
 //!
-//! The file `7-0.sum` has one [`Entry`] for each sector of `7-0.rec`. It stands beside the segment,
+//! The file `7-0.sum` has one `Entry` for each sector of `7-0.rec`. It stands beside the segment,
 //! because Aeron's own checksum field covers no frame header, and does not show whether a frame has
 //! a checksum at all.
 //!

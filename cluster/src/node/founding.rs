@@ -4,7 +4,7 @@
 //! |---|---|
 //! | The start of the member that `membership.founder` names | Its directories have no trace of a cluster. |
 //! | `taranis cluster init --if-needed` | The same holds, it has the lowest id, and it has no identity record. |
-//! | `taranis cluster init` | Always, in empty directories. That may [override a record](allow_successor). |
+//! | `taranis cluster init` | Always, in empty directories. That may override a record (`allow_successor`). |
 //!
 //! A proposal is a roster on disk. The running node puts it into force only if neither its record nor another
 //! node shows a cluster, which `consensus::roster::founding` waits for.
