@@ -46,16 +46,20 @@ impl Bytes {
     /// Parses a size in any common notation, such as `64k`, `16 MB` or `1.5GiB`. Units are binary,
     /// as in Aeron.
     pub(super) fn spelled(text: &str) -> Option<Self> {
-        let (number, unit) = Decimal::split(text)?;
-        let shift = match unit.as_str() {
-            "" | "b" | "byte" | "bytes" => 0,
-            "k" | "kb" | "kib" => 10,
-            "m" | "mb" | "mib" => 20,
-            "g" | "gb" | "gib" => 30,
-            "t" | "tb" | "tib" => 40,
-            _ => return None,
+        let text = with_few_digits(text)?;
+        let parse = |text: &str| {
+            parse_size::Config::new()
+                .with_binary()
+                .parse_size(text)
+                .ok()
         };
-        number.times(1 << shift).map(Self)
+        let bytes = parse(text)?;
+        let Some((whole, rest)) = text.split_once('.') else {
+            return Some(Self(bytes));
+        };
+        // The library rounds to whole bytes, which would turn `1.408` into 1.
+        let scale = 10_u64.checked_pow(split_digits(rest)?.0.len().try_into().ok()?)?;
+        (parse(&format!("{whole}{rest}"))? == bytes.checked_mul(scale)?).then_some(Self(bytes))
     }
 
     pub(super) const UNITS: &str = "sizes are written as 1408, 64k, 16m or 1g";
@@ -66,23 +70,13 @@ impl Nanos {
     /// number means nanoseconds, as in Aeron. A bare number from 1 to 999 is rejected, because
     /// another unit was probably intended.
     pub(super) fn spelled(text: &str) -> Option<Self> {
-        let (number, unit) = Decimal::split(text)?;
-        let unit = match unit.as_str() {
-            "" => {
-                return parse_duration(text.trim())
-                    .map(Self)
-                    .filter(|it| it.0 == 0 || it.0 >= 1_000);
-            }
-            "ns" | "nsec" | "nanos" | "nanosecond" | "nanoseconds" => 1,
-            "us" | "µs" | "μs" | "usec" | "micros" | "microsecond" | "microseconds" => 1_000,
-            "ms" | "msec" | "millis" | "millisecond" | "milliseconds" => 1_000_000,
-            "s" | "sec" | "secs" | "second" | "seconds" => 1_000_000_000,
-            "m" | "min" | "mins" | "minute" | "minutes" => 60_000_000_000,
-            "h" | "hr" | "hrs" | "hour" | "hours" => 3_600_000_000_000,
-            "d" | "day" | "days" => 86_400_000_000_000,
-            _ => return None,
-        };
-        number.times(unit)?.try_into().ok().map(Self)
+        let text = with_few_digits(text)?;
+        if let Ok(ns) = text.parse::<u64>() {
+            return (ns == 0 || ns >= 1_000).then(|| Duration::from_nanos(ns).into());
+        }
+        // As in Aeron, case does not matter. The library would take `M` for a month.
+        let duration = humantime::parse_duration(&text.to_lowercase()).ok()?;
+        duration.as_nanos().try_into().ok().map(Self)
     }
 
     pub(super) const UNITS: &str = "durations are written as 100us, 500ms, 10s, 2min or 1h";
@@ -143,34 +137,9 @@ impl TryFrom<Nanos> for Duration {
     }
 }
 
-/// A decimal number as text: its integer digits and its fractional digits, if any.
-struct Decimal<'t> {
-    whole: &'t str,
-    fraction: &'t str,
-}
-
-impl<'t> Decimal<'t> {
-    /// Splits a text into its leading number and its unit, in lower case.
-    fn split(text: &'t str) -> Option<(Self, String)> {
-        let (whole, rest) = split_digits(text.trim())?;
-        let (fraction, unit) = match rest.strip_prefix('.') {
-            Some(rest) => split_digits(rest)?,
-            None => ("", rest),
-        };
-        Some((Self { whole, fraction }, unit.trim_start().to_lowercase()))
-    }
-
-    /// Multiplies by `unit`. Returns `None` if the result is fractional or overflows.
-    fn times(&self, unit: u64) -> Option<u64> {
-        let whole = self.whole.parse::<u64>().ok()?.checked_mul(unit)?;
-        if self.fraction.is_empty() {
-            return Some(whole);
-        }
-        let parts = 10_u64.checked_pow(u32::try_from(self.fraction.len()).ok()?)?;
-        let product = self.fraction.parse::<u64>().ok()?.checked_mul(unit)?;
-        product.is_multiple_of(parts).then_some(())?;
-        whole.checked_add(product / parts)
-    }
+/// Trims a text, and refuses more digits than a `u64` has, with which both libraries can overflow.
+fn with_few_digits(text: &str) -> Option<&str> {
+    (text.bytes().filter(u8::is_ascii_digit).count() <= 20).then(|| text.trim())
 }
 
 fn split_digits(text: &str) -> Option<(&str, &str)> {
@@ -263,6 +232,8 @@ mod tests {
             ("1.5s", 1_500_000_000),
             ("20µs", 20_000),
             ("1m", 60_000_000_000),
+            ("1M", 60_000_000_000),
+            ("1h 30min", 5_400_000_000_000),
             ("2min", 120_000_000_000),
             ("1 Hour", 3_600_000_000_000),
         ] {
@@ -281,10 +252,23 @@ mod tests {
             "0.1ns",
             "1 s m",
             "99999999999h",
+            "18446744073709551615s 1000ms",
         ] {
             assert_eq!(Nanos::spelled(bad), None, "{bad}");
         }
-        for bad in ["", "m", "-1k", "1.0001k", "1,024", "64q", "99999999999g"] {
+        for bad in [
+            "",
+            "m",
+            "-1k",
+            "1.0001k",
+            "1.408",
+            "0.4",
+            "1.",
+            "1,024",
+            "64q",
+            "99999999999g",
+            "184467440737095516155",
+        ] {
             assert_eq!(Bytes::spelled(bad), None, "{bad}");
         }
     }

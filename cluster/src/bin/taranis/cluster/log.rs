@@ -24,6 +24,7 @@ use taranis_cluster::{
 };
 use taranis_runtime::{clock::Now, io::permissions::create_new};
 use taranis_transport::tools::date;
+use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
 use super::{files::WithArchive, look::show};
 
@@ -154,10 +155,18 @@ fn time(text: &str) -> Result<Time, &'static str> {
     time_at(text.trim(), Now::read().epoch_ms())
 }
 
+/// Parses what `date::text` gives, or an RFC 3339 time in UTC, as epoch milliseconds.
+fn parse_date(text: &str) -> Option<i64> {
+    let zones = ["Z", "+0000", "+00:00", ""];
+    let text = zones.iter().find_map(|zone| text.strip_suffix(zone))?;
+    let at = OffsetDateTime::parse(&format!("{text}Z"), &Rfc3339).ok()?;
+    let is_in_ms = at.nanosecond().is_multiple_of(1_000_000);
+    is_in_ms.then(|| at.unix_timestamp() * 1_000 + i64::from(at.millisecond()))
+}
+
 fn time_at(text: &str, now_ms: i64) -> Result<Time, &'static str> {
-    let date = |text: &str| date::parse(text);
     let is_compact_date = |(year, rest): (&str, &str)| {
-        let day = |(month, day)| date(&format!("{year}-{month}-{day} 00:00:00"));
+        let day = |(month, day)| parse_date(&format!("{year}-{month}-{day} 00:00:00"));
         // Hours, minutes and seconds may follow.
         [4, 8, 10].contains(&rest.len())
             && rest[..4]
@@ -185,7 +194,7 @@ fn time_at(text: &str, now_ms: i64) -> Result<Time, &'static str> {
     ];
     let epoch_ms = || {
         let mut completed = ["", ":00", " 00:00:00"].iter();
-        let at = completed.find_map(|rest| date(&format!("{text}{rest}")));
+        let at = completed.find_map(|rest| parse_date(&format!("{text}{rest}")));
         at.or_else(|| units.into_iter().find_map(ago))
     };
     let time = text
@@ -397,6 +406,25 @@ fn extract(log: &RecordedLog, path: &Path) -> Result<(), Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_time_in_utc_is_parsed_and_any_other_is_refused() {
+        assert_eq!(
+            parse_date(&date::text(951_782_400_123)),
+            Some(951_782_400_123)
+        );
+        assert_eq!(parse_date("2000-02-29T00:00:00.5Z"), Some(951_782_400_500));
+        for other in [
+            "2001-02-29 00:00:00",
+            "2000-02-29 00:00:00+01:00",
+            "2000-02-29 00:00:00.5+01:00",
+            "2000-02-29 00:00:00.0001",
+            "2000-02-29",
+            "9",
+        ] {
+            assert_eq!(parse_date(other), None, "{other}");
+        }
+    }
 
     #[test]
     fn a_time_may_be_a_date_or_an_age_and_a_compact_date_is_not_taken_for_a_number() {
