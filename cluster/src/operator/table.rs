@@ -1,4 +1,4 @@
-//! The tables in which tools report on a cluster, formatted as text or as JSON.
+//! The tables in which tools report on a cluster, which can be formatted as text or serialized.
 
 use serde_core::{Serialize, Serializer};
 
@@ -76,19 +76,6 @@ impl Table {
         text
     }
 
-    /// Formats the table as a JSON array with one object per row.
-    // This avoids `serde_json`, which only the command links. That crate adds `PartialEq` impls to
-    // the integers, which break type inference in user code such as `assert_eq!(numbers, [])`.
-    pub fn to_json(&self) -> String {
-        format!("[\n{}\n]\n", self.json_rows("  ").join(",\n"))
-    }
-
-    fn json_rows(&self, indent: &str) -> Vec<String> {
-        let rows = self.rows.iter();
-        rows.map(|row| indent.to_owned() + &object(self.heads.iter().copied().zip(row)))
-            .collect()
-    }
-
     /// Returns each row as a serializable map from column names to values.
     pub fn objects(&self) -> impl Iterator<Item = impl Serialize> {
         self.rows.iter().map(|row| Object(self.heads, row))
@@ -109,17 +96,6 @@ impl Cell {
                 fields.iter().map(field).collect::<Vec<_>>().join(" ")
             }
             Self::Nothing => "-".to_owned(),
-        }
-    }
-
-    fn to_json(&self) -> String {
-        match self {
-            Self::Number(number) => number.to_string(),
-            Self::Text(text) => quoted(text),
-            Self::Is(is) => is.to_string(),
-            Self::Rows(table) => format!("[{}]", table.json_rows("").join(", ")),
-            Self::Fields(fields) => object(fields.iter().map(|(name, cell)| (*name, cell))),
-            Self::Nothing => "null".to_owned(),
         }
     }
 }
@@ -146,22 +122,6 @@ impl Serialize for Object<'_> {
     }
 }
 
-fn object<'a>(fields: impl Iterator<Item = (&'a str, &'a Cell)>) -> String {
-    let fields: Vec<_> = fields
-        .map(|(name, cell)| format!("\"{name}\": {}", cell.to_json()))
-        .collect();
-    format!("{{{}}}", fields.join(", "))
-}
-
-fn quoted(text: &str) -> String {
-    let escaped = text.chars().map(|character| match character {
-        '"' | '\\' => format!("\\{character}"),
-        _ if character.is_control() => format!("\\u{:04x}", u32::from(character)),
-        _ => character.to_string(),
-    });
-    format!("\"{}\"", escaped.collect::<String>())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -178,14 +138,10 @@ mod tests {
             table.to_text(),
             "role    services\nLEADER  2\n\nservice_id\n0\n1\n"
         );
-        assert_eq!(
-            table.to_json(),
-            "[\n  {\"role\": \"LEADER\", \"services\": [{\"service_id\": 0}, {\"service_id\": 1}]}\n]\n"
-        );
     }
 
     #[test]
-    fn a_table_is_rendered_as_text_or_as_json() {
+    fn a_table_is_rendered_as_text() {
         let mut table = Table::new(&["id", "endpoint", "leads"]);
         let row = |id, endpoint: &str, leads| {
             vec![
@@ -199,11 +155,6 @@ mod tests {
         assert_eq!(
             table.to_text(),
             "id  endpoint  leads\n0   a:1       yes\n10  \"b\\:22    no\n"
-        );
-        assert_eq!(
-            table.to_json(),
-            "[\n  {\"id\": 0, \"endpoint\": \"a:1\", \"leads\": true},\n  \
-             {\"id\": 10, \"endpoint\": \"\\\"b\\\\:22\", \"leads\": false}\n]\n"
         );
     }
 }

@@ -11,16 +11,20 @@ use taranis_cluster::operator::Table;
 pub(crate) fn table(table: &Table) -> String {
     let rows: Vec<_> = table
         .objects()
-        .map(|row| format!("  {}", line(&row).trim_end()))
+        .map(|row| format!("  {}", text(&row)))
         .collect();
     format!("[\n{}\n]\n", rows.join(",\n"))
 }
 
 pub(crate) fn line(value: &impl Serialize) -> String {
+    text(value) + "\n"
+}
+
+pub(crate) fn text(value: &impl Serialize) -> String {
     let mut bytes = Vec::new();
     // This cannot fail: all keys are strings, and the output is in memory.
     let _ = value.serialize(&mut Serializer::with_formatter(&mut bytes, Spaced));
-    String::from_utf8(bytes).unwrap_or_default() + "\n"
+    String::from_utf8(bytes).unwrap_or_default()
 }
 
 /// A JSON formatter that writes a single line, with a space after each comma and colon.
@@ -67,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_command_prints_what_programs_get_of_a_table() {
+    fn each_row_is_one_line_without_control_characters() {
         let mut rows = Table::new(&["one", "other"]);
         rows.add(vec![
             Cell::Number(-7),
@@ -75,6 +79,8 @@ mod tests {
         ]);
         let fields = Cell::Fields(vec![("is", Cell::Is(true)), ("none", Cell::Nothing)]);
         rows.add(vec![fields, Cell::Rows(rows.clone())]);
-        assert_eq!(table(&rows), rows.to_json());
+        let first = r#"{"one": -7, "other": "a\"\\/é\u0001\u007f\u009b"}"#;
+        let second = format!(r#"{{"one": {{"is": true, "none": null}}, "other": [{first}]}}"#);
+        assert_eq!(table(&rows), format!("[\n  {first},\n  {second}\n]\n"));
     }
 }

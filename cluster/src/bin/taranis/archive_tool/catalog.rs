@@ -10,7 +10,7 @@ use taranis_runtime::{io::OsDisk, mem::FileRegions};
 
 use super::{
     ArchiveDirFlags, CommandResult, Recordings,
-    report::{self, Entry, block, json_text},
+    report::{self, Entry, block},
     stream,
 };
 
@@ -42,10 +42,10 @@ pub(super) fn describe(of: &Recordings, now_ms: i64) -> CommandResult {
     let archive = archive(&tool, now_ms);
     let write = |out: &mut dyn Write| {
         if of.place.json {
-            let [archive, catalog] = [&archive, &catalog].map(json_text);
+            let [archive, catalog] = [&archive, &catalog].map(crate::json::text);
             write!(
                 out,
-                r#"{{"archive":{archive},"catalog":{catalog},"recordings":"#
+                r#"{{"archive": {archive}, "catalog": {catalog}, "recordings": "#
             )?;
             json_array(out, &entries)?;
             return writeln!(out, "}}");
@@ -81,8 +81,8 @@ fn archive(tool: &ArchiveTool<'_>, now_ms: i64) -> Value {
 fn json_array(out: &mut dyn Write, entries: &[Entry<'_>]) -> io::Result<()> {
     write!(out, "[")?;
     for (index, entry) in entries.iter().enumerate() {
-        let comma = if index == 0 { "" } else { "," };
-        write!(out, "{comma}{}", json_text(&report::entry(entry)))?;
+        let comma = if index == 0 { "" } else { ", " };
+        write!(out, "{comma}{}", crate::json::text(&report::entry(entry)))?;
     }
     write!(out, "]")
 }

@@ -331,7 +331,7 @@ impl ArchiveDirFlags {
 
     fn print_report(&self, report: Report) -> CommandResult {
         crate::CLI.print(&if self.json {
-            format!("{}\n", report::json_text(&report.json))
+            crate::json::line(&report.json)
         } else {
             printable::lines(&report.text)
         })?;

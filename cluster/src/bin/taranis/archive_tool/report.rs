@@ -176,21 +176,8 @@ pub(super) fn recording(one: &Entry<'_>) -> String {
 pub(super) fn block(title: &str, object: &Value) -> String {
     let mut text = format!("{title}\n");
     let fields = object.as_object().into_iter().flatten();
-    text.extend(fields.map(|(key, value)| format!("  {key:<22} {}\n", json_text(value))));
+    text.extend(fields.map(|(key, value)| format!("  {key:<22} {}\n", crate::json::text(value))));
     text
-}
-
-/// Formats a value as JSON. It also escapes the control characters that JSON allows in a string,
-/// because a terminal would obey them.
-pub(super) fn json_text(value: &Value) -> String {
-    let escape = |it: char| {
-        if it.is_control() {
-            format!("\\u{:04x}", u32::from(it))
-        } else {
-            it.to_string()
-        }
-    };
-    value.to_string().chars().map(escape).collect()
 }
 
 pub(super) fn name(state: RecordingState) -> &'static str {
