@@ -1,4 +1,4 @@
-//! Human-readable formatting of counts, durations and byte sizes.
+//! Human-readable formatting of durations and byte sizes.
 
 /// The time units with their lengths in nanoseconds, longest first.
 const TIMES: [(u64, &str); 4] = [
@@ -13,19 +13,6 @@ const SIZES: [(u64, &str); 4] = [
     (1_000, "kB"),
     (1, "bytes"),
 ];
-
-/// Formats a number with commas as thousands separators.
-pub fn grouped(number: u64) -> String {
-    let digits = number.to_string();
-    let mut text = String::with_capacity(digits.len() * 4 / 3);
-    for (at, digit) in digits.chars().enumerate() {
-        if at > 0 && (digits.len() - at).is_multiple_of(3) {
-            text.push(',');
-        }
-        text.push(digit);
-    }
-    text
-}
 
 /// Formats nanoseconds with three significant digits and a suitable unit, such as `12.3 us`.
 pub fn time(ns: u64) -> String {
@@ -57,14 +44,6 @@ fn in_units(value: u64, units: [(u64, &str); 4]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn numbers_are_grouped() {
-        assert_eq!(
-            [0, 999, 1_000, 1_234_567].map(grouped),
-            ["0", "999", "1,000", "1,234,567"]
-        );
-    }
 
     #[test]
     fn times_and_sizes_have_three_digits_and_a_unit() {

@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use super::figures::grouped;
+use super::grouped;
 
 /// Returns a `clap` value parser for an integer in the given range. Its error states the range.
 pub fn number<T: TryFrom<u64>>(

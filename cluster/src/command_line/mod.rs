@@ -7,13 +7,18 @@
 pub(crate) mod columns;
 mod figures;
 mod flags;
+#[cfg(feature = "cli")]
+mod hexadecimal;
 mod output;
 mod progress;
 mod result_file;
 
 pub(crate) use columns::columns;
-pub use figures::{bytes, grouped, time};
+pub use figures::{bytes, time};
 pub use flags::number;
+#[cfg(feature = "cli")]
+pub use hexadecimal::from_hex;
 pub use output::{CliOutput, OutputError, write_and_flush};
 pub use progress::Progress;
 pub use result_file::ResultFile;
+pub use taranis_transport::tools::stat::grouped;

@@ -16,6 +16,7 @@ use taranis_runtime::{
         error_log::ErrorLogReader,
     },
 };
+use thousands::Separable as _;
 
 use super::{
     date,
@@ -182,19 +183,8 @@ pub(super) fn driver_in(
 }
 
 /// Formats a number with commas as thousands separators.
-pub fn grouped(value: i64) -> String {
-    let digits = value.unsigned_abs().to_string();
-    let mut text = String::new();
-    if value < 0 {
-        text.push('-');
-    }
-    for (at, digit) in digits.char_indices() {
-        if at > 0 && (digits.len() - at).is_multiple_of(3) {
-            text.push(',');
-        }
-        text.push(digit);
-    }
-    text
+pub fn grouped(number: impl std::fmt::Display) -> String {
+    number.separate_with_commas()
 }
 
 #[cfg(test)]

@@ -90,7 +90,7 @@ impl Log {
         let payload = if self.ascii {
             payload.escape_ascii().to_string()
         } else {
-            payload.iter().map(|byte| format!("{byte:02x}")).collect()
+            hex::encode(payload)
         };
         let mut row = vec![Cell::Number(frame.position)];
         row.extend(

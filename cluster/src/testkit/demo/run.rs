@@ -104,7 +104,7 @@ fn introduction(mode: Mode, options: &Options, directories: &Directories) -> Str
         sizes: Sizes { min, max },
         ..
     } = options;
-    let (messages, rate) = (grouped((*messages).into()), grouped((*rate).into()));
+    let (messages, rate) = (grouped(messages), grouped(rate));
     let replacement = match mode {
         Mode::Static => "",
         Mode::Roster => "A fourth replaces one of them. ",

@@ -78,7 +78,7 @@ pub fn soak(
         options.signals.clone(),
     )?;
     let mut supervisor = Supervisor::new((options, application), output, &mut client);
-    let rate = grouped(options.rate.into());
+    let rate = grouped(options.rate);
     supervisor.narrator.print_line(&format!(
         "Three nodes process {rate} bids per second for {minutes} minutes. Every minute the leader is killed and restarted.\n\n\
          \x20 directories  {}\n",

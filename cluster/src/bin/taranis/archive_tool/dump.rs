@@ -57,9 +57,9 @@ fn as_json(out: &mut dyn Write, id: i64, frame: RecordedFrame<'_>) -> io::Result
         "recording_id": id,
         "position": frame.position,
         "flags": frame.flags,
-        "payload": hex(frame.payload, ""),
+        "payload": hex::encode(frame.payload),
     });
-    writeln!(out, "{line}")
+    out.write_all(crate::json::line(&line).as_bytes())
 }
 
 fn as_text(out: &mut dyn Write, frame: RecordedFrame<'_>) -> io::Result<()> {
@@ -75,15 +75,8 @@ fn as_text(out: &mut dyn Write, frame: RecordedFrame<'_>) -> io::Result<()> {
         };
         let text: String = bytes.iter().map(shown).collect();
         let offset = line * BYTES_PER_LINE;
-        writeln!(out, "  {offset:04x}  {:<48} |{text}|", hex(bytes, " "))?;
+        let digits: Vec<_> = bytes.chunks(1).map(hex::encode).collect();
+        writeln!(out, "  {offset:04x}  {:<48} |{text}|", digits.join(" "))?;
     }
     Ok(())
-}
-
-fn hex(bytes: &[u8], after_each: &str) -> String {
-    let digit = |value: u8| char::from(b"0123456789abcdef"[usize::from(value)]);
-    let digits = bytes.iter().map(|byte| [byte >> 4, byte & 15].map(digit));
-    digits
-        .flat_map(|two| two.into_iter().chain(after_each.chars()))
-        .collect()
 }

@@ -31,10 +31,7 @@ impl Output {
 
     pub(super) fn push(&mut self, message: &[u8]) {
         if self.format.hex {
-            for byte in message {
-                // Writing into a vector cannot fail.
-                let _ = write!(self.buffer, "{byte:02x}");
-            }
+            self.buffer.extend(hex::encode(message).bytes());
         } else if self.is_terminal {
             self.buffer.extend(printable(message).bytes());
         } else {
