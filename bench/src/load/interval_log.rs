@@ -1,13 +1,14 @@
 //! Names the interval log of a rate, and reads it back.
 
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use hdrhistogram::{Histogram, serialization::Deserializer};
+use taranis_runtime::io::whole_file::decode;
 
 use super::step::SUSTAINED;
 use crate::measured::Trips;
 
 /// The beginning of the comment with the verdict. The logs of 0.1.4 and before have none.
 pub(super) const VERDICT: &str = "#Result: ";
-const BASE_64: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
 pub(super) fn name(rate: u64) -> String {
     format!("rate-{rate}.hlog")
@@ -28,11 +29,11 @@ pub(super) struct LoggedRate {
 }
 
 /// Adds up the intervals of a log.
-pub(super) fn parse(text: &str) -> Result<LoggedRate, String> {
+pub(super) fn parse(file: &[u8]) -> Result<LoggedRate, String> {
     let (mut latencies, mut is_missed) = (Trips::new(), false);
     let mut deserializer = Deserializer::new();
-    let lines = text.trim_start_matches('\u{feff}').lines();
-    for (number, line) in (1..).zip(lines.map(str::trim)) {
+    let text = decode(file).map_err(|error| error.to_string())?;
+    for (number, line) in (1..).zip(text.lines().map(str::trim)) {
         if let Some(verdict) = line.strip_prefix(VERDICT) {
             is_missed = verdict != SUSTAINED;
         }
@@ -40,7 +41,9 @@ pub(super) fn parse(text: &str) -> Result<LoggedRate, String> {
         if line.is_empty() || line.starts_with(['#', '"']) {
             continue;
         }
-        let bytes = line.rsplit_once(',').and_then(|it| from_base_64(it.1));
+        let bytes = line
+            .rsplit_once(',')
+            .and_then(|it| STANDARD.decode(it.1).ok());
         let interval: Histogram<u64> = bytes
             .and_then(|bytes| deserializer.deserialize(&mut &bytes[..]).ok())
             .ok_or_else(|| format!("line {number} is damaged; expected an interval log"))?;
@@ -52,19 +55,6 @@ pub(super) fn parse(text: &str) -> Result<LoggedRate, String> {
         latencies,
         is_missed,
     })
-}
-
-fn from_base_64(text: &str) -> Option<Vec<u8>> {
-    let (mut bytes, mut bits, mut count) = (Vec::new(), 0_usize, 0);
-    for digit in text.trim_end_matches('=').bytes() {
-        bits = bits << 6 | BASE_64.iter().position(|it| *it == digit)?;
-        count += 6;
-        if count >= 8 {
-            count -= 8;
-            bytes.push((bits >> count) as u8);
-        }
-    }
-    Some(bytes)
 }
 
 #[cfg(test)]
@@ -91,14 +81,18 @@ mod tests {
         let (former, _) = text.split_once(VERDICT).unwrap();
         let sustained = format!("{former}{VERDICT}{SUSTAINED}");
         for (text, is_missed) in [(&*saved, true), (former, false), (&sustained, false)] {
-            let read = parse(text).unwrap();
+            let read = parse(text.as_bytes()).unwrap();
             assert_eq!(read.latencies.histogram(), recorded.histogram());
             assert_eq!(read.is_missed, is_missed);
         }
         let cut = &former[..former.len() - 40];
         let expected = format!("line {} is damaged", cut.lines().count());
-        assert!(parse(cut).unwrap_err().starts_with(&expected));
-        assert!(parse("1,2,3,é").unwrap_err().starts_with("line 1 "));
+        assert!(parse(cut.as_bytes()).unwrap_err().starts_with(&expected));
+        assert!(
+            parse("1,2,3,é".as_bytes())
+                .unwrap_err()
+                .starts_with("line 1 ")
+        );
     }
 
     #[test]

@@ -149,8 +149,8 @@ fn read_folder(folder: &Path) -> Result<BTreeMap<u64, LoggedRate>, String> {
     for entry in fs::read_dir(folder).map_err(|error| no_results(&error))? {
         let entry = entry.map_err(|error| no_results(&error))?;
         if let Some(rate) = entry.file_name().to_str().and_then(interval_log::rate_of) {
-            let text = fs::read_to_string(entry.path()).map_err(|error| error.to_string());
-            let logged = text.and_then(|text| interval_log::parse(&text));
+            let file = fs::read(entry.path()).map_err(|error| error.to_string());
+            let logged = file.and_then(|file| interval_log::parse(&file));
             let logged = logged.map_err(|why| format!("{}: {why}", entry.path().display()))?;
             rates.insert(rate, logged);
         }

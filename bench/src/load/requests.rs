@@ -1,15 +1,14 @@
 //! Reads the requests of `--requests`, which are the lines of a file.
 
-use std::{fs, io::Read as _, path::Path};
+use std::{io::ErrorKind, path::Path};
 
-use taranis_cluster::command_line::grouped;
+use taranis_cluster::command_line::{from_hex, grouped};
+use taranis_runtime::io::whole_file::{decode, read_at_most};
 
 use crate::error::BenchError;
 
 /// The longest file, which is held in memory.
 const FILE_MAX: u64 = 1 << 30;
-const UTF_8_MARK: &[u8] = b"\xEF\xBB\xBF";
-const UTF_16_MARKS: [&[u8]; 2] = [b"\xFF\xFE", b"\xFE\xFF"];
 
 /// At least one request.
 #[derive(Debug)]
@@ -24,23 +23,22 @@ pub(super) struct Request {
 
 impl Requests {
     pub(super) fn read(path: &Path, is_hex: bool) -> Result<Self, BenchError> {
-        let (mut text, file) = (Vec::new(), fs::OpenOptions::new().read(true).open(path));
-        let parsed = match file.and_then(|it| it.take(FILE_MAX + 1).read_to_end(&mut text)) {
-            Ok(length) if length as u64 <= FILE_MAX => Self::parse(&text, is_hex),
-            Ok(_) => Err("it is too long; expected at most 1 GiB".to_owned()),
+        let parsed = match read_at_most(path, FILE_MAX) {
+            Ok(file) => Self::parse(&file, is_hex),
+            Err(error) if error.kind() == ErrorKind::FileTooLarge => {
+                Err("it is too long; expected at most 1 GiB".to_owned())
+            }
             Err(error) => Err(format!("{error}; expected a readable file")),
         };
         let refused = |why| BenchError::Settings(format!("--requests {}: {why}", path.display()));
         parsed.map_err(refused)
     }
 
-    fn parse(text: &[u8], is_hex: bool) -> Result<Self, String> {
-        if UTF_16_MARKS.iter().any(|mark| text.starts_with(mark)) {
-            return Err("it is in UTF-16; expected UTF-8".to_owned());
-        }
-        let (text, mut all) = (text.strip_prefix(UTF_8_MARK).unwrap_or(text), Vec::new());
-        for (line, text) in (1..).zip(text.split(|byte| *byte == b'\n')) {
-            let bytes = match text.strip_suffix(b"\r").unwrap_or(text) {
+    fn parse(file: &[u8], is_hex: bool) -> Result<Self, String> {
+        let text = decode(file).map_err(|it| format!("{it}, and use --hex for binary requests"))?;
+        let mut all = Vec::new();
+        for (line, text) in (1..).zip(text.lines()) {
+            let bytes = match text.as_bytes() {
                 blank if blank.trim_ascii().is_empty() => continue,
                 digits if is_hex => from_hex(digits).map_err(|it| format!("line {line}: {it}"))?,
                 text => text.to_vec(),
@@ -71,23 +69,6 @@ impl Requests {
     }
 }
 
-fn from_hex(text: &[u8]) -> Result<Vec<u8>, String> {
-    let digit = |byte: &u8| match char::from(*byte).to_digit(16) {
-        Some(value) => Ok(value as u8),
-        None => Err(format!(
-            "`{}` is not a hexadecimal digit",
-            byte.escape_ascii()
-        )),
-    };
-    let digits = text.iter().filter(|byte| !byte.is_ascii_whitespace());
-    let digits: Vec<u8> = digits.map(digit).collect::<Result<_, _>>()?;
-    if !digits.len().is_multiple_of(2) {
-        let count = digits.len();
-        return Err(format!("it has {count} digits; expected two for each byte"));
-    }
-    Ok(digits.chunks(2).map(|it| it[0] << 4 | it[1]).collect())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -105,6 +86,16 @@ mod tests {
     }
 
     #[test]
+    fn lines_that_end_in_cr_alone_and_utf_16_give_the_same_requests() {
+        for is_hex in [false, true] {
+            let read = |file: &[u8]| format!("{:?}", Requests::parse(file, is_hex));
+            let clean = read(b"00\n\n1b\n");
+            assert_eq!(read(b"00\r\r1b\r"), clean);
+            assert_eq!(read(b"\xFF\xFE0\x000\0\n\0\n\x001\0b\0"), clean);
+        }
+    }
+
+    #[test]
     fn a_fault_names_its_line() {
         for (text, expected) in [
             (&b"00\n\n0x01"[..], "line 3: `x` is not a hexadecimal digit"),
@@ -114,7 +105,10 @@ mod tests {
                 "line 1: it has 3 digits; expected two for each byte",
             ),
             (b"\r\n\n", "it has no request; expected one on each line"),
-            (b"\xFF\xFE0\x000\x00", "it is in UTF-16; expected UTF-8"),
+            (
+                b"00\n\xE9",
+                "line 2 is not UTF-8; save the file as UTF-8, and use --hex for binary requests",
+            ),
         ] {
             assert_eq!(Requests::parse(text, true).unwrap_err(), expected);
         }

@@ -3,7 +3,7 @@
 
 use std::{io::ErrorKind, path::Path};
 
-use taranis_runtime::io::whole_file::read_text;
+use taranis_runtime::io::whole_file::{SMALL_FILE_MAX, read_at_most};
 use taranis_runtime::{
     io::OsDisk,
     mem::{
@@ -64,8 +64,8 @@ pub(crate) fn verified_log(cluster_dir: &Path) -> Result<Vec<u8>, OperatorError>
 pub(crate) fn mark_at(dir: &Path, name: &str) -> Result<Option<MarkFileReader>, OperatorError> {
     let mark = dir.join(format!("{name}.dat"));
     let link = link::path_of(&mark);
-    let path = match read_text(&link) {
-        Ok(text) => link::target(&mark, text.as_bytes()),
+    let path = match read_at_most(&link, SMALL_FILE_MAX) {
+        Ok(path) => link::target(&mark, &path),
         Err(error) if error.kind() == ErrorKind::PermissionDenied => {
             return Err(of_file(&link)(error));
         }

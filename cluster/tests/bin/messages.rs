@@ -133,10 +133,15 @@ fn binary_messages_pass_through_pipes_unchanged() {
     let subscriber = ipc("sub", &["--stream=1", "--count=1", "--raw"]);
     let publisher = ipc("pub", &["--stream=1", "--raw"]);
     assert!(carry(&driver.dir, &subscriber, &publisher, &bytes) == bytes);
-    let subscriber = ipc("sub", &["--stream=2", "--count=3", "--hex"]);
+    let subscriber = ipc("sub", &["--stream=2", "--count=5", "--hex"]);
     let publisher = ipc("pub", &["--stream=2", "--hex"]);
-    let received = carry(&driver.dir, &subscriber, &publisher, b"00 0A ff\r\n\n1b");
-    assert_eq!(text(&received), "000aff\n\n1b\n");
+    let received = carry(
+        &driver.dir,
+        &subscriber,
+        &publisher,
+        b"00 0A ff\r\n\n01\r02\r1b",
+    );
+    assert_eq!(text(&received), "000aff\n\n01\n02\n1b\n");
 
     let mut subscriber = start(&driver.dir, &ipc("sub", &["--stream=3"]));
     drop(subscriber.stdout.take());

@@ -94,8 +94,11 @@ fn a_bad_file_is_named_with_its_line() {
     );
     fs::write(&file, "[driver]\nmtu_length = =\n").unwrap();
     refused(&["driver", "--config", path], "node.toml:2: ");
-    fs::write(&file, b"\xff\xfe#\0").unwrap();
-    refused(&["driver", "--config", path], "save it as UTF-8");
+    fs::write(&file, b"[driver]\n# caf\xe9\n").unwrap();
+    refused(
+        &["driver", "--config", path],
+        "node.toml: line 2 is not UTF-8; save the file as UTF-8",
+    );
 }
 
 #[test]

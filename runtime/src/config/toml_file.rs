@@ -144,11 +144,7 @@ fn line_at(text: &str, at: usize) -> usize {
 /// not explain. The hint does not quote the line, because it may contain a password.
 fn likely_cause(text: &str, at: usize) -> String {
     let line = text.lines().nth(line_at(text, at) - 1).unwrap_or_default();
-    let line = line
-        .trim_start_matches('\u{feff}')
-        .split('#')
-        .next()
-        .unwrap_or_default();
+    let line = line.split('#').next().unwrap_or_default();
     if line.starts_with("```") {
         return "; the line is a Markdown code fence and must be removed".to_owned();
     }

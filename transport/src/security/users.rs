@@ -4,6 +4,7 @@
 use std::{collections::BTreeMap, str::FromStr};
 
 use bcrypt::HashParts;
+use taranis_runtime::io::whole_file::decode;
 
 /// The maximum accepted bcrypt cost. A hash of this cost takes about a second to verify, during
 /// which other logins wait.
@@ -41,9 +42,8 @@ impl Users {
     /// # Errors
     /// [`UsersError`] for the first invalid line, or if the file is not UTF-8 or has no users.
     pub fn parse(file: &[u8]) -> Result<Self, UsersError> {
-        let text = std::str::from_utf8(file)
+        let text = decode(file)
             .map_err(|_| UsersError::File("the file is not UTF-8; expected NAME:HASH lines"))?;
-        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
         let mut hashes = BTreeMap::new();
         for (at, line) in text.lines().enumerate() {
             let line = line.trim();
@@ -137,6 +137,16 @@ mod tests {
             assert_eq!(users.find(wrong), None, "{wrong:?}");
         }
         assert_eq!(format!("{users:?}"), r#"{"ann", "bob"}"#);
+    }
+
+    #[test]
+    fn lines_that_end_in_cr_alone_give_the_same_users() {
+        let clean = format!("ann:{SECRET}\n# Left:\n#eve:{SECRET}\nbob:{SECRET}\n");
+        let users = Users::parse(clean.as_bytes()).unwrap();
+        assert_eq!(
+            Users::parse(clean.replace('\n', "\r").as_bytes()),
+            Ok(users)
+        );
     }
 
     #[test]

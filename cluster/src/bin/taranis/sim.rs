@@ -155,7 +155,7 @@ impl Sim {
             Ok(text) => Plan::parse(&file, &text),
             Err(error) => Err(ConfigError::Syntax {
                 file,
-                problem: format!("can't be read: {error}; expected a plan in UTF-8"),
+                problem: format!("can't be read: {error}; expected a plan"),
             }),
         }
     }

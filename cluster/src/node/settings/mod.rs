@@ -348,9 +348,7 @@ impl NodeSettings {
         let text = match read_text(path) {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                return refused(
-                    "is not valid UTF-8 (it may be UTF-16 or a code page); save it as UTF-8",
-                );
+                return refused(&error.to_string());
             }
             Err(error) => {
                 let error = taranis_runtime::io::permissions::explain_private(path, error);

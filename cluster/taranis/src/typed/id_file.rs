@@ -41,9 +41,10 @@ struct Record {
 
 impl Record {
     fn parse(text: &str) -> Result<Self, String> {
-        let lines = text.trim_start_matches('\u{feff}').lines();
         // A crash during the last write can leave zeros or a part of the line.
-        let lines = lines.map(|it| it.trim_matches(|it: char| it.is_whitespace() || it == '\0'));
+        let lines = text
+            .lines()
+            .map(|it| it.trim_matches(|it: char| it.is_whitespace() || it == '\0'));
         let mut lines = lines.filter(|it| !it.is_empty());
         let id = lines.next().unwrap_or_default().parse::<CallerId>();
         let mut record = Self {
@@ -365,6 +366,19 @@ mod tests {
             let error = Record::parse(&format!("{begun}{line}")).unwrap_err();
             assert!(error.contains(line), "{error}");
         }
+    }
+
+    #[test]
+    fn a_file_is_read_as_an_editor_saves_it() {
+        let dir = FreshDir::on_disk("id-file-saved");
+        let clean = format!("{}\nbegan after 7 requests\n{}", id("1"), end_line(9));
+        fs::write(
+            dir.join("id"),
+            format!("\u{feff}{clean}").replace('\n', "\r"),
+        )
+        .unwrap();
+        let read = Record::read(&dir.join("id")).unwrap();
+        assert_eq!(read, Some(Record::parse(&clean).unwrap()));
     }
 
     #[test]

@@ -3,13 +3,13 @@
 use std::{
     ffi::OsString,
     io::{self, BufRead, Read as _},
+    mem,
     os::unix::ffi::OsStrExt as _,
     sync::mpsc::{self, Receiver, TryRecvError},
     thread, vec,
 };
 
-use taranis_cluster::node::NodeError;
-use taranis_cluster::tools::client::refused;
+use taranis_cluster::{command_line::from_hex, node::NodeError, tools::client::refused};
 
 use super::Format;
 
@@ -24,6 +24,13 @@ pub(super) enum Input {
     Reader(Receiver<Result<Vec<u8>, String>>),
 }
 
+/// What a carriage return means in the lines of standard input. It always ends a line of hexadecimal digits.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Cr {
+    EndsLine,
+    IsData,
+}
+
 /// The result of polling an `Input`.
 pub(super) enum Next {
     Message(Vec<u8>),
@@ -33,7 +40,7 @@ pub(super) enum Next {
 
 impl Input {
     /// Returns the messages in `arguments`, or those of standard input if there are none.
-    pub(super) fn open(arguments: &[OsString], format: Format) -> Result<Self, NodeError> {
+    pub(super) fn open(arguments: &[OsString], format: Format, cr: Cr) -> Result<Self, NodeError> {
         if !arguments.is_empty() {
             let messages = (1..).zip(arguments).map(|(number, argument)| {
                 decode(argument.as_bytes().to_vec(), format)
@@ -45,9 +52,9 @@ impl Input {
         let (sender, receiver) = mpsc::sync_channel(READ_AHEAD);
         let reader = thread::Builder::new().name("input".to_owned());
         let started = reader.spawn(move || {
-            let mut input = io::stdin().lock();
+            let (mut input, mut is_after_cr) = (io::stdin().lock(), false);
             for number in 1_u64.. {
-                let Some(read) = read(&mut input, format).transpose() else {
+                let Some(read) = read(&mut input, format, cr, &mut is_after_cr).transpose() else {
                     return;
                 };
                 let is_last = format.raw || read.is_err();
@@ -81,10 +88,17 @@ impl Input {
 }
 
 /// Reads one message. Returns `None` after the last line.
-fn read(input: &mut impl BufRead, format: Format) -> Result<Option<Vec<u8>>, String> {
+fn read(
+    input: &mut impl BufRead,
+    format: Format,
+    cr: Cr,
+    is_after_cr: &mut bool,
+) -> Result<Option<Vec<u8>>, String> {
     let (mut bytes, mut limited) = (Vec::new(), input.take(INPUT_MAX));
     let count = if format.raw {
         limited.read_to_end(&mut bytes)
+    } else if format.hex || cr == Cr::EndsLine {
+        read_any_line(&mut limited, &mut bytes, is_after_cr)
     } else {
         limited.read_until(b'\n', &mut bytes)
     };
@@ -99,26 +113,55 @@ fn read(input: &mut impl BufRead, format: Format) -> Result<Option<Vec<u8>>, Str
     (count > 0).then(|| decode(bytes, format)).transpose()
 }
 
+/// Like `read_until` for LF, but CR and CR LF count as LF. It does not wait for the byte after a CR.
+fn read_any_line(
+    input: impl BufRead,
+    line: &mut Vec<u8>,
+    is_after_cr: &mut bool,
+) -> io::Result<usize> {
+    for byte in input.bytes() {
+        let byte = byte?;
+        match (mem::replace(is_after_cr, byte == b'\r'), byte) {
+            (true, b'\n') => {}
+            (_, b'\n' | b'\r') => {
+                line.push(b'\n');
+                break;
+            }
+            _ => line.push(byte),
+        }
+    }
+    Ok(line.len())
+}
+
 fn decode(text: Vec<u8>, format: Format) -> Result<Vec<u8>, String> {
-    if !format.hex {
-        return Ok(text);
+    if format.hex {
+        from_hex(&text)
+    } else {
+        Ok(text)
     }
-    let digits = text.iter().filter(|byte| !byte.is_ascii_whitespace());
-    let digits = digits.map(|byte| {
-        let digit = char::from(*byte)
-            .to_digit(16)
-            .and_then(|it| u8::try_from(it).ok());
-        digit.ok_or_else(|| format!("`{}` is not a hexadecimal digit", byte.escape_ascii()))
-    });
-    let digits: Vec<u8> = digits.collect::<Result<_, _>>()?;
-    if !digits.len().is_multiple_of(2) {
-        return Err(format!(
-            "it has {} digits; expected two for each byte",
-            digits.len()
-        ));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn messages(text: &str, hex: bool, cr: Cr) -> Vec<Vec<u8>> {
+        let (mut input, mut is_after_cr) = (text.as_bytes(), false);
+        let format = Format { hex, raw: false };
+        std::iter::from_fn(|| read(&mut input, format, cr, &mut is_after_cr).unwrap()).collect()
     }
-    Ok(digits
-        .chunks(2)
-        .map(|pair| pair[0] << 4 | pair[1])
-        .collect())
+
+    #[test]
+    fn every_line_ending_gives_the_same_requests_and_published_lines_keep_their_cr() {
+        for end in ["\n", "\r\n", "\r"] {
+            for text in ["61\n\n62\n", "61\n\n62"].map(|it| it.replace('\n', end)) {
+                assert_eq!(
+                    messages(&text, false, Cr::EndsLine),
+                    [&b"61"[..], b"", b"62"]
+                );
+                assert_eq!(messages(&text, true, Cr::IsData), [&b"a"[..], b"", b"b"]);
+            }
+        }
+        assert_eq!(messages("a\rb\r\n", false, Cr::IsData), [b"a\rb\r"]);
+    }
 }

@@ -54,7 +54,7 @@ impl Plan {
             flipped: None,
             faults: Vec::new(),
         };
-        for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').lines()) {
+        for (number, line) in (1..).zip(text.lines()) {
             let line = line.split('#').next().unwrap_or_default();
             let words: Vec<_> = line.split_whitespace().collect();
             let Some((key, values)) = words.split_first() else {
@@ -272,6 +272,7 @@ mod tests {
             };
             let plan = Plan::draw(seed, &constraints);
             let saved = format!("\u{feff}{plan}").replace('\n', "\t# a comment\r\n\r\n");
+            let saved = taranis_runtime::io::whole_file::decode(saved.as_bytes()).unwrap();
             assert_eq!(Plan::parse("plan", &plan.to_string()), Ok(plan.clone()));
             assert_eq!(Plan::parse("plan", &saved), Ok(plan));
         }

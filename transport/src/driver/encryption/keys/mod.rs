@@ -11,7 +11,7 @@ use base64::{
     Engine as _, alphabet,
     engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig},
 };
-use taranis_runtime::io::SecretSource;
+use taranis_runtime::io::{SecretSource, whole_file::decode};
 use zeroize::Zeroizing;
 
 use super::{
@@ -106,7 +106,7 @@ impl PrivateKey {
                 "{fault}; expected a file from `taranis keys new --name NAME --out FILE`"
             ))
         };
-        let text = text_of(file).map_err(invalid)?;
+        let text = decode(file).map_err(|error| invalid(&error.to_string()))?;
         let mut lines = lines(&text);
         let (number, line) = lines.next().ok_or_else(|| invalid("it holds no key"))?;
         let (mark, line) = first_word(line);
@@ -175,24 +175,9 @@ pub(super) fn encoded(key: &[u8; KEY]) -> String {
     BASE64.encode(key)
 }
 
-/// Decodes a file as UTF-8, or as the UTF-16 with a byte-order mark that PowerShell writes.
-pub(super) fn text_of(file: &[u8]) -> Result<Zeroizing<String>, &'static str> {
-    let text = match file.strip_prefix(&[0xff, 0xfe]) {
-        Some(wide) => {
-            let (units, rest) = wide.as_chunks();
-            let units = units.iter().map(|unit| u16::from_le_bytes(*unit));
-            let text = char::decode_utf16(units).collect::<Result<String, _>>();
-            text.ok().filter(|_| rest.is_empty())
-        }
-        None => str::from_utf8(file).ok().map(str::to_owned),
-    };
-    text.map(Zeroizing::new).ok_or("it is not UTF-8 text")
-}
-
 /// Returns the lines that are not empty, with their numbers and without comments.
 pub(super) fn lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    let ending = if text.contains('\n') { '\n' } else { '\r' };
-    let lines = text.split(ending).map(|line| {
+    let lines = text.lines().map(|line| {
         let line = line.split_once('#').map_or(line, |(before, _)| before);
         // Files that were concatenated have a byte-order mark in the middle.
         line.trim_start_matches('\u{feff}').trim()

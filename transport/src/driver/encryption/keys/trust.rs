@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{
-    Entry, KeyError, PRIVATE_MARK, check_strength, first_word, lines, name_is_group, text_of,
-};
+use taranis_runtime::io::whole_file::decode;
+
+use super::{Entry, KeyError, PRIVATE_MARK, check_strength, first_word, lines, name_is_group};
 use crate::driver::encryption::{binding::PeerId, settings::Peers, wire::KEY};
 
 /// A trusted driver.
@@ -41,7 +41,8 @@ impl Trust {
             by_key: BTreeMap::new(),
             ids: self.ids.clone(),
         };
-        for (number, line) in lines(&text_of(file).map_err(invalid)?) {
+        let text = decode(file).map_err(|error| invalid(&error.to_string()))?;
+        for (number, line) in lines(&text) {
             next.add(line, self)
                 .map_err(|fault| invalid(&format!("line {number}: {fault}")))?;
         }

@@ -14,7 +14,7 @@ use taranis_cluster::{
     },
     tools::client::refused,
 };
-use taranis_runtime::io::whole_file::read_text;
+use taranis_runtime::io::whole_file::{SMALL_FILE_MAX, read_at_most};
 
 use super::{file::InstalledFile, unit::Unit};
 use crate::{
@@ -182,7 +182,14 @@ fn is_executable(path: &Path) -> bool {
 
 /// Returns the program that systemd takes from an environment file, in which the last assignment counts.
 fn read_program(file: &Path) -> Result<Option<PathBuf>, NodeError> {
-    let text = read_text(file).map_err(system(file))?;
+    // systemd decodes nothing, so this must see the same bytes.
+    let bytes = read_at_most(file, SMALL_FILE_MAX).map_err(system(file))?;
+    let text = String::from_utf8(bytes).map_err(|_| {
+        refused(format!(
+            "{} is not UTF-8, which systemd needs",
+            quoted(file)
+        ))
+    })?;
     let lines = text.split(['\n', '\r']).map(str::trim);
     let mut program = None;
     for line in lines.filter(|it| !it.trim_start_matches('\u{feff}').starts_with(['#', ';'])) {

@@ -11,7 +11,7 @@ use taranis_cluster::{
     node::{NodeError, settings::config_dir::PACKAGED_SETTINGS},
     tools::client::refused,
 };
-use taranis_runtime::io::whole_file::{SMALL_FILE_MAX, read_at_most, read_text};
+use taranis_runtime::io::whole_file::{SMALL_FILE_MAX, decode, read_at_most, read_text};
 use tempfile::NamedTempFile;
 use zeroize::Zeroizing;
 
@@ -97,9 +97,9 @@ impl InstalledFile {
         let Some(Ok(old)) = is_trust_file.then(|| read_text(&self.path)) else {
             return quoted(&self.path);
         };
-        let new = String::from_utf8_lossy(&self.content);
+        let new = decode(&self.content).unwrap_or_default();
         let mut text = quoted(&self.path);
-        for (what, one, other) in [("removed", &*old, &*new), ("added", &new, &old)] {
+        for (what, one, other) in [("removed", &old, &*new), ("added", &*new, &old)] {
             let others: Vec<_> = other.lines().filter_map(entry).collect();
             let only = one
                 .lines()
