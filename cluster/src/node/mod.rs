@@ -58,7 +58,6 @@ pub use settings::archive::{ArchiveAccess, ArchiveSection};
 pub use settings::cluster::{ClusterSettings, MemberComponents, ModuleChoice, ServiceChoice};
 pub use settings::flag::Flag;
 pub use settings::process::{Io, Process};
-pub use settings::properties::Properties;
 pub use settings::sections::section_rows;
 pub use settings::threading_mode::ThreadingMode;
 pub use settings::variables::{UnusedVariable, unused_variables};

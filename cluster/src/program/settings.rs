@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 
 use crate::node::{
-    Flag, NodeError, NodeSettings, ProcessRole, Properties, settings::config_dir::BACKUP_FILE,
+    Flag, NodeError, NodeSettings, ProcessRole,
+    settings::{config_dir::BACKUP_FILE, properties::Properties},
     unused_variables,
 };
 use clap::Args;

@@ -71,13 +71,21 @@ fn a_properties_file_may_end_its_lines_with_cr_lf_or_both() {
 }
 
 #[test]
-fn a_properties_file_in_utf_16_is_refused() {
+fn a_properties_file_in_utf_16_needs_its_byte_order_mark() {
     let fresh = FreshDir::in_shm("bin-utf-16");
     let file = fresh.join("my.properties");
-    let units = "\u{feff}aeron.mtu.length=8k\r\n".encode_utf16();
-    fs::write(&file, units.flat_map(u16::to_le_bytes).collect::<Vec<_>>()).unwrap();
-    let arguments = ["driver", "--print-config", file.to_str().unwrap()];
-    refused(&arguments, "save it as UTF-8");
+    for (mark, expected) in [
+        ("\u{feff}", "`1000` is invalid"),
+        ("", "without a byte-order mark"),
+    ] {
+        let text = format!("{mark}aeron.mtu.length=1000\r\n");
+        let bytes: Vec<_> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        fs::write(&file, bytes).unwrap();
+        refused(
+            &["driver", "--print-config", file.to_str().unwrap()],
+            expected,
+        );
+    }
 }
 
 #[test]

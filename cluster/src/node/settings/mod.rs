@@ -10,7 +10,8 @@ mod integrity;
 mod origins;
 pub(super) mod process;
 pub mod production;
-pub(super) mod properties;
+#[cfg(feature = "main")]
+pub(crate) mod properties;
 pub(super) mod sections;
 mod setters;
 #[cfg(test)]
@@ -52,7 +53,6 @@ use flag::Flag;
 use integrity::IntegritySettings;
 use origins::Origins;
 use process::Process;
-use properties::is_properties_file;
 use threading_mode::ThreadingMode;
 use tuning::TuningSettings;
 use variables::unused_variables;
@@ -421,4 +421,10 @@ pub(super) fn warn_of_unused_variables() -> Result<(), NodeError> {
         tracing::warn!("{variable}");
     }
     Ok(())
+}
+
+/// Returns whether a file that was refused as TOML seems to hold Aeron's properties.
+fn is_properties_file(path: &Path, text: &str) -> bool {
+    let has_line = |start| text.lines().any(|it| it.trim_start().starts_with(start));
+    !has_line("[") && (has_line("aeron.") || path.extension().is_some_and(|it| it == "properties"))
 }

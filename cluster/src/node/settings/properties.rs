@@ -1,23 +1,21 @@
 //! Aeron properties, read from `-Dname=value` arguments and from properties files. Each property is
 //! an alternative name for one of Aeron's environment variables (spec 04 §4.4).
-//!
-//! The crate `java-properties` would replace only the splitting of lines, and would add `regex`
-//! and `encoding_rs` to every program that embeds a driver.
 
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
 };
 
+use java_properties::{LineContent, PropertiesIter};
 use taranis_runtime::config::ConfigError;
-use taranis_runtime::io::whole_file::{SMALL_FILE_MAX, read_at_most};
+use taranis_runtime::io::whole_file::{SMALL_FILE_MAX, decode_latin_1, read_at_most};
 
 use crate::node::error::NodeError;
 
 /// A set of Aeron properties, keyed by the equivalent environment variable. For example,
 /// `aeron.mtu.length` is stored as `AERON_MTU_LENGTH`.
 #[derive(Clone, Debug, Default)]
-pub struct Properties(BTreeMap<String, Property>);
+pub(crate) struct Properties(BTreeMap<String, Property>);
 
 #[derive(Clone, Debug)]
 struct Property {
@@ -32,7 +30,7 @@ impl Properties {
     ///
     /// # Errors
     /// [`NodeError::Settings`] if a definition has no `=`, or if a file cannot be read.
-    pub fn load(definitions: &[String], files: &[PathBuf]) -> Result<Self, NodeError> {
+    pub(crate) fn load(definitions: &[String], files: &[PathBuf]) -> Result<Self, NodeError> {
         let mut properties = Self::default();
         for definition in definitions {
             let Some((name, value)) = definition.split_once('=') else {
@@ -52,18 +50,18 @@ impl Properties {
 
     /// Returns the value of the property that corresponds to an environment variable. An empty
     /// value cancels the value in the environment.
-    pub fn get(&self, variable: &str) -> Option<String> {
+    pub(crate) fn get(&self, variable: &str) -> Option<String> {
         self.0.get(variable).map(|property| property.value.clone())
     }
 
     /// Returns the names of the environment variables that correspond to the properties.
-    pub fn variables(&self) -> impl Iterator<Item = String> {
+    pub(crate) fn variables(&self) -> impl Iterator<Item = String> {
         self.0.keys().cloned()
     }
 
     /// Rewrites an error so that it names the property and line of each invalid value, instead of
     /// the equivalent environment variable.
-    pub fn place(&self, mut error: NodeError) -> NodeError {
+    pub(crate) fn place(&self, mut error: NodeError) -> NodeError {
         if let NodeError::Settings(faults) = &mut error {
             for fault in faults {
                 if let ConfigError::BadValue { place, .. } = fault
@@ -93,19 +91,16 @@ impl Properties {
                     "can't be read: {error}; expected a local properties file"
                 ))
             })?;
-        if bytes.contains(&0) {
+        let text = decode_latin_1(&bytes).map_err(|error| refused(error.to_string()))?;
+        if text.contains('\0') {
             return Err(refused(
-                "contains zero bytes, as UTF-16 does; save it as UTF-8".to_owned(),
+                "contains zero bytes, as UTF-16 without a byte-order mark does; expected Latin-1"
+                    .to_owned(),
             ));
         }
-        for (number, line) in logical_lines(&String::from_utf8_lossy(&bytes)) {
-            let is_end = |c: char| c == '=' || c == ':' || c.is_whitespace();
-            let (name, rest) = line.split_at(line.find(is_end).unwrap_or(line.len()));
-            let rest = rest.trim_start();
-            let value = rest.strip_prefix(['=', ':']).unwrap_or(rest).trim();
-            // Java escapes these characters when it stores a channel URI.
-            let value = value.replace("\\:", ":").replace("\\=", "=");
-            self.put(&format!("{}:{number}: ", given.display()), name, &value);
+        for Entry { place, name, value } in entries_in(given, &text)? {
+            // Unlike in Java, an invisible space at the end of a line does not name another directory.
+            self.put(&format!("{place}: "), &name, value.trim_end());
         }
         Ok(())
     }
@@ -120,30 +115,120 @@ impl Properties {
     }
 }
 
-/// Returns whether a file that was refused as TOML seems to hold Aeron's properties.
-pub(super) fn is_properties_file(path: &Path, text: &str) -> bool {
-    let lines = logical_lines(text);
-    let has_line = |start| lines.iter().any(|(_, line)| line.starts_with(start));
-    !has_line("[") && (has_line("aeron.") || path.extension().is_some_and(|it| it == "properties"))
+/// A property in a file.
+struct Entry {
+    /// The file and the number of the first line.
+    place: String,
+    name: String,
+    value: String,
 }
 
-/// Returns the lines with their line numbers. It drops comments, and joins a line that ends in a
-/// backslash with the next.
-fn logical_lines(text: &str) -> Vec<(usize, String)> {
-    // As in Java, a line ends with LF, CR or CR LF.
-    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
-    let mut lines = (1..).zip(text.split(['\n', '\r']).map(str::trim));
-    let mut logical = Vec::new();
-    while let Some((number, first)) = lines.next() {
-        if first.is_empty() || first.starts_with(['#', '!']) {
-            continue;
+fn entries_in(file: &Path, text: &str) -> Result<Vec<Entry>, ConfigError> {
+    // The library needs a byte-order mark to take UTF-8, and drops a last line that ends in a backslash.
+    let marked = format!("\u{feff}{text}\n");
+    let lines: Vec<_> = text.lines().collect();
+    let is_comment = |number: usize| {
+        let line = lines.get(number.wrapping_sub(1));
+        line.is_some_and(|it| it.trim_ascii_start().starts_with(['#', '!']))
+    };
+    let place = |number| format!("{}:{number}", file.display());
+    let mut entries = Vec::new();
+    for line in PropertiesIter::new(marked.as_bytes()) {
+        match line.map(|it| (it.line_number(), it.consume_content())) {
+            Ok((number, LineContent::KVPair(name, value))) => {
+                let place = place(number);
+                entries.push(Entry { place, name, value });
+            }
+            Ok((_, LineContent::Comment(_))) => {}
+            // Unlike Java, the library also decodes the escapes in comments.
+            Err(error) if error.line_number().is_some_and(is_comment) => {}
+            Err(error) => {
+                return Err(ConfigError::Syntax {
+                    file: place(error.line_number().unwrap_or_default()),
+                    problem: "has an invalid escape; expected \\u and four hexadecimal digits \
+                              outside D800 to DFFF, or \\\\ for a backslash"
+                        .to_owned(),
+                });
+            }
         }
-        let mut line = first.to_owned();
-        while line.ends_with('\\') {
-            line.pop();
-            line.extend(lines.next().map(|(_, next)| next));
-        }
-        logical.push((number, line));
     }
-    logical
+    Ok(entries)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{fs, time::Duration};
+
+    use taranis_runtime::testing::{FreshDir, peer::Peer};
+
+    use super::*;
+
+    /// Files that Java reads. The names of their properties begin with `test.`.
+    const FILES: [&[u8]; 12] = [
+        b"test.a=1\ntest.b : 2\r\n\ttest.c 3\rtest.d\n\x0Ctest.e==:\ntest.a=last",
+        b"test.a=C:\\\\dir\\\\\ntest.b=2\n",
+        b"test.a=one\\\\\\\n   two\\\r\n\t#three\\\rfour\n",
+        b"test.a=caf\\u00e9 \\u20AC\ntest.\\u0062=2\n",
+        b"# \xA9 2020\ntest.a=caf\xE9\n",
+        b"test.a=aeron\\:udp?endpoint\\=h\\:1\\|x\\#\\!\\q\\t\\n\\r\\f.\n",
+        b"test.a=\\ 1  \ntest.b=2\\ \ntest.c=3\n",
+        b"# a comment \\\ntest.a=1\n ! another\\\ntest.b=2\n",
+        b"# C:\\users\\u\ntest.a=1\r  ! \\uD800\r\ntest.b=2\n",
+        b"test.a=1\\\n\ntest.b=2\\",
+        "# UTF-8 without a mark is Latin-1 too.\ntest.a=café\n".as_bytes(),
+        b"",
+    ];
+
+    fn load(dir: &FreshDir, name: &str, bytes: &[u8]) -> Result<Properties, String> {
+        fs::write(dir.join(name), bytes).unwrap();
+        Properties::load(&[], &[dir.join(name)]).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn a_file_has_the_properties_that_java_reads_from_it() {
+        let dir = FreshDir::on_disk("properties-java");
+        let (mut paths, mut ours) = (Vec::new(), Vec::new());
+        for (index, bytes) in FILES.iter().enumerate() {
+            let name = format!("{index}.properties");
+            let pair = |(variable, it): (String, Property)| {
+                let digits: String = it.value.bytes().map(|it| format!("{it:02x}")).collect();
+                format!("{}={digits}", variable.to_lowercase().replace('_', "."))
+            };
+            let pairs = load(&dir, &name, bytes).unwrap().0.into_iter().map(pair);
+            ours.push(pairs.collect::<Vec<_>>().join(" "));
+            paths.push(dir.join(name).display().to_string());
+        }
+        let paths: Vec<_> = paths.iter().map(String::as_str).collect();
+        let Some(mut java) = Peer::java("tests/peers/PropertiesPeer.java", &paths) else {
+            return;
+        };
+        let timeout = Duration::from_secs(60);
+        java.ready(timeout).unwrap();
+        assert_eq!(ours, FILES.map(|_| java.line(timeout).unwrap()));
+    }
+
+    #[test]
+    fn a_byte_order_mark_names_the_encoding() {
+        let dir = FreshDir::on_disk("properties-mark");
+        let text = "\u{feff}aeron.dir=/café€😀\r\n";
+        let wide: Vec<_> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for bytes in [text.as_bytes(), &wide] {
+            let read = load(&dir, "a", bytes).unwrap().get("AERON_DIR");
+            assert_eq!(read.as_deref(), Some("/café€😀"));
+        }
+    }
+
+    #[test]
+    fn what_would_be_misread_is_refused_with_its_line() {
+        let dir = FreshDir::on_disk("properties-refused");
+        for (text, place, problem) in [
+            ("# \\u\n\nb=C:\\users", "/a:3", "invalid escape"),
+            ("b=\\uD83D\\uDE00", "/a:1", "invalid escape"),
+            ("a\0=\x001\0", "/a", "zero bytes"),
+        ] {
+            let refused = load(&dir, "a", text.as_bytes()).unwrap_err();
+            let is_named = refused.contains(&format!("{place}: ")) && refused.contains(problem);
+            assert!(is_named, "{refused}");
+        }
+    }
 }
