@@ -2,12 +2,13 @@
 //! only when the result is ready.
 
 use std::{
-    fs, io,
+    fs::{self, OpenOptions},
+    io::{self, Write as _},
     path::{Path, PathBuf},
-    process,
 };
 
-use taranis_runtime::io::permissions::write_file;
+use taranis_runtime::io::permissions::{create_new, write_file};
+use tempfile::{Builder, NamedTempFile};
 
 /// An output file that is checked for writability before the work begins, and replaced only when
 /// the result is ready. A failed run leaves an earlier result unchanged.
@@ -16,7 +17,7 @@ pub struct ResultFile {
     target: PathBuf,
     /// The temporary file next to the target, until it is renamed. It is `None` if the target
     /// cannot be replaced, such as `/dev/stdout`.
-    draft: Option<PathBuf>,
+    draft: Option<NamedTempFile>,
 }
 
 impl ResultFile {
@@ -40,10 +41,8 @@ impl ResultFile {
             }
             _ => {}
         }
-        let mut name = target.file_name().unwrap_or_default().to_owned();
-        name.push(format!(".{}.part", process::id()));
-        let draft = target.with_file_name(name);
-        write_file(&draft, "")?;
+        let create = |path: &Path| create_new(OpenOptions::new().write(true), path);
+        let draft = Builder::new().make_in(target.with_file_name(""), create)?;
         Ok(Self {
             target,
             draft: Some(draft),
@@ -54,23 +53,13 @@ impl ResultFile {
     ///
     /// # Errors
     /// Fails if writing or renaming the file fails.
-    pub fn write(mut self, text: &str) -> io::Result<()> {
-        let Some(draft) = &self.draft else {
+    pub fn write(self, text: &str) -> io::Result<()> {
+        let Some(mut draft) = self.draft else {
             return write_file(&self.target, text);
         };
-        write_file(draft, text)?;
-        fs::rename(draft, &self.target)?;
-        self.draft = None;
+        draft.as_file_mut().write_all(text.as_bytes())?;
+        draft.persist(&self.target)?;
         Ok(())
-    }
-}
-
-impl Drop for ResultFile {
-    fn drop(&mut self) {
-        if let Some(draft) = &self.draft {
-            // It does not matter if the file is already gone.
-            let _ = fs::remove_file(draft);
-        }
     }
 }
 
