@@ -261,13 +261,21 @@ fn the_doctor_checks_the_backup_beside_the_packaged_settings() {
 }
 
 #[test]
-fn the_data_path_core_is_written_for_members_in_both_forms() {
+fn the_data_path_core_and_the_low_latency_profile_are_written_for_members_in_both_forms() {
     let site = Site::new("production-core");
     site.run(&format!("{INIT} --hosts a --data-path-core 3"));
-    site.run("taranis cluster init-config --hosts a --data-path-core 3");
-    for (path, expected) in [("node-0", true), ("node-0.toml", true), ("backup", false)] {
+    let (_, output) = site.execute("taranis cluster init-config --hosts a --data-path-core 3");
+    assert!(output.contains("limit for locked memory"), "{output}");
+    site.run("taranis cluster init-config --hosts a --into plain");
+    for (path, expected) in [
+        ("node-0", true),
+        ("node-0.toml", true),
+        ("backup", false),
+        ("plain/node-0.toml", false),
+    ] {
         let text = site.settings(&[path]).to_toml();
         assert_eq!(text.contains("\ndata_path_core = 3\n"), expected, "{path}");
+        assert_eq!(text.contains("\nlow_latency = true\n"), expected, "{path}");
     }
 }
 

@@ -33,6 +33,17 @@ const INSECURE: &str = "
 # Anyone who reaches this node's ports can read, change and delete its data.
 mode = \"off\"
 ";
+/// The settings that `--data-path-core` adds beside the core.
+const LOW_LATENCY: &str = "
+[tuning]
+# Locks the memory, which needs `ulimit -l unlimited`, or LimitMEMLOCK=infinity in systemd.
+low_latency = true
+";
+/// What `--data-path-core` needs of each host, which no setting can provide.
+const HOST_ADVICE: &str = "note: on each member's host, isolate the data path's core, remove the \
+    limit for locked memory, raise net.core.rmem_max and net.core.wmem_max to 2 MiB, and mount the \
+    archive's file system with lazytime. `taranis doctor --config` with the member's settings \
+    checks these, and prints each remedy";
 /// The variables with which a command uses the client's key.
 const CLIENT_VARIABLES: &str = "TARANIS_ENCRYPTION=require TARANIS_ENCRYPTION_KEY=client.key \
     TARANIS_ENCRYPTION_TRUSTED=trusted TARANIS_ENCRYPTION_PEERS=members ";
@@ -88,7 +99,7 @@ pub(crate) struct InitConfig {
     #[arg(long, value_name = "DIR", requires = "production", value_parser = parse_absolute)]
     data_dir: Option<String>,
     /// Run each member's data path on one spinning thread that is pinned to this core. This sets
-    /// process.data_path_core. Each member needs a machine of its own.
+    /// process.data_path_core and tuning.low_latency. Each member needs a machine of its own.
     #[arg(long, value_name = "CORE", value_parser = number::<u16>(0..=8_191))]
     data_path_core: Option<u16>,
 }
@@ -150,6 +161,9 @@ impl InitConfig {
                 "note: without encryption, anyone who reaches the members can read, change and \
                  delete their data",
             );
+        }
+        if self.data_path_core.is_some() {
+            CLI.note(HOST_ADVICE);
         }
         if members.len().is_multiple_of(2) {
             let count = members.len();
@@ -222,6 +236,11 @@ impl InitConfig {
         line.unwrap_or_default()
     }
 
+    /// Returns the section that `--data-path-core` adds, if any.
+    fn tuning_section(&self) -> &'static str {
+        self.data_path_core.map_or("", |_| LOW_LATENCY)
+    }
+
     /// Returns the sections that the flags add to a member's settings.
     fn sections(&self, id: i32) -> String {
         let mut text = if self.roster { ROSTER } else { "" }.to_owned();
@@ -229,7 +248,7 @@ impl InitConfig {
             let users = Path::new(CONFIG_DIR).join(admins);
             text += &format!("\n[admin]\nusers = \"{}\"\n", users.display());
         }
-        text + &self.encryption_section(&format!("node-{id}"))
+        text + self.tuning_section() + &self.encryption_section(&format!("node-{id}"))
     }
 
     /// Returns the next steps. `files` begins with the members' settings files.

@@ -210,7 +210,7 @@ impl Production<'_> {
             metrics_port,
         };
         let settings = node.member_settings(id, &driver, &self.flags.data_path_line());
-        Ok(settings + &self.flags.encryption_section(&name))
+        Ok(settings + self.flags.tuning_section() + &self.flags.encryption_section(&name))
     }
 
     fn backup_settings(&self) -> Result<String, NodeError> {
