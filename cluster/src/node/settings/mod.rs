@@ -3,19 +3,20 @@
 pub(super) mod aeron_forms;
 pub(super) mod archive;
 pub(super) mod cluster;
-pub(crate) mod config_dir;
-pub(crate) mod cores;
+pub mod config_dir;
+pub mod cores;
 pub(super) mod flag;
 mod integrity;
 mod origins;
 pub(super) mod process;
-pub(crate) mod production;
-pub(super) mod properties;
+pub mod production;
+#[cfg(feature = "main")]
+pub(crate) mod properties;
 pub(super) mod sections;
 mod setters;
 #[cfg(test)]
 mod tests;
-pub(super) mod threading_mode;
+pub mod threading_mode;
 mod toml_text;
 mod tuning;
 pub(super) mod variables;
@@ -52,7 +53,6 @@ use flag::Flag;
 use integrity::IntegritySettings;
 use origins::Origins;
 use process::Process;
-use properties::is_properties_file;
 use threading_mode::ThreadingMode;
 use tuning::TuningSettings;
 use variables::unused_variables;
@@ -158,7 +158,6 @@ impl NodeSettings {
     ///
     /// # Errors
     /// As [`Self::load`].
-    #[cfg_attr(not(clippy), doc(hidden))]
     pub fn read(
         files: &[PathBuf],
         lookup: impl Fn(&str) -> Option<String> + Copy,
@@ -349,12 +348,10 @@ impl NodeSettings {
         let text = match read_text(path) {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                return refused(
-                    "is not valid UTF-8 (it may be UTF-16 or a code page); save it as UTF-8",
-                );
+                return refused(&error.to_string());
             }
             Err(error) => {
-                let error = taranis_runtime::__private::explain_private(path, error);
+                let error = taranis_runtime::io::permissions::explain_private(path, error);
                 return refused(&format!("can't be read: {error}"));
             }
         };
@@ -424,4 +421,10 @@ pub(super) fn warn_of_unused_variables() -> Result<(), NodeError> {
         tracing::warn!("{variable}");
     }
     Ok(())
+}
+
+/// Returns whether a file that was refused as TOML seems to hold Aeron's properties.
+fn is_properties_file(path: &Path, text: &str) -> bool {
+    let has_line = |start| text.lines().any(|it| it.trim_start().starts_with(start));
+    !has_line("[") && (has_line("aeron.") || path.extension().is_some_and(|it| it == "properties"))
 }

@@ -20,8 +20,8 @@ use taranis_archive::{
     codecs::RecordingState,
     tool::{ArchiveTool, ToolError, Verification},
 };
-use taranis_cluster::__private::refused;
 use taranis_cluster::node::{NodeError, NodeSettings};
+use taranis_cluster::tools::client::refused;
 use taranis_runtime::{
     clock::Now,
     config::{Setting, system_environment},
@@ -331,7 +331,7 @@ impl ArchiveDirFlags {
 
     fn print_report(&self, report: Report) -> CommandResult {
         crate::CLI.print(&if self.json {
-            format!("{}\n", report::json_text(&report.json))
+            crate::json::line(&report.json)
         } else {
             printable::lines(&report.text)
         })?;

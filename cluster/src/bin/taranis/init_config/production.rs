@@ -7,9 +7,15 @@ use std::{
 };
 
 use taranis_cluster::{
-    __private::{BACKUP_FILE, CONFIG_DIR, NODE_FILE, ProductionNode, refused},
     admin::CREDENTIALS_VARIABLE,
-    node::{Members, NodeError},
+    node::{
+        Members, NodeError,
+        settings::{
+            config_dir::{BACKUP_FILE, CONFIG_DIR, NODE_FILE},
+            production::ProductionNode,
+        },
+    },
+    tools::client::refused,
 };
 use taranis_runtime::io::permissions::create_directories;
 use taranis_runtime::io::whole_file::read_text;
@@ -204,7 +210,7 @@ impl Production<'_> {
             metrics_port,
         };
         let settings = node.member_settings(id, &driver, &self.flags.data_path_line());
-        Ok(settings + &self.flags.encryption_section(&name))
+        Ok(settings + self.flags.tuning_section() + &self.flags.encryption_section(&name))
     }
 
     fn backup_settings(&self) -> Result<String, NodeError> {
