@@ -151,7 +151,9 @@ impl Region {
         }
         let whole = rest.len() & !3;
         let at = offset + head.len();
-        if whole > 0 {
+        if whole >= bulk::LONG {
+            bulk::store_long(self.slots32(at, whole / 4), &rest[..whole]);
+        } else if whole > 0 {
             self.write_words(at, &rest[..whole]);
         }
         if whole < rest.len() {

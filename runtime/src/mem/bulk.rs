@@ -13,6 +13,9 @@ const WORD: usize = size_of::<u32>();
 /// memory. The hardware prefetcher stops at the end of each page.
 const PREFETCH_DISTANCE: usize = 2048;
 
+/// The length in bytes from which [`store_long`] is faster than [`store`].
+pub(super) const LONG: usize = 32 << 10;
+
 /// Whether this module is faster than one atomic access per word. If not, a caller that knows which
 /// words are accessed concurrently can do better with its own copy.
 pub const IS_WIDE: bool = wide::UNIT > WORD;
@@ -51,6 +54,12 @@ pub fn store(words: &[AtomicI32], from: &[u8]) {
 #[inline]
 pub fn store_onward(words: &[AtomicI32], from: &[u8]) {
     store_fetching::<PREFETCH_DISTANCE>(words, from);
+}
+
+/// Like [`store`], for [`LONG`] bytes or more. It writes whole cache lines without fetching them.
+pub(super) fn store_long(words: &[AtomicI32], from: &[u8]) {
+    assert_eq!(from.len(), words.len() * WORD, "as many bytes as words");
+    wide::store_long(words, from);
 }
 
 #[inline]
@@ -166,6 +175,7 @@ mod wide {
     use super::AtomicI32;
     pub(super) use super::{
         clear_each as clear_for_later, copy_each as copy_words, load_each as load,
+        store_each as store_long,
     };
 
     /// The size of one access, in bytes.
@@ -245,6 +255,21 @@ mod wide {
         // SAFETY: as in `load`. Atomics may be written through a shared reference, and nothing
         // writes to `from`.
         unsafe { copy::<AHEAD>(from.as_ptr(), words.as_ptr().cast_mut().cast(), from.len()) }
+    }
+
+    pub(super) fn store_long(words: &[AtomicI32], from: &[u8]) {
+        debug_assert_eq!(from.len(), size_of_val(words));
+        // SAFETY: as in `store`. A string instruction stores each of its aligned elements atomically,
+        // and here those are the words. Only their order is open, as with relaxed stores.
+        unsafe {
+            asm!(
+                "rep movsd",
+                inout("rsi") from.as_ptr() => _,
+                inout("rdi") words.as_ptr() => _,
+                inout("rcx") words.len() => _,
+                options(nostack, preserves_flags),
+            );
+        }
     }
 
     #[inline]
@@ -408,8 +433,12 @@ mod tests {
                 load(part, &mut out[1..]);
                 assert_eq!(&out[1..], from);
                 expected[begin * WORD..][..count * WORD].fill(0);
-                for clear in [clear, clear_onward, clear_for_later] {
-                    store_onward(part, from);
+                let stores = [store_onward, store_long, store_onward];
+                for (store, clear) in stores
+                    .into_iter()
+                    .zip([clear, clear_onward, clear_for_later])
+                {
+                    store(part, from);
                     load(part, &mut out[1..]);
                     assert_eq!(&out[1..], from);
                     clear(part);
