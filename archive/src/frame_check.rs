@@ -64,7 +64,7 @@ impl FrameCheck {
     /// an error message if the file could not be read.
     pub(crate) fn turn(&mut self, cycle: &mut Cycle<'_>) -> Option<Result<bool, String>> {
         match &mut self.state {
-            State::Open(ticket @ None) => *ticket = cycle.chores.ask(self.open.clone()).ok(),
+            State::Open(ticket @ None) => *ticket = cycle.blocking_ops.ask(self.open.clone()).ok(),
             State::Read(file, ticket @ None) => {
                 let span = self.buffer.span(0, HEADER);
                 let span = span.expect("the buffer has a header's length");

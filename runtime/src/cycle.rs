@@ -13,7 +13,7 @@ use crate::{
 /// An agent's view of the outside world during one duty cycle. It is rebuilt for each duty cycle,
 /// and its fields are public so that they can be borrowed separately.
 ///
-/// `mail` holds what has arrived since the agent's last duty cycle. `net`, `files` and `chores`
+/// `mail` holds what has arrived since the agent's last duty cycle. `net`, `files` and `blocking_ops`
 /// queue operations, which are submitted when the duty cycle ends.
 pub struct Cycle<'a> {
     /// The time at the start of this duty cycle.
@@ -27,7 +27,7 @@ pub struct Cycle<'a> {
     /// The mapper that opens shared memory by path.
     pub names: &'a RegionMapper,
     /// The submission queue for blocking operations.
-    pub chores: &'a mut BlockingOps,
+    pub blocking_ops: &'a mut BlockingOps,
     /// The agent's random number generator.
     pub rng: &'a mut Rng,
     /// The deadline for the agent's next duty cycle, which the agent can set.

@@ -307,7 +307,7 @@ impl Invoker {
     /// Returns whether the parked thread should resume, because it was woken or I/O has arrived.
     pub(crate) fn is_woken(&self) -> bool {
         let group = self.group();
-        group.is_some_and(|group| group.is_woken() || group.backend.has_mail())
+        group.is_some_and(|group| group.is_woken() || group.backend.has_undelivered())
     }
 
     /// Parks for `ns`, unless I/O arrives or an agent's deadline is due. The park is not announced,

@@ -253,7 +253,7 @@ impl ConductorState {
         // already been saved for crash recovery.
         let counters = services.aeron.counters();
         work += services.sessions.turn(cycle.probe(), counters);
-        work += services.store.turn(cycle.files, cycle.chores)?;
+        work += services.store.turn(cycle.files, cycle.blocking_ops)?;
         Ok(work + recordings.recorders_mut().free_slots(&services.store))
     }
 
@@ -265,7 +265,7 @@ impl ConductorState {
         for completion in cycle.mail.take_completions() {
             count += 1;
             let left = store
-                .ended(completion, files, cycle.chores)
+                .ended(completion, files, cycle.blocking_ops)
                 .and_then(|left| self.replays.ended(left, files))
                 .and_then(|left| self.segments.ended(left, files))
                 .and_then(|left| self.replications.ended(left))

@@ -182,7 +182,7 @@ impl Starting {
             access: FileAccess::Buffered,
             opening: Opening::Existing,
         };
-        let ticket = cycle.chores.ask(blocking_op);
+        let ticket = cycle.blocking_ops.ask(blocking_op);
         ticket.map_err(|full| StartFailed::step(FILE_NAME, full))
     }
 

@@ -182,7 +182,7 @@ impl NextSegment {
         };
         self.segment = Some(next.segment);
         self.state = cycle
-            .chores
+            .blocking_ops
             .ask(create)
             .map_or(State::Absent, State::Creating);
         1
@@ -211,7 +211,7 @@ impl NextSegment {
             path_of(&self.directory, segment),
             segment.path_in(&self.directory),
         );
-        let Ok(ticket) = cycle.chores.ask(BlockingOp::Rename { from, to }) else {
+        let Ok(ticket) = cycle.blocking_ops.ask(BlockingOp::Rename { from, to }) else {
             return 0;
         };
         if let State::Ready(file) = mem::replace(&mut self.state, State::Renaming(ticket)) {
@@ -229,7 +229,7 @@ impl NextSegment {
             cycle.files.release(file);
         }
         let path = path_of(&self.directory, segment);
-        let removal = cycle.chores.ask(BlockingOp::Unlink { path });
+        let removal = cycle.blocking_ops.ask(BlockingOp::Unlink { path });
         self.state = removal.map_or(State::Unused, State::Removing);
         usize::from(removal.is_ok())
     }

@@ -313,7 +313,7 @@ impl RecordingSession {
         if let Some(next) = &mut self.next {
             work += next.work(&mut self.writer, self.phase != Phase::Recording, cycle);
         }
-        work + self.writer.work(cycle.files, cycle.chores)
+        work + self.writer.work(cycle.files, cycle.blocking_ops)
     }
 
     /// Returns the time of the next step of a write-back, or of the syncs that wait for a pause.
@@ -415,7 +415,7 @@ impl Session for RecordingSession {
         if let Some(map) = &mut self.map {
             let open = self.writer.open_base().filter(|_| !is_stopping);
             let next = next.filter(|_| !is_stopping).map(|(_, base)| base);
-            work += map.work(open, next, cycle.chores);
+            work += map.work(open, next, cycle.blocking_ops);
         }
         work += (self.writer).write_zeros(next, is_stopping, now_ns, cycle.files);
         if is_stopping

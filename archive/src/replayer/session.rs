@@ -256,7 +256,7 @@ impl ReplaySession {
                 if self.verified.is_some() {
                     return self.read_verified(cycle);
                 }
-                self.read(cycle.files, cycle.chores)
+                self.read(cycle.files, cycle.blocking_ops)
             }
             _ if is_final => Err(self.at_end()),
             _ => Ok(0),

@@ -147,7 +147,7 @@ impl OverlapRead {
     pub(crate) fn turn(&mut self, cycle: &mut Cycle<'_>) {
         self.state = match std::mem::replace(&mut self.state, State::Over(Ok(()))) {
             State::ToOpen(open) => {
-                let ticket = cycle.chores.ask(open.clone());
+                let ticket = cycle.blocking_ops.ask(open.clone());
                 ticket.map_or(State::ToOpen(open), State::Waiting)
             }
             State::Opened(token) if cycle.files.room() >= 2 => {

@@ -114,7 +114,7 @@ impl LazyFile {
                 access: it.access,
                 opening: it.opening,
             };
-            match ready!(self.poll(|it| cycle.chores.ask(open(it)).ok())) {
+            match ready!(self.poll(|it| cycle.blocking_ops.ask(open(it)).ok())) {
                 Outcome::File(token) => {
                     (self.alignment, self.found_length) = (token.alignment(), token.len());
                     self.file = Some(cycle.files.adopt(token).map_err(|_| TOO_MANY_FILES)?);
@@ -189,7 +189,7 @@ impl LazyFile {
         operation: impl FnOnce(PathBuf) -> BlockingOp,
         cycle: &mut Cycle<'_>,
     ) -> Poll<Result<(), IoFailure>> {
-        let polled = self.poll(|it| cycle.chores.ask(operation(it.path.clone())).ok());
+        let polled = self.poll(|it| cycle.blocking_ops.ask(operation(it.path.clone())).ok());
         polled.map(|outcome| match outcome {
             Outcome::Done => Ok(()),
             other => Err(failure_of(&other)),

@@ -170,7 +170,8 @@ fn adding_truncating_and_purging_are_synced_but_stopping_is_not() {
     let mut forced = |changes: Changes, queues: &mut HeldQueues| {
         let mut forced = Vec::new();
         file.stage(changes);
-        file.work(&mut queues.files, &mut queues.chores).unwrap();
+        file.work(&mut queues.files, &mut queues.blocking_ops)
+            .unwrap();
         while !file.is_idle() {
             let ops = queues.take_file_ops();
             let [
@@ -275,7 +276,7 @@ fn deliver_completion(
     let completion = Completion { ticket, outcome };
     let HeldQueues {
         files,
-        chores: blocking_ops,
+        blocking_ops,
     } = queues;
     assert!(file.take(completion, files, blocking_ops).is_none());
     file.work(files, blocking_ops).ok();
@@ -291,7 +292,8 @@ fn writes_are_sequential_and_a_short_write_is_resumed() {
     let (_, changes) = catalog.added(new_recording(0, 65_536, 1)).unwrap();
     let count = changes.len();
     let mark = file.stage(changes);
-    file.work(&mut queues.files, &mut queues.chores).unwrap();
+    file.work(&mut queues.files, &mut queues.blocking_ops)
+        .unwrap();
     for step in 0..count {
         let (ticket, at, bytes) = written(&mut queues);
         assert!(!file.is_written(mark));
@@ -314,11 +316,12 @@ fn a_failed_write_is_reported_and_nothing_more_is_written() {
         let mut catalog = Catalog::new(1 << 16, None);
         let (_, changes) = catalog.added(new_recording(0, 65_536, 1)).unwrap();
         let mark = file.stage(changes);
-        file.work(&mut queues.files, &mut queues.chores).unwrap();
+        file.work(&mut queues.files, &mut queues.blocking_ops)
+            .unwrap();
         let (ticket, ..) = written(&mut queues);
         deliver_completion(&mut file, &mut queues, ticket, outcome);
         let failed = file
-            .work(&mut queues.files, &mut queues.chores)
+            .work(&mut queues.files, &mut queues.blocking_ops)
             .unwrap_err();
         assert!(
             failed
@@ -340,7 +343,8 @@ fn a_reservation_fails_on_a_full_disk_and_the_file_stays_usable() {
     let full = IoFailure { errno: 28 };
     for room in [here, new_file] {
         assert_eq!(file.has_room(room), Ok(false));
-        file.work(&mut queues.files, &mut queues.chores).unwrap();
+        file.work(&mut queues.files, &mut queues.blocking_ops)
+            .unwrap();
         let ticket = match room {
             Room::Here { .. } => written(&mut queues).0,
             Room::NewFile { .. } => {
@@ -354,7 +358,8 @@ fn a_reservation_fails_on_a_full_disk_and_the_file_stays_usable() {
     }
     // Once the disk has space again, the same reservation succeeds.
     assert_eq!(file.has_room(here), Ok(false));
-    file.work(&mut queues.files, &mut queues.chores).unwrap();
+    file.work(&mut queues.files, &mut queues.blocking_ops)
+        .unwrap();
     let (ticket, at, zeros) = written(&mut queues);
     assert_eq!((at, zeros), (HEADER_LENGTH, vec![0; 4096 - 32]));
     deliver_completion(&mut file, &mut queues, ticket, Outcome::Moved(4096 - 32));
@@ -371,7 +376,8 @@ fn a_rewrite_waits_until_there_is_room_for_a_blocking_op() {
     let room = catalog.room_to_update_channel(0, &long_channel(), "aeron:ipc");
     let room = room.unwrap();
     assert_eq!(file.has_room(room), Ok(false));
-    file.work(&mut queues.files, &mut queues.chores).unwrap();
+    file.work(&mut queues.files, &mut queues.blocking_ops)
+        .unwrap();
     let (unlinked, _) = queues.take_blocking_ops().remove(0);
     deliver_completion(&mut file, &mut queues, unlinked, Outcome::Done);
     let (created, _) = queues.take_blocking_ops().remove(0);
@@ -381,19 +387,22 @@ fn a_rewrite_waits_until_there_is_room_for_a_blocking_op() {
     let changes = catalog.channel_updated(0, &long_channel(), "aeron:ipc");
     let mark = file.stage(changes.unwrap());
     queues.take_file_ops();
-    file.work(&mut queues.files, &mut queues.chores).unwrap();
+    file.work(&mut queues.files, &mut queues.blocking_ops)
+        .unwrap();
     let (filled, _, image) = written(&mut queues);
 
     let path = std::path::PathBuf::from("a segment");
     while queues
-        .chores
+        .blocking_ops
         .ask(BlockingOp::Unlink { path: path.clone() })
         .is_ok()
     {}
     deliver_completion(&mut file, &mut queues, filled, Outcome::Moved(image.len()));
-    file.work(&mut queues.files, &mut queues.chores).unwrap();
+    file.work(&mut queues.files, &mut queues.blocking_ops)
+        .unwrap();
     assert_eq!(queues.take_blocking_ops().len(), BLOCKING_OPS_PER_AGENT);
-    file.work(&mut queues.files, &mut queues.chores).unwrap();
+    file.work(&mut queues.files, &mut queues.blocking_ops)
+        .unwrap();
     let (renamed, blocking_op) = queues.take_blocking_ops().remove(0);
     assert!(
         matches!(blocking_op, BlockingOp::Rename { .. }),
@@ -466,7 +475,7 @@ impl Agent for Editor {
             access: FileAccess::Buffered,
             opening: Opening::Existing,
         };
-        self.pending = Some(cycle.chores.ask(blocking_op).map_err(Fault::stop)?);
+        self.pending = Some(cycle.blocking_ops.ask(blocking_op).map_err(Fault::stop)?);
         Ok(())
     }
 
@@ -483,7 +492,7 @@ impl Agent for Editor {
                 (Some(file), outcome) => {
                     let ticket = completion.ticket;
                     let completion = Completion { ticket, outcome };
-                    file.take(completion, cycle.files, cycle.chores);
+                    file.take(completion, cycle.files, cycle.blocking_ops);
                 }
                 (None, other) => panic!("{other:?}"),
             }
@@ -497,7 +506,8 @@ impl Agent for Editor {
             file.stage(edit(&mut self.catalog));
             self.edits.next();
         }
-        file.work(cycle.files, cycle.chores).map_err(Fault::stop)?;
+        file.work(cycle.files, cycle.blocking_ops)
+            .map_err(Fault::stop)?;
         if file.is_idle() && self.edits.len() == 0 {
             return Ok(WorkStatus::Finished);
         }

@@ -121,7 +121,7 @@ impl Recorder {
             access: FileAccess::Buffered,
             opening: Opening::Existing,
         };
-        self.pending = Some(cycle.chores.ask(blocking_op).unwrap());
+        self.pending = Some(cycle.blocking_ops.ask(blocking_op).unwrap());
         self.state = State::Opening;
     }
 
@@ -173,14 +173,15 @@ impl Agent for Recorder {
             }
             let mut left = Some(completion);
             if let (Some(file), Some(completion)) = (&mut self.file, left.take()) {
-                left = file.take(completion, cycle.files, cycle.chores);
+                left = file.take(completion, cycle.files, cycle.blocking_ops);
             }
             if let (State::Recording(recording), Some(completion)) = (&mut self.state, left) {
                 recording.writer.ended(completion, cycle.files);
             }
         }
         if let Some(file) = &mut self.file {
-            file.work(cycle.files, cycle.chores).map_err(Fault::stop)?;
+            file.work(cycle.files, cycle.blocking_ops)
+                .map_err(Fault::stop)?;
         }
         match &mut self.state {
             State::New => self.start(cycle),
@@ -234,7 +235,7 @@ impl Recording {
             self.expected_content.append(&piece, block.bytes());
             self.writer.take(&piece, cycle.files);
         }
-        self.writer.work(cycle.files, cycle.chores);
+        self.writer.work(cycle.files, cycle.blocking_ops);
         let recorded = self.writer.recorded().position();
         self.stream.commit(recorded);
         let is_all = self.stream.reader.block(recorded, 1 << 20).is_none();

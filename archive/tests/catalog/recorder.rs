@@ -294,7 +294,7 @@ fn taking_writing_and_completing_allocate_nothing() {
                         };
                         writer.take(&Piece::of(&block), &mut queues.files);
                     }
-                    writer.work(&mut queues.files, &mut queues.chores);
+                    writer.work(&mut queues.files, &mut queues.blocking_ops);
                 });
                 assert_eq!(taken.here, 0, "{mode:?} {checksum:?}");
                 for op in queues.take_file_ops() {

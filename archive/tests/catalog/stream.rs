@@ -214,7 +214,7 @@ impl RecorderFixture {
         }
         let HeldQueues {
             files,
-            chores: blocking_ops,
+            blocking_ops,
         } = &mut self.queues;
         self.writer.work(files, blocking_ops);
         self.hold();

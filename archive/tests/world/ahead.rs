@@ -70,7 +70,7 @@ fn a_power_cut_at_any_step_of_a_synced_roll_over_loses_nothing() {
 #[test]
 fn a_recording_goes_on_while_its_next_checksum_file_waits_for_a_slow_directory() {
     let mut settings = Settings::seeded(1);
-    settings.chore = Delay::between(300 * MS, 300 * MS);
+    settings.blocking_op = Delay::between(300 * MS, 300 * MS);
     let change = |storage: &mut Storage| storage.segment_file_length = Bytes(16 << 20);
     let mut world = World::with(settings, change).with_checksums(true);
     let (mut publication, ..) = world.record();

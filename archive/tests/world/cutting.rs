@@ -204,7 +204,7 @@ fn an_extension_does_not_wait_for_purged_segments() {
 #[test]
 fn an_extension_stopped_during_a_truncation_does_not_block_the_next_one() {
     let mut settings = Settings::seeded(7);
-    settings.chore = Delay::between(10 * MS, 10 * MS);
+    settings.blocking_op = Delay::between(10 * MS, 10 * MS);
     let mut world = World::with(settings, |_| {});
     let (id, _) = world.record_all([MESSAGE; 64 * 30]);
     let removed = world.ask(|session| session.truncate_recording(id, TO));
@@ -312,7 +312,7 @@ fn a_purge_is_signalled_only_when_no_file_is_left() {
 #[test]
 fn a_long_purge_does_not_delay_a_recorder() {
     let mut settings = Settings::seeded(8);
-    settings.chore = Delay::between(10 * MS, 10 * MS);
+    settings.blocking_op = Delay::between(10 * MS, 10 * MS);
     let mut world = World::with(settings, |_| {});
     let purged = [(); 8].map(|()| world.record_all([MESSAGE; 64 * 20]).0);
     let (mut publication, id, _) = world.record();

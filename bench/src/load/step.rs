@@ -218,11 +218,11 @@ impl Step {
         let mut end_ns = now_ns;
         if self.oldest < self.sent {
             let failover_ns = self.failover_after(self.sent - 1);
-            let (since_ns, patience_ns) = match failover_ns {
+            let (since_ns, wait_ns) = match failover_ns {
                 Some(at_ns) => (at_ns, timeout_ns.min(FORMER_LEADER_NS)),
                 None => (self.last_send_ns, timeout_ns),
             };
-            if now_ns.saturating_sub(since_ns.max(self.last_response_ns)) < patience_ns {
+            if now_ns.saturating_sub(since_ns.max(self.last_response_ns)) < wait_ns {
                 return false;
             }
             end_ns = failover_ns.map_or(now_ns, |it| it.max(self.schedule.deadline_ns()));

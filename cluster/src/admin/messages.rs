@@ -13,7 +13,7 @@ use crate::{
         known_nodes::KnownNodes,
         output::Gap,
     },
-    module::monitoring::phase::{Phase, Signs},
+    module::monitoring::phase::{Phase, PhaseInputs},
     operator::{ACTIVATE, AdminCommand, integrity::Integrity},
 };
 
@@ -191,7 +191,7 @@ sbe::enums! {
 
 impl<'a> Report<'a> {
     pub(crate) fn phase(&self) -> Phase {
-        Phase::of(Signs {
+        Phase::of(PhaseInputs {
             state: self.state,
             election: self.election,
             follower_lag: self.lag,

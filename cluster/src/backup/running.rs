@@ -194,23 +194,23 @@ impl Backup {
     }
 
     fn write(&mut self, cycle: &mut Cycle<'_>) -> Result<(), BackupError> {
-        let (known, files, chores) = (
+        let (known, files, blocking_ops) = (
             &mut self.sources.known,
             &mut *cycle.files,
-            &mut *cycle.chores,
+            &mut *cycle.blocking_ops,
         );
         for completion in cycle.mail.take_completions() {
-            if let Some(completion) = self.stored.take(completion, files, chores)
-                && let Some(completion) = self.continuity.take(completion, files, chores)
-                && let Some(completion) = known.take(completion, files, chores)
+            if let Some(completion) = self.stored.take(completion, files, blocking_ops)
+                && let Some(completion) = self.continuity.take(completion, files, blocking_ops)
+                && let Some(completion) = known.take(completion, files, blocking_ops)
             {
-                self.identity.take(completion, files, chores);
+                self.identity.take(completion, files, blocking_ops);
             }
         }
-        known.work(files, chores)?;
-        self.identity.work(files, chores)?;
-        self.continuity.work(files, chores)?;
-        self.stored.work(files, chores)?;
+        known.work(files, blocking_ops)?;
+        self.identity.work(files, blocking_ops)?;
+        self.continuity.work(files, blocking_ops)?;
+        self.stored.work(files, blocking_ops)?;
         Ok(())
     }
 

@@ -22,7 +22,7 @@ const RENEW_NS: i64 = 200_000_000;
 /// The same while messages arrive, which show that too.
 const BUSY_RENEW_NS: i64 = 1_000_000_000;
 /// How long a member may leave them unanswered before the consumer moves to the next one.
-const PATIENCE_NS: i64 = 1_000_000_000;
+const ANSWER_TIMEOUT_NS: i64 = 1_000_000_000;
 
 /// A non-blocking reader of the messages that a service [publishes](crate::service::Cluster::publish).
 ///
@@ -183,7 +183,7 @@ impl Consumer {
         }
         if subscription
             .waiting_ns
-            .is_some_and(|it| now.mono_ns - it >= PATIENCE_NS)
+            .is_some_and(|it| now.mono_ns - it >= ANSWER_TIMEOUT_NS)
         {
             subscription.on_silence(member_id);
             subscription.move_on(session, member_id, now.mono_ns)?;
@@ -257,7 +257,7 @@ impl Subscription {
             // A member that has been removed, or whose name has gone with it, is a silent one.
             Err(error) if error.is_unknown_host() || is_unknown && !self.is_unchecked => {
                 tracing::warn!("the consumer cannot reach its member: {error}");
-                self.renew_ns = Some(now.mono_ns + PATIENCE_NS);
+                self.renew_ns = Some(now.mono_ns + ANSWER_TIMEOUT_NS);
                 Ok(0)
             }
             Err(error) => Err(error),

@@ -117,7 +117,7 @@ impl Quorum {
     /// reached the term's base. Under Aeron's rules, it is always returned.
     #[must_use]
     pub fn committed(&self) -> Option<Committed> {
-        let counts = !self.rules.ours() || (self.gate && self.position >= self.base);
+        let counts = !self.rules.is_strict_or_mixed() || (self.gate && self.position >= self.base);
         counts.then_some(Committed(self.position))
     }
 }
@@ -257,7 +257,7 @@ mod tests {
     /// A slow reference implementation, which follows the table in §19.4 C line by line and finds
     /// the quorum position by sorting.
     fn slowly(question: &Question<'_>) -> (i64, usize, bool) {
-        let ours = question.rules.ours();
+        let ours = question.rules.is_strict_or_mixed();
         let mut positions = Vec::new();
         let mut adopted = 0;
         for (index, member) in question.members.iter().enumerate() {

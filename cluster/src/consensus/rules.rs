@@ -25,7 +25,7 @@ impl Rules {
     /// terms, persist a term before reporting it, and commit only after a quorum has stored the
     /// leader's term and recorded the log up to its start.
     #[must_use]
-    pub const fn ours(self) -> bool {
+    pub const fn is_strict_or_mixed(self) -> bool {
         match self {
             Self::Aeron => false,
             Self::Mixed | Self::Strict => true,

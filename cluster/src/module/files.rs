@@ -308,15 +308,19 @@ impl ModuleFiles {
 
     /// Handles this agent's I/O completions, and advances the pending writes.
     pub(crate) fn work(&mut self, cycle: &mut Cycle<'_>) -> Result<(), ModuleError> {
-        let (files, chores) = (&mut *cycle.files, &mut *cycle.chores);
+        let (files, blocking_ops) = (&mut *cycle.files, &mut *cycle.blocking_ops);
         for completion in cycle.mail.take_completions() {
             let mut left = Some(completion);
-            self.for_each(|file| left = left.take().and_then(|it| file.take(it, files, chores)));
+            self.for_each(|file| {
+                left = left
+                    .take()
+                    .and_then(|it| file.take(it, files, blocking_ops))
+            });
         }
         let mut result = Ok(0);
         self.for_each(|file| {
             if result.is_ok() {
-                result = file.work(files, chores);
+                result = file.work(files, blocking_ops);
             }
         });
         Ok(result.map(drop)?)

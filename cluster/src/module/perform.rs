@@ -45,7 +45,7 @@ impl RunningMember {
             }
             Effect::WriteNodeState { ticket, entry } => all.files.write_entry(ticket, entry),
             Effect::StoreNodeState(entry) => all.files.store_entry(entry),
-            Effect::WriteLadder { ticket, change } => self.write_term_history(ticket, change),
+            Effect::WriteTermHistory { ticket, change } => self.write_term_history(ticket, change),
             Effect::AppendTermEvent { ticket, base, .. } => self.begin_term(ticket, base),
             Effect::AddLiveDestination => {
                 let live = channels::live_destination(&all.context.log_channel, &all.own)?;
@@ -72,7 +72,7 @@ impl RunningMember {
                 all.archive.routes().identity = all.peers.identity().identity();
                 all.outbox.publish(Event::Effect(effect));
             }
-            Effect::CheckLadder { .. }
+            Effect::CheckTermHistory { .. }
             | Effect::TruncateLog { .. }
             | Effect::OpenLog { .. }
             | Effect::JoinAsLeader { .. }

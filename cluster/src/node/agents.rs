@@ -240,7 +240,7 @@ pub(crate) fn module(
         .with_repair(
             links
                 .repair
-                .filter(|_| settings.cluster.context.rules.ours()),
+                .filter(|_| settings.cluster.context.rules.is_strict_or_mixed()),
             links.single_read,
         )
         .with_stage_histograms(settings.tuning.stage_histograms)

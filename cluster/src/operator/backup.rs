@@ -8,8 +8,8 @@ use super::{
     counters::View,
     error::OperatorError,
     name_among,
+    progress::Streams,
     table::{Cell, Table},
-    vitals::Streams,
 };
 use crate::{
     backup::{BACKUP_LAG, BackupState},

@@ -23,7 +23,7 @@ use crate::{
         MemberRole,
         monitoring::{
             counters::{FOLLOWER_LAG, SERVICE_LAG},
-            phase::{Phase, Signs},
+            phase::{Phase, PhaseInputs},
             problem::{Area, Problem},
             statistics::MEMBER_ROLE,
         },
@@ -32,7 +32,7 @@ use crate::{
 
 /// Returns the phase of a member whose counters have these values, by their type ids.
 pub(crate) fn phase_of(value: &dyn Fn(i32) -> i64) -> Phase {
-    Phase::of(Signs {
+    Phase::of(PhaseInputs {
         state: value(type_id::CONSENSUS_MODULE_STATE),
         election: value(type_id::ELECTION_STATE),
         follower_lag: value(FOLLOWER_LAG),

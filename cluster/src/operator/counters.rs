@@ -20,8 +20,8 @@ use super::{
     error::OperatorError,
     integrity::ArchiveCounters,
     outcome::CounterReading,
+    progress::{MemberCounters, Streams},
     table::{Cell, Table},
-    vitals::{Streams, Vitals},
 };
 use crate::consensus::output::Gap;
 use crate::module::{
@@ -122,8 +122,8 @@ impl View {
         ArchiveCounters::used_by(&self.counters, client_id)
     }
 
-    pub(super) fn vitals(&self, streams: Streams) -> Vitals {
-        Vitals {
+    pub(super) fn member_counters(&self, streams: Streams) -> MemberCounters {
+        MemberCounters {
             role: self.value(type_id::CLUSTER_NODE_ROLE),
             state: self.state(),
             election: self.election(),

@@ -8,7 +8,7 @@ use taranis_transport::{
     tools::sample::{Reading, Sample},
 };
 
-use super::vitals::{ago, size};
+use super::progress::{ago, size};
 use crate::consensus::output::{AWAITED_BYTES, Gap, MISSING_BYTES};
 
 /// Why a node that lacks the counters cannot scrub.

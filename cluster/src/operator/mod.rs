@@ -23,10 +23,10 @@ mod node_orders;
 mod outcome;
 mod pending;
 pub mod plan;
+mod progress;
 pub(crate) mod stopped;
 mod table;
 mod transfer;
-mod vitals;
 
 use std::{path::Path, thread, time::Duration};
 
@@ -48,10 +48,10 @@ pub use files::recording_log;
 pub use members::{Control, Members};
 pub(crate) use pending::{PendingOrder, PendingTransfer};
 pub use plan::recovery_plan;
+use progress::MemberCounters;
+pub(crate) use progress::{Streams, ago, progress_of, size};
 pub use stopped::StoppedNode;
 pub use table::{Cell, Table};
-use vitals::Vitals;
-pub(crate) use vitals::{Streams, ago, progress_of, size};
 
 /// The interval between polls while waiting for a result.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -162,8 +162,8 @@ impl Member {
         MemberRole::from_code(self.view.role_counter(member_id)?.get())
     }
 
-    pub(crate) fn vitals(&self, streams: Streams) -> Vitals {
-        self.view.vitals(streams)
+    pub(crate) fn member_counters(&self, streams: Streams) -> MemberCounters {
+        self.view.member_counters(streams)
     }
 
     pub(crate) fn not_checked(&self) -> String {

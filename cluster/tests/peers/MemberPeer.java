@@ -191,7 +191,7 @@ public class MemberPeer
         private static final String[] LABELS = { "digest of all bids", "log position", "bids" };
         private static final int HEAD_LENGTH = 48;
         private static final int BIDS_OF_A_PIECE = 1000;
-        private static final long PATIENCE_NS = TimeUnit.SECONDS.toNanos(1);
+        private static final long TIMEOUT_NS = TimeUnit.SECONDS.toNanos(1);
         private final Counter[] counters = new Counter[COUNTERS.length];
         private final ExpandableArrayBuffer answer = new ExpandableArrayBuffer();
         /**
@@ -302,7 +302,7 @@ public class MemberPeer
             answer.putLong(16, bestPrice);
             answer.putByte(24, (byte)(number > 0 ? 1 : 0));
             answer.putLong(32, Math.abs(number));
-            final long deadline = System.nanoTime() + PATIENCE_NS;
+            final long deadline = System.nanoTime() + TIMEOUT_NS;
             while (session.offer(answer, 0, Math.max(40, length)) < 0)
             {
                 if (System.nanoTime() > deadline)

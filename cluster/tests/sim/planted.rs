@@ -207,8 +207,8 @@ fn a_network_that_changes_bids_for_all_members_is_found() {
 #[test]
 fn a_network_that_changes_the_timer_workload_is_found() {
     found_in_the_world(Bug::FlippedTimers, 1, "twice or too early");
-    found_in_the_world(Bug::FlippedTimes, 1, "errands, where another had");
-    found_in_the_world(Bug::FlippedErrands, 1, "the message of errand");
+    found_in_the_world(Bug::FlippedTimes, 1, "tasks, where another had");
+    found_in_the_world(Bug::FlippedTasks, 1, "the message of task");
 }
 
 #[test]
@@ -411,7 +411,7 @@ fn a_timer_that_never_fires_is_found() {
         panic!("{found}");
     };
     assert!(
-        what.contains("errands") && shown.contains("left: 1"),
+        what.contains("tasks") && shown.contains("left: 1"),
         "{shown}"
     );
 }
@@ -448,5 +448,5 @@ fn an_out_of_order_service_message_is_found() {
             Ok(())
         })
     };
-    ends_a_member(service, "the message of errand Some(99) came");
+    ends_a_member(service, "the message of task Some(99) came");
 }

@@ -29,7 +29,7 @@ impl Port {
         if let Self::Unbound(local) = *self {
             let options = SocketOptions::UNICAST;
             let bind = BlockingOp::Bind { local, options };
-            cycle.chores.ask(bind).map_err(Fault::stop)?;
+            cycle.blocking_ops.ask(bind).map_err(Fault::stop)?;
             *self = Self::Binding;
         }
         for completion in cycle.mail.take_completions() {

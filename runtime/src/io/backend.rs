@@ -92,7 +92,7 @@ pub trait Backend {
 
     /// Returns whether I/O has arrived that would end a park. Only the simulator needs this,
     /// because a simulated thread does not wait in a system call that the I/O would end.
-    fn has_mail(&self) -> bool {
+    fn has_undelivered(&self) -> bool {
         false
     }
 

@@ -5,7 +5,7 @@
 //!   duty cycle               thread's backend                    later duty cycles
 //!   net.send(..)     ┐                                         ┌ mail.datagrams()
 //!   files.write(..)  ├ queued ─► submit: io_uring_enter, ─► ...┤ mail.take_completions()
-//!   chores.ask(..)   ┘           system calls or simulation    └
+//!   blocking_ops.ask ┘           system calls or simulation    └
 //! ```
 //!
 //! Each agent has its own queues ([`IoQueues`]), and each thread has one [`Backend`] that executes

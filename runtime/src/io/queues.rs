@@ -63,7 +63,7 @@ impl IoQueues {
             net: &mut self.net,
             files: &mut self.files,
             names: &self.names,
-            chores: &mut self.blocking_ops,
+            blocking_ops: &mut self.blocking_ops,
             rng: &mut self.rng,
             wake: &mut self.wake,
             waker_registry: &self.waker_registry,

@@ -115,7 +115,7 @@ impl Backend for SimBackend {
         true
     }
 
-    fn has_mail(&self) -> bool {
+    fn has_undelivered(&self) -> bool {
         self.world.with(|world| world.has_input_on(self.thread))
     }
 

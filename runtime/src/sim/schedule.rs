@@ -37,7 +37,7 @@ struct Thread {
     /// The latest virtual time at which the thread wants its next duty cycle.
     wake_ns: Option<u64>,
     /// The time until which the thread is parked unless woken. If threads do not wake each other
-    /// (`Settings::bells` is off), no thread parks and each runs in every round.
+    /// (`Settings::wakers` is off), no thread parks and each runs in every round.
     waits_until_ns: Option<u64>,
     /// The number of consecutive duty cycles that did no work but requested an immediate wake-up.
     idle_cycles: u32,
@@ -128,7 +128,8 @@ impl Schedule {
     /// steps anyway.
     fn may_skip(&self, world: &World) -> bool {
         let is_woken = |thread: &Thread| thread.is_awake() && !thread.is_stalled(world);
-        self.running > 0 || !(self.threads.iter().any(is_woken) || world.with(|it| it.has_mail()))
+        self.running > 0
+            || !(self.threads.iter().any(is_woken) || world.with(|it| it.has_undelivered()))
     }
 
     fn has_threads_of(&self, process: ProcessId) -> bool {
@@ -155,7 +156,7 @@ pub(super) fn step(world: &World, schedule: &Arc<OneThread<Schedule>>, until_ns:
             assert!(
                 schedule.limit_ns.is_none_or(|limit| now_ns < limit),
                 "a callback has idled until {now_ns} ns of virtual time, {} ns beyond the run",
-                world.settings.patience_ns
+                world.settings.stall_timeout_ns
             );
             if let Some(process) = schedule.long_waiter(now_ns) {
                 world.kill_if_abandoned(process);

@@ -17,7 +17,7 @@ pub struct Settings {
     pub disk: Disk,
     /// The duration of one blocking operation, such as opening a file or binding a socket. A
     /// thread's blocking operations run in order, except that name lookups run concurrently.
-    pub chore: Delay,
+    pub blocking_op: Delay,
     /// The duration of a lookup of an unknown host name. A name server may answer these slowly or
     /// not at all.
     pub unknown_name: Delay,
@@ -29,10 +29,10 @@ pub struct Settings {
     /// Whether the threads of a process wake each other ([`crate::wakers`]). If so, an idle thread
     /// does not run until it is woken, receives I/O, or `longest_idle_ns` has passed. A missed
     /// wake-up therefore stalls it for that long.
-    pub bells: bool,
+    pub wakers: bool,
     /// How long an agent's callback may keep waiting in an idle loop after the end of a run before
     /// it is considered stuck, in virtual nanoseconds.
-    pub patience_ns: u64,
+    pub stall_timeout_ns: u64,
     /// Nanoseconds since the Unix epoch at the start.
     pub epoch_ns: i64,
 }
@@ -47,12 +47,12 @@ impl Settings {
             loopback: Link::loopback(),
             sockets: Sockets::default(),
             disk: Disk::default(),
-            chore: Delay::between(1_000, 200_000),
+            blocking_op: Delay::between(1_000, 200_000),
             unknown_name: Delay::between(1_000, 200_000),
             turn: Delay::between(20, 400),
             longest_idle_ns: 1_000_000,
-            bells: false,
-            patience_ns: 60_000_000_000,
+            wakers: false,
+            stall_timeout_ns: 60_000_000_000,
             epoch_ns: 1_750_000_000_000_000_000,
         }
     }

@@ -433,7 +433,7 @@ impl Simulation {
     fn round(&mut self, until_ns: u64) {
         let limit = self
             .world
-            .with(|world| until_ns.saturating_add(world.settings.patience_ns));
+            .with(|world| until_ns.saturating_add(world.settings.stall_timeout_ns));
         self.schedule.with(|schedule| schedule.set_limit(limit));
         schedule::step(&self.world, &self.schedule, until_ns);
     }

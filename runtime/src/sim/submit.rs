@@ -92,7 +92,7 @@ impl WorldState {
 
     /// Returns whether any agent of a process that is not stalled has datagrams or completions
     /// waiting.
-    pub(super) fn has_mail(&self) -> bool {
+    pub(super) fn has_undelivered(&self) -> bool {
         self.threads.values().any(|io| {
             let is_stalled = self.process(io.process).resumes_ns(io.number) > self.now_ns;
             !is_stalled && self.has_input(io)
@@ -117,7 +117,7 @@ impl WorldState {
     fn has_input_for(&self, agent: &AgentIo) -> bool {
         let sockets = agent.sockets.iter().flatten();
         let mut receiving = sockets.filter(|open| open.interest == Interest::Receive);
-        !agent.inbox.is_empty() || receiving.any(|open| self.network.has_mail(open.id))
+        !agent.inbox.is_empty() || receiving.any(|open| self.network.has_undelivered(open.id))
     }
 
     /// Removes a thread and closes its agents' sockets and files. Its in-flight operations still
@@ -425,7 +425,10 @@ impl WorldState {
             io.lookups.push(ticket, host);
             return self.advance_lookups(thread);
         }
-        let delay = self.settings.chore.draw(&mut self.random.blocking_ops);
+        let delay = self
+            .settings
+            .blocking_op
+            .draw(&mut self.random.blocking_ops);
         let from_ns = match blocking_op {
             BlockingOp::OpenFile { .. }
             | BlockingOp::Rename { .. }
@@ -445,7 +448,7 @@ impl WorldState {
                 BlockingOp::Resolve { host } if self.resolve(host).is_err() => {
                     self.settings.unknown_name
                 }
-                _ => self.settings.chore,
+                _ => self.settings.blocking_op,
             };
             let at = self.now_ns + takes.draw(&mut self.random.blocking_ops);
             self.plan(thread, at, id, Work::BlockingOp(lookup));

@@ -183,7 +183,7 @@ impl WorldState {
 
     pub(super) fn add_process(&mut self, name: &str, host: HostId) -> ProcessId {
         let id = ProcessId(u32::try_from(self.processes.len()).expect("fewer than 2³² processes"));
-        let wakers = if self.settings.bells {
+        let wakers = if self.settings.wakers {
             Wakers::new()
         } else {
             Wakers::none()
@@ -315,7 +315,9 @@ impl WorldState {
         };
         let disk = &self.host(needed.host).device;
         let resumes_ns = needed.stalled_until_ns.max(disk.stalled_until_ns);
-        if !needed.is_alive || resumes_ns.saturating_sub(self.now_ns) > self.settings.patience_ns {
+        if !needed.is_alive
+            || resumes_ns.saturating_sub(self.now_ns) > self.settings.stall_timeout_ns
+        {
             let why = format!("a callback waits while {} cannot answer", needed.name);
             request_with_cause(&self.process(id).halt, Cause::Abandoned, "simulator", &why);
             self.kill(id);

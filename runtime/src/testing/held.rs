@@ -31,7 +31,7 @@ pub struct HeldQueues {
     /// The queue of file operations.
     pub files: FileOps,
     /// The queue of blocking operations.
-    pub chores: BlockingOps,
+    pub blocking_ops: BlockingOps,
 }
 
 /// A queued file operation.
@@ -91,7 +91,7 @@ impl HeldQueues {
         };
         Self {
             files: FileOps::of(agent),
-            chores: BlockingOps::of(agent),
+            blocking_ops: BlockingOps::of(agent),
         }
     }
 
@@ -120,8 +120,8 @@ impl HeldQueues {
 
     /// Takes the queued blocking operations in order, and counts them as completed.
     pub fn take_blocking_ops(&mut self) -> Vec<(Ticket, BlockingOp)> {
-        let blocking_ops: Vec<_> = self.chores.staged.drain(..).collect();
-        self.chores.ended(blocking_ops.len());
+        let blocking_ops: Vec<_> = self.blocking_ops.staged.drain(..).collect();
+        self.blocking_ops.ended(blocking_ops.len());
         blocking_ops
     }
 }

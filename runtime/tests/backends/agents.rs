@@ -54,7 +54,7 @@ impl Datagrams {
         (agent, seen)
     }
 
-    fn take_mail(&mut self, cycle: &mut Cycle<'_>) {
+    fn take_completions(&mut self, cycle: &mut Cycle<'_>) {
         for datagram in cycle.mail.datagrams() {
             assert_eq!(datagram.socket, self.sockets[1].0);
             assert_eq!(datagram.from, self.sockets[0].1);
@@ -95,13 +95,13 @@ impl Agent for Datagrams {
                 options: SocketOptions::UNICAST,
             };
             self.tickets
-                .push(cycle.chores.ask(blocking_op).map_err(Fault::stop)?);
+                .push(cycle.blocking_ops.ask(blocking_op).map_err(Fault::stop)?);
         }
         Ok(())
     }
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-        self.take_mail(cycle);
+        self.take_completions(cycle);
         if self.sockets.len() < 2 {
             return Ok(WorkStatus::Worked(0));
         }
@@ -258,7 +258,7 @@ impl Agent for Writer {
             access: self.access,
             opening,
         };
-        cycle.chores.ask(blocking_op).map_err(Fault::stop)?;
+        cycle.blocking_ops.ask(blocking_op).map_err(Fault::stop)?;
         Ok(())
     }
 

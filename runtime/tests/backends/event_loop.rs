@@ -52,7 +52,7 @@ impl Agent for Counting {
         for _ in 0..self.sockets {
             let (local, options) = ((Ipv4Addr::LOCALHOST, 0).into(), SocketOptions::UNICAST);
             let bind = BlockingOp::Bind { local, options };
-            cycle.chores.ask(bind).unwrap();
+            cycle.blocking_ops.ask(bind).unwrap();
         }
         Ok(())
     }

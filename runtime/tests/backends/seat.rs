@@ -190,7 +190,7 @@ impl ScriptedAgents {
     }
 
     pub(crate) fn ask(&mut self, seat: usize, blocking_op: BlockingOp) -> Outcome {
-        let ticket = self.turn(seat, |cycle| cycle.chores.ask(blocking_op).unwrap());
+        let ticket = self.turn(seat, |cycle| cycle.blocking_ops.ask(blocking_op).unwrap());
         self.outcome(seat, ticket)
     }
 

@@ -404,7 +404,7 @@ impl Agent for PanickingAgent {
     fn on_start(&mut self, cycle: &mut Cycle<'_>) -> Result<(), Fault> {
         let (local, options) = ((Ipv4Addr::LOCALHOST, 0).into(), SocketOptions::UNICAST);
         cycle
-            .chores
+            .blocking_ops
             .ask(BlockingOp::Bind { local, options })
             .unwrap();
         let file = BlockingOp::OpenFile {
@@ -412,7 +412,7 @@ impl Agent for PanickingAgent {
             access: FileAccess::Buffered,
             opening: Opening::OrEmpty,
         };
-        cycle.chores.ask(file).unwrap();
+        cycle.blocking_ops.ask(file).unwrap();
         Ok(())
     }
 
@@ -555,7 +555,10 @@ impl Agent for RequestingAgent {
             .send(cycle.mail.take_completions().count())
             .unwrap();
         let path = PathBuf::from("/nowhere/to/be/found");
-        cycle.chores.ask(BlockingOp::OpenShared { path }).unwrap();
+        cycle
+            .blocking_ops
+            .ask(BlockingOp::OpenShared { path })
+            .unwrap();
         Ok(WorkStatus::Worked(1))
     }
 

@@ -193,7 +193,7 @@ impl Agent for Echo {
     fn on_start(&mut self, cycle: &mut Cycle<'_>) -> Result<(), Fault> {
         let (local, options) = ((Ipv4Addr::LOCALHOST, 0).into(), SocketOptions::UNICAST);
         cycle
-            .chores
+            .blocking_ops
             .ask(BlockingOp::Bind { local, options })
             .unwrap();
         Ok(())

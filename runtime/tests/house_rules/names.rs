@@ -3,7 +3,20 @@
 use crate::{CRATES, sources};
 
 /// Words that stand where Aeron, Raft or Linux has a term, such as request, report or refusal.
-const PRIVATE_WORDS: [&str; 6] = ["asked", "told", "said", "ways", "strangers", "objection"];
+const PRIVATE_WORDS: [&str; 12] = [
+    "asked",
+    "told",
+    "said",
+    "ways",
+    "strangers",
+    "objection",
+    "chores",
+    "patience",
+    "bells",
+    "errand",
+    "ladder",
+    "vitals",
+];
 
 /// Returns the names with a private word that a text declares as variables, fields, parameters,
 /// functions, constants or types. Public items are not checked.
@@ -47,7 +60,7 @@ fn private_names_use_the_words_of_the_field() {
 }
 
 /// The most items that the libraries may declare as `pub`. Lower it when you remove some.
-const PUBLIC_ITEMS_MAX: usize = 3_449;
+const PUBLIC_ITEMS_MAX: usize = 3_403;
 
 #[test]
 fn the_number_of_public_items_grows_only_on_purpose() {

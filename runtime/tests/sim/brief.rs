@@ -70,7 +70,7 @@ fn start(forgets_messages: bool) -> (Simulation, Relay) {
         forgets_messages,
     };
     let mut settings = Settings::seeded(1);
-    settings.bells = false;
+    settings.wakers = false;
     let mut simulation = Simulation::new(settings);
     let host = simulation.add_host("host", &[ip(1)]);
     simulation.start("process", host, |place| {

@@ -44,7 +44,7 @@ fn receiver(tx: Sender<u8>) -> Box<dyn Agent> {
     let mut is_submitted = false;
     Script::agent(move |cycle| {
         if !std::mem::replace(&mut is_submitted, true) {
-            cycle.chores.ask(bind(at(1, 7))).unwrap();
+            cycle.blocking_ops.ask(bind(at(1, 7))).unwrap();
         }
         for completion in cycle.mail.take_completions() {
             if let Outcome::Socket(token) = completion.outcome {
@@ -63,7 +63,7 @@ fn ticker() -> Box<dyn Agent> {
     let (mut is_submitted, mut socket, mut next_ns) = (false, None, 0);
     Script::agent(move |cycle| {
         if !std::mem::replace(&mut is_submitted, true) {
-            cycle.chores.ask(bind(at(2, 7))).unwrap();
+            cycle.blocking_ops.ask(bind(at(2, 7))).unwrap();
         }
         for completion in cycle.mail.take_completions() {
             if let Outcome::Socket(token) = completion.outcome {
@@ -87,7 +87,7 @@ struct World {
 
 fn world(seed: u64, enough: usize) -> World {
     let mut settings = Settings::seeded(seed);
-    settings.patience_ns = 30_000_000;
+    settings.stall_timeout_ns = 30_000_000;
     let mut simulation = Simulation::new(settings);
     let hosts = [1, 2].map(|host| simulation.add_host(&format!("{host}"), &[ip(host)]));
     let (tx, ended) = unbounded();

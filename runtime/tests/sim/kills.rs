@@ -117,7 +117,7 @@ fn sync_directory(simulation: &mut Simulation, host: HostId) {
         let mut is_submitted = false;
         move |cycle| {
             if !std::mem::replace(&mut is_submitted, true) {
-                cycle.chores.ask(open("/data/other", 0)).unwrap();
+                cycle.blocking_ops.ask(open("/data/other", 0)).unwrap();
             }
             let done = cycle.mail.take_completions().count() > 0;
             Ok(if done {
@@ -214,7 +214,7 @@ fn write_once(
     move |cycle| {
         if !std::mem::replace(&mut is_submitted, true) {
             cycle
-                .chores
+                .blocking_ops
                 .ask(open("/file", WRITE_LENGTH as u64))
                 .map_err(Fault::stop)?;
         }
@@ -312,7 +312,10 @@ fn receive_all(tx: Sender<u8>) -> impl FnMut(&mut Cycle<'_>) -> Result<WorkStatu
     let mut is_submitted = false;
     move |cycle| {
         if !std::mem::replace(&mut is_submitted, true) {
-            cycle.chores.ask(bind(at(2, 7))).map_err(Fault::stop)?;
+            cycle
+                .blocking_ops
+                .ask(bind(at(2, 7)))
+                .map_err(Fault::stop)?;
         }
         for completion in cycle.mail.take_completions() {
             if let Outcome::Socket(token) = completion.outcome {
@@ -333,7 +336,10 @@ fn send_four() -> impl FnMut(&mut Cycle<'_>) -> Result<WorkStatus, Fault> + Send
     let mut is_submitted = false;
     move |cycle| {
         if !std::mem::replace(&mut is_submitted, true) {
-            cycle.chores.ask(bind(at(1, 7))).map_err(Fault::stop)?;
+            cycle
+                .blocking_ops
+                .ask(bind(at(1, 7)))
+                .map_err(Fault::stop)?;
         }
         for completion in cycle.mail.take_completions() {
             if let Outcome::Socket(token) = completion.outcome {

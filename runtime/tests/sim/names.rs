@@ -22,7 +22,7 @@ fn outcomes(
     let mut blocking_ops = Some(blocking_ops);
     let agent = Script::agent(move |cycle| {
         for blocking_op in blocking_ops.take().into_iter().flatten() {
-            cycle.chores.ask(blocking_op).unwrap();
+            cycle.blocking_ops.ask(blocking_op).unwrap();
         }
         for completion in cycle.mail.take_completions() {
             tx.send(completion.outcome).unwrap();

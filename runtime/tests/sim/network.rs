@@ -32,7 +32,7 @@ fn endpoint(
     let mut bind = Some(BlockingOp::Bind { local, options });
     Script::agent(move |cycle| {
         if let Some(bind) = bind.take() {
-            cycle.chores.ask(bind).unwrap();
+            cycle.blocking_ops.ask(bind).unwrap();
         }
         for datagram in cycle.mail.datagrams() {
             let got = SocketEvent::Got(datagram.from, datagram.bytes.to_vec());
@@ -165,7 +165,10 @@ fn a_socket_that_was_dropped_or_released_frees_its_port() {
         let mut is_submitted = false;
         move |cycle| {
             if !std::mem::replace(&mut is_submitted, true) {
-                cycle.chores.ask(crate::script::bind(at(1, 8))).unwrap();
+                cycle
+                    .blocking_ops
+                    .ask(crate::script::bind(at(1, 8)))
+                    .unwrap();
             }
             // Dropping the token closes the socket.
             cycle.mail.take_completions().for_each(drop);
@@ -267,7 +270,7 @@ fn errors_of_refused_sends(is_limited: bool, for_ns: u64) -> Vec<i32> {
     });
     let agent = Script::agent(move |cycle| {
         if let Some(bind) = bind.take() {
-            cycle.chores.ask(bind).unwrap();
+            cycle.blocking_ops.ask(bind).unwrap();
         }
         for completion in cycle.mail.take_completions() {
             match completion.outcome {
@@ -451,7 +454,10 @@ fn host_names_resolve_from_a_table_that_may_change() {
         let mut host = Some(name.to_owned());
         let agent = Script::agent(move |cycle| {
             if let Some(host) = host.take() {
-                cycle.chores.ask(BlockingOp::Resolve { host }).unwrap();
+                cycle
+                    .blocking_ops
+                    .ask(BlockingOp::Resolve { host })
+                    .unwrap();
             }
             let Some(completion) = cycle.mail.take_completions().next() else {
                 return Ok(WorkStatus::Worked(0));

@@ -105,12 +105,12 @@ impl Agent for Source {
             len: 64,
             pages: Pages::Populated,
         };
-        cycle.chores.ask(shared).map_err(Fault::stop)?;
+        cycle.blocking_ops.ask(shared).map_err(Fault::stop)?;
         let bind = BlockingOp::Bind {
             local: self.local,
             options: SocketOptions::UNICAST,
         };
-        cycle.chores.ask(bind).map_err(Fault::stop)?;
+        cycle.blocking_ops.ask(bind).map_err(Fault::stop)?;
         Ok(())
     }
 
@@ -228,12 +228,12 @@ impl Agent for RecordStore {
             access: FileAccess::Buffered,
             opening: Opening::OrEmpty,
         };
-        cycle.chores.ask(open).map_err(Fault::stop)?;
+        cycle.blocking_ops.ask(open).map_err(Fault::stop)?;
         let bind = BlockingOp::Bind {
             local: self.local,
             options: SocketOptions::UNICAST,
         };
-        cycle.chores.ask(bind).map_err(Fault::stop)?;
+        cycle.blocking_ops.ask(bind).map_err(Fault::stop)?;
         Ok(())
     }
 

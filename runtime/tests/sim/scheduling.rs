@@ -57,7 +57,10 @@ impl Agent for Consumer {
         let completions = cycle.mail.take_completions().count();
         let requests = self.requests.fetch_set(0);
         if requests == BIND {
-            cycle.chores.ask(bind(([127, 0, 0, 1], 0).into())).unwrap();
+            cycle
+                .blocking_ops
+                .ask(bind(([127, 0, 0, 1], 0).into()))
+                .unwrap();
         }
         Ok(WorkStatus::Worked(completions + usize::from(requests > 0)))
     }

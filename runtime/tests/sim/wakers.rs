@@ -31,7 +31,7 @@ fn player(side: i32, ball: Word32, status: StatusFn) -> Box<dyn Agent> {
 /// finish within 10 ms.
 fn game(seed: u64, status: StatusFn) -> Result<(), NotReached> {
     let mut settings = Settings::seeded(seed);
-    settings.bells = true;
+    settings.wakers = true;
     settings.longest_idle_ns = SECOND_NS;
     let mut simulation = Simulation::new(settings);
     let host = simulation.add_host("host", &[]);
@@ -63,7 +63,7 @@ fn a_missed_wake_up_causes_a_stall() {
 fn a_waiting_thread_wakes_for_its_deadlines_and_for_a_stop() {
     for seed in 0..20 {
         let mut settings = Settings::seeded(seed);
-        settings.bells = true;
+        settings.wakers = true;
         settings.longest_idle_ns = SECOND_NS;
         let mut simulation = Simulation::new(settings);
         let host = simulation.add_host("host", &[]);
@@ -93,14 +93,14 @@ fn a_waiting_thread_wakes_for_its_deadlines_and_for_a_stop() {
 #[test]
 fn a_refusal_wakes_a_parked_thread() {
     let mut settings = Settings::seeded(1);
-    (settings.bells, settings.longest_idle_ns) = (true, SECOND_NS);
+    (settings.wakers, settings.longest_idle_ns) = (true, SECOND_NS);
     let mut simulation = Simulation::new(settings);
     let [host, _] = [1, 2].map(|it| simulation.add_host(&it.to_string(), &[ip(it)]));
     let refusals = Word32::alone(0);
     let (counted, mut binding) = (refusals.clone(), Some(bind(at(1, 7))));
     let sender = Script::agent(move |cycle| {
         if let Some(binding) = binding.take() {
-            cycle.chores.ask(binding).unwrap();
+            cycle.blocking_ops.ask(binding).unwrap();
         }
         counted.fetch_add(refused_sockets(cycle.mail).len() as i32);
         for completion in cycle.mail.take_completions() {

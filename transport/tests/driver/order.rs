@@ -171,7 +171,7 @@ fn commands_beyond_the_limit_of_deferred_ones_keep_their_order() {
 
 fn slow_blocking_ops() -> World {
     let mut settings = Settings::seeded(117);
-    settings.chore = Delay::between(200 * MS, 250 * MS);
+    settings.blocking_op = Delay::between(200 * MS, 250 * MS);
     let mut world = World::new(settings, 1, |_| {});
     world
         .simulation
@@ -253,7 +253,7 @@ fn a_session_id_is_reserved_while_its_log_buffer_is_being_created() {
 #[test]
 fn a_socket_stays_for_a_publication_whose_log_is_being_made() {
     let mut settings = Settings::seeded(118);
-    settings.chore = Delay::between(200 * MS, 250 * MS);
+    settings.blocking_op = Delay::between(200 * MS, 250 * MS);
     let mut world = World::new(settings, 1, |it| it.timer_interval.0 = 10 * MS as i64);
     let channel = format!("{CHANNEL}|linger=0");
     publish(&mut world, 0, &channel).close();

@@ -50,7 +50,7 @@ impl Agent for Rogue {
         let local = SocketAddr::from(([10, 0, 0, 99], 0));
         let options = SocketOptions::UNICAST;
         let blocking_op = BlockingOp::Bind { local, options };
-        cycle.chores.ask(blocking_op).map_err(Fault::stop)?;
+        cycle.blocking_ops.ask(blocking_op).map_err(Fault::stop)?;
         Ok(())
     }
 

@@ -137,7 +137,7 @@ fn pid_of_driver(dir: &Path) -> i64 {
 #[test]
 fn a_subscription_reopened_while_its_image_is_being_created_gets_only_that_image() {
     let mut settings = Settings::seeded(2);
-    settings.chore = Delay::between(300 * MS, 300 * MS);
+    settings.blocking_op = Delay::between(300 * MS, 300 * MS);
     let mut line = StreamFixture::new(settings, CHANNEL, CHANNEL);
     let _other = subscribe(&mut line.world, 1, CHANNEL, STREAM + 1);
     for _ in 0..2 {

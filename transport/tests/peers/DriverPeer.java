@@ -46,7 +46,7 @@ import java.util.concurrent.TimeUnit;
 public class DriverPeer
 {
     /** The maximum time to wait without any message being sent or received. */
-    static final long PATIENCE_NS = TimeUnit.SECONDS.toNanos(60);
+    static final long TIMEOUT_NS = TimeUnit.SECONDS.toNanos(60);
 
     public static void main(final String[] args) throws Exception
     {
@@ -173,7 +173,7 @@ public class DriverPeer
         final Content content = new Content(seed);
         final UnsafeBuffer buffer = new UnsafeBuffer(ByteBuffer.allocateDirect(Content.MAX));
         final IdleStrategy idle = idleStrategy();
-        long deadline = System.nanoTime() + PATIENCE_NS;
+        long deadline = System.nanoTime() + TIMEOUT_NS;
         long bytes = 0;
         try (Publication publication = aeron.addPublication(channel, stream))
         {
@@ -191,7 +191,7 @@ public class DriverPeer
                     idle.idle();
                 }
                 idle.reset();
-                deadline = System.nanoTime() + PATIENCE_NS;
+                deadline = System.nanoTime() + TIMEOUT_NS;
                 bytes += length;
             }
         }
@@ -201,7 +201,7 @@ public class DriverPeer
     static void respond(final Aeron aeron, final String channel, final int stream, final int count, final long seed, final String requests)
     {
         final IdleStrategy idle = idleStrategy();
-        final long deadline = System.nanoTime() + PATIENCE_NS;
+        final long deadline = System.nanoTime() + TIMEOUT_NS;
         try (Subscription subscription = aeron.addSubscription(requests, stream))
         {
             while (subscription.hasNoImages())
@@ -242,7 +242,7 @@ public class DriverPeer
             bytes[0] += length;
         });
         final IdleStrategy idle = idleStrategy();
-        long deadline = System.nanoTime() + PATIENCE_NS;
+        long deadline = System.nanoTime() + TIMEOUT_NS;
         final Throwable[] failure = new Throwable[1];
         try (Subscription subscription = aeron.addSubscription(channel, stream);
             Publication asking = requests == null ? null : aeron.addPublication(naming(requests, subscription.registrationId()), stream))
@@ -278,7 +278,7 @@ public class DriverPeer
                 }
                 if (fragments > 0)
                 {
-                    deadline = System.nanoTime() + PATIENCE_NS;
+                    deadline = System.nanoTime() + TIMEOUT_NS;
                 }
                 check(deadline, "waiting for message " + messages[0]);
                 idle.idle(fragments);

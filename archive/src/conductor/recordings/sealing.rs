@@ -272,9 +272,9 @@ impl Job {
         let (path, keep) = self.segments.front()?;
         let submitted = match self.step {
             Step::SyncDirectory => cycle
-                .chores
+                .blocking_ops
                 .ask(BlockingOp::sync_name(directory.join(FILE_NAME))),
-            Step::Open => cycle.chores.ask(BlockingOp::OpenFile {
+            Step::Open => cycle.blocking_ops.ask(BlockingOp::OpenFile {
                 path: path.clone(),
                 access: FileAccess::Buffered,
                 opening: Opening::Existing,

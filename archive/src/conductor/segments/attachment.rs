@@ -179,7 +179,10 @@ impl Attachment {
             _ if self.ticket.is_some() => {}
             State::List => {
                 let path = services.context.dir.clone();
-                self.ticket = cycle.chores.ask(BlockingOp::ReadDirectory { path }).ok();
+                self.ticket = cycle
+                    .blocking_ops
+                    .ask(BlockingOp::ReadDirectory { path })
+                    .ok();
             }
             State::Next => {
                 if self.next_segment() {
@@ -193,7 +196,7 @@ impl Attachment {
                     base: self.base,
                 };
                 let blocking_op = name.open_in(&services.context.dir, FileAccess::Buffered);
-                self.ticket = cycle.chores.ask(blocking_op).ok();
+                self.ticket = cycle.blocking_ops.ask(blocking_op).ok();
             }
             State::Read(file) => {
                 let span = self.buffer.span(0, PIECE);

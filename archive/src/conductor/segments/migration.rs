@@ -208,21 +208,21 @@ impl Migration {
     ) -> Result<(), Refusal> {
         let (directory, access) = (&services.context.dir, FileAccess::Buffered);
         let submitted = match &self.steps[0] {
-            Step::List => cycle.chores.ask(BlockingOp::ReadDirectory {
+            Step::List => cycle.blocking_ops.ask(BlockingOp::ReadDirectory {
                 path: directory.clone(),
             }),
-            Step::Open(path) => cycle.chores.ask(BlockingOp::OpenFile {
+            Step::Open(path) => cycle.blocking_ops.ask(BlockingOp::OpenFile {
                 path: path.clone(),
                 access,
                 opening: Opening::Existing,
             }),
             Step::Sync(file) => cycle.files.sync(*file),
-            Step::Note => cycle.chores.ask(BlockingOp::OpenFile {
+            Step::Note => cycle.blocking_ops.ask(BlockingOp::OpenFile {
                 path: self.what.note_in(directory),
                 access,
                 opening: Opening::New { len: 0 },
             }),
-            Step::Do(blocking_op) => cycle.chores.ask(blocking_op.clone()),
+            Step::Do(blocking_op) => cycle.blocking_ops.ask(blocking_op.clone()),
             Step::Enter => {
                 let what = self.what;
                 self.known = services

@@ -159,9 +159,9 @@ impl Syncs {
             }
             (Step::SyncDirectory, Some(_)) => {
                 let catalog = services.context.dir.join(FILE_NAME);
-                cycle.chores.ask(BlockingOp::sync_name(catalog))
+                cycle.blocking_ops.ask(BlockingOp::sync_name(catalog))
             }
-            (Step::Open, Some(path)) => cycle.chores.ask(BlockingOp::OpenFile {
+            (Step::Open, Some(path)) => cycle.blocking_ops.ask(BlockingOp::OpenFile {
                 path: path.clone(),
                 access: FileAccess::Buffered,
                 opening: Opening::Existing,

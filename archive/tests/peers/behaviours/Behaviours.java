@@ -30,7 +30,7 @@ public class Behaviours
     static final int FRAME = 1024, TERM = 64 * FRAME, SEGMENT = 2 * TERM;
     /// `ArchiveException.INVALID_POSITION`, which Aeron defines since 1.51.
     static final int INVALID_POSITION = 16;
-    static final long PATIENCE_NS = 30_000_000_000L;
+    static final long TIMEOUT_NS = 30_000_000_000L;
 
     static Aeron aeron, second, lossy, hasty;
     static String control, guarded;
@@ -105,7 +105,7 @@ public class Behaviours
     static AeronArchive.Context context(final Aeron client, final String requests, final String responses)
     {
         return new AeronArchive.Context().aeron(client).controlRequestChannel(requests).controlResponseChannel(responses)
-            .messageTimeoutNs(PATIENCE_NS).idleStrategy(new SleepingIdleStrategy(100_000))
+            .messageTimeoutNs(TIMEOUT_NS).idleStrategy(new SleepingIdleStrategy(100_000))
             .recordingSignalConsumer((session, correlation, id, subscription, position, signal) ->
                 signals.add(signal + " " + id + " " + position));
     }
@@ -223,7 +223,7 @@ public class Behaviours
     {
         for (final long begun = System.nanoTime(); !condition.getAsBoolean(); LockSupport.parkNanos(200_000))
         {
-            if (System.nanoTime() - begun > PATIENCE_NS)
+            if (System.nanoTime() - begun > TIMEOUT_NS)
             {
                 throw new AssertionError("waited in vain: " + what);
             }

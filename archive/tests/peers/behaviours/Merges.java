@@ -26,7 +26,7 @@ class Merges extends Behaviours
         final String session = "aeron:udp?session-id=" + source.publication.sessionId();
         final Subscription both = own(second.addSubscription(session + "|control-mode=manual", source.stream));
         final ReplayMerge merge = own(new ReplayMerge(both, connect(second, control, ANY_PORT), session, ANY_PORT, destinationOf(source),
-            source.id, 0, System::currentTimeMillis, PATIENCE_NS / 1_000_000));
+            source.id, 0, System::currentTimeMillis, TIMEOUT_NS / 1_000_000));
         final Reader reader = new Reader(0);
         return () ->
         {

@@ -112,8 +112,10 @@ impl Local {
             None => self.configured_peers(),
         };
         peers.sort_by_key(|peer| peer.member_id);
-        let vitals = self.member().map(|it| it.vitals(Streams::of(context)));
-        let (vitals, snapshot) = (vitals.unwrap_or_default(), self.snapshot.found());
+        let counters = self
+            .member()
+            .map(|it| it.member_counters(Streams::of(context)));
+        let (counters, snapshot) = (counters.unwrap_or_default(), self.snapshot.found());
         let age_ms = |timestamp| {
             let taken_ms = context.time_unit.to_millis(timestamp);
             now.epoch_ms().saturating_sub(taken_ms).max(0)
@@ -124,8 +126,8 @@ impl Local {
             timer_problem,
             member_problem,
             history_problem,
-        ] = vitals.problems;
-        let [service_version, lowest_version, highest_version] = vitals.versions;
+        ] = counters.problems;
+        let [service_version, lowest_version, highest_version] = counters.versions;
         let integrity = self
             .member()
             .and_then(|it| it.archive()?.integrity(now.epoch_ms()));
@@ -134,17 +136,17 @@ impl Local {
             challenge,
             cluster_id: context.cluster_id,
             member_id: context.member_id,
-            role: vitals.role,
-            state: vitals.state,
-            election: vitals.election,
-            leadership_term_id: vitals.term,
-            commit_position: vitals.commit_position,
-            recorded_position: vitals.recorded_position,
-            lag: vitals.lag,
-            snapshot_bytes: vitals.snapshot_bytes,
+            role: counters.role,
+            state: counters.state,
+            election: counters.election,
+            leadership_term_id: counters.term,
+            commit_position: counters.commit_position,
+            recorded_position: counters.recorded_position,
+            lag: counters.lag,
+            snapshot_bytes: counters.snapshot_bytes,
             snapshot_position: snapshot.map(|(position, _)| position),
             snapshot_age_ms: snapshot.map(|(_, timestamp)| age_ms(timestamp)),
-            roster_version: answer.map_or(0, |_| vitals.roster_version),
+            roster_version: answer.map_or(0, |_| counters.roster_version),
             commit_problem,
             purge_problem,
             timer_problem,
@@ -159,12 +161,12 @@ impl Local {
             service_version,
             lowest_version,
             highest_version,
-            missing_output_bytes: vitals.output_gap.missing,
-            awaited_output_bytes: vitals.output_gap.awaited,
+            missing_output_bytes: counters.output_gap.missing,
+            awaited_output_bytes: counters.output_gap.awaited,
             unverified_bytes: integrity.map_or(0, |it| it.unverified),
-            compared_position: Some(vitals.compared_position),
+            compared_position: Some(counters.compared_position),
             reserved: None,
-            service_lag: vitals.service_lag,
+            service_lag: counters.service_lag,
             free_bytes: self.space.shortage(),
             members: peers.as_slice().into(),
             version: env!("CARGO_PKG_VERSION"),

@@ -62,7 +62,7 @@ impl NewestSnapshot {
             access: FileAccess::Buffered,
             opening: Opening::Existing,
         };
-        if let Ok(ticket) = cycle.chores.ask(open) {
+        if let Ok(ticket) = cycle.blocking_ops.ask(open) {
             (self.step, self.read_at) = (Step::Opening(ticket), Some((count, now_ns)));
         }
     }

@@ -46,8 +46,8 @@ const FRAGMENT_LIMIT: usize = 10;
 /// The leader heartbeat timeout to assume if the cluster does not report one.
 const HEARTBEAT_TIMEOUT_NS: i64 = 10_000_000_000;
 /// The longest wait before the first repetition. Each later wait is twice as long.
-const FIRST_PATIENCE_NS: i64 = 1_000_000_000;
-const LONGEST_PATIENCE_NS: i64 = 4_000_000_000;
+const FIRST_RETRY_NS: i64 = 1_000_000_000;
+const LONGEST_RETRY_NS: i64 = 4_000_000_000;
 /// The bounds of the pause before a request that follows a second or later redirect. While the leader's
 /// name leads to a follower, each request is redirected, and costs that follower two log buffers.
 const FIRST_PAUSE_NS: i64 = 10_000_000;
@@ -70,7 +70,7 @@ pub struct Connect {
     correlation_id: Option<i64>,
     /// The number of requests that have no final response yet.
     unanswered: usize,
-    patience_ns: i64,
+    retry_interval_ns: i64,
     repeat_ns: Option<i64>,
     /// The pause after the next redirect or discarded request, and the end of the last one.
     pause_ns: i64,
@@ -152,7 +152,7 @@ impl Connect {
             contacts,
             correlation_id: None,
             unanswered: 0,
-            patience_ns: FIRST_PATIENCE_NS.min(timeout_ns / 4),
+            retry_interval_ns: FIRST_RETRY_NS.min(timeout_ns / 4),
             repeat_ns: None,
             pause_ns: 0,
             paused_until_ns: i64::MIN,
@@ -282,7 +282,7 @@ impl Connect {
             return self.on_answer(answer, correlation_id, now);
         }
         if self.repeat_ns.is_some_and(|at_ns| now.mono_ns >= at_ns) {
-            self.patience_ns = LONGEST_PATIENCE_NS.min(self.patience_ns.saturating_mul(2));
+            self.retry_interval_ns = LONGEST_RETRY_NS.min(self.retry_interval_ns.saturating_mul(2));
             self.wait_from(now);
             self.contacts.ask_again(&self.endpoints);
         }
@@ -305,7 +305,7 @@ impl Connect {
     }
 
     fn wait_from(&mut self, now: Now) {
-        self.repeat_ns = Some(now.mono_ns.saturating_add(self.patience_ns));
+        self.repeat_ns = Some(now.mono_ns.saturating_add(self.retry_interval_ns));
     }
 
     fn pause(&mut self, now: Now) {

@@ -11,8 +11,8 @@ use super::options::QueryOptions;
 use crate::client::{ClusterError, ClusterSession};
 
 /// The wait before the first repetition. Each later wait is twice as long.
-const FIRST_PATIENCE_NS: i64 = 100_000_000;
-const LONGEST_PATIENCE_NS: i64 = 1_000_000_000;
+const FIRST_RETRY_NS: i64 = 100_000_000;
+const LONGEST_RETRY_NS: i64 = 1_000_000_000;
 
 /// A query without an outcome.
 #[derive(Debug)]
@@ -33,7 +33,7 @@ pub(super) struct Lane {
     repeats: VecDeque<i64>,
     /// The time of the next search for lost queries.
     check_ns: i64,
-    patience_ns: i64,
+    retry_interval_ns: i64,
     /// The last id that was sent before the last search, and the highest that has its answer.
     checked_id: i64,
     answered_id: Option<i64>,
@@ -125,8 +125,8 @@ impl Lane {
     fn on_sent(&mut self, id: i64, query: Open, now_ns: i64) {
         if self.sent.is_empty() {
             (self.checked_id, self.answered_id, self.has_progress) = (id, None, false);
-            self.patience_ns = FIRST_PATIENCE_NS;
-            self.check_ns = now_ns.saturating_add(FIRST_PATIENCE_NS);
+            self.retry_interval_ns = FIRST_RETRY_NS;
+            self.check_ns = now_ns.saturating_add(FIRST_RETRY_NS);
         }
         self.sent.push_back((id, query));
     }
@@ -146,7 +146,7 @@ impl Lane {
         }
         (self.checked_id, self.has_progress) = (newest, false);
         match self.repeats.is_empty() {
-            true => self.check_ns = now_ns.saturating_add(self.patience_ns),
+            true => self.check_ns = now_ns.saturating_add(self.retry_interval_ns),
             false => self.wait_longer(now_ns),
         }
     }
@@ -158,8 +158,8 @@ impl Lane {
     }
 
     fn wait_longer(&mut self, now_ns: i64) {
-        self.patience_ns = LONGEST_PATIENCE_NS.min(2 * self.patience_ns);
-        self.check_ns = now_ns.saturating_add(self.patience_ns);
+        self.retry_interval_ns = LONGEST_RETRY_NS.min(2 * self.retry_interval_ns);
+        self.check_ns = now_ns.saturating_add(self.retry_interval_ns);
     }
 
     fn oldest(&self) -> Option<&Open> {

@@ -491,7 +491,7 @@ fn ask(session: &mut ClusterSession, now: Now) {
     }
     // A leader that has died is replaced within this time, so one that is silent for longer lives.
     let election_ns = session.heartbeat_timeout_ns().saturating_mul(2);
-    let patience_ns = election_ns.max(session.context().message_timeout.0);
+    let timeout_ns = election_ns.max(session.context().message_timeout.0);
     let Some(numbering) = &mut session.numbering else {
         return;
     };
@@ -503,7 +503,7 @@ fn ask(session: &mut ClusterSession, now: Now) {
         return;
     }
     let requested_ns = numbering.requested_ns.get_or_insert(now.mono_ns);
-    if now.mono_ns.saturating_sub(*requested_ns) >= patience_ns {
+    if now.mono_ns.saturating_sub(*requested_ns) >= timeout_ns {
         *requested_ns = now.mono_ns;
         let why = numbering.consent.map_or(SILENT, |_| NO_REPORT);
         numbering.trouble = Some(Trouble::Unavailable(why));

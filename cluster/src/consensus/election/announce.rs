@@ -97,7 +97,7 @@ impl StepContext<'_> {
         pacing: CommitPacing,
     ) {
         let interval_ns = self.facts.settings.leader_heartbeat_interval_ns;
-        let is_shut = self.rules().ours() && !leading.gate_open;
+        let is_shut = self.rules().is_strict_or_mixed() && !leading.gate_open;
         let position = if is_shut {
             leading.announced_commit
         } else {
@@ -176,7 +176,7 @@ impl StepContext<'_> {
     ) {
         let lacks_seed = self.common.seed_term.is_some_and(|seed| log_term < seed);
         let runs_java = self.common.members[member].protocol_version == PROTOCOL_JAVA;
-        if lacks_seed && (runs_java || !self.rules().ours()) {
+        if lacks_seed && (runs_java || !self.rules().is_strict_or_mixed()) {
             // The member lacks the snapshot from which this log was restarted (the seed), but it
             // cannot take a snapshot offer and would mistake one for a term to follow. Report the
             // gap in the term history to the operator instead.
@@ -196,7 +196,8 @@ impl StepContext<'_> {
     /// before the first entry of the term history lie below the start of the log.
     fn needs_snapshot(&self, member: usize, log_term: i64) -> bool {
         let common = &*self.common;
-        let Some(evidence) = common.evidence[member].filter(|_| self.rules().ours()) else {
+        let Some(evidence) = common.evidence[member].filter(|_| self.rules().is_strict_or_mixed())
+        else {
             return false;
         };
         let needed = match common.term_history.next_after(log_term) {
@@ -232,7 +233,8 @@ impl StepContext<'_> {
     ) -> Option<NewLeadershipTerm> {
         leading.log_session_id?;
         let append = self.append().position();
-        let has_no_next = log_term >= leading.term && (self.rules().ours() || is_established);
+        let has_no_next =
+            log_term >= leading.term && (self.rules().is_strict_or_mixed() || is_established);
         let (next_term, next_base, next_end) = if has_no_next {
             (-1, -1, -1)
         } else {
@@ -244,7 +246,7 @@ impl StepContext<'_> {
                         .end
                         .unwrap_or(if is_established { -1 } else { append }),
                 ),
-                Next::Hole if self.rules().ours() => {
+                Next::Hole if self.rules().is_strict_or_mixed() => {
                     self.report_hole(log_term);
                     return None;
                 }

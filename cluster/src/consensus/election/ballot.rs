@@ -22,7 +22,8 @@ pub(crate) fn request_vote(
     request: &RequestVote,
 ) -> State {
     let code = state.code();
-    let keep = turn.rules().ours() && request.candidate_term_id > turn.common.candidate_term;
+    let keep =
+        turn.rules().is_strict_or_mixed() && request.candidate_term_id > turn.common.candidate_term;
     match code {
         Code::Init => {
             if keep {
@@ -149,7 +150,7 @@ pub(crate) fn vote(state: State, turn: &mut StepContext<'_>, member: usize, vote
         let given = Some((ballot.term, true));
         // A leader that transferred leadership has already voted, and so refuses the later vote
         // request. That refusal must not replace its vote.
-        if turn.common.members[member].vote != given || !turn.rules().ours() {
+        if turn.common.members[member].vote != given || !turn.rules().is_strict_or_mixed() {
             turn.common.members[member].vote = Some((vote.candidate_term_id, vote.vote));
         }
         let rank = Rank {

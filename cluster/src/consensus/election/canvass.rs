@@ -66,7 +66,7 @@ pub(crate) fn answer(turn: &mut StepContext<'_>, member: usize) {
     let common = &*turn.common;
     let has_sent = common.sent_ns.is_some() && common.writes.is_empty();
     let is_first = has_sent && common.evidence[member].is_none();
-    if is_first && turn.rules().ours() && turn.common.impaired.is_none() {
+    if is_first && turn.rules().is_strict_or_mixed() && turn.common.impaired.is_none() {
         turn.send_to(member, turn.canvass_position());
     }
 }
@@ -164,7 +164,7 @@ impl Canvass {
         let still_leads = |(first_ns, last_ns): (i64, i64)| {
             is_over(first_ns) && !is_over(last_ns) && last_ns - first_ns >= timeout_ns / 2
         };
-        turn.rules().ours()
+        turn.rules().is_strict_or_mixed()
             && self.deposed_heard_ns.is_some_and(still_leads)
             && turn.common.leader_update_ns.is_none_or(is_over)
     }
@@ -178,7 +178,7 @@ pub(crate) fn nominate_tick(mut nominate: Nominate, turn: &mut StepContext<'_>) 
         send_positions(turn);
         return State::Nominate(nominate);
     }
-    let ours = turn.rules().ours();
+    let ours = turn.rules().is_strict_or_mixed();
     let common = &mut *turn.common;
     // Each canvass carries the highest term that its sender has promised to honour. A candidacy at
     // or below such a term would be refused.
@@ -248,8 +248,8 @@ pub(crate) fn nominate_done(
         Outcome::Done
         | Outcome::Failed
         | Outcome::Written(_)
-        | Outcome::LadderWritten(_)
-        | Outcome::LadderChecked(_)
+        | Outcome::TermHistoryWritten(_)
+        | Outcome::TermHistoryChecked(_)
         | Outcome::Published { .. }
         | Outcome::Joined { .. }
         | Outcome::Replicated => turn.enter_init(Code::Nominate, Reason::Failed),

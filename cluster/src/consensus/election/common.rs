@@ -30,7 +30,7 @@ pub struct Recovered {
     /// Taranis adds for a lost-data flag, a commit position and a truncation in progress.
     pub node_state: Option<(TermProposed, NodeStateEntry)>,
     /// The term history: the `TERM` entries of the recording log.
-    pub ladder: TermHistory,
+    pub term_history: TermHistory,
     /// The id of the log recording, if a `TERM` entry names one.
     pub recording_id: Option<i64>,
     /// The start position of the log recording.
@@ -235,7 +235,7 @@ impl Common {
         }
         entry.strict_from = match settings.rules {
             Rules::Aeron | Rules::Mixed => -1,
-            Rules::Strict if entry.strict_from < 0 => recovered.ladder.last_term() + 1,
+            Rules::Strict if entry.strict_from < 0 => recovered.term_history.last_term() + 1,
             Rules::Strict => entry.strict_from,
         };
         let floor_from = match settings.rules {
@@ -245,7 +245,7 @@ impl Common {
         let candidate_term = recovered
             .node_state
             .map_or(-1, |(proposed, _)| proposed.candidate_term());
-        let last_term = recovered.ladder.last_term();
+        let last_term = recovered.term_history.last_term();
         // A power failure may have left less of the log than a truncation was to keep.
         let cut = (entry.truncation).filter(|it| it.to <= recovered.append.position());
         let common = Self {
@@ -264,7 +264,7 @@ impl Common {
             recording_id: recovered.recording_id,
             log_start: recovered.log_start,
             proposed: recovered.node_state.map(|(proposed, _)| proposed),
-            entry_on_disk: if settings.rules.ours() {
+            entry_on_disk: if settings.rules.is_strict_or_mixed() {
                 on_disk
             } else {
                 Some(entry)
@@ -308,7 +308,7 @@ impl Common {
             backoff: backoff(settings),
             writes: Vec::with_capacity(8),
             next_ticket: 0,
-            term_history: recovered.ladder,
+            term_history: recovered.term_history,
         };
         (common, State::Init(Init::new(Stage::Flag, cut)))
     }

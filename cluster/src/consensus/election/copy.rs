@@ -66,12 +66,14 @@ fn begin(mut state: FollowerLogReplication, turn: &mut StepContext<'_>) -> State
     }
     let has_entry = state.base.is_none() || turn.common.term_history.proof(state.term).is_some();
     let has_recording = turn.common.recording_id.is_some();
-    if turn.rules().ours() && has_recording && !has_entry {
+    if turn.rules().is_strict_or_mixed() && has_recording && !has_entry {
         return open(state, turn);
     }
     // If there is no recording, the replication creates one, and the `TERM` entry is written as
     // soon as the recording id is known.
-    if turn.append().position() < state.stop || (turn.rules().ours() && !has_recording) {
+    if turn.append().position() < state.stop
+        || (turn.rules().is_strict_or_mixed() && !has_recording)
+    {
         let leader = turn.common.members[state.following.leader].id;
         let ticket = turn.issue(|ticket| Effect::Replicate {
             ticket,
@@ -148,7 +150,7 @@ pub(crate) fn done(
     }
     match (state.copy, outcome) {
         (CopyStage::Running(own), Outcome::Joined { .. })
-            if own == ticket && turn.rules().ours() && state.opening.is_none() =>
+            if own == ticket && turn.rules().is_strict_or_mixed() && state.opening.is_none() =>
         {
             open(state, turn)
         }
@@ -161,16 +163,17 @@ pub(crate) fn done(
             state.copy = CopyStage::Recorded;
             State::FollowerLogReplication(state)
         }
-        (CopyStage::Closing(own), Outcome::LadderWritten(_)) if own == ticket => match turn.rules()
-        {
-            Rules::Aeron => turn.enter_canvass(Code::FollowerLogReplication, Reason::Copied),
-            Rules::Mixed | Rules::Strict => {
-                let ticket = turn.issue(|ticket| Effect::CheckLadder { ticket });
-                state.copy = CopyStage::Checking(ticket);
-                State::FollowerLogReplication(state)
+        (CopyStage::Closing(own), Outcome::TermHistoryWritten(_)) if own == ticket => {
+            match turn.rules() {
+                Rules::Aeron => turn.enter_canvass(Code::FollowerLogReplication, Reason::Copied),
+                Rules::Mixed | Rules::Strict => {
+                    let ticket = turn.issue(|ticket| Effect::CheckTermHistory { ticket });
+                    state.copy = CopyStage::Checking(ticket);
+                    State::FollowerLogReplication(state)
+                }
             }
-        },
-        (CopyStage::Checking(own), Outcome::LadderChecked(term_history)) if own == ticket => {
+        }
+        (CopyStage::Checking(own), Outcome::TermHistoryChecked(term_history)) if own == ticket => {
             turn.common.term_history = term_history;
             turn.enter_canvass(Code::FollowerLogReplication, Reason::Copied)
         }

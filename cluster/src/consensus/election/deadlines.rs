@@ -36,7 +36,8 @@ impl Deadlines {
         };
         let interval_ns = settings.leader_heartbeat_interval_ns;
         let timeout_ns = settings.leader_heartbeat_timeout_ns;
-        let is_unstored = settings.rules.ours() && common.commit > common.entry.commit;
+        let is_unstored =
+            settings.rules.is_strict_or_mixed() && common.commit > common.entry.commit;
         let stored_ns = is_unstored.then_some(common.entry_stored_ns);
         let store_ns = after(stored_ns, STORE_INTERVAL_NS);
         let State::Closed(closed) = state else {

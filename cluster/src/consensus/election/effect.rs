@@ -105,7 +105,7 @@ pub enum Fatal {
     /// A `NewLeadershipTermEvent` in the log contradicts the term history, which consists of the
     /// `TERM` entries of the recording log.
     #[error("term event leadershipTermId={term} base={base} is not in the recording log")]
-    TermNotOnLadder {
+    TermNotInHistory {
         /// The event's term.
         term: i64,
         /// The event's term base log position.
@@ -166,16 +166,16 @@ pub enum Effect {
     /// sync and no completion. This stores the commit position lazily.
     StoreNodeState(NodeStateEntry),
     /// Writes and syncs `TERM` entries in the recording log. Completes with
-    /// [`super::Outcome::LadderWritten`].
-    WriteLadder {
+    /// [`super::Outcome::TermHistoryWritten`].
+    WriteTermHistory {
         /// The id under which the completion is returned.
         ticket: Ticket,
         /// The change to the term history.
         change: Change,
     },
     /// Compares the recording log's `TERM` entries with the log and repairs them on disk (spec
-    /// 09 §19.4 R, "At start"). Completes with [`super::Outcome::LadderChecked`].
-    CheckLadder {
+    /// 09 §19.4 R, "At start"). Completes with [`super::Outcome::TermHistoryChecked`].
+    CheckTermHistory {
         /// The id under which the completion is returned.
         ticket: Ticket,
     },

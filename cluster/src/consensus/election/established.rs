@@ -62,7 +62,7 @@ pub(crate) fn leader_tick(mut leading: Leading, turn: &mut StepContext<'_>) -> S
         turn.suspend_candidacy();
         return turn.enter_init(Code::Closed, Reason::InactiveQuorum);
     }
-    leading.gate_open |= count.gate && turn.rules().ours();
+    leading.gate_open |= count.gate && turn.rules().is_strict_or_mixed();
     turn.commit(&count);
     let pacing = turn.common.commit_pacing(turn.rules());
     turn.announce_commit(&mut leading, &count, pacing);
@@ -87,7 +87,7 @@ impl StepContext<'_> {
         let since_ns = self.now() - self.facts.settings.leader_heartbeat_timeout_ns;
         let reports = |member: usize| self.common.members[member].reported_ns > Some(since_ns);
         let reporting = self.common.other_voters().filter(|&at| reports(at));
-        !self.rules().ours()
+        !self.rules().is_strict_or_mixed()
             || self.common.since_ns > since_ns
             || reporting.count() + 1 >= self.needed()
     }
@@ -95,7 +95,7 @@ impl StepContext<'_> {
 
 fn store_commit(turn: &mut StepContext<'_>) {
     let commit = turn.common.commit;
-    if !turn.rules().ours() || commit <= turn.common.entry.commit {
+    if !turn.rules().is_strict_or_mixed() || commit <= turn.common.entry.commit {
         return;
     }
     let mut stored = Some(turn.common.entry_stored_ns);

@@ -58,7 +58,7 @@ pub(crate) enum Decision {
 /// `NewLeadershipTerm`. The checks follow the rows of the decision table in spec 09 §11.5.
 pub(crate) fn decide(own: Rank, message: &NewLeadershipTerm, rules: Rules) -> Decision {
     let next_base = message.next_term_base_log_position;
-    if rules.ours() && message.offers_snapshot() {
+    if rules.is_strict_or_mixed() && message.offers_snapshot() {
         return Decision::TakeSnapshot;
     }
     if message.log_leadership_term_id != own.term {
@@ -73,7 +73,7 @@ pub(crate) fn decide(own: Rank, message: &NewLeadershipTerm, rules: Rules) -> De
     if own.position >= message.term_base_log_position {
         let adopts = own.position == message.term_base_log_position
             || own.term == message.leadership_term_id;
-        return if adopts || !rules.ours() {
+        return if adopts || !rules.is_strict_or_mixed() {
             Decision::Adopt
         } else {
             Decision::OtherLogTerm
@@ -129,7 +129,7 @@ pub(crate) fn new_leadership_term(
         | State::LeaderInit(_)
         | State::LeaderReady(_) => {
             let is_newer = state.leading().is_some_and(|leading| term > leading.term);
-            if is_newer && turn.rules().ours() {
+            if is_newer && turn.rules().is_strict_or_mixed() {
                 turn.depose(code, term)
             } else {
                 state
@@ -163,11 +163,11 @@ pub(crate) fn new_leadership_term(
 /// term (09 §19.4 M).
 fn gives_way(nominate: &Nominate, turn: &StepContext<'_>, leader: usize, term: i64) -> bool {
     let is_waiting = nominate.proposing.is_none() && nominate.called.is_none();
-    turn.rules().ours() && is_waiting && turn.may_follow(leader, term)
+    turn.rules().is_strict_or_mixed() && is_waiting && turn.may_follow(leader, term)
 }
 
 const fn is_below_promise(turn: &StepContext<'_>, term: i64) -> bool {
-    turn.rules().ours() && term < turn.common.promise
+    turn.rules().is_strict_or_mixed() && term < turn.common.promise
 }
 
 /// Drops a message from a deposed leader, whose term is below one that this member has voted in or
@@ -186,7 +186,7 @@ fn drop_deposed(state: State, turn: &StepContext<'_>) -> State {
 }
 
 fn leave_term(turn: &mut StepContext<'_>, term: i64) -> State {
-    if turn.rules().ours() {
+    if turn.rules().is_strict_or_mixed() {
         turn.common.candidate_term = turn.common.candidate_term.max(term);
     }
     turn.enter_init(Code::Closed, Reason::NewLeader)
@@ -207,7 +207,7 @@ fn on_leader_commit(
         return state;
     };
     // Aeron does not compare terms here, for compatibility with older leaders.
-    if following.leader != leader || (rules.ours() && following.term != term) {
+    if following.leader != leader || (rules.is_strict_or_mixed() && following.term != term) {
         return state;
     }
     following.heard_ns = now;
@@ -366,7 +366,7 @@ fn copy_term(
 fn adopt(turn: &mut StepContext<'_>, leader: usize, message: &NewLeadershipTerm) -> Following {
     let term = message.leadership_term_id;
     turn.common.leadership_term_id = term;
-    if turn.rules().ours() {
+    if turn.rules().is_strict_or_mixed() {
         turn.common.raise_promise(term);
     } else {
         turn.common.candidate_term = turn.common.candidate_term.max(term);
@@ -411,7 +411,7 @@ pub(crate) fn term_event(state: State, turn: &mut StepContext<'_>, event: TermEv
             if !is_there && event.base >= turn.common.log_start {
                 return turn.stop(
                     state.code(),
-                    Fatal::TermNotOnLadder {
+                    Fatal::TermNotInHistory {
                         term: event.term,
                         base: event.base,
                     },
@@ -493,11 +493,16 @@ mod tests {
                                 Decision::Stay,
                             ),
                             (
-                                fits && !cut && !behind && (position == 900 || !rules.ours()),
+                                fits && !cut
+                                    && !behind
+                                    && (position == 900 || !rules.is_strict_or_mixed()),
                                 Decision::Adopt,
                             ),
                             (
-                                fits && !cut && !behind && position > 900 && rules.ours(),
+                                fits && !cut
+                                    && !behind
+                                    && position > 900
+                                    && rules.is_strict_or_mixed(),
                                 Decision::OtherLogTerm,
                             ),
                         ];

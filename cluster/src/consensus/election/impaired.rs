@@ -49,7 +49,7 @@ impl Impaired {
         recovered: &Recovered,
         now_ns: i64,
     ) -> Option<Self> {
-        if !settings.rules.ours() || settings.bootstrap {
+        if !settings.rules.is_strict_or_mixed() || settings.bootstrap {
             return None;
         }
         let entry = recovered
@@ -59,13 +59,13 @@ impl Impaired {
         let kept = entry.truncation.map(|it| it.to);
         let has_cut = kept.is_some_and(|it| it <= append);
         let above = recovered
-            .ladder
+            .term_history
             .entries()
             .iter()
             .any(|entry| entry.base > append)
             && !has_cut;
         let forgot_files = recovered.node_state.is_none()
-            || recovered.ladder.last().is_none()
+            || recovered.term_history.last().is_none()
             || recovered.recording_id.is_none();
         let was_longer =
             entry.commit.max(recovered.snapshot) > append || recovered.doubtful_from.is_some();
@@ -291,7 +291,7 @@ impl StepContext<'_> {
     /// on a member in an election.
     pub(crate) fn send_promise(&mut self, member: usize, leader: usize) {
         let is_ours = self.common.members[member].protocol_version == PROTOCOL_TARANIS;
-        if !self.rules().ours() || !is_ours || member == leader {
+        if !self.rules().is_strict_or_mixed() || !is_ours || member == leader {
             return;
         }
         let vote = self.vote_for(self.common.members[leader].id, self.common.promise, false);
@@ -351,12 +351,12 @@ mod tests {
 
     /// Starts a member whose log ends at position 1024.
     fn start(entry: NodeStateEntry, snapshot: i64, doubtful_from: Option<i64>) -> (Common, State) {
-        let mut ladder = TermHistory::default();
+        let mut term_history = TermHistory::default();
         let first = Change::Term { term: 0, base: 0 };
-        ladder.complete(TermHistoryWritten::completed(first));
+        term_history.complete(TermHistoryWritten::completed(first));
         let recovered = Recovered {
             node_state: Some((TermProposed::completed(0), entry)),
-            ladder,
+            term_history,
             recording_id: Some(0),
             log_start: 0,
             append: Recorded::completed(1024),

@@ -55,7 +55,7 @@ const fn following(stage: Stage) -> Option<Stage> {
 /// Requests the write or cleanup of the current stage of `INIT`, and returns the id of its
 /// completion. Returns `None` if the stage has nothing to do.
 fn begin(init: &Init, turn: &mut StepContext<'_>) -> Option<Ticket> {
-    let ours = turn.rules().ours();
+    let ours = turn.rules().is_strict_or_mixed();
     match init.stage {
         // The write was requested when this state was entered. A failed one is not repeated.
         Stage::TransferVote => None,
@@ -106,7 +106,7 @@ fn begin(init: &Init, turn: &mut StepContext<'_>) -> Option<Ticket> {
             if !ours || turn.common.term_history.last().is_none() {
                 return None;
             }
-            Some(turn.issue(|ticket| Effect::CheckLadder { ticket }))
+            Some(turn.issue(|ticket| Effect::CheckTermHistory { ticket }))
         }
         Stage::Propose => propose(turn),
     }
@@ -116,7 +116,7 @@ fn begin(init: &Init, turn: &mut StepContext<'_>) -> Option<Ticket> {
 /// entry holds a lost-data flag, a commit position and any truncation in progress. Aeron's rules do
 /// not use it.
 fn write_entry(turn: &mut StepContext<'_>) -> Option<Ticket> {
-    if !turn.rules().ours() || turn.common.entry_on_disk == Some(turn.common.entry) {
+    if !turn.rules().is_strict_or_mixed() || turn.common.entry_on_disk == Some(turn.common.entry) {
         return None;
     }
     let entry = turn.common.entry;
@@ -126,7 +126,7 @@ fn write_entry(turn: &mut StepContext<'_>) -> Option<Ticket> {
 /// Sets the terms from which this election starts. On the only voter, also starts writing
 /// the next candidate term, with which the member elects itself.
 fn propose(turn: &mut StepContext<'_>) -> Option<Ticket> {
-    let ours = turn.rules().ours();
+    let ours = turn.rules().is_strict_or_mixed();
     let common = &mut *turn.common;
     common.notified = 0;
     common.candidate_term = common.candidate_term.max(common.leadership_term_id);
@@ -159,11 +159,11 @@ pub(crate) fn done(
             turn.common.backoff.failed(turn.now());
             return State::Init(init);
         }
-        Outcome::LadderChecked(term_history) => turn.common.term_history = term_history,
+        Outcome::TermHistoryChecked(term_history) => turn.common.term_history = term_history,
         Outcome::Done
         | Outcome::Proposed(_)
         | Outcome::Written(_)
-        | Outcome::LadderWritten(_)
+        | Outcome::TermHistoryWritten(_)
         | Outcome::Published { .. }
         | Outcome::Joined { .. }
         | Outcome::Replicated => {}

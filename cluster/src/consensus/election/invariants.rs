@@ -87,7 +87,7 @@ impl Common {
             self.own < self.members.len() && self.evidence.len() == self.members.len(),
             "C: the members and their reports do not match",
         );
-        if !rules.ours() {
+        if !rules.is_strict_or_mixed() {
             return;
         }
         check(
@@ -132,13 +132,13 @@ mod tests {
     /// Runs a faulty step on a member with the terms 0 and 1, which begin at 0 and 512.
     fn plant(bug: impl FnOnce(&mut Common) -> State) {
         let (settings, recorded) = (Settings::new(0, vec![0, 1, 2]), Recorded::completed(1024));
-        let mut ladder = TermHistory::default();
+        let mut term_history = TermHistory::default();
         for (term, base) in [(0, 0), (1, 512)] {
-            ladder.complete(TermHistoryWritten::completed(Change::Term { term, base }));
+            term_history.complete(TermHistoryWritten::completed(Change::Term { term, base }));
         }
         let recovered = Recovered {
             node_state: None,
-            ladder,
+            term_history,
             recording_id: Some(0),
             log_start: 0,
             append: recorded,

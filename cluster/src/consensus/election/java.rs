@@ -55,14 +55,19 @@ impl StepContext<'_> {
             let member = &common.members[at];
             member.protocol_version != PROTOCOL_TARANIS && member.vote == Some((term, true))
         };
-        self.rules().ours() && common.others().any(has_led) && common.others().any(is_java_voter)
+        self.rules().is_strict_or_mixed()
+            && common.others().any(has_led)
+            && common.others().any(is_java_voter)
     }
 
     /// Caps the position reported by a Java member that is catching up (09 §19.3 A3). Such a member
     /// stays in its old term until it has consumed the first event of the new one. It needs that
     /// event committed, so it counts towards the quorum up to the event's end and no further.
     pub(crate) fn counted_in_old_term(&self, position: i64) -> i64 {
-        let end = self.common.term_event_end.filter(|_| self.rules().ours());
+        let end = self
+            .common
+            .term_event_end
+            .filter(|_| self.rules().is_strict_or_mixed());
         end.map_or(position, |end| position.min(end))
     }
 

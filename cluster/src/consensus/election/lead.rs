@@ -253,7 +253,7 @@ impl StepContext<'_> {
             return Some(reason);
         }
         let count = self.count(leading);
-        if self.rules().ours() {
+        if self.rules().is_strict_or_mixed() {
             leading.gate_open |= count.gate;
         }
         self.announce(leading, &count);
@@ -267,7 +267,7 @@ impl StepContext<'_> {
     /// quorum (09 §19.4 G 5), or has promised to take part only in later terms. Under Aeron's
     /// rules, always returns `None`.
     pub(crate) fn must_step_down(&self, leading: &Leading) -> Option<Reason> {
-        if !self.rules().ours() {
+        if !self.rules().is_strict_or_mixed() {
             return None;
         }
         let limit_ns = 2 * self.facts.settings.leader_heartbeat_timeout_ns;
@@ -308,7 +308,7 @@ impl StepContext<'_> {
     fn catchup_end(&mut self, member: usize, position: i64) -> i64 {
         let append = self.append().position();
         let is_near = position >= append - self.facts.settings.live_join_window;
-        if !self.rules().ours() || !is_near {
+        if !self.rules().is_strict_or_mixed() || !is_near {
             return append;
         }
         let end = &mut self.common.members[member].catchup_end;
@@ -371,7 +371,7 @@ pub(crate) fn canvass_position(
     }
     if is_established {
         turn.answer_established(&leading, member, log_term);
-    } else if turn.rules().ours() || log_term < leading.term {
+    } else if turn.rules().is_strict_or_mixed() || log_term < leading.term {
         turn.answer(&leading, member, log_term);
     }
     state
@@ -446,7 +446,7 @@ pub(crate) fn append_position(
         && !turn.common.is_standby_at(member)
         && message.log_position >= turn.catchup_end(member, message.log_position)
     {
-        if is_catchup && catchup.has_replay() && turn.rules().ours() {
+        if is_catchup && catchup.has_replay() && turn.rules().is_strict_or_mixed() {
             turn.common.members[member].catchup = Catchup::Leaving;
         } else {
             turn.end_catchup(member);

@@ -25,7 +25,7 @@ impl Common {
 pub(crate) fn is_unconfirmed(state: &State, turn: &StepContext<'_>) -> bool {
     let common = &*turn.common;
     let has_paused = common.resumed_ns >= Some(common.since_ns);
-    if !has_paused || state.code() != Code::Closed || !turn.rules().ours() {
+    if !has_paused || state.code() != Code::Closed || !turn.rules().is_strict_or_mixed() {
         return false;
     }
     let since_ns = turn.now() - turn.facts.settings.leader_heartbeat_timeout_ns;

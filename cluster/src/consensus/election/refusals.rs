@@ -63,7 +63,7 @@ pub(super) fn due_ns(common: &Common, following: &Following) -> i64 {
 /// because Linux sends a host only six in a burst, and other streams get some of those.
 pub(super) fn on_refusal(state: &State, turn: &mut StepContext<'_>) {
     if let State::Closed(Closed::Follower(following)) = state
-        && turn.rules().ours()
+        && turn.rules().is_strict_or_mixed()
     {
         let before = turn.common.suspicion;
         turn.common.suspicion = Some(match Suspicion::of(turn.common, following) {

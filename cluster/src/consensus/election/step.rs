@@ -42,10 +42,10 @@ pub enum Outcome {
     /// position, any pending log truncation, and whether the member may have lost state.
     Written(NodeStateEntry),
     /// The change to the recording log's `TERM` entries is on disk.
-    LadderWritten(TermHistoryWritten),
+    TermHistoryWritten(TermHistoryWritten),
     /// The term history (the `TERM` entries) has been checked against the log. This is the version
     /// now on disk.
-    LadderChecked(TermHistory),
+    TermHistoryChecked(TermHistory),
     /// The log publication exists.
     Published {
         /// The publication's session id.
@@ -266,7 +266,7 @@ fn tick(state: State, turn: &mut StepContext<'_>) -> State {
     // A node that has lost state adopts higher terms as it learns of them. It must then stop
     // reporting to a leader of a lower term (09 §19.4 P 1).
     if let Some(following) = state.following()
-        && turn.rules().ours()
+        && turn.rules().is_strict_or_mixed()
         && following.term < turn.common.promise
     {
         return turn.enter_init(code, Reason::Deposed);
@@ -365,11 +365,11 @@ fn done(state: State, turn: &mut StepContext<'_>, ticket: Ticket, outcome: Outco
             turn.common.proposed = turn.common.proposed.max(Some(proposed))
         }
         Outcome::Written(entry) => turn.common.entry_on_disk = Some(entry),
-        Outcome::LadderWritten(written) => _ = turn.common.term_history.complete(written),
+        Outcome::TermHistoryWritten(written) => _ = turn.common.term_history.complete(written),
         Outcome::Joined { recording_id } => turn.common.recording_id = Some(recording_id),
         Outcome::Done
         | Outcome::Failed
-        | Outcome::LadderChecked(_)
+        | Outcome::TermHistoryChecked(_)
         | Outcome::Published { .. }
         | Outcome::Replicated => {}
     }

@@ -74,7 +74,7 @@ pub(crate) fn hand_over(
     };
     turn.send(To::All, Message::CommitPosition(commit));
     let mut init = Init::new(Stage::TransferVote, None);
-    if turn.rules().ours() {
+    if turn.rules().is_strict_or_mixed() {
         init.waiting = turn.call(successor);
     }
     turn.enter(Code::Closed, State::Init(init), Reason::HandedOver)
@@ -135,7 +135,7 @@ pub(crate) fn on_vote(
         | State::Closed(Closed::Leader(_) | Closed::Stopped(_)) => false,
     };
     let is_for_this = vote.vote && vote.candidate_member_id == turn.own_id();
-    let is_valid = turn.rules().ours() && turn.common.shares_ballot_with(member);
+    let is_valid = turn.rules().is_strict_or_mixed() && turn.common.shares_ballot_with(member);
     if is_of_its_leader && is_for_this && is_valid {
         turn.common.called = Some(TransferVote {
             term: vote.candidate_term_id,

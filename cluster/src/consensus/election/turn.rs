@@ -280,7 +280,7 @@ impl StepContext<'_> {
     }
 
     pub(crate) fn write_term_history(&mut self, change: Change) -> Ticket {
-        let ticket = self.issue(|ticket| Effect::WriteLadder { ticket, change });
+        let ticket = self.issue(|ticket| Effect::WriteTermHistory { ticket, change });
         self.common.writes.push(ticket);
         ticket
     }
@@ -338,7 +338,7 @@ impl TermWrite {
             (Self::Promise(_, change), Outcome::Proposed(_)) => {
                 TermWriteStatus::Continues(turn.open_term(change))
             }
-            (Self::Entry(_), Outcome::LadderWritten(_)) => TermWriteStatus::Opened,
+            (Self::Entry(_), Outcome::TermHistoryWritten(_)) => TermWriteStatus::Opened,
             (Self::Promise(..) | Self::Entry(_), _) => TermWriteStatus::Failed,
         }
     }

@@ -1,5 +1,5 @@
 //! The term history: the `TERM` entries of the recording log that have been written to disk (spec
-//! 09 §16, §19.4 F and R, where it is called the *ladder*).
+//! 09 §16, §19.4 F and R).
 //!
 //! Start with [`TermHistory`]. It changes only when a write has completed, and it is the only
 //! source of [`TermOnDisk`], the proof that a term's entry is on disk.

@@ -347,7 +347,7 @@ impl Log {
     pub(crate) fn image(&self, recorded: i64, rules: Rules) -> Option<election::Image> {
         let reading = self.reading.as_ref().filter(|reading| reading.is_live)?;
         let end_of_stream = recorded >= reading.image.info().end_of_stream_position();
-        let is_given_up = rules.ours() && self.is_overrun;
+        let is_given_up = rules.is_strict_or_mixed() && self.is_overrun;
         Some(election::Image {
             position: recorded,
             closed: end_of_stream || is_given_up || reading.image.is_closed(),

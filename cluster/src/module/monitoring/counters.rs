@@ -7,7 +7,7 @@ use taranis_transport::{
 };
 
 use super::{
-    phase::{Phase, Signs},
+    phase::{Phase, PhaseInputs},
     problem::{Area, Problem},
 };
 use crate::{
@@ -330,13 +330,13 @@ impl ModuleCounters {
     /// Returns the phase on which this member and the others act. A follower's lag of one heartbeat interval
     /// and a gap in the output are left out, because neither keeps a member from leading.
     pub(crate) fn phase(&self) -> Phase {
-        Phase::of(Signs {
+        Phase::of(PhaseInputs {
             state: self.get(CounterIndex::State),
             election: self.get(CounterIndex::Election),
             service_lag: self.get(CounterIndex::ServiceLag),
             commit_problem: self.get(CounterIndex::CommitProblem),
             history_problem: self.get(CounterIndex::HistoryProblem),
-            ..Signs::default()
+            ..PhaseInputs::default()
         })
     }
 

@@ -26,7 +26,7 @@ pub(crate) enum Phase {
 
 /// The counter values from which a member's phase follows.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Signs {
+pub(crate) struct PhaseInputs {
     pub(crate) state: i64,
     pub(crate) election: i64,
     /// The committed bytes that a follower has not recorded in time.
@@ -48,7 +48,7 @@ impl Phase {
         Self::Stalled,
     ];
 
-    pub(crate) fn of(signs: Signs) -> Self {
+    pub(crate) fn of(inputs: PhaseInputs) -> Self {
         const REPLAYS: [Code; 6] = [
             Code::LeaderReplay,
             Code::FollowerLogReplication,
@@ -62,18 +62,22 @@ impl Phase {
             ModuleState::Suspended,
             ModuleState::Snapshot,
         ];
-        let history = Problem::of(signs.history_problem).filter(|it| it.withholds_readiness());
+        let history = Problem::of(inputs.history_problem).filter(|it| it.withholds_readiness());
         let differs = history.is_some_and(Problem::is_disqualifying);
-        let has_role = signs.election == Code::Closed as i64
-            && RUNS.iter().any(|it| *it as i64 == signs.state);
-        let lags = [signs.follower_lag, signs.service_lag, signs.awaited_output];
-        if signs.commit_problem != 0 || differs {
+        let has_role = inputs.election == Code::Closed as i64
+            && RUNS.iter().any(|it| *it as i64 == inputs.state);
+        let lags = [
+            inputs.follower_lag,
+            inputs.service_lag,
+            inputs.awaited_output,
+        ];
+        if inputs.commit_problem != 0 || differs {
             Self::Stalled
-        } else if signs.service_lag == LOADING {
+        } else if inputs.service_lag == LOADING {
             Self::Loading
         } else if has_role && lags == [0; 3] && history.is_none() {
             Self::Serving
-        } else if has_role || REPLAYS.iter().any(|it| *it as i64 == signs.election) {
+        } else if has_role || REPLAYS.iter().any(|it| *it as i64 == inputs.election) {
             Self::Replaying
         } else {
             Self::Starting
@@ -111,7 +115,7 @@ mod tests {
         for (election, state) in (0..20).flat_map(|it| (0..8).map(move |state| (it, state))) {
             for (bits, (history_problem, is_fit)) in (0..16).flat_map(|it| history.map(|h| (it, h)))
             {
-                let signs = Signs {
+                let inputs = PhaseInputs {
                     state,
                     election,
                     follower_lag: bits & 1,
@@ -121,9 +125,9 @@ mod tests {
                     history_problem,
                 };
                 let serves = election == 17 && (1..=3).contains(&state) && bits == 0 && is_fit;
-                let phase = Phase::of(signs);
-                assert_eq!(phase == Phase::Serving, serves, "{signs:?}");
-                assert_eq!(phase == Phase::Stalled, bits >= 8, "{signs:?}");
+                let phase = Phase::of(inputs);
+                assert_eq!(phase == Phase::Serving, serves, "{inputs:?}");
+                assert_eq!(phase == Phase::Stalled, bits >= 8, "{inputs:?}");
             }
         }
     }

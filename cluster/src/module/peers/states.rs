@@ -161,7 +161,7 @@ impl Component for StateExchange {
 
     fn poll(&mut self, needs: &mut StateExchangeNeeds<'_>) -> Result<usize, ModuleError> {
         let (settings, now_ns) = (needs.election.settings(), needs.now.mono_ns);
-        if settings.rules.ours() {
+        if settings.rules.is_strict_or_mixed() {
             self.send(needs);
         }
         let heard = &mut needs.member_states.heard;

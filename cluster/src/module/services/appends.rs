@@ -66,7 +66,7 @@ impl Component for ServiceAppends {
         let Some(log) = needs.leader_log.publisher_mut().filter(|_| may_append) else {
             return Ok(0);
         };
-        if !needs.context.rules.ours() {
+        if !needs.context.rules.is_strict_or_mixed() {
             std::mem::take(needs.requests.types());
         }
         let appended = needs.requests.append(log, time.timestamp, needs.faults);

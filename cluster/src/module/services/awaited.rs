@@ -58,7 +58,7 @@ struct WaitTimer {
 }
 
 /// Returns how long services may keep a node waiting before they are reported.
-pub(super) fn patience_ns(context: &ModuleContext) -> i64 {
+pub(super) fn stall_timeout_ns(context: &ModuleContext) -> i64 {
     let timeouts_ns = context.leader_heartbeat_timeout.0.saturating_mul(TIMEOUTS);
     timeouts_ns.min(TIMEOUT_NS)
 }
@@ -86,7 +86,7 @@ impl ServiceWait {
     pub(crate) fn check(
         &mut self,
         now_ns: i64,
-        patience_ns: i64,
+        stall_timeout_ns: i64,
         progress: impl FnOnce(Step) -> i64,
     ) -> Option<(Step, i64, i64)> {
         let Some(place) = self.current.take() else {
@@ -98,7 +98,7 @@ impl ServiceWait {
             since => since.insert(WaitTimer {
                 place,
                 began_ns: now_ns,
-                next_ns: now_ns.saturating_add(patience_ns),
+                next_ns: now_ns.saturating_add(stall_timeout_ns),
                 progress: 0,
             }),
         };
@@ -169,8 +169,8 @@ mod tests {
     #[test]
     fn the_delay_before_a_service_is_reported_follows_a_short_heartbeat_timeout() {
         let mut context = ModuleContext::default();
-        assert_eq!(patience_ns(&context), TIMEOUT_NS);
+        assert_eq!(stall_timeout_ns(&context), TIMEOUT_NS);
         context.leader_heartbeat_timeout.0 = SECOND_NS;
-        assert_eq!(patience_ns(&context), 2 * SECOND_NS);
+        assert_eq!(stall_timeout_ns(&context), 2 * SECOND_NS);
     }
 }

@@ -52,7 +52,7 @@ use crate::{
     service::ServiceFailure,
 };
 use acks::Acks;
-use awaited::{ServiceWait, Step, patience_ns};
+use awaited::{ServiceWait, Step, stall_timeout_ns};
 use readers::Readers;
 use replays::{positions, read_by};
 use reports::ServiceReports;
@@ -512,11 +512,11 @@ impl Services {
     }
 
     /// Fails if services in Aeron's container are stuck waiting for an abandoned log: they were
-    /// asked to join a newer one, and have made no progress for `patience_ns`.
+    /// asked to join a newer one, and have made no progress for `stall_timeout_ns`.
     pub(super) fn check_joining(
         &mut self,
         now_ns: i64,
-        patience_ns: i64,
+        stall_timeout_ns: i64,
     ) -> Result<(), ModuleError> {
         if !self.unjoined.has_superseded() {
             return Ok(());
@@ -530,7 +530,7 @@ impl Services {
                 self.log_streams.contains(stream_id) && aerons.contains(reader)
             })
             .fold(0_i64, |sum, (.., position)| sum.wrapping_add(position));
-        match self.unjoined.check(now_ns, patience_ns, read) {
+        match self.unjoined.check(now_ns, stall_timeout_ns, read) {
             None => Ok(()),
             Some(waited_ms) => Err(ModuleError::ServiceWaits {
                 services: self.acks.unjoined().collect(),
@@ -584,7 +584,9 @@ impl Services {
         context: &ModuleContext,
     ) -> Result<(), ModuleError> {
         let progress = |step| awaited::progress_of(step, self.aeron.counters(), context);
-        let due = self.awaited.check(now_ns, patience_ns(context), progress);
+        let due = self
+            .awaited
+            .check(now_ns, stall_timeout_ns(context), progress);
         let Some((step, log_position, waited_ms)) = due else {
             return Ok(());
         };

@@ -43,8 +43,13 @@ impl Unjoined {
 
     /// Checks the services' progress, given the sum of their positions.
     ///
-    /// Returns the milliseconds without progress, if that time exceeds `patience_ns`.
-    pub(crate) fn check(&mut self, at_ns: i64, patience_ns: i64, positions: i64) -> Option<i64> {
+    /// Returns the milliseconds without progress, if that time exceeds `stall_timeout_ns`.
+    pub(crate) fn check(
+        &mut self,
+        at_ns: i64,
+        stall_timeout_ns: i64,
+        positions: i64,
+    ) -> Option<i64> {
         let still_ns = match self.seen {
             Some(seen) if seen.positions == positions => {
                 seen.still_ns + (at_ns - seen.at_ns).min(LOOK_MAX_NS)
@@ -56,7 +61,7 @@ impl Unjoined {
             positions,
             still_ns,
         });
-        (still_ns > patience_ns).then_some(still_ns / 1_000_000)
+        (still_ns > stall_timeout_ns).then_some(still_ns / 1_000_000)
     }
 }
 

@@ -362,7 +362,7 @@ impl Starting {
                 recovering.step = Step::Find(0, Request::default());
             }
             (Step::Stop(_), Some(id))
-                if context.rules.ours() && lost_log::is_former_archive(files) =>
+                if context.rules.is_strict_or_mixed() && lost_log::is_former_archive(files) =>
             {
                 recovering.step = reset(files, id, faults);
             }
@@ -372,7 +372,7 @@ impl Starting {
                     Ok(None) => {}
                     Err(error)
                         if error.is_refusal(ErrorCode::UnknownRecording)
-                            && self.context.rules.ours() =>
+                            && self.context.rules.is_strict_or_mixed() =>
                     {
                         recovering.step = reset(files, id, faults);
                     }
@@ -509,7 +509,7 @@ impl Starting {
             node_state: recovering
                 .node_state
                 .or_else(|| files.node_state_at_start()),
-            ladder: files.log.term_history().clone(),
+            term_history: files.log.term_history().clone(),
             recording_id,
             log_start,
             append,

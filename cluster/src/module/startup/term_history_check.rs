@@ -128,7 +128,7 @@ impl Component for HistoryCheck {
         needs: &mut HistoryCheckNeeds<'_>,
     ) -> Result<(), ModuleError> {
         let ticket = match event {
-            Event::Effect(Effect::CheckLadder { ticket }) => Some(*ticket),
+            Event::Effect(Effect::CheckTermHistory { ticket }) => Some(*ticket),
             // The check in progress may be waiting for one of these ranges.
             Event::Unreadable(ranges) => {
                 self.unreadable.clone_from(ranges);

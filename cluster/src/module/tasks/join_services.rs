@@ -91,7 +91,7 @@ impl JoinServices {
         let timeouts_ns = needs.context.leader_heartbeat_timeout.0 * ALONE_TIMEOUTS;
         let waited_ns = self.requested_ns.map_or(0, |at| needs.now.mono_ns - at);
         let has_others = needs.members.voter_count() > 1;
-        !needs.context.rules.ours()
+        !needs.context.rules.is_strict_or_mixed()
             && has_others
             && needs.services.read_from_archive()
             && waited_ns > timeouts_ns

@@ -160,7 +160,7 @@ impl Snapshots {
         }
         // The iterator may own an old copy of the whole state.
         let pieces = self.taking.take().map(|it| it.pieces);
-        cycle.chores.free_in_background(Box::new(pieces));
+        cycle.blocking_ops.free_in_background(Box::new(pieces));
         Ok(1)
     }
 

@@ -61,7 +61,7 @@ impl Bench {
     ) -> Option<usize> {
         let mut completed = 0;
         loop {
-            file.work(&mut self.queues.files, &mut self.queues.chores)
+            file.work(&mut self.queues.files, &mut self.queues.blocking_ops)
                 .unwrap();
             let mut blocking_ops = self.queues.take_blocking_ops();
             let mut ops = self.queues.take_file_ops();
@@ -83,7 +83,7 @@ impl Bench {
             };
             let HeldQueues {
                 files,
-                chores: blocking_ops,
+                blocking_ops,
             } = &mut self.queues;
             let completion = Completion { ticket, outcome };
             assert!(file.take(completion, files, blocking_ops).is_none());

@@ -228,7 +228,8 @@ fn a_change_is_not_reported_before_the_copy_has_it() {
     let mut log = open(&mut disk).unwrap();
     log.write(Ticket(1), Change::Term { term: 0, base: 0 }, STAMP);
     Bench::new(disk, FILE_NAME).run(&mut log.writer);
-    log.work(&mut queues.files, &mut queues.chores).unwrap();
+    log.work(&mut queues.files, &mut queues.blocking_ops)
+        .unwrap();
     assert!(log.next_done().is_none() && !log.is_idle());
 }
 

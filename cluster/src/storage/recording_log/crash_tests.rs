@@ -239,7 +239,10 @@ fn a_term_is_reported_as_on_disk_only_after_it_is_written() {
     assert_eq!(log.term_history().proof(term), None);
     Bench::new(start, FILE_NAME).run(&mut log.writer);
     let (_, outcome) = log.next_done().unwrap();
-    assert!(matches!(outcome, Outcome::LadderWritten(_)), "{outcome:?}");
+    assert!(
+        matches!(outcome, Outcome::TermHistoryWritten(_)),
+        "{outcome:?}"
+    );
     assert!(log.term_history().proof(term).is_some());
 }
 

@@ -264,11 +264,14 @@ impl RecordingLog {
                 PendingWrite::Change(ticket, change) => {
                     let written = TermHistoryWritten::completed(change);
                     self.term_history.complete(written);
-                    (ticket, Outcome::LadderWritten(written))
+                    (ticket, Outcome::TermHistoryWritten(written))
                 }
                 PendingWrite::Whole(ticket, term_history) => {
                     self.term_history = term_history.completed();
-                    (ticket, Outcome::LadderChecked(self.term_history.clone()))
+                    (
+                        ticket,
+                        Outcome::TermHistoryChecked(self.term_history.clone()),
+                    )
                 }
                 PendingWrite::Snapshot => {
                     self.snapshots_under_way = self.snapshots_under_way.saturating_sub(1);

@@ -214,7 +214,7 @@ impl Disk {
         let newest = self.snapshots.last();
         Recovered {
             node_state,
-            ladder: self.term_history.clone(),
+            term_history: self.term_history.clone(),
             recording_id: self.has_recording.then_some(0),
             log_start: self.log.start,
             append: self.recorded(),

@@ -188,13 +188,14 @@ impl ModelMember {
                 disk.entry = Some(entry);
                 None
             }
-            Effect::WriteLadder { ticket, change } => Some((
+            Effect::WriteTermHistory { ticket, change } => Some((
                 ticket,
-                Outcome::LadderWritten(disk.write_term_history(change)),
+                Outcome::TermHistoryWritten(disk.write_term_history(change)),
             )),
-            Effect::CheckLadder { ticket } => {
-                Some((ticket, Outcome::LadderChecked(disk.check_term_history())))
-            }
+            Effect::CheckTermHistory { ticket } => Some((
+                ticket,
+                Outcome::TermHistoryChecked(disk.check_term_history()),
+            )),
             Effect::TruncateLog { ticket, to } => {
                 disk.log.truncate(to);
                 let process = process?;
@@ -270,8 +271,8 @@ impl ModelMember {
             Effect::PersistThenSend { .. }
             | Effect::WriteNodeState { .. }
             | Effect::StoreNodeState(_)
-            | Effect::WriteLadder { .. }
-            | Effect::CheckLadder { .. }
+            | Effect::WriteTermHistory { .. }
+            | Effect::CheckTermHistory { .. }
             | Effect::Prepare { .. }
             | Effect::TruncateLog { .. }
             | Effect::OpenLog { .. }

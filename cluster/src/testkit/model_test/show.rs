@@ -47,8 +47,8 @@ pub(crate) fn effect(effect: &Effect) -> Option<String> {
             )
         }
         Effect::StoreNodeState(entry) => format!("store commit {}", entry.commit),
-        Effect::WriteLadder { change, .. } => format!("write {}", change_of(change)),
-        Effect::CheckLadder { .. } => "check ladder".into(),
+        Effect::WriteTermHistory { change, .. } => format!("write {}", change_of(change)),
+        Effect::CheckTermHistory { .. } => "check term history".into(),
         Effect::Prepare { .. } => "prepare for new leadership".into(),
         Effect::TruncateLog { to, .. } => format!("truncate log to {to}"),
         Effect::OpenLog { position, .. } => format!("open log publication @{position}"),
@@ -92,7 +92,7 @@ pub(crate) fn effect(effect: &Effect) -> Option<String> {
         Effect::Report(Report::Java { member }) => format!("report: {member} runs Java"),
         Effect::Report(Report::AllOurs) => "report: nobody runs Java".into(),
         Effect::Report(Report::Hole { term }) => {
-            format!("report: no term after {term} on the ladder")
+            format!("report: no term after {term} in the term history")
         }
         Effect::Report(Report::OutOfReach { term, .. }) => {
             format!("report: term {term} is out of reach")
@@ -119,7 +119,7 @@ fn change_of(change: &Change) -> String {
             end.map_or_else(String::new, |end| end.to_string())
         ),
         Change::End { term, end } => format!("end of TERM {term}: {end}"),
-        Change::Clamp { to } => format!("ladder clamped to {to}"),
+        Change::Clamp { to } => format!("term history clamped to {to}"),
         Change::Invalidate { above } => format!("TERMs above {above} invalid"),
     }
 }
@@ -193,7 +193,7 @@ pub(crate) fn member(member: &ModelMember) -> String {
         String::new()
     };
     let disk = format!(
-        "log {from}{}, ladder{}",
+        "log {from}{}, term history{}",
         log.end(),
         term_history(&member.disk.term_history)
     );

@@ -162,8 +162,8 @@ impl World {
                 Effect::PersistThenSend { .. }
                     | Effect::WriteNodeState { .. }
                     | Effect::StoreNodeState(_)
-                    | Effect::WriteLadder { .. }
-                    | Effect::CheckLadder { .. }
+                    | Effect::WriteTermHistory { .. }
+                    | Effect::CheckTermHistory { .. }
                     | Effect::TruncateLog { .. }
             );
             if is_write {
@@ -280,8 +280,8 @@ impl World {
             | Effect::PersistThenSend { .. }
             | Effect::WriteNodeState { .. }
             | Effect::StoreNodeState(_)
-            | Effect::WriteLadder { .. }
-            | Effect::CheckLadder { .. }
+            | Effect::WriteTermHistory { .. }
+            | Effect::CheckTermHistory { .. }
             | Effect::Prepare { .. }
             | Effect::TruncateLog { .. }
             | Effect::OpenLog { .. }

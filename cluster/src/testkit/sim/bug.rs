@@ -69,7 +69,7 @@ pub enum Bug {
     /// The network corrupts the timestamps of timer events, so the timer workload's digests differ.
     FlippedTimes,
     /// The network corrupts messages from the services, so they appear to arrive out of order.
-    FlippedErrands,
+    FlippedTasks,
     /// The network corrupts all but the first few position reports that followers send to the
     /// second leader, so a healthy leader is deposed.
     MutedFollowers,
@@ -120,7 +120,7 @@ impl Bug {
         (Self::FlippedBids, "flipped-bids"),
         (Self::FlippedTimers, "flipped-timers"),
         (Self::FlippedTimes, "flipped-times"),
-        (Self::FlippedErrands, "flipped-errands"),
+        (Self::FlippedTasks, "flipped-tasks"),
         (Self::MutedFollowers, "muted-followers"),
         (Self::LeakyCuts, "leaky-cuts"),
         (Self::LastingCuts, "lasting-cuts"),
@@ -153,7 +153,7 @@ impl Bug {
             Self::LyingDisks => members.iter().for_each(|it| world.let_disk_lie(it.host)),
             Self::FlippedBits => world.set_wire(Some(flip_last(LOG_PORT, BID_MIN..))),
             Self::FlippedBids => world.set_wire(Some(flip_last(INGRESS_PORT, 2 * BID_MIN..))),
-            Self::FlippedErrands => world.set_wire(Some(flip_last(LOG_PORT, 1..BID_MIN))),
+            Self::FlippedTasks => world.set_wire(Some(flip_last(LOG_PORT, 1..BID_MIN))),
             Self::FlippedTimers => world.set_wire(Some(flip_timer(TIMER_ID_AT))),
             Self::FlippedTimes => world.set_wire(Some(flip_timer(TIMER_TIME_AT))),
             Self::MutedFollowers => world.set_wire(Some(mute())),

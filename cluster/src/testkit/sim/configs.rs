@@ -43,7 +43,7 @@ const SEGMENT: Bytes = Bytes(512 << 10);
 pub(crate) fn world(seed: u64) -> Settings {
     let mut settings = Settings::seeded(seed);
     settings.link.loss_ppm = 10_000;
-    settings.bells = true;
+    settings.wakers = true;
     settings.longest_idle_ns = 10_000_000;
     settings
 }

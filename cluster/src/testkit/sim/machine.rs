@@ -45,7 +45,7 @@ pub(crate) struct Machine {
     /// The index of the process's thread that runs the service.
     service_thread: u32,
     /// Has the heartbeats of that thread.
-    pulse: Option<HeartbeatAgent>,
+    heartbeat_agent: Option<HeartbeatAgent>,
 }
 
 impl Machine {
@@ -70,7 +70,7 @@ impl Machine {
             adjust: Box::new(|_| {}),
             departure: Departure::default(),
             service_thread: 0,
-            pulse: None,
+            heartbeat_agent: None,
         }
     }
 
@@ -96,8 +96,8 @@ impl Machine {
             let mut builder = NodeBuilder::within(environment, place.halt());
             builder.single_read.is_supervised = true;
             self.departure.clone_from(&builder.departure);
-            let (heartbeats, pulse) = Heartbeats::new();
-            self.pulse = Some(pulse);
+            let (heartbeats, heartbeat_agent) = Heartbeats::new();
+            self.heartbeat_agent = Some(heartbeat_agent);
             let threads =
                 add(&mut builder).and_then(|()| threads(place, builder, settings, &heartbeats));
             let threads = threads.map_err(|cause| refused = Some(cause));
@@ -186,8 +186,10 @@ impl Machine {
 
     /// Writes the heartbeats of the service's thread, as the `pulse` thread does during a long callback.
     pub(super) fn keep_heartbeats(&mut self, simulation: &mut Simulation) {
-        if let (true, Some(pulse)) = (self.is_alive(simulation), &mut self.pulse) {
-            SimAction::KeepHeartbeats(self.host, pulse).apply(simulation);
+        if let (true, Some(heartbeat_agent)) =
+            (self.is_alive(simulation), &mut self.heartbeat_agent)
+        {
+            SimAction::KeepHeartbeats(self.host, heartbeat_agent).apply(simulation);
         }
     }
 

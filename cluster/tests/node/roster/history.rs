@@ -68,11 +68,11 @@ impl Clients {
             nodes.client_address()
         );
         for _ in 0..OURS {
-            let patience = Nanos(TIMEOUT.as_nanos() as i64);
+            let timeout = Nanos(TIMEOUT.as_nanos() as i64);
             clients.add_ours(ClusterContext {
                 egress_channel: egress.clone(),
-                message_timeout: patience,
-                new_leader_timeout: Some(patience),
+                message_timeout: timeout,
+                new_leader_timeout: Some(timeout),
                 ..bidder::context(endpoints)
             });
         }

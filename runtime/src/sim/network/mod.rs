@@ -340,8 +340,10 @@ impl Network {
     }
 
     /// Whether a datagram is in a socket's buffer.
-    pub(super) fn has_mail(&self, socket: SocketId) -> bool {
-        self.sockets.get(socket).is_some_and(SimSocket::has_mail)
+    pub(super) fn has_undelivered(&self, socket: SocketId) -> bool {
+        self.sockets
+            .get(socket)
+            .is_some_and(SimSocket::has_undelivered)
     }
 
     /// Records a port unreachable error on a socket, so that its next send fails with

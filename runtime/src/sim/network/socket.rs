@@ -158,7 +158,7 @@ impl SimSocket {
         true
     }
 
-    pub(super) fn has_mail(&self) -> bool {
+    pub(super) fn has_undelivered(&self) -> bool {
         !self.queue.is_empty() || self.refused && self.reports_refusals
     }
 

@@ -45,7 +45,10 @@ pub(crate) fn a_slow_look_up_holds_up_no_other_blocking_op(make: Make) {
         let mut seats = ScriptedAgents::new(1, make(Some(counter)));
         let host = "localhost".to_owned();
         let lookup = seats.turn(0, |cycle| {
-            cycle.chores.ask(BlockingOp::Resolve { host }).unwrap()
+            cycle
+                .blocking_ops
+                .ask(BlockingOp::Resolve { host })
+                .unwrap()
         });
         lists_what_was_made(&mut seats);
         scope.spawn(move || serve(resolver, its));
@@ -73,7 +76,7 @@ pub(crate) fn no_blocking_op_is_lost_when_the_desk_ends(make: Make) {
             },
             BlockingOp::Unlink { path: file },
         ];
-        blocking_ops.map(|blocking_op| cycle.chores.ask(blocking_op).unwrap())
+        blocking_ops.map(|blocking_op| cycle.blocking_ops.ask(blocking_op).unwrap())
     });
     seats.cycle();
     let halt = Halt::new();
@@ -122,7 +125,7 @@ impl ClosingAgent {
     fn ask(&self, which: usize, cycle: &mut Cycle<'_>) {
         let path = self.paths[which].clone();
         cycle
-            .chores
+            .blocking_ops
             .ask(BlockingOp::CreateDirectory { path })
             .unwrap();
     }

@@ -150,7 +150,7 @@ macro_rules! conforms {
                 a_released_socket_sends_what_was_staged_and_frees_its_port,
                 a_refused_datagram_is_reported_once_and_the_socket_stays_usable,
                 an_agent_that_is_gone_holds_nothing_and_disturbs_nobody,
-                agents_that_are_gone_leave_room_for_others_mail,
+                agents_that_are_gone_leave_room_for_the_completions_of_others,
             }
             files on ground {
                 reads_up_to_the_end_and_nothing_beyond,

@@ -277,7 +277,7 @@ pub(crate) fn an_agent_that_is_gone_holds_nothing_and_disturbs_nobody(make: Make
 }
 
 /// Four agents finish with full completion queues, and their receive buffers must be reclaimed.
-pub(crate) fn agents_that_are_gone_leave_room_for_others_mail(make: Make) {
+pub(crate) fn agents_that_are_gone_leave_room_for_the_completions_of_others(make: Make) {
     let mut seats = ScriptedAgents::new(5, make(None));
     let (own, address) = seats.bind(4, Interest::Receive);
     for gone in 0..4 {

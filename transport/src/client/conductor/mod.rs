@@ -224,8 +224,8 @@ impl ClientConductor {
                 self.core.liveness.restart(cycle.now.mono_ns);
             }
         }
-        self.core.logs.take_arrivals(cycle.mail, cycle.chores);
-        self.turn_with(cycle.now, Mapper::Later(cycle.chores))
+        self.core.logs.take_arrivals(cycle.mail, cycle.blocking_ops);
+        self.turn_with(cycle.now, Mapper::Later(cycle.blocking_ops))
     }
 
     fn turn_with(&mut self, now: Now, mut mapper: Mapper<'_>) -> WorkStatus {

@@ -289,10 +289,12 @@ impl Agent for DriverConductor {
             }
         }
         work += components.visit(context, cycle.probe());
-        work += context.prefaults.poll(cycle.chores, &mut self.completions);
+        work += context
+            .prefaults
+            .poll(cycle.blocking_ops, &mut self.completions);
         context.to_sender.flush();
         context.to_receiver.flush();
-        context.logs.flush(cycle.chores);
+        context.logs.flush(cycle.blocking_ops);
         let due_ns = Schedule::of(components)
             .exact_ns
             .min(context.visits.deadline_ns());

@@ -56,7 +56,7 @@ impl Agent for Binder {
     fn on_start(&mut self, cycle: &mut Cycle<'_>) -> Result<(), Fault> {
         let (local, options) = (self.local, SocketOptions::UNICAST);
         let blocking_op = BlockingOp::Bind { local, options };
-        cycle.chores.ask(blocking_op).map_err(Fault::stop)?;
+        cycle.blocking_ops.ask(blocking_op).map_err(Fault::stop)?;
         Ok(())
     }
 

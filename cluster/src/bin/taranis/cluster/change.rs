@@ -11,7 +11,7 @@ use taranis_cluster::{
 use taranis_runtime::clock::Now;
 use taranis_transport::counters::type_id;
 
-use super::{look::Members, new_nodes::NewNodes, remote::RemoteFlags};
+use super::{inspect::Members, new_nodes::NewNodes, remote::RemoteFlags};
 use crate::{member_files, stat::DriverDirFlag};
 
 const IDS: RangeInclusive<u64> = 0..=i32::MAX as u64;

@@ -15,7 +15,7 @@ use taranis_cluster::{
 use taranis_runtime::config::system_environment;
 use taranis_transport::tools::printable;
 
-use super::look::show;
+use super::inspect::show;
 
 /// The flags of subcommands that work on a node's cluster directory.
 #[derive(Debug, Args)]

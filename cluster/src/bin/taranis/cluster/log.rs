@@ -26,7 +26,7 @@ use taranis_runtime::{clock::Now, io::permissions::create_new};
 use taranis_transport::tools::date;
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
-use super::{files::WithArchive, look::show};
+use super::{files::WithArchive, inspect::show};
 
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(200);
 

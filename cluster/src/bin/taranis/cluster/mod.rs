@@ -4,9 +4,9 @@ mod change;
 mod files;
 mod help;
 mod init;
+mod inspect;
 mod install;
 mod log;
-mod look;
 mod new_directories;
 mod new_nodes;
 mod order;
@@ -44,11 +44,11 @@ enum Sub {
     /// Show the role, position and health of every member, from any machine.
     Status(status::Status),
     /// Show a node's role, term, commit position and snapshot count, or a backup's progress.
-    Describe(look::Describe),
+    Describe(inspect::Describe),
     /// List all members, as one node sees them.
-    Members(look::Members),
+    Members(inspect::Members),
     /// Print the leader's member id. Fails if there is no leader.
-    Leader(look::Leader),
+    Leader(inspect::Leader),
     /// Take a snapshot on all nodes, from which they can restart.
     Snapshot(order::LeaderTarget),
     /// Stop accepting messages from clients.

@@ -8,7 +8,7 @@ use taranis_cluster::{
     tools::{remote::scrub::scrub_members, scrub::scrub_node},
 };
 
-use super::{NodeFlags, look::show, remote::RemoteFlags};
+use super::{NodeFlags, inspect::show, remote::RemoteFlags};
 
 /// The flags of `taranis cluster scrub`.
 #[derive(Debug, Args)]

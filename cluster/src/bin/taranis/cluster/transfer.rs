@@ -8,7 +8,7 @@ use taranis_cluster::{
     operator::{Cell, Member},
 };
 
-use super::{look::Members, remote::RemoteFlags};
+use super::{inspect::Members, remote::RemoteFlags};
 
 /// The flags of `taranis cluster transfer`.
 #[derive(Debug, Args)]

@@ -46,7 +46,7 @@ pub(crate) struct GivingWay {
 impl GivingWay {
     pub(crate) fn poll(&mut self, waits: &Waits, needs: &mut CommitWatchNeeds<'_>) {
         let (election, now_ns) = (needs.election, needs.now.mono_ns);
-        if election.settings().rules.ours() {
+        if election.settings().rules.is_strict_or_mixed() {
             self.tell_others(waits, needs);
         }
         let Some(leading) = election.state().leading() else {
@@ -63,7 +63,7 @@ impl GivingWay {
             .max(waits.committing.age_ns(now_ns));
         if waited_ns < late_ns(election.settings()) {
             self.failed_copies.on_progress();
-        } else if election.settings().rules.ours() {
+        } else if election.settings().rules.is_strict_or_mixed() {
             self.probes.send(needs);
         }
         let decided;
@@ -118,7 +118,7 @@ impl GivingWay {
         let (election, now_ns) = (needs.election, needs.now.mono_ns);
         let (common, settings) = (election.common(), election.settings());
         let since_ns = now_ns - settings.leader_heartbeat_timeout_ns / 2;
-        let may_resign = settings.rules.ours();
+        let may_resign = settings.rules.is_strict_or_mixed();
         // A successor must have the log, which a leader that is still starting passes on first.
         let service = waits.applying.waiting_since(since_ns).filter(|_| {
             election.state().code() != Code::LeaderLogReplication

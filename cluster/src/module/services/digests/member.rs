@@ -77,7 +77,7 @@ impl Component for DigestExchange {
                 ..digest
             };
             // Under Aeron's rules the other members may run Aeron, which would drop the digest.
-            if needs.context.rules.ours() && needs.comparison.votes() {
+            if needs.context.rules.is_strict_or_mixed() && needs.comparison.votes() {
                 needs.peers.send_message(To::All, &digest)?;
             }
             self.compare(digest, needs);
@@ -120,7 +120,7 @@ impl DigestExchange {
     fn compare(&mut self, digest: ServiceDigest, needs: &mut DigestExchangeNeeds<'_>) {
         let (members, voters) = (needs.members, &mut self.judge.voters);
         let ids = || members.all().iter().map(|it| it.id);
-        if needs.context.rules.ours()
+        if needs.context.rules.is_strict_or_mixed()
             && let Some(notice) = self.releases.on_digest(&digest, ids())
         {
             needs.faults.check(needs.services.send_message(&notice));

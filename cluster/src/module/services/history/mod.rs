@@ -113,7 +113,7 @@ impl Create for History {
             services: ids.into_iter().flat_map(series_of).map(progress).collect(),
             start,
             comparison_end: None,
-            asks_leader: needs.context.rules.ours(),
+            asks_leader: needs.context.rules.is_strict_or_mixed(),
             questions: Questions::default(),
         }
     }
@@ -196,7 +196,7 @@ impl History {
         let stored = needs.checkpoints.first_from(own.service_id, own.place());
         // A long state is hashed so rarely that its first digest may follow the end of the comparison.
         let is_late = own.is_of_whole_state()
-            && needs.context.rules.ours()
+            && needs.context.rules.is_strict_or_mixed()
             && needs.election.following().is_some()
             && self.comparison_end.is_some_and(|end| own.position <= end.1);
         let asks_leader = self.asks_leader || is_late;

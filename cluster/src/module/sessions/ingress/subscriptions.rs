@@ -134,7 +134,7 @@ impl Component for ClientIngress {
         let (sessions, time) = (&mut *needs.sessions, needs.log.time(*needs.now));
         let mut role = needs.leader_log.session_role(needs.election.leads());
         if let SessionRole::Leader(log) = &mut role
-            && needs.context.rules.ours()
+            && needs.context.rules.is_strict_or_mixed()
         {
             let progress = Progress {
                 appended: log.position(),

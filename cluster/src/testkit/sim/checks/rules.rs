@@ -196,7 +196,7 @@ impl Rules {
         let first = *self.timer_workload.entry(done).or_insert(digest);
         if first != digest {
             self.broken.push(format!(
-                "member {member}: digest {digest:016x} after {done} errands, where another had {first:016x}"
+                "member {member}: digest {digest:016x} after {done} tasks, where another had {first:016x}"
             ));
         }
     }
@@ -371,7 +371,7 @@ mod tests {
             &[of(2, 20), of(3, 30)],
             &[of(3, 31), of(3, 30)],
         ];
-        let expected = "member 0: digest 000000000000001f after 3 errands";
+        let expected = "member 0: digest 000000000000001f after 3 tasks";
         breaks(&mut Rules::new(2), &history, &[expected]);
     }
 

@@ -32,7 +32,7 @@ use crate::{
 };
 
 /// The time after which the bidder gives up a connect, or the wait for a new leader.
-const PATIENCE: Nanos = Nanos(3_000_000_000);
+const TIMEOUT: Nanos = Nanos(3_000_000_000);
 /// A burst of bids begins within this time before each fault.
 const BURST_WITHIN_NS: u64 = 1_500_000;
 /// The interval between the bids of a trickle.
@@ -82,8 +82,8 @@ impl<'p> Clients<'p> {
             .flipping(plan.flipped)
             .repeating(plan.has(Feature::Zeros));
         let context = ClusterContext {
-            message_timeout: PATIENCE,
-            new_leader_timeout: Some(PATIENCE),
+            message_timeout: TIMEOUT,
+            new_leader_timeout: Some(TIMEOUT),
             accepts_other_cluster: plan.has_fault(&[Kind::Restore]),
             ..configs::client(&settings::members(plan, plan.shape.voters))
         };

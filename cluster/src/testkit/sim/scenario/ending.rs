@@ -87,7 +87,7 @@ pub(super) fn conclude(mut scenario: Scenario<'_>, election_ns: u64) -> Result<O
     scenario.wait_for_all("all members to have all bids")?;
     answer_last_request(&mut scenario)?;
     consume_all(&mut scenario, rng.usize(..plan.shape.voters))?;
-    scenario.wait("all errands of the services to be done", |it| {
+    scenario.wait("all tasks of the services to be done", |it| {
         let mut voters = 0..plan.shape.voters;
         voters.all(|voter| {
             it.nodes

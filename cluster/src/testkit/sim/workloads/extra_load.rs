@@ -30,7 +30,7 @@ pub(crate) struct ExtraLoad {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Flood {
     /// The flood follows the client message with this number.
-    pub(crate) after_errand: i64,
+    pub(crate) after_task: i64,
     /// The service of this member starts its flood later than the others.
     pub(crate) late_member: i32,
 }
@@ -38,7 +38,7 @@ pub(crate) struct Flood {
 impl ExtraLoad {
     pub(crate) fn of(plan: &Plan) -> Self {
         let flood = Flood {
-            after_errand: (1 + plan.seed % plan.shape.bids as u64).cast_signed(),
+            after_task: (1 + plan.seed % plan.shape.bids as u64).cast_signed(),
             late_member: (plan.seed % plan.shape.voters as u64) as i32,
         };
         Self {
@@ -69,13 +69,13 @@ impl ExtraLoad {
     }
 
     /// Returns how many extra timers the service must schedule after the client message numbered
-    /// `errand`. The late member's service idles first.
+    /// `task`. The late member's service idles first.
     pub(super) fn timers_after(
         self,
-        errand: i64,
+        task: i64,
         cluster: &mut Cluster<'_>,
     ) -> Result<usize, ServiceError> {
-        let Some(flood) = self.flood.filter(|flood| flood.after_errand == errand) else {
+        let Some(flood) = self.flood.filter(|flood| flood.after_task == task) else {
             return Ok(0);
         };
         if cluster.member_id() == Some(flood.late_member) {

@@ -16,7 +16,7 @@ use crate::client::{ClientEvent, ClusterClient, ClusterContext, ClusterError, Co
 
 const WINDOW: usize = 64;
 /// The clients give up their sessions sooner than some faults end.
-const SESSION_PATIENCE: Nanos = Nanos(2_000_000_000);
+const SESSION_TIMEOUT: Nanos = Nanos(2_000_000_000);
 /// One in this many fills is long.
 const LONG_EVERY: u64 = 16;
 
@@ -110,8 +110,8 @@ impl GatewayControl {
 
 fn client(context: &ClusterContext, number: i32) -> ClusterClient {
     let context = ClusterContext {
-        message_timeout: SESSION_PATIENCE,
-        new_leader_timeout: Some(SESSION_PATIENCE),
+        message_timeout: SESSION_TIMEOUT,
+        new_leader_timeout: Some(SESSION_TIMEOUT),
         egress_stream_id: 200 + number,
         client_name: "gateway".to_owned(),
         ..context.clone()

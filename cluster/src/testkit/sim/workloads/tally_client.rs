@@ -15,7 +15,7 @@ use super::tally::Tally;
 use crate::client::{ClientEvent, ClusterClient, ClusterContext, ClusterError};
 
 /// The client gives up its session sooner than some faults end.
-const SESSION_PATIENCE: Nanos = Nanos(2_000_000_000);
+const SESSION_TIMEOUT: Nanos = Nanos(2_000_000_000);
 /// One in this many requests makes the service close the session.
 const CLOSES_EVERY: i64 = 40;
 /// One in this many requests is long enough to have several fragments.
@@ -95,8 +95,8 @@ impl TallyClient {
     ) -> (Self, TallyControl) {
         let request_timeout_ns = context.request_timeout.0;
         let context = ClusterContext {
-            message_timeout: SESSION_PATIENCE,
-            new_leader_timeout: Some(SESSION_PATIENCE),
+            message_timeout: SESSION_TIMEOUT,
+            new_leader_timeout: Some(SESSION_TIMEOUT),
             client_name: "tally".to_owned(),
             ..context
         };

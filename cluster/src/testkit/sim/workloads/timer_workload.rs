@@ -1,6 +1,6 @@
 //! A wrapper service (`TimerWorkload`) that adds timers and service messages to another service.
 //!
-//! Each task, called an errand in counter labels and messages, is a timer followed by a message to
+//! Each task is a timer followed by a message to
 //! the cluster. The wrapper checks that both arrive as expected.
 
 use std::{collections::VecDeque, ops::RangeInclusive};
@@ -30,11 +30,12 @@ pub(crate) const DIGEST_TYPE: i32 = 1_212;
 const LEFT_TYPE: i32 = 1_213;
 /// The counters in the order in which they are updated. A reader that finds nothing left sees final values.
 const COUNTERS: [(i32, &str); 3] = [
-    (DIGEST_TYPE, "errands: digest"),
-    (DONE_TYPE, "errands: done"),
-    (LEFT_TYPE, "errands: left"),
+    (DIGEST_TYPE, "tasks: digest"),
+    (DONE_TYPE, "tasks: done"),
+    (LEFT_TYPE, "tasks: left"),
 ];
 /// The prefix of the workload's own service messages.
+/// The start of a task's message, as logs store it.
 const MARK: &[u8] = b"errand ";
 /// The upper bound of a timer's initial delay, in the cluster's time unit.
 const LATER_MAX: i64 = 200;
@@ -401,7 +402,7 @@ impl Ledger {
         let id = id.first_chunk().map(|bytes| i64::from_le_bytes(*bytes));
         if id.is_none() || id != next {
             return Err(format!(
-                "the message of errand {id:?} came, where that of {next:?} is next"
+                "the message of task {id:?} came, where that of {next:?} is next"
             ));
         }
         self.messages.pop_front();

@@ -126,7 +126,7 @@ impl Commands {
         };
         match &work.waiting {
             WaitReason::Room(blocking_op) => {
-                if let Ok(ticket) = cycle.chores.ask(blocking_op.clone()) {
+                if let Ok(ticket) = cycle.blocking_ops.ask(blocking_op.clone()) {
                     work.waiting = WaitReason::Outcome(ticket);
                 }
                 None
@@ -254,7 +254,7 @@ fn proceed(
     mut progress: Result<Progress, Refusal>,
 ) -> Option<PendingCommand> {
     let now_ms = context.now_ms();
-    let mut ask = |blocking_op: BlockingOp| match cycle.chores.ask(blocking_op.clone()) {
+    let mut ask = |blocking_op: BlockingOp| match cycle.blocking_ops.ask(blocking_op.clone()) {
         Ok(ticket) => WaitReason::Outcome(ticket),
         Err(_) => WaitReason::Room(blocking_op),
     };

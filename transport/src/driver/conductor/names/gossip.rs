@@ -250,7 +250,7 @@ impl Gossip {
             State::Open(socket) => socket,
             State::ToBind => {
                 let (local, options) = (self.interface, SocketOptions::UNICAST);
-                if let Ok(ticket) = cycle.chores.ask(BlockingOp::Bind { local, options }) {
+                if let Ok(ticket) = cycle.blocking_ops.ask(BlockingOp::Bind { local, options }) {
                     self.socket = State::Binding(ticket);
                 }
                 return Ok(1);

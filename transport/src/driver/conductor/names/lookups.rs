@@ -182,7 +182,10 @@ mod tests {
     fn begun() -> PendingLookup {
         let mut held_io = HeldQueues::new();
         let host = "peer.test".to_owned();
-        let ticket = held_io.chores.ask(BlockingOp::Resolve { host }).unwrap();
+        let ticket = held_io
+            .blocking_ops
+            .ask(BlockingOp::Resolve { host })
+            .unwrap();
         PendingLookup::new("peer.test".to_owned(), ticket, 0)
     }
 

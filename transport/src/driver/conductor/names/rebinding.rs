@@ -178,7 +178,7 @@ impl Rebinding {
             None => BlockingOp::ListInterfaces,
         };
         // If the queue is full, the next round makes up for it.
-        self.in_progress = cycle.chores.ask(operation).ok().map(|it| (it, step));
+        self.in_progress = cycle.blocking_ops.ask(operation).ok().map(|it| (it, step));
         if step.is_none() {
             self.is_round_wanted = self.in_progress.is_none();
             self.next_round_ns = now_ns + DESTINATION_TIMEOUT_NS;

@@ -94,7 +94,7 @@ impl ImageRequests {
             is_sparse: new.subscription.params.is_sparse,
         };
         let created = context.create_log(log, cycle.names);
-        match created.map(|blocking_op| cycle.chores.ask(blocking_op)) {
+        match created.map(|blocking_op| cycle.blocking_ops.ask(blocking_op)) {
             Ok(Ok(ticket)) => self.mapping.push(Mapping {
                 request,
                 correlation_id,

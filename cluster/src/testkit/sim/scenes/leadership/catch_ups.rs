@@ -7,7 +7,7 @@ const CATCHUP_PORT: u16 = 20_440;
 /// Starts a cluster whose blocking operations take `op_ns`, and returns a follower too. The
 /// follower cannot succeed by timing out and asking again, because no test waits that long.
 fn start(op_ns: u64) -> (Stage, usize) {
-    let mut stage = Stage::in_world(1, |it| it.chore = Delay::between(op_ns / 2, op_ns));
+    let mut stage = Stage::in_world(1, |it| it.blocking_op = Delay::between(op_ns / 2, op_ns));
     stage.change_members(|it| it.catchup = it.catchup.replace(":0", &format!(":{CATCHUP_PORT}")));
     stage.set = |it| {
         it.cluster.context.leader_heartbeat_timeout = Nanos(20_000_000_000);

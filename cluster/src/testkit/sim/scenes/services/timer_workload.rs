@@ -50,7 +50,7 @@ fn a_diverged_timer_workload_is_found() {
     }
     stage.call(3);
     let timer_workload = |stage: &mut Stage| stage.state(leader).timer_workload;
-    stage.until("three errands are done", |it| timer_workload(it).done == 3);
+    stage.until("three tasks are done", |it| timer_workload(it).done == 3);
     stage.snapshot(&ALL);
     stage.cluster.observer.look();
 
@@ -60,7 +60,7 @@ fn a_diverged_timer_workload_is_found() {
     stage.service = |counting| Box::new(TimerWorkload::around(Box::new(Forging(counting))));
     let digest = timer_workload(&mut stage).digest;
     let expected = format!(
-        "member {follower}: digest {:016x} after 3 errands, where another had {digest:016x}",
+        "member {follower}: digest {:016x} after 3 tasks, where another had {digest:016x}",
         digest ^ 1
     );
     assert_eq!(broken_after_restart(&mut stage, follower), [expected]);

@@ -9,7 +9,7 @@ use crate::{
 
 /// The counter values of a member that remote tools show.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Vitals {
+pub(crate) struct MemberCounters {
     pub(crate) role: i64,
     pub(crate) state: i64,
     pub(crate) election: i64,
