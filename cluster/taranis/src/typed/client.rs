@@ -4,6 +4,7 @@ use std::marker::PhantomData;
 
 use taranis_cluster::{
     client::typed::{declare_version, non_blocking, request_guarded},
+    connection::client_of,
     service::typed::Exchange,
 };
 
@@ -13,7 +14,7 @@ use super::{
     service::{Service, last_version},
     types::Types,
 };
-use crate::cluster::{ClusterClient, ClusterConnection, ClusterError, QueryOptions, client_of};
+use crate::cluster::{ClusterClient, ClusterConnection, ClusterError, QueryOptions};
 
 /// A blocking client of the service `S`. It starts a media driver if none runs, and leaves signals alone.
 ///

@@ -5,6 +5,7 @@ use std::{collections::VecDeque, io, os::fd::BorrowedFd, time::Duration};
 use rustix::event::{PollFd, PollFlags, poll};
 use taranis_cluster::{
     client::typed::{client_of_consumer, declare_version},
+    connection::{ClientDriver, client_of},
     service::typed::{Exchange, is_for_other_types},
 };
 
@@ -18,7 +19,7 @@ use super::{
 use crate::{
     Now,
     client::{Aeron, ClientError, SharedClient},
-    cluster::{self, ClientDriver, ClusterError, Cursor, QueryOptions, client_of},
+    cluster::{self, ClusterError, Cursor, QueryOptions},
     node::{Invoked, NodeError},
 };
 

@@ -3,7 +3,11 @@
 use std::{collections::VecDeque, io, os::fd::BorrowedFd, path::PathBuf, time::Duration};
 
 use taranis_cluster::{
-    client::typed::{cluster_of, declare_version, renew_if_forgotten, take_replies},
+    client::{
+        ShutdownHold,
+        typed::{cluster_of, declare_version, renew_if_forgotten, take_replies},
+    },
+    connection::{ClientDriver, client_of},
     service::typed::{Exchange, is_for_other_types},
 };
 
@@ -20,10 +24,7 @@ use super::{
 use crate::{
     Now,
     client::{Aeron, ClientError, Refused, SharedClient},
-    cluster::{
-        CallerId, ClientDriver, ClientEvent, ClusterClient, ClusterError, QueryOptions,
-        ShutdownHold, client_of,
-    },
+    cluster::{CallerId, ClientEvent, ClusterClient, ClusterError, QueryOptions},
     node::{Invoked, NodeError},
 };
 

@@ -10,14 +10,16 @@ use taranis::{
     IdleStrategy, Now,
     cluster::{ClientSession, Cluster, ClusteredService, ServiceError},
     node::{AgentThread, NodeBuilder, NodeSettings, ThreadingMode},
-    pin,
     runtime::{
         agent::{Agent, Fault, WorkStatus},
         cycle::Cycle,
-        testing::{TIMEOUT, until},
     },
 };
 use taranis_cluster::node::metrics::agents::AgentTable;
+use taranis_runtime::{
+    pin,
+    testing::{TIMEOUT, until},
+};
 
 use crate::programs::Fixture;
 
@@ -129,7 +131,7 @@ fn an_agent_runs_beside_the_service_or_on_its_own_thread_in_every_mode() {
 /// Returns a member whose data path has the last core, and that core, if there is another one.
 fn with_data_path_core(fixture: &Fixture) -> Option<(NodeSettings, pin::Core)> {
     let [_, .., core] = pin::present_cores()[..] else {
-        taranis::runtime::testing::skip::left_out("there is only one core");
+        taranis_runtime::testing::skip::left_out("there is only one core");
         return None;
     };
     let mut settings = settings(fixture, ThreadingMode::Dedicated);

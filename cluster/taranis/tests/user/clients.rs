@@ -13,8 +13,8 @@ use taranis::{
     },
     node::{NodeBuilder, NodeSettings, Running, Supervisor, ThreadingMode},
     replay::RecordedLog,
-    runtime::testing::{TIMEOUT, free_ports, until, wait_for},
 };
+use taranis_runtime::testing::{TIMEOUT, free_ports, until, wait_for};
 
 use crate::programs::Fixture;
 

@@ -10,9 +10,9 @@ use taranis::{
         ServiceError,
     },
     node::{NodeSettings, run_member},
-    runtime::testing::{TIMEOUT, wait_for},
 };
 use taranis_cluster::local_node::LocalNode;
+use taranis_runtime::testing::{TIMEOUT, wait_for};
 
 use crate::{programs::Fixture, reconnecting::start_driver};
 

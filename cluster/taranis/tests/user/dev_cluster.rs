@@ -12,12 +12,10 @@ use std::{
     process::{Child, Command, ExitCode},
 };
 
-use taranis::{
-    config::system_environment,
-    runtime::{
-        signals,
-        testing::{FreshDir, free_ports, until},
-    },
+use taranis::config::system_environment;
+use taranis_runtime::{
+    signals,
+    testing::{FreshDir, free_ports, until},
 };
 
 const ARGUMENTS: &str = "TARANIS_TEST_ARGUMENTS";

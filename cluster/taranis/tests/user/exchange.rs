@@ -14,12 +14,10 @@ mod hosts;
 
 use std::{env, fs, path::PathBuf, process::ExitCode};
 
-use taranis::{
-    node::{NodeBuilder, NodeSettings},
-    runtime::testing::{FreshDir, TIMEOUT, until},
-    transport::counters::type_id,
-};
+use taranis::node::{NodeBuilder, NodeSettings};
 use taranis_cluster::{local_node::LocalNode, module::monitoring::statistics::IMPAIRED};
+use taranis_runtime::testing::{FreshDir, TIMEOUT, until};
+use taranis_transport::counters::type_id;
 
 use self::{
     example::book::{Book, Order},

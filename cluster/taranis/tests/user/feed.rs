@@ -9,7 +9,7 @@ use std::{
 
 use taranis::archive::{Archive, ArchiveContext};
 use taranis::client::{Client, Context, Handlers};
-use taranis::runtime::testing::{TIMEOUT, free_ports, until};
+use taranis_runtime::testing::{TIMEOUT, free_ports, until};
 
 use crate::programs::Fixture;
 

@@ -8,7 +8,6 @@ use taranis::{
     client::Aeron,
     cluster::{
         ClusterClient, ClusterError, Level, Query, QueryError, QueryOptions, Rejection, Role,
-        operator::{AdminCommand, Control, Member},
     },
     node::{
         AgentThread, Invoked, MemberStatus, NodeBuilder, NodeSettings, Supervisor, ThreadingMode,
@@ -16,10 +15,11 @@ use taranis::{
     runtime::{
         agent::{Agent, Fault, WorkStatus},
         cycle::Cycle,
-        testing::{TIMEOUT, until},
     },
     typed::{Context, Data, Gateway, Service, Typed, decode, encode},
 };
+use taranis_cluster::operator::{AdminCommand, Control, Member};
+use taranis_runtime::testing::{TIMEOUT, until};
 
 use crate::programs::Fixture;
 

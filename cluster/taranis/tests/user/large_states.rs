@@ -11,10 +11,10 @@ use std::{
 use taranis::{
     Now,
     cluster::{ClientSession, Cluster, ClusteredService, Rejection, ServiceError, Snapshot},
-    runtime::testing::{TIMEOUT, until, wait_for},
     typed::{Context, Data, Service, Typed, encode},
 };
 use taranis_cluster::operator::{AdminCommand, Member};
+use taranis_runtime::testing::{TIMEOUT, until, wait_for};
 
 use crate::{
     clients::{connect, start_with},

@@ -13,16 +13,16 @@ use std::{
 
 use rustix::event::{PollFd, PollFlags, poll};
 use taranis::client::{Context, Handlers, SharedClient};
-use taranis::cluster::{ClientDriver, client_of};
-use taranis::runtime::{
-    signals,
-    testing::{TIMEOUT, wait_for},
-};
 use taranis::{
     Now,
     typed::{decode, encode},
 };
+use taranis_cluster::connection::{ClientDriver, client_of};
 use taranis_cluster::node::metrics::agents::AgentTable;
+use taranis_runtime::{
+    signals,
+    testing::{TIMEOUT, wait_for},
+};
 
 use crate::dev_cluster::{Project, run_child};
 

@@ -4,14 +4,12 @@ use std::{fs, thread, time::Duration};
 
 use taranis::{
     CycleStatus, Now,
-    cluster::{
-        ClusterError, Cursor, Rejection,
-        operator::{AdminCommand, Member},
-    },
+    cluster::{ClusterError, Cursor, Rejection},
     node::{Invoked, NodeBuilder},
-    runtime::testing::TIMEOUT,
     typed::{ClientState, Consumer, Context, Data, Gateway, Service, Typed},
 };
+use taranis_cluster::operator::{AdminCommand, Member};
+use taranis_runtime::testing::TIMEOUT;
 
 use crate::{
     invoked::settings,

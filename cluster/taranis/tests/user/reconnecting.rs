@@ -15,8 +15,8 @@ use taranis::{
     },
     config::system_environment,
     node::{Flag, NodeBuilder, NodeSettings, Running},
-    runtime::testing::{TIMEOUT, until, wait_for},
 };
+use taranis_runtime::testing::{TIMEOUT, until, wait_for};
 
 use crate::programs::Fixture;
 

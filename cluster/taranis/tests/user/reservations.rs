@@ -7,10 +7,10 @@ mod example;
 use std::time::Duration;
 
 use taranis::{
-    runtime::{signals, testing::until},
     testing::Failure,
     typed::{TestClient, Typed, service_test},
 };
+use taranis_runtime::{signals, testing::until};
 
 use self::example::Seats;
 use crate::{

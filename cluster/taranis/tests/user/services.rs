@@ -2,10 +2,8 @@
 
 use std::fs;
 
-use taranis::{
-    cluster::{ClientSession, Cluster, ClusteredService, ServiceError},
-    runtime::testing::{TIMEOUT, wait_for},
-};
+use taranis::cluster::{ClientSession, Cluster, ClusteredService, ServiceError};
+use taranis_runtime::testing::{TIMEOUT, wait_for};
 
 use crate::{
     clients::{connect, start_with},

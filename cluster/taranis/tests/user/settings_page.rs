@@ -6,9 +6,11 @@ use taranis::{
     archive::ArchiveContext,
     client::Context,
     cluster::{ClusterContext, ServiceContext},
-    config::{Row, Settings, system_environment},
-    node::{NodeSettings, section_rows},
+    config::system_environment,
+    node::NodeSettings,
 };
+use taranis_cluster::node::section_rows;
+use taranis_runtime::config::{Row, Settings};
 
 const REGENERATE: &str = "UPDATE_DOCS=1 cargo test --workspace --test user settings_page";
 

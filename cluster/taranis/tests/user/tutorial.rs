@@ -10,9 +10,9 @@ use std::{fs, path::Path, process::Command};
 use taranis::{
     cluster::ClusteredService as _,
     replay::{RecordedLog, Replay},
-    runtime::testing::wait_for,
     typed::{Step, Typed},
 };
+use taranis_runtime::testing::wait_for;
 
 use crate::dev_cluster::{Project, run_child};
 

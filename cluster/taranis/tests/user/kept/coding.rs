@@ -7,9 +7,9 @@ use taranis::{
     Program,
     cluster::{Output, QueryOptions},
     replay::Replay,
-    runtime::testing::{kept, until},
     typed::{Client, Typed},
 };
+use taranis_runtime::testing::{kept, until};
 
 use super::{SETTINGS, assert_no_complaint, lines_of, open, quotes::Quotes, write_settings};
 use crate::dev_cluster::{Project, run_child};

@@ -2,7 +2,7 @@
 
 use std::process::Child;
 
-use taranis::runtime::testing::{FreshDir, until};
+use taranis_runtime::testing::{FreshDir, until};
 
 use super::{SETTINGS, assert_no_complaint, free_members, lines_of};
 use crate::dev_cluster::Project;

@@ -14,9 +14,9 @@ use taranis::{
     Program,
     cluster::{Cursor, QueryOptions},
     replay::RecordedLog,
-    runtime::testing::{FreshDir, free_ports, kept},
     typed::{Client, Consumer},
 };
+use taranis_runtime::testing::{FreshDir, free_ports, kept};
 
 use self::{
     service::{Bank, BankRequest, Payment, both_versions},

@@ -1,6 +1,6 @@
 //! Checks that a cluster with the plain settings of release 0.1.6 continues with today's defaults.
 
-use taranis::runtime::testing::kept;
+use taranis_runtime::testing::kept;
 
 use super::{
     assert_replays,

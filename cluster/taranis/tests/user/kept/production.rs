@@ -2,7 +2,7 @@
 
 use std::{fs, os::unix::fs::PermissionsExt as _};
 
-use taranis::runtime::testing::kept;
+use taranis_runtime::testing::kept;
 
 use super::{
     assert_replays,

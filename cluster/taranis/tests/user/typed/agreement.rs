@@ -16,9 +16,9 @@ use taranis::{
         Cursor, Query, QueryError, QueryOptions, Rejection, ServiceError,
     },
     node::{NodeBuilder, Running},
-    runtime::testing::TIMEOUT,
     typed::{Client, Consumer, Context, Data, Service, Typed},
 };
+use taranis_runtime::testing::TIMEOUT;
 
 use super::{
     changed_types::{Counter, Order, Sorted, next},
@@ -58,7 +58,7 @@ fn start_two(
     second: impl ClusteredService + 'static,
 ) -> (Running, SharedClient) {
     let mut settings = settings_of(place);
-    settings.cluster.context.rules = taranis::config::Setting::parse(rules).unwrap();
+    settings.cluster.context.rules = taranis_runtime::config::Setting::parse(rules).unwrap();
     settings.cluster.context.service_count = 2;
     let mut builder = NodeBuilder::for_member(&settings, first).unwrap();
     (builder.add_service_as(&settings, 1, Box::new(second))).unwrap();
@@ -251,7 +251,7 @@ fn an_older_consumer_is_compared_with_the_events_that_it_reads() {
         check();
     }
     // The record has the old types, which this build lacks.
-    let snapshot = taranis::cluster::operator::AdminCommand::Snapshot;
+    let snapshot = taranis_cluster::operator::AdminCommand::Snapshot;
     member(&place).order(snapshot, TIMEOUT).unwrap();
     drop(client);
     node.stop().unwrap();

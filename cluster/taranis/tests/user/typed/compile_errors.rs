@@ -8,7 +8,7 @@ use std::{
     process::Command,
 };
 
-use taranis::runtime::testing::FreshDir;
+use taranis_runtime::testing::FreshDir;
 
 /// Each item, the part of its source that the error must point to, and two texts that it must have.
 const CASES: [(&str, &str, [&str; 2]); 14] = [

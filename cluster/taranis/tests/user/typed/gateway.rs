@@ -5,10 +5,10 @@ use std::{fs, path::Path, sync::mpsc, time::Duration};
 use taranis::{
     cluster::{ClusterClient, ClusterError, Rejection},
     node::{Flag, NodeSettings},
-    runtime::testing::FreshDir,
     testing::{Failure, TestCluster},
     typed::{Context, Data, Gateway, Service, TestClient, Typed, service_test},
 };
+use taranis_runtime::testing::FreshDir;
 
 use super::service;
 

@@ -11,17 +11,15 @@ use std::{
 use taranis::{
     Program,
     client::{self, Handlers, SharedClient},
-    cluster::{
-        Rejection,
-        operator::{AdminCommand, Member},
-    },
-    runtime::{
-        signals::Signals,
-        testing::{TIMEOUT, until, wait_for},
-    },
+    cluster::Rejection,
     typed::{Context, Data, Service, TestClient, Typed, encode, service_test},
 };
 use taranis_cluster::admin::{Remote, RemoteContext};
+use taranis_cluster::operator::{AdminCommand, Member};
+use taranis_runtime::{
+    signals::Signals,
+    testing::{TIMEOUT, until, wait_for},
+};
 
 use super::{matrix::captured, service};
 use crate::{

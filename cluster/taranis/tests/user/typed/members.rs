@@ -5,19 +5,17 @@ use std::{error::Error, process::ExitCode, time::Duration};
 use taranis::{
     Now, Program,
     client::SharedClient,
-    cluster::{
-        ClusterClient, ClusterContext, ClusterError, Cursor, Rejection,
-        operator::{AdminCommand, Condition, Member},
-    },
+    cluster::{ClusterClient, ClusterContext, ClusterError, Cursor, Rejection},
     config::system_environment,
     replay::{Comparison, RecordedLog},
-    runtime::{
-        mem::RegionMapper,
-        testing::{TIMEOUT, until, wait_for},
-    },
-    transport::tools::stat::Stat,
     typed::{Client, Consumer, Context, Data, Gateway, Service, Typed, encode},
 };
+use taranis_cluster::operator::{AdminCommand, Condition, Member};
+use taranis_runtime::{
+    mem::RegionMapper,
+    testing::{TIMEOUT, until, wait_for},
+};
+use taranis_transport::tools::stat::Stat;
 
 use super::{
     changed_types::{Counter, Order, Sorted, next},

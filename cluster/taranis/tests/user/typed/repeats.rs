@@ -4,10 +4,11 @@ use std::{error::Error, fs, process::ExitCode};
 
 use taranis::{
     Program,
-    cluster::{ClusterConnection, Rejection, client_of},
-    runtime::testing::until,
+    cluster::{ClusterConnection, Rejection},
     typed::{Client, Context, Data, Service, Typed, decode, encode},
 };
+use taranis_cluster::connection::client_of;
+use taranis_runtime::testing::until;
 
 use crate::{
     dev_cluster::{Project, run_child},

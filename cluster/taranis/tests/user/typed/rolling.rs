@@ -8,7 +8,7 @@ use std::{
     thread,
 };
 
-use taranis::runtime::{
+use taranis_runtime::{
     signals,
     testing::{FreshDir, until},
 };
