@@ -43,23 +43,16 @@
 //! A request from a `typed::Client` or from a `typed::Gateway` is applied exactly once, even if
 //! the leader fails.
 //!
-//! The untyped clients take bytes. Use them if the service has its own encoding, or is written in Java.
-//! Their requests are applied exactly once too. With Java members, which answer no queries either, a
-//! request that loses its leader ends with an error.
-//!
-//! | You want to | Client | Blocks |
-//! |---|---|---|
-//! | Send requests and queries, and have a media driver started if none runs | `cluster::ClusterConnection` | Yes |
-//! | Do the same through a media driver that you run | `cluster::BlockingClient` | Yes |
-//! | Poll the client in your own loop, or keep many messages in flight | `cluster::ClusterClient` | No |
-//! | Read the output stream of a Taranis service | `cluster::Consumer` | No |
+//! If the service has its own encoding, or is written in Java, use a client that takes bytes. The guide
+//! `docs/clients.md` in the repository shows which.
 //!
 //! # Features and modules
 //!
 //! | Feature | Module | Contents | Start with |
 //! |---|---|---|---|
-//! | | [`client`], [`uri`] | Publications, subscriptions and counters, for any Aeron media driver | [`client::SharedClient`] |
+//! | | [`client`], [`counters`], [`uri`] | Publications, subscriptions and counters, for any Aeron media driver | [`client::SharedClient`] |
 //! | `driver` | `driver`, `node` | A media driver and other components, embedded in your process | `node::NodeBuilder` |
+//! | | [`runtime`], [`scheduler`], [`pin`], [`security`] | Your own agents, schedulers and authenticators in such a node | [`runtime::agent::Agent`] |
 //! | `archive` | `archive` | A client for any Aeron archive | `archive::Archive` |
 //! | `cluster` | `cluster` | Clustered services, and a client for any Aeron cluster. Enables `driver` and `archive`. | `cluster::ClusteredService` |
 //! | `cluster` | `testing` | A test kit for your service | `testing::ServiceTest` |
@@ -111,38 +104,74 @@ pub mod typed;
 
 #[cfg(feature = "main")]
 pub use taranis_cluster::Program;
-#[cfg(feature = "cli")]
-pub use taranis_cluster::command_line;
-#[cfg(feature = "driver")]
-pub use taranis_cluster::node;
-#[cfg(feature = "cluster")]
-pub use taranis_cluster::{replay, testing};
 pub use taranis_runtime::{
-    self as runtime,
     clock::Now,
-    config::{self, Bytes, Nanos},
+    config::{Bytes, Nanos},
     cycle::Stopping,
     halt::{Halt, HaltReason},
-    idle::IdleStrategy,
+    idle::{Backoff, IdleStrategy, Pause},
     idmap::IdMap,
     invoker::CycleStatus,
-    pin, scheduler,
 };
-#[cfg(feature = "driver")]
-pub use taranis_transport::driver;
-pub use taranis_transport::{self as transport, client, security, uri};
+
+/// Publications, subscriptions and counters, for any Aeron media driver. Start with
+/// [`SharedClient`](client::SharedClient).
+pub mod client {
+    pub use taranis_runtime::runner::ThreadPlan;
+    pub use taranis_transport::client::{
+        Action, Aeron, Assembler, AttachError, Block, ChannelStatus, Claim, Client, ClientError,
+        ConfigError, Context, Counter, CounterEvent, CounterListener, ErrorCode, ErrorHandler,
+        ExclusivePublication, Fragment, Frames, Handlers, Header, Image, ImageAssembler,
+        ImageChange, ImageHandler, ImageHandlers, ImageInfo, Millis, Pending, PendingFrame,
+        Publication, PublicationErrorFrame, PublicationErrorHandler, PublicationInfo, Refused,
+        ReservedValueSupplier, SemanticVersion, Shape, SharedClient, Subscription,
+    };
+    pub use taranis_transport::cnc::attach::WaitedFor;
+}
+
+/// The counters of a media driver and its clients, from [`Aeron::counters`](client::Aeron::counters).
+pub mod counters {
+    pub use taranis_runtime::mem::counters::{Counter, CountersReader, ReadableCounter, State};
+}
+
+/// Parsing and building of channel URIs.
+pub mod uri {
+    pub use taranis_transport::uri::{
+        ChannelUri, ChannelUriBuilder, CongestionControl, ControlMode, FlowControl, GroupOptions,
+        Inferable, Media, Remark, ResponseCorrelation, SessionId, TimestampOffset, UriError,
+    };
+}
+
+/// Authentication and authorisation of the clients of an archive or a cluster.
+pub mod security {
+    pub use taranis_transport::security::{
+        AccessControl, Authenticator, AuthorisationService, CredentialsSupplier, Secret, Verdict,
+    };
+}
 
 /// Recording and replay of streams. Start with [`Archive`](archive::Archive).
 #[cfg(feature = "archive")]
 pub mod archive {
-    #[doc(hidden)]
-    pub use taranis_archive::codecs;
     pub use taranis_archive::{
-        client::*,
+        checksum::Checksum,
+        client::{
+            Archive, ArchiveContext, ArchiveError, Connect, Descriptor, Incoming, Merge,
+            PersistentContext, PersistentError, PersistentEvent, PersistentSubscription, ReadError,
+            Recording, RecordingReader, RecordingSubscription, Replay, ReplayFrom, ReplayLength,
+            ReplayMerge, Replication, ReplicationOptions, Response, ResponseRoute, Session, Signal,
+            StartFrom,
+        },
         codecs::{ControlResponseCode, RecordingDescriptor, RecordingSignal, SourceLocation},
-        context as storage,
-        recorder::RecPos,
+        recorder::{RecPos, Recorded},
     };
+
+    /// The settings of an archive that runs in your process.
+    pub mod settings {
+        pub use taranis_archive::{
+            conductor::{ArchiveSettings, ArchiveThreadingMode},
+            context::{Context, TornTail, WriteMode},
+        };
+    }
 }
 
 /// Replicated services and their clients. Start with
@@ -150,26 +179,129 @@ pub mod archive {
 /// [`BlockingClient`](cluster::BlockingClient).
 #[cfg(feature = "cluster")]
 pub mod cluster {
-    #[doc(hidden)]
-    pub use taranis_cluster::codecs;
     pub use taranis_cluster::{
-        backup,
         client::{
             AdminResponse, BlockingClient, CallerId, ClientEvent, ClusterClient, ClusterContext,
             ClusterError, ClusterSession, Connect, Consumer, Cursor, Egress, Endpoints, Level,
-            Queries, QueryAnswer, QueryOptions, Reconnection, ShutdownHold, State,
+            Queries, QueryAnswer, QueryOptions, Reconnection, State,
         },
         codecs::{
             AdminResponseCode, CloseReason, ClusterTimeUnit, EventCode, log::NewLeadershipTermEvent,
         },
-        connection::*,
-        diverged,
-        members::Members,
-        module, operator, rules,
+        connection::ClusterConnection,
+        members::{BadMembers, Member, Members},
         service::{
-            ClientSession, Cluster, ClusteredService, ContainerError, MOCKED_OFFER, NotSent,
-            Output, Query, QueryError, Rejection, Role, ServiceContainer, ServiceContext,
-            ServiceError, Snapshot, SnapshotReader, SnapshotWriter,
+            ClientSession, Cluster, ClusteredService, MOCKED_OFFER, NotSent, Output, Query,
+            QueryError, Rejection, Role, ServiceContext, ServiceError, Snapshot, SnapshotReader,
+            SnapshotWriter,
         },
     };
+
+    /// Changes to the files of a member that is not running.
+    pub mod operator {
+        pub use taranis_cluster::operator::{OperatorError, StoppedMember};
+    }
+}
+
+/// A media driver, an archive and a member in your process. Start with
+/// [`Supervisor`](node::Supervisor).
+#[cfg(feature = "driver")]
+pub mod node {
+    pub use taranis_cluster::node::{
+        AgentThread, ArchiveAccess, ArchiveSection, ClusterSettings, Credentials, Flag, IdleArgs,
+        Invoked, Io, MemberComponents, MemberStatus, ModuleChoice, NodeBuilder, NodeError,
+        NodeSettings, Process, ProcessRole, Running, ServiceChoice, Supervisor, ThreadingMode,
+        run_member,
+    };
+    pub use taranis_cluster::{
+        backup::{BackupContext, ReplayStart, SourceType},
+        diverged::StopDiverged,
+        module::ModuleContext,
+        rules::Rules,
+    };
+    pub use taranis_runtime::{
+        invoker::WrongThread,
+        io::BackendChoice,
+        layout::{Layout, ThreadSpec},
+    };
+}
+
+/// The settings of a media driver.
+#[cfg(feature = "driver")]
+pub mod driver {
+    pub use taranis_transport::driver::{
+        CongestionSupplier, DriverSettings, GroupFlowControl, NameResolver, PortRange,
+        TerminationRule, Threshold,
+    };
+
+    /// The settings of encryption between drivers.
+    pub mod encryption {
+        pub use taranis_transport::driver::encryption::{
+            Cipher, EncryptionMode, EncryptionSettings, Peers,
+        };
+    }
+}
+
+/// A test kit that runs your service on simulated members. Start with
+/// [`ServiceTest`](testing::ServiceTest).
+#[cfg(feature = "cluster")]
+pub mod testing {
+    pub use taranis_cluster::testing::{
+        Failure, FailureKind, Rng, ServiceTest, TestClient, TestCluster,
+    };
+}
+
+/// Runs your service over a recorded log, without a cluster. Start with
+/// [`RecordedLog`](replay::RecordedLog).
+#[cfg(feature = "cluster")]
+pub mod replay {
+    pub use taranis_cluster::replay::{
+        Comparison, Difference, Event, EventKind, Events, RecordedLog, Replay, ReplayError, Step,
+    };
+}
+
+/// Messages and exit statuses in the style of the `taranis` command.
+#[cfg(feature = "cli")]
+pub mod command_line {
+    pub use taranis_cluster::command_line::{CliOutput, OutputError};
+}
+
+/// The environment as a source of settings, and the errors of settings.
+pub mod config {
+    pub use taranis_runtime::config::{BadQuantity, ConfigError, system_environment};
+}
+
+/// The iterator of an [`IdMap`].
+pub mod idmap {
+    pub use taranis_runtime::idmap::Iter;
+}
+
+/// Pinning of threads to cores.
+pub mod pin {
+    pub use taranis_runtime::pin::{Core, CoreRefused, allowed_cores, pin_current_thread};
+}
+
+/// The choice of the agents that run in each duty cycle of a thread.
+pub mod scheduler {
+    pub use taranis_runtime::scheduler::{
+        Agents, Depth, Probe, ReadyDriven, RoundRobin, Scheduler,
+    };
+}
+
+/// What you need to write an agent. Start with [`Agent`](runtime::agent::Agent).
+pub mod runtime {
+    /// The trait of an agent, and what it reports.
+    pub mod agent {
+        pub use taranis_runtime::agent::{Agent, AgentProfile, Fault, FaultClass, WorkStatus};
+    }
+
+    /// What an agent gets in each duty cycle.
+    pub mod cycle {
+        pub use taranis_runtime::cycle::Cycle;
+    }
+
+    /// An agent's deadlines, and the descriptors that it waits for.
+    pub mod io {
+        pub use taranis_runtime::io::{Completion, CompletionQueue, NetOut, Ticket, Wake};
+    }
 }

@@ -1,4 +1,4 @@
-//! Tests of applications that depend only on the `taranis` crate.
+//! Tests of applications that use the `taranis` crate. Fixtures and probes come from the inner crates.
 
 mod agents;
 mod clients;
@@ -6,6 +6,7 @@ mod consumers;
 mod dev_cluster;
 mod excerpts;
 mod exchange;
+mod facade;
 mod feed;
 mod invoked;
 mod kept;
