@@ -188,7 +188,7 @@ pub mod cluster {
         codecs::{
             AdminResponseCode, CloseReason, ClusterTimeUnit, EventCode, log::NewLeadershipTermEvent,
         },
-        connection::ClusterConnection,
+        connection::{ClientDriver, ClusterConnection, client_of},
         members::{BadMembers, Member, Members},
         service::{
             ClientSession, Cluster, ClusteredService, MOCKED_OFFER, NotSent, Output, Query,
