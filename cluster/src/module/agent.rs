@@ -298,9 +298,16 @@ impl Agent for ConsensusModule {
                 halt.request(&self.name, REMOVED);
             }
         }
-        // In a shutdown, a service's thread may stop before this one.
-        let is_over =
-            matches!(worked, Err(ModuleError::ServiceGone { .. })) && self.leaving.is_requested();
+        // In a shutdown, the thread of a service or of the Aeron client may stop before this one.
+        let is_over = match worked {
+            Err(ModuleError::ServiceGone { .. }) => self.leaving.is_requested(),
+            Err(ModuleError::AeronClosed)
+                if self.on_termination.as_ref().is_some_and(Halt::is_requested) =>
+            {
+                return self.close_work(cycle);
+            }
+            _ => false,
+        };
         if is_over || matches!(&self.stage, Stage::Member(member) if member.has_ended()) {
             if let Stage::Member(member) = std::mem::replace(&mut self.stage, Stage::Ended) {
                 self.stage = Stage::Closing(Box::new(member.close(true)));

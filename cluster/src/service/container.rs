@@ -545,6 +545,13 @@ impl Agent for ServiceContainer {
                 let more = due_ns.map_or(0, |due_ns| self.work_in_background(due_ns, cycle));
                 Ok(WorkStatus::Worked(work.saturating_add(more)))
             }
+            // In a shutdown, the thread of the Aeron client may stop before this one.
+            Err(End::Stopped | End::Failed(ContainerError::AeronClosed))
+                if self.aeron.is_closed()
+                    && self.on_termination.as_ref().is_some_and(Halt::is_requested) =>
+            {
+                self.close_work(cycle)
+            }
             Err(end) => self.on_end(end, cycle),
         }
     }

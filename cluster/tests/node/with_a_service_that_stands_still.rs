@@ -8,14 +8,16 @@ use std::{
 
 use taranis_cluster::{
     client::ClientEvent,
-    node::{Flag, Invoked, NodeBuilder, NodeSettings},
+    node::{AgentThread, Flag, Invoked, NodeBuilder, NodeSettings},
     operator::Member,
 };
 use taranis_runtime::{
+    agent::{Agent, Fault, WorkStatus},
+    cycle::Cycle,
     invoker::CycleStatus,
     testing::{FreshDir, free_ports, until},
 };
-use taranis_transport::client::{Client, Context, Handlers};
+use taranis_transport::client::{Aeron, Client, Context, Handlers};
 
 use crate::{
     auction::Auction,
@@ -140,6 +142,62 @@ fn a_service_goes_on_for_a_window_while_another_is_stalled_and_both_catch_up_lat
     until("the second service has caught up", || {
         run_duty_cycle(&mut node);
         (shown(0) == shown(1) && shown(1).count == BIDS && shown(1).left == 0).then_some(())
+    });
+    node.stop("the test is done");
+    assert_eq!(node.wait().unwrap().by, "program");
+}
+
+/// An agent that closes only once the Aeron clients of both services have closed.
+struct LateToClose(Aeron);
+
+impl Agent for LateToClose {
+    fn name(&self) -> &'static str {
+        "late"
+    }
+
+    fn do_work(&mut self, _: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
+        Ok(WorkStatus::Worked(0))
+    }
+
+    fn close_work(&mut self, _: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
+        let is_open = |id| TallyCounts::of(self.0.counters(), id).is_some();
+        Ok(if is_open(0) || is_open(1) {
+            WorkStatus::Worked(0)
+        } else {
+            WorkStatus::Finished
+        })
+    }
+}
+
+#[test]
+fn invoked_agents_stop_in_order_although_their_clients_close_first() {
+    let test = "node-late-close";
+    let (shm, disk) = (FreshDir::in_shm(test), FreshDir::on_disk(test));
+    let settings = settings(&shm, &disk, &free_ports(5));
+    let tally = || Box::new(Tally::new(None, Default::default()));
+    let mut builder = NodeBuilder::without_signals();
+    builder.add_driver(&settings).unwrap();
+    builder.add_archive(&settings).unwrap();
+    builder.add_member(&settings, Some(tally())).unwrap();
+    builder.add_service_as(&settings, 1, tally()).unwrap();
+    builder
+        .add_agent(
+            &settings,
+            "late",
+            AgentThread::Beside("service-1"),
+            LateToClose,
+        )
+        .unwrap();
+    let roles = ["consensus", "service", "service-1"];
+    let mut node = builder.invoke(&settings.process, &roles).unwrap();
+
+    let observer = Context::new(shm.join("driver"));
+    let observer = Client::launch(observer, Handlers::default()).unwrap();
+    until("the member serves", || {
+        run_duty_cycle(&mut node);
+        let has_started = |id| TallyCounts::of(observer.aeron().counters(), id).is_some();
+        let serves = node.status().is_some_and(|it| it.is_serving);
+        (serves && has_started(0) && has_started(1)).then_some(())
     });
     node.stop("the test is done");
     assert_eq!(node.wait().unwrap().by, "program");
