@@ -42,7 +42,7 @@ low_latency = true
 /// What `--data-path-core` needs of each host, which no setting can provide.
 const HOST_ADVICE: &str = "note: on each member's host, isolate the data path's core, remove the \
     limit for locked memory, raise net.core.rmem_max and net.core.wmem_max to 2 MiB, and mount the \
-    archive's file system with lazytime. `taranis doctor --config` with the member's settings \
+    archive's file system with lazytime. `taranis doctor --config FILE` with the member's settings \
     checks these, and prints each remedy";
 /// The variables with which a command uses the client's key.
 const CLIENT_VARIABLES: &str = "TARANIS_ENCRYPTION=require TARANIS_ENCRYPTION_KEY=client.key \

@@ -5,8 +5,9 @@ mod shown;
 use std::{fs, path::Path};
 
 /// The functions that are re-exported. Any other name in lower case counts as a module or a crate.
-const FUNCTIONS: [&str; 9] = [
+const FUNCTIONS: [&str; 10] = [
     "allowed_cores",
+    "client_of",
     "decode",
     "encode",
     "from_stored",
