@@ -65,6 +65,12 @@ pub fn take(part: &str, arguments: &[String]) -> Result<(), BenchError> {
     let arguments = arguments.iter().filter(|it| !it.starts_with(SET));
     let arguments: Vec<_> = arguments.map(String::as_str).collect();
     let refused = || unknown(part, &arguments);
+    if matches!(part, "archive" | "keeper") {
+        // The parent process shows these warnings if a measurement fails.
+        let log = tracing_subscriber::fmt().with_writer(io::stderr);
+        log.with_max_level(tracing_subscriber::filter::LevelFilter::WARN)
+            .init();
+    }
     match (part, &arguments[..]) {
         ("driver", [aeron_dir]) => servers::driver(&site(aeron_dir, aeron_dir)),
         ("client", [aeron_dir]) => client::client(&site(aeron_dir, aeron_dir)),
