@@ -127,11 +127,13 @@ pub(super) fn on_unnamed(
         return next;
     }
     let generation = files.identity.archive_generation();
-    let is_named = |it: &layout::Entry| it.is_valid_term() && it.recording_id == recording_id;
-    let kept = files.missing.kept_log().filter(|kept| {
-        generation.is_none_or(|it| it == kept.generation) && kept.entries.iter().any(is_named)
-    });
-    let kept = kept.filter(|_| !files.log.is_seeded()).cloned();
+    let kept = (files.missing.kept_log())
+        .filter(|kept| generation.is_none_or(|it| it == kept.generation) && !files.log.is_seeded());
+    let terms = kept.iter().flat_map(|it| &it.entries);
+    let mut named = (terms.filter(|it| it.is_valid_term())).map(|it| it.recording_id);
+    let is_later_named = named.clone().any(|id| id > recording_id);
+    let is_named = named.any(|id| id == recording_id);
+    let kept = kept.filter(|_| is_named).cloned();
     // An unfinished copy of the log in another archive may have the same id.
     if (kept.is_none() || generation.is_none())
         && (files.snapshot_install.names(recording_id)
@@ -145,6 +147,10 @@ pub(super) fn on_unnamed(
         files.identity.set_generation(kept.generation);
         files.log.set_entries(kept.entries);
         return Search::Reinstated;
+    }
+    // The node has given up this log before it began the one that it looks for.
+    if is_later_named {
+        return next;
     }
     // After an operator has started a new log from a snapshot, the old log is unlisted.
     if !files.log.is_seeded() {

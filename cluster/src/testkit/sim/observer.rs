@@ -28,7 +28,7 @@ const NEUTRAL: i64 = 1;
 const SNAPSHOT: i64 = 4;
 /// The number of counters per member whose stores are recorded as simulation events. A run fails if
 /// a member has more counters.
-pub(super) const WATCHED: usize = 1_024;
+pub(super) const WATCHED: usize = 2_048;
 
 /// Reads the counters of all members.
 pub(crate) struct Observer {
