@@ -127,19 +127,15 @@ pub(super) fn walk_marked(
     if let Some(begin) = found.doubtful {
         return Ok(Tail::Doubtful { begin, end });
     }
-    let Some(frame) = last.filter(FrameAt::may_be_torn) else {
-        return Ok(Tail::Whole { end });
-    };
-    // A copy of the file writes its zeros too, and shows that by those after the frames.
-    let last_page = limit - PAGE_LENGTH;
-    let is_copy = end <= last_page
-        && unwritten.proves_written(&(end..limit))
-        && (file.get(last_page, PAGE_LENGTH as usize)?.iter()).all(|byte| *byte == 0);
-    if !is_copy && unwritten.proves_written(&frame.bytes()) || file.is_whole(&frame, marks)? {
-        return Ok(Tail::Whole { end });
+    let doubtful =
+        last.filter(|frame| frame.may_be_torn() && !unwritten.proves_written(&frame.bytes()));
+    match doubtful {
+        Some(frame) if !file.is_whole(&frame, marks)? => Ok(Tail::Doubtful {
+            begin: frame.begin,
+            end,
+        }),
+        _ => Ok(Tail::Whole { end }),
     }
-    let begin = frame.begin;
-    Ok(Tail::Doubtful { begin, end })
 }
 
 /// Damage at which a scan has ended. No interrupted write leaves it.

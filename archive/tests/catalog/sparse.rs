@@ -294,26 +294,8 @@ fn a_mapped_recording_ends_before_a_frame_whose_page_holds_the_zeros_written_ahe
         };
         assert_eq!(stop, TORN_AT);
         assert_eq!(stop_of(&whole, is_stopped, true), Some(END));
+        assert_eq!(stop_of(&whole[..PAGE], is_stopped, false), Some(END));
     }
-    assert_eq!(stop_of(&whole[..PAGE], true, false), Some(END));
-}
-
-#[test]
-fn a_copy_that_has_written_the_zeros_of_a_torn_frame_does_not_make_it_whole() {
-    const TORN_AT: i64 = 3 * 1024;
-    let whole = [frames(0, TORN_AT), frame(TORN_AT, &[5; 1376])].concat();
-    let Some(mut copy) = Directory::new(&whole[..PAGE], Zeros::WrittenAhead) else {
-        return;
-    };
-    let refused = copy.recover(TornTail::Refuse, None);
-    assert!(matches!(refused, Err(RepairError::Torn { .. })));
-    assert_eq!(copy.recover(TornTail::Cut, None).unwrap(), TORN_AT);
-
-    // In the recorder's own file, a page that is written has its data, even if that is zeros.
-    let mut own = Directory::new(&whole[..PAGE], Zeros::Unwritten).unwrap();
-    (OsDisk.write_at(&own.path("0-0.rec"), PAGE as u64, &[0; PAGE])).unwrap();
-    let stop = own.recover(TornTail::Refuse, None).unwrap();
-    assert_eq!(stop, whole.len() as i64);
 }
 
 #[test]

@@ -376,14 +376,14 @@ fn a_member_that_deposes_a_healthy_leader_is_found() {
 fn more_counters_than_the_simulator_watches_are_found() {
     let service = || {
         meddling(|cluster, bids| {
-            for _ in 0..if bids == 1 { 1_024 } else { 0 } {
+            for _ in 0..if bids == 1 { 2_048 } else { 0 } {
                 let added = cluster.aeron().async_add_counter(2_000, &[], "more")?;
                 std::mem::forget(cluster.wait(added)?);
             }
             Ok(())
         })
     };
-    breaks(1, service, "more than 1024 counters");
+    breaks(1, service, "more than 2048 counters");
 }
 
 #[test]
