@@ -149,6 +149,7 @@ pub(crate) fn repair_at(
     }
     store_uncertain(disk, directory, catalog, uncertain)?;
     sums::recovery::tidy(disk, directory, catalog).map_err(failed(directory))?;
+    sums::recovery::complete_again(disk, directory, catalog).map_err(failed(directory))?;
     let listing = Listing::of(disk, directory)?;
     let files = &listing.files;
     let findings = Findings {
@@ -221,12 +222,13 @@ fn complete(
     catalog: &Catalog,
     checked: &[(Recording, CheckedEnd)],
 ) -> io::Result<Vec<RecoveredEnd>> {
-    let noted = sums::unverified::collect(disk, directory, catalog)?;
+    let noted = sums::notes::UNVERIFIED.collect(disk, directory, catalog)?;
     let mut ends = Vec::new();
     for (recording, end) in checked {
         let id = recording.id;
         let new = end.complete(disk, directory, recording, catalog.coverage(id))?;
-        let from = new.into_iter().chain(noted.get(&id).copied()).min();
+        let own = noted.iter().filter(|(it, _)| it.id == id);
+        let from = own.map(|(_, [position])| *position).chain(new).min();
         // A full disk has no room for the note.
         let from = from.or_else(|| end.may_be_torn().then_some(end.certain_end));
         let range = from.map(|it| it.max(recording.start_position)..end.repair.stop);

@@ -7,7 +7,11 @@ use taranis_runtime::{
     mem::Span,
 };
 
-use crate::io_failure::{NO_SPACE, failure_of};
+use super::pages::PAGE;
+use crate::{
+    frame::HEADER,
+    io_failure::{NO_SPACE, failure_of},
+};
 
 /// The maximum number of in-flight writes per recording.
 pub(super) const WRITES_MAX: usize = 4;
@@ -38,6 +42,8 @@ pub(super) struct Write {
     recorded_to: i64,
     /// The buffer that the write holds until it completes.
     hold: WriteBuffer,
+    /// Whether the bytes after the first header must still be written by themselves.
+    is_body_due: bool,
 }
 
 impl Write {
@@ -54,7 +60,16 @@ impl Write {
             at,
             recorded_to,
             hold,
+            is_body_due: false,
         }
+    }
+
+    /// Has the bytes after the first frame header reach the page cache before that header does. A kill can end a
+    /// write between two pages, and without a checksum, recovery cannot tell the missing bytes from zeros.
+    pub(super) fn with_header_last(mut self) -> Self {
+        let length = self.span.as_ref().map_or(0, Span::len);
+        self.is_body_due = self.at as usize % PAGE + length > PAGE;
+        self
     }
 }
 
@@ -136,9 +151,9 @@ impl WriteQueue {
     /// Adds a write, and submits it if the queue of file operations has space.
     pub(super) fn add(&mut self, write: Write, files: &mut FileOps) {
         self.writes.push_back(InFlightWrite {
+            done: if write.is_body_due { HEADER } else { 0 },
             write,
             state: WriteState::Waiting,
-            done: 0,
             tries: 0,
         });
         self.stage(files);
@@ -227,6 +242,11 @@ impl InFlightWrite {
         } else {
             FileOps::write
         };
+        let durability = if self.write.is_body_due {
+            Durability::Taken
+        } else {
+            durability
+        };
         write(files, *file, rest, at + self.done as u64, durability).ok()
     }
 
@@ -238,13 +258,13 @@ impl InFlightWrite {
             Outcome::Failed(failure) if failure.is_would_block() => {}
             other => return Err(failure_of(other)),
         }
-        if self
-            .write
-            .span
-            .take_if(|it| self.done >= it.len())
-            .is_some()
-        {
-            self.state = WriteState::Complete;
+        if self.write.span.iter().all(|it| self.done >= it.len()) {
+            // The second write covers all bytes again, because it syncs only its own range.
+            if std::mem::take(&mut self.write.is_body_due) {
+                (self.done, self.state) = (0, WriteState::Waiting);
+                return Ok(false);
+            }
+            (self.write.span, self.state) = (None, WriteState::Complete);
             return Ok(true);
         }
         self.tries += 1;

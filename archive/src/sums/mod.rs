@@ -21,13 +21,13 @@
 
 mod entry;
 mod lazy_file;
+pub(crate) mod notes;
 mod reader;
 pub(crate) mod recovery;
 mod runs;
 pub mod scan;
 mod trim;
 mod unstored;
-pub(crate) mod unverified;
 mod writer;
 
 use std::{

@@ -6,9 +6,11 @@ use std::{collections::BTreeMap, io, ops::Range, path::Path};
 use taranis_runtime::io::Disk;
 
 use super::{
-    CHUNK, Entry, RecentCrcs, SECTOR, Unstored, offset_of, path_of,
+    CHUNK, Entry, RecentCrcs, SECTOR, Unstored,
+    notes::{COMPUTED, UNVERIFIED},
+    offset_of, path_of,
     scan::{Sector, scan, words},
-    sectors, segment_of, unverified,
+    sectors, segment_of,
 };
 use crate::{
     catalog::{Catalog, Recording},
@@ -234,7 +236,7 @@ pub(crate) struct Crash<'a> {
     pub(crate) is_adopted: bool,
     /// Whether the sectors before them may never have had entries.
     pub(crate) has_unchecked_part: bool,
-    /// Whether the data is noted as [`unverified`].
+    /// Whether the data is noted as [`UNVERIFIED`].
     pub(crate) is_unverified: bool,
 }
 
@@ -249,6 +251,7 @@ pub(crate) fn complete(
     crash: Crash<'_>,
 ) -> io::Result<Option<i64>> {
     let (mut changes, mut crc_sum) = (BTreeMap::<_, Vec<_>>::new(), 0_u32);
+    let mut sum_before_changes = 0;
     scan(disk, directory, recording, range.clone(), |sector| {
         let mut new = completed(sector, &crash);
         // A frame ends where the recording does, even if that is the end of a sector.
@@ -264,14 +267,22 @@ pub(crate) fn complete(
                 .entry(recording.segment_of(sector.position))
                 .or_default()
                 .push((sector.position, new, sector.is_short));
+        } else if changes.is_empty() {
+            sum_before_changes = crc_sum;
         }
     })?;
-    let first = changes.values().next().map(|entries| entries[0].0);
-    let unverified_from = first.filter(|_| crash.is_unverified);
-    if let Some(position) = unverified_from {
-        unless_full(unverified::note(disk, directory, recording, position))?;
+    let Some(first) = changes.values().next().map(|entries| entries[0].0) else {
+        return Ok(None);
+    };
+    if crash.is_unverified {
+        unless_full(UNVERIFIED.create(disk, directory, recording, [first]))?;
     }
     let has_damage = crash.unstored.is_some_and(|it| it.crc_sum != crc_sum);
+    if !has_damage && !follows_an_entry(disk, directory, recording, first)? {
+        let sum = crc_sum.wrapping_sub(sum_before_changes);
+        let numbers = [first, sum.into(), crash.is_adopted.into()];
+        unless_full(COMPUTED.create(disk, directory, recording, numbers))?;
+    }
     for (segment, entries) in changes {
         let (path, whole) = (
             path_of(directory, segment),
@@ -317,7 +328,57 @@ pub(crate) fn complete(
                 .and_then(|()| disk.sync(&path))
         })?;
     }
-    Ok(unverified_from)
+    Ok(crash.is_unverified.then_some(first))
+}
+
+/// Returns whether the checksum file has an entry for the sector before `position`, and is thus the file that
+/// the recorder has written.
+fn follows_an_entry(
+    disk: &dyn Disk,
+    directory: &Path,
+    recording: &Recording,
+    position: i64,
+) -> io::Result<bool> {
+    let segment = recording.segment_of(position);
+    let before = segment.base.max(position - SECTOR)..position;
+    let words = words(disk, directory, segment, &before)?;
+    Ok(words.is_some_and(|words| words.iter().any(|word| *word != 0)))
+}
+
+/// Computes again the entries that an earlier recovery has written to a checksum file which has been replaced
+/// since. They count only if they have the sum that it has noted.
+pub(crate) fn complete_again(
+    disk: &mut dyn Disk,
+    directory: &Path,
+    catalog: &Catalog,
+) -> io::Result<()> {
+    for (recording, [from, crc_sum, is_adopted]) in COMPUTED.collect(disk, directory, catalog)? {
+        let start = recording.start_position;
+        let Some(stop) = recording.stop.filter(|it| from.max(start) < it.position) else {
+            continue;
+        };
+        let range = from.max(start)..stop.position;
+        // An operator may have set a file aside, to use its segment unverified.
+        let mut has_files = true;
+        for base in recording.geometry.bases(start, range.start, range.end) {
+            let segment = recording.segment_of(base.max(start));
+            has_files &= words(disk, directory, segment, &(base..base + 1))?.is_some();
+        }
+        let crc_sum = crc_sum as u32;
+        let crash = Crash {
+            unstored: Some(Unstored { from, crc_sum }),
+            recent: &RecentCrcs::default(),
+            synced: from,
+            gaps: &[],
+            is_adopted: is_adopted == 1,
+            has_unchecked_part: false,
+            is_unverified: false,
+        };
+        if has_files {
+            complete(disk, directory, recording, range, crash)?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns the entry that a sector needs instead of its present one, if any.

@@ -7,7 +7,7 @@ use taranis_archive::{
     recorder::{Piece, WriterSettings},
 };
 use taranis_runtime::{
-    io::{Completion, FileAccess, IoFailure, Outcome},
+    io::{Completion, Durability, FileAccess, IoFailure, Outcome},
     testing::{allocations, held::HeldOp},
 };
 
@@ -214,6 +214,30 @@ fn a_short_write_is_resumed() {
         fixture.settle();
         fixture.check_recorded(&recording(0, 65_536, 7), 6 * 1408);
     }
+}
+
+/// A copy of the file does not show which zeros were written, so a header must vouch for its frame.
+#[test]
+fn a_kill_leaves_no_header_of_a_torn_frame_in_a_synced_recording_without_checksums() {
+    let settings = WriterSettings {
+        durability: Durability::OnDisk,
+        ..settings(WriteMode::Buffered)
+    };
+    let recording = recording(0, 65_536, 7);
+    let mut fixture = RecorderFixture::new(settings, &recording, 1408);
+    fixture.settle();
+    for _ in 0..6 {
+        fixture.stream.offer(&[8; 1376]);
+    }
+    let mut writes = Vec::new();
+    while fixture.recorded() == 0 {
+        fixture.turn();
+        writes.extend(fixture.pending.iter().map(|it| (it.at, it.span.len())));
+        fixture.complete_all();
+    }
+    assert_eq!(writes, [(32, 6 * 1408 - 32), (0, 6 * 1408)]);
+    fixture.settle();
+    fixture.check_recorded(&recording, 6 * 1408);
 }
 
 /// A full disk ends the recording at the last whole frame, with `STORAGE_SPACE` (07 §4.2).

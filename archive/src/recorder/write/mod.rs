@@ -58,7 +58,8 @@ const TURNS_OF_A_PAUSE: u32 = 64;
 /// [`ProgressSlot::advance`](super::ProgressSlot::advance), the `rec-pos` counter, the image's
 /// position.
 ///
-/// * In *buffered* mode, each piece is one write, straight from the term buffer.
+/// * In *buffered* mode, each piece is one write, straight from the term buffer. If it is synced
+///   and has no checksums, an unsynced write of all but its first header comes first.
 /// * In *direct* mode, whole pages are written straight from the term buffer. A partial page is
 ///   copied to a zero-padded buffer and written when no other write is in flight, so under load
 ///   each page is written only once.
@@ -510,7 +511,10 @@ impl Writer {
     fn take_buffered(&mut self, piece: &Piece, to: OpenSegment, files: &mut FileOps) {
         let at = to.offset(piece.position);
         let (span, hold) = self.source(piece);
-        let write = Write::new(to.file, span, at, piece.next_position, hold);
+        let mut write = Write::new(to.file, span, at, piece.next_position, hold);
+        if self.settings.checksum.is_none() && self.settings.durability == Durability::OnDisk {
+            write = write.with_header_last();
+        }
         self.flight.add(write, files);
     }
 
