@@ -29,6 +29,7 @@ macro_rules! plans {
 plans! {
     archive_returns_with_two_logs,
     backup_asks_for_a_lost_history,
+    backup_is_copied_with_a_torn_frame,
     blocking_service_idles_in_a_callback,
     candidate_reaches_one_of_five,
     damage_drops_output,
@@ -45,6 +46,7 @@ plans! {
     flood_begins_in_a_snapshot,
     flood_waits_through_a_snapshot,
     followers_just_within_half_a_term,
+    former_log_is_not_accounted_for,
     gaps_of_an_outage_are_repaired_together,
     grown_founder_loses_its_disk,
     heartbeat_beyond_a_stale_window,
@@ -76,6 +78,7 @@ plans! {
     needed_follower_is_overrun,
     new_disk_before_an_identity,
     old_messages_depose_no_leader,
+    older_checksum_files_return,
     output_alias_is_restored,
     power_cut_during_a_truncation,
     queries_follow_a_name,

@@ -94,7 +94,7 @@ impl BackupCheck {
                 self.states.swap_remove(slot);
             }
             if self.states.len() < STATES_MAX {
-                (self.states).push(State(Copies::of_all(cluster, at), self.reported));
+                (self.states).push(State(Copies::of_all(nodes, at), self.reported));
             }
         }
     }
@@ -161,7 +161,7 @@ pub(super) fn restore(scenario: Scenario<'_>) -> Result<(), SimError> {
     plan.nodes().for_each(|node| nodes.kill(node));
     let mut states = std::mem::take(&mut backup.states);
     backup.observe(plan, &nodes);
-    states.push(State(Copies::of_all(&nodes.cluster, at), backup.reported));
+    states.push(State(Copies::of_all(&nodes, at), backup.reported));
     (nodes.all[at].disk, nodes.all[at].highest_version) =
         (Disk::Alone, nodes.all[0].highest_version);
     for State(copies, reported) in states {

@@ -276,7 +276,7 @@ fn begin(scenario: &mut Scenario<'_>, active: &mut Active) -> Option<()> {
         }
         Kind::Overload => nodes.flood_cost.set(rng.u64(4 * MS..8 * MS).cast_signed()),
         Kind::Restore => {
-            let copies = (0..plan.shape.voters).map(|it| Copies::of_all(&nodes.cluster, it));
+            let copies = (0..plan.shape.voters).map(|it| Copies::of_all(nodes, it));
             active.state = State::Restore(copies.collect(), scenario.budget.restorable()?);
         }
         Kind::Demote | Kind::Remove | Kind::UndoReplace => {
@@ -289,7 +289,7 @@ fn begin(scenario: &mut Scenario<'_>, active: &mut Active) -> Option<()> {
 /// Leaves a node with empty directories, and returns its files.
 fn unmount(nodes: &mut Nodes<'_>, node: usize) -> Copies {
     nodes.kill(node);
-    let files = Copies::of_all(&nodes.cluster, node);
+    let files = Copies::of_all(nodes, node);
     nodes.wipe(node);
     files
 }
@@ -299,7 +299,7 @@ fn take_place(scenario: &mut Scenario<'_>, node: usize, rng: &mut Rng) -> Option
     let (nodes, backup) = (&mut scenario.nodes, scenario.plan.backup());
     let files = (scenario.clients.are_affiliated()).then(|| unmount(nodes, node))?;
     if files::has_identity(&nodes.cluster, backup) && rng.u8(..4) > 0 {
-        Copies::of_all(&nodes.cluster, backup).restore(nodes, node);
+        Copies::of_all(nodes, backup).restore(nodes, node);
     }
     nodes.all[node].disk = Disk::Reachable;
     Some(files)

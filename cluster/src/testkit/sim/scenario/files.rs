@@ -44,34 +44,43 @@ pub(crate) enum Stream {
 
 /// The files of a disk, or some of them, as they were at one time.
 #[derive(Default)]
-pub(super) struct Copies(Vec<(PathBuf, Vec<u8>)>);
+pub(super) struct Copies {
+    files: Vec<(PathBuf, Vec<u8>)>,
+    /// The names of the node's damaged files at that time.
+    damaged: Vec<String>,
+}
 
 impl Copies {
     /// Copies all files of a node but its mark files.
-    pub(super) fn of_all(cluster: &SimCluster, node: usize) -> Self {
+    pub(super) fn of_all(nodes: &Nodes<'_>, node: usize) -> Self {
+        let cluster = &nodes.cluster;
         let copy = |path: PathBuf| Some((path.clone(), read(cluster, node, &path)?));
-        Self(paths(cluster, node).into_iter().filter_map(copy).collect())
+        Self {
+            files: paths(cluster, node).into_iter().filter_map(copy).collect(),
+            damaged: nodes.all[node].damaged_files.clone(),
+        }
     }
 
     pub(super) fn only(mut self, is_wanted: impl Fn(&Path) -> bool) -> Self {
-        self.0.retain(|(path, _)| is_wanted(path));
+        self.files.retain(|(path, _)| is_wanted(path));
         self
     }
 
     pub(super) fn emptied(mut self) -> Self {
-        self.0.iter_mut().for_each(|(_, bytes)| bytes.clear());
+        self.files.iter_mut().for_each(|(_, bytes)| bytes.clear());
         self
     }
 
     pub(super) fn paths(&self) -> impl Iterator<Item = &Path> {
-        self.0.iter().map(|(path, _)| &**path)
+        self.files.iter().map(|(path, _)| &**path)
     }
 
     /// Returns these files of recordings, with what the `present` ones have gained since at their ends.
     /// Any other file is left out unless it is still missing or empty.
     pub(super) fn merged_with(mut self, present: &Self) -> Self {
-        self.0.retain_mut(|(path, bytes)| {
-            let Some((_, newer)) = (present.0.iter()).find(|it| it.0 == *path && !it.1.is_empty())
+        self.files.retain_mut(|(path, bytes)| {
+            let Some((_, newer)) =
+                (present.files.iter()).find(|it| it.0 == *path && !it.1.is_empty())
             else {
                 return true;
             };
@@ -94,8 +103,9 @@ impl Copies {
     /// Kills a node, and puts the files in place of those that it has.
     pub(super) fn restore(self, nodes: &mut Nodes<'_>, node: usize) {
         nodes.kill(node);
+        nodes.all[node].damaged_files.extend(self.damaged);
         let host = nodes.cluster.host(node);
-        for (path, bytes) in self.0 {
+        for (path, bytes) in self.files {
             let written = nodes.cluster.simulation.write_file(host, &path, &bytes);
             written.expect("the disk has held these files before");
         }
@@ -445,7 +455,12 @@ pub(super) fn harm_file(
     tracing::warn!("{kind} of node{voter} hits {}", name_of(&path));
     let simulation = &mut nodes.cluster.simulation;
     match kind {
-        Kind::StaleFile => return Some(Copies(vec![(path, bytes)])),
+        Kind::StaleFile => {
+            return Some(Copies {
+                files: vec![(path, bytes)],
+                damaged: Vec::new(),
+            });
+        }
         Kind::TruncateFile => simulation.write_file(host, &path, &bytes[..at]).ok()?,
         Kind::DeleteFile => {
             simulation.remove_file(host, &path).ok()?;
@@ -461,5 +476,5 @@ pub(super) fn harm_file(
         }
     }
     nodes.apply(voter, SimAction::WriteBack);
-    Some(Copies(Vec::new()))
+    Some(Copies::default())
 }

@@ -67,7 +67,7 @@ impl Part {
     }
 
     fn copy(&self, nodes: &Nodes<'_>, node: usize) -> Copies {
-        Copies::of_all(&nodes.cluster, node).only(|it| self.has(it))
+        Copies::of_all(nodes, node).only(|it| self.has(it))
     }
 
     /// Removes the files, and returns them.
