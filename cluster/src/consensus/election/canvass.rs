@@ -72,19 +72,22 @@ pub(crate) fn answer(turn: &mut StepContext<'_>, member: usize) {
 }
 
 /// Notes that a member's report arrives, before it is stored (09 §19.4 M). Reports that a broken link has
-/// held back arrive together, and their sender may have found a leader since. A member that still has none
-/// repeats its report, so only a repetition counts after a silence.
+/// held back arrive in one or more bursts, and their sender may have found a leader since. A member that still
+/// has none repeats its report, so after a silence, only a repetition counts that is no part of a burst.
 pub(crate) fn on_report(turn: &mut StepContext<'_>, member: usize) {
     let (now_ns, interval_ns) = (turn.now(), turn.facts.settings.election_status_interval_ns);
     let may_doubt = turn.majority_wins() && !turn.common.is_in_first_canvass();
     let common = &mut *turn.common;
     let last_ns = common.evidence[member].map(|it| it.at_ns);
-    let counts_from_ns = &mut common.members[member].counts_from_ns;
+    let sender = &mut common.members[member];
     // A member with a longer interval is silent before each report, and must still be able to repeat one.
-    let is_repetition = last_ns.is_some_and(|it| it < *counts_from_ns);
+    let is_repetition = last_ns.is_some_and(|it| it < sender.counts_from_ns);
     let silence_ns = now_ns - last_ns.unwrap_or(common.since_ns);
     if may_doubt && !is_repetition && silence_ns > 2 * interval_ns {
-        *counts_from_ns = now_ns + interval_ns / 2;
+        sender.backlog_until_ns = now_ns + turn.facts.settings.leader_heartbeat_timeout_ns;
+        sender.counts_from_ns = now_ns + interval_ns / 2;
+    } else if now_ns < sender.backlog_until_ns && silence_ns < interval_ns / 4 {
+        sender.counts_from_ns = now_ns + interval_ns / 2;
     }
 }
 

@@ -76,6 +76,8 @@ pub(crate) struct MemberRecord {
     pub(super) late_until_ns: Option<i64>,
     /// The time from which the member's reports count towards this node's candidacy (09 §19.4 M).
     pub(super) counts_from_ns: i64,
+    /// The time until which a link that has healed may still deliver the member's old reports.
+    pub(super) backlog_until_ns: i64,
     pub(crate) catchup: Catchup,
     /// The time since which the member has been sending `AppendPosition` to this node, although
     /// this node is not the leader.
@@ -498,6 +500,7 @@ impl MemberRecord {
             fenced_since_ns: None,
             late_until_ns: None,
             counts_from_ns: i64::MIN,
+            backlog_until_ns: i64::MIN,
             catchup: Catchup::NotRequested,
             misdirected_since_ns: None,
             catchup_end: None,
