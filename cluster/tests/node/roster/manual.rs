@@ -1,7 +1,7 @@
-//! Runs the commands in `docs/membership.md` as they are written there, on encrypted clusters.
+//! Runs the commands in `docs/membership.md` as they are written there, on production clusters.
 //!
 //! Each machine of the page is a directory and a loopback address. A line that ends in `# on HOST`
-//! runs on that machine, and any other line on the operator's.
+//! runs on that machine, and any other line on the operator's. A machine's `etc` stands for `/etc/taranis`.
 
 use std::{
     collections::BTreeMap,
@@ -19,27 +19,48 @@ use taranis_runtime::{
 use super::Ran;
 use crate::{
     backup_node::counter_of,
-    logins::USERS,
     restart::{Members, restart_all},
 };
 
 const PAGE: &str = include_str!("../../../../docs/membership.md");
 /// The page's addresses, without their last number.
 const NETWORK: &str = "10.0.0.";
-/// Stand-ins for the two programs that need other machines or a terminal.
+/// Stand-ins for the programs that need other machines or root. A command under `sudo` either installs the trust
+/// file, or installs a member's directory, or works on the installed member.
 const STAND_INS: &str = r#"
-    htpasswd() { echo "$ANN" > "$3"; }
     scp() {
+        [ "$1" != -r ] || shift
         for to; do :; done
         mkdir -p "../${to%:}"
-        for file; do [ "$file" = "$to" ] || cp -p "$file" "../${to%:}" || return; done
+        for file; do [ "$file" = "$to" ] || cp -pR "$file" "../${to%:}" || return; done
+    }
+    ssh() (cd "../$1" && shift && "$@")
+    sudo() {
+        mkdir -p etc
+        case "$*" in
+        "install "*" trusted /etc/taranis/") mv trusted etc;;
+        "taranis cluster install "*) cp -p "$4"/* etc;;
+        *) "$@" --config etc;;
+        esac
     }
 "#;
+/// Writes the directories of the cluster that the page begins with. Its members run the example auction.
+const CONFIGURE: &str = r#"
+    taranis cluster init-config --production --hosts 10.0.0.1,10.0.0.2,10.0.0.3 --into prod --data-dir "${PWD%/*}/data"
+    mkdir -p target/release && touch target/release/kv
+"#;
+const INSTALL: &str = "
+    for n in 0 1 2; do scp -r prod/node-$n 10.0.0.$((n + 1)):; done
+    sudo taranis cluster install node-0    # on 10.0.0.1
+    sudo taranis cluster install node-1    # on 10.0.0.2
+    sudo taranis cluster install node-2    # on 10.0.0.3
+";
+const ADMIN: &str = "prod/admin/run taranis cluster";
+const REQUEST: &str = "prod/client/run taranis request";
 /// Settings that make the nodes small, and quick to replace a member's disk.
-const NODE_VARIABLES: [(&str, &str); 4] = [
+const NODE_VARIABLES: [(&str, &str); 3] = [
     ("AERON_CLUSTER_LOG_CHANNEL", "aeron:udp?term-length=1m"),
     ("AERON_ARCHIVE_SEGMENT_FILE_LENGTH", "4m"),
-    ("AERON_CLUSTER_LEADER_HEARTBEAT_TIMEOUT", "3s"),
     ("AERON_CLUSTER_STARTUP_CANVASS_TIMEOUT", "6s"),
 ];
 const BID: &str = "010000000000000007000000000000006400000000000000";
@@ -62,11 +83,9 @@ fn steps<const N: usize>(heading: &str) -> [&'static str; N] {
 struct Site {
     /// The loopback addresses that take the place of [`NETWORK`].
     network: String,
-    /// The `export` lines that the operator's shell has run.
-    exports: String,
     /// The running nodes, by the last number of their address.
     nodes: BTreeMap<u8, Child>,
-    /// The last number of the address at which each member was started last.
+    /// The last number of the address at which each member was installed last.
     hosts: BTreeMap<usize, u8>,
     shm: FreshDir,
     disk: FreshDir,
@@ -78,7 +97,6 @@ impl Site {
         let (pid, name) = (process::id(), format!("manual-{number}"));
         Self {
             network: format!("127.{}.{}.", 1 + number * 120 + pid / 256 % 120, pid % 256),
-            exports: String::new(),
             nodes: BTreeMap::new(),
             hosts: BTreeMap::new(),
             shm: FreshDir::in_shm(&name),
@@ -100,13 +118,7 @@ impl Site {
     /// Starts a shell that runs `line`, and appends its output to `log` in its working directory.
     fn spawn(&self, host: Option<u8>, line: &str, log: &str) -> Child {
         let programs = Path::new(env!("CARGO_BIN_EXE_taranis")).parent().unwrap();
-        let exports = if host.is_none() {
-            self.exports.as_str()
-        } else {
-            ""
-        };
-        let script = format!("exec >>{log} 2>&1\n{STAND_INS}\n{exports}\n{line}");
-        let ann = USERS.lines().find(|line| line.starts_with("ann:"));
+        let script = format!("exec >>{log} 2>&1\n{STAND_INS}\n{line}");
         let mut command = Command::new("/bin/sh");
         end_with_this_thread(&mut command);
         command
@@ -114,13 +126,14 @@ impl Site {
             .current_dir(self.home(host))
             .env_clear()
             .env("PATH", format!("{}:/usr/bin:/bin", programs.display()))
-            .env("ANN", ann.unwrap())
+            .env("AERON_DIR", self.shm.join(host.unwrap_or(0).to_string()))
             .env("AERON_TERM_BUFFER_LENGTH", "1m")
             .env("AERON_IPC_TERM_BUFFER_LENGTH", "1m")
             .stdin(Stdio::null());
         if let Some(host) = host {
             command.envs(NODE_VARIABLES);
-            command.env("AERON_DIR", self.shm.join(host.to_string()));
+            let metrics = format!("{}{host}:9404", self.network);
+            command.env("TARANIS_METRICS_ENDPOINT", metrics);
         }
         command.spawn().unwrap()
     }
@@ -151,14 +164,11 @@ impl Site {
         for line in block.replace("\\\n", "").lines().map(str::trim) {
             let place = line.split_once(&format!("# on {NETWORK}"));
             let host = place.map(|(_, rest)| rest.split(',').next().unwrap().parse().unwrap());
-            if line.starts_with("export ") {
-                self.exports += &format!("{line}\n");
-            } else if let Some(rest) = line.strip_prefix("taranis node --config node-") {
-                let id = rest.split_once('.').unwrap().0.parse().unwrap();
-                self.hosts.insert(id, host.unwrap());
-                let node = self.spawn(host, &format!("exec {line}"), "log");
-                assert!(self.nodes.insert(host.unwrap(), node).is_none());
-            } else if line.contains("--endpoints") {
+            if line.starts_with("sudo systemctl start taranis ") {
+                self.start(host.unwrap());
+            } else if line.starts_with("sudo systemctl stop taranis ") {
+                self.stop(host.unwrap());
+            } else if line.starts_with(ADMIN) {
                 output += &self.succeed(line);
                 // The page says that each of these commands can be repeated.
                 self.succeed(line);
@@ -167,14 +177,18 @@ impl Site {
                 assert_eq!(ran.status, Some(i32::from(fails)), "{line}: {}", ran.text);
                 output += &ran.text;
             }
+            if let Some(rest) = line.strip_prefix("sudo taranis cluster install node-") {
+                let id = rest.split_once(' ').unwrap().0.parse().unwrap();
+                self.hosts.insert(id, host.unwrap());
+                self.start(host.unwrap());
+            }
         }
         output
     }
 
-    fn start(&mut self, id: usize, host: u8) {
-        self.run(&format!(
-            "taranis node --config node-{id}.toml # on {NETWORK}{host}"
-        ));
+    fn start(&mut self, host: u8) {
+        let node = self.spawn(Some(host), "exec taranis node --config etc", "log");
+        assert!(self.nodes.insert(host, node).is_none());
     }
 
     fn stop(&mut self, host: u8) {
@@ -193,12 +207,12 @@ impl Site {
         let mut node = self.nodes.remove(&host).unwrap();
         node.kill().unwrap();
         node.wait().unwrap();
-        fs::remove_dir_all(self.home(Some(host)).join(format!("node-{id}"))).unwrap();
+        fs::remove_dir_all(self.disk.join(format!("data/node-{id}"))).unwrap();
     }
 
     /// Waits until the cluster has exactly these members, and all of them are healthy voters.
     fn await_voters(&self, via: u8, ids: &[i64]) {
-        let line = format!("taranis cluster status --wait --json --endpoints {NETWORK}{via}:9002");
+        let line = format!("{ADMIN} status --wait --json --endpoints {NETWORK}{via}:9002");
         until(&format!("the voters are {ids:?}"), || {
             let text = self.succeed(&format!("{line} 2>/dev/null"));
             let rows: Vec<Value> = serde_json::from_str(&text).unwrap();
@@ -212,15 +226,15 @@ impl Site {
     /// Makes a member the leader, and checks that it serves a client and an admin.
     fn serve_by(&self, id: usize, host: u8) {
         let endpoint = format!("{NETWORK}{host}:9002");
-        let transfer = format!("taranis cluster transfer --to {id} --endpoints {endpoint}");
+        let transfer = format!("{ADMIN} transfer --to {id} --endpoints {endpoint}");
         until(&transfer, || {
             let ran = self.execute(None, &transfer);
             (ran.status == Some(0) || ran.text.contains("to itself")).then_some(())
         });
         self.succeed(&format!(
-            "taranis request --endpoints {id}={endpoint} --hex {BID}"
+            "{REQUEST} --endpoints {id}={endpoint} --hex {BID}"
         ));
-        self.succeed(&format!("taranis cluster snapshot --endpoints {endpoint}"));
+        self.succeed(&format!("{ADMIN} snapshot --endpoints {endpoint}"));
     }
 }
 
@@ -238,8 +252,7 @@ impl Members for Site {
     }
 
     fn cluster_dir(&self, id: usize) -> PathBuf {
-        let home = self.home(Some(self.hosts[&id]));
-        home.join(format!("node-{id}/cluster"))
+        self.disk.join(format!("data/node-{id}/cluster"))
     }
 
     fn stop(&mut self, id: usize) {
@@ -247,12 +260,12 @@ impl Members for Site {
     }
 
     fn start_again(&mut self, id: usize) {
-        self.start(id, self.hosts[&id]);
+        self.start(self.hosts[&id]);
     }
 
     fn request(&self, id: usize, hex: &str) -> bool {
         let endpoint = format!("{id}={NETWORK}{}:9002", self.hosts[&id]);
-        let line = format!("taranis request --endpoints {endpoint} --hex {hex}");
+        let line = format!("{REQUEST} --endpoints {endpoint} --hex {hex}");
         self.execute(None, &line).status == Some(0)
     }
 
@@ -275,13 +288,12 @@ impl Drop for Site {
 #[test]
 fn the_tests_below_run_every_block_of_the_page() {
     let sections = [
-        "Starting a cluster by hand",
-        "Turning it on in an existing cluster",
         "Adding a member",
         "Replacing a machine",
         "Repeating and cancelling",
         "Moving a member",
         "Losing a majority",
+        "Static members",
     ];
     let count: usize = sections.iter().map(|it| blocks(it, "sh").len()).sum();
     assert_eq!(PAGE.matches("```sh").count(), count);
@@ -291,19 +303,19 @@ fn the_tests_below_run_every_block_of_the_page() {
 #[ignore = "takes too long for every run; `.ci/run long-runs` runs it"]
 fn a_cluster_is_founded_changed_and_recovered_as_the_page_says() {
     let mut site = Site::new(0);
-    for block in steps::<3>("Starting a cluster by hand") {
-        site.run(block);
-    }
+    site.run(CONFIGURE);
+    site.run(INSTALL);
     site.await_voters(1, &[0, 1, 2]);
     site.serve_by(1, 2);
 
-    let [add] = steps("Adding a member");
+    let [add, install] = steps("Adding a member");
     assert!(site.run(add).contains("voters [0, 1, 2], learners [3]"));
+    site.run(install);
     let [replace, revoke] = steps("Replacing a machine");
     assert!(site.run(replace).contains("its name is node-1"));
     site.await_exit(2);
     site.run(revoke);
-    let trusted = fs::read_to_string(site.home(Some(4)).join("trusted")).unwrap();
+    let trusted = fs::read_to_string(site.home(Some(4)).join("etc/trusted")).unwrap();
     assert!(!trusted.contains("node-1") && trusted.contains("node-3"));
     site.await_voters(1, &[0, 2, 3]);
     site.serve_by(3, 4);
@@ -313,7 +325,7 @@ fn a_cluster_is_founded_changed_and_recovered_as_the_page_says() {
     site.await_voters(1, &[0, 2, 3]);
 
     site.lose_disk(0, 1);
-    site.start(0, 1);
+    site.start(1);
     site.await_voters(1, &[0, 2, 3]);
 
     site.stop(3);
@@ -326,7 +338,6 @@ fn a_cluster_is_founded_changed_and_recovered_as_the_page_says() {
 
     site.lose_disk(0, 1);
     site.lose_disk(2, 6);
-    site.stop(4);
     for block in steps::<3>("Losing a majority") {
         site.run(block);
     }
@@ -338,28 +349,26 @@ fn a_cluster_is_founded_changed_and_recovered_as_the_page_says() {
 #[test]
 #[ignore = "takes too long for every run; `.ci/run long-runs` runs it"]
 fn the_roster_is_turned_on_and_off_as_the_page_says() {
-    const SECTION: &str = "Turning it on in an existing cluster";
+    const SECTION: &str = "Static members";
     const NODES: [(usize, u8); 3] = [(0, 1), (1, 2), (2, 3)];
     let mut site = Site::new(1);
-    let [configure, _, connect] = steps("Starting a cluster by hand");
-    site.run(&configure.replace(" --roster", ""));
-    NODES.iter().for_each(|(id, host)| site.start(*id, *host));
-    site.run(connect);
+    site.run(CONFIGURE);
+    site.run(r"sed -i '/^\[membership\]/,/^$/d' prod/*/node.toml");
+    site.run(INSTALL);
     site.await_voters(1, &[0, 1, 2]);
 
-    let settings = NODES.map(|(id, host)| {
-        let path = site.home(Some(host)).join(format!("node-{id}.toml"));
+    let settings = NODES.map(|(_, host)| {
+        let path = site.home(Some(host)).join("etc/node.toml");
         let before = fs::read_to_string(&path).unwrap();
         fs::write(&path, before.clone() + blocks(SECTION, "toml")[0]).unwrap();
         site.stop(host);
-        site.start(id, host);
+        site.start(host);
         site.await_voters(host, &[0, 1, 2]);
         (path, before)
     });
     until("all members have a roster", || {
-        let has_one = |(id, host): &(usize, u8)| {
-            let file = format!("node-{id}/cluster/roster.dat");
-            let text = fs::read_to_string(site.home(Some(*host)).join(file));
+        let has_one = |(id, _): &(usize, u8)| {
+            let text = fs::read_to_string(site.cluster_dir(*id).join("roster.dat"));
             text.unwrap().contains("standing=roster")
         };
         NODES.iter().all(has_one).then_some(())
@@ -370,9 +379,9 @@ fn the_roster_is_turned_on_and_off_as_the_page_says() {
     NODES.iter().for_each(|(_, host)| site.stop(*host));
     let [back] = steps(SECTION);
     site.run(back);
-    for ((id, host), (path, before)) in NODES.into_iter().zip(settings) {
+    for ((_, host), (path, before)) in NODES.into_iter().zip(settings) {
         fs::write(path, before).unwrap();
-        site.start(id, host);
+        site.start(host);
     }
     site.await_voters(1, &[0, 1, 2]);
     site.serve_by(1, 2);
