@@ -20,7 +20,7 @@ use crate::{
     killed::{client, context},
 };
 
-/// An archive directory written by an early build of version 0.1.0. It has three stopped
+/// An archive directory in format 1. It has three stopped
 /// recordings, of which the second was purged, and one that was active when the archive was killed.
 const FIRST: &[u8] = include_bytes!("../kept/0.1.0-first.archive");
 

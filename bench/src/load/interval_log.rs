@@ -7,7 +7,7 @@ use taranis_runtime::io::whole_file::decode;
 use super::step::SUSTAINED;
 use crate::measured::Trips;
 
-/// The beginning of the comment with the verdict. The logs of 0.1.4 and before have none.
+/// The beginning of the comment with the verdict. A stored log may have none.
 pub(super) const VERDICT: &str = "#Result: ";
 
 pub(super) fn name(rate: u64) -> String {

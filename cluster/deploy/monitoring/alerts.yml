@@ -11,7 +11,7 @@ groups:
           summary: "{{ $labels.instance }} does not answer, or its driver has stopped."
           action: Read the process's log, and start it again.
 
-      # A learner is never ready, so it counts only while it does not serve. Releases before 0.1.6 have no phase.
+      # A learner is never ready, so it counts only while it does not serve. A member may report no phase.
       - alert: TaranisNotReady
         expr: >-
           taranis_ready == 0

@@ -31,7 +31,7 @@ pub(crate) struct BackupInfo {
 }
 
 /// Returns the commit position that a member sends to a backup node, between its response and the
-/// trailer. Java members and releases up to `41ccdf84` send none.
+/// trailer. A member may send none, as a Java member does.
 pub(crate) fn commit_position(response: &BackupResponse<'_>, message: &[u8]) -> Option<i64> {
     let (position, trailer) = message.get(response.encoded_len()..)?.split_first_chunk()?;
     (Trailer::of(message)?.to_bytes() == trailer).then_some(i64::from_le_bytes(*position))

@@ -2,7 +2,7 @@
 //!
 //! A Taranis member ends its session events, new leader events and resume tokens with a trailer that
 //! names its cluster. A client keeps the first identity that it learns, and takes nothing from a member
-//! that names another or none. Java members and those of release 0.1.6 send no trailer, and are trusted.
+//! that names another or none. A member that sends no trailer, as a Java member does, is trusted.
 
 use std::collections::VecDeque;
 

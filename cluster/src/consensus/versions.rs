@@ -4,7 +4,8 @@
 //! The service version has no field of its own, because Aeron and earlier releases would skip one.
 //! From the second version on, it replaces the minor and patch numbers in the `appVersion` of a
 //! snapshot and of the event that activates it. The major number is changed too, so they refuse both.
-//! A log that may hold packs is marked in the same way, with one more bit that 0.1.6 refuses too.
+//! A log that may hold packs is marked in the same way, with one more bit. A member that cannot read packs
+//! refuses that too.
 //!
 //! ```text
 //!   bit 25: packs     bit 24: set     bits 23 to 16: the major number XOR 128     bits 15 to 0: the service version
@@ -233,7 +234,7 @@ mod tests {
                 let format = LogFormat { version, has_packs };
                 let written = format.mark(own);
                 assert_eq!(LogFormat::FIRST.after(written).after(own), format);
-                // This is how 0.1.6 recognises a service version.
+                // This is how a member that cannot read packs recognises a service version.
                 assert_eq!(written >> 24 == 1, !has_packs);
                 assert_eq!(service_version(written), Some(version));
                 assert_eq!(without_service_version(written, own), own);

@@ -23,7 +23,7 @@ use crate::{
     timer_service::{TimerCounts, TimerProcess},
 };
 
-/// The directories of three members, written by an early build of version 0.1.0. The cluster had
+/// The directories of three members in format 1. The cluster had
 /// lost a leader once, and was shut down in order.
 const FIRST: &[u8] = include_bytes!("../kept/0.1.0-first.cluster");
 const BIDS: Auction = Auction {

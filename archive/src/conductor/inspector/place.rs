@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!    0 recording id            8 position        16 CRC-32 of both
-//!   20 due time in epoch ms   28 its CRC-32      (release 0.1.5 neither writes nor reads this line)
+//!   20 due time in epoch ms   28 its CRC-32      (a file in format 6 lacks this line)
 //! ```
 //!
 //! The file only decides where a pass begins, and whether it begins earlier. Every pass covers everything.
@@ -46,7 +46,7 @@ impl Progress {
     /// Returns what is stored. The first place stands in for one that is not.
     pub(crate) fn load(disk: &dyn Disk, directory: &Path) -> Self {
         let mut bytes = [0; LENGTH];
-        // A file of release 0.1.5 is shorter. The checksums decide what has been read.
+        // A file in format 6 is shorter. The checksums decide what has been read.
         let _ = disk.read_at(&directory.join(SCRUB_FILE), 0, &mut bytes);
         let (place, due) = bytes.split_at(PLACE_LENGTH);
         let place = decode(place).map(|[recording_id, position]| Place {

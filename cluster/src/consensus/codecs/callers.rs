@@ -108,7 +108,8 @@ sbe::messages! {
         /// The caller, or `None` to ask for a new one.
         caller: Option<CallerId>,
         /// The number of the message whose answer the client lacks, or 0. With a window, it is the first whose
-        /// outcome the client lacks, or `i64::MAX` before the first binding. A client of 0.1.6 sends 0 then.
+        /// outcome the client lacks, or `i64::MAX` before the first binding. A client that asks for no
+        /// kept outcomes sends 0 then.
         wanted: i64,
         /// Set if the client has a window. It is the id of the first session of the client's process.
         owner: Option<i64> = since 17 or None,

@@ -8,7 +8,7 @@ use super::CLUSTER;
 sbe::messages! {
     schema CLUSTER;
 
-    /// A request for up to 64 KiB of the log. Release `957d1fb2` supplies nothing for more than a page.
+    /// A request for up to 64 KiB of the log. A member that is limited to pages supplies nothing for a longer one.
     LogQuery = 1050, block 20 {
         position: i64,
         length: i32,
@@ -93,8 +93,8 @@ sbe::messages! {
         log_position: i64,
     }
 
-    /// A request for a range of a service's output stream, which lies within one page. Only release
-    /// `957d1fb2` sends it.
+    /// A request for a range of a service's output stream, which lies within one page. Only a member
+    /// that is limited to pages sends it.
     OutputQuery = 1053, block 20 {
         position: i64,
         length: i32,

@@ -191,7 +191,7 @@ pub(crate) struct Roster {
     pub(crate) stamp: RosterVersion,
     pub(crate) entries: Vec<Entry>,
     /// The members of which a majority must vote before any client is admitted. It is empty from
-    /// then on. Releases up to 0.1.5 would refuse it in the text form, so it is stored and sent apart.
+    /// then on. The text form of format 6 allows no further line, so it is stored and sent apart.
     pub(crate) awaited: Awaited,
 }
 

@@ -158,7 +158,7 @@ impl LogRepair {
 
     /// Has the archive read and verify what a member asks for, before the position `verified`.
     pub(super) fn on_query(&self, query: &LogQuery, verified: i64, needs: &mut RepairNeeds<'_>) {
-        // Release 0.1.6 sends empty queries, and takes a member that answers one to ignore its comparison.
+        // A member that sends an empty query takes an answer to mean that its comparison is ignored.
         if query.member_id < 0 || query.length == 0 {
             return;
         }

@@ -27,7 +27,7 @@ const NEVER: i64 = i64::MAX & -BLOCK;
 pub(super) enum Status {
     /// Its log does not have that term there.
     Missing,
-    /// It needs another copy itself. Release `41ccdf84` also says this of what it has purged.
+    /// It needs another copy itself. A member may also say this of what it has purged.
     Damaged,
     /// It has purged the range, or has no checksums for it.
     Purged,

@@ -2,7 +2,7 @@
 //! (09 §19.4 R).
 //!
 //! A backup lists a term only after it has recorded the term's first event. If it was stopped in between,
-//! its last terms are missing, and release 0.1.6 has later listed them as empty. Every event names its
+//! its last terms are missing, and a backup in format 7 may list them as empty. Every event names its
 //! term, so the last term buffer before such a place shows whether it hides any.
 
 use std::ops::Range;

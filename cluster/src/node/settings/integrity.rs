@@ -23,7 +23,7 @@ settings! {
     }
 }
 
-/// The files that `--print-config` has written up to 0.1.6 hold an empty value.
+/// Up to format 7, the files of `--print-config` hold an empty value.
 fn empty_as_true(text: &str) -> &str {
     if text.is_empty() { "true" } else { text }
 }

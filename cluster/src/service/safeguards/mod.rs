@@ -250,7 +250,8 @@ impl Safeguards {
             is_left_out,
         };
         state.module().send_digest(&vote(digest));
-        // Outputs are compared only under the same version, and 0.1.6 sends them under the service's own.
+        // Outputs are compared only under the same version, and a member with the former hash sends them under
+        // the service's own.
         let version = self.own_digest.declared_version();
         if has_other_hash && digest.version != version {
             let value = None;
@@ -258,7 +259,7 @@ impl Safeguards {
         }
     }
 
-    /// Returns whether the service has a typed state, which another member hashes as 0.1.6 does.
+    /// Returns whether the service has a typed state, for which another member has the former hash, that of format 7.
     fn has_other_hash_than_a_member(
         &self,
         state: &ServiceState,

@@ -21,7 +21,7 @@ thread_local! {
 }
 
 /// Notes that the running `digest` has asked a `Typed` for its own. That hash differs from the one in the
-/// checkpoints of 0.1.6, and a service that wraps a `Typed` need not pass its `digest_version` on.
+/// checkpoints of format 7, and a service that wraps a `Typed` need not pass its `digest_version` on.
 pub fn note_typed_digest() {
     HAS_HASHED_TYPED.set(true);
 }

@@ -103,7 +103,7 @@ pub trait TypedService {
     /// Compares the types with the `recorded` shapes, with which data was written.
     fn compare_with_stored(&self, recorded: &[u8]) -> Verdict;
 
-    /// Compares the types with a client's shapes, first as release 0.1.5 does, and then as this one does.
+    /// Compares the types with a client's shapes, first by the rules of format 6, and then by the current ones.
     fn compare_with_client(&self, shapes: &[u8], exchange: Exchange) -> [Verdict; 2];
 
     /// Hashes the state, unless it is longer than `length_max`.

@@ -4,7 +4,7 @@
 //! it. A build whose types would misread the data therefore stops, wherever it has got that data from.
 //!
 //! The record also says which clients the members refuse, on which all must agree whatever their release. So an
-//! activation is first judged as release 0.1.5 does, and only the leader's next record can revise that.
+//! activation is first judged by the rules of format 6, and only the leader's next record can revise that.
 
 use taranis_runtime::sbe::{Decode as _, Message as _};
 
@@ -39,7 +39,7 @@ struct Change {
     exchange: Exchange,
     cursor: Cursor,
     conflict: String,
-    /// For a change of the events, the shapes before it. Release 0.1.5 does not record them.
+    /// For a change of the events, the shapes before it. Format 6 does not record them.
     earlier: Vec<u8>,
 }
 

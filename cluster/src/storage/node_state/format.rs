@@ -54,7 +54,7 @@ impl Format {
 impl NodeState {
     /// Returns the format in which the file counts at startup, or `None` if there was no file.
     ///
-    /// The release `957d1fb2` left a static version beside `roster.dat` when the roster was turned
+    /// Format 4 keeps a static version beside `roster.dat` after the roster was turned
     /// on. No release that writes the checksum runs with static members beside that file, so the
     /// votes in a file with a valid checksum are those of the roster's incarnation.
     pub(crate) const fn format_found(&self, has_roster_file: bool) -> Option<Format> {

@@ -81,7 +81,7 @@ impl Options {
     }
 }
 
-/// Fails if an attribute changes what serde stores. Data that release 0.1.6 has written with it would be misread,
+/// Fails if an attribute changes what serde stores. Data that was written with it in format 7 would be misread,
 /// and its shape may not show that.
 fn refuse_serde(attribute: &Attribute, place: Place, name: &str) -> Result<()> {
     let Meta::List(list) = &attribute.meta else {

@@ -34,8 +34,8 @@ use crate::cluster::{
 /// That thread also encodes each snapshot, and decodes it again before it is written. It then holds the encoded
 /// state and one more copy.
 ///
-/// A service that wraps a `Typed` has the snapshots, but no record of the types, and so keeps the encoding of
-/// release 0.1.6 for what it sends. Its [`digest`](ClusteredService::digest) is `None` for a state of over 32 KiB.
+/// A service that wraps a `Typed` has the snapshots, but no record of the types, and so keeps the former coding
+/// (09 §19.4 Y 14) for what it sends. Its [`digest`](ClusteredService::digest) is `None` for a state of over 32 KiB.
 #[derive(Default)]
 #[non_exhaustive]
 pub struct Typed<S> {

@@ -228,7 +228,7 @@ impl<S: Service> Gateway<S> {
     /// |---|---|
     /// | A response | applied |
     /// | An error with a [`rejection`](ClusterError::rejection) | rejected by the service |
-    /// | [`ClusterError::AppliedUnanswered`] | applied or rejected, but a leader of 0.1.6 cannot say which |
+    /// | [`ClusterError::AppliedUnanswered`] | applied or rejected, but the leader has not kept the outcome |
     /// | [`ClusterError::NotTaken`] | never sent. If it is too long, its number goes to the next one |
     /// | [`ClusterError::Expired`], or the error that has ended a member's own gateway | applied at most once |
     /// | Any other error | applied, but its response is too long, was beyond what members keep, or cannot be decoded |

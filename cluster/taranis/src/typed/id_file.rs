@@ -292,7 +292,7 @@ fn error_of(path: &Path, what: impl Display) -> ClusterError {
 }
 
 /// Returns whether a file that `error` keeps this process from replacing has `id`, and can never get a count. A
-/// predecessor could append one. It has locked the file, unless it is of release 0.1.6 and the disk has filled since.
+/// predecessor could append one. It has locked the file, unless it takes no locks and the disk has filled since.
 fn stays_without_count(path: &Path, id: CallerId, error: &io::Error) -> bool {
     let is_full = matches!(
         error.kind(),

@@ -13,7 +13,7 @@ pub enum Form {
     Message,
     /// For what members compare. Hash tables are sorted, and all NaNs have the same bits.
     Compared,
-    /// The same as release 0.1.6 writes it. Only hash tables with a random seed are sorted.
+    /// The former coding, that of format 7. Only hash tables with a random seed are sorted.
     Former,
 }
 

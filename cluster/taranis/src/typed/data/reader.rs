@@ -57,7 +57,7 @@ pub struct Reader<'a> {
     /// The number of elements for which collections may still reserve room.
     reserved: usize,
     stack: StackLimit,
-    /// Whether values are read as release 0.1.6 reads a message.
+    /// Whether values are read in the former coding, that of format 7.
     pub(in crate::typed) is_former: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Collects the shapes of types. It numbers their nodes as release 0.1.6 does, so both record the same bytes.
+//! Collects the shapes of types. It numbers their nodes as format 7 does, so the same types record the same bytes.
 
 use std::{any::TypeId, collections::BTreeMap};
 

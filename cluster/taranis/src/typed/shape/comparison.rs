@@ -17,7 +17,7 @@ pub(in crate::typed) enum Tolerance {
     Stored,
     /// Integers with the same encoding may have other widths. A value that does not fit is an error.
     Client,
-    /// Like `Client`, with the false differences of release 0.1.5. Members of all releases must refuse the same
+    /// Like `Client`, with the false differences of format 6. Members of all releases must refuse the same
     /// requests after an activation, so this must never change.
     Activation,
 }
@@ -104,7 +104,7 @@ impl Comparison<'_> {
         [0, 1].map(|side| self.shapes[side].nodes.get(ids[side]))
     }
 
-    /// Returns whether one side is an enum with `other`, and the other has more variants by release 0.1.5.
+    /// Returns whether one side is an enum with `other`, and the other has more variants in format 6.
     fn may_be_aliases(self, ids: [usize; 2]) -> bool {
         let [Some(Node::Variants(a)), Some(Node::Variants(b))] = self.nodes(ids) else {
             return false;

@@ -29,8 +29,8 @@ const ROOTS: usize = 6;
 pub(super) struct Shapes {
     nodes: Vec<Node>,
     roots: Vec<usize>,
-    /// Release 0.1.5 takes the aliases in an enum with `#[serde(other)]` for variants. In the shapes of 0.1.6,
-    /// such an enum has a node that 0.1.5 expects, and a right one. It is `None` in the shapes of 0.1.5.
+    /// Format 6 takes the aliases in an enum with `#[serde(other)]` for variants. In the shapes of format 7,
+    /// such an enum has the node of format 6, and a right one. It is `None` in the shapes of format 6.
     #[data(skip)]
     corrections: Option<Vec<[usize; 2]>>,
     #[data(skip)]

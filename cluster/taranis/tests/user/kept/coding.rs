@@ -1,4 +1,4 @@
-//! Checks that a log of 0.1.6 replays in that release's coding, and continues in the exact one.
+//! Checks that a log in format 7 replays in the former coding, and continues in the exact one.
 
 use std::{error::Error, process::ExitCode};
 

@@ -1,4 +1,4 @@
-//! Checks that a cluster with the plain settings of release 0.1.6 continues with today's defaults.
+//! Checks that a cluster with the plain settings of format 7 continues with today's defaults.
 
 use taranis_runtime::testing::kept;
 

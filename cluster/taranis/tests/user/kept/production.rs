@@ -1,4 +1,4 @@
-//! Checks that production clusters of the releases 0.1.5 and 0.1.6 continue with their settings, keys and data.
+//! Checks that production clusters in the formats 6 and 7 continue with their settings, keys and data.
 
 use std::{fs, os::unix::fs::PermissionsExt as _};
 

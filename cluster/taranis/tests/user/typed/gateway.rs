@@ -174,7 +174,7 @@ fn numbering_continues_after_a_clean_end_although_the_cluster_has_forgotten_the_
             Ok::<_, Failure>(run_gateway(cluster, path, last, end)?.0.unwrap())
         };
         assert_eq!(begins_with(Duration::ZERO, 10, End::Killed)?, 1);
-        // Release 0.1.5 has stored only the id, and an editor may add to it.
+        // A file in format 6 has only the id, and an editor may add to it.
         let text = fs::read_to_string(path).unwrap();
         fs::write(path, format!("\u{feff}{}\r\n\r\n", &text[..32])).unwrap();
         assert_eq!(begins_with(Duration::ZERO, 20, End::Clean)?, 11);

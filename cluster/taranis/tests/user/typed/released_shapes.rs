@@ -1,4 +1,4 @@
-//! Tests against the shapes that release 0.1.5 has recorded for the types below. Never regenerate them.
+//! Tests against the shapes that are recorded in format 6 for the types below. Never regenerate them.
 //! With serde, `id` had the alias `old`, `Branch` had `Node`, and `Bid` had `Buy`.
 
 use taranis::{

@@ -18,7 +18,7 @@ fn forget_identity(stage: &mut Stage) {
     }
 }
 
-/// Restarts all members with a new identity. As after a restore by release 0.1.6, they call the client.
+/// Restarts all members with a new identity. They keep their sessions, and so call the client.
 fn restore(stage: &mut Stage) {
     forget_identity(stage);
     stage.start_all();

@@ -221,7 +221,7 @@ fn start_with_a_diverging_follower() -> (Exchange, [usize; 2]) {
 
 #[test]
 fn a_member_that_differs_sends_its_consumer_nothing_more() {
-    // The leader goes on whatever it finds, as one of release 0.1.6 does without a majority.
+    // The leader goes on whatever it finds, as one that lacks disputes does without a majority.
     let (mut exchange, [leader, third]) = start_with_a_diverging_follower();
     let differing = ALL.iter().sum::<usize>() - leader - third;
     exchange.stage.set = |_| {};

@@ -289,7 +289,7 @@ fn a_cluster_of_an_older_release_serves_with_the_voters_that_it_has() {
     stage.call(1);
 }
 
-/// Returns a survivor on which the `force` of release 0.1.6 has run. Its client still has a session, and
+/// Returns a survivor as `force` leaves it in format 7. Its client still has a session, and
 /// checks no identity.
 fn forced(seed: u64, configured: &[usize]) -> RosterStage {
     let mut stage = RosterStage::new(seed, &ALL);

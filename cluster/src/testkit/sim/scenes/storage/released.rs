@@ -1,4 +1,4 @@
-//! Tests that members start from the directories that the release `7131d61c` wrote (format 3).
+//! Tests that members start from directories in format 3.
 //!
 //! A roster holds the members' addresses, so these directories are opened in the simulator, whose
 //! machines have those addresses.

@@ -1,4 +1,4 @@
-//! Compares the bytes, the shapes and the rejections of nested types with those of release 0.1.6, and of postcard.
+//! Compares the bytes, the shapes and the rejections of nested types with those of format 7, and of postcard.
 //!
 //! | File | Contents |
 //! |---|---|

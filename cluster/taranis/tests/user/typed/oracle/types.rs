@@ -1,4 +1,4 @@
-//! The types that both releases encode. They must never change, because the transcript of 0.1.6 is kept.
+//! The types of the comparison. They must never change, because their transcript in format 7 is kept.
 #![expect(clippy::box_collection, reason = "the nestings are drawn at random")]
 
 use std::{

@@ -37,7 +37,7 @@ fn members_list_the_last_terms_of_a_backup() {
     assert_restores(&mut with_unlisted_terms());
 }
 
-/// Release 0.1.6 has listed such terms as empty when it saw the next one.
+/// A backup in format 7 lists such terms as empty once it has seen the next one.
 #[test]
 fn members_mend_terms_that_are_wrongly_listed_as_empty() {
     for has_later_snapshot in [false, true] {
